@@ -46,6 +46,7 @@ if(COVEY_SERVER)
   pkg_check_modules(PCRE2 REQUIRED IMPORTED_TARGET libpcre2-8)
   pkg_check_modules(SMARTCOLS REQUIRED IMPORTED_TARGET smartcols)
   pkg_check_modules(CURL REQUIRED IMPORTED_TARGET libcurl>=7.85)
+  pkg_check_modules(CJOSE REQUIRED IMPORTED_TARGET cjose)
   pkg_check_modules(LDNS REQUIRED IMPORTED_TARGET ldns)
   find_library(WSLAY_LIBRARY wslay REQUIRED)
 

@@ -57,10 +57,22 @@ void answer_error(struct request *r, int http, const char *text)
     answer_error_text(&r->out, http, text);
 }
 
+/* A person reads it, in the browser's window. */
+static void answer_login_failure(struct request *r, const struct error *err)
+{
+    answer_begin(r, status_http(err->code));
+    r->content_type = "text/plain; charset=utf-8";
+    buf_printf(&r->out, "Login failed: %s\n", err->text);
+}
+
 void answer_status(struct request *r, const struct error *err)
 {
     if (err->code == STATUS_OK)
         answer_error(r, 500, "no response from the daemon");
+    else if (browser_is_login_step(r))
+        answer_login_failure(r, err);
+    else if (err->cause == CAUSE_TOKEN)
+        bearer_refuse(r, err->text);
     else
         answer_error(r, status_http(err->code), err->text[0] != '\0' ? err->text : status_name(err->code));
 }
@@ -155,10 +167,11 @@ void answer_names(struct request *r, const char *names, size_t len)
     answer_end(r);
 }
 
-/* Fields that are HTTP headers: the ETag, quoted, and the login cookie. */
+/* Fields that are HTTP headers: the ETag, quoted, cookies, and the target of a redirection. */
 static void take_headers(struct request *r, const ProtobufCMessage *response)
 {
     const struct message_info *info = registry_message(response->descriptor);
+    struct param *cookies = NULL;
     for (unsigned i = 0; i < info->descriptor->n_fields; i++) {
         const struct field_info *field = &info->fields[i];
         if (*field->header == '\0' || field->field->type != PROTOBUF_C_TYPE_STRING)
@@ -169,9 +182,13 @@ static void take_headers(struct request *r, const ProtobufCMessage *response)
         if (strcmp(field->header, "ETag") == 0)
             r->etag = arena_printf(&r->arena, "\"%s\"", value);
         if (strcmp(field->header, "Set-Cookie") == 0) {
-            const struct param cookie = {"Set-Cookie", arena_strdup(&r->arena, value)};
-            r->headers = arena_memdup(&r->arena, &cookie, sizeof(cookie));
-            r->header_count = 1;
+            cookies = arena_grow(&r->arena, cookies, r->header_count, sizeof(*cookies));
+            cookies[r->header_count++] = (struct param){"Set-Cookie", arena_strdup(&r->arena, value)};
+            r->headers = cookies;
+        }
+        if (strcmp(field->header, "Location") == 0) {
+            r->http = 302;
+            r->location = arena_strdup(&r->arena, value);
         }
     }
 }

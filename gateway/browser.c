@@ -60,6 +60,12 @@ bool browser_answer_page(struct request *r, size_t path_length)
     return r->http != 0;
 }
 
+bool browser_is_login_step(const struct request *r)
+{
+    return str_eq(r->verb, "GET") && (str_eq(r->uri, "/oidc/login") || str_prefix(r->uri, "/oidc/login?") ||
+                                      str_prefix(r->uri, "/oidc/callback?"));
+}
+
 void browser_read_login(struct request *r)
 {
     const char *cookie =

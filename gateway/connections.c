@@ -1,5 +1,5 @@
 /* Who is connected, so that nobody takes all the room: when a kind of callers has used up its own, the connection of it that has asked nothing for longest is
- * closed for the new one. Four kinds have room of their own: local callers, known ones (the daemon trusted their certificate at its last call),
+ * closed for the new one. Four kinds have room of their own: local callers, known ones (the daemon trusted their certificate, login or token at its last call),
  * strangers, of whom no address has more than a part, and processes in containers, the same. Any thread; one lock, taken once per connection and not per request. */
 #include "hub.h"
 #include "request.h"
@@ -180,6 +180,6 @@ void connection_judged(struct request *r, int status, const struct error *err)
         return;
     if (status == STATUS_OK)
         trust(r->peer, true);
-    else if (err->cause == CAUSE_STRANGER)
+    else if (err->cause == CAUSE_STRANGER || err->cause == CAUSE_TOKEN)
         trust(r->peer, false);
 }

@@ -3,6 +3,7 @@
 #include "http.h"
 #include "hub.h"
 #include "request.h"
+#include "settings.h"
 #include "websocket.h"
 #include <malloc.h>
 #include <poll.h>
@@ -162,7 +163,7 @@ bool gateway_stop(void)
         return false;
     http_stop();
     keep_init(NULL);
-    cors_forget();
+    settings_forget();
     hub_stop();
     rpc_channel_unref(channel);
     channel = NULL;

@@ -2,6 +2,7 @@
  * reference is gone. What the client sends is refused with an envelope; what is not HTTP at all is answered by libmicrohttpd itself. */
 #include "http.h"
 #include "request.h"
+#include "settings.h"
 #include <errno.h>
 #include <stdlib.h>
 #include <string.h>
@@ -38,6 +39,10 @@ struct rpc_options request_options(struct request *r, struct call_metadata *meta
             metadata->items[n++] = peer->cert_base64;
         }
     }
+    if (r->authorization != NULL) {
+        metadata->items[n++] = "authorization";
+        metadata->items[n++] = r->authorization;
+    }
     metadata->items[n] = NULL;
     const struct method *method = r->match.route->method;
     if (method->write && r->request_id[0] == '\0')
@@ -73,7 +78,7 @@ void request_unref(struct request *r)
         return;
     rpc_unary_free(r->call);
     reply_unref(r->reply);
-    cors_unref(r->cors);
+    settings_unref(r->settings);
     body_uncount(r);
     buf_free(&r->body);
     answer_clear(r);
@@ -144,6 +149,8 @@ const char *request_question(struct request *r)
     struct buf text = {0};
     buf_puts(&text, r->peer->tls ? "tls " : "unix "); /* not buf_printf(): this runs for every kept answer */
     buf_puts(&text, r->login[0] != '\0' ? r->login : r->peer->user);
+    buf_puts(&text, " ");
+    buf_puts(&text, r->token_digest); /* a token stands for an identity and its groups */
     buf_puts(&text, " ");
     buf_puts(&text, r->uri);
     const struct message_info *info = registry_message(r->match.route->method->input);
@@ -321,9 +328,10 @@ static void begin(struct request *r)
         answer_error(r, 400, "the client certificate is too large");
         return;
     }
-    if (browser_answer_page(r, path_len) || cors_refuse(r) || strcmp(r->verb, "OPTIONS") == 0)
+    if (browser_answer_page(r, path_len) || (!browser_is_login_step(r) && cors_refuse(r)) || strcmp(r->verb, "OPTIONS") == 0)
         return;
     browser_read_login(r);
+    bearer_read(r);
     struct error params_error = ERROR_INIT; /* told when the rest is right */
     params_parse(&r->arena, query != NULL ? query + 1 : "", r->params, GATEWAY_PARAMS_MAX, &r->param_count, &params_error);
     const char *path = resource_path(r, &path_len);
@@ -418,7 +426,8 @@ enum MHD_Result request_on_data(void *cls, struct MHD_Connection *connection, co
             return MHD_NO;
         const union MHD_ConnectionInfo *info = MHD_get_connection_info(connection, MHD_CONNECTION_INFO_SOCKET_CONTEXT);
         r->peer = info->socket_context;
-        if (!cors_ready(r)) /* before any handler: uploads reach the daemon while their body arrives */
+        r->cors = cors_applies(r);
+        if ((r->cors || bearer_of_request(r) != NULL) && !settings_ready(r)) /* before any handler: uploads reach the daemon while their body arrives */
             return MHD_YES;
         r->begun = true;
         r->verb = arena_strdup(&r->arena, method);

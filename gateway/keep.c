@@ -37,7 +37,7 @@ uint64_t keep_changes(void)
 /* Not for an answer that says that the connection closes, or which origins may use it. */
 bool keep_possible(const struct request *r)
 {
-    if (counter == NULL || !r->match.route->method->steady || r->cors != NULL || r->close_after || gateway_draining())
+    if (counter == NULL || !r->match.route->method->steady || r->cors || r->close_after || gateway_draining())
         return false;
     const char *target = request_param(r, "target");
     return target == NULL || *target == '\0';

@@ -72,6 +72,8 @@ struct request {
     const struct handler *handler;
     char request_id[37];
     char login[FINGERPRINT_SIZE]; /* digest of the login cookie, which takes the place of a certificate; "" = none */
+    const char *authorization; /* "Bearer TOKEN" for the daemon; NULL = none */
+    char token_digest[FINGERPRINT_SIZE]; /* of `authorization` */
     bool begun, started, streamed_body, discard;
     bool may_send_large_body; /* the daemon trusts the caller (body.c) */
     bool undecided; /* whether the body is a file or JSON: its first byte tells, which has not come */
@@ -90,8 +92,9 @@ struct request {
     bool close_after;
     struct reply *reply; /* made from the above when it is sent; equal requests have one together */
 
-    struct cors *cors; /* cors.c; NULL: it names no origin */
-    uint64_t cors_changes;
+    bool cors;                         /* it names an origin, or comes from another one */
+    struct gateway_settings *settings; /* settings.h; NULL unless it has `cors` or a bearer token */
+    uint64_t settings_changes;
 
     pthread_mutex_t lock; /* protects the next two */
     bool suspended;
@@ -177,7 +180,7 @@ void attributes_add(const struct request *r, struct MHD_Response *response); /* 
 int attributes_read(struct request *r, Covey__V1__FileAttributes **out, struct error *err);
 
 /* ---- http.c: what the daemon is told about the caller ---- */
-enum { CALL_METADATA_MAX = 12 };
+enum { CALL_METADATA_MAX = 14 };
 struct call_metadata {
     const char *items[CALL_METADATA_MAX];
 };
@@ -221,15 +224,19 @@ void guest_route(struct request *r); /* what is asked for; answers what does not
 struct rpc_call *guest_watch(struct request *r, struct error *err); /* opens the stream of its events */
 
 /* ---- cors.c: pages of other origins ---- */
-bool cors_ready(struct request *r); /* false: the daemon is asked, the connection suspended; its handler runs again then */
-bool cors_refuse(struct request *r); /* after cors_ready; true: its origin is not allowed, and it has its answer */
+bool cors_applies(const struct request *r);
+bool cors_refuse(struct request *r); /* needs r->settings; true: its origin is not allowed, and it has its answer */
 bool cors_is_cross_origin(const struct request *r);
 void cors_headers(const struct request *r, struct MHD_Response *response);
-void cors_unref(struct cors *cors); /* NULL is fine */
-void cors_forget(void);
+
+/* ---- bearer.c: OIDC tokens ---- */
+const char *bearer_of_request(const struct request *r); /* NULL: none, or not over TLS */
+void bearer_read(struct request *r);                    /* sets r->authorization; after browser_read_login() */
+void bearer_refuse(struct request *r, const char *text); /* answers 401 */
 
 /* ---- browser.c: the web UI ---- */
 bool browser_answer_page(struct request *r, size_t path_length); /* false: the request is not for the UI's files */
+bool browser_is_login_step(const struct request *r);             /* a navigation that the OIDC provider or a portal may start */
 void browser_read_login(struct request *r);                      /* sets r->login */
 
 /* ---- connections.c: room for everybody ---- */

@@ -157,7 +157,7 @@ static struct question *question_of_locked(struct request *r)
 bool share_possible(const struct request *r)
 {
     const struct method *method = r->match.route->method;
-    return !method->write && !method->is_long && !r->close_after && r->cors == NULL; /* whose answer says that its connection closes */
+    return !method->write && !method->is_long && !r->close_after && !r->cors; /* whose answer says that its connection closes */
 }
 
 int share_ask(struct request *r, struct error *err)

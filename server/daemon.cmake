@@ -10,7 +10,7 @@ if(COVEY_SANITIZE MATCHES address)
   set_source_files_properties(core/operations/worker.c PROPERTIES
     COMPILE_OPTIONS "-include;${CMAKE_CURRENT_LIST_DIR}/core/operations/stale_runs.h")
 endif()
-target_link_libraries(covey_server PUBLIC covey_flags covey_host covey_scriptlet_runner covey_storage covey_storage_raft_transport covey_rpc PkgConfig::JANSSON PkgConfig::LDNS PkgConfig::PCRE2)
+target_link_libraries(covey_server PUBLIC covey_flags covey_host covey_scriptlet_runner covey_storage covey_storage_raft_transport covey_rpc PkgConfig::JANSSON PkgConfig::CJOSE PkgConfig::LDNS PkgConfig::PCRE2)
 add_executable(coveyd "${CMAKE_CURRENT_LIST_DIR}/daemon/main.c" "${CMAKE_CURRENT_LIST_DIR}/daemon/authorities.c")
 target_link_libraries(coveyd PRIVATE covey_server)
 install(TARGETS coveyd RUNTIME DESTINATION ${CMAKE_INSTALL_BINDIR})

@@ -9,6 +9,7 @@
     X(config)                                                                                                          \
     X(metrics)                                                                                                         \
     X(auth)                                                                                                            \
+    X(oidc)                                                                                                            \
     X(projects)                                                                                                        \
     X(profiles)                                                                                                        \
     X(pools)                                                                                                           \

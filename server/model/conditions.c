@@ -153,6 +153,11 @@ static const struct condition_kind kinds[WARNING_KIND_END] = {
          .fix = "Remove the cause before the next reboot, and run \"covey warning ack {uuid}\".",
          .severity = WARNING_LOW,
          .event = true},
+    [WARNING_OIDC_PROVIDER] =
+        {.check = "oidc",
+         .name = "OIDC provider unavailable",
+         .fix = "Check the provider and oidc.ca_cert; \"journalctl -u covey\" on {member} has the details.",
+         .severity = WARNING_MODERATE},
     [WARNING_AWAITS_RESTORE] = {.check = "restore",
                                 .name = "Cluster member awaits a restore",
                                 .fix = "When the host is ready for instances, run \"covey cluster restore {member}\".",

@@ -6,6 +6,7 @@
 #include "compression.h"
 #include "instance_sizes.h"
 #include "key_hints.h"
+#include "oidc_rules.h"
 #include "proto/core/hint.h"
 #include "schedule.h"
 #include "syntax.h"
@@ -216,6 +217,10 @@ static const struct value_type pem_certificates = {VALUE_LINES, "Value must be a
                                                    is_pem_certificate};
 static const struct value_type pem_key = {VALUE_LINES, "Value must be an unencrypted private key in PEM format",
                                           is_pem_key};
+static const struct value_type oidc_issuer = {VALUE_STRING, .check = oidc_issuer_check};
+static const struct value_type oidc_word = {VALUE_STRING, .check = oidc_word_check};
+static const struct value_type oidc_scopes = {VALUE_STRING, .check = oidc_scopes_check};
+static const struct value_type oidc_tokens = {VALUE_STRING, "Value must be jwt or userinfo", .choices = "jwt userinfo"};
 static const struct value_type backup_count = {VALUE_INTEGER, "Value must be between 1 and 1000", .min = 1,
                                                .max = 1000};
 static const struct value_type backup_schedule = {VALUE_STRING, .check = schedule_check_backups};
@@ -343,6 +348,30 @@ static const struct config_key server_rows[] = {
      "Open vSwitch bridge that `ovn-controller` manages."},
     {"network.ovn.northbound_connection", &ovsdb_remotes, "unix:/var/run/ovn/ovnnb_db.sock", KEY_LIVE,
      "OVN's northbound database: `unix:PATH`, `tcp:HOST:PORT` or `ssl:HOST:PORT`; several are separated by commas."},
+    {"oidc.audience", &oidc_word, NULL, KEY_LIVE,
+     "Audience that clients request and that access tokens must have; by default a token must name a client ID.",
+     .later = true},
+    {"oidc.ca_cert", &pem_certificates, NULL, KEY_LIVE,
+     "Authority that signed the provider's certificate, in PEM; by default the host's authorities.", .later = true},
+    {"oidc.claim", &oidc_word, "email", KEY_LIVE, "Claim that is shown as the user's name.", .later = true},
+    {"oidc.client.id", &oidc_word, NULL, KEY_LIVE, "Client ID at the provider.", .later = true},
+    {"oidc.client.secret", &any_string, NULL, KEY_LIVE,
+     "Secret of that client, if it has one. Only browser logins use it.", .hidden = true, .unhashed = true,
+     .later = true},
+    {"oidc.device.client.id", &oidc_word, NULL, KEY_LIVE,
+     "Client ID without a secret, for command-line logins; by default `oidc.client.id`.", .later = true},
+    {"oidc.groups.claim", &oidc_word, NULL, KEY_LIVE,
+     "Claim with the user's groups at the provider. Dots select nested claims, as in `realm_access.roles`.",
+     .later = true},
+    {"oidc.issuer", &oidc_issuer, NULL, KEY_LIVE,
+     "URL of the OpenID Connect provider, exactly as in its tokens. With `oidc.client.id`, it enables OIDC.",
+     .later = true},
+    {"oidc.scopes", &oidc_scopes, "openid offline_access email profile", KEY_LIVE,
+     "Scopes that clients request, separated by spaces or commas.", .later = true},
+    {"oidc.tokens", &oidc_tokens, "jwt", KEY_LIVE,
+     "How access tokens are verified: by their signature (`jwt`), or by asking the provider (`userinfo`), which does "
+     "not check the audience.",
+     .later = true},
     {"rbac.agent.private_key", &any_string, NULL, KEY_IGNORED, "Accepted but ignored (RBAC)."},
     {"rbac.agent.public_key", &any_string, NULL, KEY_IGNORED, "Accepted but ignored (RBAC)."},
     {"rbac.agent.url", &any_string, NULL, KEY_REFUSED, "Role-based access control."},

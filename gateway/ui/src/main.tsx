@@ -193,6 +193,7 @@ function Frame({ user }: { user: Identity }): JSX.Element {
 
 function LoginScreen(): JSX.Element {
   const error = useStore(loginError);
+  const hasProvider = useStore(identity)?.oidc;
   // A cookie whose login has ended would hide a trusted client certificate.
   return (
     <main class="login card">
@@ -201,7 +202,17 @@ function LoginScreen(): JSX.Element {
         Log in to covey
       </h1>
       {error && <Notice>{error}</Notice>}
-      <p>Run this command on a member, or on a client that the cluster trusts, and open the link that it prints.</p>
+      {hasProvider && (
+        <div class="actions">
+          <a class="button primary" href="/oidc/login">
+            Log in with your account
+          </a>
+        </div>
+      )}
+      <p>
+        {hasProvider ? "Or run" : "Run"} this command on a member, or on a client that the cluster trusts, and open the
+        link that it prints.
+      </p>
       <code class="command">covey ui</code>
       <p class="muted">A trusted client certificate in this browser also works.</p>
       <div class="actions">

@@ -520,7 +520,7 @@ static void classify_certificate(const struct view *view, struct caller *caller)
  * its token is not checked here, because a call that has begun may go on. */
 static void classify_account(const struct view *view, struct caller *caller)
 {
-    if (str_eq(view_config(view, "oidc.issuer"), caller->account->issuer) && view_config(view, "oidc.client.id") != NULL) {
+    if (str_eq(view_oidc_issuer(view), caller->account->issuer)) {
         caller->class = CALLER_CLIENT;
         caller->restricted = true;
         caller->projects = arena_alloc(caller->arena, sizeof *caller->projects);

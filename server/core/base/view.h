@@ -38,8 +38,9 @@ void view_on_change(void (*fn)(void));
 /* ---- browser logins (view_logins.c) ---- */
 
 #define VIEW_LOGIN_PROTOCOL "login" /* caller.protocol; the fingerprint is then the login's digest, and the username its owner */
-/* Whether the schema has the table of logins yet. */
-int view_logins_stored(struct sql *sql, bool *present, struct error *err);
+const char *view_oidc_issuer(const struct view *view); /* NULL unless OIDC is enabled */
+/* An expression for the column `account` of the table of logins, or NULL if the schema lacks the table yet. */
+int view_logins_account_column(struct sql *sql, const char **column, struct error *err);
 int view_logins_build(struct sql *sql, struct arena *arena, Covey__Internal__V1__View *view, struct error *err);
 /* Returns NULL if the login is unknown or has expired. */
 const Covey__Internal__V1__ViewLogin *view_login_find(const struct view *view, const char *digest);

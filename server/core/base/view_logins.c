@@ -4,30 +4,39 @@
 #include <stdlib.h>
 #include <string.h>
 
+enum { SCHEMA_LOGINS = 17, SCHEMA_LOGIN_ACCOUNTS = 31 };
+
 typedef Covey__Internal__V1__ViewLogin view_login;
 
-int view_logins_stored(struct sql *sql, bool *present, struct error *err)
+const char *view_oidc_issuer(const struct view *view)
 {
-    int64_t count = 0;
-    int status = sql_get_int(sql, &count, err, "SELECT count(*) FROM sqlite_master WHERE name = 'logins'", "");
-    *present = count > 0;
+    return view_config(view, "oidc.client.id") != NULL ? view_config(view, "oidc.issuer") : NULL;
+}
+
+int view_logins_account_column(struct sql *sql, const char **column, struct error *err)
+{
+    int64_t version = 0;
+    const int status = sql_get_int(sql, &version, err, "SELECT max(version) FROM schema", "");
+    *column = version >= SCHEMA_LOGIN_ACCOUNTS ? "account" : version >= SCHEMA_LOGINS ? "''" : NULL;
     return status;
 }
 
 int view_logins_build(struct sql *sql, struct arena *arena, Covey__Internal__V1__View *view, struct error *err)
 {
-    bool present = false;
+    const char *account = NULL;
     int64_t count = 0;
-    int status = view_logins_stored(sql, &present, err);
-    if (status != STATUS_OK || !present) {
+    int status = view_logins_account_column(sql, &account, err);
+    if (status != STATUS_OK || account == NULL) {
         return status;
     }
     if (sql_get_int(sql, &count, err, "SELECT count(*) FROM logins WHERE active", "") != STATUS_OK) {
         return err->code;
     }
     view->logins = arena_alloc(arena, ((size_t)count + 1) * sizeof(view_login *));
-    struct sql_stmt *row = sql_query(
-        sql, "SELECT digest, owner, local, certificate, expires_at FROM logins WHERE active ORDER BY digest", "");
+    const char *query = arena_printf(
+        arena, "SELECT digest, owner, local, certificate, expires_at, %s FROM logins WHERE active ORDER BY digest",
+        account);
+    struct sql_stmt *row = sql_query(sql, query, "");
     while (view->n_logins < (size_t)count && sql_next(row)) {
         view_login *login = view->logins[view->n_logins++] = arena_alloc(arena, sizeof *login);
         covey__internal__v1__view_login__init(login);
@@ -36,6 +45,7 @@ int view_logins_build(struct sql *sql, struct arena *arena, Covey__Internal__V1_
         login->local = sql_int(row, 2) != 0;
         login->certificate = arena_strdup(arena, sql_text(row, 3));
         login->expires_at = sql_int(row, 4);
+        login->account = arena_strdup(arena, sql_text(row, 5));
     }
     return sql_done(row, err);
 }

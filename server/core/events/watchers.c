@@ -4,6 +4,7 @@
 #include "covey/v1/event.rpc.h"
 #include "events_private.h"
 #include "server/core/base/project.h"
+#include "token_watch.h"
 
 #include <inttypes.h>
 #include <stdatomic.h>
@@ -17,6 +18,7 @@ struct watcher { /* the list and the call's done hook each hold a reference */
     char *project;
     char *instance; /* set if a guest is watching */
     char **projects;
+    struct token_watch *token; /* NULL without a bearer token */
     bool listed;
     bool stands;    /* the first message was sent; false while this member has no position in the event order */
     uint64_t after; /* it resumed after this number; 0 for a new stream */
@@ -36,6 +38,7 @@ static void watcher_free(struct watcher *watcher)
     free(watcher->projects);
     free(watcher->project);
     free(watcher->instance);
+    token_watch_free(watcher->token);
     rpc_call_unref(watcher->call);
     free(watcher);
 }
@@ -112,7 +115,7 @@ void watchers__tell_locked(const Covey__V1__Event *event, struct watcher **slow)
         next = watcher->next;
         struct error err = ERROR_INIT;
         if (!watcher->stands || (event->number != 0 && event->number <= watcher->after) ||
-            !event_matches(&watcher->filter, event)) {
+            !event_matches(&watcher->filter, event) || !token_watch_passes(watcher->token, event)) {
             continue;
         }
         if (send_event(watcher, event, &err) != STATUS_OK) {
@@ -194,6 +197,22 @@ struct watcher *watchers__take_resumed_locked(void)
     return resumed;
 }
 
+void token_watches_end_expired(void)
+{
+    struct watcher *over = NULL, *next;
+    events__lock();
+    for (struct watcher *watcher = watchers.first; watcher != NULL; watcher = next) {
+        next = watcher->next;
+        if (token_watch_is_over(watcher->token)) {
+            watcher_remove_locked(watcher);
+            watcher->next = over;
+            over = watcher;
+        }
+    }
+    events__unlock();
+    watchers__end(over, STATUS_UNAUTHENTICATED, "the OIDC token of this event stream has expired");
+}
+
 /* ---- covey.v1.Events ---- */
 
 static struct watcher *watcher_create(struct rpc_call *call, const Covey__V1__WatchRequest *request, unsigned types)
@@ -203,6 +222,8 @@ static struct watcher *watcher_create(struct rpc_call *call, const Covey__V1__Wa
     atomic_init(&watcher->references, 2);
     watcher->call = call;
     watcher->project = xstrdup(project_or_default(request->project));
+    const bool over_rest = rpc_metadata(call, "covey-caller-protocol") != NULL;
+    watcher->token = token_watch_create(caller, !over_rest || request->numbered);
     if (caller->restricted) {
         size_t count = 0;
         while (caller->projects != NULL && caller->projects[count] != NULL) {

@@ -44,9 +44,9 @@ struct web_upload {
 };
 int web_post_files(const char *url, const struct web_upload *files, size_t count, const char *const *headers,
                    json_t **out, struct error *err);
-/* Sends one request to an API, over HTTP or HTTPS, without redirects or proxies. `in` has "method", "url",
- * "authorization", "timeout_ms" and optionally the encoded "form". Any response is a success, and sets "status", "body"
- * (base64) and "retry_after_s" in `out`. A timeout gives DEADLINE_EXCEEDED. */
+/* Sends one request to an API, over HTTP or HTTPS, without redirects. `in` has "method", "url", "authorization",
+ * "timeout_ms" and optionally the encoded "form". Without "proxies" it uses none. Any response is a success, and sets
+ * "status", "body" (base64) and "retry_after_s" in `out`. A timeout gives DEADLINE_EXCEEDED. */
 int web_request(const json_t *in, json_t *out, struct error *err);
 struct web_signed {
     const char *method, *url;

@@ -301,7 +301,9 @@ int web_request(const json_t *in, json_t *out, struct error *err)
     CURL *curl = transfer.curl;
     curl_easy_setopt(curl, CURLOPT_HTTPHEADER, headers);
     curl_easy_setopt(curl, CURLOPT_FOLLOWLOCATION, 0L);
-    curl_easy_setopt(curl, CURLOPT_PROXY, "");
+    if (json_object_get(in, "proxies") == NULL) {
+        curl_easy_setopt(curl, CURLOPT_PROXY, "");
+    }
     curl_easy_setopt(curl, CURLOPT_TIMEOUT_MS, (long)json_integer_value(json_object_get(in, "timeout_ms")));
     curl_easy_setopt(curl, CURLOPT_CUSTOMREQUEST, text_of(in, "method"));
     if (*form != '\0') {

@@ -20,6 +20,11 @@ enum {
     LOGIN_SECONDS = 24 * 60 * 60,
     LOGINS_PER_OWNER_MAX = 32,
     LOGINS_MAX = 1024, /* every member receives all active logins with each view */
+    /* OIDC accounts have limits of their own, at which the oldest logins end: their owners can simply log in again. */
+    LOGINS_PER_ACCOUNT_MAX = 8,
+    ACCOUNT_LOGINS_MAX = 2048,
+    ACCOUNT_LOGINS_BYTES_MAX = 2 << 20,
+    ALL_LOGINS_MAX = LOGINS_MAX + ACCOUNT_LOGINS_MAX,
     EXPIRY_RETRY_MS = 10 * 1000,
     UUID_SIZE = 37,
 };
@@ -31,7 +36,8 @@ struct login_write {
     char uuid[UUID_SIZE];
     char digest[FINGERPRINT_SIZE];
     char link_digest[FINGERPRINT_SIZE];
-    const char *id; /* of the login to revoke; NULL means the caller's own */
+    const char *id;             /* of the login to revoke; NULL means the caller's own */
+    const char *account_column; /* set by require_table() */
 };
 
 static struct login_write write_for(struct rpc_call *call)
@@ -39,13 +45,12 @@ static struct login_write write_for(struct rpc_call *call)
     return (struct login_write){.caller = rpc_caller(call), .now = time_unix_ns() / NS_PER_S};
 }
 
-static int require_table(struct sql *sql, struct error *err)
+static int require_table(struct sql *sql, const char **account_column, struct error *err)
 {
-    bool present = false;
-    if (view_logins_stored(sql, &present, err) != STATUS_OK) {
+    if (view_logins_account_column(sql, account_column, err) != STATUS_OK) {
         return err->code;
     }
-    if (!present) {
+    if (*account_column == NULL) {
         return error_set(err, STATUS_FAILED_PRECONDITION, "Logins are unavailable until all members are upgraded");
     }
     return STATUS_OK;
@@ -68,12 +73,17 @@ static void emit_event(const char *action, const struct login_write *in)
     events_lifecycle(action, source, "", in->caller, NULL, NULL);
 }
 
-static Covey__V1__LoginCookie *cookie_response(struct arena *arena, const char *value, int seconds)
+static char *cookie_value(struct arena *arena, const char *secret, int seconds)
+{
+    return arena_printf(arena, LOGIN_COOKIE "=%s; Max-Age=%d; Path=/; Secure; HttpOnly; SameSite=Strict", secret,
+                        seconds);
+}
+
+static Covey__V1__LoginCookie *cookie_response(struct arena *arena, char *cookie)
 {
     Covey__V1__LoginCookie *out = arena_alloc(arena, sizeof *out);
     covey__v1__login_cookie__init(out);
-    out->cookie =
-        arena_printf(arena, LOGIN_COOKIE "=%s; Max-Age=%d; Path=/; Secure; HttpOnly; SameSite=Strict", value, seconds);
+    out->cookie = cookie;
     return out;
 }
 
@@ -103,11 +113,14 @@ static void expire_logins(void)
     }
 }
 
-static int check_limits(struct sql *sql, const char *owner, struct error *err)
+static int check_limits(struct sql *sql, const struct login_write *in, struct error *err)
 {
     int64_t own = 0, all = 0;
-    if (sql_get_int(sql, &own, err, "SELECT count(*) FROM logins WHERE owner = ?1", "s", owner) != STATUS_OK ||
-        sql_get_int(sql, &all, err, "SELECT count(*) FROM logins", "") != STATUS_OK) {
+    char count_all[sizeof "SELECT count(*) FROM logins WHERE account = ''"];
+    snprintf(count_all, sizeof count_all, "SELECT count(*) FROM logins WHERE %s = ''", in->account_column);
+    if (sql_get_int(sql, &own, err, "SELECT count(*) FROM logins WHERE owner = ?1", "s", in->caller->username) !=
+            STATUS_OK ||
+        sql_get_int(sql, &all, err, count_all, "") != STATUS_OK) {
         return err->code;
     }
     if (own >= LOGINS_PER_OWNER_MAX || all >= LOGINS_MAX) {
@@ -118,18 +131,42 @@ static int check_limits(struct sql *sql, const char *owner, struct error *err)
     return STATUS_OK;
 }
 
+/* Gives the new row its account, and ends the oldest logins beyond the limits. */
+static int attach_account(struct sql *sql, const struct login_write *in, struct error *err)
+{
+    const struct account *account = in->caller->account;
+    if (!str_eq(in->account_column, "account")) {
+        return error_set(err, STATUS_FAILED_PRECONDITION, "OIDC logins are unavailable until all members are upgraded");
+    }
+    if (sql_exec(sql, err, "UPDATE logins SET account = ?2 WHERE uuid = ?1", "ss", in->uuid, account->text) !=
+            STATUS_OK ||
+        sql_exec(sql, err,
+                 "DELETE FROM logins WHERE id IN"
+                 " (SELECT id FROM logins WHERE owner = ?1 ORDER BY id DESC LIMIT -1 OFFSET ?2)",
+                 "si", account->id, (int64_t)LOGINS_PER_ACCOUNT_MAX) != STATUS_OK) {
+        return err->code;
+    }
+    return sql_exec(sql, err,
+                    "DELETE FROM logins WHERE id IN (SELECT id FROM"
+                    " (SELECT id, count(*) OVER newer AS count, sum(length(account)) OVER newer AS bytes FROM logins"
+                    " WHERE account != '' WINDOW newer AS (ORDER BY id DESC)) WHERE count > ?1 OR bytes > ?2)",
+                    "ii", (int64_t)ACCOUNT_LOGINS_MAX, (int64_t)ACCOUNT_LOGINS_BYTES_MAX);
+}
+
 static int insert_login(struct sql *sql, void *ud, struct buf *result, struct error *err)
 {
-    const struct login_write *in = ud;
+    struct login_write *in = ud;
     const struct caller *caller = in->caller;
-    if (require_table(sql, err) != STATUS_OK || delete_expired(sql, NULL, NULL, err) != STATUS_OK ||
-        check_limits(sql, caller->username, err) != STATUS_OK ||
+    if (require_table(sql, &in->account_column, err) != STATUS_OK ||
+        delete_expired(sql, NULL, NULL, err) != STATUS_OK ||
+        (caller->account == NULL && check_limits(sql, in, err) != STATUS_OK) ||
         sql_exec(sql, err,
                  "INSERT INTO logins (uuid, digest, owner, local, certificate, created_at, expires_at,"
                  " certificate_id) VALUES (?1, ?2, ?3, ?4, ?5, ?6, ?7,"
                  " (SELECT id FROM certificates WHERE fingerprint = ?3))",
                  "sssisii", in->uuid, in->digest, caller->username, (int64_t)(caller->class == CALLER_LOCAL_ADMIN),
-                 caller->cert_pem != NULL ? caller->cert_pem : "", in->now, in->now + LINK_SECONDS) != STATUS_OK) {
+                 caller->cert_pem != NULL ? caller->cert_pem : "", in->now, in->now + LINK_SECONDS) != STATUS_OK ||
+        (caller->account != NULL && attach_account(sql, in, err) != STATUS_OK)) {
         return err->code;
     }
     emit_event("login-created", in);
@@ -143,7 +180,7 @@ static int create_login(struct rpc_call *call, const Covey__V1__CreateLoginReque
     struct login_write in = write_for(call);
     if (in.caller->class == CALLER_MEMBER || str_eq(in.caller->protocol, VIEW_LOGIN_PROTOCOL)) {
         return error_set(err, STATUS_PERMISSION_DENIED,
-                         "A login link requires a client certificate or the local socket");
+                         "A login link requires a client certificate, an OIDC token or the local socket");
     }
     char *secret = arena_alloc(arena, 2 * LOGIN_SECRET_BYTES + 1);
     random_hex(secret, LOGIN_SECRET_BYTES);
@@ -168,7 +205,7 @@ static int refuse_link(struct error *err)
 static int activate_login(struct sql *sql, void *ud, struct buf *result, struct error *err)
 {
     struct login_write *in = ud;
-    if (require_table(sql, err) != STATUS_OK) {
+    if (require_table(sql, &in->account_column, err) != STATUS_OK) {
         return err->code;
     }
     struct sql_stmt *row = sql_query(sql,
@@ -207,7 +244,31 @@ static int redeem_login(struct rpc_call *call, const Covey__V1__RedeemLoginReque
     if (commit_and_propagate(activate_login, &in, err) != STATUS_OK) {
         return err->code;
     }
-    *response = cookie_response(rpc_arena(call), cookie, LOGIN_SECONDS);
+    *response = cookie_response(rpc_arena(call), cookie_value(rpc_arena(call), cookie, LOGIN_SECONDS));
+    return STATUS_OK;
+}
+
+static int insert_active_login(struct sql *sql, void *ud, struct buf *result, struct error *err)
+{
+    return insert_login(sql, ud, result, err) == STATUS_OK ? activate_login(sql, ud, result, err) : (int)err->code;
+}
+
+int logins_start(struct rpc_call *call, const struct account *account, char **cookie, struct error *err)
+{
+    struct caller owner = {.class = CALLER_CLIENT, .protocol = ACCOUNT_PROTOCOL, .account = account};
+    snprintf(owner.username, sizeof owner.username, "%s", account->id);
+    memcpy(owner.address, rpc_caller(call)->address, sizeof owner.address);
+    struct login_write in = write_for(call);
+    in.caller = &owner;
+    char secret[2 * LOGIN_SECRET_BYTES + 1];
+    random_hex(secret, LOGIN_SECRET_BYTES);
+    covey_assert(login_secret_digest(secret, in.digest));
+    memcpy(in.link_digest, in.digest, sizeof in.digest); /* nobody else can redeem it within the transaction */
+    uuid_new(in.uuid);
+    if (commit_and_propagate(insert_active_login, &in, err) != STATUS_OK) {
+        return err->code;
+    }
+    *cookie = cookie_value(rpc_arena(call), secret, LOGIN_SECONDS);
     return STATUS_OK;
 }
 
@@ -220,7 +281,7 @@ static const char *visible_owner(const struct caller *caller)
 static int remove_login(struct sql *sql, void *ud, struct buf *result, struct error *err)
 {
     struct login_write *in = ud;
-    if (require_table(sql, err) != STATUS_OK) {
+    if (require_table(sql, &in->account_column, err) != STATUS_OK) {
         return err->code;
     }
     struct sql_stmt *row = sql_query(sql,
@@ -239,14 +300,24 @@ static int remove_login(struct sql *sql, void *ud, struct buf *result, struct er
     return sql_exec(sql, err, "DELETE FROM logins WHERE uuid = ?1", "s", in->uuid);
 }
 
-static int end_login(struct rpc_call *call, const Covey__V1__Empty *request, Covey__V1__LoginCookie **response,
-                     struct error *err, void *ud)
+int logins_end(struct rpc_call *call, char **cookie, struct error *err)
 {
     struct login_write in = write_for(call);
     if (str_eq(in.caller->protocol, VIEW_LOGIN_PROTOCOL) && commit_and_propagate(remove_login, &in, err) != STATUS_OK) {
         return err->code;
     }
-    *response = cookie_response(rpc_arena(call), "", 0);
+    *cookie = cookie_value(rpc_arena(call), "", 0);
+    return STATUS_OK;
+}
+
+static int end_login(struct rpc_call *call, const Covey__V1__Empty *request, Covey__V1__LoginCookie **response,
+                     struct error *err, void *ud)
+{
+    char *cookie = NULL;
+    if (logins_end(call, &cookie, err) != STATUS_OK) {
+        return err->code;
+    }
+    *response = cookie_response(rpc_arena(call), cookie);
     return STATUS_OK;
 }
 
@@ -269,22 +340,26 @@ static int read_logins(struct sql *sql, void *ud, struct error *err)
     const struct caller *caller = rpc_caller(list->call);
     struct arena *arena = rpc_arena(list->call);
     Covey__V1__ListLoginsResponse *out = list->out;
-    if (require_table(sql, err) != STATUS_OK) {
+    const char *account_column = NULL;
+    if (require_table(sql, &account_column, err) != STATUS_OK) {
         return err->code;
     }
+    const char *query =
+        arena_printf(arena,
+                     "SELECT uuid, owner, coalesce(name, ''), active, address, created_at, expires_at, digest = ?3, %s"
+                     " FROM logins LEFT JOIN certificates ON fingerprint = owner"
+                     " WHERE expires_at > ?1 AND (?2 IS NULL OR (owner = ?2 AND NOT local)) ORDER BY logins.id",
+                     account_column);
     struct sql_stmt *row =
-        sql_query(sql,
-                  "SELECT uuid, owner, coalesce(name, ''), active, address, created_at, expires_at, digest = ?3"
-                  " FROM logins LEFT JOIN certificates ON fingerprint = owner"
-                  " WHERE expires_at > ?1 AND (?2 IS NULL OR (owner = ?2 AND NOT local)) ORDER BY logins.id",
-                  "iss", time_unix_ns() / NS_PER_S, visible_owner(caller), caller->fingerprint);
+        sql_query(sql, query, "iss", time_unix_ns() / NS_PER_S, visible_owner(caller), caller->fingerprint);
     out->n_logins = 0;
-    while (out->n_logins < LOGINS_MAX && sql_next(row)) {
+    while (out->n_logins < ALL_LOGINS_MAX && sql_next(row)) {
         Covey__V1__Login *login = out->logins[out->n_logins++] = arena_alloc(arena, sizeof *login);
         covey__v1__login__init(login);
         login->id = arena_strdup(arena, sql_text(row, 0));
         login->owner = arena_strdup(arena, sql_text(row, 1));
-        login->owner_name = arena_strdup(arena, sql_text(row, 2));
+        const struct account *account = account_parse(sql_text(row, 8), arena);
+        login->owner_name = arena_strdup(arena, account != NULL ? account->label : sql_text(row, 2));
         login->status = sql_int(row, 3) != 0 ? "active" : "pending";
         login->address = arena_strdup(arena, sql_text(row, 4));
         login->created_at = timestamp_make(sql_int(row, 5) * NS_PER_S, arena);
@@ -300,7 +375,7 @@ static int list_logins(struct rpc_call *call, const Covey__V1__ListLoginsRequest
     struct arena *arena = rpc_arena(call);
     Covey__V1__ListLoginsResponse *out = arena_alloc(arena, sizeof *out);
     covey__v1__list_logins_response__init(out);
-    out->logins = arena_alloc(arena, LOGINS_MAX * sizeof(Covey__V1__Login *));
+    out->logins = arena_alloc(arena, ALL_LOGINS_MAX * sizeof(Covey__V1__Login *));
     struct login_list list = {call, out};
     if (daemon_read(the_daemon, DB_LINEARIZABLE, read_logins, &list, NULL, err) != STATUS_OK) {
         return err->code;
@@ -337,11 +412,15 @@ static int get_identity(struct rpc_call *call, const Covey__V1__Empty *request, 
     const struct caller *caller = rpc_caller(call);
     Covey__V1__Identity *out = *response = arena_alloc(rpc_arena(call), sizeof *out);
     covey__v1__identity__init(out);
+    const struct view *view = view_get();
+    out->oidc = view_oidc_issuer(view) != NULL;
+    view_unref(view);
     if (caller->class == CALLER_NONE) {
         return STATUS_OK;
     }
     out->trusted = true;
-    out->name = display_name(caller->username, rpc_arena(call));
+    out->name =
+        caller->account != NULL ? (char *)caller->account->label : display_name(caller->username, rpc_arena(call));
     out->login = str_eq(caller->protocol, VIEW_LOGIN_PROTOCOL);
     out->restricted = caller->restricted;
     out->projects = caller->projects;

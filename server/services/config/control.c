@@ -4,6 +4,7 @@
 #include "server.h"
 
 #include "covey/internal/v1/control.rpc.h"
+#include "proto/rpc/bearer.h"
 #include "server/core/base/etag.h"
 #include "server/core/events/events.h"
 #include "server/core/operations/operations.h"
@@ -185,6 +186,10 @@ static int get_browser_access(struct rpc_call *call, const Covey__V1__Empty *req
     out->methods = copy_of(view, "core.https_allowed_methods", arena);
     out->headers = copy_of(view, "core.https_allowed_headers", arena);
     out->credentials = parse_bool(copy_of(view, "core.https_allowed_credentials", arena), &credentials) == 0 && credentials;
+    out->challenge = (char **)bearer_challenge(arena);
+    while (out->challenge[out->n_challenge] != NULL) {
+        out->n_challenge++;
+    }
     view_unref(view);
     *response = out;
     return STATUS_OK;

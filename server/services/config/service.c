@@ -4,6 +4,8 @@
  * listeners back. One update at a time on a member. */
 #include "server/core/base/keys.h"
 #include "server.h"
+#include "proto/rpc/account.h"
+#include "server/core/base/view.h"
 
 #include "covey/internal/v1/control.pb-c.h"
 #include "covey/version.h"
@@ -56,7 +58,7 @@ static int list_versions(struct rpc_call *call, const Covey__V1__ListVersionsReq
 
 static int get_server(struct rpc_call *call, const Covey__V1__GetServerRequest *request, Covey__V1__ServerInfo **response, struct error *err, void *ud)
 {
-    static char *auth_methods[] = {(char *)"tls"};
+    static char *auth_methods[] = {(char *)"tls", (char *)"oidc"};
     const struct caller *caller = rpc_caller(call);
     struct arena *arena = rpc_arena(call);
     Covey__V1__ServerInfo *out = arena_alloc(arena, sizeof *out);
@@ -65,9 +67,13 @@ static int get_server(struct rpc_call *call, const Covey__V1__GetServerRequest *
     out->api_status = (char *)"stable";
     out->api_version = (char *)"1.0";
     out->auth_methods = auth_methods;
-    out->n_auth_methods = 1;
+    const struct view *view = view_get();
+    out->n_auth_methods = view_oidc_issuer(view) != NULL ? 2 : 1;
+    view_unref(view);
     out->auth = (char *)(caller->class == CALLER_NONE ? "untrusted" : "trusted");
     if (caller->class != CALLER_NONE) {
+        out->auth_user_name = (char *)caller_name(caller);
+        out->auth_user_method = (char *)caller_method(caller);
         out->environment = server__environment(arena, request->project);
         if (request->with_covey_version) {
             out->environment->covey_version = (char *)COVEY_VERSION;

@@ -9,6 +9,7 @@ export interface Identity {
   restricted: boolean;
   projects: string[];
   login: boolean;
+  oidc?: boolean;
 }
 
 export interface Server {

@@ -1,0 +1,43 @@
+/* Bearer tokens. The daemon verifies them; the gateway passes them on, tells their callers apart, and adds the headers
+ * that a client needs to log in to a 401 response. */
+#include "proto/rpc/bearer.h"
+
+#include "settings.h"
+
+#include <string.h>
+
+const char *bearer_of_request(const struct request *r)
+{
+    return r->peer->tls ? bearer_token(request_header(r, "Authorization")) : NULL;
+}
+
+void bearer_read(struct request *r)
+{
+    const char *token = bearer_of_request(r);
+    if (token == NULL) {
+        return;
+    }
+    /* A token that is too long, or is no legal metadata, is changed into one that the daemon refuses for that cause. */
+    char *value = arena_printf(&r->arena, "Bearer %.*s", BEARER_TOKEN_BYTES_MAX + 1, token);
+    char *c = value;
+    for (; *c != '\0'; c++) {
+        if (*c < ' ' || *c > '~') {
+            *c = ' ';
+        }
+    }
+    r->authorization = value;
+    sha256_hex(value, (size_t)(c - value), r->token_digest);
+    if (r->peer->cert_base64 == NULL && r->login[0] == '\0' && !str_eq(r->peer->fingerprint, r->token_digest)) {
+        memcpy(r->peer->fingerprint, r->token_digest, sizeof r->token_digest);
+        connection_recognise(r->peer); /* connections.c ranks the connection by its token */
+    }
+}
+
+void bearer_refuse(struct request *r, const char *text)
+{
+    answer_error(r, 401, text);
+    if (r->settings != NULL) {
+        r->headers = r->settings->challenge;
+        r->header_count = r->settings->challenge_count;
+    }
+}
