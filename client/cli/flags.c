@@ -17,7 +17,7 @@ const struct flag flag_table[] = {
     {"force", "force", 'f', NULL, "Force the action, as described above"},
     {"force-project", "force", 'f', NULL, "Delete the project's contents too, after a confirmation"},
     {"allow-inconsistent", "allow-inconsistent", 0, NULL, "Ignore files that change or vanish during the copy"},
-    {"auth-type", "auth-type", 0, "type", "Authentication type (only tls is supported)"},
+    {"auth-type", "auth-type", 0, "type", "Authentication type (tls or oidc)"},
     {"accept-loss", "accept-loss", 0, NULL, "Continue even if writes are known to be missing"},
     {"local-copy", "local", 0, NULL, "Use this member's copy, which may be stale (needs no quorum)"},
     {"member", "member", 0, "name", "Name of the member that this server replaces"},

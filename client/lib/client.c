@@ -110,6 +110,7 @@ void covey_close(struct covey_client *client)
 {
     if (!client)
         return;
+    covey_use_tokens(client, NULL);
     rpc_channel_unref(client->channel);
     free(client->name);
     free(client);
@@ -249,7 +250,23 @@ static int call_message(struct covey_client *client, const struct method *method
         rpc.timeout_ms = options->timeout_ms;
     if (options)
         rpc.request_id = options->request_id;
-    return rpc_unary(client->channel, method->service, method->name, request, response, arena, &rpc, err);
+    struct client_authorization authorization = {0};
+    int status;
+    bool retry;
+    do {
+        const bool first = authorization.value == NULL;
+        struct error why = ERROR_INIT;
+        if ((status = client_authorize(client, &authorization, &rpc, err)) != STATUS_OK) {
+            break;
+        }
+        status = rpc_unary(client->channel, method->service, method->name, request, response, arena, &rpc, &why);
+        retry = first && authorization.value != NULL && status == STATUS_UNAUTHENTICATED;
+        if (status != STATUS_OK && !retry) {
+            *err = why;
+        }
+    } while (retry);
+    free(authorization.value);
+    return status;
 }
 
 int client_call_options(struct covey_client *client, const char *name, json_t *request, json_t **response, char **etag,

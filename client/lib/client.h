@@ -18,6 +18,7 @@ enum {
 struct covey_client {
     struct rpc_channel *channel;
     char *name; /* path or address, for texts */
+    struct covey_token_source tokens;
 };
 
 struct covey_stream {
@@ -42,6 +43,17 @@ int client_call_options(struct covey_client *client, const char *method, json_t 
 ProtobufCMessage *client_message(const struct method *method, const json_t *request, struct arena *arena, struct error *err);
 json_t *client_json(const ProtobufCMessage *message, struct error *err);
 
+struct client_authorization {
+    char *value; /* the caller frees it */
+    const char *metadata[3];
+};
+/* Adds the client's token to `options`, if it uses tokens. Begin with a zeroed `authorization`; a second call with the
+ * same one means that the server has refused the token. */
+int client_authorize(struct covey_client *client, struct client_authorization *authorization,
+                     struct rpc_options *options, struct error *err);
+/* rpc_open() with the client's token. */
+struct rpc_call *client_open(struct covey_client *client, const struct method *method, const ProtobufCMessage *request,
+                             int64_t timeout_ms, struct error *err);
 int client_stream_open(struct covey_client *client, const char *method, json_t *request, int64_t timeout_ms, struct covey_stream **stream,
                        struct error *err);
 int client_stream_send(struct covey_stream *stream, json_t *message, struct error *err); /* consumes message */

@@ -22,8 +22,7 @@ int client_stream_open(struct covey_client *client, const char *name, json_t *re
     if (method && !method->client_streaming)
         ready = (in = client_message(method, request, &arena, err)) != NULL;
     if (ready) {
-        struct rpc_options options = {.timeout_ms = timeout_ms};
-        call = rpc_open(client->channel, method->service, method->name, in, &options, err);
+        call = client_open(client, method, in, timeout_ms, err);
     }
     json_decref(request);
     arena_clear(&arena);

@@ -6,6 +6,7 @@
 #include "client/cli/core/yaml_json.h"
 #include "covey/v1/event.pb-c.h"
 #include "covey/version.h"
+#include "covey/v1/event.pb-c.h"
 #include "proto/core/hint.h"
 #include <stdlib.h>
 #include <string.h>
@@ -106,6 +107,31 @@ static int print_event(const char *format, const json_t *event, struct error *er
     return status;
 }
 
+/* Consumes `request`, and always ends with an error. *last is the number after which to resume. */
+static int print_events(struct covey_client *client, json_t *request, const char *format, uint64_t *last, bool *began, struct error *err)
+{
+    struct covey_stream *stream = NULL;
+    int status = client_stream_open(client, "Events/Watch", request, -1, &stream, err);
+    ProtobufCMessage *message;
+    while (!status && !(status = client_stream_receive(stream, &message, err))) {
+        const Covey__V1__Event *received = (const Covey__V1__Event *)message;
+        const bool greeting = *received->type == '\0'; /* it only says that the watch has begun */
+        *began = true;
+        if (received->number != 0 && (!greeting || *last == 0))
+            *last = received->number;
+        json_t *event = client_json(message, err);
+        if (!event)
+            status = (int)err->code;
+        else if (!greeting)
+            status = print_event(format, event, err);
+        json_decref(event);
+    }
+    if (status == STATUS_OUT_OF_RANGE && !(status = rpc_status(stream->call, err)))
+        status = error_set(err, STATUS_UNAVAILABLE, "the event stream ended");
+    covey_stream_free(stream);
+    return status;
+}
+
 int run_monitor(struct cli *cli, struct error *err)
 {
     struct covey_client *client;
@@ -117,26 +143,20 @@ int run_monitor(struct cli *cli, struct error *err)
     for (size_t i = 0; i < count; i++)
         buf_printf(&type, "%s%s", i ? "," : "", types[i]);
     int status = cli_resolve(cli, cli->argc ? cli->argv[0] : NULL, &client, NULL, err);
-    struct covey_stream *stream = NULL;
-    const char *project = cli_project(cli, client);
-    if (!status)
-        status = client_stream_open(client, "Events/Watch",
-                                    json_pack("{s:s,s:s,s:b}", "type", type.data ? type.data : "", "project", project, "all-projects",
-                                              cli_switch(cli, "all-projects")),
-                                    -1, &stream, err);
-    buf_free(&type);
-    ProtobufCMessage *message;
-    while (!status && !(status = client_stream_receive(stream, &message, err))) {
-        json_t *event = client_json(message, err);
-        if (!event)
-            status = (int)err->code;
-        else if (*json_text(event, "type")) /* the first message only says that the watch has begun */
-            status = print_event(format, event, err);
-        json_decref(event);
+    for (uint64_t last = 0; !status;) {
+        bool began = false;
+        struct error why = ERROR_INIT;
+        json_t *request = json_pack("{s:s,s:s,s:b,s:I}", "type", type.data ? type.data : "", "project", cli_project(cli, client), "all-projects",
+                                    cli_switch(cli, "all-projects"), "from", (json_int_t)last);
+        /* A stream ends with its OIDC token, and continues with the next one. */
+        if (print_events(client, request, format, &last, &began, &why) != STATUS_UNAUTHENTICATED || !began) {
+            *err = why;
+            status = (int)why.code;
+        } else {
+            status = client_call(client, "Logins/GetIdentity", NULL, NULL, err); /* replaces a token that is refused */
+        }
     }
-    if (status == STATUS_OUT_OF_RANGE && !(status = rpc_status(stream->call, err)))
-        status = error_set(err, STATUS_UNAVAILABLE, "the event stream ended");
-    covey_stream_free(stream);
+    buf_free(&type);
     return status;
 }
 

@@ -2,6 +2,7 @@
  * client certificate in client.crt and client.key, made when first needed. Connections are opened once per command and remote. */
 #include "client/cli/commands/commands.h"
 #include "client/cli/core/call.h"
+#include "client/cli/core/oidc_tokens.h"
 #include "client/cli/core/output.h"
 #include "client/cli/core/questions.h"
 #include "client/cli/core/remote.h"
@@ -149,6 +150,16 @@ static int pinned_certificate(const char *name, struct buf *pem, struct error *e
     return status;
 }
 
+static bool uses_oidc(const json_t *remote) { return str_eq(json_text(remote, "auth_type"), "oidc"); }
+
+static int pinned_fingerprint(const char *name, char fingerprint[FINGERPRINT_SIZE], struct error *err)
+{
+    struct buf pem = {0};
+    const int status = pinned_certificate(name, &pem, err) == STATUS_OK ? cert_fingerprint(pem.data, fingerprint, err) : (int)err->code;
+    buf_free(&pem);
+    return status;
+}
+
 static int connect_remote(struct cli *cli, const char *name, struct covey_client **client, struct error *err)
 {
     const json_t *remote = json_object_get(json_object_get(cli->remotes, "remotes"), name);
@@ -163,20 +174,34 @@ static int connect_remote(struct cli *cli, const char *name, struct covey_client
     if (str_eq(json_text(remote, "protocol"), "rest"))
         return error_set(err, STATUS_FAILED_PRECONDITION,
                          "The remote \"%s\" is an LXD or Incus server: only \"admin migrate-from\" and \"query\" can use it", name);
-    struct identity identity = {0};
-    int status = remote_identity(&identity, err);
-    if (status)
-        return status;
-    struct buf pem = {0};
     char fingerprint[FINGERPRINT_SIZE];
-    status = pinned_certificate(name, &pem, err);
-    if (!status)
-        status = cert_fingerprint(pem.data, fingerprint, err);
-    if (!status)
-        *client = client_connect_tls(json_text(remote, "addr"), fingerprint, &identity);
-    buf_free(&pem);
+    if (pinned_fingerprint(name, fingerprint, err) != STATUS_OK)
+        return (int)err->code;
+    if (uses_oidc(remote)) {
+        *client = oidc_tokens_connect(&(struct oidc_remote){name, json_text(remote, "addr"), fingerprint});
+        return STATUS_OK;
+    }
+    struct identity identity = {0};
+    if (remote_identity(&identity, err) != STATUS_OK)
+        return (int)err->code;
+    *client = client_connect_tls(json_text(remote, "addr"), fingerprint, &identity);
     identity_free(&identity);
-    return status;
+    return STATUS_OK;
+}
+
+int remote_tokens(struct cli *cli, const char *name, struct covey_token_source *source, struct error *err)
+{
+    *source = (struct covey_token_source){0};
+    if (str_empty(name))
+        name = json_text(cli->remotes, "default-remote");
+    const json_t *remote = json_object_get(json_object_get(cli->remotes, "remotes"), name);
+    char fingerprint[FINGERPRINT_SIZE];
+    if (!uses_oidc(remote))
+        return STATUS_OK;
+    if (pinned_fingerprint(name, fingerprint, err) != STATUS_OK)
+        return (int)err->code;
+    *source = oidc_tokens_open(&(struct oidc_remote){name, json_text(remote, "addr"), fingerprint});
+    return STATUS_OK;
 }
 
 int remote_address(struct cli *cli, const char *name, char **address, struct buf *certificate, struct error *err)
@@ -401,13 +426,17 @@ static int accept_certificate(struct cli *cli, const char *address, const char *
 struct new_server {
     struct covey_client *client;
     struct rest *rest;
+    bool offers_oidc, uses_oidc;
 };
 
-static int is_trusted(const struct new_server *server, bool *trusted, struct error *err)
+static int is_trusted(struct new_server *server, bool *trusted, struct error *err)
 {
     json_t *reply = NULL;
     int status = server->rest ? rest_call(server->rest, NULL, "/1.0", NULL, &reply, err) : client_call(server->client, "Server/GetServer", NULL, &reply, err);
     *trusted = str_eq(json_text(server->rest ? json_object_get(reply, "metadata") : reply, "auth"), "trusted");
+    const json_t *methods = json_object_get(reply, "auth_methods"); /* never found in a REST response */
+    for (size_t i = 0; i < json_array_size(methods); i++)
+        server->offers_oidc = server->offers_oidc || str_eq(json_string_value(json_array_get(methods, i)), "oidc");
     json_decref(reply);
     return status;
 }
@@ -423,7 +452,7 @@ static int request_trust(const struct new_server *server, const char *secret, st
     return status == STATUS_ALREADY_EXISTS ? STATUS_OK : status;
 }
 
-/* Makes the server trust our certificate, unless it does already. */
+/* Makes the server trust our certificate, unless it does already, or sets `uses_oidc`. */
 static int log_in(struct cli *cli, struct new_server *server, const char *address, const char *pem, const char *secret, struct error *err)
 {
     bool trusted;
@@ -432,7 +461,11 @@ static int log_in(struct cli *cli, struct new_server *server, const char *addres
         server->rest = rest_open_address(address, pem, err);
         status = server->rest ? is_trusted(server, &trusted, err) : (int)err->code;
     }
-    if (status || trusted)
+    const char *wanted = cli_flag(cli, "auth-type");
+    if (!status && str_eq(wanted, "oidc") && !server->offers_oidc)
+        return error_set(err, STATUS_FAILED_PRECONDITION, server->rest ? "OIDC logins require a covey server" : "Authentication type 'oidc' not supported by server");
+    server->uses_oidc = server->offers_oidc && (wanted ? str_eq(wanted, "oidc") : !trusted && str_empty(secret));
+    if (status || trusted || server->uses_oidc)
         return status;
     char *asked = NULL;
     if (str_empty(secret) && cli_ask_password(cli, "Trust password (or token): ", &asked, err))
@@ -442,6 +475,35 @@ static int log_in(struct cli *cli, struct new_server *server, const char *addres
     if (status || is_trusted(server, &trusted, err))
         return (int)err->code;
     return trusted ? STATUS_OK : error_set(err, STATUS_PERMISSION_DENIED, "Server doesn't trust us after authentication");
+}
+
+/* Logs in, and tries the token. A user who cannot see the default project starts in another one. */
+static int log_in_with_oidc(struct cli *cli, const struct oidc_remote *remote, struct error *err)
+{
+    if (oidc_tokens_log_in(remote, err) != STATUS_OK)
+        return (int)err->code;
+    struct covey_client *client = oidc_tokens_connect(remote);
+    json_t *identity = NULL;
+    const int status = client_call(client, "Logins/GetIdentity", NULL, &identity, err);
+    covey_close(client);
+    if (status) {
+        (void)oidc_tokens_move(remote->name, NULL, ERROR_IGNORED); /* the first error matters more */
+        return status;
+    }
+    cli_say(cli, "Logged in to %s as %s\n", remote->name, json_text(identity, "name"));
+    const json_t *projects = json_object_get(identity, "projects");
+    json_t *project = json_array_get(projects, 0);
+    for (size_t i = 0; i < json_array_size(projects); i++)
+        if (str_eq(json_string_value(json_array_get(projects, i)), "default"))
+            project = NULL;
+    if (project) {
+        if (!json_is_object(json_object_get(cli->remotes, "projects")))
+            json_object_set_new(cli->remotes, "projects", json_object());
+        json_object_set(json_object_get(cli->remotes, "projects"), remote->name, project);
+        cli_say(cli, "Using the project %s\n", json_string_value(project));
+    }
+    json_decref(identity);
+    return STATUS_OK;
 }
 
 /* Tries one address; on success the certificate is pinned and the remote saved. */
@@ -462,6 +524,8 @@ static int add_address(struct cli *cli, const char *name, const char *address, c
         status = log_in(cli, &server, address, pem, secret, err);
         covey_close(server.client);
     }
+    if (!status && server.uses_oidc)
+        status = log_in_with_oidc(cli, &(struct oidc_remote){name, address, fingerprint}, err);
     if (!status) {
         char *file = xasprintf("servercerts/%s.crt", name);
         char *path = remote_config_path(file);
@@ -470,7 +534,8 @@ static int add_address(struct cli *cli, const char *name, const char *address, c
         free(file);
     }
     if (!status) {
-        json_object_set_new(json_object_get(cli->remotes, "remotes"), name, json_pack("{s:s,s:s}", "addr", address, "protocol", server.rest ? "rest" : "grpc"));
+        json_object_set_new(json_object_get(cli->remotes, "remotes"), name,
+                            json_pack("{s:s,s:s,s:s*}", "addr", address, "protocol", server.rest ? "rest" : "grpc", "auth_type", server.uses_oidc ? "oidc" : NULL));
         status = save(cli, err);
     }
     rest_close(server.rest);
@@ -509,8 +574,8 @@ int run_remote_add(struct cli *cli, struct error *err)
     const char *protocol = cli_flag(cli, "protocol");
     if (protocol && !str_eq(protocol, "grpc") && !str_eq(protocol, "lxd") && !str_eq(protocol, "incus"))
         return error_choice(err, "grpc lxd incus simplestreams", "Invalid protocol: %s", protocol);
-    if (cli_flag(cli, "auth-type") && !str_eq(cli_flag(cli, "auth-type"), "tls"))
-        return error_choice(err, "tls", "Authentication type '%s' not supported by server", cli_flag(cli, "auth-type"));
+    if (cli_flag(cli, "auth-type") && !str_eq(cli_flag(cli, "auth-type"), "tls") && !str_eq(cli_flag(cli, "auth-type"), "oidc"))
+        return error_choice(err, "tls oidc", "Authentication type '%s' not supported by server", cli_flag(cli, "auth-type"));
     json_t *token = where ? token_decode_trust(where) : NULL;
     if (token) {
         secret = where;
@@ -533,7 +598,7 @@ int run_remote_add(struct cli *cli, struct error *err)
         }
     }
     json_decref(token);
-    if (!status)
+    if (!status && !uses_oidc(json_object_get(json_object_get(cli->remotes, "remotes"), name)))
         cli_say(cli, "Client certificate now trusted by server: %s\n", name);
     return status;
 }
@@ -555,7 +620,7 @@ int run_remote_list(struct cli *cli, struct error *err)
     {
         char *shown = xasprintf("%s%s", name, strcmp(name, chosen) == 0 ? " (current)" : "");
         const bool stream = strcmp(json_text(remote, "protocol"), "simplestreams") == 0;
-        table_add(&table, shown, json_text(remote, "addr"), stream || str_eq(json_text(remote, "protocol"), "rest") ? json_text(remote, "protocol") : "grpc", stream ? "none" : "tls", stream ? "YES" : "NO");
+        table_add(&table, shown, json_text(remote, "addr"), stream || str_eq(json_text(remote, "protocol"), "rest") ? json_text(remote, "protocol") : "grpc", stream ? "none" : uses_oidc(remote) ? "oidc" : "tls", stream ? "YES" : "NO");
         free(shown);
     }
     for (size_t i = 0; i < PUBLIC_SERVERS; i++)
@@ -590,7 +655,7 @@ int run_remote_remove(struct cli *cli, struct error *err)
         status = error_errno(err, errno, "cannot remove %s", path);
     free(path);
     free(file);
-    return status ? status : save(cli, err);
+    return status || oidc_tokens_move(name, NULL, err) ? (int)err->code : save(cli, err);
 }
 
 int run_remote_set_default(struct cli *cli, struct error *err)
@@ -643,8 +708,8 @@ int run_remote_rename(struct cli *cli, struct error *err)
     free(to);
     free(from_file);
     free(to_file);
-    if (status)
-        return status;
+    if (status || oidc_tokens_move(name, new_name, err))
+        return (int)err->code;
     json_object_set(remotes, new_name, remote);
     json_object_del(remotes, name);
     json_t *projects = json_object_get(cli->remotes, "projects");

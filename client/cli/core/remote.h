@@ -30,6 +30,9 @@ int remote_identity(struct identity *identity, struct error *err);
 /* Returns a remote's address, which the caller frees, and its pinned PEM certificate. *address is NULL for the local
  * socket. A NULL name means the default remote. */
 int remote_address(struct cli *cli, const char *name, char **address, struct buf *certificate, struct error *err);
+/* After remote_address(): the source of the remote's OIDC tokens, which the caller releases. It is zeroed if the remote
+ * uses a certificate. */
+int remote_tokens(struct cli *cli, const char *name, struct covey_token_source *source, struct error *err);
 /* Returns the borrowed command aliases, or NULL. */
 const json_t *remote_aliases(struct cli *cli);
 /* A NULL value removes the alias. */

@@ -12,6 +12,7 @@ enum {
     REQUEST_TIMEOUT_S = 3600,
     RESPONSE_BYTES_MAX = 256 << 20,
     HTTP_ERROR = 400,
+    HTTP_UNAUTHORIZED = 401,
     HTTP_FORBIDDEN = 403,
     HTTP_NOT_FOUND = 404,
     HTTP_CONFLICT = 409,
@@ -20,7 +21,9 @@ enum {
 struct rest {
     CURL *curl;
     struct curl_slist *headers;
-    char *base; /* https://host:port, or http://unix.socket */
+    char *base;                       /* https://host:port, or http://unix.socket */
+    struct covey_token_source tokens; /* zeroed unless the remote uses OIDC */
+    char *token;                      /* the last one that was sent */
     char reason[CURL_ERROR_SIZE];
 };
 
@@ -90,13 +93,30 @@ static struct rest *open_local(const struct cli *cli)
     return rest;
 }
 
+static struct rest *open_remote(struct cli *cli, const char *remote, const char *address, const char *certificate,
+                                struct error *err)
+{
+    struct covey_token_source tokens;
+    if (remote_tokens(cli, remote, &tokens, err) != STATUS_OK) {
+        return NULL;
+    }
+    if (tokens.get == NULL) {
+        return rest_open_address(address, certificate, err);
+    }
+    struct rest *rest = create_client(xasprintf("https://%s", address));
+    rest->tokens = tokens;
+    set_pem(rest, CURLOPT_CAINFO_BLOB, certificate);
+    curl_easy_setopt(rest->curl, CURLOPT_HTTPAUTH, CURLAUTH_BEARER);
+    return rest;
+}
+
 struct rest *rest_open(struct cli *cli, const char *remote, struct error *err)
 {
     char *address = NULL;
     struct buf certificate = {0};
     struct rest *rest = NULL;
     if (remote_address(cli, remote, &address, &certificate, err) == STATUS_OK) {
-        rest = address != NULL ? rest_open_address(address, certificate.data, err) : open_local(cli);
+        rest = address != NULL ? open_remote(cli, remote, address, certificate.data, err) : open_local(cli);
     }
     buf_free(&certificate);
     free(address);
@@ -108,9 +128,30 @@ void rest_close(struct rest *rest)
     if (rest != NULL) {
         curl_easy_cleanup(rest->curl);
         curl_slist_free_all(rest->headers);
+        if (rest->tokens.release != NULL) {
+            rest->tokens.release(rest->tokens.ud);
+        }
+        free(rest->token);
         free(rest->base);
         free(rest);
     }
+}
+
+/* Sets the token for the next request. `refused` means that the server has refused the last one. */
+static int set_token(struct rest *rest, bool refused, struct error *err)
+{
+    if (rest->tokens.get == NULL) {
+        return STATUS_OK;
+    }
+    struct covey_error why;
+    char *token = NULL;
+    if (rest->tokens.get(refused ? rest->token : NULL, &token, rest->tokens.ud, &why) != COVEY_OK) {
+        return error_set(err, (enum status)why.code, "%s", why.text);
+    }
+    free(rest->token);
+    rest->token = token;
+    curl_easy_setopt(rest->curl, CURLOPT_XOAUTH2_BEARER, token);
+    return STATUS_OK;
 }
 
 static int perform_request(struct rest *rest, const char *method, const char *path, const char *body, struct buf *out,
@@ -140,10 +181,15 @@ static int exchange(struct rest *rest, const char *method, const char *path, con
 {
     long http = 0;
     *response = NULL;
-    if (perform_request(rest, method, path, body, out, err) != STATUS_OK) {
-        return (int)err->code;
+    const size_t start = out->len;
+    for (int try = 0; try == 0 || (try == 1 && http == HTTP_UNAUTHORIZED && rest->token != NULL); try++) {
+        out->len = start;
+        if (set_token(rest, try > 0, err) != STATUS_OK ||
+            perform_request(rest, method, path, body, out, err) != STATUS_OK) {
+            return (int)err->code;
+        }
+        curl_easy_getinfo(rest->curl, CURLINFO_RESPONSE_CODE, &http);
     }
-    curl_easy_getinfo(rest->curl, CURLINFO_RESPONSE_CODE, &http);
     json_t *parsed = json_loadb(out->data, out->len, 0, NULL);
     if (http < HTTP_ERROR && !str_eq(json_text(parsed, "type"), "error")) {
         *response = parsed;
@@ -205,6 +251,9 @@ static size_t pass_download(char *data, size_t size, size_t count, void *ud)
 int rest_download(struct rest *rest, const char *path, bool (*consume)(const char *data, size_t len, void *ud),
                   void *ud, struct error *err)
 {
+    if (set_token(rest, false, err) != STATUS_OK) {
+        return (int)err->code;
+    }
     struct download download = {consume, ud};
     CURL *curl = curl_easy_duphandle(rest->curl);
     char *url = xasprintf("%s%s", rest->base, path);

@@ -40,9 +40,7 @@ int upload_window_add(struct upload_window *window, const ProtobufCMessage *mess
     if (shrink_to(window, UPLOAD_WINDOW_MAX - 1, err) != STATUS_OK) {
         return (int)err->code;
     }
-    const struct rpc_options options = {.timeout_ms = -1};
-    struct rpc_call *call =
-        rpc_open(window->client->channel, window->method->service, window->method->name, message, &options, err);
+    struct rpc_call *call = client_open(window->client, window->method, message, -1, err);
     if (call == NULL) {
         return (int)err->code;
     }

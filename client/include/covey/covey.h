@@ -1,6 +1,6 @@
 /* libcovey: the C client library of covey.
  *
- * A client talks gRPC to one member: over its local socket, or over TLS with a client certificate. Any method of the contract can be called by
+ * A client talks gRPC to one member: over its local socket, or over TLS with a certificate or a token. Any method of the contract can be called by
  * its name, with JSON (names and forms are those of the REST interface) or with protobuf-c messages. Besides: waiting for operations, streams,
  * events, exec, tokens.
  *
@@ -71,6 +71,17 @@ struct covey_remote {
 /* Prepares a connection to a member elsewhere. The first call connects: an unreachable server shows there. */
 int covey_connect_remote(const struct covey_remote *remote, struct covey_client **client, struct covey_error *err);
 void covey_close(struct covey_client *client); /* NULL is fine; no stream may be open */
+
+/* Access tokens of the cluster's OpenID Connect provider, which take the place of a client certificate. */
+struct covey_token_source {
+    /* Sets *token to a string from malloc(), before each call and on that call's thread. `refused` is NULL, or a token
+     * that the server has just refused; a unary call is then repeated once with the new token. */
+    int (*get)(const char *refused, char **token, void *ud, struct covey_error *err);
+    void (*release)(void *ud); /* called when the source is no longer used; may be NULL */
+    void *ud;
+};
+/* Copies the source; NULL means no tokens. No call may be in progress. */
+void covey_use_tokens(struct covey_client *client, const struct covey_token_source *source);
 
 /* The certificate that a server presents, whatever it is: to show its fingerprint to somebody who decides whether to trust it. */
 int covey_server_certificate(const char *address, int64_t timeout_ms, char **pem, char fingerprint[COVEY_FINGERPRINT_SIZE], struct covey_error *err);
