@@ -19,6 +19,7 @@ struct export {
     struct rpc_call *call;
     struct passage *passage; /* NULL: never asked for, or the request is over */
     uint64_t sent;           /* of the HTTP body; its thread alone */
+    atomic_bool delivered;   /* the whole body was handed to the connection */
 
     pthread_mutex_t lock; /* protects the following */
     struct request *request;
@@ -170,10 +171,16 @@ static void on_done(struct rpc_call *call, void *ud)
     part_over(e, &e->ended);
 }
 
+/* After a complete download the call ends by itself; cancelling it would record the wrong result in the audit log. */
+static void cancel_unless_delivered(struct export *e)
+{
+    if (!atomic_load(&e->delivered))
+        rpc_cancel(e->call);
+}
+
 static void on_gone(struct request *r)
 {
-    struct export *e = r->state;
-    rpc_cancel(e->call);
+    cancel_unless_delivered(r->state);
 }
 
 static void wake(void *ud)
@@ -273,15 +280,11 @@ static ssize_t read_pipe(struct export *e, char *out, size_t max)
     return 0;
 }
 
-static ssize_t on_read(void *cls, uint64_t pos, char *out, size_t max)
+static ssize_t read_call(struct export *e, char *out, size_t max)
 {
-    struct export *e = cls;
-    if (has_pipe(e))
-        return read_pipe(e, out, max);
     struct request *r = NULL;
     ssize_t n = 0;
     bool resume = false;
-    (void)pos;
     pthread_mutex_lock(&e->lock);
     size_t have = e->data.len - e->taken;
     if (have == 0 && e->done && !e->bad && rpc_status(e->call, ERROR_IGNORED) == STATUS_OK && finish_locked(e))
@@ -309,6 +312,15 @@ static ssize_t on_read(void *cls, uint64_t pos, char *out, size_t max)
     return n;
 }
 
+static ssize_t on_read(void *cls, uint64_t pos, char *out, size_t max)
+{
+    struct export *e = cls;
+    const ssize_t n = has_pipe(e) ? read_pipe(e, out, max) : read_call(e, out, max);
+    if (n > 0 && pos + (uint64_t)n == e->total)
+        atomic_store(&e->delivered, true);
+    return n;
+}
+
 static void on_free(void *cls)
 {
     export_unref(cls);
@@ -317,6 +329,7 @@ static void on_free(void *cls)
 static enum MHD_Result send_files(struct request *r, struct export *e)
 {
     char type[96] = "application/octet-stream";
+    atomic_store(&e->delivered, e->total == 0);
     atomic_fetch_add(&e->refs, 1);
     struct MHD_Response *response = MHD_create_response_from_callback(e->total, EXPORT_BLOCK_BYTES, on_read, e, on_free);
     if (response == NULL)
@@ -395,7 +408,7 @@ static void end(struct request *r)
     pthread_mutex_unlock(&e->lock);
     passage_close(e->passage);
     e->passage = NULL;
-    rpc_cancel(e->call); /* nothing happens when it has ended */
+    cancel_unless_delivered(e);
     rpc_read_resume(e->call);
     export_unref(e);
 }

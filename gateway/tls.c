@@ -10,7 +10,7 @@
 #include <sys/stat.h>
 #include <unistd.h>
 
-enum { TLS_FILE_BYTES_MAX = 256 << 10, TLS_CHAIN_MAX = 8 };
+enum { TLS_FILE_BYTES_MAX = 256 << 10, TLS_CHAIN_MAX = 8, TLS_NAME_BYTES_MAX = 256 };
 
 static struct {
     char *dir;
@@ -84,11 +84,38 @@ static bool load(const char *name)
     return found;
 }
 
+/* Whether the first certificate of the text is valid for the name. */
+static bool covers(const struct buf *pem, const char *name)
+{
+    gnutls_x509_crt_t certificate = NULL;
+    gnutls_datum_t text = {(unsigned char *)pem->data, (unsigned)pem->len};
+    if (gnutls_x509_crt_init(&certificate) < 0)
+        core_oom();
+    bool found = gnutls_x509_crt_import(certificate, &text, GNUTLS_X509_FMT_PEM) >= 0 && gnutls_x509_crt_check_hostname(certificate, name) != 0;
+    gnutls_x509_crt_deinit(certificate);
+    return found;
+}
+
+/* Reads the ACME certificate and its key if the client requests one of its names by SNI. The server's own certificate takes precedence, because
+ * clients that have pinned it request it by its name. */
+static bool selects_named(gnutls_session_t session, struct buf *pem)
+{
+    char name[TLS_NAME_BYTES_MAX];
+    size_t size = sizeof(name);
+    unsigned type = 0;
+    if (gnutls_server_name_get(session, name, &size, &type, 0) < 0 || type != GNUTLS_NAME_DNS)
+        return false;
+    char *path = xasprintf("%s/acme.pem", tls.dir);
+    bool selected = file_read(path, TLS_FILE_BYTES_MAX, pem, ERROR_IGNORED) == STATUS_OK && covers(pem, name) && !covers(&tls.cert, name);
+    free(path);
+    return selected;
+}
+
 /* gnutls frees what it gets: parsed anew for every handshake (0.1 ms of some 3). */
 static int on_certificate(gnutls_session_t session, const struct gnutls_cert_retr_st *info, gnutls_pcert_st **certs, unsigned *count,
                           gnutls_ocsp_data_st **ocsp, unsigned *ocsp_count, gnutls_privkey_t *key, unsigned *flags)
 {
-    (void)session;
+    struct buf named = {0};
     (void)info;
     if (!load("cluster") && !load("server"))
         log_warn("gateway.certificate", "neither cluster.crt nor server.crt exists");
@@ -96,6 +123,8 @@ static int on_certificate(gnutls_session_t session, const struct gnutls_cert_ret
         return -1;
     gnutls_datum_t cert_pem = {(unsigned char *)tls.cert.data, (unsigned)tls.cert.len};
     gnutls_datum_t key_pem = {(unsigned char *)tls.key.data, (unsigned)tls.key.len};
+    if (selects_named(session, &named))
+        cert_pem = key_pem = (gnutls_datum_t){(unsigned char *)named.data, (unsigned)named.len};
     gnutls_pcert_st *list = gnutls_calloc(TLS_CHAIN_MAX, sizeof(*list));
     gnutls_privkey_t private_key = NULL;
     unsigned n = TLS_CHAIN_MAX;
@@ -106,6 +135,7 @@ static int on_certificate(gnutls_session_t session, const struct gnutls_cert_ret
         rc = gnutls_privkey_init(&private_key);
     if (rc >= 0)
         rc = gnutls_privkey_import_x509_raw(private_key, &key_pem, GNUTLS_X509_FMT_PEM, NULL, 0);
+    buf_free(&named);
     if (rc < 0) {
         log_warn("gateway.certificate", "%s.crt: %s", tls.name, gnutls_strerror(rc));
         gnutls_free(list);

@@ -4,6 +4,7 @@
  * gRPC allows one write and one read at a time per call: writes queue here (bounded by RPC_STREAM_QUEUE_BYTES_MAX for rpc_send). */
 #include "rpc_private.h"
 
+#include "call_observer.h"
 #include "call_stats.h"
 #include "trim.h"
 #include <stdlib.h>
@@ -58,6 +59,7 @@ static void call_free(struct rpc_call *call)
     if (call->bunch_call != NULL)
         call__drop(call->bunch_call);
     free(call->last_error);
+    free(call->description);
     free(call->finish_error);
     arena_clear(&call->arena);
     pthread_mutex_destroy(&call->lock);
@@ -407,7 +409,8 @@ int rpc_half_close(struct rpc_call *call)
 void server__finish_raw(struct rpc_call *call, grpc_byte_buffer *buffer, int status, const struct error *err)
 {
     covey_assert(call->is_server);
-    call_stats__record(call, status);
+    if (call_stats__record(call, status))
+        call_observer__finished(call, status, buffer);
     if (call->bunch != NULL) {
         call_batch__answer(call, buffer, status, err);
         return;

@@ -495,6 +495,7 @@ void call_batch__answer(struct rpc_call *call, grpc_byte_buffer *buffer, int sta
 void call_batch__send_back(struct rpc_call *call)
 {
     if (is_first_answer(call)) {
+        atomic_store(&call->began_us, 0); /* it is counted when it returns */
         call->bunch->answers[call->bunch_index].message.alone = true;
         call__ended(call);
         batch_release(call->bunch);
@@ -526,14 +527,14 @@ static void start_one(struct call_batch *batch, size_t index, const call_t *mess
         item->key = grpc_slice_from_static_string(message->metadata[i]);
         item->value = grpc_slice_from_static_string(message->metadata[i + 1]);
     }
+    grpc_slice bytes = grpc_slice_from_static_buffer(message->request.data, message->request.len);
+    call->payload = grpc_raw_byte_buffer_create(&bytes, 1);
     if (caller__build(call, &err) == STATUS_OK && bearer__take(call))
         return;
     if (err.code != STATUS_OK || server__admit_caller(call, &err) != STATUS_OK) {
         server__fail(call, err.code, &err);
         return;
     }
-    grpc_slice bytes = grpc_slice_from_static_buffer(message->request.data, message->request.len);
-    call->payload = grpc_raw_byte_buffer_create(&bytes, 1);
     /* A call without a turn waits alone, so that the batch's other calls are answered. */
     if (!turns__take(call) || (!forward__at_once(call) && !forward__brief(call)))
         call_batch__send_back(call);

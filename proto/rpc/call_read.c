@@ -2,6 +2,7 @@
  *
  * Threads are as in call.c. gRPC allows one read at a time per call; `unread` holds a message that has not been taken
  * yet. */
+#include "call_observer.h"
 #include "rpc_private.h"
 
 #include <string.h>
@@ -49,6 +50,7 @@ static void refuse_message(struct rpc_call *call, const struct error *err)
 static ProtobufCMessage *take_message(struct rpc_call *call, grpc_byte_buffer *buffer, struct arena *arena,
                                       struct error *err)
 {
+    call_observer__first_message(call, buffer);
     ProtobufCMessage *message = call->is_server && !call->heard
                                     ? server__unpack_first(call, buffer, arena, err)
                                     : rpc__unpack(incoming_type(call), buffer, !call->is_server, arena, err);
@@ -224,6 +226,7 @@ int call__peek(struct rpc_call *call, ProtobufCMessage **message, int64_t wait_m
     *message = NULL;
     if (take_unread(call, until < last ? until : last, &buffer, err) != STATUS_OK)
         return err->code;
+    call_observer__first_message(call, buffer);
     *message = server__unpack_first(call, buffer, &call->arena, err);
     pthread_mutex_lock(&call->lock);
     call->unread = buffer; /* no other thread reads yet */

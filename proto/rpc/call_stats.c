@@ -17,13 +17,13 @@ const struct call_stats *call_stats_of(const struct method *method)
     return &table[method->index];
 }
 
-void call_stats__record(struct rpc_call *call, int status)
+bool call_stats__record(struct rpc_call *call, int status)
 {
     const struct method *method = call->method;
     const int64_t began_us = atomic_exchange_explicit(&call->began_us, 0, memory_order_relaxed);
     if (began_us == 0 || call->forwarded > 0 || method->index >= registry_method_count() ||
         registry_method(method->index) != method) {
-        return;
+        return false;
     }
     pthread_once(&table_once, allocate_table);
     struct call_stats *stats = &table[method->index];
@@ -32,4 +32,5 @@ void call_stats__record(struct rpc_call *call, int status)
     if (!method->is_long && !method->client_streaming && !method->server_streaming) {
         histogram_record_since(&stats->duration, began_us);
     }
+    return true;
 }

@@ -13,7 +13,8 @@ struct call_stats {
 };
 
 const struct call_stats *call_stats_of(const struct method *method);
-/* Counts a server call once. A forwarded call counts only on the member that received it first. */
-void call_stats__record(struct rpc_call *call, int status);
+/* Counts a server call once. A forwarded call counts only on the member that received it first. Returns
+ * whether it was counted now. */
+bool call_stats__record(struct rpc_call *call, int status);
 
 #endif

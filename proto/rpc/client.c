@@ -48,8 +48,10 @@ static struct rpc_channel *channel_new(const char *target, grpc_channel_credenti
         arg_int(GRPC_ARG_KEEPALIVE_TIME_MS, pin != NULL ? 10000 : INT_MAX),
         arg_int(GRPC_ARG_KEEPALIVE_TIMEOUT_MS, 3000), /* also how long TCP waits for an acknowledgement: a call to a member that was cut off is asked elsewhere then */
         arg_int(GRPC_ARG_HTTP2_MAX_PINGS_WITHOUT_DATA, 0),
+        /* TLS only. A host name could select the server's ACME certificate instead of the pinned one; an address selects none. */
+        {.type = GRPC_ARG_STRING, .key = (char *)GRPC_SSL_TARGET_NAME_OVERRIDE_ARG, .value.string = (char *)"127.0.0.1"},
     };
-    grpc_channel_args list = {sizeof(args) / sizeof(args[0]), args};
+    grpc_channel_args list = {sizeof(args) / sizeof(args[0]) - (pin == NULL), args};
     struct rpc_channel *channel = xcalloc(1, sizeof(*channel));
     atomic_init(&channel->refs, 1);
     channel->pin = pin;

@@ -4,6 +4,7 @@
  * reader slows its writer across members. Threads: dispatch on a worker, unless the way is known at once; the rest on queue threads, never waiting. Only
  * unary calls are repeated: reads freely, writes with their request id. What may fail: every hop; the last status goes back to the caller. */
 #include "bytes.h"
+#include "call_observer.h"
 #include "rpc_private.h"
 #include <stdio.h>
 #include <stdlib.h>
@@ -131,6 +132,7 @@ static bool from_server(struct rpc_call *call, grpc_byte_buffer *buffer, void *u
         sender_over(pump);
         return true;
     }
+    call_observer__first_message(pump->server, buffer);
     atomic_fetch_add(&pump->refs, 1);
     call__send_raw(pump->client, buffer, sent_to_client, pump);
     return false;

@@ -103,6 +103,8 @@ struct rpc_call {
     char passed_by[FINGERPRINT_SIZE];     /* the member's certificate that passed the call on, "" = none */
     unsigned forwarded;
     _Atomic int64_t began_us; /* 0 once the call has been counted (call_stats.c) */
+    atomic_bool first_observed;  /* call_observer.c has seen the stream's first message */
+    _Atomic(char *) description; /* of that message; may be NULL */
     char request_id[37];
     grpc_metadata_array metadata; /* received: initial (server), initial (client) */
     grpc_auth_context *auth;

@@ -4,6 +4,7 @@
  * Threads: gRPC's own call the fetcher and the verifier; each object has its own lock. What may fail: nothing here; a bad certificate shows up
  * as a failed handshake. */
 #include "grpc_compat.h"
+#include "named_certificate.h"
 #include "rpc_private.h"
 #include <grpc/support/alloc.h>
 #include <grpc/support/string_util.h>
@@ -55,6 +56,7 @@ void tls_init(void)
 struct tls_server {
     pthread_mutex_t lock; /* protects the rest */
     char *cert_pem, *key_pem;
+    char *named_pem; /* chain and key for clients that request one of its names; may be NULL */
     unsigned version, given; /* `given` = the version that gRPC has */
 };
 
@@ -65,9 +67,10 @@ static grpc_ssl_certificate_config_reload_status fetch_config(void *user_data, g
 
     pthread_mutex_lock(&tls->lock);
     if (tls->given != tls->version) {
-        grpc_ssl_pem_key_cert_pair pair = {tls->key_pem, tls->cert_pem};
+        /* gRPC takes the first certificate that has the requested name, or else the first of all. */
+        grpc_ssl_pem_key_cert_pair pairs[] = {{tls->key_pem, tls->cert_pem}, {tls->named_pem, tls->named_pem}};
         /* gRPC asserts that there is a root when it asks for certificates; any will do as nothing is verified. */
-        *config = grpc_ssl_server_certificate_config_create(tls->cert_pem, &pair, 1);
+        *config = grpc_ssl_server_certificate_config_create(tls->cert_pem, pairs, tls->named_pem != NULL ? 2 : 1);
         tls->given = tls->version;
         status = GRPC_SSL_CERTIFICATE_CONFIG_RELOAD_NEW;
     }
@@ -94,12 +97,23 @@ void tls_server_set(struct tls_server *tls, const struct identity *identity)
     pthread_mutex_unlock(&tls->lock);
 }
 
+void rpc_server_set_named(struct rpc_server *server, const char *pem)
+{
+    struct tls_server *tls = server->tls;
+    pthread_mutex_lock(&tls->lock);
+    free(tls->named_pem);
+    tls->named_pem = pem != NULL ? xstrdup(pem) : NULL;
+    tls->version++;
+    pthread_mutex_unlock(&tls->lock);
+}
+
 void tls_server_destroy(struct tls_server *tls)
 {
     if (tls == NULL)
         return;
     free(tls->cert_pem);
     free(tls->key_pem);
+    free(tls->named_pem);
     pthread_mutex_destroy(&tls->lock);
     free(tls);
 }

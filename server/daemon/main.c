@@ -8,6 +8,7 @@
 #include "server/agent/network/networks.h"
 #include "server/agent/storage/storage.h"
 #include "server/agent/system/host_config.h"
+#include "server/core/audit/audit.h"
 #include "server/core/base/identity.h"
 #include "server/core/listener/listener.h"
 #include "server/cluster/upgrade.h"
@@ -339,6 +340,7 @@ static void stop(struct daemon *daemon, int signal)
     identity_serve(NULL);
     rpc_server_destroy(grpc_local, STOP_GRACE_MS);
     rpc_server_destroy(grpc_tls, STOP_GRACE_MS);
+    audit_stop();
     networks_sync_stop();
     state_close_database(daemon);
     members_forget_channels();

@@ -31,6 +31,8 @@
     X(rehearsals)                                                                                                      \
     X(forecast)                                                                                                        \
     X(health)                                                                                                          \
+    X(audit)                                                                                                           \
+    X(acme)                                                                                                            \
     X(background)
 
 #define DECLARE(name) extern const struct noun name##_noun;

@@ -1,6 +1,7 @@
 /* The keys of the server and of cluster members. See server_keys.h. */
 #include "server_keys.h"
 
+#include "acme_rules.h"
 #include "address.h"
 #include "bucket_rules.h"
 #include "compression.h"
@@ -8,6 +9,7 @@
 #include "key_hints.h"
 #include "oidc_rules.h"
 #include "proto/core/hint.h"
+#include "proto/core/size.h"
 #include "schedule.h"
 #include "syntax.h"
 #include "timezone.h"
@@ -22,6 +24,8 @@ enum {
     NUMBER_MAX = INT32_MAX, /* for seconds, days and so on, so that sums in nanoseconds cannot overflow */
     ADDRESS_BYTES_MAX = 300,
     URL_BYTES_MAX = 2048,
+    AUDIT_BYTES_MIN = 1 << 20,
+    HTTP_PORT = 80,
     EVACUATION_PARALLELISM_MAX = 16,
     SHUTDOWN_EVACUATION_MAX_S = 1200, /* systemd ends a shutdown by force after 30 minutes */
 };
@@ -144,6 +148,23 @@ static int check_http_url(const char *value, struct error *err)
     return STATUS_OK;
 }
 
+static int check_https_url(const char *value, struct error *err)
+{
+    return str_prefix(value, "https://") ? check_http_url(value, err)
+                                         : error_set(err, STATUS_INVALID_ARGUMENT, "Value must be an https:// URL");
+}
+
+static bool is_audit_size(const char *value)
+{
+    int64_t bytes = 0;
+    return size_parse(value, &bytes) == 0 && (bytes == 0 || bytes >= AUDIT_BYTES_MIN);
+}
+
+static bool is_word(const char *value)
+{
+    return is_printable(value) && strchr(value, ' ') == NULL && strlen(value) <= URL_BYTES_MAX;
+}
+
 /* HOST or HOST:PORT, with an IPv6 address in brackets. */
 static bool is_host_and_port(const char *text)
 {
@@ -229,7 +250,47 @@ static const struct value_type bucket_path = {VALUE_STRING, .check = bucket_path
 static const struct value_type bucket_word = {VALUE_STRING, .check = bucket_word_check};
 static const struct value_type bucket_keys = {VALUE_STRING, .check = bucket_encryption_keys_check};
 
+static const struct value_type https_url = {VALUE_STRING, .check = check_https_url};
+static const struct value_type acme_challenge = {VALUE_STRING, "Value must be HTTP-01 or DNS-01",
+                                                 .choices = "HTTP-01 DNS-01"};
+static const struct value_type acme_domains = {VALUE_STRING, .check = acme_domains_check};
+static const struct value_type acme_email = {VALUE_STRING, .check = acme_email_check};
+static const struct value_type acme_resolvers = {VALUE_STRING, .check = acme_resolvers_check};
+static const struct value_type acme_variables = {VALUE_LINES, .check = acme_environment_check};
+static const struct value_type acme_word = {VALUE_STRING, "Value must be printable ASCII without spaces", is_word};
+static const struct value_type acme_mac_key = {VALUE_STRING, "Value must be URL-safe Base64 without padding",
+                                               acme_token_valid};
+static const struct value_type audit_size = {VALUE_STRING, "Value must be 0 or a size of at least 1MiB", is_audit_size};
+
 static const struct config_key server_rows[] = {
+    {"acme.agree_tos", &server_boolean, "false", KEY_LIVE, "Agree to the ACME authority's terms of service.",
+     .later = true},
+    {"acme.ca_cert", &pem_certificates, NULL, KEY_LIVE,
+     "Authority that signed the ACME server's own certificate, in PEM; by default the host's authorities.",
+     .later = true},
+    {"acme.ca_url", &https_url, "https://acme-v02.api.letsencrypt.org/directory", KEY_LIVE,
+     "URL of the ACME authority's directory.", .later = true},
+    {"acme.challenge", &acme_challenge, "HTTP-01", KEY_LIVE,
+     "How the authority validates the domains: `HTTP-01` or `DNS-01`.", .later = true},
+    {"acme.domain", &acme_domains, NULL, KEY_LIVE,
+     "Domains of the ACME certificate, separated by commas; none is ordered if empty.", .later = true},
+    {"acme.eab.hmac", &acme_mac_key, NULL, KEY_LIVE, "Key for an external account binding.", .later = true},
+    {"acme.eab.kid", &acme_word, NULL, KEY_LIVE, "Key ID for an external account binding.", .later = true},
+    {"acme.email", &acme_email, NULL, KEY_LIVE, "E-mail address of the ACME account.", .later = true},
+    {"acme.http.port", &address, ":80", KEY_LIVE,
+     "Address on which every member answers HTTP-01 challenges during an order.", .later = true, .port = HTTP_PORT},
+    {"acme.provider", &acme_word, NULL, KEY_LIVE, "DNS provider for DNS-01, as `lego dnshelp` names it.",
+     .later = true},
+    {"acme.provider.check_propagation", &server_boolean, "true", KEY_LIVE,
+     "Wait until the domain's authoritative name servers have the DNS-01 record.", .later = true},
+    {"acme.provider.environment", &acme_variables, NULL, KEY_LIVE,
+     "Variables for the DNS provider, one `NAME=VALUE` in each line.", .later = true},
+    {"acme.provider.resolvers", &acme_resolvers, NULL, KEY_LIVE,
+     "DNS servers with which the DNS-01 record is checked, separated by commas; by default the host's.", .later = true},
+    {"audit.journal", &server_boolean, "false", KEY_LIVE,
+     "Also write audit records to the daemon's standard error, which is the journal under systemd.", .later = true},
+    {"audit.max_size", &audit_size, "256MiB", KEY_LIVE, "Disk space for each member's audit log; 0 turns the log off.",
+     .later = true},
     {"backups.compression_algorithm", &server_compression, "gzip", KEY_LIVE,
      "Compression of new backups: `none`, or a program with its options."},
     {"backups.database.encrypted", &server_boolean, "true", KEY_LIVE,
@@ -444,8 +505,9 @@ int server_key_hint(const char *name, const char *value, struct error *err)
 
 bool server_key_is_secret(const char *name)
 {
-    return str_eq(name, "maas.api.key") || str_eq(name, "network.ovn.client_key") ||
-           str_eq(name, "backups.target.*.secret_key") || str_eq(name, "backups.target.*.encryption_key");
+    return str_eq(name, "acme.eab.hmac") || str_eq(name, "acme.provider.environment") || str_eq(name, "maas.api.key") ||
+           str_eq(name, "network.ovn.client_key") || str_eq(name, "backups.target.*.secret_key") ||
+           str_eq(name, "backups.target.*.encryption_key");
 }
 
 bool server_key_was_ignored(const char *name)

@@ -3,6 +3,7 @@
 
 #include "client/cli/core/remote.h"
 #include "covey/version.h"
+#include "server/helpers/download/download.h"
 #include <curl/curl.h>
 #include <stdlib.h>
 #include <string.h>
@@ -19,6 +20,7 @@ enum {
 };
 
 struct rest {
+    char *certificate; /* the pinned one; NULL for the local socket */
     CURL *curl;
     struct curl_slist *headers;
     char *base;                       /* https://host:port, or http://unix.socket */
@@ -80,6 +82,8 @@ struct rest *rest_open_address(const char *address, const char *certificate, str
     set_pem(rest, CURLOPT_SSLCERT_BLOB, identity.cert_pem);
     set_pem(rest, CURLOPT_SSLKEY_BLOB, identity.key_pem);
     set_pem(rest, CURLOPT_CAINFO_BLOB, certificate);
+    rest->certificate = xstrdup(certificate);
+    download_request_pinned(rest->curl, rest->certificate);
     identity_free(&identity);
     return rest;
 }
@@ -133,6 +137,7 @@ void rest_close(struct rest *rest)
         }
         free(rest->token);
         free(rest->base);
+        free(rest->certificate);
         free(rest);
     }
 }

@@ -28,6 +28,7 @@ import { useStore } from "./data/store";
 import type { Identity, Named } from "./data/types";
 import { AccessScreen } from "./screens/access";
 import { ActivityScreen, OperationsBar } from "./screens/activity";
+import { AuditScreen } from "./screens/audit";
 import { ClusterScreen } from "./screens/cluster/cluster";
 import { ImagesScreen } from "./screens/images";
 import { InstanceScreen } from "./screens/instance/instance";
@@ -67,6 +68,7 @@ const SECTIONS: Section[] = [
   },
   { title: "Warnings", icon: "M12 4l9 16H3zM12 10v5M12 17v1", administrators: true, screen: () => <WarningsScreen /> },
   { title: "Activity", icon: "M3 12h4l3-7 4 14 3-7h4", screen: ([tab = "events"]) => <ActivityScreen tab={tab} /> },
+  { title: "Audit", icon: "M6 3h12v18H6zM9 8h6M9 12h6M9 16h4", administrators: true, screen: () => <AuditScreen /> },
   { title: "Images", icon: "M12 4l9 5-9 5-9-5zM3 14l9 5 9-5", screen: () => <ImagesScreen /> },
   { title: "Profiles", icon: "M6 3h9l4 4v14H6zM10 12h5M10 16h5", screen: () => <ProfilesScreen /> },
   {

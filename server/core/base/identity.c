@@ -4,6 +4,7 @@
  * certificate beside it finds the certificate to it still staged. */
 #include "identity.h"
 
+#include "proto/rpc/named_certificate.h"
 #include "state.h"
 #include <errno.h>
 #include <pthread.h>
@@ -16,6 +17,7 @@ static struct {
     struct identity cluster; /* empty when not clustered */
     struct identity *server; /* the daemon's */
     struct rpc_server *grpc; /* the TLS gRPC server that presents it */
+    struct identity named;   /* both texts have the chain and the key; empty when there is none */
     struct identity staged;
     int64_t staged_until_ms;
     char former[FINGERPRINT_SIZE];
@@ -92,7 +94,35 @@ void identity_serve(struct rpc_server *grpc)
 {
     pthread_mutex_lock(&identities.lock);
     identities.grpc = grpc;
+    if (grpc != NULL && identities.named.cert_pem != NULL) {
+        rpc_server_set_named(grpc, identities.named.cert_pem);
+    }
     pthread_mutex_unlock(&identities.lock);
+}
+
+int identity_set_named(const char *pem, struct error *err)
+{
+    struct identity made = {0};
+    if (pem != NULL && identity_from_pem(pem, pem, &made, err) != STATUS_OK) {
+        return (int)err->code;
+    }
+    pthread_mutex_lock(&identities.lock);
+    if (identities.grpc != NULL && !str_eq(made.fingerprint, identities.named.fingerprint)) {
+        rpc_server_set_named(identities.grpc, pem);
+    }
+    identity_free(&identities.named);
+    identities.named = made;
+    pthread_mutex_unlock(&identities.lock);
+    return STATUS_OK;
+}
+
+bool identity_named_expiry(int64_t *until_s)
+{
+    int64_t from_s = 0;
+    pthread_mutex_lock(&identities.lock);
+    const bool found = identities.named.cert_pem != NULL && cert_dates(identities.named.cert_pem, &from_s, until_s, ERROR_IGNORED) == STATUS_OK;
+    pthread_mutex_unlock(&identities.lock);
+    return found;
 }
 
 /* With the lock: new connections see what is presented now. */

@@ -41,6 +41,9 @@ bool identity_cluster_fingerprint(char out[FINGERPRINT_SIZE]); /* false when not
 char *identity_presented(char fingerprint[FINGERPRINT_SIZE]);
 /* The presented identity, with its key: caller frees by identity_free. */
 int identity_copy(struct identity *out);
+/* The ACME certificate, for gRPC clients that request one of its names. `pem` has the chain and the key; NULL removes it. */
+int identity_set_named(const char *pem, struct error *err);
+bool identity_named_expiry(int64_t *until_s); /* Unix time; false if there is none */
 /* The TLS gRPC server that presents the identity from now on (NULL = none). */
 void identity_serve(struct rpc_server *grpc);
 

@@ -455,6 +455,15 @@ void view_load(struct daemon *daemon)
     free(text);
 }
 
+void view_certificate_name(const char *fingerprint, char *out, size_t size)
+{
+    const struct view *view = view_get();
+    struct trusted *entry = NULL;
+    HASH_FIND_STR(((const struct view_full *)view)->by_fingerprint, fingerprint, entry);
+    snprintf(out, size, "%s", entry != NULL ? entry->certificate->name : "");
+    view_unref(view);
+}
+
 /* ---- authorisation of TLS callers ---- */
 
 /* The certificate's entry, or NULL: nobody trusts it, or not any more. */

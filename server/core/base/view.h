@@ -14,6 +14,7 @@ uint64_t view_later_leader(uint64_t epoch, uint64_t term);
 /* Loads the view of the last run. */
 void view_load(struct daemon *daemon);
 void view_forget(struct daemon *daemon); /* back to an empty one (left the cluster) */
+void view_certificate_name(const char *fingerprint, char *out, size_t size); /* "" if it is not in the trust store */
 /* rpc_policy.classify */
 void view_classify(void *ud, struct caller *caller);
 /* Makes an untrusted caller a client, with its restriction to projects, if its certificate is trusted with the type `metrics`. Only for a copy of

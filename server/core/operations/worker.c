@@ -4,6 +4,7 @@
  * of a run is unclear (leadership lost, or a write with unknown result), the record stays as it is: the next leader runs it again, or this one if it still leads. */
 #include "operations_private.h"
 
+#include "server/core/audit/audit.h"
 #include "server/core/events/events.h"
 #include <stdlib.h>
 #include <string.h>
@@ -193,9 +194,20 @@ static bool store_end(struct end *end)
     return stored;
 }
 
+/* The request that started the operation was recorded before its result was known. */
+static void audit_end(const struct op *op, enum op_status status)
+{
+    if (op->requestor.protocol[0] != '\0' && op->kind != NULL) {
+        const char *result = status == OP_SUCCESS ? "ok" : status == OP_CANCELLED ? "cancelled" : "failed";
+        audit_record(&(struct audit_event){.caller = &op->requestor, .method = "operation", .result = result, .project = op->project,
+                                           .detail = op->kind->description, .operation = op->uuid});
+    }
+}
+
 struct waiter *op__end_locked(struct op *op, enum op_status status, const char *text, int code)
 {
     struct waiter *waiters = op->waiters;
+    audit_end(op, status);
     op->status = status;
     op->updated_ns = time_unix_ns();
     free(op->err);

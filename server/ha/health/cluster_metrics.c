@@ -5,6 +5,7 @@
 #include "proto/rpc/call_stats.h"
 #include "server/cluster/cluster.h"
 #include "server/cluster/members.h"
+#include "server/core/base/identity.h"
 #include "server/core/base/levels.h"
 #include "server/core/base/state.h"
 #include "server/core/operations/operations.h"
@@ -50,6 +51,10 @@ static void add_own(struct cluster_samples *samples, bool leads, struct arena *a
     cluster_histogram(samples, METRIC_COMMIT, NULL, &raft_commit_duration);
     cluster_histogram(samples, METRIC_FSYNC, NULL, &raft_fsync_duration);
     add_requests(samples);
+    int64_t acme_until_s = 0;
+    if (identity_named_expiry(&acme_until_s)) {
+        cluster_sample(samples, METRIC_CERTIFICATE_EXPIRY, "acme", "acme.pem", (uint64_t)acme_until_s);
+    }
     const size_t count = survey_certificates(leads, &certificates, arena);
     for (size_t i = 0; i < count; i++) {
         cluster_sample(samples, METRIC_CERTIFICATE_EXPIRY, certificates[i].kind, certificates[i].name,

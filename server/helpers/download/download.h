@@ -87,4 +87,8 @@ int form_add(struct form *form, const void *data, size_t len, struct error *err)
 /* Checks that the body was complete, sets *parts, and frees the parser. */
 int form_end(struct form *form, unsigned *parts, struct error *err);
 
+/* Makes a CURL handle request the pinned `certificate` (PEM) instead of the server's ACME certificate. The text must
+ * outlive the handle. */
+void download_request_pinned(void *curl, const char *certificate);
+
 #endif

@@ -1,9 +1,9 @@
 # covey-download: a program of its own, so that containers start without loading what HTTPS needs.
-foreach(file http lxd simplestreams direct multipart s3 cipher)
+foreach(file http pinned_name lxd simplestreams direct multipart s3 cipher)
   list(APPEND downloader_sources "${CMAKE_CURRENT_LIST_DIR}/${file}.c")
 endforeach()
 add_library(covey_downloader STATIC ${downloader_sources})
-target_link_libraries(covey_downloader PUBLIC covey_flags covey_core PkgConfig::CURL PkgConfig::JANSSON PkgConfig::OPENSSL)
+target_link_libraries(covey_downloader PUBLIC covey_flags covey_core PkgConfig::CURL PkgConfig::JANSSON PkgConfig::OPENSSL PkgConfig::SSL)
 add_executable(covey-download "${CMAKE_CURRENT_LIST_DIR}/main.c")
 target_link_libraries(covey-download PRIVATE covey_downloader)
 set_target_properties(covey-download PROPERTIES RUNTIME_OUTPUT_DIRECTORY "${PROJECT_BINARY_DIR}/libexec/covey")

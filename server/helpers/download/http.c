@@ -24,6 +24,7 @@ enum {
 
 static struct {
     char pin[PIN_BYTES_MAX]; /* "sha256//…" of the server's public key; "" accepts any valid certificate */
+    char *pinned;            /* the certificate with that key */
     struct buf authorities;  /* used instead of the host's */
     char *proxy, *direct;    /* NULL means that the environment decides */
     char *architectures;
@@ -47,6 +48,8 @@ static int pin_certificate(const char *pem, struct error *err)
         char *encoded = base64_encode(hash, hash_len);
         snprintf(web.pin, sizeof web.pin, "sha256//%s", encoded);
         free(encoded);
+        free(web.pinned);
+        web.pinned = xstrdup(pem);
     }
     OPENSSL_free(der);
     X509_free(certificate);
@@ -162,6 +165,7 @@ static void set_options(struct transfer *in, const char *url)
         curl_easy_setopt(curl, CURLOPT_SSL_VERIFYPEER, 0L); /* the pinned key is checked instead, which is stricter */
         curl_easy_setopt(curl, CURLOPT_SSL_VERIFYHOST, 0L);
         curl_easy_setopt(curl, CURLOPT_PINNEDPUBLICKEY, web.pin);
+        download_request_pinned(curl, web.pinned);
     } else if (web.authorities.len > 0) {
         struct curl_blob blob = {web.authorities.data, web.authorities.len, CURL_BLOB_NOCOPY};
         curl_easy_setopt(curl, CURLOPT_CAPATH, NULL);

@@ -3,6 +3,10 @@
 #include "server.h"
 
 static const char *const names[] = {
+    "acme",
+    "acme_dns01",
+    "acme_eab",
+    "acme_http01_port",
     "api_filtering",
     "api_os",
     "auth_pki",

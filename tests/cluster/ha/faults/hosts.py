@@ -32,7 +32,7 @@ def host_lacks_requirements(cluster):
                Finding("id-range", member=member))
 
 
-@fault("disk")
+@fault("disk", "audit")
 def state_directory_fills_up(cluster):
     member = cluster.add(start=False)
     subprocess.run(["mount", "-t", "tmpfs", "-o", "size=1g,mode=711", "tmpfs", member.dir], check=True)
@@ -44,11 +44,21 @@ def state_directory_fills_up(cluster):
         size = f"remount,size={(disk.f_blocks - disk.f_bfree) * disk.f_frsize}"
         return member.run(["mount", "-o", size, member.dir], check=False).returncode == 0
     wait_until(shrink, SECONDS, "a file system without free space")
-    yield Finding("disk", member.dir, "available", member=member)
+    for _ in range(40):  # more than the rest of the log's last page
+        member.rest.request("DELETE", "/1.0/profiles/missing")
+    yield Finding("disk", member.dir, "available", member=member), Finding("audit", "No space", member=member)
     member.run(["mount", "-o", "remount,size=1g", member.dir])
     yield
     cluster[1].covey("cluster", "remove", member.name)
     cluster.members.remove(member.stop())
+
+
+@fault("acme")
+def acme_authority_is_down(cluster):
+    cluster[2].covey("config", "set", "acme.domain=cloud.example.net", "acme.email=admin@example.net",
+                     "acme.agree_tos=true", "acme.ca_url=https://127.0.0.1:9/dir")
+    yield Finding("acme", "There is no ACME certificate", "connection refused")
+    cluster[2].covey("config", "unset", "acme.domain")
 
 
 @fault("certificate")

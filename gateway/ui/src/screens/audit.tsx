@@ -1,0 +1,97 @@
+/** The audit log of all members, newest first. */
+import type { JSX } from "preact";
+import { useState } from "preact/hooks";
+
+import { Card, Loaded, Notice, Page, Status, Table } from "../components/basics";
+import { apiUrl } from "../data/api";
+import { formatTime } from "../data/format";
+import { useResource } from "../data/resource";
+
+const PAGE_RECORDS = 200;
+
+interface AuditRecord {
+  time: string;
+  location: string;
+  identity: string;
+  name: string;
+  address: string;
+  method: string;
+  project: string;
+  object: string;
+  detail: string;
+  keys: string[];
+  result: string;
+  count: number;
+}
+
+interface AuditLog {
+  records: AuditRecord[];
+  more: boolean;
+  unread: { location: string; error: string }[];
+}
+
+interface Filter {
+  project: string;
+  user: string;
+  since: string;
+  until: string;
+}
+
+function describe({ count, detail, keys }: AuditRecord): string {
+  return [count > 0 && `${count}:`, detail, keys.length > 0 && `keys: ${keys.join(", ")}`].filter(Boolean).join(" ");
+}
+
+function FilterForm({ apply }: { apply: (filter: Filter) => void }): JSX.Element {
+  const submit = (event: JSX.TargetedSubmitEvent<HTMLFormElement>): void => {
+    event.preventDefault();
+    const form = new FormData(event.currentTarget);
+    const text = (name: string): string => (form.get(name) as string).trim();
+    apply({ project: text("project"), user: text("user"), since: text("since"), until: "" });
+  };
+  return (
+    <form class="actions" onSubmit={submit}>
+      <input name="user" aria-label="User" placeholder="User" />
+      <input name="project" aria-label="Project of the request" placeholder="Project" />
+      <input name="since" aria-label="Since" placeholder="Since, such as 7d" />
+      <button type="submit">Search</button>
+    </form>
+  );
+}
+
+export function AuditScreen(): JSX.Element {
+  const [filter, setFilter] = useState<Filter>({ project: "", user: "", since: "", until: "" });
+  const log = useResource<AuditLog>(apiUrl("/audit", { ...filter, limit: PAGE_RECORDS }));
+  return (
+    <Page title="Audit log">
+      <Card title="Requests" actions={<FilterForm apply={setFilter} />}>
+        <Loaded from={log}>
+          {({ records, more, unread }) => (
+            <>
+              {unread.map(({ location, error }) => (
+                <Notice key={location} tone="warn">
+                  The records of {location} are missing: {error}
+                </Notice>
+              ))}
+              <Table
+                rows={[...records].reverse()}
+                empty={["No records", "No request matches."]}
+                columns={[
+                  ["Time", (record) => formatTime(record.time)],
+                  ["User", (record) => <span title={record.address}>{record.name || record.identity.slice(0, 32)}</span>],
+                  ["Project", (record) => record.project],
+                  ["Method", (record) => record.method],
+                  ["Object", (record) => record.object],
+                  ["Detail", describe],
+                  ["Result", (record) => record.result && <Status text={record.result} />],
+                  ["Member", (record) => record.location],
+                ]}
+              />
+              {more && <button onClick={() => setFilter({ ...filter, until: records[0]?.time ?? "" })}>Older</button>}
+              {filter.until && <button onClick={() => setFilter({ ...filter, until: "" })}>Newest</button>}
+            </>
+          )}
+        </Loaded>
+      </Card>
+    </Page>
+  );
+}

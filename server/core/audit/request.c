@@ -1,0 +1,210 @@
+/* Decides which calls are recorded, and takes from their requests only names, never values. Nothing blocks. */
+#include "audit_private.h"
+
+#include "covey/internal/v1/recovery.pb-c.h"
+#include "covey/v1/operation.pb-c.h"
+#include "proto/rpc/call_observer.h"
+#include <ctype.h>
+#include <stdio.h>
+#include <string.h>
+
+enum {
+    KEYS_MAX = 64, /* a last entry counts the others */
+    KEY_BYTES_MAX = 128,
+    FIELD_NAME_BYTES_MAX = 64,
+    METHOD_BYTES_MAX = 128,
+};
+
+/* Reads that hand out the contents of files, logs, images, backups or the database. */
+static bool reads_data(const struct method *method)
+{
+    return str_eq(method->special, "file-export") || method->output == &covey__internal__v1__backup_chunk__descriptor ||
+           str_eq(method->path, "/covey.internal.v1.Admin/GetSql");
+}
+
+/* These change no replicated state, so they are not declared as writes. */
+static bool changes_member(const struct method *method)
+{
+    return str_prefix(method->path, "/covey.internal.v1.Admin/Shutdown") ||
+           str_eq(method->path, "/covey.internal.v1.Recovery/Rescue");
+}
+
+static bool is_refusal(int status)
+{
+    return status == STATUS_PERMISSION_DENIED || status == STATUS_UNAUTHENTICATED;
+}
+
+static bool wants(const struct method *method, int status)
+{
+    if (!audit__is_on() || str_eq(method->service, "covey.internal.v1.Bunches")) {
+        return false; /* the calls in a batch are observed one by one */
+    }
+    return is_refusal(status) ||
+           (method->access != RPC_ACCESS_MEMBER && (method->write || reads_data(method) || changes_member(method)));
+}
+
+static bool wants_response(const struct method *method)
+{
+    return method->output == &covey__v1__operation__descriptor || method->reply == RPC_REPLY_AUTO;
+}
+
+static const char *public_text(const ProtobufCMessage *request, const char *name)
+{
+    const struct message_info *info = registry_message(request->descriptor);
+    const ProtobufCFieldDescriptor *field = protobuf_c_message_descriptor_get_field_by_name(request->descriptor, name);
+    return field == NULL || info->fields[field - request->descriptor->fields].secret ? ""
+                                                                                     : codec_get_string(request, name);
+}
+
+/* The method's REST path with the request's fields. A creation names the new object. */
+static void add_object(struct buf *out, const struct method *method, const ProtobufCMessage *request)
+{
+    if (method->rule_count == 0) {
+        return;
+    }
+    const char *path = method->rules[0].path;
+    struct buf object = {0};
+    for (const char *at = path; *at != '\0';) {
+        const size_t length = strcspn(at, "{");
+        buf_add(&object, at, length);
+        at += length;
+        if (*at == '{') {
+            char field[FIELD_NAME_BYTES_MAX];
+            const size_t name_length = strcspn(at + 1, "}");
+            snprintf(field, sizeof field, "%.*s", (int)name_length, at + 1);
+            buf_puts(&object, public_text(request, field));
+            at += name_length + 2;
+        }
+    }
+    const char *name = public_text(request, "name");
+    if (*name != '\0' && strstr(path, "{name}") == NULL) {
+        buf_printf(&object, "/%s", name);
+    }
+    audit__add_text(out, "object", object.data);
+    buf_free(&object);
+}
+
+/* The elements of a repeated field of this type, or NULL. */
+static const void *const *repeated_field(const ProtobufCMessage *message, const char *name, ProtobufCType type,
+                                         size_t *count)
+{
+    const ProtobufCFieldDescriptor *field = protobuf_c_message_descriptor_get_field_by_name(message->descriptor, name);
+    *count = 0;
+    if (field == NULL || field->label != PROTOBUF_C_LABEL_REPEATED || field->type != type) {
+        return NULL;
+    }
+    *count = *(const size_t *)((const char *)message + field->quantifier_offset);
+    return *(const void *const *const *)((const char *)message + field->offset);
+}
+
+static const ProtobufCMessage *message_field(const ProtobufCMessage *message, const char *name)
+{
+    const ProtobufCFieldDescriptor *field = protobuf_c_message_descriptor_get_field_by_name(message->descriptor, name);
+    if (field == NULL || field->label == PROTOBUF_C_LABEL_REPEATED || field->type != PROTOBUF_C_TYPE_MESSAGE ||
+        (field->flags & PROTOBUF_C_FIELD_FLAG_ONEOF) != 0) {
+        return NULL;
+    }
+    return *(const ProtobufCMessage *const *)((const char *)message + field->offset);
+}
+
+/* Arguments often hold passwords, so only the program's name is kept. */
+static void add_detail(struct buf *out, const ProtobufCMessage *request)
+{
+    static const char *const names[] = {"action", "path", "restore", "new_name", "target"};
+    struct buf detail = {0};
+    size_t count = 0;
+    const void *const *command = repeated_field(request, "command", PROTOBUF_C_TYPE_STRING, &count);
+    if (count > 0) {
+        buf_printf(&detail, "program=%.*s", (int)strcspn(command[0], " \t\n"), (const char *)command[0]);
+    }
+    for (size_t i = 0; i < sizeof names / sizeof *names; i++) {
+        const char *value = public_text(request, names[i]);
+        if (*value != '\0') {
+            buf_printf(&detail, "%s%s=%s", detail.len > 0 ? " " : "", names[i], value);
+        }
+    }
+    audit__add_text(out, "detail", detail.data);
+    buf_free(&detail);
+}
+
+static void add_map_keys(struct buf *out, const ProtobufCMessage *message, const char *map, const char *prefix,
+                         size_t *total)
+{
+    size_t count = 0;
+    const void *const *entries = repeated_field(message, map, PROTOBUF_C_TYPE_MESSAGE, &count);
+    for (size_t i = 0; i < count; i++) {
+        const char *key = codec_get_string(entries[i], "key");
+        char name[KEY_BYTES_MAX];
+        /* Clients send these back unchanged with every update of an instance. */
+        if (*key == '\0' || str_prefix(key, "volatile.") || str_prefix(key, "image.") || ++*total > KEYS_MAX) {
+            continue;
+        }
+        snprintf(name, sizeof name, "%s%s", prefix, key);
+        buf_puts(out, *total == 1 ? ",\"keys\":[" : ",");
+        buf_json_string(out, name);
+    }
+}
+
+static void add_keys(struct buf *out, const ProtobufCMessage *request)
+{
+    const ProtobufCMessage *server_config = message_field(request, "config");
+    size_t total = 0;
+    if (server_config != NULL) {
+        add_map_keys(out, server_config, "fields", "", &total);
+    }
+    add_map_keys(out, request, "config", "", &total);
+    add_map_keys(out, request, "devices", "device:", &total);
+    if (total > KEYS_MAX) {
+        buf_printf(out, ",\"… and %zu more\"", total - KEYS_MAX);
+    }
+    buf_puts(out, total > 0 ? "]" : "");
+}
+
+static char *describe(const struct method *method, const ProtobufCMessage *request)
+{
+    struct buf out = {0};
+    const bool has_project = method->project_field_count > 0;
+    const char *project = codec_get_string(request, has_project ? method->project_fields[0] : "project");
+    if (*project == '\0' && str_eq(method->service, "covey.v1.Projects")) {
+        project = codec_get_string(request, "name");
+    }
+    audit__add_text(&out, "project", *project == '\0' && has_project ? "default" : project);
+    add_object(&out, method, request);
+    add_detail(&out, request);
+    add_keys(&out, request);
+    return buf_take(&out);
+}
+
+static const char *operation_of(const ProtobufCMessage *response)
+{
+    if (response != NULL && response->descriptor != &covey__v1__operation__descriptor) {
+        response = message_field(response, "operation");
+    }
+    return response != NULL ? codec_get_string(response, "id") : "";
+}
+
+static void report(const struct rpc_call *call, int status, const char *description, const ProtobufCMessage *response)
+{
+    const struct method *method = rpc_call_method(call);
+    const char *operation = operation_of(response);
+    char name[METHOD_BYTES_MAX], result[FIELD_NAME_BYTES_MAX];
+    snprintf(name, sizeof name, "%s/%s", strrchr(method->service, '.') + 1, method->name);
+    snprintf(result, sizeof result, "%s",
+             status == CALL_OPENED ? "opened"
+             : *operation != '\0'  ? "accepted"
+                                   : status_name((enum status)status));
+    for (char *letter = result; *letter != '\0'; letter++) {
+        *letter = (char)tolower((unsigned char)*letter);
+    }
+    const struct audit_event event = {
+        .caller = rpc_caller(call), .method = name, .result = result, .operation = operation};
+    /* Untrusted clients can also read public images as often as they like. */
+    audit__record(&event, description, status != STATUS_OK || !method->write);
+}
+
+void audit__observe_calls(void)
+{
+    static const struct call_observer observer = {
+        .wants = wants, .describe = describe, .report = report, .wants_response = wants_response};
+    call_observer_set(&observer);
+}
