@@ -92,7 +92,7 @@ const struct flag flag_table[] = {
     {"expanded", "expanded", 'e', NULL, "Include the keys and devices of profiles"},
     {"show-log", "show-log", 0, NULL, "Show the log of the instance's last start"},
     {"console-log", "show-log", 0, NULL, "Print the console log instead of attaching"},
-    {"console-type", "type", 't', "type", "Console type (only console is supported)"},
+    {"console-type", "type", 't', "type", "console, or vga for the screen of a virtual machine"},
     {"resources", "resources", 0, NULL, "Show the available resources"},
     {"placement", "placement", 0, NULL, "Explain why the instance was placed on its member"},
     {"bytes", "bytes", 0, NULL, "Show sizes in bytes"},

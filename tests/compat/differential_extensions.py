@@ -4,9 +4,9 @@ Every other extension of those servers must be announced. Delete a name here whe
 """
 NOT_ANNOUNCED = {
     "virtual machines": """
-        virtual-machines image_types vm_boot_priority console_vga_type gpu_mdev gpu_sriov pci_device_type
+        virtual-machines image_types gpu_mdev gpu_sriov
         disk_state_quota qemu_metrics agent_nic_config qemu_raw_conf vsock_api cpu_hotplug instance_generation_id
-        disk_io_cache amd_sev security_csm custom_volume_iso disk_io_bus disk_io_bus_virtio_blk agent_config_drive
+        amd_sev security_csm custom_volume_iso agent_config_drive
         disk_io_bus_cache_filesystem qemu_raw_qmp qemu_scriptlet instances_state_os_info instance_console_screenshot
         instance_debug_memory instance_smbios11 security_iommu network_io_bus disk_io_bus_usb
         shared_custom_block_volumes""",

@@ -2,6 +2,7 @@
  * the signal thread sends window sizes and signals over the control stream (rpc_send has one caller on each stream). Exit code: the command's. */
 #include "client/cli/commands/commands.h"
 #include "client/cli/commands/instance.h"
+#include "client/cli/commands/screen.h"
 #include "client/cli/core/call.h"
 #include "client/cli/core/remote.h"
 #include "client/cli/core/signals.h"
@@ -388,11 +389,15 @@ int run_console(struct cli *cli, struct error *err)
     struct covey_client *client;
     char *name;
     const char *type = cli_flag(cli, "console-type");
-    if (type && strcmp(type, "console") != 0)
-        return error_choice(err, "console", "Unknown output type \"%s\"", type);
+    if (type && strcmp(type, "console") != 0 && strcmp(type, "vga") != 0)
+        return error_choice(err, "console vga", "Unknown output type \"%s\"", type);
+    if (str_eq(type, "vga") && cli_switch(cli, "console-log"))
+        return error_set(err, STATUS_INVALID_ARGUMENT, "--show-log is only supported by the type console");
     int status = cli_resolve(cli, cli->argv[0], &client, &name, err);
     if (!status && cli_switch(cli, "console-log"))
         status = print_console(cli, client, name, err);
+    else if (!status && str_eq(type, "vga"))
+        status = cli_screen(cli, client, name, err);
     else if (!status)
         status = cli_console(cli, client, name, NULL, NULL, err);
     free(name);

@@ -45,7 +45,7 @@
 {"console", "", "[<remote>:]<instance>", 1, 1, "force,console-log,console-type",
  "Attach to the console of an instance", run_console,
  .description = "Press Ctrl+a and then q to detach. With --force, an existing console session is taken over.",
- .examples = "covey console web --show-log"},
+ .examples = "covey console web --show-log\ncovey console v1 --type=vga"},
 {"file", "", "", 0, 0, "",
  "Manage files in instances", NULL},
 {"file push", "", "<path>... [<remote>:]<instance>/<path>", 2, -1, "recursive,create-dirs,file-uid,file-gid,file-mode",

@@ -34,7 +34,8 @@ int console__handle(struct rpc_call *call, const Covey__Internal__V1__ConsoleReq
         request.secrets[i]->value = in->secrets[i]->value;
     }
     char *key = instances__key(in->spec->project, in->spec->name);
-    int status = exec__begin(ud, call, &request, key, in->force, response, err);
+    int status = exec__begin(ud, call, &request, key, (in->force ? EXEC_FORCE : 0) | (in->screen ? EXEC_SCREEN : 0),
+                             response, err);
     free(key);
     return status;
 }
@@ -46,7 +47,8 @@ static struct exec_session *claim_or_find(struct exec_session *session)
     struct exec_session *found = NULL;
     pthread_mutex_lock(&host->execs->lock);
     for (struct exec_session *one = host->execs->sessions; one && !found; one = one->next) {
-        if (one == session || !one->attached || !str_eq(one->console, session->console)) {
+        if (one == session || !one->attached || one->screen != session->screen ||
+            !str_eq(one->console, session->console)) {
             continue;
         }
         pthread_mutex_lock(&one->lock);

@@ -29,6 +29,8 @@ void exec__unref(struct exec_session *s)
         free(s->streams[i].secret);
     buf_free(&s->in);
     close(s->event_fd);
+    if (s->closed_fd >= 0)
+        close(s->closed_fd);
     pthread_cond_destroy(&s->changed);
     pthread_mutex_destroy(&s->lock);
     free(s->operation);
@@ -135,41 +137,54 @@ static int check_state(struct host *host, const Covey__Internal__V1__ExecRequest
     return STATUS_OK;
 }
 
-static struct exec_session *session_new(struct host *host, const Covey__Internal__V1__ExecRequest *request, const char *console, struct error *err)
+struct exec_session *exec__new(struct host *host, const char *operation, struct error *err)
 {
-    char *key = instances__key(request->spec->project, request->spec->name);
-    const struct runtime *runtime = instances__runtime(host, key);
-    char *line = helper_line(host, runtime, request, key, console != NULL);
-    free(key);
     int event_fd = eventfd(0, EFD_CLOEXEC | EFD_NONBLOCK);
-    if (!line || event_fd < 0) {
-        if (line)
-            error_errno(err, errno, "Failed to prepare the session");
-        else
-            error_set(err, STATUS_INVALID_ARGUMENT, "Command or environment is not UTF-8");
-        if (event_fd >= 0)
-            close(event_fd);
-        free(line);
+    if (event_fd < 0) {
+        error_errno(err, errno, "Failed to prepare the session");
         return NULL;
     }
     struct exec_session *s = xcalloc(1, sizeof(*s));
     s->host = host;
-    s->runtime = runtime;
-    s->operation = xstrdup(request->operation);
-    s->logs = logs__folder(host, request->spec);
-    s->line = line;
-    s->console = console ? xstrdup(console) : NULL;
-    s->interactive = request->interactive;
-    s->wait = request->wait_for_streams;
-    s->record = request->record_output && !request->wait_for_streams;
+    s->operation = xstrdup(operation);
     s->event_fd = event_fd;
-    atomic_init(&s->refs, 2); /* table, thread */
+    s->closed_fd = -1;
+    atomic_init(&s->refs, 1);
     pthread_mutex_init(&s->lock, NULL);
     pthread_condattr_t attr;
     pthread_condattr_init(&attr);
     pthread_condattr_setclock(&attr, CLOCK_MONOTONIC);
     pthread_cond_init(&s->changed, &attr);
     pthread_condattr_destroy(&attr);
+    return s;
+}
+
+static struct exec_session *session_new(struct host *host, const Covey__Internal__V1__ExecRequest *request, const char *console, unsigned options,
+                                        struct error *err)
+{
+    struct exec_session *s = exec__new(host, request->operation, err);
+    if (!s)
+        return NULL;
+    char *key = instances__key(request->spec->project, request->spec->name);
+    s->runtime = instances__runtime(host, key);
+    s->line = helper_line(host, s->runtime, request, key, console != NULL);
+    free(key);
+    s->force = options & EXEC_FORCE;
+    s->screen = options & EXEC_SCREEN;
+    if (!s->line || (s->screen && (s->closed_fd = eventfd(0, EFD_CLOEXEC)) < 0)) {
+        if (s->line)
+            error_errno(err, errno, "Failed to prepare the session");
+        else
+            error_set(err, STATUS_INVALID_ARGUMENT, "Command or environment is not UTF-8");
+        exec__unref(s);
+        return NULL;
+    }
+    s->logs = logs__folder(host, request->spec);
+    s->console = console ? xstrdup(console) : NULL;
+    s->interactive = request->interactive;
+    s->wait = request->wait_for_streams;
+    s->record = request->record_output && !request->wait_for_streams;
+    atomic_store(&s->refs, 2); /* table, thread */
     for (size_t i = 0; i < request->n_secrets; i++)
         for (int k = 0; k < EXEC_STREAMS; k++)
             if (str_eq(request->secrets[i]->key, stream_names[k]) && !s->streams[k].secret && !(s->interactive && (k == EXEC_STDOUT || k == EXEC_STDERR)))
@@ -181,6 +196,8 @@ static struct exec_session *session_new(struct host *host, const Covey__Internal
 
 static bool streams_ready(const struct exec_session *s)
 {
+    if (s->screen)
+        return s->streams[EXEC_CONTROL].link;
     if (s->interactive)
         return s->streams[EXEC_STDIN].link && s->streams[EXEC_CONTROL].link;
     return s->streams[EXEC_STDIN].link && s->streams[EXEC_STDOUT].link && s->streams[EXEC_STDERR].link;
@@ -214,6 +231,8 @@ static void answer(struct rpc_call *call, int64_t result, const char *error)
 
 static void session_finish(struct exec_session *s)
 {
+    if (s->screen)
+        screen__close(s);
     stream__finish_all(s);
     pthread_mutex_lock(&s->lock);
     s->finished = true;
@@ -244,7 +263,7 @@ static void session_run(struct host *host, void *arg)
     if (!rc && s->console)
         rc = console__claim(s, &err);
     if (!rc)
-        rc = exec__run(s, &err);
+        rc = s->screen ? screen__run(s, &err) : exec__run(s, &err);
     if (rc) {
         pthread_mutex_lock(&s->lock);
         s->result = -1;
@@ -334,10 +353,10 @@ static bool cancelled_early(struct host *host, const char *operation)
 
 int exec__handle(struct rpc_call *call, const Covey__Internal__V1__ExecRequest *request, Covey__Internal__V1__ExecResponse **response, struct error *err, void *ud)
 {
-    return exec__begin(ud, call, request, NULL, false, response, err);
+    return exec__begin(ud, call, request, NULL, 0, response, err);
 }
 
-int exec__begin(struct host *host, struct rpc_call *call, const Covey__Internal__V1__ExecRequest *request, const char *console, bool force,
+int exec__begin(struct host *host, struct rpc_call *call, const Covey__Internal__V1__ExecRequest *request, const char *console, unsigned options,
                 Covey__Internal__V1__ExecResponse **response, struct error *err)
 {
     struct exec_session *s = exec__find(host, request->operation);
@@ -352,10 +371,9 @@ int exec__begin(struct host *host, struct rpc_call *call, const Covey__Internal_
         *err = state;
         return err->code;
     }
-    struct exec_session *mine = session_new(host, request, console, err);
+    struct exec_session *mine = session_new(host, request, console, options, err);
     if (!mine)
         return err->code;
-    mine->force = force;
     snprintf(mine->error, sizeof(mine->error), "%s", state.text); /* clients hear it when their streams are there */
     int rc = STATUS_OK;
     struct exec_session *old;

@@ -37,6 +37,8 @@ struct exec_waiter {
     struct rpc_call *call;
 };
 
+enum screen_state { SCREEN_WAITING, SCREEN_OPEN, SCREEN_CLOSED };
+
 struct exec_session {
     struct exec_session *next; /* host->execs->sessions; host->execs->lock */
     atomic_int refs;           /* table, thread, links */
@@ -47,7 +49,9 @@ struct exec_session {
     bool interactive, wait, record;
     char *console;        /* the key of the instance whose console it is; NULL: a command */
     bool force, attached; /* it may take the console from another session; it has it. host->execs->lock */
+    bool screen;          /* it shows the screen of `console` (screen.c) */
     int event_fd;
+    int closed_fd;        /* of a screen: readable once it is closed; otherwise -1 */
     pthread_mutex_t lock; /* everything below */
     pthread_cond_t changed;
     struct exec_stream streams[EXEC_STREAMS];
@@ -57,6 +61,8 @@ struct exec_session {
     int signals[16];        /* waiting to be delivered; more at a time are dropped */
     unsigned signal_count;
     int width, height;      /* of a resize to do; 0: none */
+    enum screen_state screen_state;
+    unsigned channels;      /* that a screen has open */
     bool kill, cancelled;
     bool finished;
     int64_t finished_ms;
@@ -73,11 +79,24 @@ struct exec_table {
     const struct migration_lookup *migrations; /* constant */
 };
 
+enum exec_option { EXEC_FORCE = 1 << 0, EXEC_SCREEN = 1 << 1 };
+
+/* Returns a session without streams and with one reference, or NULL. */
+struct exec_session *exec__new(struct host *host, const char *operation, struct error *err);
 /* A session of this request, or the one that there is for its operation already: the call waits for its end. console NULL: a command. */
-int exec__begin(struct host *host, struct rpc_call *call, const Covey__Internal__V1__ExecRequest *request, const char *console, bool force,
+int exec__begin(struct host *host, struct rpc_call *call, const Covey__Internal__V1__ExecRequest *request, const char *console, unsigned options,
                 Covey__Internal__V1__ExecResponse **response, struct error *err);
 /* Before a console's session runs: lets go of who has the console, or refuses. Blocks, bounded. */
 int console__claim(struct exec_session *session, struct error *err);
+
+/* Shows the screen until the client leaves or the machine stops. */
+int screen__run(struct exec_session *screen, struct error *err);
+/* Ends the channels of a screen, also if it never ran. */
+void screen__close(struct exec_session *screen);
+/* Returns the session for a new channel, or NULL if the screen is closed or has too many. Once its stream is attached,
+ * call screen__start_channel(), which takes one reference of each. Neither blocks. */
+struct exec_session *screen__new_channel(struct exec_session *screen);
+void screen__start_channel(struct exec_session *screen, struct exec_session *session);
 
 /* One command of the control stream: a new window size (both > 0) or a signal (> 0). */
 struct exec_control {

@@ -48,7 +48,7 @@ static void refuse(struct exec_link *link, enum status code, const char *text)
 }
 
 /* Gives the link to the session's stream with this secret, once, or refuses it. Takes the session's reference. */
-static void attach_to(struct exec_link *link, struct exec_session *session, const char *secret)
+static void attach_stream(struct exec_link *link, struct exec_session *session, const char *secret)
 {
     int stream = -1;
     pthread_mutex_lock(&session->lock);
@@ -75,6 +75,26 @@ static void attach_to(struct exec_link *link, struct exec_session *session, cons
     exec__unref(session);
     refuse(link, STATUS_PERMISSION_DENIED, "not authorized");
     link_unref(link);
+}
+
+/* The same, but each connection to the data stream of a screen gets a session of its own. */
+static void attach_to(struct exec_link *link, struct exec_session *session, const char *secret)
+{
+    const char *data_secret = session->streams[EXEC_STDIN].secret; /* constant */
+    if (!session->screen || !data_secret || str_empty(secret) || !secret_equal(data_secret, secret)) {
+        attach_stream(link, session, secret);
+        return;
+    }
+    struct exec_session *channel = screen__new_channel(session);
+    if (!channel) {
+        exec__unref(session);
+        refuse(link, STATUS_RESOURCE_EXHAUSTED, "The screen's session has ended, or has too many channels");
+        link_unref(link);
+        return;
+    }
+    atomic_fetch_add(&channel->refs, 1);
+    attach_stream(link, channel, secret);
+    screen__start_channel(session, channel);
 }
 
 /* ---- streams of migrations: the link carries them ---- */

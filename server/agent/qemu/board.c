@@ -6,7 +6,7 @@
 #include <stdlib.h>
 #include <string.h>
 
-enum { MIB = 1 << 20, FUNCTIONS_PER_SLOT = 8 };
+enum { MIB = 1 << 20, FUNCTIONS_PER_SLOT = 8, GPU_PORT = 3 };
 
 /* `options` is "KEY=VALUE" pairs, separated by semicolons. */
 static void __attribute__((format(printf, 3, 4))) add(json_t *sections, const char *header, const char *options, ...)
@@ -58,9 +58,9 @@ static void add_ports(json_t *sections)
 {
     for (int i = 0; i < QEMU_PORT_COUNT; i++) {
         char *header = xasprintf("device \"port%d\"", i);
-        /* The I/O space has room for only about ten bridges. Virtio devices on PCIe need none. */
-        add(sections, header, "driver=pcie-root-port;bus=pcie.0;addr=%x.%d;chassis=%d;io-reserve=0%s",
-            1 + i / FUNCTIONS_PER_SLOT, i % FUNCTIONS_PER_SLOT, i,
+        /* The I/O space has room for only about ten bridges. Virtio devices on PCIe need none, but VGA modes do. */
+        add(sections, header, "driver=pcie-root-port;bus=pcie.0;addr=%x.%d;chassis=%d%s%s", 1 + i / FUNCTIONS_PER_SLOT,
+            i % FUNCTIONS_PER_SLOT, i, i == GPU_PORT ? "" : ";io-reserve=0",
             i % FUNCTIONS_PER_SLOT == 0 ? ";multifunction=on" : "");
         free(header);
     }
@@ -93,7 +93,8 @@ static void add_devices(json_t *sections, const struct board *board)
     add(sections, "fsdev \"qemu_config\"", "fsdriver=local;security_model=none;readonly=on;path=/" QEMU_CONFIG_SHARE);
     add(sections, "device \"dev-qemu_config-drive-9p\"",
         "driver=virtio-9p-pci;bus=port2;addr=0.0;fsdev=qemu_config;mount_tag=config");
-    add(sections, "device \"qemu_gpu\"", "driver=%s;bus=port3;addr=0.0", board->has_virtio_vga ? "virtio-vga" : "VGA");
+    add(sections, "device \"qemu_gpu\"", "driver=%s;bus=port%d;addr=0.0", board->has_virtio_vga ? "virtio-vga" : "VGA",
+        GPU_PORT);
     if (board->has_spice) { /* without a listener: clients are added through QMP */
         add(sections, "spice", "port=0;disable-ticketing=on");
     }

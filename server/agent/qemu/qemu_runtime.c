@@ -3,6 +3,7 @@
 
 #include "machine.h"
 #include "proto/core/program.h"
+#include "screen.h"
 #include "server/agent/system/tools.h"
 #include "server/helpers/machine/cgroups.h"
 #include <errno.h>
@@ -67,5 +68,6 @@ const struct runtime runtime_qemu = {
     .set_limits = machine__set_limits,
     .describe_exec = describe_exec,
     .spawn_exec = spawn_exec,
+    .connect_screen = machine_screen__connect,
     .open_root = open_root,
 };

@@ -1,5 +1,6 @@
-/* The console of a container. An operation attaches to it, with streams that clients open as they do for a command. The
- * member that holds the instance serves and clears the log (ROUTE_HOLDER). */
+/* The console of an instance, and the screen of a virtual machine. An operation attaches to it, with streams that
+ * clients open as they do for a command. The member that holds the instance serves and clears the log
+ * (ROUTE_HOLDER). */
 #include "holder.h"
 #include "server/cluster/agents.h"
 #include "server/services/instances/handlers.h"
@@ -34,7 +35,8 @@ static int console_run(struct op *op, struct error *err)
     request->spec = spec;
     request->operation = (char *)op_uuid(op);
     session_follow(op, instance->member);
-    instance_event("instance-console", instance, op_requestor(op), "{\"type\":\"console\"}");
+    instance_event("instance-console", instance, op_requestor(op),
+                   request->screen ? "{\"type\":\"vga\"}" : "{\"type\":\"console\"}");
     int status = agent_console(to_agent(instance->member, op_arena(op), -1), request, &answer, err);
     if (op_cancelled(op)) {
         return error_set(err, STATUS_CANCELLED, "The console was cancelled");
@@ -56,11 +58,8 @@ static const struct op_kind console_kind = {.type = KIND_CONSOLE,
 
 static int check_request(const Covey__V1__ConsoleInstanceRequest *request, struct error *err)
 {
-    if (str_eq(request->type, "vga")) {
-        return error_set(err, STATUS_INVALID_ARGUMENT, "VGA console is only supported by virtual machines");
-    }
-    if (!str_empty(request->type) && !str_eq(request->type, "console")) {
-        return error_choice(err, "console", "Unknown console type \"%.100s\"", request->type);
+    if (!str_empty(request->type) && !str_eq(request->type, "console") && !str_eq(request->type, "vga")) {
+        return error_choice(err, "console vga", "Unknown console type \"%.100s\"", request->type);
     }
     bool fits =
         request->width >= 0 && request->height >= 0 && request->width <= UINT16_MAX && request->height <= UINT16_MAX;
@@ -80,6 +79,10 @@ int console_instance(struct rpc_call *call, const Covey__V1__ConsoleInstanceRequ
         instance_find(project, request->name, arena, &instance, &spec, err) != STATUS_OK ||
         instance_reachable(instance, err) != STATUS_OK) {
         return (int)err->code;
+    }
+    stored.screen = str_eq(request->type, "vga");
+    if (stored.screen && instance->type != INSTANCE_TYPE_MACHINE) {
+        return error_set(err, STATUS_INVALID_ARGUMENT, "VGA console is only supported by virtual machines");
     }
     int checks = session_check_running(instance, spec, arena, err);
     session_secrets(&secrets, true, arena);
