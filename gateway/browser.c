@@ -8,7 +8,7 @@
 /* xterm.js sets inline styles. Scripts, connections and everything else are limited to the page's own origin. */
 static const struct param page_headers[] = {
     {"Content-Security-Policy", "default-src 'none'; script-src 'self'; style-src 'self' 'unsafe-inline'; "
-                                "img-src 'self'; connect-src 'self'; base-uri 'none'; form-action 'none'; "
+                                "img-src 'self' data:; connect-src 'self'; base-uri 'none'; form-action 'none'; "
                                 "frame-ancestors 'none'"},
     {"X-Content-Type-Options", "nosniff"},
     {"Referrer-Policy", "no-referrer"},

@@ -219,6 +219,8 @@ static enum MHD_Result upgrade(struct request *r, struct websocket *ws)
     char *accept = accept_value(r);
     bool ok = MHD_add_response_header(response, "Upgrade", "websocket") == MHD_YES &&
               MHD_add_response_header(response, "Sec-WebSocket-Accept", accept) == MHD_YES;
+    if (has_token(request_header(r, "Sec-WebSocket-Protocol"), "binary")) /* SPICE clients in browsers insist on it */
+        ok = ok && MHD_add_response_header(response, "Sec-WebSocket-Protocol", "binary") == MHD_YES;
     free(accept);
     enum MHD_Result rc = ok ? MHD_queue_response(r->connection, MHD_HTTP_SWITCHING_PROTOCOLS, response) : MHD_NO;
     MHD_destroy_response(response);

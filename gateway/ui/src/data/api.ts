@@ -33,8 +33,12 @@ export function apiUrl(path: string, query: Query = {}): string {
   return `/1.0${path}${text ? "?" + text : ""}`;
 }
 
+export function socketUrl(url: string): string {
+  return location.origin.replace(/^http/, "ws") + url;
+}
+
 export function openSocket(url: string): WebSocket {
-  const socket = new WebSocket(location.origin.replace(/^http/, "ws") + url);
+  const socket = new WebSocket(socketUrl(url));
   socket.binaryType = "arraybuffer";
   return socket;
 }

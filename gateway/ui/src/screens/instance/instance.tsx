@@ -19,10 +19,11 @@ import type { Instance, Placement, Profile } from "../../data/types";
 import { addressesOf, useUsage } from "../../data/usage";
 import { Files } from "./files";
 import { PowerActions } from "./power";
+import { MachineScreen } from "./screen";
 import { Console, Shell } from "./terminal";
 
-const TABS = ["Overview", "Terminal", "Console", "Files", "Snapshots", "Configuration"];
-const NEEDS_MEMBER = ["terminal", "console", "files"];
+const TABS = ["Overview", "Terminal", "Console", "Screen", "Files", "Snapshots", "Configuration"];
+const NEEDS_MEMBER = ["terminal", "console", "screen", "files"];
 const MIB = 1 << 20;
 
 function UsageCard(props: {
@@ -130,6 +131,8 @@ function TabContent({ instance, tab }: { instance: Instance; tab: string }): JSX
       return <Shell instance={instance} />;
     case "console":
       return <Console instance={instance} />;
+    case "screen":
+      return <MachineScreen instance={instance} />;
     case "files":
       return <Files instance={instance} />;
     case "snapshots":
@@ -171,7 +174,7 @@ export function InstanceScreen({ project, name, tab }: { project: string; name: 
       }
     >
       {offline && <Notice>Its member {instance.location} is offline, so the state of this instance is unknown.</Notice>}
-      <Tabs base={["instances", project, name]} names={TABS} current={tab} />
+      <Tabs base={["instances", project, name]} names={TABS.filter((one) => one !== "Screen" || instance.type === "virtual-machine")} current={tab} />
       <TabContent key={instanceKey(instance)} instance={instance} tab={tab} />
     </Page>
   );
