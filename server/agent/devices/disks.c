@@ -5,8 +5,10 @@
 #include "server/agent/storage/links.h"
 #include "server/agent/storage/volume_access.h"
 #include "server/agent/storage/volume_ids.h"
+#include "server/agent/storage/volumes.h"
 #include "server/agent/system/helper.h"
 #include "server/model/device_rules.h"
+#include "server/model/instance_type.h"
 #include <errno.h>
 #include <limits.h>
 #include <linux/mount.h>
@@ -87,6 +89,18 @@ int devices__disk_grown(struct host *host, const char *volume, struct error *err
         free(key);
     }
     arena_clear(&arena);
+    return status;
+}
+
+int devices__root_grown(struct host *host, const InstanceSpec *spec, struct error *err)
+{
+    char *volume = NULL;
+    if (!instance_type_is_machine(spec->type)) {
+        return STATUS_OK;
+    }
+    const int status =
+        volumes__root(host, spec, &volume, err) == STATUS_OK ? devices__disk_grown(host, volume, err) : (int)err->code;
+    free(volume);
     return status;
 }
 

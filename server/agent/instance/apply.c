@@ -135,6 +135,8 @@ int instances__apply(struct host *host, const InstanceSpec *spec, bool running_o
         return err->code;
     if (!runs)
         return STATUS_OK;
+    if (!running_only && devices__root_grown(host, spec, err))
+        return err->code;
     /* Changes on this member wait for the sweep, so the sweep must not wait for a busy container without need. */
     if (running_only && has_limits(host, spec))
         return kernel_modules_need(config__get(spec, "linux.kernel_modules"), true, err);
