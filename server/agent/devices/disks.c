@@ -95,7 +95,7 @@ int devices__disk_grown(struct host *host, const char *volume, struct error *err
 int devices__root_grown(struct host *host, const InstanceSpec *spec, struct error *err)
 {
     char *volume = NULL;
-    if (!instance_type_is_machine(spec->type)) {
+    if (!instance_type_is_machine(spec->type) || volumes__root_size(spec) == 0) { /* no size, or an unchanged root */
         return STATUS_OK;
     }
     const int status =

@@ -50,6 +50,18 @@ static int add_root(const struct device_view *view, json_t *part, struct error *
     return STATUS_OK;
 }
 
+/* Returns the name of the device that already has this source, or NULL. */
+static const char *find_twin(const struct device_view *view, const char *source)
+{
+    for (size_t i = 0; i < json_array_size(view->parts); i++) {
+        const json_t *other = json_array_get(view->parts, i);
+        if (str_eq(part_text(other, "source"), source)) {
+            return part_text(other, "device");
+        }
+    }
+    return NULL;
+}
+
 static int add_volume(const struct device_view *view, const struct device *device, json_t *part, struct error *err)
 {
     if (disks__use_volume(view, device, note_volume, part, err) != STATUS_OK) {
@@ -58,7 +70,12 @@ static int add_volume(const struct device_view *view, const struct device *devic
     const bool iso = disks__volume(view, device)->volume->iso;
     const bool exclusive = !iso && json_object_get(part, "source") != NULL;
     const char *user = exclusive ? disks__find_user(view, part_text(part, "source")) : NULL;
+    const char *twin = exclusive ? find_twin(view, part_text(part, "source")) : NULL;
     json_object_set_new(part, "cdrom", json_boolean(iso));
+    if (twin != NULL) {
+        return error_set(err, STATUS_INVALID_ARGUMENT, "Devices \"%s\" and \"%s\" have the same block volume", twin,
+                         device->name);
+    }
     if (user != NULL) {
         return error_set(err, STATUS_FAILED_PRECONDITION,
                          "Failed to start device \"%s\": Block volume \"%s\" is in use by instance \"%s\"",
