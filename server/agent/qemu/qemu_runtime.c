@@ -1,6 +1,7 @@
 /* Implements struct runtime with QEMU and its supervisor, covey-machine. */
 #include "qemu_runtime.h"
 
+#include "hardware.h"
 #include "machine.h"
 #include "proto/core/program.h"
 #include "screen.h"
@@ -8,6 +9,11 @@
 #include "server/helpers/machine/cgroups.h"
 #include <errno.h>
 #include <stdlib.h>
+
+static void clean(const struct host *host)
+{
+    hardware__register();
+}
 
 /* A machine's disk has no owners to shift. */
 static int prepare_root(struct host *host, const InstanceSpec *spec, char **progress, struct error *err)
@@ -42,11 +48,10 @@ static int open_root(int64_t pid)
     return -1;
 }
 
-static const struct runtime_device devices[] = {{NULL, NULL}};
-
 const struct runtime runtime_qemu = {
     .type = "virtual-machine",
-    .devices = devices,
+    .devices = hardware_devices,
+    .clean = clean,
     .version = machine__version,
     .validate = machine__validate,
     .prepare_root = prepare_root,

@@ -1,4 +1,5 @@
 /* Starts a machine: describes it, lets covey-machine start QEMU paused, adds its CPUs and devices, and resumes it. */
+#include "hardware.h"
 #include "machine.h"
 #include "proto/core/passing.h"
 #include "server/agent/devices/devices.h"
@@ -178,7 +179,8 @@ static int fill_plan(struct runtime_start *start, struct qemu_plan *plan, struct
     }
     qemu__add_option(plan, qemu, NULL);
     add_basics(start, plan);
-    if (add_board(start, plan, err) != STATUS_OK || machine_apparmor__load(start, plan, err) != STATUS_OK) {
+    if (add_board(start, plan, err) != STATUS_OK || machine_apparmor__load(start, plan, err) != STATUS_OK ||
+        hardware__configure(start, plan, err) != STATUS_OK) {
         return (int)err->code;
     }
     return add_raw_arguments(start, plan, err);
@@ -233,8 +235,8 @@ static int complete_and_run(struct runtime_start *start, struct error *err)
     json_t *limits = machine__describe_limits(host, start->view->spec, err);
     const int status = limits != NULL ? machine__add_cpus(host, key, limits, err) : (int)err->code;
     json_decref(limits);
-    if (status != STATUS_OK) {
-        return status;
+    if (status != STATUS_OK || hardware__plug(host, key, err) != STATUS_OK) {
+        return (int)err->code;
     }
     crash_point("start:machine-paused");
     if (qemu__qmp(host, key, "system_reset", NULL, -1, NULL, err) != STATUS_OK) {
