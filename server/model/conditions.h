@@ -53,9 +53,9 @@ enum warning_kind {
     WARNING_FAILOVER_ADDRESS = 46,
     WARNING_BACKEND = 47, /* of a load balancer, or the target of a forward */
     WARNING_SHUTDOWN_EVACUATION = 48,
-    WARNING_OIDC_PROVIDER = 51,
     WARNING_AUDIT = 49,
     WARNING_ACME = 50,
+    WARNING_OIDC_PROVIDER = 51,
     WARNING_KIND_END
 };
 enum warning_severity { WARNING_LOW, WARNING_MODERATE, WARNING_HIGH };
