@@ -1,5 +1,5 @@
-/* Serves the guest socket, which containers see as /dev/lxd/sock. Responses are plain text or JSON without envelopes,
- * for any HTTP method. The daemon (covey.internal.v1.Guests) identifies the container once per connection and provides
+/* Serves the guest socket, which instances see as /dev/lxd/sock. Responses are plain text or JSON without envelopes,
+ * for any HTTP method. The daemon (covey.internal.v1.Guests) identifies the instance once per connection and provides
  * its data for each request. Nothing here blocks. */
 #include "covey/internal/v1/guest.pb-c.h"
 #include "request.h"
@@ -38,7 +38,9 @@ static void answer_api(struct request *r, const Covey__Internal__V1__Guest *gues
 {
     buf_puts(&r->out, "{\"state\":");
     buf_json_string(&r->out, guest->state);
-    buf_puts(&r->out, ",\"api_version\":\"1.0\",\"instance_type\":\"container\",\"location\":");
+    buf_puts(&r->out, ",\"api_version\":\"1.0\",\"instance_type\":");
+    buf_json_string(&r->out, str_empty(guest->type) ? "container" : guest->type);
+    buf_puts(&r->out, ",\"location\":");
     buf_json_string(&r->out, guest->location);
     buf_puts(&r->out, "}\n");
     r->http = 200;
@@ -157,6 +159,7 @@ static enum MHD_Result ask_who(struct request *r)
     Covey__Internal__V1__FindGuestRequest message = COVEY__INTERNAL__V1__FIND_GUEST_REQUEST__INIT;
     message.pid_namespace = r->peer->source;
     message.uid = r->peer->uid;
+    message.host_pid = r->peer->host_pid;
     return call_daemon(r, "FindGuest", &message.base, on_found);
 }
 

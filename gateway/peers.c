@@ -106,6 +106,10 @@ static void local_peer(struct peer *peer, struct MHD_Connection *connection)
     if (peer->kind == PEER_GUEST) {
         peer->uid = cred.uid;
         peer->source = known && cred.pid > 0 ? guest_namespace(cred.pid) : 0;
+        if (known && peer->source == 0 && cred.uid == 0) { /* each machine has its own limit of connections */
+            peer->host_pid = cred.pid;
+            peer->source = (uint64_t)cred.pid << 32; /* the inode of a namespace has 32 bits */
+        }
         snprintf(peer->address, sizeof(peer->address), "@devlxd");
         return;
     }

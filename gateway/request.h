@@ -27,6 +27,7 @@ struct peer { /* one per connection */
     char fingerprint[FINGERPRINT_SIZE];
     char *cert_base64; /* DER; NULL = none given */
     uint32_t uid;      /* of a guest, as the host sees it */
+    int32_t host_pid;  /* of a guest that is not in a container, such as a virtual machine's supervisor; otherwise 0 */
     char *guest_project, *guest_name; /* its container, when the daemon has said so (guest.c) */
     /* TLS: a response header that waits for its body, so that both leave in one record; records.c */
     int fd;

@@ -4,6 +4,7 @@
 #include "server/helpers/common/own_groups.h"
 
 // NOLINTBEGIN(bugprone-suspicious-include): the parsers are private
+#include "server/helpers/common/interfaces.c"
 #include "server/helpers/instance/container/check_config.c"
 #include "server/helpers/instance/container/mount_points.c"
 #include "server/helpers/instance/container/state.c"

@@ -139,12 +139,31 @@ static int begin(struct run *run, struct error *err)
 
 /* ---- the loop ---- */
 
+static void send_to_helper(struct run *run, const char *text)
+{
+    if (!run->returned && run->control >= 0 && send_all(run->control, text, time_mono_ms() + LOOP_MS) < 0)
+        log_debug("exec.signal", "operation=%s text=\"helper is gone\"", run->s->operation);
+}
+
 static void signal_command(struct run *run, int signo)
 {
     char text[32];
     snprintf(text, sizeof(text), "{\"signal\":%d}\n", signo);
-    if (!run->returned && run->control >= 0 && send_all(run->control, text, time_mono_ms() + LOOP_MS) < 0)
-        log_debug("exec.signal", "operation=%s text=\"helper is gone\"", run->s->operation);
+    send_to_helper(run, text);
+}
+
+/* A program on a terminal of its own gets SIGWINCH from the kernel. The terminal of a virtual machine's command is in the
+ * guest, and the daemon has only a socket. */
+static void resize_terminal(struct run *run, const struct winsize *size)
+{
+    char text[48];
+    const bool resized = ioctl(run->master, TIOCSWINSZ, size) == 0;
+    if (resized && run->s->console) {
+        signal_command(run, SIGWINCH);
+    } else if (!resized && !run->s->console) {
+        snprintf(text, sizeof(text), "{\"width\":%u,\"height\":%u}\n", size->ws_col, size->ws_row);
+        send_to_helper(run, text);
+    }
 }
 
 /* What the callbacks asked for. */
@@ -167,10 +186,8 @@ static void take_requests(struct run *run)
     bool lost = s->wait && (control->used ? control->lost || (s->console && main_out->lost) : main_out->lost);
     bool kill_it = (s->kill || s->cancelled || lost) && run->started && !run->killed;
     pthread_mutex_unlock(&s->lock);
-    if (run->master >= 0 && size.ws_col && ioctl(run->master, TIOCSWINSZ, &size) < 0)
-        log_debug("exec.resize", "operation=%s errno=%d", s->operation, errno);
-    else if (run->master >= 0 && size.ws_col && s->console)
-        signal_command(run, SIGWINCH); /* a program on a terminal of its own hears of it from the kernel */
+    if (run->master >= 0 && size.ws_col)
+        resize_terminal(run, &size);
     for (unsigned i = 0; i < count; i++)
         signal_command(run, signals[i]);
     if (kill_it) {

@@ -29,7 +29,7 @@ enum helper_state { HELPER_BUSY, HELPER_IDLE, HELPER_ENDED };
 
 struct file_helper {
     struct file_helper *next, *prev; /* while it is idle */
-    char *volume;
+    char *program, *volume;
     struct id_ranges ids;
     pid_t pid;
     int socket;
@@ -57,6 +57,7 @@ static void helper_free(struct file_helper *helper)
     }
     TEMP_FAILURE_RETRY(waitpid(helper->pid, NULL, 0)); /* this process never touches the container's file systems */
     id_ranges_free(&helper->ids);
+    free(helper->program);
     free(helper->volume);
     free(helper);
 }
@@ -98,11 +99,13 @@ static void release_helper(struct file_helper *helper, bool reusable)
     pthread_mutex_unlock(&helpers.lock);
 }
 
-static struct file_helper *take_idle_helper(const char *volume, const struct id_ranges *ids, int64_t deadline_ms)
+static struct file_helper *take_idle_helper(const struct file_command *command, const struct id_ranges *ids,
+                                            int64_t deadline_ms)
 {
     pthread_mutex_lock(&helpers.lock);
     struct file_helper *helper = helpers.idle;
-    while (helper != NULL && !(str_eq(helper->volume, volume) && id_ranges_equal(&helper->ids, ids))) {
+    while (helper != NULL && !(str_eq(helper->volume, command->volume) && str_eq(helper->program, command->program) &&
+                               id_ranges_equal(&helper->ids, ids))) {
         helper = helper->next;
     }
     if (helper != NULL) {
@@ -163,7 +166,7 @@ static int receive_answer(const struct file_helper *helper, bool *reusable, stru
 /* ---- starting ---- */
 
 /* Returns NULL on failure. */
-static struct file_helper *spawn_helper(struct host *host, int64_t deadline_ms, struct error *err)
+static struct file_helper *spawn_helper(struct host *host, const char *path, int64_t deadline_ms, struct error *err)
 {
     static const char *const env[] = {HOST_TOOLS_ENV, "LC_ALL=C.UTF-8", NULL};
     int ends[2];
@@ -171,7 +174,7 @@ static struct file_helper *spawn_helper(struct host *host, int64_t deadline_ms, 
         error_errno(err, errno, "Failed to create a socket for the file helper");
         return NULL;
     }
-    const char *const argv[] = {host_helper_path(host), "serve-files", NULL};
+    const char *const argv[] = {path, "serve-files", NULL};
     const int fds[] = {ends[1], PROGRAM_FD_NULL, PROGRAM_FD_INHERIT};
     const struct program program = {
         .argv = argv, .env = env, .fds = fds, .fd_count = 3, .close_other_fds = true, .isolated = true};
@@ -193,10 +196,10 @@ static struct file_helper *spawn_helper(struct host *host, int64_t deadline_ms, 
 }
 
 /* Returns a helper that has confined itself, or NULL. On success, takes the ranges from `ids`. */
-static struct file_helper *start_helper(struct host *host, const char *volume, struct id_ranges *ids,
+static struct file_helper *start_helper(struct host *host, const struct file_command *command, struct id_ranges *ids,
                                         int64_t deadline_ms, struct error *err)
 {
-    struct file_helper *helper = spawn_helper(host, deadline_ms, err);
+    struct file_helper *helper = spawn_helper(host, command->program, deadline_ms, err);
     if (helper == NULL) {
         return NULL;
     }
@@ -210,7 +213,8 @@ static struct file_helper *start_helper(struct host *host, const char *volume, s
         release_helper(helper, false);
         return NULL;
     }
-    helper->volume = xstrdup(volume);
+    helper->program = xstrdup(command->program);
+    helper->volume = xstrdup(command->volume);
     helper->ids = *ids;
     *ids = (struct id_ranges){0};
     return helper;
@@ -242,10 +246,10 @@ static int assign_command(struct host *host, const struct file_command *command,
         return (int)err->code;
     }
     int status = STATUS_OK;
-    *out = take_idle_helper(command->volume, &ids, deadline_ms);
+    *out = take_idle_helper(command, &ids, deadline_ms);
     /* Sending fails if the idle helper has been killed. */
     if (*out == NULL || send_command(*out, command, text, ERROR_IGNORED) != STATUS_OK) {
-        *out = start_helper(host, command->volume, &ids, deadline_ms, err);
+        *out = start_helper(host, command, &ids, deadline_ms, err);
         status = *out != NULL ? send_command(*out, command, text, err) : (int)err->code;
     }
     id_ranges_free(&ids);

@@ -11,6 +11,7 @@
 struct file_helper;
 
 struct file_command {
+    const char *program;   /* the helper's path */
     const char *volume;    /* the path of the container's root volume, which has its UID/GID map */
     const json_t *request; /* the command's name and arguments */
     int fds[FILE_FDS];     /* the helper gets copies; unused ones come last and are -1 */

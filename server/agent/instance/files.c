@@ -1,11 +1,12 @@
 /* See files.h. The helper does the work (server/helpers/instance/files); this file finds the container's root directory
- * and manages the pipes. */
+ * and manages the pipes. For a virtual machine, the helper passes the command on to the guest agent. */
 #include "files.h"
 
 #include "file_helpers.h"
 #include "instance.h"
 #include "server/agent/registry/registry.h"
 #include "server/agent/storage/volumes.h"
+#include "server/agent/system/helper.h"
 #include "server/agent/system/limits.h"
 #include "server/agent/system/worker.h"
 #include <errno.h>
@@ -23,6 +24,7 @@ struct host_file {
     struct host *host;
     const InstanceSpec *spec; /* borrowed */
     char *volume;
+    char *relay;           /* the helper program of a virtual machine, or NULL */
     struct instance *held; /* the stopped container that is being written to, or NULL */
     int root;              /* the root directory of a running container, or -1 */
     int64_t pid;           /* its init process */
@@ -61,7 +63,7 @@ static int open_running_root(struct host *host, const InstanceSpec *spec, int64_
     if (init < 0) {
         return -1;
     }
-    int root = runtime->open_root(*pid);
+    int root = runtime->open_root != NULL ? runtime->open_root(*pid) : -1;
     struct pollfd ended = {init, POLLIN, 0};
     if (root >= 0 && poll(&ended, 1, 0) != 0) {
         close(root);
@@ -87,6 +89,7 @@ static void file_free(struct host_file *file)
         instances__leave(file->host, file->held);
     }
     free(file->volume);
+    free(file->relay);
     free(file);
 }
 
@@ -101,13 +104,40 @@ static int find_root(struct host_file *file, struct error *err)
     return STATUS_OK;
 }
 
+/* The host never mounts a virtual machine's disk. */
+static int find_relay(struct host_file *file, const struct runtime *runtime, struct error *err)
+{
+    const int status = instances__status(file->host, file->spec, &file->pid);
+    if (!instances__alive(status)) {
+        return error_set(err, STATUS_FAILED_PRECONDITION,
+                         "Instance is not running: the files of a virtual machine are accessible only while it runs");
+    }
+    file->relay = runtime->find_file_relay(err);
+    if (file->relay == NULL || volumes__root(file->host, file->spec, &file->volume, err) != STATUS_OK) {
+        return (int)err->code;
+    }
+    char *key = instances__key(file->spec->project, file->spec->name), *directory = runtime_directory(file->host, key);
+    file->root = open(directory, O_PATH | O_DIRECTORY | O_CLOEXEC);
+    const int reason = errno;
+    free(directory);
+    free(key);
+    return file->root >= 0 ? STATUS_OK : error_errno(err, reason, "Failed to open the run-time directory");
+}
+
 /* With `holds`, keeps a stopped container from being moved or started until the transfer ends. */
 static int locate_files(struct host_file *file, bool holds, struct error *err)
 {
-    int status = instances__check_spec(file->spec, err);
-    if (status == STATUS_OK) {
-        status = find_root(file, err);
+    if (instances__check_spec(file->spec, err) != STATUS_OK) {
+        return (int)err->code;
     }
+    const struct runtime *runtime = runtime_find(file->host, file->spec->type, err);
+    if (runtime == NULL) {
+        return (int)err->code;
+    }
+    if (runtime->find_file_relay != NULL) {
+        return find_relay(file, runtime, err);
+    }
+    const int status = find_root(file, err);
     if (status != STATUS_OK || file->root >= 0 || !holds) {
         return status;
     }
@@ -196,6 +226,7 @@ static struct host_file *begin_command(struct host *host, const InstanceSpec *sp
                                        pipes.stream == STREAM_NONE ? HELPER_QUICK_MS_MAX : HELPER_TRANSFER_MS_MAX};
     const bool opened = locate_files(file, pipes.aside != ASIDE_NONE, err) == STATUS_OK &&
                         open_descriptors(file, pipes, command.fds, err) == STATUS_OK;
+    command.program = file->relay != NULL ? file->relay : host_helper_path(host);
     command.volume = file->volume;
     const int status = opened ? file_helper__begin(host, &command, &file->helper, err) : (int)err->code;
     for (size_t i = 0; i < FILE_FDS; i++) {

@@ -2,10 +2,14 @@
  * renders them. */
 #include "templates.h"
 
+#include "proto/core/passing.h"
 #include "proto/rpc/codec.h"
 #include "server/agent/registry/registry.h"
+#include "server/agent/storage/machine_volume.h"
 #include "server/agent/storage/volumes.h"
 #include "server/agent/system/helper.h"
+#include "server/helpers/machine/guest_commands.h"
+#include "server/model/instance_type.h"
 #include <errno.h>
 #include <fcntl.h>
 #include <stdlib.h>
@@ -13,8 +17,10 @@
 #include <sys/stat.h>
 #include <unistd.h>
 
-enum { DESCRIPTION_BYTES_MAX = 1 << 20 };
+enum { DESCRIPTION_BYTES_MAX = 1 << 20, PENDING_BYTES_MAX = 64 };
 #define TRIGGER "volatile.apply_template"
+/* Beside a machine's disk: the one-time triggers whose files its agent has not written yet, separated by spaces. */
+#define PENDING_FILE "templates.pending"
 
 /* Whether metadata.yaml contains the word "templates" at all, which saves most starts a process. The helper parses the
  * file. */
@@ -48,7 +54,8 @@ static json_t *template_variables(const InstanceSpec *spec)
         }
         json_object_set_new(devices, spec->devices[i]->key, options);
     }
-    json_t *container = json_pack("{s:s, s:s, s:s, s:s, s:s}", "name", spec->name, "type", "container", "architecture",
+    const char *type = instance_type_name(instance_type_of(spec->type));
+    json_t *container = json_pack("{s:s, s:s, s:s, s:s, s:s}", "name", spec->name, "type", type, "architecture",
                                   spec->architecture, "ephemeral", spec->ephemeral ? "true" : "false", "privileged",
                                   config__bool(spec, "security.privileged") ? "true" : "false");
     return json_pack("{s:O, s:o, s:o, s:o}", "container", container, "instance", container, "config", config, "devices",
@@ -60,19 +67,87 @@ static json_t *volume_args(const struct host *host, const char *volume)
     return json_pack("{s:s, s:I}", "volume", volume, "size", (json_int_t)host->map.size);
 }
 
+static json_t *render_args(const struct host *host, const InstanceSpec *spec, const char *volume, json_t *triggers)
+{
+    json_t *in = volume_args(host, volume);
+    json_array_append_new(triggers, json_string("start"));
+    json_object_set_new(in, "triggers", triggers);
+    json_object_set_new(in, "variables", template_variables(spec));
+    return in;
+}
+
+/* Adds the trigger of this start to the pending ones, and appends all of them to `triggers`. A machine may stop before
+ * its agent has run. */
+static int update_pending(const char *volume, const char *trigger, json_t *triggers, struct error *err)
+{
+    static const char *const known[] = {"create ", "copy ", "rename "};
+    char before[PENDING_BYTES_MAX + 1] = "";
+    struct buf after = {0};
+    int file = -1;
+    if (machine_volume__open_file(volume, PENDING_FILE, &file, err) != STATUS_OK) {
+        return (int)err->code;
+    }
+    bool done = pread(file, before, PENDING_BYTES_MAX, 0) >= 0;
+    for (size_t i = 0; i < sizeof known / sizeof *known; i++) {
+        json_t *name = json_stringn(known[i], strlen(known[i]) - 1);
+        if (strstr(before, known[i]) != NULL || str_eq(json_string_value(name), trigger)) {
+            buf_puts(&after, known[i]);
+            json_array_append(triggers, name);
+        }
+        json_decref(name);
+    }
+    if (done && after.len > 0 && !str_eq(before, after.data)) {
+        done = pwrite(file, after.data, after.len, 0) == (ssize_t)after.len && fsync(file) == 0;
+    }
+    const int status = done ? STATUS_OK : error_errno(err, errno, "Failed to record the templates' trigger");
+    close(file);
+    buf_free(&after);
+    return status;
+}
+
+static int render_for_agent(struct host *host, const InstanceSpec *spec, const char *volume, const char *target,
+                            struct error *err)
+{
+    json_t *triggers = json_array(), *answer = NULL;
+    if (update_pending(volume, config__get(spec, TRIGGER), triggers, err) != STATUS_OK) {
+        json_decref(triggers);
+        return (int)err->code;
+    }
+    const bool pending = json_array_size(triggers) > 0;
+    json_t *in = render_args(host, spec, volume, triggers);
+    json_object_set_new(in, "return_files", json_true());
+    if (host__helper(host, "templates", in, HELPER_START_MS_MAX, &answer, err) != STATUS_OK) {
+        return (int)err->code;
+    }
+    if (pending) {
+        json_object_set_new(answer, "pending", json_sprintf("%s/rootfs/" PENDING_FILE, volume));
+    }
+    char *text = json_dumps(answer, JSON_COMPACT);
+    const int status = file_write_passing(target, text, strlen(text), 0600, err);
+    free(text);
+    json_decref(answer);
+    return status;
+}
+
+static int apply_to_machine(struct host *host, const InstanceSpec *spec, const char *volume, struct error *err)
+{
+    char *key = instances__key(spec->project, spec->name), *target = runtime_file(host, key, GUEST_TEMPLATES_FILE);
+    unlink(target); /* of the last start */
+    const int status = has_templates(volume) ? render_for_agent(host, spec, volume, target, err) : STATUS_OK;
+    free(target);
+    free(key);
+    return status;
+}
+
 int templates__apply(struct host *host, const InstanceSpec *spec, const char *volume, struct volatile_key **keys,
                      size_t *key_count, struct error *err)
 {
     const char *trigger = config__get(spec, TRIGGER);
     int status = STATUS_OK;
-    if (has_templates(volume)) {
-        json_t *in = volume_args(host, volume), *triggers = json_array();
-        if (trigger) {
-            json_array_append_new(triggers, json_string(trigger));
-        }
-        json_array_append_new(triggers, json_string("start"));
-        json_object_set_new(in, "triggers", triggers);
-        json_object_set_new(in, "variables", template_variables(spec));
+    if (instance_type_is_machine(spec->type)) {
+        status = apply_to_machine(host, spec, volume, err);
+    } else if (has_templates(volume)) {
+        json_t *in = render_args(host, spec, volume, json_pack("[s*]", trigger));
         status = host__helper(host, "templates", in, HELPER_START_MS_MAX, NULL, err);
     }
     if (status == STATUS_OK && trigger) { /* the trigger applies only once */

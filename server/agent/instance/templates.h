@@ -4,7 +4,8 @@
 
 #include "server/agent/system/specs.h"
 
-/* Before a start: renders the templates of the container's image. Appends the volatile keys that the start consumes. */
+/* Before a start: renders the templates of the instance's image. Those of a virtual machine go into its run-time
+ * directory, for the guest agent. Appends the volatile keys that the start consumes. */
 int templates__apply(struct host *host, const InstanceSpec *spec, const char *volume, struct volatile_key **keys,
                      size_t *key_count, struct error *err);
 

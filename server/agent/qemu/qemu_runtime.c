@@ -1,6 +1,7 @@
 /* Implements struct runtime with QEMU and its supervisor, covey-machine. */
 #include "qemu_runtime.h"
 
+#include "guest.h"
 #include "hardware.h"
 #include "machine.h"
 #include "proto/core/program.h"
@@ -42,12 +43,6 @@ static int spawn_exec(struct host *host, const int fds[4], pid_t *pid)
     return reason;
 }
 
-/* The host cannot see a machine's files. */
-static int open_root(int64_t pid)
-{
-    return -1;
-}
-
 const struct runtime runtime_qemu = {
     .type = "virtual-machine",
     .devices = hardware_devices,
@@ -63,16 +58,18 @@ const struct runtime runtime_qemu = {
     .thaw = machine__thaw,
     .list = machine__list,
     .probe = machine__probe,
-    .state = machine__host_state,
-    .metrics = qemu__host_metrics,
+    .state = guest_agent__state,
+    .metrics = guest_agent__metrics,
     .find_cgroup = machine_cgroups_find,
     .list_cgroups = machine_cgroups_list,
     .cgroups_remain = machine_cgroups_remain,
     .remove_cgroups = machine_cgroups_remove,
     .describe_limits = machine__describe_limits,
     .set_limits = machine__set_limits,
+    .set_mount = guest_agent__set_mount,
+    .set_guest_socket = guest_agent__set_socket,
     .describe_exec = describe_exec,
     .spawn_exec = spawn_exec,
     .connect_screen = machine_screen__connect,
-    .open_root = open_root,
+    .find_file_relay = qemu__helper,
 };

@@ -1,4 +1,5 @@
 /* Starts a machine: describes it, lets covey-machine start QEMU paused, adds its CPUs and devices, and resumes it. */
+#include "guest.h"
 #include "hardware.h"
 #include "machine.h"
 #include "proto/core/passing.h"
@@ -167,7 +168,7 @@ static int make_directories(const struct runtime_start *start, struct error *err
     if (chmod(start->directory, 0700) < 0 || chmod(share, 0755) < 0) {
         return error_errno(err, errno, "Failed to set the mode of %s", start->directory);
     }
-    return STATUS_OK;
+    return guest_agent__fill_share(share, err);
 }
 
 static int fill_plan(struct runtime_start *start, struct qemu_plan *plan, struct error *err)
@@ -183,6 +184,7 @@ static int fill_plan(struct runtime_start *start, struct qemu_plan *plan, struct
         hardware__configure(start, plan, err) != STATUS_OK) {
         return (int)err->code;
     }
+    guest_agent__configure(start, plan);
     return add_raw_arguments(start, plan, err);
 }
 

@@ -108,9 +108,9 @@ struct runtime {
     int (*connect_screen)(struct host *host, const char *key, int *fd, struct error *err);
     /* Opens the guest's root directory with O_PATH, or returns -1. */
     int (*open_root)(int64_t pid);
-    /* If only the guest can access its files: starts a file command there. NULL if `open_root` works. */
-    int (*begin_file)(struct host *host, const char *key, const json_t *request, const int fds[2], int *result_fd,
-                      struct error *err);
+    /* Replaces `open_root` if only the running guest can access its files. Returns the path of a program whose command
+     * `serve-files` takes the run-time directory as the root, or NULL with an error. The caller frees it. */
+    char *(*find_file_relay)(struct error *err);
 };
 
 /* Returns the runtime of this type, or NULL with an error. An empty type means "container". */

@@ -1,6 +1,6 @@
 /* `templates`: generates the files in a container that its image's templates describe. A child does this as the
  * container's root, with the volume as its root directory. Paths are resolved inside the container's root file system,
- * so that no link of the guest leads out of it. */
+ * so that no link of the guest leads out of it. The files of a virtual machine are returned instead, for its agent. */
 #include "commands.h"
 #include "instance_metadata.h"
 #include "server/lib/templates/metadata.h"
@@ -8,6 +8,7 @@
 #include <errno.h>
 #include <fcntl.h>
 #include <linux/openat2.h>
+#include <stdlib.h>
 #include <string.h>
 #include <sys/stat.h>
 #include <unistd.h>
@@ -17,6 +18,7 @@ enum { RESULTS_BYTES_MAX = 64 << 20 }; /* for all templates of one start */
 struct rendered_file { /* a file that is to be written */
     const char *path;
     struct buf text;
+    bool create_only;
 };
 
 struct trigger_pass { /* the work for one trigger */
@@ -25,6 +27,7 @@ struct trigger_pass { /* the work for one trigger */
     int rootfs, templates;
     struct rendered_file *results;
     size_t count, bytes;
+    json_t *returned; /* receives the files instead of `rootfs`, or NULL */
 };
 
 static int open_in_root(const struct trigger_pass *pass, const char *path, int flags)
@@ -91,7 +94,8 @@ static int render_file(struct trigger_pass *pass, const char *path, const json_t
         buf_free(&out);
         return status;
     }
-    pass->results[pass->count++] = (struct rendered_file){path, out};
+    pass->results[pass->count++] =
+        (struct rendered_file){path, out, json_is_true(json_object_get(template, "create_only"))};
     return STATUS_OK;
 }
 
@@ -157,6 +161,15 @@ static int write_result(const struct trigger_pass *pass, const struct rendered_f
     return status;
 }
 
+static void return_result(const struct trigger_pass *pass, const struct rendered_file *result)
+{
+    char *data = base64_encode(result->text.len > 0 ? result->text.data : "", result->text.len);
+    json_array_append_new(pass->returned,
+                          json_pack("{s:s+, s:s, s:b, s:b}", "path", "/", result->path, "data", data, "create_only",
+                                    result->create_only, "once", !str_eq(pass->trigger, "start")));
+    free(data);
+}
+
 /* Renders all templates before it writes any, so that a failing template changes nothing. */
 static int run_pass(struct trigger_pass *pass, const json_t *templates, struct error *err)
 {
@@ -167,7 +180,7 @@ static int run_pass(struct trigger_pass *pass, const json_t *templates, struct e
     {
         const char *inside = path + strspn(path, "/");
         bool write = is_due(template, pass->trigger);
-        if (write) {
+        if (write && pass->returned == NULL) {
             bool create_only = json_is_true(json_object_get(template, "create_only"));
             status = check_target(pass, inside, create_only, &write, err);
         }
@@ -180,15 +193,20 @@ static int run_pass(struct trigger_pass *pass, const json_t *templates, struct e
     }
     for (size_t i = 0; i < pass->count; i++) {
         pass->results[i].path += strspn(pass->results[i].path, "/");
-        if (write_result(pass, &pass->results[i], err) != STATUS_OK) {
+        if (pass->returned != NULL) {
+            return_result(pass, &pass->results[i]);
+        } else if (write_result(pass, &pass->results[i], err) != STATUS_OK) {
             return error_prefix(err, "Failed to apply the template of \"/%.200s\"", pass->results[i].path);
         }
     }
     return STATUS_OK;
 }
 
-static int run_passes(const json_t *in, const json_t *templates, int rootfs, int files, struct error *err)
+static int run_passes(const json_t *in, const json_t *templates, int rootfs, int files, json_t *out, struct error *err)
 {
+    if (json_is_true(json_object_get(in, "return_files"))) {
+        json_object_set_new(out, "files", json_array());
+    }
     size_t i;
     const json_t *trigger;
     json_array_foreach(json_object_get(in, "triggers"), i, trigger)
@@ -197,6 +215,7 @@ static int run_passes(const json_t *in, const json_t *templates, int rootfs, int
                                     .variables = json_object_get(in, "variables"),
                                     .rootfs = rootfs,
                                     .templates = files,
+                                    .returned = json_object_get(out, "files"),
                                     .results = xcalloc(json_object_size(templates) + 1, sizeof(*pass.results))};
         const int status = run_pass(&pass, templates, err);
         for (size_t k = 0; k < pass.count; k++) {
@@ -219,7 +238,7 @@ static int apply_templates(void *ud, json_t *out, struct error *err)
         int rootfs = open("rootfs", O_PATH | O_DIRECTORY | O_NOFOLLOW | O_CLOEXEC);
         int files = open("templates", O_PATH | O_DIRECTORY | O_NOFOLLOW | O_CLOEXEC);
         status = rootfs < 0 || files < 0 ? error_errno(err, errno, "Failed to open the templates of the instance")
-                                         : run_passes(ud, templates, rootfs, files, err);
+                                         : run_passes(ud, templates, rootfs, files, out, err);
         if (rootfs >= 0) {
             close(rootfs);
         }
@@ -231,7 +250,8 @@ static int apply_templates(void *ud, json_t *out, struct error *err)
     return status;
 }
 
-/* Input: "volume" and "size" (helper__query_volume), "triggers" in order, and the templates' "variables". */
+/* Input: "volume" and "size" (helper__query_volume), "triggers" in order, and the templates' "variables".
+ * With "return_files", the answer has "files", each with "path", "data" in base64, "create_only" and "once". */
 int helper__templates(const json_t *in, json_t *out, struct error *err)
 {
     return helper__query_volume(in, apply_templates, (void *)(uintptr_t)in, out, err);

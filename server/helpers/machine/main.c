@@ -1,4 +1,5 @@
 /* covey-machine: see README.md. */
+#include "guest.h"
 #include "parts.h"
 #include "server/helpers/common/command.h"
 
@@ -8,6 +9,9 @@ int main(int argc, char **argv)
     helper__prepare("covey-machine");
     if (argc == 2 && str_eq(argv[1], "exec")) {
         return session__run();
+    }
+    if (argc == 2 && str_eq(argv[1], "serve-files")) {
+        return guest_files__serve();
     }
     return helper__main("covey-machine", argc, argv, commands, sizeof commands / sizeof *commands);
 }

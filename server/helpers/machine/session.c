@@ -1,4 +1,5 @@
 /* `covey-machine exec`: a command or console of the daemon's, in the protocol of `covey-instance exec`. */
+#include "guest.h"
 #include "parts.h"
 #include "server/helpers/common/command.h"
 #include <string.h>
@@ -34,7 +35,7 @@ int session__run(void)
     if (in == NULL) {
         return 1;
     }
-    const int code = json_is_true(json_object_get(in, "console")) ? console_session__run(in) : 1;
+    const int code = json_is_true(json_object_get(in, "console")) ? console_session__run(in) : guest_exec__run(in);
     json_decref(in);
     return code;
 }

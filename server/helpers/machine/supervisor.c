@@ -2,6 +2,7 @@
  * has exited. SIGTERM kills QEMU, like a power cut. */
 #include "cgroups.h"
 #include "description.h"
+#include "guest.h"
 #include "parts.h"
 #include "server/helpers/common/command.h"
 #include "server/helpers/common/exit_record.h"
@@ -19,8 +20,8 @@
 
 enum { OUTPUT_CHUNK_BYTES = 4096 };
 
-static const struct supervisor_module *const modules[] = {&monitor_module, &power_module, &console_module,
-                                                          &requests_module, NULL};
+static const struct supervisor_module *const modules[] = {&monitor_module, &power_module,    &console_module,
+                                                          &guest_module,   &requests_module, NULL};
 
 static struct {
     struct supervisor shared;

@@ -1,6 +1,7 @@
 /* Finds the container of a process by comparing its PID namespace with those of the running containers' init
- * processes. Runs on the container's member, and reads only /proc. */
+ * processes. A virtual machine connects through its supervisor. Runs on the instance's member, and reads only /proc. */
 #include "guest.h"
+#include "proto/core/proc.h"
 #include "server/agent/registry/statuses.h"
 #include "server/core/base/daemon.h"
 #include <errno.h>
@@ -31,6 +32,15 @@ static bool has_namespace(int64_t pid, uint64_t wanted)
     return pid > 0 && stat(path, &st) == 0 && st.st_ino == wanted;
 }
 
+/* The watched process of a machine is QEMU, which its supervisor has started. */
+static bool supervises(const Covey__Internal__V1__FindGuestRequest *request,
+                       const Covey__Internal__V1__InstanceStatus *instance)
+{
+    struct proc_stat qemu;
+    return request->host_pid > 1 && request->uid == 0 && instance->pid > 0 && instance->init_pid == 0 &&
+           proc_read_stat(instance->pid, &qemu) && qemu.parent == request->host_pid;
+}
+
 int find_guest(struct rpc_call *call, const Covey__Internal__V1__FindGuestRequest *request,
                Covey__Internal__V1__GuestName **response, struct error *err, void *ud)
 {
@@ -38,10 +48,11 @@ int find_guest(struct rpc_call *call, const Covey__Internal__V1__FindGuestReques
     size_t count = 0;
     host_instances(the_daemon->host, rpc_arena(call), &list, &count);
     for (size_t i = 0; i < count; i++) {
-        if (!has_namespace(list[i]->init_pid, request->pid_namespace)) {
+        const bool machine = supervises(request, list[i]);
+        if (!machine && !has_namespace(list[i]->init_pid, request->pid_namespace)) {
             continue;
         }
-        if (!is_root_of(list[i]->init_pid, request->uid)) {
+        if (!machine && !is_root_of(list[i]->init_pid, request->uid)) {
             return error_set(err, STATUS_PERMISSION_DENIED, "Access denied for non-root user");
         }
         Covey__Internal__V1__GuestName *out = arena_alloc(rpc_arena(call), sizeof *out);

@@ -1,5 +1,5 @@
-/* covey.internal.v1.Guests: what a container can learn about itself. GetGuest and SetGuestState run on the leader,
- * and the other methods on the container's member. */
+/* covey.internal.v1.Guests: what an instance can learn about itself. GetGuest and SetGuestState run on the leader,
+ * and the other methods on the instance's member. */
 #include "guest.h"
 #include "server/cluster/noun.h"
 #include "server/core/base/project.h"
@@ -58,6 +58,7 @@ static int get_guest(struct rpc_call *call, const Covey__Internal__V1__GuestName
     Covey__Internal__V1__Guest *out = arena_alloc(arena, sizeof *out);
     covey__internal__v1__guest__init(out);
     out->name = (char *)instance->name;
+    out->type = (char *)instance_type_name(instance->type);
     out->location = daemon_clustered(the_daemon) ? (char *)instance->member_name : "none";
     out->instance_id = id != NULL ? (char *)id : (char *)instance->name;
     out->config =

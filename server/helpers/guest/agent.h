@@ -1,0 +1,51 @@
+/* What the files of covey-agent share. The main process serves the link and never blocks. Each call of a service runs
+ * in a child process, which may block. */
+#ifndef COVEY_SERVER_HELPERS_GUEST_AGENT_H
+#define COVEY_SERVER_HELPERS_GUEST_AGENT_H
+
+#include "server/helpers/common/command.h"
+#include "server/lib/agent_link/link.h"
+#include "server/lib/agent_link/pump.h"
+#include "server/lib/agent_link/services.h"
+
+enum { AGENT_NO_TIMEOUT = -1 }; /* the host ends a call that it no longer waits for */
+
+/* ---- in the main process ---- */
+
+/* boot.c: returns when this is the only agent, and its port exists. Returns -1 with an error. */
+int boot__open_port(struct error *err);
+/* Lets the service manager continue the boot. */
+void boot__report_ready(void);
+
+/* calls.c: implements link_owner.accept for the services that run in a child. */
+bool calls__start(const char *service, int *sockets, size_t count);
+/* Before the streams of a session end. */
+void calls__abort(void);
+/* After SIGCHLD. */
+void calls__reap(void);
+
+/* api_socket.c: /dev/lxd/sock and /dev/incus/sock. The listener is -1 while they are hidden. */
+void api_socket__show(bool shown);
+int api_socket__listener(void);
+void api_socket__accept(struct link *link);
+
+/* ---- in a child ---- */
+
+struct agent_call {
+    const json_t *request;
+    struct lines *control; /* the first stream */
+    const int *streams;
+};
+
+/* A service fills `answer` or the error. */
+typedef int agent_service(const struct agent_call *call, json_t *answer, struct error *err);
+agent_service command__serve, file_access__serve, measure__state, measure__metrics, setup__serve;
+
+/* Runs a program of the guest, and fails with its error output. */
+int setup__run(const char *const *argv, struct error *err);
+/* Sets *reboots if the guest must boot again to use the files. */
+int templates__write_all(const json_t *templates, bool *reboots, struct error *err);
+int shares__mount(const json_t *share, struct error *err);
+int shares__unmount(const json_t *share, struct error *err);
+
+#endif

@@ -1,0 +1,64 @@
+/* The host's side of the guest agent. Everything that arrives from the guest is untrusted: it is limited in size and
+ * time, and rebuilt from its known fields before the daemon gets it. docs/design/guest-agent.md has the design. */
+#ifndef COVEY_SERVER_HELPERS_MACHINE_GUEST_H
+#define COVEY_SERVER_HELPERS_MACHINE_GUEST_H
+
+#include "guest_commands.h"
+#include "guest_reports.h"
+#include "server/helpers/common/command.h"
+#include "server/lib/agent_link/link.h"
+#include "server/lib/agent_link/pump.h"
+#include "server/lib/agent_link/services.h"
+#include "supervisor.h"
+
+#define GUEST_LOST "The connection to the VM agent was lost"
+#define GUEST_INVALID "The VM agent sent an invalid answer"
+#define GUEST_SILENT "The VM agent does not respond"
+
+/* ---- in the supervisor ---- */
+
+/* guest.c: the link and its sessions. */
+extern const struct supervisor_module guest_module;
+/* Fails unless the agent is connected and has prepared the guest, and the guest's CPUs run. */
+int guest__check_ready(struct error *err);
+/* Calls a service, and takes the sockets. */
+int guest__open(const char *service, const int *sockets, size_t count, struct error *err);
+
+/* guest_calls.c: a request to the agent with at most one answer. */
+struct guest_call;
+/* `answer` is borrowed. It is NULL if `err` has an error, or if the call had no request. The call is over. */
+typedef void guest_call_done(void *ud, const json_t *answer, const struct error *err);
+/* Takes `request`, which is NULL for a service without messages. `done` is called once, from the loop. The time does
+ * not run out while the guest is paused. Returns NULL with an error. */
+struct guest_call *guest_call__start(const char *service, json_t *request, int64_t timeout_ms, guest_call_done *done,
+                                     void *ud, struct error *err);
+/* Ends the call without calling `done`, and sets *call to NULL. It may be NULL already. */
+void guest_call__cancel(struct guest_call **call);
+
+/* guest_setup.c: templates, NICs, shares and the guest API's socket. */
+void guest_setup__init(struct supervisor *supervisor);
+void guest_setup__follow_session(bool up);
+void guest_setup__follow_reset(void);
+bool guest_setup__is_done(void);
+bool guest_setup__shows_socket(void);
+void guest_setup__handle_mount(struct request *request);
+void guest_setup__handle_socket(struct request *request);
+
+/* guest_usage.c: state and metrics. */
+void guest_usage__init(struct supervisor *supervisor);
+/* After the agent has become ready, or has gone. */
+void guest_usage__follow_agent(bool ready);
+void guest_usage__handle_state(struct request *request);
+void guest_usage__handle_metrics(struct request *request);
+
+/* ---- in processes that the daemon starts for a command ---- */
+
+/* guest_client.c: calls a service through the supervisor in this run-time directory, and sends it `request`, which is
+ * taken. The caller closes the streams after a success. */
+int guest_client__call(const char *directory, const char *service, json_t *request, int *streams, size_t count,
+                       struct error *err);
+/* These return the exit code. */
+int guest_exec__run(const json_t *in);
+int guest_files__serve(void);
+
+#endif

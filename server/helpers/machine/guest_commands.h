@@ -1,0 +1,33 @@
+/* What the daemon and a machine's supervisor agree on about the guest agent. A supervisor outlives upgrades, so
+ * commands and fields may only be added.
+ *
+ * The machine's description has "guest", with
+ *   api_directory    the directory of the gateway's socket for guests
+ *   socket, metrics  the values of security.devlxd and security.agent.metrics
+ *   nics, mount      as for SERVICE_SETUP (server/lib/agent_link/services.h) */
+#ifndef COVEY_SERVER_HELPERS_MACHINE_GUEST_COMMANDS_H
+#define COVEY_SERVER_HELPERS_MACHINE_GUEST_COMMANDS_H
+
+/* Connects the request's descriptors to "service" in the guest. */
+#define GUEST_COMMAND_CALL "agent-call"
+/* Mounts "share" or, unless "attach" is true, unmounts it. Without an agent, it applies when one connects. */
+#define GUEST_COMMAND_MOUNT "agent-mount"
+/* Changes "socket". */
+#define GUEST_COMMAND_SOCKET "agent-socket"
+/* Answers like SERVICE_STATE, or fails after GUEST_STATE_MS_MAX. */
+#define GUEST_COMMAND_STATE "agent-state"
+/* Answers at once with the last result of SERVICE_METRICS, or fails. */
+#define GUEST_COMMAND_METRICS "agent-metrics"
+
+enum {
+    GUEST_STATE_MS_MAX = 10 * 1000,
+    GUEST_CHANGE_MS_MAX = 45 * 1000, /* longer than the agent waits for a share's device */
+};
+
+/* In the run-time directory, from the daemon: "files" for SERVICE_SETUP, of which those with "once" have a one-time
+ * trigger, and "pending", the path of a file that the supervisor empties when the guest has written them. */
+#define GUEST_TEMPLATES_FILE "templates.json"
+/* In the run-time directory, from the supervisor: maps each step of the setup that has failed to the reason. */
+#define GUEST_FAULTS_FILE "agent-faults.json"
+
+#endif
