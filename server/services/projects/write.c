@@ -63,7 +63,9 @@ static int load_project(struct sql *sql, const struct project_change *in, const 
     if (project_id(sql, in->name, id, err) != STATUS_OK || projects__read(sql, &read, err) != STATUS_OK) {
         return (int)err->code;
     }
-    covey_assert(read.count == 1);
+    if (read.count == 0) { /* project_id() takes an empty name for the default project */
+        return error_set(err, STATUS_NOT_FOUND, "Project not found");
+    }
     *project = read.list[0];
     return STATUS_OK;
 }
