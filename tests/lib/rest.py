@@ -66,6 +66,7 @@ class _TlsConnection(http.client.HTTPConnection):
 
     def connect(self):
         raw = socket.create_connection((self.host, self.port), timeout=self.timeout)
+        raw.setsockopt(socket.IPPROTO_TCP, socket.TCP_NODELAY, 1)  # or each body waits for a delayed acknowledgment
         raw.sendall(self.preface)
         self.sock = self.context.wrap_socket(raw, server_hostname=self.host)
         seen = hashlib.sha256(self.sock.getpeercert(binary_form=True)).hexdigest()
