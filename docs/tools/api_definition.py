@@ -14,9 +14,15 @@ Options = dict[str, Any]
 CALLERS = {
     "ACCESS_CLOSED": "nobody",
     "ACCESS_ANYONE": "any client; the method checks the caller itself",
-    "ACCESS_AUTHENTICATED": "trusted clients, including restricted ones",
-    "ACCESS_ADMIN": "administrators",
     "ACCESS_MEMBER": "cluster members",
+}
+ROLES = {  # for the other kinds of access
+    "ROLE_NONE": "any trusted client",
+    "ROLE_VIEWER": "viewers of a project",
+    "ROLE_OPERATOR": "operators of a project, including restricted certificates",
+    "ROLE_PROJECT_ADMIN": "administrators of a project",
+    "ROLE_SERVER_VIEWER": "viewers of the server",
+    "ROLE_SERVER_ADMIN": "administrators of the server",
 }
 
 
@@ -67,7 +73,8 @@ class Method:
     options: Options
 
     def callers(self) -> str:
-        return CALLERS[self.options.get("access", "ACCESS_CLOSED")]
+        access = self.options.get("access", "ACCESS_CLOSED")
+        return CALLERS.get(access) or ROLES[self.options.get("role", "ROLE_SERVER_ADMIN")]
 
 
 @dataclass

@@ -1,5 +1,5 @@
 /* Who calls: built from the socket or the TLS certificate, and from the claims of those who may speak for others (the gateway on the local
- * socket, members that forward); the access column; the same facts written as metadata for the next member.
+ * socket, members that forward); the same facts written as metadata for the next member.
  *
  * Thread: queue threads (build) and any (the rest); nothing blocks. What may fail: claims that make no sense are refused, never guessed. */
 #include "account.h"
@@ -278,29 +278,6 @@ int caller__build(struct rpc_call *call, struct error *err)
     return error_set(err, STATUS_INVALID_ARGUMENT, "covey-caller-class is missing");
 }
 
-/* ---- the access column ---- */
-
-bool caller__may(const struct rpc_call *call, const struct caller *caller)
-{
-    /* Whether we serve may be asked by anyone; watching that, and the contract, is for those who use it. */
-    int of_grpc = call->method->server_streaming ? RPC_ACCESS_AUTHENTICATED : RPC_ACCESS_ANYONE;
-    switch (rpc__is_grpc_service(call->method) ? of_grpc : (int)call->method->access) {
-    case RPC_ACCESS_ANYONE:
-        return true;
-    case RPC_ACCESS_AUTHENTICATED:
-        return caller->class != CALLER_NONE;
-    case RPC_ACCESS_ADMIN:
-        return caller->class == CALLER_LOCAL_ADMIN || caller->class == CALLER_MEMBER || (caller->class == CALLER_CLIENT && !caller->restricted);
-    case RPC_ACCESS_MEMBER:
-        /* The peer itself counts: a member may act for a client here (it names the caller's class), the daemon towards itself as well; the gateway,
-         * which names a protocol only, never may. */
-        return call->peer_member || (call->from_unix && (!call->claimed || md_has(&call->metadata, "covey-caller-class")));
-    case RPC_ACCESS_CLOSED:
-        break;
-    }
-    return false;
-}
-
 /* ---- the way out ---- */
 
 /* Values that are no legal headers (user names may be anything) are left out: they only inform. */
@@ -327,6 +304,7 @@ void caller__to_md(const struct rpc_call *call, struct md_list *list)
     }
     if (caller->account != NULL)
         covey_assert(md_add(list, "covey-caller-account", caller->account->text));
+    roles__to_md(caller, list);
     add_info(list, "covey-caller-protocol", caller->protocol);
     add_info(list, "covey-caller-user", caller->username);
     add_info(list, "covey-caller-address", caller->address);

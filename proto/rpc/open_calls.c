@@ -1,6 +1,7 @@
 /* See open_calls.h. */
 #include "open_calls.h"
 
+#include "roles.h"
 #include "rpc_private.h"
 
 #include <stdlib.h>
@@ -40,7 +41,16 @@ struct caller rpc_caller_now(const struct caller *caller, struct arena *arena)
     now.class = CALLER_NONE;
     now.restricted = false;
     now.projects = NULL;
+    now.permissions = NULL;
     rpc__policy.classify(rpc__policy.ud, &now);
+    return now;
+}
+
+/* The call's caller with the permissions that it has now. */
+static struct caller caller_of_call_now(const struct rpc_call *call, struct arena *arena)
+{
+    struct caller now = rpc_caller_now(&call->caller, arena);
+    roles_apply(&now, call->method->role);
     return now;
 }
 
@@ -49,6 +59,9 @@ static bool includes(const struct caller *one, const struct caller *other)
 {
     if (!one->restricted || !other->restricted) {
         return !one->restricted;
+    }
+    if (rpc_views_server(other) && !rpc_views_server(one)) {
+        return false;
     }
     /* Lists come in the same order, so an unchanged one costs no search. */
     char **own = one->projects;
@@ -62,16 +75,44 @@ static bool includes(const struct caller *one, const struct caller *other)
     return true;
 }
 
+/* Whether both callers receive the same rows of these projects, with or without their secrets. */
+static bool see_alike(const struct caller *one, const struct caller *other, char *const *projects, size_t count)
+{
+    for (size_t i = 0; i < count && projects != NULL && projects[i] != NULL; i++) {
+        const enum rpc_role a = rpc_role_in(one, projects[i]), b = rpc_role_in(other, projects[i]);
+        if (a != b && (a < RPC_ROLE_OPERATOR || b < RPC_ROLE_OPERATOR)) {
+            return false;
+        }
+    }
+    return true;
+}
+
+/* The handler of a stream over rows filters by the permissions at its start, so any change to those ends it. */
+static bool has_same_filter(const struct open_call *open, const struct caller *now)
+{
+    const struct caller *before = &open->call->caller;
+    if (now->restricted != before->restricted || rpc_views_server(now) != rpc_views_server(before)) {
+        return false;
+    }
+    if (open->project_count > 0) {
+        return see_alike(now, before, open->projects, open->project_count);
+    }
+    if (now->permissions == NULL && before->permissions == NULL) {
+        return includes(now, before) && includes(before, now);
+    }
+    return see_alike(now, before, now->projects, SIZE_MAX) && see_alike(now, before, before->projects, SIZE_MAX);
+}
+
 static bool is_permitted(const struct open_call *open, const struct caller *now)
 {
     const struct rpc_call *call = open->call;
     const struct method *method = call->method;
     const struct caller *before = &call->caller;
-    if (now->class == CALLER_NONE || !caller__may(call, now)) {
+    if (now->class == CALLER_NONE || roles__check(call, now, ERROR_IGNORED) != STATUS_OK) {
         return false;
     }
     if (method->scope == RPC_SCOPE_ROWS && method->server_streaming && !method->client_streaming) {
-        return includes(now, before) && includes(before, now); /* its handler made a filter of the permissions */
+        return has_same_filter(open, now);
     }
     if (method->project_field_count > 0 && !open->has_request) {
         return includes(now, before); /* its first message would be checked against the former permissions */
@@ -111,7 +152,7 @@ void rpc_recheck_open_calls(void)
     pthread_mutex_lock(&table.lock);
     DL_FOREACH_SAFE(table.calls, open, next)
     {
-        const struct caller now = rpc_caller_now(&open->call->caller, &arena);
+        const struct caller now = caller_of_call_now(open->call, &arena);
         if (!is_permitted(open, &now)) {
             DL_DELETE(table.calls, open);
             DL_APPEND(revoked, open);
@@ -268,7 +309,7 @@ static bool knows_permissions(const struct rpc_call *call)
 {
     struct arena arena;
     arena_init(&arena);
-    const struct caller now = rpc_caller_now(&call->caller, &arena);
+    const struct caller now = caller_of_call_now(call, &arena);
     const bool known = now.class != CALLER_NONE && includes(&now, &call->caller);
     arena_clear(&arena);
     return known;
@@ -277,7 +318,8 @@ static bool knows_permissions(const struct rpc_call *call)
 int open_calls__register(struct rpc_call *call, struct error *err)
 {
     const struct caller *caller = &call->caller;
-    const bool has_credential = caller->class != CALLER_NONE && caller->fingerprint[0] != '\0';
+    const bool has_credential =
+        caller->class != CALLER_NONE && (caller->fingerprint[0] != '\0' || caller->account != NULL);
     if (!open_calls__stays_open(call->method) || !has_credential || rpc__policy.classify == NULL ||
         str_prefix(call->method->service, "covey.internal.") || (call->forwarded > 0 && !knows_permissions(call))) {
         return STATUS_OK;

@@ -25,10 +25,11 @@ enum {
 /* Repeats the access check of all open calls now. Call it when permissions have changed. */
 void rpc_recheck_open_calls(void);
 
-/* Returns the caller with the permissions that its credential has now. Its projects live in `arena`. */
+/* Classifies the caller's credential again; roles_apply() then adds its groups. Its projects live in `arena`. */
 struct caller rpc_caller_now(const struct caller *caller, struct arena *arena);
 
-/* For a handler that finds the project in a row: the call ends when its client loses that project. */
+/* For a handler that finds the project in a row: the call ends when its client loses that project. A stream over rows
+ * that names a project in this way no longer ends for changes in other projects. */
 void rpc_call_needs_project(struct rpc_call *call, const char *project);
 /* For a call that must survive the replacement of the trust store. It is no longer checked or counted. */
 void rpc_call_outlives_trust(struct rpc_call *call);

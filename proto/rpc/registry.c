@@ -347,6 +347,7 @@ static void method_fill(struct method *method, const char *service, const Google
     if (rpc) {
         method->route = (enum rpc_route)rpc->route;
         method->access = (enum rpc_access)rpc->access;
+        method->role = (enum rpc_role)rpc->role;
         method->write = rpc->write;
         method->is_long = rpc->long_;
         method->steady = rpc->steady;

@@ -9,6 +9,15 @@
 
 enum rpc_route { RPC_ROUTE_LOCAL, RPC_ROUTE_LEADER, RPC_ROUTE_TARGET, RPC_ROUTE_OPERATION, RPC_ROUTE_HOLDER }; /* = covey.v1.Route */
 enum rpc_access { RPC_ACCESS_CLOSED, RPC_ACCESS_ANYONE, RPC_ACCESS_AUTHENTICATED, RPC_ACCESS_ADMIN, RPC_ACCESS_MEMBER };
+enum rpc_role { /* = covey.v1.Role */
+    RPC_ROLE_UNDECLARED,
+    RPC_ROLE_NONE,
+    RPC_ROLE_VIEWER,
+    RPC_ROLE_OPERATOR,
+    RPC_ROLE_PROJECT_ADMIN,
+    RPC_ROLE_SERVER_VIEWER,
+    RPC_ROLE_SERVER_ADMIN,
+};
 enum rpc_scope { RPC_SCOPE_UNSAID, RPC_SCOPE_PROJECT, RPC_SCOPE_PUBLIC, RPC_SCOPE_ROWS, RPC_SCOPE_SERVER };
 enum rpc_phase { RPC_PHASE_STARTING, RPC_PHASE_BLOCKED, RPC_PHASE_REMOVED, RPC_PHASE_STOPPING };
 enum rpc_reply { RPC_REPLY_SYNC, RPC_REPLY_EMPTY, RPC_REPLY_CREATED, RPC_REPLY_ASYNC, RPC_REPLY_LIST, RPC_REPLY_AUTO, RPC_REPLY_TEXT };
@@ -28,6 +37,7 @@ struct method {
     bool client_streaming, server_streaming;
     enum rpc_route route;
     enum rpc_access access;
+    enum rpc_role role;
     bool write, is_long, steady;
     enum rpc_scope scope;
     const char *const *project_fields; /* with RPC_SCOPE_PROJECT and _PUBLIC at least one */

@@ -285,7 +285,11 @@ struct rpc_server *server__new(void);
 struct endpoint *server__endpoint_new(struct rpc_server *server, bool is_unix);
 void server__endpoint_start(struct endpoint *endpoint);
 int caller__build(struct rpc_call *call, struct error *err);  /* fills caller, peer_member, forwarded, request id */
-bool caller__may(const struct rpc_call *call, const struct caller *caller); /* the access column */
+/* roles.c: finds the permissions of the call's caller, and checks the method's access and role. */
+int roles__authorize(struct rpc_call *call, struct error *err);
+int roles__check(const struct rpc_call *call, const struct caller *caller, struct error *err); /* only checks */
+int roles__check_project(const struct method *method, const struct caller *caller, const char *project, struct error *err);
+void roles__to_md(const struct caller *caller, struct md_list *list);
 /* The project that the request names in the method's project field `index`; NULL if that optional field is empty. */
 const char *scope__project(const struct method *method, const ProtobufCMessage *request, size_t index);
 /* Holds the method's scope for a request, or for the first message of a stream: PERMISSION_DENIED, INVALID_ARGUMENT. */

@@ -1,22 +1,7 @@
 /* Enforces a method's scope for restricted clients, before the handler sees the request. */
 #include "rpc_private.h"
 
-#include <string.h>
-
 static const char default_project[] = "default";
-
-bool rpc_sees(const struct caller *caller, const char *project)
-{
-    if (caller == NULL || !caller->restricted) {
-        return caller == NULL || caller->class != CALLER_NONE;
-    }
-    for (char **own = caller->projects; own != NULL && *own != NULL; own++) {
-        if (strcmp(*own, project) == 0) {
-            return true;
-        }
-    }
-    return false;
-}
 
 const char *scope__project(const struct method *method, const ProtobufCMessage *request, size_t index)
 {
@@ -38,8 +23,8 @@ int scope__check(const struct rpc_call *call, const ProtobufCMessage *request, s
     }
     for (size_t i = 0; i < method->project_field_count; i++) {
         const char *project = scope__project(method, request, i);
-        if (project != NULL && !rpc_sees(caller, project)) {
-            return error_set(err, STATUS_PERMISSION_DENIED, "not authorized");
+        if (project != NULL && roles__check_project(method, caller, project, err) != STATUS_OK) {
+            return (int)err->code;
         }
     }
     return STATUS_OK;

@@ -225,8 +225,7 @@ static void slot_free(struct slot *slot)
 /* Who calls has been found out. */
 int server__admit_caller(struct rpc_call *call, struct error *err)
 {
-    if (!caller__may(call, &call->caller)) {
-        error_because(err, call->caller.class == CALLER_NONE ? CAUSE_STRANGER : CAUSE_NONE, STATUS_PERMISSION_DENIED, "not authorized");
+    if (roles__authorize(call, err) != STATUS_OK) {
         /* Perhaps not its caller is refused, but the member that passes it on, which was removed and is about to hear so: it asks again. */
         err->not_leader = !call->from_unix && !call->peer_member && md_has(&call->metadata, "covey-forwarded");
         return err->code;

@@ -3,6 +3,7 @@
 
 #include "server/core/base/keys.h"
 #include "server/core/base/state.h"
+#include "server/core/base/view_roles.h"
 #include <string.h>
 
 #define APPEND(arena, array, count, capacity, value)                                                        \
@@ -164,6 +165,9 @@ int view_build(struct sql *sql, struct daemon *daemon, struct arena *arena, Cove
     }
     if (status == STATUS_OK) {
         status = view_logins_build(sql, arena, view, err);
+    }
+    if (status == STATUS_OK) {
+        status = view_roles_build(sql, arena, view, err);
     }
     if (status == STATUS_OK) {
         status = build_config(sql, arena, view, err);

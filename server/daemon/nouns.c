@@ -10,6 +10,7 @@
     X(metrics)                                                                                                         \
     X(auth)                                                                                                            \
     X(oidc)                                                                                                            \
+    X(roles)                                                                                                           \
     X(projects)                                                                                                        \
     X(profiles)                                                                                                        \
     X(pools)                                                                                                           \

@@ -156,6 +156,10 @@ static const struct condition_kind kinds[WARNING_KIND_END] = {
                                    .fix =
                                        "Remove the cause on {member}; \"journalctl -u covey\" there has the details.",
                                    .severity = WARNING_MODERATE},
+    [WARNING_UNRESTRICTED_OPERATORS] = {.check = "roles",
+                                        .name = "Group operates an unrestricted project",
+                                        .fix = "Set restricted=true in the project.",
+                                        .severity = WARNING_MODERATE},
     [WARNING_SHUTDOWN_EVACUATION] =
         {.check = "shutdown",
          .name = "Cluster member was not evacuated at its shutdown",

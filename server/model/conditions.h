@@ -56,6 +56,7 @@ enum warning_kind {
     WARNING_AUDIT = 49,
     WARNING_ACME = 50,
     WARNING_OIDC_PROVIDER = 51,
+    WARNING_UNRESTRICTED_OPERATORS = 52, /* a group operates a project that is not restricted */
     WARNING_KIND_END
 };
 enum warning_severity { WARNING_LOW, WARNING_MODERATE, WARNING_HIGH };

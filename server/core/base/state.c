@@ -272,7 +272,9 @@ static void on_status(void *ud, const struct raft_node_status *status)
 
 static void on_applied(void *ud, uint64_t revision, const char *const *tables, size_t count)
 {
-    static const char *const watched[] = {"nodes", "nodes_roles", "certificates", "certificates_projects", "logins", "projects", "config", "storage_pools", "cluster"};
+    static const char *const watched[] = {"nodes", "nodes_roles", "certificates", "certificates_projects", "logins", "projects", "config", "storage_pools", "cluster",
+                                          "auth_groups", "auth_groups_permissions", "identities", "identities_auth_groups",
+                                          "identity_provider_groups", "auth_groups_identity_provider_groups"};
     bool hit = count == 0;
     for (size_t i = 0; i < count && !hit; i++) {
         for (size_t j = 0; j < sizeof watched / sizeof *watched && !hit; j++) {

@@ -1,6 +1,7 @@
 /* A view as a change to the one before it: what the leader sends on a stream, so that a cluster of many members does not send every member's data to every
  * member whenever one of them changes. Pure; thread: any. Results live in the given arena and borrow from what they were made of. */
 #include "view.h"
+#include "view_roles.h"
 
 #include <stdlib.h>
 #include <string.h>
@@ -78,6 +79,7 @@ Covey__Internal__V1__View *view_difference(const Covey__Internal__V1__View *base
     out->base_revision = base->revision;
     compare_members(base, now, out, arena);
     compare_certificates(base, now, out, arena);
+    view_roles_difference(base, now, out, arena);
     return out;
 }
 
@@ -147,12 +149,14 @@ Covey__Internal__V1__View *view_merge(const Covey__Internal__V1__View *base, con
     out->n_removed_members = out->n_removed_certificates = 0;
     merge_members(base, change, out, arena);
     merge_certificates(base, change, out, arena);
+    view_roles_merge(base, change, out, arena);
     return out;
 }
 
 bool view_change_is_growth(const Covey__Internal__V1__View *base, const Covey__Internal__V1__View *change)
 {
     bool growth = change->base_revision != 0 && change->n_removed_members == 0 && change->n_removed_certificates == 0 && change->n_logins == base->n_logins &&
+                  change->n_principals == 0 && change->n_removed_principals == 0 &&
                   change->cluster_certificate_generation == base->cluster_certificate_generation && change->refused_epoch == base->refused_epoch;
     for (size_t i = 0; i < change->n_members && growth; i++) {
         growth = change->members[i]->raft_role != ROLE_VOTER && change->members[i]->raft_role != ROLE_STANDBY;

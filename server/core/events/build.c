@@ -1,5 +1,6 @@
 /* Makes events from what happened and publishes them. Thread: any. */
 #include "events_private.h"
+#include "proto/rpc/account.h"
 #include "server/core/base/rehearsal.h"
 
 #include <jansson.h>
@@ -183,8 +184,8 @@ void events_lifecycle(const char *action, const char *source, const char *projec
     }
     if (requestor != NULL && requestor->protocol[0] != '\0') {
         object_t *who = object_new(&arena, REQUESTOR_FIELDS);
-        put_text(who, &arena, "username", requestor->username, &err);
-        put_text(who, &arena, "protocol", requestor->protocol, &err);
+        put_text(who, &arena, "username", caller_name(requestor), &err);
+        put_text(who, &arena, "protocol", caller_method(requestor), &err);
         put_text(who, &arena, "address", requestor->address, &err);
         put_object(metadata, &arena, "requestor", who);
     }

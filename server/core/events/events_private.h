@@ -9,6 +9,7 @@ enum event_type { EVENT_OPERATION = 1, EVENT_LOGGING = 2, EVENT_LIFECYCLE = 4, E
 struct event_filter {
     unsigned types;      /* of enum event_type */
     bool admin;          /* may see logging events and token operations */
+    bool server_viewer;  /* may see the events of every project and of none, whatever `projects` says */
     bool all_projects;   /* else: `project` and events without project */
     const char *project;
     const char *instance;  /* a guest's watch: what only this container of `project` is told; else NULL */

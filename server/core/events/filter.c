@@ -70,7 +70,7 @@ bool event_matches(const struct event_filter *filter, const Covey__V1__Event *ev
         return false;
     }
     const struct caller restricted = {.restricted = true, .projects = filter->projects};
-    if (filter->projects != NULL && !rpc_sees(&restricted, event->project)) { /* neither what belongs to no project */
+    if (filter->projects != NULL && !filter->server_viewer && !rpc_sees(&restricted, event->project)) { /* neither what belongs to no project */
         return false;
     }
     return filter->all_projects || event->project[0] == '\0' || strcmp(event->project, filter->project) == 0;

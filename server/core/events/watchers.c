@@ -3,6 +3,9 @@
  */
 #include "covey/v1/event.rpc.h"
 #include "events_private.h"
+#include "proto/rpc/open_calls.h"
+#include "proto/rpc/roles.h"
+#include "redact.h"
 #include "server/core/base/project.h"
 #include "token_watch.h"
 
@@ -105,7 +108,14 @@ static int send_event(const struct watcher *watcher, const Covey__V1__Event *eve
     if (watcher->instance != NULL) {
         plain.project = plain.instance = plain.location = "";
     }
-    return rpc_try_send(watcher->call, &plain.base, err);
+    struct arena arena;
+    arena_init(&arena);
+    if (watcher->instance == NULL && rpc_role_in(rpc_caller(watcher->call), event->project) < RPC_ROLE_OPERATOR) {
+        plain.metadata = redact_event_metadata(event, &arena);
+    }
+    const int status = rpc_try_send(watcher->call, &plain.base, err);
+    arena_clear(&arena);
+    return status;
 }
 
 void watchers__tell_locked(const Covey__V1__Event *event, struct watcher **slow)
@@ -236,6 +246,7 @@ static struct watcher *watcher_create(struct rpc_call *call, const Covey__V1__Wa
     }
     watcher->filter = (struct event_filter){.types = types,
                                             .admin = !caller->restricted && caller->class != CALLER_NONE,
+                                            .server_viewer = rpc_views_server(caller),
                                             .all_projects = request->all_projects,
                                             .project = watcher->project,
                                             .projects = watcher->projects};
@@ -311,6 +322,10 @@ static int watch_events(struct rpc_call *call, const Covey__V1__WatchRequest *re
     uint64_t start = 0;
     if (!daemon_clustered(the_daemon) && !events_follow(request->from, &start)) {
         return refuse_resume(request->from, err);
+    }
+    /* Clients abort a command when its event stream ends, so a group's other projects must not disturb the stream. */
+    if (rpc_caller(call)->permissions != NULL && !request->all_projects) {
+        rpc_call_needs_project(call, project_or_default(request->project));
     }
     return watcher_start(watcher_create(call, request, types), request->from, err);
 }

@@ -141,6 +141,10 @@ int op_timeout_parse(const char *text, int64_t *ms, struct error *err);
 void op__requestor_set(struct op *op, const struct caller *caller);
 char *op__requestor_text(const struct op *op); /* as it is stored; the caller frees it */
 void op__requestor_load(struct op *op, const char *text);
+Covey__V1__Requestor *op__requestor_render(const struct op *op, struct arena *arena); /* NULL if there is none */
+/* The rendered operation, or for a viewer a copy without secrets. */
+Covey__V1__Operation *op__shown_to(const struct caller *caller, Covey__V1__Operation *operation, const char *project,
+                                   struct arena *arena);
 int op__check_client_limits_locked(const struct caller *client, const struct op_kind *kind, struct error *err);
 bool op__must_wait_locked(const struct op *op);        /* its client's other tasks occupy that client's workers */
 void op__start_waiting_locked(const struct op *ended); /* gives its worker to the next task of the same client */

@@ -5,6 +5,7 @@
 #include "operations_private.h"
 
 #include "covey/internal/v1/control.pb-c.h"
+#include "proto/rpc/roles.h"
 #include "server/core/base/project.h"
 #include <string.h>
 
@@ -53,9 +54,9 @@ int op__outcome_recall(struct rpc_call *call, const char *uuid, Covey__V1__Opera
         return status;
     }
     if (outcome == NULL || outcome->operation == NULL ||
-        (caller->restricted && (str_empty(outcome->project) || !rpc_sees(caller, outcome->project)))) {
+        (!rpc_views_server(caller) && (str_empty(outcome->project) || !rpc_sees(caller, outcome->project)))) {
         return error_set(err, STATUS_NOT_FOUND, "Operation not found");
     }
-    *response = outcome->operation;
+    *response = op__shown_to(caller, outcome->operation, outcome->project, rpc_arena(call));
     return STATUS_OK;
 }

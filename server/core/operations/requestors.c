@@ -3,7 +3,10 @@
  * check of open calls (proto/rpc/open_calls.h) does not cover them all. */
 #include "operations_private.h"
 
+#include "proto/rpc/account.h"
 #include "proto/rpc/open_calls.h"
+#include "proto/rpc/roles.h"
+#include "server/core/events/redact.h"
 
 #include <stdlib.h>
 #include <string.h>
@@ -17,6 +20,7 @@ void op__requestor_set(struct op *op, const struct caller *caller)
     snprintf(out->protocol, sizeof out->protocol, "%s", caller->protocol);
     snprintf(out->username, sizeof out->username, "%s", caller->username);
     snprintf(out->address, sizeof out->address, "%s", caller->address);
+    out->account = caller->account != NULL ? account_parse(caller->account->text, &op->arena) : NULL;
     if (caller->class != CALLER_CLIENT) {
         return;
     }
@@ -35,9 +39,10 @@ char *op__requestor_text(const struct op *op)
 {
     const struct caller *caller = &op->requestor;
     json_t *object =
-        json_pack("{s:s, s:s, s:s, s:s*, s:s*, s:o*}", "username", caller->username, "protocol", caller->protocol,
+        json_pack("{s:s, s:s, s:s, s:s*, s:s*, s:s*, s:o*}", "username", caller->username, "protocol", caller->protocol,
                   "address", caller->address, "credential", caller->fingerprint[0] != '\0' ? caller->fingerprint : NULL,
-                  "certificate", caller->cert_pem, "restricted", caller->restricted ? json_true() : NULL);
+                  "certificate", caller->cert_pem, "account", caller->account != NULL ? caller->account->text : NULL,
+                  "restricted", caller->restricted ? json_true() : NULL);
     char *text = object != NULL ? json_dumps(object, JSON_COMPACT) : NULL;
     json_decref(object);
     return text != NULL ? text : xstrdup("");
@@ -58,8 +63,36 @@ void op__requestor_load(struct op *op, const char *text)
     copy_field(out->address, sizeof out->address, object, "address");
     copy_field(out->fingerprint, sizeof out->fingerprint, object, "credential");
     out->cert_pem = arena_strdup(&op->arena, json_string_value(json_object_get(object, "certificate")));
+    out->account = account_parse(json_string_value(json_object_get(object, "account")), &op->arena);
     out->restricted = json_is_true(json_object_get(object, "restricted"));
     json_decref(object);
+}
+
+Covey__V1__Requestor *op__requestor_render(const struct op *op, struct arena *arena)
+{
+    const struct caller *caller = &op->requestor;
+    if (caller->protocol[0] == '\0') {
+        return NULL;
+    }
+    Covey__V1__Requestor *out = arena_alloc(arena, sizeof *out);
+    covey__v1__requestor__init(out);
+    out->username = arena_strdup(arena, caller_name(caller));
+    out->protocol = arena_strdup(arena, caller_method(caller));
+    out->address = arena_strdup(arena, caller->address);
+    return out;
+}
+
+/* ---- viewers ---- */
+
+Covey__V1__Operation *op__shown_to(const struct caller *caller, Covey__V1__Operation *operation, const char *project,
+                                   struct arena *arena)
+{
+    if (caller->class == CALLER_NONE || rpc_role_in(caller, project) >= RPC_ROLE_OPERATOR) {
+        return operation; /* an untrusted caller has presented a secret of the operation */
+    }
+    Covey__V1__Operation *shown = arena_memdup(arena, operation, sizeof *operation);
+    shown->metadata = redact_operation_metadata(operation->metadata, arena);
+    return shown;
 }
 
 /* ---- limits ---- */
@@ -134,7 +167,7 @@ void op__start_waiting_locked(const struct op *ended)
 void op_follow_requestor(struct op *op)
 {
     pthread_mutex_lock(&ops.lock);
-    op->follows_requestor = op->requestor.fingerprint[0] != '\0' && !op->local;
+    op->follows_requestor = (op->requestor.fingerprint[0] != '\0' || op->requestor.account != NULL) && !op->local;
     if (op->follows_requestor) {
         op__timer_wake_locked(0);
     }
@@ -145,8 +178,9 @@ static bool requestor_is_permitted_locked(const struct op *op)
 {
     struct arena arena;
     arena_init(&arena);
-    const struct caller now = rpc_caller_now(&op->requestor, &arena);
-    const bool permitted = op__visible_locked(op, &now);
+    struct caller now = rpc_caller_now(&op->requestor, &arena);
+    roles_apply(&now, RPC_ROLE_OPERATOR);
+    const bool permitted = op__visible_locked(op, &now) && rpc_role_in(&now, op->project) >= RPC_ROLE_OPERATOR;
     arena_clear(&arena);
     return permitted;
 }

@@ -1,6 +1,7 @@
 /* covey.v1.Operations: list, get, wait, cancel; on the leader, or here for local operations (the dispatcher's route decides by op_is_local). */
 #include "operations_private.h"
 #include "covey/v1/operation.rpc.h"
+#include "proto/rpc/roles.h"
 #include "server/core/base/project.h"
 #include "tokens.h"
 
@@ -22,7 +23,7 @@ bool op__visible_locked(const struct op *op, const struct caller *caller)
     if (op->kind != NULL && op->kind->class == OP_TOKEN) {
         return false;
     }
-    return op->project[0] != '\0' && rpc_sees(caller, op->project);
+    return rpc_views_server(caller) || (op->project[0] != '\0' && rpc_role_in(caller, op->project) >= RPC_ROLE_VIEWER);
 }
 
 /* The operation with a reference for the caller's critical section; waits for a new leader's records unless it is local. */
@@ -48,7 +49,7 @@ static int get(struct rpc_call *call, const Covey__V1__GetOperationRequest *requ
     pthread_mutex_lock(&ops.lock);
     int status = find_locked(request->id, rpc_caller(call), &op, err);
     if (status == STATUS_OK) {
-        *response = op__render_locked(op, rpc_arena(call));
+        *response = op__shown_to(rpc_caller(call), op__render_locked(op, rpc_arena(call)), op->project, rpc_arena(call));
     }
     pthread_mutex_unlock(&ops.lock);
     return status;
@@ -68,7 +69,7 @@ static bool wanted(const struct op *op, const Covey__V1__ListOperationsRequest *
            (request->all_projects || op->project[0] == '\0' || strcmp(op->project, project_or_default(request->project)) == 0);
 }
 
-static void add_entry(struct buf *out, const struct op *op, bool full)
+static void add_entry(struct buf *out, const struct op *op, const struct caller *caller, bool full)
 {
     if (!full) {
         buf_printf(out, "\"/1.0/operations/%s\"", op->uuid);
@@ -76,12 +77,12 @@ static void add_entry(struct buf *out, const struct op *op, bool full)
     }
     struct arena arena;
     arena_init(&arena);
-    codec_to_json(&op__render_locked(op, &arena)->base, out);
+    codec_to_json(&op__shown_to(caller, op__render_locked(op, &arena), op->project, &arena)->base, out);
     arena_clear(&arena);
 }
 
 /* {"running":[…],"success":[…]} */
-static void write_groups(struct op **list, size_t count, bool full, struct buf *out)
+static void write_groups(struct op **list, size_t count, const struct caller *caller, bool full, struct buf *out)
 {
     static const enum op_status statuses[] = {OP_CANCELLED, OP_CANCELLING, OP_FAILURE, OP_PENDING, OP_RUNNING, OP_SUCCESS};
     bool first_group = true;
@@ -100,7 +101,7 @@ static void write_groups(struct op **list, size_t count, bool full, struct buf *
             } else {
                 buf_puts(out, ",");
             }
-            add_entry(out, list[i], full);
+            add_entry(out, list[i], caller, full);
             first = first_group = false;
         }
         buf_puts(out, first ? "" : "]");
@@ -123,7 +124,7 @@ static int list(struct rpc_call *call, const Covey__V1__ListOperationsRequest *r
             }
         }
         qsort(matching, count, sizeof *matching, by_creation);
-        write_groups(matching, count, request->recursion != 0, &text);
+        write_groups(matching, count, rpc_caller(call), request->recursion != 0, &text);
         free(matching);
     }
     pthread_mutex_unlock(&ops.lock);
@@ -211,6 +212,9 @@ static int cancel(struct rpc_call *call, const Covey__V1__CancelOperationRequest
     struct op *op = NULL;
     pthread_mutex_lock(&ops.lock);
     int status = find_locked(request->id, rpc_caller(call), &op, err);
+    if (status == STATUS_OK) {
+        status = rpc_require_role(rpc_caller(call), op->project, RPC_ROLE_OPERATOR, err);
+    }
     if (status == STATUS_OK && op_final(op)) {
         status = error_set(err, STATUS_INVALID_ARGUMENT, "Only running operations can be cancelled");
     } else if (status == STATUS_OK && (op->kind == NULL || !op->kind->may_cancel)) {

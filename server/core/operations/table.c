@@ -198,6 +198,7 @@ Covey__V1__Operation *op__render_locked(const struct op *op, struct arena *arena
     out->may_cancel = op->kind != NULL && op->kind->may_cancel;
     out->err = arena_strdup(arena, op->err != NULL ? op->err : "");
     out->location = location_of(op, arena);
+    out->requestor = op__requestor_render(op, arena);
     render_resources(op, arena, out);
     if (op->metadata != NULL) {
         char *text = json_dumps(op->metadata, JSON_COMPACT);

@@ -43,7 +43,7 @@ void op__answer(struct waiter *waiters, struct op *op, const struct error *err)
         if (err != NULL) {
             rpc_finish(waiters->call, NULL, err->code, err);
         } else {
-            rpc_finish(waiters->call, &state->base, STATUS_OK, NULL);
+            rpc_finish(waiters->call, &op__shown_to(rpc_caller(waiters->call), state, op->project, &arena)->base, STATUS_OK, NULL);
         }
         op__unref(waiters->op);
         waiter_unref(waiters);

@@ -3,6 +3,7 @@
 #include "logins.h"
 
 #include "proto/core/hint.h"
+#include "proto/rpc/roles.h"
 #include "server/core/base/change.h"
 #include "server/core/base/etag.h"
 #include "server/core/base/mask.h"
@@ -137,11 +138,11 @@ static int check_prefix(const char *fingerprint, struct error *err)
     return hex ? STATUS_OK : error_set(err, STATUS_NOT_FOUND, "Certificate not found");
 }
 
-/* Restricted clients see their own certificate only. */
+/* Clients without a role on the server see their own certificate only. */
 static const char *visible(const struct rpc_call *call)
 {
     const struct caller *caller = rpc_caller(call);
-    return caller->restricted ? caller->fingerprint : NULL;
+    return rpc_views_server(caller) ? NULL : caller->fingerprint;
 }
 
 static int list(struct rpc_call *call, const Covey__V1__ListCertificatesRequest *request, Covey__V1__ListCertificatesResponse **response,
@@ -266,7 +267,7 @@ static int update(struct rpc_call *call, const Covey__V1__UpdateCertificateReque
     struct error *err, void *ud)
 {
     char fingerprint[FINGERPRINT_SIZE];
-    struct update in = {.request = request, .arena = rpc_arena(call), .own = visible(call)};
+    struct update in = {.request = request, .arena = rpc_arena(call), .own = rpc_caller(call)->restricted ? rpc_caller(call)->fingerprint : NULL};
     if (check_prefix(request->fingerprint, err) != STATUS_OK) {
         return err->code;
     }

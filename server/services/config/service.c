@@ -2,6 +2,8 @@
  *
  * An update validates everything, moves the listeners, writes the global keys, then stores the local ones; a failure of the global write moves the
  * listeners back. One update at a time on a member. */
+#include "proto/rpc/roles.h"
+#include "server/core/base/conceal.h"
 #include "server/core/base/keys.h"
 #include "server.h"
 #include "proto/rpc/account.h"
@@ -79,8 +81,11 @@ static int get_server(struct rpc_call *call, const Covey__V1__GetServerRequest *
             out->environment->covey_version = (char *)COVEY_VERSION;
         }
     }
-    if (caller->class != CALLER_NONE && !caller->restricted) {
+    if (rpc_views_server(caller)) {
         json_t *config = visible_config();
+        if (caller->restricted) {
+            conceal_server_secrets(config);
+        }
         out->etag = server__config_etag(arena, config);
         if (server__reads_texts_only(request->client)) {
             server__texts_only(config);

@@ -1,6 +1,7 @@
 /* Image files of the member that a client talks to: receiving one, sending one. Handlers block on their own threads (the methods are long streams); the file
  * is this member's business, the record the leader's. An upload that fails before its record was asked for leaves nothing behind. */
 #include "admission.h"
+#include "proto/rpc/roles.h"
 #include "server/agent/images/image_files.h"
 #include "server/core/base/project.h"
 
@@ -374,6 +375,10 @@ int export_image(struct rpc_call *call, const Covey__V1__ExportImageRequest *req
     }
     const Covey__V1__Image *found = (const Covey__V1__Image *)image;
     const char *fingerprint = found->fingerprint;
+    if (first && !found->public_ && str_empty(request->secret) && /* a viewer finds the image too */
+        rpc_require_role(rpc_caller(call), project_or_default(request->project), RPC_ROLE_OPERATOR, err) != STATUS_OK) {
+        return err->code;
+    }
     if (!str_empty(request->secret) && first) {
         Covey__Internal__V1__UseImageSecretResponse *known = NULL;
         status = use_secret(request->secret, fingerprint, false, &known, rpc_arena(call), err);

@@ -2,6 +2,7 @@
  * expires measures again, while other requests wait for it. */
 #include "cluster_families.h"
 #include "covey/v1/metrics.rpc.h"
+#include "proto/rpc/roles.h"
 #include "server/agent/registry/statuses.h"
 #include "server/agent/runtime/runtime.h"
 #include "server/agent/system/mounts.h"
@@ -89,8 +90,11 @@ static int get_metrics(struct rpc_call *call, const Covey__V1__GetMetricsRequest
 {
     const struct caller caller = metrics_caller(call);
     const bool one = !str_empty(request->project);
-    if (caller.class == CALLER_NONE || (one && !rpc_sees(&caller, request->project))) {
+    if (caller.class == CALLER_NONE) {
         return error_set(err, STATUS_PERMISSION_DENIED, "not authorized");
+    }
+    if (one && rpc_require_role(&caller, request->project, RPC_ROLE_VIEWER, err) != STATUS_OK) {
+        return (int)err->code;
     }
     struct buf text = {0};
     pthread_mutex_lock(&lock);
@@ -108,7 +112,7 @@ static int get_metrics(struct rpc_call *call, const Covey__V1__GetMetricsRequest
     metrics_write(shown, count, str_prefix(request->client, "Incus ") ? "incus_" : "lxd_", &text);
     pthread_mutex_unlock(&lock);
     free(shown);
-    if (!one && !caller.restricted && write_cluster != NULL) {
+    if (!one && rpc_views_server(&caller) && write_cluster != NULL) {
         text.len -= strlen(METRICS_END); /* the cluster's series go between LXD's and the end marker */
         write_cluster(&text);
         buf_puts(&text, METRICS_END);

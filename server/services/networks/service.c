@@ -1,5 +1,7 @@
 /* covey.v1.Networks: reading. Lists and objects are made on the member that was asked: the managed part comes from the leader (by an internal call that is
  * routed there), the interfaces from its own host. create.c and update.c change networks. Handlers run on worker threads. */
+#include "proto/rpc/roles.h"
+#include "server/core/base/conceal.h"
 #include "server/services/networks/addresses/addresses.h"
 #include "server/services/networks/delivery/catch_up.h"
 #include "networks.h"
@@ -83,6 +85,8 @@ static int fill_network(struct sql *sql, struct lookup *in, int64_t id, Covey__V
     }
     if (!network_shows_config(in->caller, stored.project)) { /* addresses of the infrastructure are not a project's business */
         stored.config = (struct settings){0};
+    } else if (in->caller->restricted && (str_eq(stored.project, HOST_NETWORKS_PROJECT) || rpc_role_in(in->caller, stored.project) < RPC_ROLE_OPERATOR)) {
+        conceal_peer_secrets(&stored.config);
     }
     network->config = settings_to_map(&stored.config, &covey__v1__network__config_entry__descriptor, &network->n_config, in->arena);
     network->etag = etag_make(in->arena, &network->base, "config,description");
@@ -293,7 +297,7 @@ static int get_state(struct rpc_call *call, const Covey__V1__GetNetworkStateRequ
     const char *interface = host_network_interface(the_daemon->host, request->name, arena);
     bool is_ovn = false;
     /* An administrator needs no leader to see an interface of this host. */
-    if (!rpc_caller(call)->restricted && str_eq(project, default_project) &&
+    if (rpc_views_server(rpc_caller(call)) && str_eq(project, default_project) &&
         host_interface_state(interface, arena, response, ERROR_IGNORED) == STATUS_OK) {
         return STATUS_OK;
     }
@@ -390,7 +394,7 @@ static int add_allocated(struct sql *sql, struct leases *in, struct error *err)
     for (size_t i = 0; i < count && status == STATUS_OK; i++) {
         const struct allocated_address *lease = &leases[i];
         const char *location = daemon_clustered(the_daemon) ? lease->location : "none";
-        if (lease->instance == NULL && !in->caller->restricted) {
+        if (lease->instance == NULL && rpc_views_server(in->caller)) {
             status = lease_add(in, arena_printf(in->arena, "%s.gw", in->name), "", lease->address, "gateway", location, err);
         } else if (lease->instance != NULL && str_eq(lease->project, in->project)) {
             status = lease_add(in, lease->instance, lease->hwaddr, lease->address, lease->fixed ? "static" : "dynamic", location, err);
@@ -421,7 +425,7 @@ static int read_leases(struct sql *sql, void *ud, struct error *err)
     in->out->n_leases = 0;
     if (network_load_visible(sql, in->project, in->name, &in->network, in->arena, err) != STATUS_OK ||
         (network_shows_config(in->caller, in->network.project) && add_gateways(in, err) != STATUS_OK) ||
-        (!in->caller->restricted && !in->network.driver->logical && add_routers(sql, in, err) != STATUS_OK)) {
+        (rpc_views_server(in->caller) && !in->network.driver->logical && add_routers(sql, in, err) != STATUS_OK)) {
         return (int)err->code;
     }
     if (in->network.driver->spans_cluster) {
@@ -469,7 +473,7 @@ static int list_leases(struct rpc_call *call, const Covey__V1__ListNetworkLeases
     covey__v1__list_network_leases_response__init(in.out);
     int status = daemon_read(the_daemon, DB_LINEARIZABLE, read_leases, &in, NULL, err);
     /* A restricted client sees the addresses of its own instances; leases do not tell whose they are. */
-    status = status == STATUS_OK && !in.caller->restricted ? add_dynamic(&in, err) : status;
+    status = status == STATUS_OK && rpc_views_server(in.caller) ? add_dynamic(&in, err) : status;
     *response = in.out;
     return status;
 }

@@ -1,5 +1,6 @@
 /* Rows of networks, and work on many members at once. SQL functions run inside the caller's transaction; the rest blocks on agents. */
 #include "networks.h"
+#include "proto/rpc/roles.h"
 #include "server/services/networks/delivery/catch_up.h"
 #include "server/core/base/project.h"
 #include "server/core/base/restrictions.h"
@@ -121,7 +122,7 @@ int network_check_share(struct sql *sql, int64_t project, const char *query, con
 
 bool network_shows_config(const struct caller *caller, const char *owner)
 {
-    return !caller->restricted || (!str_eq(owner, HOST_NETWORKS_PROJECT) && rpc_sees(caller, owner));
+    return rpc_views_server(caller) || (!str_eq(owner, HOST_NETWORKS_PROJECT) && rpc_sees(caller, owner));
 }
 
 int network_table_exists(struct sql *sql, const char *table, bool *exists, struct error *err)

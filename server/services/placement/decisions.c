@@ -3,6 +3,7 @@
 #include "candidates.h"
 
 #include "covey/internal/v1/placement.pb-c.h"
+#include "proto/rpc/roles.h"
 #include <string.h>
 
 typedef Covey__Internal__V1__PlacementDecision Decision;
@@ -315,7 +316,7 @@ int placement_kept(struct sql *sql, int64_t instance, struct arena *arena, Covey
 
 void placement_conceal(Covey__V1__Placement *placement, const struct caller *caller)
 {
-    for (size_t i = 0; caller->restricted && i < placement->n_members; i++) {
+    for (size_t i = 0; !rpc_views_server(caller) && i < placement->n_members; i++) {
         Covey__V1__PlacementVerdict *verdict = placement->members[i];
         verdict->instances = 0;
         if (verdict->why == busier_text || verdict->why == equal_text) {

@@ -1,6 +1,7 @@
 /* covey.v1.StoragePools: reading, changing keys, usage of the disk; create.c makes and removes. All handlers run on the leader, on worker threads. */
 #include "pools.h"
 
+#include "proto/rpc/roles.h"
 #include "server/core/base/change.h"
 #include "server/core/base/mask.h"
 #include "server/core/events/events.h"
@@ -55,7 +56,7 @@ static int fill_pool(struct sql *sql, struct lookup *in, const struct phased_row
 {
     struct settings config = {0};
     int status = fill_locations(sql, in->arena, row, in->target, pool, err);
-    bool secret = in->caller->restricted; /* keys may say where data is and how to get there */
+    bool secret = !rpc_views_server(in->caller); /* keys may say where data is and how to get there */
     uint64_t member = in->target != 0 ? in->target : daemon_clustered(the_daemon) ? 0 : daemon_id(the_daemon);
     if (status == STATUS_OK && !secret) {
         status = phased_load_config(sql, &pool_kind, row->id, 0, &config, in->arena, err);

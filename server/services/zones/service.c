@@ -1,8 +1,10 @@
 /* covey.v1.NetworkZones: the zones. records.c has their records. All handlers run on the leader. */
 #include "covey/v1/network_zone.rpc.h"
 #include "proto/core/hint.h"
+#include "proto/rpc/roles.h"
 #include "server/cluster/noun.h"
 #include "server/core/base/change.h"
+#include "server/core/base/conceal.h"
 #include "server/core/base/etag.h"
 #include "server/core/base/mask.h"
 #include "server/core/base/project.h"
@@ -61,6 +63,9 @@ static int describe_zone(struct sql *sql, const struct zone_work *work, const st
     struct settings config;
     if (zone_load_config(sql, row->id, work->arena, &config, err) != STATUS_OK) {
         return (int)err->code;
+    }
+    if (rpc_role_in(work->caller, row->project) < RPC_ROLE_OPERATOR) {
+        conceal_peer_secrets(&config);
     }
     Zone *zone = *out = arena_alloc(work->arena, sizeof *zone);
     covey__v1__network_zone__init(zone);

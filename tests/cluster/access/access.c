@@ -61,7 +61,7 @@ static bool is_refused(struct rpc_channel *channel, const struct method *method,
         printf("%s: %s\n", method->path, err.text);
         wrong++;
     }
-    return status == STATUS_PERMISSION_DENIED && strcmp(err.text, "not authorized") == 0;
+    return status == STATUS_PERMISSION_DENIED && str_prefix(err.text, "not authorized");
 }
 
 static void compare(const struct method *method, int caller, bool refused, bool expected, const char *round)
@@ -78,7 +78,7 @@ static bool may_call(const struct method *method, int caller)
     case RPC_ACCESS_ANYONE:
         return true;
     case RPC_ACCESS_AUTHENTICATED:
-        return caller != NOBODY;
+        return caller != NOBODY && (method->role != RPC_ROLE_PROJECT_ADMIN || caller >= ADMIN);
     case RPC_ACCESS_ADMIN:
         return caller >= ADMIN;
     case RPC_ACCESS_MEMBER:

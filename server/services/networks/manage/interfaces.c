@@ -1,4 +1,5 @@
 /* Lists this host's interfaces as unmanaged networks, as far as a project may see them. */
+#include "proto/rpc/roles.h"
 #include "server/services/networks/networks.h"
 
 #include "covey/v1/project.pb-c.h"
@@ -28,7 +29,7 @@ int network_interfaces(struct rpc_call *call, const char *project, struct host_i
     struct settings config = {0};
     struct restrictions rules;
     *count = 0;
-    if (rpc_caller(call)->restricted) { /* Restricted clients do not see the host's interfaces. */
+    if (!rpc_views_server(rpc_caller(call))) { /* Restricted clients do not see the host's interfaces. */
         return STATUS_OK;
     }
     if (strcmp(project, "default") != 0 && project_config(call, project, &config, err) != STATUS_OK) {
