@@ -19,6 +19,8 @@ static const struct source sources[] = {
     {"<network>", "Networks/ListNetworks", "networks", "name"},
     {"<ACL>", "NetworkAcls/ListNetworkAcls", "acls", "name"},
     {"<zone>", "NetworkZones/ListNetworkZones", "zones", "name"},
+    {"<auth-group>", "AuthGroups/ListAuthGroups", "groups", "name"},
+    {"<provider-group>", "ProviderGroups/ListProviderGroups", "provider_groups", "name"},
     {"<project>", "Projects/ListProjects", "projects", "name"},
 };
 

@@ -1,0 +1,15 @@
+"""Permissions that lead further than they seem to."""
+from faults import Finding, fault, run_fix
+
+
+@fault("roles")
+def group_operates_an_unrestricted_project(cluster):
+    member = cluster[1]
+    member.covey("project", "create", "unguarded")
+    member.covey("auth", "group", "create", "tenants")
+    member.covey("auth", "group", "permission", "add", "tenants", "project", "unguarded", "operator")
+    for problem in (yield (Finding("roles", "unguarded", "tenants"),)):
+        run_fix(member, problem)
+    yield
+    member.covey("auth", "group", "delete", "tenants")
+    member.covey("project", "delete", "unguarded")
