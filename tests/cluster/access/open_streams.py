@@ -14,9 +14,10 @@ BIG_BYTES = 2 << 30  # of a sparse file; the buffers on its way hold less than a
 SESSIONS, TASKS = 128, 48
 
 
-def create_tenant_project(cluster, project, fingerprint):
+def create_tenant_project(cluster, project, fingerprint, config=None):
     admin = cluster[1].rest
-    admin.post("/1.0/projects", {"name": project, "config": {"features.images": "false", "features.profiles": "false"}})
+    shared = {"features.images": "false", "features.profiles": "false"}
+    admin.post("/1.0/projects", {"name": project, "config": shared | (config or {})})
     admin.post(f"/1.0/instances?project={project}&target={cluster[1].name}",
                {"name": "c", "source": {"type": "image", "fingerprint": fingerprint}})
     admin.put(f"/1.0/instances/c/state?project={project}", {"action": "start"})
@@ -260,4 +261,5 @@ def tenant_operation_limits():
     check_task_limit(member.rest, tenant, neighbor)
 
 
-main()
+if __name__ == "__main__":
+    main()
