@@ -2,6 +2,7 @@
  * do, its clock when asked); downwards come views and events, on completion-queue threads. The leader's side is attach.c. */
 #include "attach.h"
 
+#include "server/agent/qemu/capability.h"
 #include "server/agent/registry/statuses.h"
 #include "server/core/base/keys.h"
 #include "server/core/base/phase.h"
@@ -161,6 +162,14 @@ void attach_raft_changed(void)
     pthread_mutex_unlock(&own.lock);
 }
 
+void attach_report_now(void)
+{
+    pthread_mutex_lock(&own.lock);
+    own.wake = true;
+    pthread_cond_broadcast(&own.changed);
+    pthread_mutex_unlock(&own.lock);
+}
+
 void attach_instance_changed(void *ud, const Covey__Internal__V1__InstanceStatus *status)
 {
     attach__own_instance(status);
@@ -199,6 +208,13 @@ static int send_report(struct rpc_call *call, uint64_t sequence, bool first, str
     char moved[ADDRESS_MAX];
     address_pending(moved);
     report.address = moved;
+    struct machine_support support;
+    Covey__Internal__V1__MachineSupport machines = COVEY__INTERNAL__V1__MACHINE_SUPPORT__INIT;
+    qemu_find_support(&support);
+    machines.problem = support.problem;
+    machines.emulated = support.emulated;
+    machines.memory_bytes = support.memory_bytes;
+    report.machines = &machines;
     report.stopping = daemon_phase() == DAEMON_STOPPING; /* gets no role any more */
     pthread_mutex_lock(&own.lock);
     report.view_revision = own.acting_revision;

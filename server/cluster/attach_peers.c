@@ -3,6 +3,7 @@
 #include "attach_peers.h"
 
 #include "reported.h"
+#include "server/agent/qemu/capability.h"
 #include "server/core/base/keys.h"
 #include "server/core/base/phase.h"
 #include "server/core/base/state.h"
@@ -299,6 +300,18 @@ bool attach_member_ready(uint64_t member)
                  time_mono_ms() - peer->last_seen_ms < REPORT_FRESH_MS;
     pthread_mutex_unlock(&attach.lock);
     return ready;
+}
+
+void attach_machine_support(uint64_t member, struct machine_support *out)
+{
+    if (member == daemon_id(attach.daemon)) {
+        qemu_find_support(out);
+        return;
+    }
+    pthread_mutex_lock(&attach.lock);
+    const struct peer *peer = attach__find(member);
+    *out = peer != NULL ? peer->machines : (struct machine_support){0};
+    pthread_mutex_unlock(&attach.lock);
 }
 
 bool member_online(struct daemon *daemon, uint64_t id)

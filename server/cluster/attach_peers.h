@@ -4,6 +4,7 @@
 
 #include "attach.h"
 #include "server/core/warnings/warnings.h"
+#include "server/model/machine_support.h"
 #include "upgrade.h"
 #include <stdatomic.h>
 #include <uthash.h>
@@ -45,6 +46,7 @@ struct peer { /* protected by attach.lock */
         /* It has reported all its instances to this leader. An unlisted instance then counts as stopped, not as
          * unknown. */
         told;
+    struct machine_support machines;
     struct instance_entry *instances;
     UT_hash_handle hh;
 };

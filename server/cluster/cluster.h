@@ -61,6 +61,9 @@ void attach_expect(uint64_t member); /* a member that is new here: it has one th
 void attach_forget(uint64_t member);
 /* host.status_changed */
 void attach_instance_changed(void *ud, const Covey__Internal__V1__InstanceStatus *status);
+struct machine_support;
+void attach_machine_support(uint64_t member, struct machine_support *out); /* as last reported (leader) */
+void attach_report_now(void); /* this member's support for machines has changed */
 bool attach_heard(uint64_t member); /* it reported to this leadership: more than the grace that every member has at first */
 struct level_claim;
 bool attach_claim(uint64_t member, struct level_claim *out); /* what an attached member announces (leader) */

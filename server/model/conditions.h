@@ -57,6 +57,7 @@ enum warning_kind {
     WARNING_ACME = 50,
     WARNING_OIDC_PROVIDER = 51,
     WARNING_UNRESTRICTED_OPERATORS = 52, /* a group operates a project that is not restricted */
+    WARNING_MACHINES = 54, /* a member cannot start its virtual machines, or they exceed its memory */
     WARNING_KIND_END
 };
 enum warning_severity { WARNING_LOW, WARNING_MODERATE, WARNING_HIGH };

@@ -22,6 +22,8 @@ enum { MEASURE_MS = 1000, USAGE_MS = 3000 };
 struct eligibility {
     int64_t project, architecture;
     const char *group;
+    enum instance_type type;
+    const char *memory; /* limits.memory of a virtual machine, or NULL */
     bool *may;
     struct eligibility *next;
 };
@@ -37,14 +39,22 @@ static const bool *eligible_members(struct sql *sql, struct fleet_loading *in, c
                                     struct error *err)
 {
     const char *group = settings_get(&instance->own.config, "volatile.cluster.group");
+    const bool machine = instance->type == INSTANCE_TYPE_MACHINE;
+    const char *memory = machine ? settings_get(&instance->expanded.config, "limits.memory") : NULL;
+    struct settings config = {0};
     for (struct eligibility *one = in->kinds; one != NULL; one = one->next) {
         if (one->project == instance->project_id && one->architecture == instance->architecture &&
-            str_eq(one->group, group)) {
+            str_eq(one->group, group) && one->type == instance->type && str_eq(one->memory, memory)) {
             return one->may;
         }
     }
+    if (memory != NULL) {
+        settings_set(&config, "limits.memory", memory, in->arena);
+    }
     struct placement_query query = {.project = instance->project_id,
                                     .group = group,
+                                    .type = instance->type,
+                                    .config = &config,
                                     .architecture = architecture_name((int)instance->architecture),
                                     .online = in->online};
     if (placement_load(sql, &query, in->arena, err) != STATUS_OK) {
@@ -55,6 +65,8 @@ static const bool *eligible_members(struct sql *sql, struct fleet_loading *in, c
     *made = (struct eligibility){.project = instance->project_id,
                                  .architecture = instance->architecture,
                                  .group = group,
+                                 .type = instance->type,
+                                 .memory = memory,
                                  .may = arena_alloc(in->arena, query.count + 1),
                                  .next = in->kinds};
     for (size_t i = 0; i < query.count; i++) {

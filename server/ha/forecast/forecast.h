@@ -9,9 +9,10 @@ struct forecast_member {
     uint64_t id;
     const char *name;
     bool voter;
-    bool named;       /* the request assumes that it dies */
-    bool down;        /* it is offline already, or has just lost its connection to the leader */
-    int64_t arrivals; /* instances that this forecast has moved to it so far */
+    bool named;             /* the request assumes that it dies */
+    bool down;              /* it is offline already, or has just lost its connection to the leader */
+    int64_t arrivals;       /* instances that this forecast has moved to it so far */
+    int64_t arriving_bytes; /* the memory of the virtual machines among them */
 };
 
 struct forecast {

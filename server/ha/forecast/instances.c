@@ -90,15 +90,20 @@ static int load_query(struct sql *sql, const struct forecast *forecast, const st
     for (size_t i = 0; i < query->count; i++) {
         const struct forecast_member *member = find_member(forecast, query->members[i].id);
         query->members[i].instances += member != NULL ? member->arrivals : 0;
+        query->members[i].machines.running_bytes += member != NULL ? member->arriving_bytes : 0;
+        query->members[i].machines.assigned_bytes += member != NULL ? member->arriving_bytes : 0;
     }
     return STATUS_OK;
 }
 
-static void set_target(const struct forecast *forecast, const struct subject *subject, uint64_t id)
+static void set_target(const struct forecast *forecast, const struct subject *subject,
+                       const struct placement_query *query, uint64_t id)
 {
+    const struct placement_machines *machines = &placement_member_of(query, id)->machines;
     struct forecast_member *target = find_member(forecast, id);
     covey_assert(target != NULL); /* placement chooses among the survivors */
     target->arrivals++;
+    target->arriving_bytes += machines->runs_now ? machines->wanted_bytes : 0;
     subject->result->fails_over = true;
     subject->result->target = (char *)target->name;
 }
@@ -115,7 +120,7 @@ static const char *predict_shared(struct forecast *forecast, const struct subjec
     if (query->member == 0) {
         return "No surviving member may run it.";
     }
-    set_target(forecast, subject, query->member);
+    set_target(forecast, subject, query, query->member);
     if (scriptlet_configured()) {
         return "It is on shared storage, so it would move without losing data, but the placement scriptlet, which this "
                "forecast does not run, may choose another member or refuse the move.";
@@ -132,7 +137,7 @@ static const char *predict_replicated(struct forecast *forecast, const struct su
         return "No surviving member that has a replica may run it.";
     }
     const int64_t age_ns = time_unix_ns() - replica->taken_ns;
-    set_target(forecast, subject, replica->member);
+    set_target(forecast, subject, query, replica->member);
     subject->result->data_loss_seconds = age_ns > 0 ? age_ns / NS_PER_S : 0;
     return arena_printf(forecast->arena, "It would continue from its replica on %s and lose the changes since then.",
                         subject->result->target);

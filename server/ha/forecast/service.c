@@ -93,7 +93,9 @@ static void count_survivors(struct forecast *forecast)
     struct online_members *survivors = &forecast->survivors;
     struct healing_member *heard = arena_alloc(forecast->arena, (forecast->member_count + 1) * sizeof *heard);
     *survivors =
-        (struct online_members){.ids = arena_alloc(forecast->arena, (online.count + 1) * sizeof *survivors->ids)};
+        (struct online_members){.ids = arena_alloc(forecast->arena, (online.count + 1) * sizeof *survivors->ids),
+                                .hosts = online.hosts,
+                                .host_count = online.host_count};
     for (size_t i = 0; i < forecast->member_count; i++) {
         const struct forecast_member *member = &forecast->members[i];
         const bool survives = !member->named && !member->down;

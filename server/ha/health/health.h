@@ -27,8 +27,9 @@ int checks_run(bool leads, struct error *err);
  * were missing before. One thread at a time. */
 void check_host(struct findings *findings, bool probe);
 
-/* member_checks.c and object_checks.c: on the leader, inside a read. */
+/* member_checks.c, machine_checks.c and object_checks.c: on the leader, inside a read. */
 int check_members(struct sql *sql, struct findings *findings, struct error *err);
+int check_machines(struct sql *sql, struct findings *findings, struct error *err);
 int check_errored(struct sql *sql, struct findings *findings, struct error *err);
 /* On the leader. */
 int resolve_failovers(struct error *err); /* those whose former member has been restored; may write */

@@ -14,6 +14,7 @@ int replicas_query_load(struct sql *sql, const struct instance *instance, const 
                                       .instance = instance->id,
                                       .leaves = instance->member,
                                       .type = instance->type,
+                                      .stays_stopped = true,
                                       .architecture = architecture_name((int)instance->architecture),
                                       .config = &instance->expanded.config,
                                       .devices = &instance->expanded.devices,

@@ -1,5 +1,6 @@
 /* Applies this member's key vm.emulation. */
 #include "server/agent/system/acceleration.h"
+#include "server/cluster/cluster.h"
 #include "server/cluster/noun.h"
 #include "server/services/config/watch.h"
 
@@ -12,6 +13,7 @@ static void apply_emulation(const char *value)
 static void keys_changed(const struct settings *values)
 {
     apply_emulation(settings_get(values, "vm.emulation"));
+    attach_report_now();
 }
 
 /* The watcher's first call would race with the automatic starts. */

@@ -2,6 +2,7 @@
  * placement_consult(). */
 #include "candidates.h"
 
+#include "machines.h"
 #include "server/cluster/cluster.h"
 #include "server/cluster/members.h"
 #include "server/core/base/levels.h"
@@ -40,6 +41,12 @@ void online_members(struct online_members *out, struct arena *arena)
         }
     }
     view_unref(view);
+    out->host_count = out->count;
+    out->hosts = arena_alloc(arena, out->count * sizeof *out->hosts);
+    for (size_t i = 0; i < out->count; i++) {
+        out->hosts[i].id = out->ids[i];
+        attach_machine_support(out->ids[i], &out->hosts[i].support);
+    }
 }
 
 static bool has_id(const uint64_t *ids, size_t count, uint64_t id)
@@ -310,6 +317,9 @@ int placement_load(struct sql *sql, struct placement_query *query, struct arena 
         return status;
     }
     assume_members(query);
+    if (query->type == INSTANCE_TYPE_MACHINE && placement__load_machines(sql, query, err) != STATUS_OK) {
+        return (int)err->code;
+    }
     status = placements_kept(sql, &kept, err);
     if (status != STATUS_OK || !kept) {
         return status;
@@ -368,8 +378,28 @@ void placement_decide_in_turn(struct placement_query *query, uint64_t *turn)
     }
 }
 
+static int check_machine_host(const struct placement_member *member, struct error *err)
+{
+    const struct placement_machines *host = &member->machines;
+    char who[160] = "This server";
+    if (!str_eq(member->name, "none")) {
+        snprintf(who, sizeof who, "Cluster member \"%.128s\"", member->name);
+    }
+    if (host->problem != NULL) {
+        return error_set(err, STATUS_FAILED_PRECONDITION, "%s cannot run virtual machines: %s", who, host->problem);
+    }
+    if (host->capacity_bytes > 0 && host->wanted_bytes > host->capacity_bytes) {
+        return error_set(err, STATUS_FAILED_PRECONDITION, "%s has only %lld MiB of memory, less than limits.memory",
+                         who, (long long)(host->capacity_bytes >> 20));
+    }
+    return STATUS_OK;
+}
+
 int placement_check_rules(const struct placement_member *member, struct error *err)
 {
+    if (check_machine_host(member, err) != STATUS_OK) {
+        return (int)err->code;
+    }
     if (member->lacks != NULL) {
         return error_set(err, STATUS_FAILED_PRECONDITION,
                          "Cluster member \"%s\" does not have the storage volume \"%s\"", member->name, member->lacks);
@@ -389,13 +419,36 @@ int placement_check_rules(const struct placement_member *member, struct error *e
                : STATUS_OK;
 }
 
+static const struct placement_member *find_verdict(const struct placement_query *query, enum placement_verdict verdict)
+{
+    for (size_t i = 0; i < query->count; i++) {
+        if (query->members[i].verdict == verdict) {
+            return &query->members[i];
+        }
+    }
+    return NULL;
+}
+
+/* Why no member can take a virtual machine, or NULL. The obstacle that is easiest to remove comes first. */
+static const char *explain_machine(const struct placement_query *query, struct error *text)
+{
+    if (find_verdict(query, VERDICT_MEMORY_TAKEN) != NULL) {
+        return "the running virtual machines leave too little memory for limits.memory (a target member overrides "
+               "this)";
+    }
+    const struct placement_member *member = find_verdict(query, VERDICT_TOO_SMALL);
+    member = member != NULL ? member : find_verdict(query, VERDICT_NO_MACHINES);
+    return member != NULL && check_machine_host(member, text) != STATUS_OK ? text->text : NULL;
+}
+
 int placement_none(const struct placement_query *query, struct error *err)
 {
-    bool rules = false;
-    bool names = false;
-    for (size_t i = 0; i < query->count; i++) {
-        names = names || query->members[i].verdict == VERDICT_NAME_TAKEN;
-        rules = rules || query->members[i].verdict == VERDICT_SPREAD || query->members[i].verdict == VERDICT_TOGETHER;
+    struct error text = ERROR_INIT;
+    const char *machine = explain_machine(query, &text);
+    const bool rules = find_verdict(query, VERDICT_SPREAD) != NULL || find_verdict(query, VERDICT_TOGETHER) != NULL;
+    const bool names = find_verdict(query, VERDICT_NAME_TAKEN) != NULL;
+    if (machine != NULL && !rules && !names) {
+        return error_set(err, STATUS_FAILED_PRECONDITION, "No suitable cluster member could be found: %s", machine);
     }
     return error_set(err, STATUS_FAILED_PRECONDITION, "No suitable cluster member could be found%s",
                      rules   ? ": placement.spread.strict or placement.together.strict leaves none"

@@ -6,6 +6,7 @@
 #include "placement.h"
 #include "scriptlet.h"
 #include "server/model/instance_type.h"
+#include "server/model/machine_support.h"
 
 /* The members that are online and not blocked by an upgrade. Collect them just before the transaction, whose thread
  * must not take locks. */
@@ -14,6 +15,11 @@ struct online_members {
     size_t count;
     uint64_t *lost; /* those of them that are not connected to this leader; they may be dead or restarting */
     size_t lost_count;
+    struct machine_host {
+        uint64_t id;
+        struct machine_support support;
+    } * hosts; /* a caller that shortens `ids` may leave these as they are */
+    size_t host_count;
 };
 void online_members(struct online_members *out, struct arena *arena);
 
@@ -57,6 +63,7 @@ struct placement_query {
     uint64_t home;     /* the member being restored, or 0; its instances count as being back */
     const char *group; /* NULL = none */
     enum instance_type type;
+    bool stays_stopped; /* only its data goes there, so a virtual machine needs no free memory */
     const char *architecture;
     const struct settings *config;    /* expanded; NULL: no rules between instances */
     const struct device_set *devices; /* expanded, or NULL; attached volumes restrict the choice */
@@ -83,7 +90,7 @@ void placement_decide(struct placement_query *query);
 struct placement_member *placement_member_of(const struct placement_query *query, uint64_t id); /* NULL: unknown */
 /* After placement_decide(): lists the members that may take the instance, by instance count and then by ID. */
 size_t placement_offers(const struct placement_query *query, struct scriptlet_candidate **out, struct arena *arena);
-/* FAILED_PRECONDITION when a strict rule between instances forbids the member, or a volume is elsewhere. */
+/* FAILED_PRECONDITION when a strict rule between instances forbids the member, a volume is elsewhere, or the member can never run this virtual machine. */
 int placement_check_rules(const struct placement_member *member, struct error *err);
 /* FAILED_PRECONDITION `No suitable cluster member could be found`. */
 int placement_none(const struct placement_query *query, struct error *err);

@@ -47,8 +47,9 @@ static Decision *decision_of(const struct placement_query *query, struct arena *
         out->members[i] = member->id;
         out->verdicts[i] = member->verdict;
         out->instances[i] = (uint32_t)member->instances;
-        out->peers[i] = (char *)(member->peer != NULL ? member->peer : "");
-        peers = peers || member->peer != NULL;
+        const char *detail = member->verdict == VERDICT_NO_MACHINES ? member->machines.problem : member->peer;
+        out->peers[i] = (char *)(detail != NULL ? detail : "");
+        peers = peers || detail != NULL;
     }
     out->n_members = out->n_verdicts = out->n_instances = query->count;
     out->n_peers = peers ? query->count : 0;
@@ -148,6 +149,7 @@ static size_t decider_index(const Decision *decision)
 }
 
 static const char busier_text[] = "has more instances";
+static const char fuller_text[] = "has assigned more of its memory to virtual machines";
 static const char equal_text[] = "equally good; it was another member's turn";
 
 static char *verdict_text(const Decision *decision, size_t i, struct arena *arena)
@@ -165,6 +167,16 @@ static char *verdict_text(const Decision *decision, size_t i, struct arena *aren
         return (char *)busier_text;
     case VERDICT_EQUAL:
         return (char *)equal_text;
+    case VERDICT_EMULATES:
+        return "emulates virtual machines, and another member has KVM";
+    case VERDICT_FULLER:
+        return (char *)fuller_text;
+    case VERDICT_NO_MACHINES:
+        return arena_printf(arena, "cannot run virtual machines: %s", peer);
+    case VERDICT_TOO_SMALL:
+        return "has less memory than limits.memory";
+    case VERDICT_MEMORY_TAKEN:
+        return "its running virtual machines leave too little memory";
     case VERDICT_NOT_NAMED:
         return (char *)deciders[decider].others;
     case VERDICT_PENDING:
@@ -319,7 +331,7 @@ void placement_conceal(Covey__V1__Placement *placement, const struct caller *cal
     for (size_t i = 0; !rpc_views_server(caller) && i < placement->n_members; i++) {
         Covey__V1__PlacementVerdict *verdict = placement->members[i];
         verdict->instances = 0;
-        if (verdict->why == busier_text || verdict->why == equal_text) {
+        if (verdict->why == busier_text || verdict->why == fuller_text || verdict->why == equal_text) {
             verdict->why = "another member was preferred";
         }
     }

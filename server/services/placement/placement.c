@@ -34,6 +34,27 @@ int placement_mode_parse(const char *text, enum placement_mode *out)
     return strcmp(text, "manual") == 0 ? 0 : -1;
 }
 
+static enum placement_verdict refuse_machine(const struct placement_machines *host)
+{
+    if (host->problem != NULL) {
+        return VERDICT_NO_MACHINES;
+    }
+    if (host->capacity_bytes == 0) {
+        return VERDICT_CHOSEN;
+    }
+    if (host->wanted_bytes > host->capacity_bytes) {
+        return VERDICT_TOO_SMALL;
+    }
+    return host->runs_now && host->running_bytes + host->wanted_bytes > host->capacity_bytes ? VERDICT_MEMORY_TAKEN
+                                                                                             : VERDICT_CHOSEN;
+}
+
+/* Rounded, because hosts of one model report slightly different amounts of memory. */
+static int64_t assigned_percent(const struct placement_machines *host)
+{
+    return host->capacity_bytes >= 100 ? host->assigned_bytes / (host->capacity_bytes / 100) : 0;
+}
+
 /* Returns why the member may not take the instance, or VERDICT_CHOSEN if it may. */
 static enum placement_verdict find_refusal(const struct placement_member *member, const struct placement_wish *wish)
 {
@@ -67,6 +88,9 @@ static enum placement_verdict find_refusal(const struct placement_member *member
     if (!str_empty(wish->architecture) && !architecture_runs(member->architecture, wish->architecture)) {
         return VERDICT_ARCHITECTURE;
     }
+    if (refuse_machine(&member->machines) != VERDICT_CHOSEN) {
+        return refuse_machine(&member->machines);
+    }
     if (member->lacks != NULL) {
         return VERDICT_VOLUME;
     }
@@ -99,6 +123,12 @@ static enum placement_verdict compare_members(const struct placement_member *a, 
     }
     if (a->neighbours != b->neighbours) {
         return a->neighbours > b->neighbours ? VERDICT_CROWDED : VERDICT_CHOSEN;
+    }
+    if (a->machines.emulated != b->machines.emulated) {
+        return a->machines.emulated ? VERDICT_EMULATES : VERDICT_CHOSEN;
+    }
+    if (assigned_percent(&a->machines) != assigned_percent(&b->machines)) {
+        return assigned_percent(&a->machines) > assigned_percent(&b->machines) ? VERDICT_FULLER : VERDICT_CHOSEN;
     }
     if (a->instances != b->instances) {
         return a->instances > b->instances ? VERDICT_BUSIER : VERDICT_CHOSEN;

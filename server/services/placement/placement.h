@@ -17,6 +17,8 @@ enum placement_verdict {
     VERDICT_EQUAL = 4,     /* it was another member's turn */
     VERDICT_NOT_NAMED = 5, /* the user or the scriptlet named another member */
     VERDICT_NAMESAKE = 6,  /* like VERDICT_NAME_TAKEN, but the member is the last resort */
+    VERDICT_EMULATES = 7,  /* another member has KVM */
+    VERDICT_FULLER = 8,    /* virtual machines have a larger share of its memory */
     VERDICT_REFUSED = 20,  /* from here on, the member may not take the instance */
     VERDICT_PENDING = VERDICT_REFUSED,
     VERDICT_EVACUATED = 21,
@@ -35,6 +37,19 @@ enum placement_verdict {
     VERDICT_OLD_REPLICA = 34, /* another suitable member has a newer one */
     VERDICT_START_FAILED = 35,
     VERDICT_VOLUME_TAKEN = 36, /* a volume there has the name of one that follows the instance */
+    VERDICT_NO_MACHINES = 37,  /* it cannot run virtual machines */
+    VERDICT_TOO_SMALL = 38,    /* the machine needs more memory than the host has */
+    VERDICT_MEMORY_TAKEN = 39, /* or more than the running machines leave */
+};
+
+/* A member as the host of a virtual machine. All zero for a container, and if the member has not reported. */
+struct placement_machines {
+    const char *problem; /* why it cannot run them, or NULL */
+    bool emulated;
+    bool runs_now; /* the machine to be placed would run */
+    int64_t count; /* of the other machines */
+    int64_t capacity_bytes, wanted_bytes;
+    int64_t assigned_bytes, running_bytes; /* the memory of all other machines, and of those that should run */
 };
 
 struct placement_member {
@@ -54,6 +69,7 @@ struct placement_member {
     const char *architecture;
     int64_t domain;    /* its failure domain */
     int64_t instances; /* including those being created on it or moved to it */
+    struct placement_machines machines;
 
     /* set by placement_relate() */
     uint32_t companions; /* instances of the affinity group on this member */
@@ -106,7 +122,7 @@ bool architecture_runs(const char *member, const char *wanted);
 /* "" and NULL mean "all". Returns -1 for an unknown value. */
 int placement_mode_parse(const char *text, enum placement_mode *out);
 /* Chooses the named member if it may take the instance. If none is named, prefers members on which the name is free,
- * then those that answer, then the most companions, then the fewest anti-affinity conflicts, then the fewest instances.
+ * then those that answer, then the most companions, then the fewest anti-affinity conflicts. For a virtual machine it then prefers KVM and the smallest share of assigned memory. Last come the fewest instances.
  * Gives every member a verdict. Returns 0 if there is no choice. */
 uint64_t placement_choose(struct placement_member *members, size_t count, const struct placement_wish *wish);
 

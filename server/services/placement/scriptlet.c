@@ -240,7 +240,7 @@ static int get_resources(const struct decision *decision, const char *name, stru
 static int get_instance_resources(const struct decision *decision, struct buf *value, struct error *err)
 {
     struct wanted_resources wanted;
-    if (wanted_resources(decision->ask->expanded, &wanted, err) != STATUS_OK) {
+    if (wanted_resources(decision->ask->type, decision->ask->expanded, &wanted, err) != STATUS_OK) {
         return (int)err->code;
     }
     value_object_begin(value, "InstanceResources");

@@ -19,13 +19,16 @@ static int64_t count_cpus(const char *list)
     return CPU_COUNT(&set);
 }
 
-int wanted_resources(const struct spec *expanded, struct wanted_resources *out, struct error *err)
+int wanted_resources(enum instance_type type, const struct spec *expanded, struct wanted_resources *out,
+                     struct error *err)
 {
     const char *cpus = settings_get(&expanded->config, "limits.cpu");
     const char *memory = settings_get(&expanded->config, "limits.memory");
     const struct device_settings *root = root_device(&expanded->devices);
     const char *size = root != NULL ? settings_get(&root->options, "size") : NULL;
-    *out = (struct wanted_resources){0};
+    *out = type == INSTANCE_TYPE_MACHINE ? (struct wanted_resources){MACHINE_DEFAULT_CPUS, MACHINE_DEFAULT_MEMORY_BYTES,
+                                                                     MACHINE_DEFAULT_DISK_BYTES}
+                                         : (struct wanted_resources){0};
     if (!str_empty(cpus) && cpu_limit_parse(cpus, &out->cpu_cores, err) != STATUS_OK) {
         return (int)err->code;
     }

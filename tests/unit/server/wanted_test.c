@@ -6,7 +6,8 @@
 #include <cmocka.h>
 
 /* NULL: the key is not set. */
-static int wanted(const char *cpus, const char *memory, const char *size, struct wanted_resources *out)
+static int wanted(enum instance_type type, const char *cpus, const char *memory, const char *size,
+                  struct wanted_resources *out)
 {
     struct arena arena;
     struct spec spec = {0};
@@ -18,7 +19,7 @@ static int wanted(const char *cpus, const char *memory, const char *size, struct
     settings_set(&root->options, "type", "disk", &arena);
     settings_set(&root->options, "path", "/", &arena);
     settings_set(&root->options, "size", size, &arena);
-    int status = wanted_resources(&spec, out, &err);
+    int status = wanted_resources(type, &spec, out, &err);
     arena_clear(&arena);
     return status;
 }
@@ -26,13 +27,18 @@ static int wanted(const char *cpus, const char *memory, const char *size, struct
 static void limits_become_numbers(void **state)
 {
     struct wanted_resources out;
-    assert_int_equal(wanted(NULL, NULL, NULL, &out), STATUS_OK);
+    assert_int_equal(wanted(INSTANCE_TYPE_CONTAINER, NULL, NULL, NULL, &out), STATUS_OK);
     assert_true(out.cpu_cores == 0 && out.memory_bytes == 0 && out.root_disk_bytes == 0);
-    assert_int_equal(wanted("1", "512MiB", "200MiB", &out), STATUS_OK);
+    assert_int_equal(wanted(INSTANCE_TYPE_CONTAINER, "1", "512MiB", "200MiB", &out), STATUS_OK);
     assert_true(out.cpu_cores == 1 && out.memory_bytes == 536870912 && out.root_disk_bytes == 209715200);
-    assert_int_equal(wanted("0-2,5,1", "1GB", "1024", &out), STATUS_OK);
+    assert_int_equal(wanted(INSTANCE_TYPE_CONTAINER, "0-2,5,1", "1GB", "1024", &out), STATUS_OK);
     assert_true(out.cpu_cores == 4 && out.memory_bytes == 1000000000 && out.root_disk_bytes == 1024);
-    assert_int_equal(wanted(NULL, "50%", NULL, &out), STATUS_INVALID_ARGUMENT); /* a percentage depends on the host */
+    assert_int_equal(wanted(INSTANCE_TYPE_CONTAINER, NULL, "50%", NULL, &out),
+                     STATUS_INVALID_ARGUMENT); /* a percentage depends on the host */
+    assert_int_equal(wanted(INSTANCE_TYPE_MACHINE, NULL, NULL, NULL, &out), STATUS_OK);
+    assert_true(out.cpu_cores == 1 && out.memory_bytes == 1073741824 && out.root_disk_bytes == 10737418240);
+    assert_int_equal(wanted(INSTANCE_TYPE_MACHINE, "2-4", "1GB", NULL, &out), STATUS_OK);
+    assert_true(out.cpu_cores == 3 && out.memory_bytes == 1000000000 && out.root_disk_bytes == 10737418240);
 }
 
 int main(void)

@@ -81,6 +81,12 @@ static int choose_member(struct sql *sql, struct creation *work, struct error *e
     if (query->target != 0 && check_target(work, placement_member_of(query, query->target), err) != STATUS_OK) {
         return (int)err->code;
     }
+    if (!work->clustered && work->type == INSTANCE_TYPE_MACHINE) { /* with only one host, the user has chosen it */
+        query->members[0].machines.runs_now = false;
+        if (placement_check_rules(&query->members[0], err) != STATUS_OK) {
+            return (int)err->code;
+        }
+    }
     placement_decide(query);
     return STATUS_OK;
 }
