@@ -91,8 +91,8 @@ static void url_begin(const struct request *r, const char **url, const char **pr
     static const char instances[] = "/1.0/instances";
     size_t n = sizeof(instances) - 1;
     *prefix = "";
-    if (r->match.containers && strncmp(*url, instances, n) == 0 && (*url)[n] == '/') {
-        *prefix = "/1.0/containers";
+    if (r->match.alias != NULL && strncmp(*url, instances, n) == 0 && (*url)[n] == '/') {
+        *prefix = r->match.alias->path;
         *url += n;
     }
 }

@@ -108,6 +108,16 @@ static const struct field_info *query_field(const struct message_info *info, con
     return NULL;
 }
 
+/* An older name of /1.0/instances lists only one type, and creates it unless the body names a type. */
+static int set_alias_type(struct request *r, ProtobufCMessage *message, struct error *err)
+{
+    const char *field = str_eq(r->verb, "GET") ? "instance_type" : str_eq(r->verb, "POST") ? "type" : NULL;
+    if (r->match.alias == NULL || r->match.segment_count != 2 || field == NULL || !codec_has_field(message->descriptor, field) ||
+        *codec_get_string(message, field) != '\0')
+        return STATUS_OK;
+    return codec_set_text(message, field, r->match.alias->type, &r->arena, err);
+}
+
 static int set_query(struct request *r, const struct message_info *info, ProtobufCMessage *message, struct error *err)
 {
     uint64_t seen = 0;
@@ -300,6 +310,8 @@ int bind_message(struct request *r, ProtobufCMessage **out, struct error *err)
         if (rc == STATUS_OK)
             rc = reset_url_only(r, info, message, err);
     }
+    if (rc == STATUS_OK)
+        rc = set_alias_type(r, message, err);
     if (rc == STATUS_OK)
         rc = set_headers(r, info, message, err);
     if (rc == STATUS_OK && query_field(info, ROUTE_HEAD_FIELD) != NULL) /* only the verb decides it */

@@ -8,6 +8,7 @@
 #include "passage.h"
 #include "covey/v1/image.pb-c.h"
 #include "covey/v1/instance.pb-c.h"
+#include "proto/core/image_part.h"
 #include <errno.h>
 #include <stdlib.h>
 #include <string.h>
@@ -48,12 +49,6 @@ static void export_unref(struct export *e)
     arena_clear(&e->arena);
     pthread_mutex_destroy(&e->lock);
     free(e);
-}
-
-/* Stock clients take the name of the second part for the image's type. */
-static const char *image_root_part(const char *file_name)
-{
-    return str_eq(strrchr(file_name, '.'), ".qcow2") ? "rootfs.img" : "rootfs";
 }
 
 static void part_head(const struct export *e, size_t file, struct buf *out)

@@ -12,7 +12,6 @@ struct node {
     struct node *variable;
     struct route *routes;
     size_t route_count;
-    bool unbuilt; /* a resource of LXD 5.0 that has no routes yet */
 };
 
 static struct node root;
@@ -42,23 +41,6 @@ static struct node *child_make(struct node *node, const char *text, size_t len)
     memset(child, 0, sizeof(*child));
     child->literal = xasprintf("%.*s", (int)len, text);
     return child;
-}
-
-/* What clients of LXD 5.0 ask for and the contract does not have: they hear `not implemented`, since `not found` would mean the object. A line goes when
- * its resource comes. */
-static const char *const unbuilt[] = {
-    "1.0/virtual-machines"};
-
-/* The node of a path without its first slash. */
-static struct node *path_make(const char *path)
-{
-    struct node *node = &root;
-    while (*path != '\0') {
-        size_t len = strcspn(path, "/");
-        node = child_make(node, path, len);
-        path += len + (path[len] == '/');
-    }
-    return node;
 }
 
 static void rule_add(const struct method *method, const struct http_rule *rule)
@@ -100,8 +82,6 @@ void routes_init(void)
         for (size_t j = 0; j < method->rule_count; j++)
             rule_add(method, &method->rules[j]);
     }
-    for (size_t i = 0; i < sizeof(unbuilt) / sizeof(*unbuilt); i++)
-        path_make(unbuilt[i])->unbuilt = true;
 }
 
 struct segment {
@@ -113,12 +93,23 @@ struct segment {
 static const struct node *walk(const struct node *node, const struct segment *segments, size_t count)
 {
     if (count == 0)
-        return node->route_count > 0 || node->unbuilt ? node : NULL;
+        return node->route_count > 0 ? node : NULL;
     const struct node *child = child_literal(node, segments->text, segments->len);
     const struct node *found = child != NULL ? walk(child, segments + 1, count - 1) : NULL;
     if (found == NULL && node->variable != NULL && segments->len > 0)
         found = walk(node->variable, segments + 1, count - 1);
     return found;
+}
+
+static const struct route_alias *find_alias(struct segment name)
+{
+    static const struct route_alias aliases[] = {{"/1.0/containers", "container"}, {"/1.0/virtual-machines", "virtual-machine"}};
+    for (size_t i = 0; i < sizeof(aliases) / sizeof(*aliases); i++) {
+        const char *last = strrchr(aliases[i].path, '/') + 1;
+        if (strlen(last) == name.len && memcmp(last, name.text, name.len) == 0)
+            return &aliases[i];
+    }
+    return NULL;
 }
 
 int route_find(const char *path, size_t len, struct arena *arena, struct route_match *out, struct error *err)
@@ -143,10 +134,8 @@ int route_find(const char *path, size_t len, struct arena *arena, struct route_m
             p = slash + 1;
         }
     }
-    if (count >= 2 && segments[1].len == 10 && memcmp(segments[1].text, "containers", 10) == 0) {
+    if (count >= 2 && (out->alias = find_alias(segments[1])) != NULL)
         segments[1] = (struct segment){"instances", 9};
-        out->containers = true;
-    }
     const struct node *node = walk(&root, segments, count);
     if (node == NULL)
         return error_set(err, STATUS_NOT_FOUND, "not found");

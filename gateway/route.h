@@ -14,11 +14,15 @@ struct route { /* one rule: how a path's segments fill fields */
     const char *fields[GATEWAY_SEGMENTS_MAX]; /* by segment; NULL = literal */
 };
 
+struct route_alias { /* an older name of /1.0/instances, for one type of instance */
+    const char *path, *type;
+};
+
 struct route_match {
     const struct route *routes; /* all verbs of the resource */
     size_t route_count;
     const struct route *route; /* the one that was chosen by verb; NULL: none */
-    bool containers;           /* asked for as /1.0/containers */
+    const struct route_alias *alias; /* by which /1.0/instances was requested, or NULL */
     size_t segment_count;
     const char *segments[GATEWAY_SEGMENTS_MAX]; /* decoded */
 };

@@ -54,6 +54,7 @@ const struct flag flag_table[] = {
     {"type", "type", 't', "type", "Instance type, such as c2-m4 (2 CPUs, 4 GiB) or t2.micro"},
     {"certificate-type", "type", 't', "type", "client, or metrics for access to /1.0/metrics only"},
     {"vm", "vm", 0, NULL, "Create a virtual machine instead of a container"},
+    {"image-vm", "vm", 0, NULL, "Select the image for virtual machines"},
     {"all-projects", "all-projects", 0, NULL, "Include all projects"},
     {"columns", "columns", 'c', "letters", "Columns to show, as described above"},
     {"image-columns", "columns", 'c', "letters", "Columns to show, as described above"},

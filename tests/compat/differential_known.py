@@ -10,8 +10,7 @@ DIFFERENCES = {
     "External authentication": (LXD_ONLY, [r"server (candid\.api|rbac\.agent|rbac\.api)\.url=.*"]),
     "Go profiling": (LXD_ONLY, [r"server core\.debug_address=.*"]),
     "Ceph paths as disks": (LXD_ONLY, [r"disk source=ceph.*"]),
-    "Devices of virtual machines": (LXD_ONLY, [
-        r"disk (path=|source=cloud-init:config)", r"gpu gputype=sriov", r"tpm path=", r"pci address=.*"]),
+    "SR-IOV GPUs": (LXD_ONLY, [r"gpu gputype=sriov"]),
     "InfiniBand addresses": (LXD_ONLY, [r"infiniband hwaddr=.*"]),
     "Malformed values": (LXD_ONLY, [
         r"server core\.https_trusted_proxy=proxy",

@@ -31,12 +31,24 @@ int image_find(struct cli *cli, struct covey_client *client, char **name, struct
     return STATUS_OK;
 }
 
+int image_check_type(struct cli *cli, const json_t *image, struct error *err)
+{
+    return !cli_switch(cli, "image-vm") || str_eq(json_text(image, "type"), "virtual-machine")
+               ? STATUS_OK
+               : error_set(err, STATUS_INVALID_ARGUMENT, "Image %.12s is not the image of a virtual machine", json_text(image, "fingerprint"));
+}
+
 /* The image that the first word names, of a cluster or of a public image server. */
 static int get_image(struct cli *cli, json_t **image, struct error *err)
 {
     struct covey_client *client;
     const char *server = remote_image_server(cli, cli->argv[0]);
-    return server ? image_server_find(server, strchr(cli->argv[0], ':') + 1, image, err) : noun_get(cli, &noun_images, &client, image, NULL, err);
+    if (server)
+        return image_server_find(server, strchr(cli->argv[0], ':') + 1, cli_switch(cli, "image-vm"), image, err);
+    int status = noun_get(cli, &noun_images, &client, image, NULL, err);
+    if (!status && (status = image_check_type(cli, *image, err)) != STATUS_OK)
+        json_decref(*image);
+    return status;
 }
 
 int run_image_show(struct cli *cli, struct error *err)
@@ -294,6 +306,10 @@ int run_image_export(struct cli *cli, struct error *err)
     int status = noun_resolve(cli, &noun_images, &client, &fingerprint, err);
     struct covey_stream *stream = NULL;
     const char *project = cli_project(cli, client);
+    json_t *image = NULL;
+    if (!status && cli_switch(cli, "image-vm") && !(status = noun_get_named(cli, &noun_images, client, fingerprint, &image, NULL, err)))
+        status = image_check_type(cli, image, err);
+    json_decref(image);
     if (!status)
         status = client_stream_open(client, "Images/ExportImage", json_pack("{s:s,s:s}", "fingerprint", fingerprint, "project", project), -1,
                                     &stream, err);

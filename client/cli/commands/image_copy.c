@@ -257,6 +257,10 @@ static int copy_image(struct cli *cli, const char *arg, struct covey_client *to,
         mode = "relay";
     int status = str_eq(mode, "pull") ? image_source(cli, arg, &source, &image, err)
                                       : source_image(cli, arg, &from, &image, err);
+    if (!status && image)
+        status = image_check_type(cli, image, err);
+    if (!status && source && cli_switch(cli, "image-vm"))
+        json_object_set_new(source, "image_type", json_string("virtual-machine"));
     if (!status)
         status = transfer_image(cli, from, to, mode, source, image, err);
     json_decref(source);

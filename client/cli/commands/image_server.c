@@ -1,6 +1,7 @@
 /* Lists the images of a public image server. The client asks that server directly, without a covey server. */
 #include "client/cli/commands/image.h"
 #include "server/helpers/download/download.h"
+#include "server/model/instance_type.h"
 #include <string.h>
 #include <sys/utsname.h>
 
@@ -21,7 +22,6 @@ static int list_server_images(const char *server, const char *name, json_t **ima
         time_rfc3339_parts(json_integer_value(json_object_get(image, "created_at")), 0, made, sizeof made);
         json_object_set_new(image, "created_at", json_string(made));
         json_object_set_new(image, "uploaded_at", json_string(made));
-        json_object_set_new(image, "type", json_string("container"));
         json_object_set_new(image, "public", json_true());
         json_object_del(image, "expires_at");
         json_object_del(image, "files");
@@ -34,7 +34,7 @@ int image_server_list(const char *server, json_t **images, struct error *err)
     return list_server_images(server, NULL, images, err);
 }
 
-int image_server_find(const char *server, const char *name, json_t **image, struct error *err)
+int image_server_find(const char *server, const char *name, bool for_machine, json_t **image, struct error *err)
 {
     struct utsname machine = {0};
     json_t *images = NULL, *one = NULL;
@@ -45,7 +45,9 @@ int image_server_find(const char *server, const char *name, json_t **image, stru
     json_array_foreach(images, i, one)
     {
         const bool own = architecture_id(json_text(one, "architecture")) == architecture_id(machine.machine);
-        if (status == STATUS_OK && (*image == NULL || own)) {
+        const bool suits = instance_type_is_machine(json_text(one, "type")) == for_machine ||
+                           str_prefix(json_text(one, "fingerprint"), name);
+        if (status == STATUS_OK && suits && (*image == NULL || own)) {
             json_decref(*image);
             *image = json_incref(one);
         }

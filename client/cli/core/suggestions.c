@@ -11,7 +11,7 @@ enum { CHOICES_MAX = 3 };
 static const struct {
     const char *path, *flag;
 } flags_not_built[] = {
-    {"image copy", "vm"}, {"image export", "vm"}, {"image info", "vm"}, {"image show", "vm"}, {"remote add", "domain"},
+    {"remote add", "domain"},
 };
 
 int flag_unknown(const struct cli *cli, const struct command *command, const char *name, size_t len, char letter,

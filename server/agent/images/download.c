@@ -170,6 +170,7 @@ int images__resolve(struct host *host, const Covey__Internal__V1__ResolveImageRe
     json_t *answer = NULL, *in = request_for(request->server);
     json_t *more = json_pack("{s:s, s:s, s:s, s:o}", "alias", request->alias, "project", request->project, "secret",
                              request->secret, "architectures", list_architectures(request->architecture));
+    json_object_set_new(more, "type", json_string(request->type));
     json_object_update(in, more);
     json_decref(more);
     int status = host_run_downloader(host, "resolve", in, RESOLVE_MS_MAX, &answer, err);

@@ -68,9 +68,9 @@ int lxd_push(const json_t *in, const struct web_upload *files, size_t count, str
 int streams_resolve(const json_t *in, json_t **image, struct error *err);
 int direct_resolve(const json_t *in, json_t **image, struct error *err);
 /* Returns the matching image among the products of a stream, or NULL. `wish` has "alias" (or a fingerprint prefix),
- * "architectures" in order of preference, and "server". Pure. */
+ * "architectures" in order of preference, "server", and optionally the instance "type". Pure. */
 json_t *streams_choose(const json_t *products, const json_t *wish);
-/* Appends the newest version of each product, with "aliases" [{"name"}] and without full URLs. `wish` has "alias" and
+/* Appends the newest version of each product for each instance type, with "aliases" [{"name"}] and without full URLs. `wish` has "alias" and
  * "server" as above, or is NULL for all products. Pure. */
 void streams_newest(const json_t *products, const json_t *wish, json_t *images);
 /* Lists a server's images for users, for all architectures. `name` is an alias or a fingerprint prefix, or NULL for

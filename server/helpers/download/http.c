@@ -2,6 +2,7 @@
  * begins, and on its lowest speed. If the command has the server's certificate, only its public key identifies the
  * server. Otherwise the host's certificate authorities do. */
 #include "download.h"
+#include "proto/core/image_part.h"
 #include <curl/curl.h>
 #include <openssl/evp.h>
 #include <openssl/pem.h>
@@ -391,7 +392,6 @@ static int rewind_file(void *ud, curl_off_t offset, int origin)
 
 static void add_body(CURL *curl, const struct web_upload *files, size_t count, curl_mime *form)
 {
-    static const char *const names[DOWNLOAD_FILES_MAX] = {"metadata", "rootfs"};
     if (count == 1) {
         curl_easy_setopt(curl, CURLOPT_POST, 1L);
         curl_easy_setopt(curl, CURLOPT_READFUNCTION, read_file);
@@ -403,7 +403,7 @@ static void add_body(CURL *curl, const struct web_upload *files, size_t count, c
     }
     for (size_t i = 0; i < count && i < DOWNLOAD_FILES_MAX; i++) {
         curl_mimepart *part = curl_mime_addpart(form);
-        curl_mime_name(part, names[i]);
+        curl_mime_name(part, i == 0 ? "metadata" : image_root_part(files[i].name));
         curl_mime_filename(part, files[i].name);
         curl_mime_data_cb(part, files[i].size, read_file, rewind_file, NULL, (void *)(uintptr_t)&files[i]);
     }

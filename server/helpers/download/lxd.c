@@ -85,8 +85,10 @@ int lxd_resolve(const json_t *in, json_t **image, struct error *err)
         status = error_set(err, STATUS_NOT_FOUND, "The image server has no image \"%.200s\"", name);
     }
     const char *type = text_of(found, "type");
-    if (status == STATUS_OK && *type != '\0' && strcmp(type, "container") != 0) {
-        status = error_set(err, STATUS_INVALID_ARGUMENT, "Image \"%.200s\" is for virtual machines", name);
+    const char *wanted = text_of(in, "type");
+    if (status == STATUS_OK && *type != '\0' && *wanted != '\0' && strcmp(type, wanted) != 0) {
+        status = error_set(err, STATUS_INVALID_ARGUMENT, "Image \"%.200s\" has the type \"%.32s\", not \"%.32s\"", name,
+                           type, wanted);
     }
     *image = status == STATUS_OK ? describe_image(in, found) : NULL;
     json_decref(alias);

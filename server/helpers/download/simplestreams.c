@@ -1,6 +1,7 @@
 /* The simplestreams protocol of the public image servers. streams/v1/index.json names the product lists, a product has
  * versions, and a version has files. */
 #include "download.h"
+#include "server/model/instance_type.h"
 #include <stdlib.h>
 #include <string.h>
 #include <time.h>
@@ -13,6 +14,7 @@ enum { LISTS_MAX = 32 };
 struct image_candidate {
     const json_t *product, *version, *meta, *root;
     const char *serial, *fingerprint;
+    bool machine;
     size_t preference; /* the rank of its architecture; lower is better */
 };
 
@@ -39,30 +41,36 @@ static int64_t size_of(const json_t *item)
     return bytes > 0 && bytes < 0x1p61 ? (int64_t)bytes : 0;
 }
 
-/* A squashfs is preferred, because it is smaller than a tar archive. */
-static bool find_files(const json_t *version, struct image_candidate *out)
+/* The forms in which a version offers its image, in order of preference. A squashfs is smaller than a tar archive. */
+static const struct image_form {
+    const char *root; /* the type of the second file; NULL for an image in one file */
+    const char *hash; /* the field of the first file that has the fingerprint */
+    bool machine;
+} forms[] = {
+    {"squashfs", "combined_squashfs_sha256"},
+    {"root.tar.xz", "combined_rootxz_sha256"},
+    {"root.tar.xz", "combined_sha256"},
+    {NULL, "sha256"},
+    {"disk-kvm.img", "combined_disk-kvm-img_sha256", true},
+    {"uefi1.img", "combined_uefi1-img_sha256", true},
+    {"disk1.img", "combined_disk1-img_sha256", true},
+};
+
+static bool find_files(const json_t *version, const struct image_form *form, struct image_candidate *out)
 {
-    static const char *const whole[] = {"lxd_combined.tar.gz", "incus_combined.tar.gz", NULL},
-                             *const split[] = {"lxd.tar.xz", "incus.tar.xz", NULL},
-                             *const squashfs[] = {"squashfs", NULL}, *const tar[] = {"root.tar.xz", NULL};
+    static const char *const whole[] = {"lxd_combined.tar.gz", "incus_combined.tar.gz", NULL}, *const split[] = {
+                                                                                                   "lxd.tar.xz",
+                                                                                                   "incus.tar.xz",
+                                                                                                   NULL};
     const json_t *items = json_object_get(version, "items");
     out->version = version;
-    out->meta = item_of(items, split);
-    out->root = item_of(items, squashfs);
-    out->fingerprint = text_of(out->meta, "combined_squashfs_sha256");
-    if (out->root == NULL || *out->fingerprint == '\0') {
-        out->root = item_of(items, tar);
-        out->fingerprint = text_of(out->meta, "combined_rootxz_sha256");
-        out->fingerprint = *out->fingerprint != '\0' ? out->fingerprint : text_of(out->meta, "combined_sha256");
-    }
-    if (out->root == NULL || *out->fingerprint == '\0') {
-        out->root = NULL;
-        out->meta = item_of(items, whole);
-        out->fingerprint = text_of(out->meta, "sha256");
-    }
+    out->machine = form->machine;
+    out->meta = item_of(items, form->root != NULL ? split : whole);
+    out->root = item_of(items, (const char *const[]){form->root, NULL});
+    out->fingerprint = text_of(out->meta, form->hash);
     return strlen(out->fingerprint) == 64 && strspn(out->fingerprint, "0123456789abcdef") == 64 &&
            *text_of(out->meta, "path") != '\0' && size_of(out->meta) > 0 &&
-           (out->root == NULL || (size_of(out->root) > 0 && *text_of(out->root, "path") != '\0'));
+           (form->root == NULL || (size_of(out->root) > 0 && *text_of(out->root, "path") != '\0'));
 }
 
 /* Returns the next name of a list such as "a,b" or "a, b" and its length, or NULL at the end. */
@@ -221,36 +229,56 @@ static json_t *describe_image(const struct image_candidate *in)
     }
     buf_free(&description);
     const json_int_t size = size_of(in->meta), root_size = in->root != NULL ? size_of(in->root) : 0;
-    return json_pack("{s:s, s:s, s:I, s:s, s:I, s:i, s:o, s:o}", "fingerprint", in->fingerprint, "architecture",
-                     architecture_name(architecture_id(text_of(product, "arch"))), "size", size + root_size, "filename",
-                     name != NULL ? name + 1 : path, "created_at", (json_int_t)date_of(in->serial), "expires_at", 0,
-                     "properties", properties, "files", files);
+    return json_pack("{s:s, s:s, s:s, s:I, s:s, s:I, s:i, s:o, s:o}", "type",
+                     instance_type_name(in->machine ? INSTANCE_TYPE_MACHINE : INSTANCE_TYPE_CONTAINER), "fingerprint",
+                     in->fingerprint, "architecture", architecture_name(architecture_id(text_of(product, "arch"))),
+                     "size", size + root_size, "filename", name != NULL ? name + 1 : path, "created_at",
+                     (json_int_t)date_of(in->serial), "expires_at", 0, "properties", properties, "files", files);
 }
 
-json_t *streams_choose(const json_t *products, const json_t *wish)
+/* Replaces `best` with the product's newest image of this type whose fingerprint begins with `prefix`, if that is better. */
+static void find_newest(const json_t *product, bool machine, const char *prefix, size_t preference,
+                        struct image_candidate *best)
 {
-    const char *wanted = text_of(wish, "alias"), *id, *serial;
-    const size_t len = strlen(wanted);
-    const bool maybe_hash = len >= 6 && len <= 64 && strspn(wanted, "0123456789abcdef") == len;
-    struct image_candidate best = {0};
-    json_t *product, *version;
-    json_object_foreach(json_object_get(products, "products"), id, product)
+    const char *serial;
+    json_t *version;
+    json_object_foreach(json_object_get(product, "versions"), serial, version)
     {
-        const size_t preference = preference_of(wish, text_of(product, "arch"));
-        const bool called = has_alias(product, wanted, text_of(wish, "server"));
-        if (preference == SIZE_MAX || (!called && !maybe_hash)) {
-            continue;
-        }
-        json_object_foreach(json_object_get(product, "versions"), serial, version)
-        {
+        for (size_t i = 0; i < sizeof forms / sizeof *forms; i++) {
             struct image_candidate one = {.product = product, .serial = serial, .preference = preference};
-            if (find_files(version, &one) && (called || strncmp(one.fingerprint, wanted, len) == 0) &&
-                is_better(&one, &best)) {
-                best = one;
+            if (forms[i].machine == machine && find_files(version, &forms[i], &one) &&
+                str_prefix(one.fingerprint, prefix) && is_better(&one, best)) {
+                *best = one;
             }
         }
     }
+}
+
+/* With `by_alias` unset, only a fingerprint matches. */
+static json_t *choose_of_type(const json_t *products, const json_t *wish, bool machine, bool by_alias)
+{
+    const char *wanted = text_of(wish, "alias"), *id;
+    const size_t len = strlen(wanted);
+    const bool maybe_hash = len >= 6 && len <= 64 && strspn(wanted, "0123456789abcdef") == len;
+    struct image_candidate best = {0};
+    json_t *product;
+    json_object_foreach(json_object_get(products, "products"), id, product)
+    {
+        const size_t preference = preference_of(wish, text_of(product, "arch"));
+        const bool called = by_alias && has_alias(product, wanted, text_of(wish, "server"));
+        if (preference != SIZE_MAX && (called || maybe_hash)) {
+            find_newest(product, machine, called ? "" : wanted, preference, &best);
+        }
+    }
     return best.product != NULL ? describe_image(&best) : NULL;
+}
+
+/* An alias names a container's image unless a machine's is requested. A fingerprint names an image of either type. */
+json_t *streams_choose(const json_t *products, const json_t *wish)
+{
+    const bool machine = instance_type_is_machine(text_of(wish, "type"));
+    json_t *image = choose_of_type(products, wish, machine, true);
+    return image != NULL ? image : choose_of_type(products, wish, !machine, false);
 }
 
 static json_t *aliases_of(const json_t *product)
@@ -273,22 +301,18 @@ static bool matches_request(const struct image_candidate *found, const json_t *w
 
 void streams_newest(const json_t *products, const json_t *wish, json_t *images)
 {
-    const char *id, *serial;
-    json_t *product, *version;
+    const char *id;
+    json_t *product;
     json_object_foreach(json_object_get(products, "products"), id, product)
     {
-        struct image_candidate best = {0};
-        json_object_foreach(json_object_get(product, "versions"), serial, version)
-        {
-            struct image_candidate one = {.product = product, .serial = serial};
-            if (find_files(version, &one) && is_better(&one, &best)) {
-                best = one;
+        for (int machine = 0; machine <= 1; machine++) {
+            struct image_candidate best = {0};
+            find_newest(product, machine, "", 0, &best);
+            if (best.product != NULL && matches_request(&best, wish)) {
+                json_t *image = describe_image(&best);
+                json_object_set_new(image, "aliases", aliases_of(product));
+                json_array_append_new(images, image);
             }
-        }
-        if (best.product != NULL && matches_request(&best, wish)) {
-            json_t *image = describe_image(&best);
-            json_object_set_new(image, "aliases", aliases_of(product));
-            json_array_append_new(images, image);
         }
     }
 }
@@ -398,8 +422,8 @@ int streams_resolve(const json_t *in, json_t **image, struct error *err)
         return status;
     }
     if (*image == NULL) {
-        return error_set(err, STATUS_NOT_FOUND, "The image server has no image \"%.200s\" for this architecture",
-                         text_of(in, "alias"));
+        return error_set(err, STATUS_NOT_FOUND, "The image server has no %simage \"%.200s\" for this architecture",
+                         instance_type_is_machine(text_of(in, "type")) ? "virtual machine " : "", text_of(in, "alias"));
     }
     return complete_urls(server, *image, err);
 }

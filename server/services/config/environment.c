@@ -1,5 +1,7 @@
 /* What a server is: the `environment` of GET /1.0. Facts that cannot change while the daemon runs are read once. Thread: any. */
 #include "server/agent/network/failover.h"
+#include "server/agent/qemu/capability.h"
+#include "server/agent/qemu/qemu_runtime.h"
 #include "server/agent/runtime/runtime.h"
 #include "server/agent/storage/drivers/available.h"
 #include "server/core/base/keys.h"
@@ -181,6 +183,19 @@ static void fill_storage(struct arena *arena, Covey__V1__Environment *out)
     }
 }
 
+/* Lists QEMU only while this host can run virtual machines. */
+static void fill_drivers(struct arena *arena, Covey__V1__Environment *out)
+{
+    struct machine_support support;
+    json_t *features = NULL;
+    qemu_find_support(&support);
+    char *qemu = str_empty(support.problem) ? runtime_qemu.version(the_daemon->host, &features, ERROR_IGNORED) : NULL;
+    out->driver = (char *)(qemu != NULL ? "lxc | qemu" : "lxc");
+    out->driver_version = qemu != NULL ? arena_printf(arena, "%s | %s", facts.driver_version, qemu) : facts.driver_version;
+    json_decref(features);
+    free(qemu);
+}
+
 /* How a LXD client understands the flow of events (spec/placement.md 11); ours is the same in all modes: every event comes once to everybody. */
 static const char *event_mode(void)
 {
@@ -218,8 +233,7 @@ Covey__V1__Environment *server__environment(struct arena *arena, const char *pro
     out->certificate = arena_strdup(arena, pem);
     out->certificate_fingerprint = arena_strdup(arena, fingerprint);
     free(pem);
-    out->driver = (char *)"lxc";
-    out->driver_version = facts.driver_version;
+    fill_drivers(arena, out);
     out->firewall = (char *)(facts.nft ? "nftables" : "none");
     out->kernel = facts.uname.sysname;
     out->kernel_architecture = facts.uname.machine;

@@ -90,7 +90,8 @@ void placement_decide(struct placement_query *query);
 struct placement_member *placement_member_of(const struct placement_query *query, uint64_t id); /* NULL: unknown */
 /* After placement_decide(): lists the members that may take the instance, by instance count and then by ID. */
 size_t placement_offers(const struct placement_query *query, struct scriptlet_candidate **out, struct arena *arena);
-/* FAILED_PRECONDITION when a strict rule between instances forbids the member, a volume is elsewhere, or the member can never run this virtual machine. */
+/* FAILED_PRECONDITION when a strict rule between instances forbids the member, a volume is elsewhere, or the member
+ * can never run this virtual machine. */
 int placement_check_rules(const struct placement_member *member, struct error *err);
 /* FAILED_PRECONDITION `No suitable cluster member could be found`. */
 int placement_none(const struct placement_query *query, struct error *err);

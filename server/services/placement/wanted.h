@@ -9,7 +9,8 @@ struct wanted_resources { /* 0: no limit */
     int64_t cpu_cores, memory_bytes, root_disk_bytes;
 };
 
-/* Reads expanded settings, and the defaults of a virtual machine. A memory limit in percent is INVALID_ARGUMENT, because no host has been chosen yet. */
+/* Reads expanded settings, and the defaults of a virtual machine. A memory limit in percent is INVALID_ARGUMENT,
+ * because no host has been chosen yet. */
 int wanted_resources(enum instance_type type, const struct spec *expanded, struct wanted_resources *out,
                      struct error *err);
 

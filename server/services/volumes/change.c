@@ -203,7 +203,7 @@ int update_storage_volume(struct rpc_call *call, const Covey__V1__UpdateStorageV
     if (volume_admit_counts(request->n_config, 0, err) != STATUS_OK) {
         return (int)err->code;
     }
-    if (strcmp(request->type, "container") == 0 && !restores) {
+    if (volume_type_is_root(request->type) && !restores) {
         return volume_of_instance_update(call, request, err);
     }
     if (volume_changeable(request->type, err) != STATUS_OK ||

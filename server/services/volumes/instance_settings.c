@@ -62,10 +62,12 @@ static int write_settings(struct sql *sql, void *ud, struct buf *result, struct 
 int volume_of_instance_update(struct rpc_call *call, const Covey__V1__UpdateStorageVolumeRequest *request,
                               struct error *err)
 {
-    struct settings_change in = {
-        .arena = rpc_arena(call),
-        .request = request,
-        .filter = {.pool = request->pool, .project = project_or_default(request->project), .name = request->name}};
+    struct settings_change in = {.arena = rpc_arena(call),
+                                 .request = request,
+                                 .filter = {.pool = request->pool,
+                                            .project = project_or_default(request->project),
+                                            .name = request->name,
+                                            .type = request->type}};
     return target_resolve(the_daemon, request->target, &in.filter.member, err) == STATUS_OK
                ? daemon_write_call(call, "update", write_settings, &in, NULL, NULL, err)
                : (int)err->code;
@@ -120,10 +122,12 @@ static int write_snapshot(struct sql *sql, void *ud, struct buf *result, struct 
 int volume_of_instance_snapshot_update(struct rpc_call *call,
                                        const Covey__V1__UpdateStorageVolumeSnapshotRequest *request, struct error *err)
 {
-    struct snapshot_change in = {
-        .arena = rpc_arena(call),
-        .request = request,
-        .filter = {.pool = request->pool, .project = project_or_default(request->project), .name = request->volume}};
+    struct snapshot_change in = {.arena = rpc_arena(call),
+                                 .request = request,
+                                 .filter = {.pool = request->pool,
+                                            .project = project_or_default(request->project),
+                                            .name = request->volume,
+                                            .type = request->type}};
     return timestamp_read(request->expires_at, "expires_at", &in.expires_ns, err) == STATUS_OK &&
                    target_resolve(the_daemon, request->target, &in.filter.member, err) == STATUS_OK
                ? daemon_write_call(call, "update", write_snapshot, &in, NULL, NULL, err)

@@ -3,6 +3,7 @@
 
 #include "server/core/base/project.h"
 #include "server/core/base/quota.h"
+#include "server/model/instance_type.h"
 #include "server/model/sql_values.h"
 #include "server/services/pools/pools.h"
 #include <string.h>
@@ -141,10 +142,10 @@ int volume_name_free(struct sql *sql, const struct volume *volume, struct error 
 int volumes_of_instances(struct sql *sql, const struct volume_filter *filter, struct arena *arena, struct volume **out,
                          size_t *count, struct error *err)
 {
-    static const char text[] =
-        "SELECT i.id, i.name, n.id, n.name, i.creation_date, %s FROM instances i JOIN nodes n ON n.id = i.node_id"
-        " WHERE i.storage_pool_id = ?1 AND i.project_id = ?2 AND (?3 = 0 OR i.node_id = ?3)"
-        " AND (?4 IS NULL OR i.name = ?4) ORDER BY 2, 4";
+    static const char text[] = "SELECT i.id, i.name, n.id, n.name, i.creation_date, %s, i.type FROM instances i JOIN "
+                               "nodes n ON n.id = i.node_id"
+                               " WHERE i.storage_pool_id = ?1 AND i.project_id = ?2 AND (?3 = 0 OR i.node_id = ?3)"
+                               " AND (?4 IS NULL OR i.name = ?4) AND (?5 < 0 OR i.type = ?5) ORDER BY 2, 4";
     struct phased_row pool = {0};
     int64_t project = 0;
     *out = NULL;
@@ -154,8 +155,9 @@ int volumes_of_instances(struct sql *sql, const struct volume_filter *filter, st
         return (int)err->code;
     }
     bool settings = volume_snapshots_ready(sql, ERROR_IGNORED) == STATUS_OK, remote = pool_driver_remote(pool.type);
-    struct sql_stmt *s = sql_query(sql, arena_printf(arena, text, settings ? "i.volume_settings" : "NULL"), "iiis",
-                                   pool.id, project, remote ? 0 : (int64_t)filter->member, filter->name);
+    struct sql_stmt *s = sql_query(sql, arena_printf(arena, text, settings ? "i.volume_settings" : "NULL"), "iiisi",
+                                   pool.id, project, remote ? 0 : (int64_t)filter->member, filter->name,
+                                   str_empty(filter->type) ? -1 : (int64_t)instance_type_of(filter->type));
     while (sql_next(s)) {
         *out = arena_grow(arena, *out, *count, sizeof **out);
         struct volume *one = &(*out)[(*count)++];
@@ -167,7 +169,8 @@ int volumes_of_instances(struct sql *sql, const struct volume_filter *filter, st
                                .name = arena_strdup(arena, sql_text(s, 1)),
                                .member = (uint64_t)sql_int(s, 2),
                                .member_name = remote ? "" : arena_strdup(arena, sql_text(s, 3)),
-                               .created_ns = sql_int(s, 4)};
+                               .created_ns = sql_int(s, 4),
+                               .block = sql_int(s, 6) == INSTANCE_TYPE_MACHINE};
         volume_settings_unpack(s, 5, arena, &one->config, &one->description);
     }
     return sql_done(s, err);

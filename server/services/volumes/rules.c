@@ -33,10 +33,15 @@ int volume_type_check(const char *type, struct error *err)
     return error_choice(err, "custom container image virtual-machine", "Invalid storage volume type name: %.64s", type);
 }
 
+bool volume_type_is_root(const char *type)
+{
+    return str_eq(type, "container") || str_eq(type, "virtual-machine");
+}
+
 int volume_has_rows(const char *type, struct error *err)
 {
     int status = volume_type_check(type, err);
-    return status != STATUS_OK || strcmp(type, "custom") == 0 || strcmp(type, "container") == 0
+    return status != STATUS_OK || strcmp(type, "custom") == 0 || volume_type_is_root(type)
                ? status
                : error_set(err, STATUS_NOT_FOUND, "Storage pool volume not found");
 }

@@ -8,6 +8,7 @@
 #include "server/core/base/filter.h"
 #include "server/core/base/project.h"
 #include "server/core/base/timestamp.h"
+#include "server/model/instance_type.h"
 #include "server/services/pools/pools.h"
 #include <string.h>
 
@@ -64,23 +65,25 @@ static void add_of_instance(struct listing *in, const struct volume *volume, con
                                   : arena_printf(arena, "/1.0/instances/%s", volume->name);
     const struct volume_user user = {.url = project_url(arena, path, volume->project)};
     StorageVolume *out = volume_show(volume, &user, 1, arena);
-    out->type = "container";
+    out->type = (char *)instance_type_name(volume->block ? INSTANCE_TYPE_MACHINE : INSTANCE_TYPE_CONTAINER);
     out->name = snapshot != NULL ? arena_printf(arena, "%s/%s", volume->name, snapshot) : (char *)volume->name;
     add_volume(in, out,
-               snapshot != NULL ? volume_snapshot_url(volume, "container", snapshot, arena)
-                                : volume_url(volume, "container", arena));
+               snapshot != NULL ? volume_snapshot_url(volume, out->type, snapshot, arena)
+                                : volume_url(volume, out->type, arena));
 }
 
 static int list_of_instances(struct sql *sql, struct listing *in, struct error *err)
 {
     enum { STEP_SNAPSHOTS = 7 };
-    static const char snapshots[] = "SELECT i.name, s.name, n.name, s.creation_date, %s FROM instances_snapshots s"
-                                    " JOIN instances i ON i.id = s.instance_id JOIN nodes n ON n.id = i.node_id"
-                                    " WHERE i.storage_pool_id = ?1 AND i.project_id = ?2 AND (?3 = 0 OR i.node_id = ?3)"
-                                    " AND s.operation = '' ORDER BY 1, s.creation_date, s.id";
+    static const char snapshots[] =
+        "SELECT i.name, s.name, n.name, s.creation_date, %s FROM instances_snapshots s"
+        " JOIN instances i ON i.id = s.instance_id JOIN nodes n ON n.id = i.node_id"
+        " WHERE i.storage_pool_id = ?1 AND i.project_id = ?2 AND (?3 = 0 OR i.node_id = ?3)"
+        " AND (?4 < 0 OR i.type = ?4) AND s.operation = '' ORDER BY 1, s.creation_date, s.id";
     struct volume *roots = NULL;
     size_t count = 0, next = 0;
     bool known = false, settings = volume_snapshots_ready(sql, ERROR_IGNORED) == STATUS_OK;
+    in->filter.type = in->type;
     if (volumes_of_instances(sql, &in->filter, in->arena, &roots, &count, err) != STATUS_OK ||
         db_schema_has(sql, STEP_SNAPSHOTS, &known, err) != STATUS_OK) {
         return (int)err->code;
@@ -94,7 +97,8 @@ static int list_of_instances(struct sql *sql, struct listing *in, struct error *
     char *text = arena_printf(in->arena, snapshots, settings ? "s.volume_settings" : "NULL");
     const int64_t member =
         str_empty(roots->member_name) ? 0 : (int64_t)in->filter.member; /* a shared pool lists all members */
-    struct sql_stmt *s = sql_query(sql, text, "iii", roots->pool_id, roots->project_id, member);
+    struct sql_stmt *s = sql_query(sql, text, "iiii", roots->pool_id, roots->project_id, member,
+                                   str_empty(in->type) ? -1 : (int64_t)instance_type_of(in->type));
     while (sql_next(s)) { /* both lists are sorted by instance name */
         while (next < count && strcmp(roots[next].name, sql_text(s, 0)) <= 0) {
             add_of_instance(in, &roots[next++], NULL);
@@ -144,7 +148,7 @@ static int read_list(struct sql *sql, void *ud, struct error *err)
     struct listing *in = ud;
     in->count = 0;
     bool all = str_empty(in->type);
-    int status = all || strcmp(in->type, "container") == 0 ? list_of_instances(sql, in, err) : STATUS_OK;
+    int status = instance_type_valid(in->type) ? list_of_instances(sql, in, err) : STATUS_OK;
     if (status != STATUS_OK || (!all && strcmp(in->type, "custom") != 0)) {
         return status;
     }
@@ -200,7 +204,7 @@ static int list_of_project(struct sql *sql, struct project_listing *all, int64_t
         all->with_images = arena_grow(in->arena, all->with_images, all->with_images_count, sizeof(void *));
         all->with_images[all->with_images_count++] = in->filter.project;
     }
-    if ((str_empty(in->type) || str_eq(in->type, "container")) && list_of_instances(sql, in, err) != STATUS_OK) {
+    if (instance_type_valid(in->type) && list_of_instances(sql, in, err) != STATUS_OK) {
         return (int)err->code;
     }
     const bool has_volumes = project_of_feature(sql, project, "features.storage.volumes") == project;
@@ -278,10 +282,12 @@ int list_storage_volumes(struct rpc_call *call, const Covey__V1__ListStorageVolu
 
 static struct listing one_of(struct rpc_call *call, const Covey__V1__StorageVolumeRequest *request)
 {
-    return (struct listing){
-        .arena = rpc_arena(call),
-        .type = request->type,
-        .filter = {.pool = request->pool, .project = project_or_default(request->project), .name = request->name}};
+    return (struct listing){.arena = rpc_arena(call),
+                            .type = request->type,
+                            .filter = {.pool = request->pool,
+                                       .project = project_or_default(request->project),
+                                       .name = request->name,
+                                       .type = request->type}};
 }
 
 int get_storage_volume(struct rpc_call *call, const Covey__V1__StorageVolumeRequest *request,

@@ -265,7 +265,7 @@ static int update_snapshot(struct rpc_call *call, const Covey__V1__UpdateStorage
                                       .if_match = request->if_match,
                                       .expires_at = request->expires_at,
                                       .keeps_expiry = !mask_has(request->update_mask, "expires_at")};
-    if (str_eq(request->type, "container")) {
+    if (volume_type_is_root(request->type)) {
         return volume_of_instance_snapshot_update(call, request, err);
     }
     if (resolve_volume(request->type, request->target, &change, err) != STATUS_OK) {

@@ -55,6 +55,7 @@ static int read_snapshots(struct sql *sql, void *ud, struct error *err)
     struct snapshot_query *in = ud;
     in->list = NULL;
     in->count = 0;
+    in->filter.type = in->type;
     return strcmp(in->type, "custom") == 0 ? read_custom(sql, in, err) : read_of_instance(sql, in, err);
 }
 

@@ -33,6 +33,7 @@ struct volume {
 struct volume_filter { /* 0 and NULL = all */
     const char *pool, *project, *name;
     uint64_t member;
+    const char *type; /* only for root volumes: that of their instances */
 };
 /* Loads a volume by its row ID. */
 int volume_load(struct sql *sql, int64_t id, struct arena *arena, struct volume **out, struct error *err);
@@ -215,6 +216,7 @@ void volume_renamed(const struct caller *requestor, const char *action, const st
 int volume_type_check(const char *type, struct error *err);
 /* NOT_FOUND unless volumes of this type can exist. */
 int volume_has_rows(const char *type, struct error *err);
+bool volume_type_is_root(const char *type); /* that of an instance's volume */
 /* Fails for types whose volumes change only with their instance or image. */
 int volume_changeable(const char *type, struct error *err);
 int volume_name_check(const char *name, struct error *err);

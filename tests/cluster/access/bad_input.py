@@ -99,7 +99,7 @@ STRICTER = [  # than LXD
     ("POST", "/1.0/cluster/groups", {"name": "x", "description": "d" * 70000}, BAD, "Description is longer than 65536 bytes"),
     ("POST", "/1.0/certificates", {"type": "client", "token": True, "name": "a\tb"}, BAD, "Certificate names may not contain control characters"),
     ("POST", "/1.0/storage-pools", {"name": "a\nb", "driver": "dir"}, BAD, "Invalid storage pool name"),
-    ("POST", "/1.0/instances", {"name": "x", "source": {"type": "none"}, "type": "virtual-machine"}, (501,), "virtual machines"),
+    ("POST", "/1.0/instances", {"name": "x", "source": {"type": "none"}, "type": "machine"}, (400,), "Invalid instance type"),
     ("POST", "/1.0/instances", {"name": "x", "source": {"type": "none"}, "type": "no-such"}, (400,), "Invalid instance type"),
     ("POST", "/1.0/instances", {"name": "x", "source": {"type": "none"}, "devices": {"root": {"type": "disk", "path": "/", "pool": "no-such"}}}, (400,),
      'Failed loading storage pool "no-such"'),

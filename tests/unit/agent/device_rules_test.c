@@ -33,7 +33,8 @@ static const struct rule_case cases[] = {
     {"", {"type", "nic", "network", "lxdbr0", "name", "eth0"}},
     {"", {"type", "disk", "source", "/srv", "path", "mnt/x", "readonly", "true"}},
     {"", {"type", "gpu", "vendorid", "10de", "gputype", "physical"}},
-    {"", {"type", "pci", "whatever", "1"}},
+    {"", {"type", "pci", "address", "0000:01:00.0"}},
+    {"Invalid device option \"whatever\"", {"type", "pci", "whatever", "1"}},
     {"Invalid device option \"whatever\"", {"type", "gpu", "whatever", "1"}},
     {"", {"type", "nic", "nictype", "bridged", "parent", "b", "limits.ingress", "10Mbit", "ipv4.routes", "10.0.0.0/24, 10.1.0.0/16"}},
     {"", {"type", "nic", "nictype", "routed", "ipv4.address", "10.0.0.2, 10.0.0.3", "ipv6.address", "2001:db8::1"}},
@@ -139,7 +140,6 @@ static void test_supported(void **state)
         {"", {"type", "nic", "network", "n", "vlan", "5", "vlan.tagged", "6,8-10"}},
         {"Cannot use \"maas.subnet.ipv4\" property in conjunction with \"network\" property", {"type", "nic", "network", "n", "maas.subnet.ipv4", "s"}},
         {"not implemented: option \"hwaddr\"", {"type", "infiniband", "nictype", "physical", "parent", "ib0", "hwaddr", "4a:c8:f9:1b:aa:57:ef:19"}},
-        {"Unsupported device type: devices of type pci are for virtual machines", {"type", "pci", "address", "0000:01:00.0"}},
         {"not implemented: gputype \"mdev\"", {"type", "gpu", "gputype", "mdev"}},
         {"", {"type", "tpm", "path", "/dev/tpm0"}},
     };

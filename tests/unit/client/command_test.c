@@ -137,7 +137,7 @@ static void refuses(void **state)
         {"lsit", "unknown command \"lsit\" for \"covey\"; did you mean \"list\"?", ""},
         {"lanch", "unknown command \"lanch\" for \"covey\"; did you mean \"launch\"?", ""},
         {"nonsense", "unknown command \"nonsense\" for \"covey\"", ""},
-        {"image info --vm x", "--vm of \"covey image info\" is not implemented", "image info"},
+        {"remote add --domain x y", "--domain of \"covey remote add\" is not implemented", "remote add"},
         {"pull file", "unknown command \"pull\" for \"covey\"; did you mean \"file pull\"?", ""},
         {"evacuate node1", "unknown command \"evacuate\" for \"covey\"; did you mean \"cluster evacuate\"?", ""},
         {"storage volume polish a b", "unknown command \"polish\" for \"covey storage volume\"", "storage volume"},

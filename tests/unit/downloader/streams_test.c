@@ -108,6 +108,45 @@ static void test_list(void **state)
     json_decref(all);
 }
 
+#define DISK(type) "\"" type "\":{\"ftype\":\"" type "\",\"path\":\"x/" type "\",\"size\":9}"
+#define HASH(name, value) "\"combined_" name "_sha256\":\"" value "\""
+#define VERSION(serial, hashes, files) "\"" serial "\":{\"items\":{" META(hashes) "," files "}}"
+
+static void test_machines(void **state)
+{
+    // clang-format off
+    static const char text[] =
+        "{\"products\":{\"both\":{\"aliases\":\"both\",\"arch\":\"amd64\",\"versions\":{"
+        VERSION("20240101", HASH("disk1-img", B) "," HASH("disk-kvm-img", C), DISK("disk1.img") "," DISK("disk-kvm.img")) ","
+        VERSION("20240201", HASH("squashfs", A), SQUASHFS) "}},"
+        "\"one\":{\"aliases\":\"only\",\"arch\":\"amd64\",\"versions\":{"
+        VERSION("20240101", HASH("uefi1-img", D), DISK("uefi1.img")) "}}}}";
+    // clang-format on
+    static const struct {
+        const char *name, *type, *fingerprint, *found_type;
+    } cases[] = {{"both", "", A, "container"},
+                 {"both", "container", A, "container"},
+                 {"both", "virtual-machine", C, "virtual-machine"},
+                 {"only", "virtual-machine", D, "virtual-machine"},
+                 {"only", "container", "", ""},
+                 {B, "", B, "virtual-machine"},
+                 {A, "virtual-machine", A, "container"}};
+    json_t *all = json_loads(text, 0, NULL), *images = json_array();
+    for (size_t i = 0; i < sizeof cases / sizeof *cases; i++) {
+        json_t *wish =
+            json_pack("{s:s, s:s, s:[s]}", "alias", cases[i].name, "type", cases[i].type, "architectures", "x86_64");
+        json_t *found = streams_choose(all, wish);
+        assert_string_equal(text_of(found, "fingerprint"), cases[i].fingerprint);
+        assert_string_equal(text_of(found, "type"), cases[i].found_type);
+        json_decref(found);
+        json_decref(wish);
+    }
+    streams_newest(all, NULL, images);
+    assert_int_equal(json_array_size(images), 3);
+    json_decref(images);
+    json_decref(all);
+}
+
 static void test_nonsense(void **state)
 {
     static const char *const texts[] = {
@@ -131,6 +170,6 @@ static void test_nonsense(void **state)
 int main(void)
 {
     const struct CMUnitTest tests[] = {cmocka_unit_test(test_names), cmocka_unit_test(test_list),
-                                       cmocka_unit_test(test_nonsense)};
+                                       cmocka_unit_test(test_machines), cmocka_unit_test(test_nonsense)};
     return cmocka_run_group_tests(tests, NULL, NULL);
 }
