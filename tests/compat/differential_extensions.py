@@ -3,13 +3,11 @@
 Every other extension of those servers must be announced. Delete a name here when its feature is complete.
 """
 NOT_ANNOUNCED = {
-    "virtual machines": """
-        virtual-machines image_types gpu_mdev gpu_sriov
-        disk_state_quota qemu_metrics agent_nic_config qemu_raw_conf vsock_api cpu_hotplug instance_generation_id
-        amd_sev security_csm custom_volume_iso agent_config_drive
-        disk_io_bus_cache_filesystem qemu_raw_qmp qemu_scriptlet instances_state_os_info instance_console_screenshot
-        instance_debug_memory instance_smbios11 security_iommu network_io_bus disk_io_bus_usb
-        shared_custom_block_volumes""",
+    "later features of virtual machines": """
+        gpu_mdev gpu_sriov disk_state_quota vsock_api instance_generation_id amd_sev custom_volume_iso
+        agent_config_drive disk_io_bus_cache_filesystem qemu_raw_qmp qemu_scriptlet instances_state_os_info
+        instance_console_screenshot instance_debug_memory instance_smbios11 security_iommu network_io_bus
+        disk_io_bus_usb shared_custom_block_volumes""",
     "live migration": """
         container_snapshot_stateful_migration migration_pre_copy migration_stateful clustering_evacuation_live
         migration_vm_live container_migration_stateful storage_live_migration clustering_evacuation_stop_options""",

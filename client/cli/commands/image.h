@@ -16,7 +16,8 @@ int image_add_alias(struct cli *cli, struct covey_client *client, const char *na
 int image_source(struct cli *cli, const char *arg, json_t **source, json_t **image, struct error *err);
 /* Lists the newest version of each image of a public server. *images may be set even after an error. */
 int image_server_list(const char *server, json_t **images, struct error *err);
-/* Finds an image by alias or fingerprint prefix, and prefers this machine's architecture. An alias names two images; `for_machine` selects that of a virtual machine. */
+/* Finds an image by alias or fingerprint prefix, and prefers this machine's architecture. An alias names two images;
+ * `for_machine` selects that of a virtual machine. */
 int image_server_find(const char *server, const char *name, bool for_machine, json_t **image, struct error *err);
 
 #endif

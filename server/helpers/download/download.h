@@ -70,8 +70,8 @@ int direct_resolve(const json_t *in, json_t **image, struct error *err);
 /* Returns the matching image among the products of a stream, or NULL. `wish` has "alias" (or a fingerprint prefix),
  * "architectures" in order of preference, "server", and optionally the instance "type". Pure. */
 json_t *streams_choose(const json_t *products, const json_t *wish);
-/* Appends the newest version of each product for each instance type, with "aliases" [{"name"}] and without full URLs. `wish` has "alias" and
- * "server" as above, or is NULL for all products. Pure. */
+/* Appends the newest version of each product for each instance type, with "aliases" [{"name"}] and without full URLs.
+ * `wish` has "alias" and "server" as above, or is NULL for all products. Pure. */
 void streams_newest(const json_t *products, const json_t *wish, json_t *images);
 /* Lists a server's images for users, for all architectures. `name` is an alias or a fingerprint prefix, or NULL for
  * all. The caller releases *images, also after an error. */

@@ -236,7 +236,8 @@ static json_t *describe_image(const struct image_candidate *in)
                      (json_int_t)date_of(in->serial), "expires_at", 0, "properties", properties, "files", files);
 }
 
-/* Replaces `best` with the product's newest image of this type whose fingerprint begins with `prefix`, if that is better. */
+/* Replaces `best` with the product's newest image of this type whose fingerprint begins with `prefix`, if that is
+ * better. */
 static void find_newest(const json_t *product, bool machine, const char *prefix, size_t preference,
                         struct image_candidate *best)
 {

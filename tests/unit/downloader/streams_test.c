@@ -117,7 +117,8 @@ static void test_machines(void **state)
     // clang-format off
     static const char text[] =
         "{\"products\":{\"both\":{\"aliases\":\"both\",\"arch\":\"amd64\",\"versions\":{"
-        VERSION("20240101", HASH("disk1-img", B) "," HASH("disk-kvm-img", C), DISK("disk1.img") "," DISK("disk-kvm.img")) ","
+        VERSION("20240101", HASH("disk1-img", B) "," HASH("disk-kvm-img", C),
+                DISK("disk1.img") "," DISK("disk-kvm.img")) ","
         VERSION("20240201", HASH("squashfs", A), SQUASHFS) "}},"
         "\"one\":{\"aliases\":\"only\",\"arch\":\"amd64\",\"versions\":{"
         VERSION("20240101", HASH("uefi1-img", D), DISK("uefi1.img")) "}}}}";
