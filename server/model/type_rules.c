@@ -3,6 +3,7 @@
 
 #include "key_rules.h"
 #include "proto/core/hint.h"
+#include "raw_qemu.h"
 
 enum {
     MACHINE_MEMORY_MIB_MIN = 64, /* the firmware alone needs about that much */
@@ -48,6 +49,18 @@ int machine_check_cpus(const char *limit, struct error *err)
     }
     return error_set(err, STATUS_INVALID_ARGUMENT,
                      "Invalid config: limits.cpu: a virtual machine can have at most %d CPUs", MACHINE_CPUS_MAX);
+}
+
+int machine_check_raw(const char *arguments, const char *sections, struct error *err)
+{
+    json_t *parsed = raw_qemu_arguments(arguments, err);
+    if (parsed == NULL) {
+        return error_prefix(err, "Invalid config: raw.qemu");
+    }
+    json_array_clear(parsed);
+    const int status = raw_qemu_override(parsed, sections, err);
+    json_decref(parsed);
+    return status == STATUS_OK ? STATUS_OK : error_prefix(err, "Invalid config: raw.qemu.conf");
 }
 
 static bool is_true(const char *value)

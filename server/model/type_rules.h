@@ -13,6 +13,7 @@ int instance_key_check_type(const char *name, enum instance_type type, struct er
 /* Checks the expanded values of a machine that contradict each other or cannot work. Each may be NULL. */
 int machine_check_memory(const char *limit, struct error *err);
 int machine_check_cpus(const char *limit, struct error *err);
+int machine_check_raw(const char *arguments, const char *sections, struct error *err);
 int machine_check_firmware(const char *csm, const char *secureboot, struct error *err);
 
 /* Whether instances of this type can have such a device at all. They ignore others in their profiles. */

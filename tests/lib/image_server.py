@@ -76,7 +76,7 @@ class ImageServer:
         """Adds a version of the product, and returns its fingerprint."""
         folder = f"images/{alias}/{version}"
         fingerprint = hashlib.sha256(meta + root).hexdigest()
-        combined = {"root.tar.xz": "combined_rootxz_sha256", "squashfs": "combined_squashfs_sha256"}[kind]
+        combined = f"combined_{'rootxz' if kind == 'root.tar.xz' else kind.replace('.', '-')}_sha256"
         self.files |= {f"/{folder}/lxd.tar.xz": meta, f"/{folder}/{kind}": root}
         product = self.products.setdefault(alias, {"aliases": f"{alias},{alias}/default", "arch": "amd64", "os": "Tiny",
                                                    "release": "1", "release_title": "one", "versions": {}})

@@ -83,9 +83,12 @@ static void print_found(const json_t *found)
         printf("The following unknown volumes have been found:\n");
     json_array_foreach(found, i, one)
     {
+        const char *type = json_text(one, "type");
         printf(" - %s \"%s\" on pool \"%s\" in project \"%s\" (includes %lld snapshots)\n",
-               strcmp(json_text(one, "type"), "container") == 0 ? "Container" : "Volume", json_text(one, "name"),
-               json_text(one, "pool"), json_text(one, "project"),
+               str_eq(type, "container")         ? "Container"
+               : str_eq(type, "virtual-machine") ? "Virtual machine"
+                                                 : "Volume",
+               json_text(one, "name"), json_text(one, "pool"), json_text(one, "project"),
                (long long)json_integer_value(json_object_get(one, "snapshotCount")));
     }
 }

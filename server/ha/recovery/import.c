@@ -5,6 +5,7 @@
 #include "server/cluster/members.h"
 #include "server/core/base/cluster_calls.h"
 #include "server/core/base/timestamp.h"
+#include "server/model/instance_type.h"
 #include "server/services/instances/admission/nics.h"
 #include "server/services/instances/run/power.h"
 #include <stdlib.h>
@@ -98,10 +99,11 @@ static int insert_instance(struct sql *sql, const struct found *one, int64_t poo
     devices_from_map(&own.devices, was->devices, was->n_devices, arena);
     int status = sql_exec(sql, err,
                           "INSERT INTO instances (node_id, project_id, name, architecture, ephemeral, creation_date,"
-                          " last_use_date, description, storage_pool_id, volume)"
-                          " VALUES (?1, ?2, ?3, ?4, ?5, ?6, ?7, ?8, ?9, ?10)",
-                          "iisiiiisis", (int64_t)one->member, project, one->name, architecture_id(was->architecture),
-                          (int64_t)was->ephemeral, created, used, was->description, pool, one->id);
+                          " last_use_date, description, storage_pool_id, volume, type)"
+                          " VALUES (?1, ?2, ?3, ?4, ?5, ?6, ?7, ?8, ?9, ?10, ?11)",
+                          "iisiiiisisi", (int64_t)one->member, project, one->name, architecture_id(was->architecture),
+                          (int64_t)was->ephemeral, created, used, was->description, pool, one->id,
+                          (int64_t)instance_type_of(was->type));
     if (status != STATUS_OK) {
         return status;
     }
@@ -231,7 +233,8 @@ static Response *build_response(const struct found_list *list)
         Covey__Internal__V1__FoundVolume *one = arena_alloc(list->arena, sizeof *one);
         covey__internal__v1__found_volume__init(one);
         one->name = (char *)found->name;
-        one->type = found->kind == VOLUME_ROOT ? "container" : "volume";
+        const char *type = json_string_value(json_object_get(json_object_get(found->about, "container"), "type"));
+        one->type = (char *)(found->kind == VOLUME_ROOT ? instance_type_name(instance_type_of(type)) : "volume");
         one->snapshotcount =
             (int64_t)json_object_size(json_object_get(json_object_get(found->about, ABOUT_OWN), ABOUT_SNAPSHOTS));
         one->project = (char *)found->project;

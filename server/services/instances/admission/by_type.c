@@ -18,7 +18,9 @@ static int check_keys(const struct instance *next, const struct settings *accept
     const struct settings *all = &next->expanded.config;
     const struct settings changed = settings_changed(accepted, all, arena);
     if (machine_check_memory(settings_get(&changed, "limits.memory"), err) != STATUS_OK ||
-        machine_check_cpus(settings_get(&changed, "limits.cpu"), err) != STATUS_OK) {
+        machine_check_cpus(settings_get(&changed, "limits.cpu"), err) != STATUS_OK ||
+        machine_check_raw(settings_get(&changed, "raw.qemu"), settings_get(&changed, "raw.qemu.conf"), err) !=
+            STATUS_OK) {
         return (int)err->code;
     }
     if (settings_get(&changed, "security.csm") == NULL &&

@@ -1,27 +1,13 @@
 """Faults of a member's host and of its configuration."""
-import contextlib
 import os
 import shutil
 import subprocess
 
 from faults import Finding, fault, run_fix
 from harness import certificate_body, client_certificate, wait_until
+from hidden_files import hidden
 
 SECONDS = 120
-
-
-def in_mounts_of(member, *command):
-    subprocess.run(["nsenter", "--target", str(member.process.pid), "--mount", *command], check=True)
-
-
-@contextlib.contextmanager
-def hidden(member, *paths):
-    """These files are empty for the daemon."""
-    with contextlib.ExitStack() as stack:
-        for path in paths:
-            in_mounts_of(member, "mount", "--bind", os.devnull, path)
-            stack.callback(in_mounts_of, member, "umount", "--lazy", path)
-        yield
 
 
 @fault("program", "kernel", "id-range")
