@@ -29,9 +29,9 @@ struct level_claim upgrade_claim(void)
     for (size_t i = 0; i < sizeof names / sizeof *names; i++) {
         const char *text = getenv(names[i]);
         int64_t more = 0;
-        if (text != NULL && parse_i64(text, 1, LEVEL_BUMP_MAX, &more) == 0) {
+        if (text != NULL && parse_i64(text, COVEY_API_FLOOR - COVEY_API_LEVEL, LEVEL_BUMP_MAX, &more) == 0) {
             claim.level.api += more;
-            claim.floor.api = claim.level.api;
+            claim.floor.api = more > 0 ? claim.level.api : claim.floor.api; /* a negative number plays an older version */
         }
     }
     return claim;

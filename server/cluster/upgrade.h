@@ -6,7 +6,7 @@
 #include "server/core/base/levels.h"
 
 /* What this process announces. COVEY_TEST_API_LEVEL_BUMP=<n> or LXD_ARTIFICIALLY_BUMP_API_EXTENSIONS=<n> in the environment raise the API level by n
- * incompatible steps. */
+ * incompatible steps, or lower it if n is negative. */
 struct level_claim upgrade_claim(void);
 
 enum upgrade_state {

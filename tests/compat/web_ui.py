@@ -9,6 +9,7 @@ import shutil
 import subprocess
 
 import harness
+import machines
 from harness import ROOT, busybox_image, certificate_body, client_certificate, main, refused, test, wait_until
 from host_cluster import HostCluster
 
@@ -87,6 +88,16 @@ def run_script(cluster, name, launcher=()):
                 host.proxy.terminate()
                 host.proxy.wait()
     assert script.returncode == 0, f"{name} failed"
+
+
+@test(400)
+def web_ui_machine_type():
+    """Launches a virtual machine, and shows the types of images and instances."""
+    cluster = harness.Cluster(1)
+    machines.prepare(cluster)
+    cluster[1].rest.patch("/1.0/profiles/default", {"config": machines.SMALL | machines.BIOS})
+    run_script(cluster, "machine_type.js")
+    cluster[1].covey("delete", "--force", "v1")
 
 
 @test(1200)

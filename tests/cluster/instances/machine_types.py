@@ -15,7 +15,8 @@ SECONDS = 60
 
 
 def body(name, config=None, **fields):
-    return {"name": name, "type": MACHINE, "source": {"type": "none"}, "config": machines.BIOS | (config or {})} | fields
+    config = machines.BIOS | (config or {})
+    return {"name": name, "type": MACHINE, "source": {"type": "none"}, "config": config} | fields
 
 
 def fails(member, text, *arguments):
@@ -44,6 +45,7 @@ def lists_by_type(member):
     member.lxc("storage", "volume", "set", "default", f"{MACHINE}/v1", "user.note", "kept")
     assert rest.get(f"{volumes}/{MACHINE}/v1")["config"] == {"user.note": "kept"}
     assert len(rest.get(f"{volumes}/{MACHINE}/v1/snapshots")) == 1
+    member.lxc("delete", "v1/s0")
 
 
 def settings_by_type(member):
@@ -234,7 +236,8 @@ def machine_placement():
     source = places["stopped"]
     running = next(name for name in ("v1", "v2", "v3") if places[name] == source)
     plan = cluster[1].covey("cluster", "evacuate", source, "--dry-run").stdout
-    lines = {name: next(line for line in plan.splitlines() if name in line.split()[:2]) for name in (running, "stopped")}
+    lines = {name: next(line for line in plan.splitlines() if name in line.split()[:2])
+             for name in (running, "stopped")}
     assert "leave too little memory" in lines[running] and "memory" not in lines["stopped"], plan
     cluster[1].covey("stop", "--force", "v1", "v2", "v3")
 
@@ -250,7 +253,8 @@ def machines_wait_for_the_upgrade():
         member.start()
     cluster.form()
     for member in cluster:
-        refused(400, "upgraded", cluster[1].rest.post, "/1.0/instances", body("v1"))
+        refused(400, "Cannot create virtual machines yet", cluster[1].rest.post, "/1.0/instances",
+                {"name": "v1", "type": MACHINE, "source": {"type": "none"}})
         member.extra_environment.clear()
         member.restart()
         cluster.wait_online(SECONDS)

@@ -30,6 +30,13 @@ export function plural(count: number, noun: string): string {
   return `${count.toLocaleString()} ${noun}${count === 1 ? "" : "s"}`;
 }
 
+export const MACHINE = "virtual-machine";
+
+/** The type of an instance or image, as people say it. */
+export function typeName(type: string): string {
+  return type === MACHINE ? "Virtual machine" : "Container";
+}
+
 /** Shortens a fingerprint, and leaves other names unchanged. */
 export function shortName(name: string): string {
   return /^[0-9a-f]{64}$/.test(name) ? name.slice(0, 12) : name;

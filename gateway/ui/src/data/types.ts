@@ -96,6 +96,7 @@ export interface Placement {
 }
 
 export interface Image {
+  type: string;
   fingerprint: string;
   aliases: { name: string }[];
   properties: Config;

@@ -6,13 +6,15 @@ import { AskButton, DeleteButton } from "../components/dialog";
 import { EditButton } from "../components/editor";
 import { UploadButton } from "../components/feedback";
 import { apiUrl, change, segments } from "../data/api";
-import { command, formatBytes, formatTime, shortName } from "../data/format";
+import { command, formatBytes, formatTime, MACHINE, shortName, typeName } from "../data/format";
 import { useResource } from "../data/resource";
 import { useProject } from "../data/session";
 import type { Image } from "../data/types";
 
 /** The server of the command-line clients' remote `images:`. */
 export const DEFAULT_IMAGE_SERVER = "https://images.linuxcontainers.org";
+
+export const TYPE_CHOICES = ["container", MACHINE].map((type): [string, string] => [type, typeName(type)]);
 
 function ImageActions({ image: { fingerprint }, project }: { image: Image; project: string }): JSX.Element {
   const url = apiUrl(segments`/images/${fingerprint}`, { project });
@@ -56,6 +58,7 @@ export function ImagesScreen(): JSX.Element {
               server: { label: "Image server", initial: DEFAULT_IMAGE_SERVER, required: true },
               protocol: { label: "Protocol", choices: ["simplestreams", "lxd"] },
               alias: { label: "Alias", hint: "For example, debian/12.", required: true },
+              image_type: { label: "Type", choices: TYPE_CHOICES },
             }}
             submit={(source) => change("POST", url, { source: { type: "image", mode: "pull", ...source } })}
           />
@@ -77,6 +80,7 @@ export function ImagesScreen(): JSX.Element {
               ),
             ],
             ["Aliases", (image) => <Tags names={image.aliases.map(({ name }) => name)} />],
+            ["Type", (image) => typeName(image.type)],
             ["Size", (image) => formatBytes(image.size)],
             ["Access", (image) => (image.public ? "public" : "private") + (image.cached ? ", cached" : "")],
             ["Added", (image) => formatTime(image.uploaded_at)],

@@ -4,7 +4,7 @@ import { useLayoutEffect, useMemo, useRef, useState } from "preact/hooks";
 
 import { Empty, Loaded, Page, Status } from "../components/basics";
 import { Graph } from "../components/charts";
-import { formatBytes, formatPercent, plural } from "../data/format";
+import { formatBytes, formatPercent, plural, MACHINE, typeName } from "../data/format";
 import { instanceKey, instances } from "../data/instances";
 import { link } from "../data/route";
 import { isClustered, isOffline, members, selectedProject } from "../data/session";
@@ -23,7 +23,7 @@ const collator = new Intl.Collator(undefined, { numeric: true });
 
 function matches(instance: Instance, words: string[]): boolean {
   const { name, project, status, location, description } = instance;
-  const text = `${name} ${project} ${status} ${location} ${description}`.toLowerCase();
+  const text = `${name} ${project} ${status} ${location} ${description} ${typeName(instance.type)}`.toLowerCase();
   return words.every((word) => text.includes(word));
 }
 
@@ -42,7 +42,8 @@ function Row({ instance, usage, selected, toggle }: RowProps): JSX.Element {
         <input type="checkbox" aria-label={`Select ${instance.name}`} checked={selected} onChange={toggle} />
       </td>
       <td title={instance.description}>
-        <a href={link("instances", instance.project, instance.name)}>{instance.name}</a>
+        <a href={link("instances", instance.project, instance.name)}>{instance.name}</a>{" "}
+        {instance.type === MACHINE && <span class="tag">VM</span>}
       </td>
       <td>
         <Status text={isOffline(instance.location) ? "Offline" : instance.status} />
@@ -159,7 +160,7 @@ export function InstancesScreen(): JSX.Element {
     );
   };
   const empty = search ? (
-    <Empty title="No instance matches">Search by name, status, project, member or description.</Empty>
+    <Empty title="No instance matches">Search by name, type, status, project, member or description.</Empty>
   ) : (
     <Empty title="No instances yet">
       <a href={link("launch")}>Launch the first one.</a>

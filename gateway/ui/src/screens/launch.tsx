@@ -7,7 +7,7 @@ import { Field } from "../components/dialog";
 import { KeyForm } from "../components/key_form";
 import { Verdicts } from "../components/verdicts";
 import { apiUrl, change, messageOf, post } from "../data/api";
-import { command, shortName } from "../data/format";
+import { command, MACHINE, shortName } from "../data/format";
 import { instanceUrl } from "../data/instances";
 import { keyGroups, useKeyTables } from "../data/keys";
 import { useResource } from "../data/resource";
@@ -15,7 +15,7 @@ import { link, navigate } from "../data/route";
 import { isClustered, members, useProject } from "../data/session";
 import { useStore } from "../data/store";
 import type { Config, Image, Named, Placement } from "../data/types";
-import { DEFAULT_IMAGE_SERVER } from "./images";
+import { DEFAULT_IMAGE_SERVER, TYPE_CHOICES } from "./images";
 
 const DRY_RUN_DELAY_MS = 300;
 const REMOTE = "remote";
@@ -83,7 +83,14 @@ export function LaunchScreen(): JSX.Element {
   const images = useResource<Image[]>(apiUrl("/images", { recursion: 1, project }), /^image-/).value;
   const allProfiles = useResource<Named[]>(apiUrl("/profiles", { recursion: 1, project }), /^profile-/).value ?? [];
   const groups = useResource<Named[]>(isClustered() ? apiUrl("/cluster/groups", { recursion: 1 }) : "").value ?? [];
-  const [form, setForm] = useState({ name: "", image: "", server: DEFAULT_IMAGE_SERVER, alias: "", target: "" });
+  const [form, setForm] = useState({
+    name: "",
+    image: "",
+    server: DEFAULT_IMAGE_SERVER,
+    alias: "",
+    type: "container",
+    target: "",
+  });
   const [profiles, setProfiles] = useState(["default"]);
   const [config, setConfig] = useState<Config>({});
   const [progress, setProgress] = useState({ busy: false, error: "" });
@@ -102,7 +109,9 @@ export function LaunchScreen(): JSX.Element {
       ? { type: "image", protocol: "simplestreams", server: form.server, alias: form.alias }
       : { type: "image", fingerprint: image };
   const settings = Object.entries(config).filter(([, value]) => value !== "");
-  const body = { name: form.name, profiles, config: Object.fromEntries(settings), source };
+  const local = images?.find(({ fingerprint }) => fingerprint === image);
+  const type = local?.type ?? form.type;
+  const body = { name: form.name, type, profiles, config: Object.fromEntries(settings), source };
   // The preview of a remote image must not contact its server on every keystroke.
   const previewBody = image ? { ...body, name: "", source: image === REMOTE ? { type: "none" } : source } : undefined;
   const preview = usePlacementPreview(project, form.target, isClustered() ? previewBody : undefined);
@@ -121,11 +130,12 @@ export function LaunchScreen(): JSX.Element {
       setProgress({ busy: false, error: messageOf(error) });
     }
   };
-  const alias = images?.find(({ fingerprint }) => fingerprint === image)?.aliases[0]?.name;
+  const alias = local?.aliases[0]?.name;
   const words = [
     command`launch ${image === REMOTE ? `images:${form.alias}` : (alias ?? shortName(image ?? ""))}`,
     ...[
       form.name && command`${form.name}`,
+      type === MACHINE ? "--vm" : "",
       form.target && command`--target ${form.target}`,
       command`--project ${project}`,
       ...profiles.map((name) => command`-p ${name}`),
@@ -144,17 +154,27 @@ export function LaunchScreen(): JSX.Element {
             choices={[
               ...(images ?? []).map((one): [string, string] => [
                 one.fingerprint,
-                one.aliases[0]?.name ?? one.properties.description ?? shortName(one.fingerprint),
+                (one.aliases[0]?.name ?? one.properties.description ?? shortName(one.fingerprint)) +
+                  (one.type === MACHINE ? " (virtual machine)" : ""),
               ]),
               [REMOTE, "From an image server…"],
             ]}
           />
           {image === REMOTE && <Field label="Image server" required {...bind("server")} />}
           {image === REMOTE && <Field label="Image alias" hint="For example, debian/12." required {...bind("alias")} />}
+          {image === REMOTE && <Field label="Type" choices={TYPE_CHOICES} {...bind("type")} />}
           <ProfileChoice all={allProfiles} chosen={profiles} onChange={setProfiles} />
           <div class="pair">
-            <Field label="CPUs" hint="Empty means no limit." {...bindKey(MAIN_KEYS.cpu)} />
-            <Field label="Memory" hint="For example, 2GiB." {...bindKey(MAIN_KEYS.memory)} />
+            <Field
+              label="CPUs"
+              hint={type === MACHINE ? "Empty means 1." : "Empty means no limit."}
+              {...bindKey(MAIN_KEYS.cpu)}
+            />
+            <Field
+              label="Memory"
+              hint={type === MACHINE ? "Empty means 1GiB." : "For example, 2GiB."}
+              {...bindKey(MAIN_KEYS.memory)}
+            />
           </div>
           {isClustered() && (
             <Field

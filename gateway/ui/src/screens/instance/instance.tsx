@@ -9,7 +9,7 @@ import type { Inherited } from "../../components/key_form";
 import { SavedStates } from "../../components/saved_states";
 import { Verdicts } from "../../components/verdicts";
 import { apiUrl, change } from "../../data/api";
-import { command, formatBytes, formatPercent, formatTime } from "../../data/format";
+import { command, formatBytes, formatPercent, formatTime, typeName } from "../../data/format";
 import { instanceKey, instanceUrl, instances, isActive } from "../../data/instances";
 import { useResource } from "../../data/resource";
 import { link, navigate } from "../../data/route";
@@ -57,13 +57,14 @@ function Overview({ instance }: { instance: Instance }): JSX.Element {
         <Facts
           rows={[
             ["Description", instance.description],
+            ["Type", instance.type && typeName(instance.type)],
             ["Project", instance.project],
             ["Member", isClustered() && instance.location],
             ["Addresses", usage && addressesOf(usage.state).join(", ")],
             ["Image", instance.config["image.description"]],
             ["Profiles", instance.profiles.length > 0 && <Tags names={instance.profiles} />],
             ["Limits", limits.length > 0 && <Tags names={limits.map((pair) => pair.join("="))} />],
-            ["Processes", usage?.state.processes],
+            ["Processes", usage?.state.processes === -1 ? "Unknown: no guest agent runs" : usage?.state.processes],
             ["Created", formatTime(instance.created_at)],
           ]}
         />
@@ -174,7 +175,11 @@ export function InstanceScreen({ project, name, tab }: { project: string; name: 
       }
     >
       {offline && <Notice>Its member {instance.location} is offline, so the state of this instance is unknown.</Notice>}
-      <Tabs base={["instances", project, name]} names={TABS.filter((one) => one !== "Screen" || instance.type === "virtual-machine")} current={tab} />
+      <Tabs
+        base={["instances", project, name]}
+        names={TABS.filter((one) => one !== "Screen" || instance.type === "virtual-machine")}
+        current={tab}
+      />
       <TabContent key={instanceKey(instance)} instance={instance} tab={tab} />
     </Page>
   );
