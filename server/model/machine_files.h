@@ -7,6 +7,9 @@
 #define MACHINE_NVRAM_NAME "qemu.nvram" /* the firmware's variables; also the prefix of files that describe them */
 #define TPM_STATE_PREFIX "tpm."         /* with a device's name, the directory of its state; containers have it too */
 
+/* A disk may exceed its configured size by this much, because LXD and Incus round it up to the extents of LVM. */
+#define MACHINE_DISK_SLACK_BYTES (4 << 20)
+
 /* The format of an error, with the size of the image's disk and that of the root disk. */
 #define MACHINE_IMAGE_TOO_LARGE "The image's disk has %lld bytes, more than the root disk's size of %lld"
 

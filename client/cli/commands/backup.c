@@ -259,8 +259,12 @@ int run_volume_import(struct cli *cli, struct error *err)
     if (cli_resolve(cli, cli->argv[0], &client, &pool, err) != STATUS_OK) {
         return (int)err->code;
     }
-    json_t *header =
-        json_pack("{s:s, s:s, s:s}", "pool", pool, "type", "custom", "name", cli->argc > 2 ? cli->argv[2] : "");
+    const char *type = cli_flag(cli, "import-type");
+    if (type == NULL) {
+        type = str_eq(strrchr(cli->argv[1], '.'), ".iso") ? "iso" : "";
+    }
+    json_t *header = json_pack("{s:s, s:s, s:s, s:s}", "pool", pool, "type", "custom", "name",
+                               cli->argc > 2 ? cli->argv[2] : "", "import_type", type);
     free(pool);
     return import_backup(cli, client, &of_volumes, header, cli->argv[1], err);
 }

@@ -89,8 +89,10 @@
  "Export a custom volume to a backup file", run_volume_export,
  .description = "The default file is backup.tar.gz, and - writes to standard output.",
  .examples = "covey storage volume export default data data.tar.gz"},
-{"storage volume import", "", "[<remote>:]<pool> <file> [<name>]", 2, 3, "target",
- "Create a custom volume from a backup file", run_volume_import,
- .examples = "covey storage volume import default data.tar.gz data2"},
+{"storage volume import", "", "[<remote>:]<pool> <file> [<name>]", 2, 3, "target,import-type",
+ "Create a custom volume from a backup or an ISO file", run_volume_import,
+ .description = "A file whose name ends in .iso is an ISO file, unless --type says otherwise. Its volume needs a name.",
+ .examples = "covey storage volume import default data.tar.gz data2\n"
+             "covey storage volume import default debian.iso installer"},
 {"storage info", "", "[<remote>:]<pool>", 1, 1, "target,bytes",
  "Show the disk usage and the users of a storage pool", run_storage_info},

@@ -146,7 +146,7 @@ int machine_volume__grow(const struct pool *pool, const char *volume, int64_t si
         return (int)err->code;
     }
     const int64_t wanted = size > 0 ? machine_volume__round(size) : current;
-    if (wanted < current) {
+    if (wanted < current - MACHINE_DISK_SLACK_BYTES) {
         return error_set(err, STATUS_FAILED_PRECONDITION,
                          "The root disk has %lld bytes and cannot be made smaller: set its size to at least that",
                          (long long)current);

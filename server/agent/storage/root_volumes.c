@@ -83,6 +83,12 @@ int64_t volumes__root_size(const InstanceSpec *spec)
     return size > 0 ? size : 0;
 }
 
+int64_t volumes__root_device_size(const InstanceSpec *spec)
+{
+    const int64_t size = root_size(spec, false);
+    return size > 0 ? size : 0;
+}
+
 int volumes__root_make(struct host *host, const InstanceSpec *spec, const struct volume_content *content,
                        struct error *err)
 {

@@ -36,12 +36,6 @@ static int create_volume(struct rpc_call *call, const VolumeSpec *request, Covey
     return volumes__create(ud, request, err);
 }
 
-static int resize_volume(struct rpc_call *call, const VolumeSpec *request, Covey__V1__Empty **response,
-                         struct error *err, void *ud)
-{
-    return volumes__resize(ud, request, err);
-}
-
 static int name_volumes(struct rpc_call *call, const Covey__Internal__V1__VolumeNames *request,
                         Covey__V1__Empty **response, struct error *err, void *ud)
 {
@@ -97,7 +91,6 @@ void storage__bind(struct host *host)
         RPC_METHOD(Internal_Agent, UpdatePool, update_pool),
         RPC_METHOD(Internal_Agent, GetPoolResources, get_pool_resources),
         RPC_METHOD(Internal_Agent, CreateVolume, create_volume),
-        RPC_METHOD(Internal_Agent, ResizeVolume, resize_volume),
         RPC_METHOD(Internal_Agent, NameVolumes, name_volumes),
         RPC_METHOD(Internal_Agent, ListVolumes, list_volumes),
         RPC_METHOD(Internal_Agent, DescribeVolumes, describe_volumes),

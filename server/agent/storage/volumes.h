@@ -84,6 +84,8 @@ enum volume_owner volumes__owner(const char *path, const char *uuid);
 
 /* Returns the `size` of the root device or else the pool's default, or 0 if neither is set. */
 int64_t volumes__root_size(const InstanceSpec *spec);
+/* The same without the pool's default. */
+int64_t volumes__root_device_size(const InstanceSpec *spec);
 /* Returns the path of the root volume, which need not exist. The caller frees it. A volume that an older version named
  * after its container is renamed. */
 int volumes__find_root(struct host *host, const InstanceSpec *spec, enum volume_need need, char **path,

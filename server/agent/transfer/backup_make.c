@@ -89,8 +89,9 @@ static int hold_next_volume(void *ud, const char *path, struct error *err)
 {
     struct backup_work *in = ud;
     const Covey__Internal__V1__BackupVolume *volume = in->request->volumes[in->next++];
-    json_t *one = json_pack("{s:s, s:s, s:s, s:b}", "volume", path, "prefix", volume->prefix, "folder",
-                            volume->custom ? "rootfs" : "", "disk", volume->volume->block);
+    json_t *one =
+        json_pack("{s:s, s:s, s:s, s:b, s:b}", "volume", path, "prefix", volume->prefix, "folder",
+                  volume->custom ? "rootfs" : "", "disk", volume->volume->block, "machine", volume->volume->machine);
     if (one == NULL) {
         return error_set(err, STATUS_INVALID_ARGUMENT, "Path is not UTF-8: %s", path);
     }

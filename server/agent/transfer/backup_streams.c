@@ -3,6 +3,7 @@
  * volume. A backup therefore sends copies that were converted to that layout, and a restore converts back. Any thread;
  * blocks on the disk. */
 #include "backups.h"
+#include "machine_import.h"
 #include "received_owners.h"
 #include "server/agent/storage/idmaps.h"
 #include "server/agent/storage/volumes.h"
@@ -129,6 +130,30 @@ static int write_config(const char *volume, const json_t *config, struct error *
     free(path);
     free(text);
     return status;
+}
+
+/* The disk and the state join the metadata. */
+static int flatten_machine(const char *volume, struct error *err)
+{
+    char *root = xasprintf("%s/rootfs", volume);
+    int status = move_all(root, volume, NULL, err);
+    if (status == STATUS_OK && rmdir(root) < 0) {
+        status = error_errno(err, errno, "Failed to remove %s", root);
+    }
+    free(root);
+    return status;
+}
+
+static int machine_from_lxd_layout(struct host *host, const char *volume, struct error *err)
+{
+    char *incoming = xasprintf("%s/" MACHINE_INCOMING, volume), *spare = spare_folder(volume);
+    const int status = create_root(volume, incoming, spare, err);
+    free(incoming);
+    free(spare);
+    if (status != STATUS_OK) {
+        return status;
+    }
+    return machine_import__finish(host, volume, err);
 }
 
 static int to_lxd_layout(const char *volume, bool custom, const json_t *config, struct error *err)
@@ -296,20 +321,26 @@ static int send_inner(struct backup_sender *in, const char *path, const char *sh
 }
 
 /* Clones the volume at `path` to `shaped` and converts the clone. `snapshot` is NULL for the volume itself. */
-static int prepare_copy(struct backup_sender *in, const char *path, const char *shaped, bool custom,
-                        const char *snapshot, struct error *err)
+static int prepare_copy(struct backup_sender *in, const char *path, const char *shaped,
+                        const Covey__Internal__V1__BackupVolume *asked, const char *snapshot, struct error *err)
 {
+    const bool custom = asked->custom, machine = asked->volume->machine;
     const struct storage_driver *driver = in->pool.driver;
     struct id_ranges ids = {0};
     if (id_ranges_of_volume(path, in->host->map.size, &ids, err) != STATUS_OK) {
         return (int)err->code;
     }
-    add_ids_to_index(in->index, custom, snapshot, &ids);
+    if (!machine) {
+        add_ids_to_index(in->index, custom, snapshot, &ids);
+    }
     id_ranges_free(&ids);
     if (driver->volume_clone(&in->pool, path, shaped, err) != STATUS_OK) {
         return (int)err->code;
     }
     if (driver->volume_open != NULL && driver->volume_open(path, shaped, true, err) != STATUS_OK) {
+        return (int)err->code;
+    }
+    if (machine && flatten_machine(shaped, err) != STATUS_OK) {
         return (int)err->code;
     }
     return to_lxd_layout(shaped, custom, snapshot == NULL ? json_object_get(in->index, "config") : NULL, err);
@@ -326,7 +357,7 @@ static int send_volume(struct backup_sender *in, size_t i, const json_t *volume,
     const char *path = json_string_value(json_object_get(volume, "volume")),
                *name = itself ? NULL : strrchr(asked->prefix, '/') + 1;
     char *shaped = temporary_path(in, i, "shaped");
-    int status = prepare_copy(in, path, shaped, asked->custom, name, err);
+    int status = prepare_copy(in, path, shaped, asked, name, err);
     if (!status) {
         json_t *made = json_pack("{s:s}", "prefix", asked->prefix);
         add_part_to_header(in, "", name, !itself);
@@ -396,6 +427,11 @@ static char *received_folder(const char *pool, const char *id)
 static int adopt_volume(const struct pool *pool, const char *from, const char *to, const struct unpacking *in,
                         const json_t *index, struct error *err)
 {
+    if (in->machine) {
+        return pool->driver->volume_clone(pool, from, to, err) == STATUS_OK
+                   ? machine_from_lxd_layout(pool->host, to, err)
+                   : (int)err->code;
+    }
     struct id_ranges ids = {0};
     json_t *owners = backups__owners(index, in);
     const bool ready = id_ranges_read(owners, &ids, err) == STATUS_OK &&
@@ -412,13 +448,13 @@ static int adopt_volume(const struct pool *pool, const char *from, const char *t
 static json_t *describe_stream(const struct unpacking *in, const char *snapshot, const char *path, bool read_only)
 {
     char *code = escape_path(path);
-    const char *between = *path ? "_" : "";
-    json_t *name = !*snapshot ? json_sprintf("backup/%s%s%s.bin", in->custom ? "volume" : "container", between, code)
-                              : json_sprintf("backup/%s/%s%s%s.bin", in->custom ? "volume-snapshots" : "snapshots",
-                                             snapshot, between, code);
+    char *suffix = xasprintf("%s%s.bin", *path ? "_" : "", code), *name = backups__archive_path(in, snapshot, suffix);
+    json_t *out = json_pack("{s:s, s:s, s:s, s:b}", "name", name, "snapshot", snapshot, "path", path, "read_only",
+                            (int)read_only);
     free(code);
-    return json_pack("{s:o, s:s, s:s, s:b}", "name", name, "snapshot", snapshot, "path", path, "read_only",
-                     (int)read_only);
+    free(suffix);
+    free(name);
+    return out;
 }
 
 /* Adds the nested volumes that the backup's header lists for the volume or a snapshot. The header is untrusted. */
@@ -435,7 +471,7 @@ static int add_inner(const struct unpacking *in, const json_t *index, const char
         if (!path || *path != '/' || !str_eq(of ? of : "", snapshot))
             continue;
         path++;
-        if (*path && !in->custom && !str_prefix(path, ROOT_FOLDER))
+        if (*path && !in->custom && (in->machine || !str_prefix(path, ROOT_FOLDER)))
             return error_set(err, STATUS_INVALID_ARGUMENT, "The backup has a volume outside of rootfs: \"%.200s\"",
                              path);
         if (*path && json_array_size(out) >= STREAMS_MAX)

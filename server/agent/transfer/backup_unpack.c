@@ -3,6 +3,8 @@
  * there. Any thread; blocks on the disk. */
 #include "backup_files.h"
 #include "backups.h"
+#include "iso_volume.h"
+#include "machine_import.h"
 #include "received_owners.h"
 #include "server/agent/instance/instance.h"
 #include "server/agent/storage/disk.h"
@@ -13,6 +15,7 @@
 #include "server/agent/system/helper.h"
 #include "server/agent/system/limits.h"
 #include "server/agent/system/worker.h"
+#include "server/model/instance_type.h"
 #include <stdlib.h>
 #include <unistd.h>
 
@@ -29,6 +32,9 @@ json_t *backups__owners(const json_t *index, const struct unpacking *in)
 {
     const json_t *config = json_object_get(index, "config"), *was = json_object_get(config, "container"), *one;
     size_t i;
+    if (in->machine) {
+        return json_array();
+    }
     if (in->custom) {
         was = json_object_get(config, "volume");
     }
@@ -46,26 +52,49 @@ json_t *backups__owners(const json_t *index, const struct unpacking *in)
 
 /* ---- the pass ---- */
 
-/* Returns the volume's path in the archive. The caller frees it. */
-static char *archive_path(const struct unpacking *in)
+char *backups__archive_path(const struct unpacking *in, const char *snapshot, const char *suffix)
 {
-    const char *end = in->disk ? ".img" : "";
-    return in->snapshot == NULL
-               ? xasprintf("backup/%s%s", in->custom ? "volume" : "container", end)
-               : xasprintf("backup/%s/%s%s", in->custom ? "volume-snapshots" : "snapshots", in->snapshot, end);
+    const char *kind = in->custom ? "volume" : in->machine ? "virtual-machine" : "container";
+    if (str_empty(snapshot)) {
+        return xasprintf("backup/%s%s", kind, suffix);
+    }
+    return in->custom || in->machine ? xasprintf("backup/%s-snapshots/%s%s", kind, snapshot, suffix)
+                                     : xasprintf("backup/snapshots/%s%s", snapshot, suffix);
 }
 
 struct archive_span {
     int64_t start, end; /* in the uncompressed archive; both are 0 if the layout lacks the volume */
+    int64_t disk_bytes;
 };
 
-static struct archive_span span_of(const struct unpacking *in)
+static struct archive_span find_span(const struct unpacking *in, const char *suffix)
 {
-    char *path = archive_path(in);
+    char *path = backups__archive_path(in, in->snapshot, suffix);
     const json_t *span = json_object_get(json_object_get(in->index, "layout"), path);
     free(path);
     return (struct archive_span){json_integer_value(json_array_get(span, 0)),
-                                 json_integer_value(json_array_get(span, 1))};
+                                 json_integer_value(json_array_get(span, 1)),
+                                 json_integer_value(json_array_get(span, 2))};
+}
+
+/* That of a machine covers its directory and its disk. */
+static struct archive_span span_of(const struct unpacking *in)
+{
+    struct archive_span span = find_span(in, in->disk || in->machine ? ".img" : "");
+    const struct archive_span files = in->machine ? find_span(in, "") : span;
+    if (span.end > 0 && files.end > 0) {
+        span.start = files.start < span.start ? files.start : span.start;
+        span.end = files.end > span.end ? files.end : span.end;
+    }
+    return span;
+}
+
+static int measure_disk(void *ud, int64_t *disk_bytes, struct error *err)
+{
+    const struct unpacking *in = ud;
+    *disk_bytes =
+        in->snapshot != NULL ? span_of(in).disk_bytes : json_integer_value(json_object_get(in->index, "disk_bytes"));
+    return STATUS_OK;
 }
 
 static void end_pass(struct backup_pass *pass)
@@ -120,10 +149,11 @@ static json_t *archive_owners(const struct unpacking *in)
 
 static int unpack_volume(const struct unpacking *in, const char *folder, const struct id_ranges *ids, struct error *err)
 {
-    char *prefix = archive_path(in);
-    const char *inside = in->disk ? VOLUME_DISK : in->custom ? "rootfs" : "";
-    json_t *request = json_pack("{s:s, s:s, s:s, s:s, s:o, s:o}", "stream", in->file, "prefix", prefix, "folder",
-                                inside, "target", folder, "ids", id_ranges_json(ids), "owners", archive_owners(in));
+    char *prefix = backups__archive_path(in, in->snapshot, in->disk ? ".img" : "");
+    const char *inside = in->machine ? MACHINE_INCOMING : in->disk ? VOLUME_DISK : in->custom ? "rootfs" : "";
+    json_t *request =
+        json_pack("{s:s, s:s, s:s, s:s, s:o, s:o, s:b}", "stream", in->file, "prefix", prefix, "folder", inside,
+                  "target", folder, "ids", id_ranges_json(ids), "owners", archive_owners(in), "machine", in->machine);
     free(prefix);
     if (request == NULL) {
         return error_set(err, STATUS_INVALID_ARGUMENT, "Path is not UTF-8: %s", folder);
@@ -135,16 +165,25 @@ static int unpack_volume(const struct unpacking *in, const char *folder, const s
     if (host__helper(in->host, "restore", request, HELPER_TRANSFER_MS_MAX, NULL, err) != STATUS_OK) {
         return (int)err->code;
     }
-    return idmap__record(in->host, folder, ids, err);
+    return in->machine ? machine_import__finish(in->host, folder, err) : idmap__record(in->host, folder, ids, err);
+}
+
+static int check_size(const struct unpacking *in, const char *folder, struct error *err)
+{
+    return in->machine && in->spec != NULL ? machine_import__check_size(in->spec, folder, err) : STATUS_OK;
 }
 
 /* An optimized backup is received into the pool as volumes, and the new volume is a clone of one of them. */
 static int find_received(void *ud, const struct pool *pool, char **volume, struct error *err)
 {
     const struct unpacking *in = ud;
-    return str_eq(json_string_value(json_object_get(in->index, "optimized")), "true")
-               ? backup_streams__open(pool, in, in->file, in->index, volume, err)
-               : STATUS_OK;
+    if (!str_eq(json_string_value(json_object_get(in->index, "optimized")), "true")) {
+        return STATUS_OK;
+    }
+    if (backup_streams__open(pool, in, in->file, in->index, volume, err) != STATUS_OK) {
+        return (int)err->code;
+    }
+    return check_size(in, *volume, err);
 }
 
 static int fill_root(void *ud, const char *folder, struct error *err)
@@ -156,7 +195,10 @@ static int fill_root(void *ud, const char *folder, struct error *err)
     int status = unpack_volume(in, folder, &ids, err);
     json_decref(told);
     id_ranges_free(&ids);
-    return status;
+    if (status != STATUS_OK) {
+        return status;
+    }
+    return check_size(in, folder, err);
 }
 
 static int fill_volume(void *ud, const char *folder, struct error *err)
@@ -190,7 +232,9 @@ int backups__restore_instance(struct host *host, const char *id, const InstanceS
     int status = open_backup(host, id, &file, &index, err);
     if (status == STATUS_OK) {
         struct unpacking in = {.host = host, .id = id, .spec = spec, .file = file, .index = index};
-        const struct volume_content content = {find_received, fill_root, &in, .is_volume = true};
+        in.machine = instance_type_is_machine(spec->type);
+        const struct volume_content content = {find_received, fill_root, &in, .is_volume = true,
+                                               .measure = measure_disk};
         status = instances__make(host, spec, &content, err);
     }
     json_decref(index);
@@ -222,6 +266,7 @@ static int restore_volumes(const struct unpacking *backup, const Request *reques
         *in = *backup;
         in->volume = one->target;
         in->disk = one->target != NULL && one->target->block;
+        in->machine = one->target != NULL && one->target->machine;
         in->snapshot = str_empty(one->snapshot) ? NULL : one->snapshot;
         in->pass = has_layout && in->snapshot != NULL ? &pass : NULL;
         targets[i].start = span_of(in).start;
@@ -229,7 +274,8 @@ static int restore_volumes(const struct unpacking *backup, const Request *reques
     qsort(targets, count, sizeof *targets, compare_starts);
     int status = STATUS_OK;
     for (size_t i = 0; i < count && status == STATUS_OK; i++) {
-        const struct volume_content content = {find_received, fill_volume, &targets[i].unpacking, .is_volume = true};
+        const struct volume_content content = {find_received, fill_volume, &targets[i].unpacking, .is_volume = true,
+                                               .measure = measure_disk};
         status = volumes__receive(backup->host, targets[i].unpacking.volume, &content, err);
     }
     end_pass(&pass);
@@ -239,6 +285,9 @@ static int restore_volumes(const struct unpacking *backup, const Request *reques
 
 int backups__restore_volume(struct host *host, const Request *request, struct error *err)
 {
+    if (request->raw) {
+        return iso_volume__create(host, request->id, request->target, err);
+    }
     char *file = NULL;
     json_t *index = NULL;
     int status = open_backup(host, request->id, &file, &index, err);

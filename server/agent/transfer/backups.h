@@ -12,7 +12,7 @@ struct unpacking { /* one volume of a backup */
     const char *id;
     const InstanceSpec *spec; /* the instance whose root it becomes; NULL for other volumes */
     const char *snapshot;     /* NULL for the instance or the volume itself */
-    bool custom, disk;
+    bool custom, disk, machine;
     const Covey__Internal__V1__VolumeSpec *volume; /* the target, unless it is a root */
     const char *file;                              /* the backup's path */
     const json_t *index;
@@ -42,6 +42,9 @@ int backups__upload_part(struct host *host, const Covey__Internal__V1__UploadBac
 int backups__restore_instance(struct host *host, const char *id, const InstanceSpec *spec, struct error *err);
 int backups__restore_volume(struct host *host, const Covey__Internal__V1__UnpackBackupRequest *request,
                             struct error *err);
+/* Returns the path in the archive of a volume or, unless `snapshot` is empty, of a snapshot, followed by `suffix`. The
+ * caller frees it. */
+char *backups__archive_path(const struct unpacking *in, const char *snapshot, const char *suffix);
 /* Returns the ID map that the volume's files have in the archive, as JSON. */
 json_t *backups__owners(const json_t *index, const struct unpacking *in);
 

@@ -8,8 +8,9 @@
 #include <jansson.h>
 
 struct custom_transfer {
-    bool disk; /* transfer raw bytes instead of using rsync */
-    bool own;  /* as in struct rsync_job */
+    bool disk;    /* transfer raw bytes instead of using rsync */
+    bool extents; /* see disk_stream.h */
+    bool own;     /* as in struct rsync_job */
     struct rsync_options options;
     const Covey__Internal__V1__VolumeSpec *volume; /* the volume that is being created */
     const char *ids;                /* the sender's ID map as JSON; "" if the files have the IDs that containers see */

@@ -3,12 +3,15 @@
 #include "migrate.h"
 
 #include "custom_transfer.h"
+#include "disk_stream.h"
+#include "machine_import.h"
 #include "proto/core/secret.h"
 #include "received_owners.h"
 #include "rsync.h"
 #include "server/agent/instance/exec.h"
 #include "server/agent/instance/instance.h"
 #include "server/agent/registry/registry.h"
+#include "server/agent/storage/disk.h"
 #include "server/agent/storage/idmaps.h"
 #include "server/agent/storage/inner.h"
 #include "server/agent/storage/volume_access.h"
@@ -16,6 +19,7 @@
 #include "server/lib/migration/index.h"
 #include "server/lib/migration/offer.h"
 #include "server/lib/migration/watch.h"
+#include "server/model/instance_type.h"
 #include "transfers_state.h"
 #include "volume_copies.h"
 #include <malloc.h>
@@ -275,6 +279,14 @@ static struct rsync_options agreed_options(const struct migration_session *sessi
         .no_xattrs = !offer->xattrs, .no_delete = offer->no_delete, .compress = offer->compress};
 }
 
+/* LXD and Incus use none of rsync's features for the files of a machine, whatever their messages say. */
+static void decline_features(struct migration_offer *offer)
+{
+    offer->xattrs = false;
+    offer->compress = false;
+    offer->no_delete = true;
+}
+
 static int run_rsync(struct host *host, const struct migration_session *session, struct rsync_job job,
                      struct error *err)
 {
@@ -293,7 +305,8 @@ struct migration_sender {
     json_t *inner; /* the nested volumes, for migration_index_send() */
     const PoolSpec *pool;
     const char *name; /* the snapshot that is being inspected; "" for the volume */
-    bool custom;
+    bool custom, machine;
+    int64_t disk_bytes; /* of a machine */
 };
 
 static int find_inner(void *ud, const char *path, struct error *err)
@@ -313,7 +326,8 @@ static int inspect_volume(void *ud, const char *path, struct error *err)
     if (find_inner(in, path, err) != STATUS_OK) {
         return (int)err->code;
     }
-    if (in->custom) {
+    if (in->custom || in->machine) {
+        in->disk_bytes = disk__size(path);
         return STATUS_OK;
     }
     if (id_ranges_of_volume(path, in->host->map.size, &ids, err) != STATUS_OK) {
@@ -327,13 +341,20 @@ static int inspect_volume(void *ud, const char *path, struct error *err)
 static int send_folder(void *ud, const char *path, struct error *err)
 {
     const struct migration_sender *in = ud;
+    const struct migration_offer *offer = &in->session->offer;
+    const struct rsync_lane lane = lane_of(in->session);
     if (in->custom) {
-        const struct rsync_lane lane = lane_of(in->session);
-        const struct custom_transfer how = {
-            .disk = in->session->offer.disk, .options = agreed_options(in->session), .own = in->session->offer.links};
+        const struct custom_transfer how = {.disk = offer->disk,
+                                            .extents = offer->extents,
+                                            .options = agreed_options(in->session),
+                                            .own = offer->links};
         return custom__send(in->host, &how, path, &lane, err);
     }
-    return run_rsync(in->host, in->session, (struct rsync_job){.volume = path}, err);
+    if (run_rsync(in->host, in->session, (struct rsync_job){.volume = path, .machine = in->machine}, err) !=
+        STATUS_OK) {
+        return (int)err->code;
+    }
+    return in->machine ? disk_stream__send(path, offer->extents, &lane, err) : STATUS_OK;
 }
 
 static bool is_wanted(const struct migration_offer *answer, const char *snapshot)
@@ -359,13 +380,19 @@ static int send_all(struct migration_sender *in, const Covey__Internal__V1__Send
             return err->code;
         }
     }
-    const struct migration_offer offer = {.ids = in->ids,
-                                          .snapshots = request->snapshots,
-                                          .count = request->n_snapshots,
-                                          .xattrs = true,
-                                          .links = true,
-                                          .index = true,
-                                          .size = request->volume->block ? request->volume->size : 0};
+    const bool has_disk = request->volume->block || in->machine;
+    struct migration_offer offer = {.ids = in->ids,
+                                    .snapshots = request->snapshots,
+                                    .count = request->n_snapshots,
+                                    .xattrs = true,
+                                    .links = true,
+                                    .index = true,
+                                    .disk = in->machine, /* earlier versions expect rsync for a block volume */
+                                    .extents = has_disk,
+                                    .size = has_disk ? in->disk_bytes : 0};
+    if (in->machine) {
+        decline_features(&offer);
+    }
     if (migration_offer_send(control, &offer, err) != STATUS_OK ||
         migration_offer_receive(control, &session->arena, &session->offer, err) != STATUS_OK ||
         migration_watch_begin(&session->watch, control, session->streams[FS], true, err) != STATUS_OK) {
@@ -393,6 +420,7 @@ int migrate__send(struct host *host, const Covey__Internal__V1__SendMigrationReq
         return error_set(err, STATUS_INVALID_ARGUMENT, "Request has no session or no volume");
     }
     in.pool = request->volume->pool;
+    in.machine = request->volume->machine;
     in.session = request->session->sends ? session_claim(host, request->session->operation) : NULL;
     if (in.session == NULL && session_open(host, request->session, &in.session, err) != STATUS_OK) {
         return err->code;
@@ -501,14 +529,41 @@ static const char *volume_snapshot_ids(const struct migration_receiver *in, cons
     return NULL;
 }
 
+static bool receives_machine(const struct migration_receiver *in)
+{
+    return in->request->volume == NULL && instance_type_is_machine(in->request->spec->type);
+}
+
+static int receive_machine(const struct migration_receiver *in, struct error *err)
+{
+    const struct rsync_lane lane = lane_of(in->session);
+    char *incoming = xasprintf("%s/" MACHINE_INCOMING, in->folder);
+    const bool received =
+        machine_import__begin(in->folder, err) == STATUS_OK &&
+        run_rsync(in->host, in->session, (struct rsync_job){.volume = incoming, .receives = true}, err) == STATUS_OK &&
+        disk_stream__receive(in->folder, in->session->offer.extents, 0, &lane, err) == STATUS_OK;
+    free(incoming);
+    return received ? machine_import__finish(in->host, in->folder, err) : (int)err->code;
+}
+
+static int measure_offer(void *ud, int64_t *disk_bytes, struct error *err)
+{
+    *disk_bytes = ((const struct migration_receiver *)ud)->session->offer.size;
+    return STATUS_OK;
+}
+
 static int receive_one(struct migration_receiver *in, const char *former, const char *snapshot, struct error *err)
 {
+    if (receives_machine(in)) {
+        return receive_machine(in, err);
+    }
     const json_t *inner = json_object_get(in->inner, snapshot != NULL ? snapshot : "");
     const struct hard_links listed = {&in->hard_links, snapshot != NULL ? snapshot : ""};
     const struct hard_links *links = in->request->hard_links.len > 0 ? &listed : NULL;
     if (in->request->volume != NULL) {
         const struct rsync_lane lane = lane_of(in->session);
         const struct custom_transfer how = {.disk = in->session->offer.disk,
+                                            .extents = in->session->offer.extents,
                                             .options = agreed_options(in->session),
                                             .own = in->session->offer.links,
                                             .volume = in->request->volume,
@@ -535,7 +590,7 @@ static int receive_one(struct migration_receiver *in, const char *former, const 
 static int receive_volumes(void *ud, const char *folder, struct error *err)
 {
     struct migration_receiver *in = ud;
-    const struct volume_content copy = {clone_folder, copy_folder, in, .is_volume = true};
+    const struct volume_content copy = {clone_folder, copy_folder, in, .is_volume = true, .measure = measure_offer};
     in->folder = folder;
     for (size_t i = 0; i < in->request->n_snapshots; i++) {
         if (receive_one(in, in->like, in->request->snapshots[i]->name, err) != STATUS_OK ||
@@ -543,7 +598,10 @@ static int receive_volumes(void *ud, const char *folder, struct error *err)
             return err->code;
         }
     }
-    return receive_one(in, in->like, NULL, err);
+    if (receive_one(in, in->like, NULL, err) != STATUS_OK) {
+        return (int)err->code;
+    }
+    return receives_machine(in) ? machine_import__check_size(in->request->spec, folder, err) : STATUS_OK;
 }
 
 static int clone_like(void *ud, const struct pool *pool, char **path, struct error *err)
@@ -555,7 +613,8 @@ static int clone_like(void *ud, const struct pool *pool, char **path, struct err
 
 static int create_target(struct migration_receiver *in, struct error *err)
 {
-    const struct volume_content content = {clone_like, receive_volumes, in, .is_volume = true, .fills_clone = true};
+    const struct volume_content content = {clone_like,        receive_volumes,     in,
+                                           .is_volume = true, .fills_clone = true, .measure = measure_offer};
     if (in->request->volume != NULL) {
         return volumes__receive(in->host, in->request->volume, &content, err);
     }
@@ -577,7 +636,16 @@ static int negotiate_and_receive(struct migration_receiver *in, struct error *er
     struct migration_stream *control = in->session->streams[CONTROL];
     /* Compression is slower than most networks: it is declined unless the sender does not negotiate. */
     in->session->offer.compress = in->session->offer.compress && in->session->offer.fixed;
-    struct migration_offer answer = {.compress = in->session->offer.compress,
+    if (receives_machine(in)) {
+        decline_features(&in->session->offer);
+    }
+    /* LXD may offer its driver's format, and falls back to the bytes of a disk. Earlier versions of covey use rsync. */
+    const bool block = request->volume != NULL && request->volume->block;
+    in->session->offer.extents = in->session->offer.extents && (block || receives_machine(in));
+    in->session->offer.disk = in->session->offer.disk || receives_machine(in) ||
+                              (block && (in->session->offer.extents || !in->session->offer.links));
+    struct migration_offer answer = {.extents = in->session->offer.extents,
+                                     .compress = in->session->offer.compress,
                                      .no_delete = in->session->offer.no_delete,
                                      .fixed = in->session->offer.fixed,
                                      .ids = in->session->offer.ids,

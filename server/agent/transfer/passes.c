@@ -5,6 +5,7 @@
  * never changed again. */
 #include "passes.h"
 
+#include "disk_sync.h"
 #include "proto/rpc/bytes.h"
 #include "server/agent/devices/devices.h"
 #include "server/agent/instance/instance.h"
@@ -273,9 +274,15 @@ static int fill_volume(void *ud, const char *folder, struct error *err)
     return status;
 }
 
+static int measure_source(void *ud, int64_t *disk_bytes, struct error *err)
+{
+    const struct pass *pass = ud;
+    return disk_sync__measure(pass->host, pass->request->address, pass->request->source, disk_bytes, err);
+}
+
 static int create_volume(struct pass *pass, struct error *err)
 {
-    const struct volume_content content = {NULL, fill_volume, pass, .is_volume = true};
+    const struct volume_content content = {NULL, fill_volume, pass, .is_volume = true, .measure = measure_source};
     pass->manifest = -1;
     return pass->request->instance != NULL ? volumes__root_make(pass->host, pass->request->instance, &content, err)
                                            : volumes__receive(pass->host, pass->request->target, &content, err);

@@ -52,6 +52,9 @@ static json_t *helper_arguments(const struct host *host, const struct rsync_job 
     if (out != NULL && has_trusted_attributes(host, job)) {
         json_object_set_new(out, "trusted", json_true());
     }
+    if (out != NULL && job->machine) {
+        json_object_set_new(out, "machine", json_true());
+    }
     if (out != NULL && job->custom != NULL) {
         json_object_set_new(out, "ids", id_ranges_json(job->custom));
     }

@@ -24,6 +24,7 @@ struct rsync_job {
     bool receives;      /* update the volume from the peer instead of sending it */
     bool devices;       /* keep device nodes and not only whiteouts, for privileged containers */
     bool own;           /* the peer is covey, so hard links and ACLs are transferred too */
+    bool machine;       /* send the files of a machine in LXD's layout, without its disk */
     struct rsync_options options;
     const char *former; /* a similar volume whose files are copied first, or NULL */
     /* If set, transfers only the files in `rootfs` of a custom volume. They have the `inside` IDs of these ranges at

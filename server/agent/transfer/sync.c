@@ -2,6 +2,7 @@
  * shifts the files if necessary. */
 #include "sync.h"
 
+#include "disk_sync.h"
 #include "rsync.h"
 #include "server/agent/storage/idmaps.h"
 #include "server/agent/storage/volume_access.h"
@@ -130,8 +131,13 @@ int sync__serve(struct host *host, struct rpc_call *call, struct error *err)
     if (status == STATUS_OK) {
         const VolumeSpec *volume = (const VolumeSpec *)codec_copy(&frame->volume->base, &asked);
         json_t *about = json_loads(frame->about, 0, NULL); /* without it, use rsync */
-        status = about != NULL ? streams__serve(host, volume, about, &talk, err)
-                               : volumes__read(host, volume, send_folder, &(struct sync_sender){host, &talk}, err);
+        if (str_eq(frame->about, DISK_SYNC_REQUEST)) {
+            status = disk_sync__serve(host, volume, &talk, err);
+        } else if (about != NULL) {
+            status = streams__serve(host, volume, about, &talk, err);
+        } else {
+            status = volumes__read(host, volume, send_folder, &(struct sync_sender){host, &talk}, err);
+        }
         json_decref(about);
     }
     arena_clear(&asked);

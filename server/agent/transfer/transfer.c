@@ -3,6 +3,8 @@
  * totals and all agree: until then it is a folder that the next start removes. Thread: the call's, and one more that waits for the helper. */
 #include "transfer.h"
 
+#include "disk_sync.h"
+#include "disk_users.h"
 #include "streams.h"
 #include "sync.h"
 #include "proto/rpc/bytes.h"
@@ -161,7 +163,7 @@ static int send_path(void *ud, const char *path, struct error *err)
 int transfer__fetch_volume(struct host *host, const Covey__Internal__V1__VolumeSpec *spec, struct rpc_call *call, struct error *err)
 {
     struct sending to = {host, call};
-    int rc = volumes__read(host, spec, send_path, &to, err);
+    int rc = disk_users__read(host, spec, send_path, &to, err);
     malloc_trim(0);
     return rc;
 }
@@ -177,7 +179,16 @@ struct pull {
     const char *like; /* folder of a volume that is much like it; NULL: all travels */
     int (*make)(struct pull *in, struct error *err);
     struct stream_pull streamed;
+    const char *address;      /* of the source */
+    const VolumeSpec *source;
+    bool by_pieces;           /* differences come from disk_sync.h instead of rsync */
 };
+
+static int measure_source(void *ud, int64_t *disk_bytes, struct error *err)
+{
+    const struct pull *in = ud;
+    return disk_sync__measure(in->host, in->address, in->source, disk_bytes, err);
+}
 
 static int write_log(const char *folder, const Chunk *chunk, struct error *err)
 {
@@ -303,12 +314,12 @@ static int clone_like(void *ud, const struct pool *pool, char **path, struct err
 static int fill_like(void *ud, const char *folder, struct error *err)
 {
     struct pull *in = ud;
-    return sync__receive(in->host, in->stream, folder, in->like, err);
+    return (in->by_pieces ? disk_sync__receive : sync__receive)(in->host, in->stream, folder, in->like, err);
 }
 
 static int make_like(struct pull *in, struct error *err)
 {
-    const struct volume_content content = {clone_like, fill_like, in, .is_volume = true, .fills_clone = true};
+    const struct volume_content content = {clone_like, fill_like, in, .is_volume = true, .fills_clone = true, .measure = measure_source};
     return in->spec ? instances__make_beside(in->host, in->spec, &content, err)
                     : volumes__receive(in->host, in->volume, &content, err);
 }
@@ -385,12 +396,12 @@ int transfer__call(struct host *host, const char *address, const char *method, c
 
 static int make_instance(struct pull *in, struct error *err)
 {
-    return instances__make(in->host, in->spec, &(const struct volume_content){NULL, fill, in, .is_volume = true}, err);
+    return instances__make(in->host, in->spec, &(const struct volume_content){NULL, fill, in, .is_volume = true, .measure = measure_source}, err);
 }
 
 static int make_volume(struct pull *in, struct error *err)
 {
-    return volumes__receive(in->host, in->volume, &(const struct volume_content){NULL, fill_volume, in, .is_volume = true}, err);
+    return volumes__receive(in->host, in->volume, &(const struct volume_content){NULL, fill_volume, in, .is_volume = true, .measure = measure_source}, err);
 }
 
 struct pulling {
@@ -411,6 +422,17 @@ static int pull_like(void *ud, const char *path, struct error *err)
     first.volume = (Covey__Internal__V1__VolumeSpec *)(uintptr_t)pulling->source;
     pulling->in->like = path;
     pulling->in->make = make_like;
+    if (pulling->source->machine || pulling->source->block) {
+        struct pull pieces = *pulling->in;
+        Covey__Internal__V1__VolumeFrame request = first;
+        pieces.by_pieces = true;
+        request.about = DISK_SYNC_REQUEST;
+        const int status = pull_from(&pieces, pulling->address, "SyncVolume", &request.base, pulling->call, err);
+        if (status == STATUS_OK || pulling->source->machine)
+            return status;
+        log_info("transfer.pieces", "volume=%s text=\"%s\"", pulling->source->id, err->text); /* the source may be of an earlier version */
+        *err = (struct error)ERROR_INIT;
+    }
     return pull_from(pulling->in, pulling->address, "SyncVolume", &first.base, pulling->call, err);
 }
 
@@ -519,11 +541,14 @@ static int pull_instance(struct host *host, const Covey__Internal__V1__PullInsta
         return err->code;
     if (!request->source && !request->volume)
         return error_set(err, STATUS_INVALID_ARGUMENT, "Request has no source");
+    in.address = request->address;
+    in.source = request->volume;
     if (request->volume && request->like)
         return volumes__read(host, request->like, pull_like, &(struct pulling){&in, request->address, request->volume, call}, err);
     if (request->volume)
         return pull_stream(&in, request->address, request->volume, false, call) ? STATUS_OK : pull_from(&in, request->address, "FetchVolume", &request->volume->base, call, err);
     const Covey__Internal__V1__VolumeSpec root = root_of(request->source);
+    in.source = &root;
     if (!str_empty(root.id) && pull_stream(&in, request->address, &root, true, call))
         return pull_logs(&in, request->address, request->source, err);
     return pull_from(&in, request->address, "FetchInstance", &request->source->base, call, err);
@@ -534,6 +559,8 @@ static int pull_volume(struct host *host, const Covey__Internal__V1__PullVolumeR
     struct pull in = {.host = host, .volume = request->target, .make = make_volume, .streamed = {.like = request->like, .keep_base = request->keep_base}};
     if (!request->source || !request->target)
         return error_set(err, STATUS_INVALID_ARGUMENT, "Request has no source or no target");
+    in.address = request->address;
+    in.source = request->source;
     if (request->like)
         return volumes__read(host, request->like, pull_like, &(struct pulling){&in, request->address, request->source, call}, err);
     return pull_stream(&in, request->address, request->source, false, call) ? STATUS_OK : pull_from(&in, request->address, "FetchVolume", &request->source->base, call, err);

@@ -65,6 +65,12 @@ static int delete_volume(struct rpc_call *call, const VolumeSpec *request, Covey
     return volumes__delete(ud, request, err);
 }
 
+static int resize_volume(struct rpc_call *call, const VolumeSpec *request, Covey__V1__Empty **response,
+                         struct error *err, void *ud)
+{
+    return volumes__resize_attached(ud, request, err);
+}
+
 static int release_volume(struct rpc_call *call, const VolumeSpec *request, Covey__V1__Empty **response,
                           struct error *err, void *ud)
 {
@@ -193,6 +199,7 @@ void transfers__bind(struct host *host)
         RPC_METHOD(Internal_Agent, PullInstance, pull_instance),
         RPC_METHOD(Internal_Agent, PullLogs, pull_logs),
         RPC_METHOD(Internal_Agent, DeleteVolume, delete_volume),
+        RPC_METHOD(Internal_Agent, ResizeVolume, resize_volume),
         RPC_METHOD(Internal_Agent, ReleaseVolume, release_volume),
         RPC_METHOD(Internal_Agent, GetVolumeUsage, get_volume_usage),
         RPC_METHOD(Internal_Agent, SnapshotVolume, snapshot_volume),

@@ -1,7 +1,9 @@
 /* See volume_copies.h. */
 #include "volume_copies.h"
 
+#include "disk_users.h"
 #include "rsync.h"
+#include "server/agent/devices/devices.h"
 #include "server/agent/instance/instance.h"
 #include "server/agent/registry/registry.h"
 #include "server/agent/storage/disk.h"
@@ -50,20 +52,35 @@ static int copy_differences(const struct copy_source *from, const char *folder, 
     return status;
 }
 
-static int copy_files(void *ud, const char *folder, struct error *err)
+struct file_copy {
+    const struct copy_source *from;
+    const char *folder;
+};
+
+static int copy_all_files(void *ud, const char *path, struct error *err)
 {
-    const struct copy_source *from = ud;
+    const struct copy_source *from = ((const struct file_copy *)ud)->from;
+    const char *folder = ((const struct file_copy *)ud)->folder;
     struct host *host = from->volume->pool.host;
     struct id_ranges ids = {0};
-    if (from->former)
+    if (from->former != NULL && !from->volume->spec->machine) /* rsync would read all holes of a disk */
         return copy_differences(from, folder, err);
     json_t *unused = json_object();
     if (from->target)
         idmap__new(host, from->target, &ids, unused);
-    int status = volumes__copy_files(host, from->volume->path, folder, from->target ? &ids : NULL, false, err);
+    int status = volumes__copy_files(host, path, folder, from->target ? &ids : NULL, false, err);
     json_decref(unused);
     id_ranges_free(&ids);
     return status;
+}
+
+static int copy_files(void *ud, const char *folder, struct error *err)
+{
+    struct file_copy copy = {ud, folder};
+    const struct opened_volume *source = copy.from->volume;
+    return copy.from->frozen
+               ? copy_all_files(&copy, source->path, err)
+               : disk_users__pause_for(source->pool.host, source->spec, source->path, copy_all_files, &copy, err);
 }
 
 static int measure_disk(void *ud, int64_t *disk_bytes, struct error *err)
@@ -108,12 +125,21 @@ static int copy_to_plan(const struct opened_volume *source, struct volume_plan *
     return create_from(&(struct copy_source){.volume = source}, plan->pool, create_planned, plan, err);
 }
 
+static bool has_writing_machine(struct host *host, const struct opened_volume *volume)
+{
+    struct arena arena;
+    arena_init(&arena);
+    const bool used = disk_users__can_write(volume->spec) && disks__user(host, volume->path, &arena) != NULL;
+    arena_clear(&arena);
+    return used;
+}
+
 static bool needs_temporary_copy(struct host *host, const struct opened_volume *volume)
 {
     if (volume->spec->kind == COVEY__INTERNAL__V1__VOLUME_KIND__VOLUME_SNAPSHOT) {
         return false;
     }
-    return pool__clones(&volume->pool) ||
+    return pool__clones(&volume->pool) || has_writing_machine(host, volume) ||
            (volume__is_root(volume->spec) && instances__alive(instances__status(host, &volume->instance, NULL)));
 }
 
@@ -128,7 +154,7 @@ int volumes__still(struct host *host, const VolumeSpec *spec, int (*use)(void *u
     }
     if (!needs_temporary_copy(host, &volume)) {
         volume__close(&volume);
-        return volumes__read(host, spec, use, ud, err);
+        return disk_users__read(host, spec, use, ud, err);
     }
     char hex[17];
     random_hex(hex, 8);

@@ -73,6 +73,21 @@ int volumes__release(struct host *host, const VolumeSpec *spec, struct error *er
     return status;
 }
 
+int volumes__resize_attached(struct host *host, const VolumeSpec *spec, struct error *err)
+{
+    int status = volumes__resize(host, spec, err);
+    if (status != STATUS_OK || !spec->block) {
+        return status;
+    }
+    struct opened_volume volume;
+    status = volume__locate(host, spec, &volume, err);
+    if (status == STATUS_OK) {
+        status = devices__disk_grown(host, volume.path, err);
+    }
+    volume__close(&volume);
+    return status;
+}
+
 int volumes__usage(struct host *host, const VolumeSpec *spec, struct arena *arena,
                    Covey__Internal__V1__VolumeUsage *out, struct error *err)
 {

@@ -10,5 +10,7 @@ int volumes__delete(struct host *host, const VolumeSpec *spec, struct error *err
 int volumes__release(struct host *host, const VolumeSpec *spec, struct error *err);
 int volumes__usage(struct host *host, const VolumeSpec *spec, struct arena *arena,
                    Covey__Internal__V1__VolumeUsage *out, struct error *err);
+/* Resizes a custom volume, and tells the machines that have its disk. */
+int volumes__resize_attached(struct host *host, const VolumeSpec *spec, struct error *err);
 
 #endif

@@ -194,7 +194,7 @@ static int import_volume(struct sql *sql, const struct found *one, int64_t pool,
                            "INSERT INTO storage_volumes (storage_pool_id, node_id, project_id, type, name, description,"
                            " creation_date, volume, content_type) VALUES (?1, ?2, ?3, 2, ?4, ?5, ?6, ?7, ?8)",
                            "iiissisi", pool, (int64_t)one->member, project, one->name, was->description, created,
-                           one->id, (int64_t)str_eq(was->content_type, "block"));
+                           one->id, (int64_t)volume_content_number(was->content_type));
     if (status != STATUS_OK) {
         return status;
     }

@@ -4,11 +4,11 @@
 #include "backup_format.h"
 #include "commands.h"
 #include "compression.h"
+#include "image_disk.h"
 #include "server/lib/templates/yaml_text.h"
 #include "tar_part.h"
 #include <errno.h>
 #include <fcntl.h>
-#include <linux/openat2.h>
 #include <stdlib.h>
 #include <string.h>
 #include <sys/stat.h>
@@ -29,28 +29,26 @@ static int write_yaml(int stream, const char *path, int mode, const json_t *valu
     return status;
 }
 
-/* A block volume is stored as one file, beside the path at which other volumes have their directory. */
+/* A disk is stored as one file, beside the path at which other volumes have their directory. */
 static int write_disk(const char *volume, const char *prefix, int stream, struct confined_result *result,
                       struct error *err)
 {
-    int folder = open(volume, O_RDONLY | O_DIRECTORY | O_CLOEXEC | O_NOFOLLOW);
-    int disk = folder < 0
-                   ? -1
-                   : helper__open_within(folder, "rootfs/root.img", O_RDONLY, 0, RESOLVE_BENEATH | RESOLVE_NO_SYMLINKS);
+    const int folder = open(volume, O_RDONLY | O_DIRECTORY | O_CLOEXEC | O_NOFOLLOW);
+    if (folder < 0) {
+        return error_errno(err, errno, "Failed to open the volume");
+    }
+    int disk = -1;
+    const int opened = image_disk__open_raw(folder, &disk, err);
+    close(folder);
+    if (opened != STATUS_OK) {
+        return opened;
+    }
     char *path = xasprintf("%s" BACKUP_DISK, prefix);
-    struct stat st = {.st_size = 0};
-    int status = disk < 0 || fstat(disk, &st) < 0 ? error_errno(err, errno, "Failed to open the disk of the volume")
-                                                  : helper__part_file(stream, path, disk, st.st_size, err);
-    if (status == STATUS_OK) {
-        result->entries++;
-        result->bytes += st.st_size;
-    }
-    if (disk >= 0) {
-        close(disk);
-    }
-    if (folder >= 0) {
-        close(folder);
-    }
+    const int64_t size = lseek(disk, 0, SEEK_END);
+    const int status = helper__part_file(stream, path, disk, size, err);
+    result->entries++;
+    result->bytes += size;
+    close(disk);
     free(path);
     return status;
 }
@@ -100,6 +98,24 @@ static int write_index(const json_t *in, int stream, struct error *err)
     return status;
 }
 
+static int write_volume(const json_t *volume, int64_t map_size, int stream, struct confined_result *result,
+                        struct error *err)
+{
+    const struct backup_place place = {helper__text(volume, "prefix"), helper__text(volume, "folder"),
+                                       .machine = json_is_true(json_object_get(volume, "machine"))};
+    const char *path = helper__text(volume, "volume");
+    if (*helper__text(volume, "stream") != '\0') {
+        return write_stream(helper__text(volume, "stream"), place.prefix, stream, result, err);
+    }
+    if (json_is_true(json_object_get(volume, "disk"))) {
+        return write_disk(path, place.prefix, stream, result, err);
+    }
+    if (helper__pack_place(path, map_size, &place, stream, result, err) != STATUS_OK) {
+        return (int)err->code;
+    }
+    return place.machine ? write_disk(path, place.prefix, stream, result, err) : STATUS_OK;
+}
+
 static int write_all(const json_t *in, int stream, struct confined_result *result, struct error *err)
 {
     static const char end[END_BYTES];
@@ -111,17 +127,11 @@ static int write_all(const json_t *in, int stream, struct confined_result *resul
     }
     json_array_foreach(json_object_get(in, "volumes"), i, volume)
     {
-        const struct backup_place place = {helper__text(volume, "prefix"), helper__text(volume, "folder")};
         struct confined_result one = {0};
         if (status) {
             return status;
         }
-        status = *helper__text(volume, "stream")
-                     ? write_stream(helper__text(volume, "stream"), place.prefix, stream, &one, err)
-                 : json_is_true(json_object_get(volume, "disk"))
-                     ? write_disk(helper__text(volume, "volume"), place.prefix, stream, &one, err)
-                     : helper__pack_place(helper__text(volume, "volume"), helper__number(in, "size", 0), &place, stream,
-                                          &one, err);
+        status = write_volume(volume, helper__number(in, "size", 0), stream, &one, err);
         result->entries += one.entries;
         result->bytes += one.bytes;
     }
@@ -132,8 +142,8 @@ static int write_all(const json_t *in, int stream, struct confined_result *resul
 }
 
 /* Input: "file" (an existing file to fill), "compression" (compressor.c), "index" (as JSON), "config" (the path in the
- * archive at which the index's "config" is repeated), "volumes" (each with "volume", "prefix", "folder", "disk" and
- * "stream"), "header" (for streams) and "size" (of UID/GID maps). Output: "entries" and "bytes". */
+ * archive at which the index's "config" is repeated), "volumes" (each with "volume", "prefix", "folder", "disk",
+ * "machine" and "stream"), "header" (for streams) and "size" (of UID/GID maps). Output: "entries" and "bytes". */
 int helper__backup(const json_t *in, json_t *out, struct error *err)
 {
     struct compressor compressor = {0};

@@ -2,6 +2,7 @@
 #include "archive_io.h"
 #include "backup_format.h"
 #include "entries.h"
+#include "server/model/machine_files.h"
 #include <endian.h>
 #include <stdlib.h>
 #include <string.h>
@@ -82,7 +83,11 @@ void helper__adopt_lists(struct archive_entry *entry, const struct id_ranges *ow
 bool helper__place_entry(struct archive_entry *entry, const struct backup_place *place)
 {
     const char *path = archive_entry_pathname(entry) + 1; /* without the "." */
-    char *inside = xasprintf("/%s%s", place->folder, path), *name = xasprintf("%s%s", place->prefix, path);
+    if (place->machine && (str_eq(path, "/rootfs") || str_eq(path, "/rootfs/" MACHINE_DISK_NAME))) {
+        return false;
+    }
+    const char *stored = place->machine && str_prefix(path, "/rootfs/") ? path + strlen("/rootfs") : path;
+    char *inside = xasprintf("/%s%s", place->folder, path), *name = xasprintf("%s%s", place->prefix, stored);
     store_acls(entry, inside);
     archive_entry_set_pathname(entry, name);
     free(inside);
@@ -100,6 +105,17 @@ static const char *strip_prefix(const char *path, const char *prefix)
     return path + len + (path[len] == '/');
 }
 
+/* `path` is relative to the volume's directory in the archive. */
+static bool is_restored(const struct backup_place *place, const char *path)
+{
+    if (place->machine) { /* the variables may be a link to a file that is named after the firmware */
+        const char *extension = strrchr(path, '.');
+        return (helper__belongs(path) && !helper__in_rootfs(path)) || str_prefix(path, TPM_STATE_PREFIX) ||
+               str_prefix(path, MACHINE_NVRAM_NAME) || (str_eq(extension, ".fd") && strchr(path, '/') == NULL);
+    }
+    return *place->folder != '\0' || helper__belongs(path) || str_prefix(path, TPM_STATE_PREFIX);
+}
+
 /* Converts a name in the archive to a name in the volume. Sets *taken if it belongs to the volume. */
 static int adopt_name(const char *name, const struct backup_place *place, char out[HELPER_PATH_BYTES_MAX], bool *taken,
                       struct error *err)
@@ -108,8 +124,13 @@ static int adopt_name(const char *name, const struct backup_place *place, char o
     if (!helper__entry_path(name, path, sizeof(path), err)) {
         return (int)err->code;
     }
+    if (place->machine && str_prefix(path, place->prefix) && str_eq(path + strlen(place->prefix), BACKUP_DISK)) {
+        *taken = true;
+        snprintf(out, HELPER_PATH_BYTES_MAX, "rootfs/" MACHINE_DISK_NAME);
+        return STATUS_OK;
+    }
     const char *rest = strip_prefix(path, place->prefix);
-    *taken = rest && (*place->folder || helper__belongs(rest));
+    *taken = rest && is_restored(place, rest);
     if (*taken && snprintf(out, HELPER_PATH_BYTES_MAX, "%s%s%s", place->folder, *place->folder && *rest ? "/" : "",
                            rest) >= HELPER_PATH_BYTES_MAX) {
         return error_set(err, STATUS_INVALID_ARGUMENT, "The backup has a path longer than %d bytes",
@@ -148,6 +169,15 @@ int helper__adopt_entry(struct archive_entry *entry, const struct backup_place *
     }
     *taken = target || type == AE_IFREG || type == AE_IFDIR || type == AE_IFLNK || type == AE_IFIFO ||
              type == AE_IFCHR || type == AE_IFBLK;
+    if (str_prefix(path, TPM_STATE_PREFIX)) { /* swtpm opens these files on the host, and would follow links */
+        *taken = !target && (type == AE_IFREG || type == AE_IFDIR);
+    } else if (place->machine && helper__in_rootfs(path)) { /* otherwise it may be a snapshot that has this name */
+        *taken = !target && type == AE_IFREG;
+    }
+    if (place->machine) {
+        archive_entry_set_uid(entry, 0);
+        archive_entry_set_gid(entry, 0);
+    }
     archive_entry_set_uid(entry, adopt_id(owners, false, archive_entry_uid(entry), helper__in_rootfs(path)));
     archive_entry_set_gid(entry, adopt_id(owners, true, archive_entry_gid(entry), helper__in_rootfs(path)));
     helper__adopt_lists(entry, owners);

@@ -15,7 +15,10 @@
 struct backup_place {
     const char *prefix; /* the directory in the archive, without a trailing slash */
     const char *folder; /* the part of the volume that is stored there: "" for all, or "rootfs" */
-    bool stable;        /* whether equal files must give equal archives */
+    /* The volume is a machine's. Its state is stored beside its metadata, and its disk beside the directory. A restore
+     * puts all but the disk into `folder`. */
+    bool machine;
+    bool stable; /* whether equal files must give equal archives */
 };
 /* Gives an entry of the volume ("./x") its name in the archive. Returns false if it is left out. */
 bool helper__place_entry(struct archive_entry *entry, const struct backup_place *place);

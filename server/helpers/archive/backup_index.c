@@ -17,12 +17,16 @@ enum {
 };
 #define HEADER "backup/optimized_header.yaml" /* lists the streams */
 #define CONFIG "backup/container/" BACKUP_CONFIG
+#define MACHINE "backup/virtual-machine"
 
 struct scan {
     struct archive *archive;
     json_t *index, *config, *header;
     char config_digest[65];
-    json_t *layout;  /* the path of each snapshot -> [start, end] in the uncompressed archive */
+    int64_t disk_bytes; /* of a machine; 0 until its disk is found */
+    /* the path of each snapshot, and of each snapshot's disk -> [start, end] in the uncompressed archive, and the
+     * size of the first entry */
+    json_t *layout;
     json_t *current; /* the span of the last entry, borrowed; NULL if it was not in a snapshot */
 };
 
@@ -97,10 +101,10 @@ static void prune_config(json_t *config)
 
 /* ---- the layout ---- */
 
-/* The length of "backup/snapshots/NAME" or "backup/volume-snapshots/NAME" at the start of `path`, or 0. */
+/* The length of "backup/snapshots/NAME", or its counterpart for other volumes, at the start of `path`, or 0. */
 static size_t snapshot_prefix_length(const char *path)
 {
-    static const char *const parents[] = {"backup/snapshots/", "backup/volume-snapshots/"};
+    static const char *const parents[] = {"backup/snapshots/", "backup/volume-snapshots/", MACHINE "-snapshots/"};
     for (size_t i = 0; i < sizeof(parents) / sizeof(*parents); i++) {
         if (str_prefix(path, parents[i])) {
             return strlen(parents[i]) + strcspn(path + strlen(parents[i]), "/");
@@ -118,7 +122,7 @@ static void end_entry(struct scan *scan)
     scan->current = NULL;
 }
 
-static int begin_entry(struct scan *scan, const char *path, struct error *err)
+static int begin_entry(struct scan *scan, const char *path, json_int_t size, struct error *err)
 {
     char prefix[HELPER_PATH_BYTES_MAX];
     const json_int_t position = archive_read_header_position(scan->archive);
@@ -127,10 +131,10 @@ static int begin_entry(struct scan *scan, const char *path, struct error *err)
     if (!*prefix || scan->current) {
         return STATUS_OK;
     }
-    if (json_object_size(scan->layout) > SNAPSHOTS_MAX) {
+    if (json_object_size(scan->layout) > (size_t)SNAPSHOTS_MAX * (str_prefix(path, MACHINE) ? 2 : 1)) {
         return error_set(err, STATUS_RESOURCE_EXHAUSTED, "The backup has more than %d snapshots", SNAPSHOTS_MAX);
     }
-    json_object_set_new(scan->layout, prefix, json_pack("[I, I]", position, position));
+    json_object_set_new(scan->layout, prefix, json_pack("[I, I, I]", position, position, size));
     scan->current = json_object_get(scan->layout, prefix); /* NULL if its name is not UTF-8: no index can list it */
     return STATUS_OK;
 }
@@ -142,10 +146,16 @@ static bool index_has_value(const struct scan *scan, const char *key, const char
     return str_eq(helper__text(scan->index, key), value);
 }
 
+/* The disks of a machine come last, and their sizes are needed before they are unpacked. */
+static bool has_disks(const struct scan *scan)
+{
+    return index_has_value(scan, "type", "virtual-machine") && !index_has_value(scan, "optimized", "true");
+}
+
 /* With a single snapshot, finding it takes as long as unpacking it. */
 static bool needs_layout(const struct scan *scan)
 {
-    return json_array_size(json_object_get(scan->index, "snapshots")) > 1 &&
+    return json_array_size(json_object_get(scan->index, "snapshots")) > (has_disks(scan) ? 0 : 1) &&
            !index_has_value(scan, "optimized", "true");
 }
 
@@ -158,7 +168,7 @@ static bool may_stop(const struct scan *scan)
 {
     const bool only_index = index_has_value(scan, "optimized", "true") || index_has_value(scan, "type", "custom");
     return scan->index && (scan->config || (only_index && json_object_get(scan->index, "config"))) &&
-           !lacks_header(scan) && !needs_layout(scan);
+           !lacks_header(scan) && !needs_layout(scan) && (!has_disks(scan) || scan->disk_bytes > 0);
 }
 
 static int read_entry(struct scan *scan, struct archive_entry *entry, struct error *err)
@@ -173,10 +183,13 @@ static int read_entry(struct scan *scan, struct archive_entry *entry, struct err
     if (!scan->header && str_eq(path, HEADER)) {
         return read_yaml(scan, entry, path, &scan->header, NULL, err);
     }
-    if (!scan->config && str_eq(path, CONFIG)) {
+    if (!scan->config && (str_eq(path, CONFIG) || str_eq(path, MACHINE "/" BACKUP_CONFIG))) {
         return read_yaml(scan, entry, path, &scan->config, scan->config_digest, err);
     }
-    return begin_entry(scan, path, err);
+    if (str_eq(path, MACHINE BACKUP_DISK)) {
+        scan->disk_bytes = archive_entry_size(entry);
+    }
+    return begin_entry(scan, path, archive_entry_size(entry), err);
 }
 
 static int read_entries(struct scan *scan, struct error *err)
@@ -220,6 +233,7 @@ static int complete_index(const struct scan *scan, struct error *err)
         return (int)err->code;
     }
     prune_config(config);
+    json_object_set_new(scan->index, "disk_bytes", json_integer(scan->disk_bytes));
     json_object_set(scan->index, "header", scan->header);
     json_object_set(scan->index, "layout", needs_layout(scan) ? scan->layout : json_null());
     return STATUS_OK;
@@ -300,7 +314,8 @@ static int read_file(const json_t *in, struct read_job *reading, struct error *e
 }
 
 /* Input: "file". Output: "index", in version 1 of the format, with only strings, lists and maps as values. It also has
- * "header" (for an optimized backup) and "layout" (see struct scan; null unless there are several snapshots). */
+ * "header" (for an optimized backup), "layout" (see struct scan; null unless it is needed) and the number "disk_bytes"
+ * (of a machine in an ordinary backup, or 0). */
 int helper__backup_index(const json_t *in, json_t *out, struct error *err)
 {
     return read_file(in, &(struct read_job){.work = read_index, .out = out}, err);

@@ -79,7 +79,8 @@ static int vanish_or_fail(const struct sender *sender, struct visit *visit, int 
 
 static int check_stream(const struct sender *sender, struct error *err)
 {
-    return ferror(sender->out) ? error_set(err, STATUS_UNAVAILABLE, "The transfer was interrupted") : STATUS_OK;
+    const bool failed = ferror(sender->out) || (sender->next != NULL && ferror(sender->next));
+    return failed ? error_set(err, STATUS_UNAVAILABLE, "The transfer was interrupted") : STATUS_OK;
 }
 
 static void put_change(const struct sender *sender, enum change change, const char *name)
@@ -537,8 +538,18 @@ static bool has_exact_change_times(int volume)
            (info.f_type == EXT4_SUPER_MAGIC || info.f_type == XFS_SUPER_MAGIC || info.f_type == BTRFS_SUPER_MAGIC);
 }
 
-static int open_manifests(struct sender *sender, const char *old, struct error *err)
+/* The manifest takes the place of the changes, which are discarded. No file counts as settled, because the manifest is
+ * compared with another volume. */
+static int write_only_manifest(struct sender *sender, struct error *err)
 {
+    sender->next = sender->out;
+    sender->out = fopen("/dev/null", "we");
+    return sender->out != NULL ? STATUS_OK : error_errno(err, errno, "Failed to open /dev/null");
+}
+
+static int open_manifests(struct sender *sender, const json_t *in, struct error *err)
+{
+    const char *old = helper__text(in, "manifest");
     uint8_t *key = sender->key;
     size_t size = 0;
     if (*old != '\0' && (sender->old = fopen(old, "re")) == NULL) {
@@ -555,6 +566,9 @@ static int open_manifests(struct sender *sender, const char *old, struct error *
     if (sender->last) {
         return STATUS_OK;
     }
+    if (json_is_true(json_object_get(in, "only_manifest"))) {
+        return write_only_manifest(sender, err);
+    }
     sender->next = fopencookie(sender->out, "w", (cookie_io_functions_t){.write = embed_manifest});
     if (sender->next == NULL) {
         core_oom();
@@ -567,7 +581,8 @@ static int open_manifests(struct sender *sender, const char *old, struct error *
 }
 
 /* "volume", "size" (of its ID map), "manifest" (a file; absent if the copy is empty), "last" (the volume is not in use,
- * and no manifest is needed), "stream" (a pipe to write to). */
+ * and no manifest is needed), "only_manifest" (write the volume's manifest instead of changes), "stream" (a pipe to
+ * write to). */
 int helper__send_changes(const json_t *in, json_t *out, struct error *err)
 {
     static struct sender sender; /* the exit releases everything */
@@ -581,7 +596,7 @@ int helper__send_changes(const json_t *in, json_t *out, struct error *err)
     arena_init(&sender.names);
     arena_init(&sender.scratch);
     if (helper__open_volume(helper__text(in, "volume"), helper__number(in, "size", 0), &sender.in, err) != STATUS_OK ||
-        open_manifests(&sender, helper__text(in, "manifest"), err) != STATUS_OK) {
+        open_manifests(&sender, in, err) != STATUS_OK) {
         return (int)err->code;
     }
     sender.in.attributes = true;

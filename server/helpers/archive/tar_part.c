@@ -10,6 +10,8 @@
 enum {
     PART_BYTES = 256 << 10,
     STEP_BYTES = 1 << 20, /* the capacity of a pipe */
+    HOLE_BYTES_MIN = 64 << 10,
+    HOLES_MAX = 32768, /* Go's tar reader accepts a list of 1 MiB */
 };
 
 struct part {
@@ -111,15 +113,12 @@ int helper__part_close(struct archive *archive, struct part *part)
 }
 
 /* Writes the entry's data. Returns -1 with the archive's error set. */
-typedef int (*write_content)(struct archive *archive, const void *ud);
+typedef int (*write_content)(struct archive *archive, struct archive_entry *entry, const void *ud);
 
-static int write_entry(int stream, const char *path, int mode, int64_t size, write_content write, const void *ud,
-                       struct error *err)
+static struct archive_entry *new_entry(const char *path, int mode, int64_t size)
 {
-    struct archive *archive = archive_write_new();
     struct archive_entry *entry = archive_entry_new();
-    struct part *part = NULL;
-    if (!archive || !entry) {
+    if (!entry) {
         core_oom();
     }
     archive_entry_set_pathname(entry, path);
@@ -127,11 +126,23 @@ static int write_entry(int stream, const char *path, int mode, int64_t size, wri
     archive_entry_set_perm(entry, (__LA_MODE_T)mode);
     archive_entry_set_size(entry, size);
     archive_entry_set_mtime(entry, time_unix_ns() / 1000000000, 0);
+    return entry;
+}
+
+/* Takes `entry`. */
+static int write_entry(int stream, struct archive_entry *entry, write_content write, const void *ud, struct error *err)
+{
+    struct archive *archive = archive_write_new();
+    struct part *part = NULL;
+    if (!archive) {
+        core_oom();
+    }
     int status = STATUS_OK;
     if (archive_write_set_format_pax_restricted(archive) != ARCHIVE_OK ||
         helper__part_open(archive, stream, &part) != ARCHIVE_OK || archive_write_header(archive, entry) != ARCHIVE_OK ||
-        write(archive, ud) < 0 || helper__part_close(archive, part) != ARCHIVE_OK) {
-        status = error_set(err, STATUS_UNAVAILABLE, "Failed to write %s: %s", path, archive_error_string(archive));
+        write(archive, entry, ud) < 0 || helper__part_close(archive, part) != ARCHIVE_OK) {
+        status = error_set(err, STATUS_UNAVAILABLE, "Failed to write %s: %s", archive_entry_pathname(entry),
+                           archive_error_string(archive));
     }
     archive_entry_free(entry);
     archive_write_free(archive);
@@ -139,7 +150,7 @@ static int write_entry(int stream, const char *path, int mode, int64_t size, wri
     return status;
 }
 
-static int write_text(struct archive *archive, const void *ud)
+static int write_text(struct archive *archive, struct archive_entry *entry, const void *ud)
 {
     const struct buf *text = ud;
     return archive_write_data(archive, text->data, text->len) == (la_ssize_t)text->len ? 0 : -1;
@@ -147,39 +158,70 @@ static int write_text(struct archive *archive, const void *ud)
 
 int helper__part_text(int stream, const char *path, int mode, const struct buf *text, struct error *err)
 {
-    return write_entry(stream, path, mode, (int64_t)text->len, write_text, text, err);
+    return write_entry(stream, new_entry(path, mode, (int64_t)text->len), write_text, text, err);
 }
 
-struct file_source {
-    int fd;
-    int64_t size;
-};
-
-static int write_file(struct archive *archive, const void *ud)
+/* Lists the parts of the file that have data. Small holes count as data, which bounds the list. */
+static void list_data(struct archive_entry *entry, int fd, int64_t size)
 {
-    const struct file_source *file = ud;
-    char *block = xmalloc(PART_BYTES);
-    int64_t left = file->size;
-    while (left > 0) {
-        ssize_t n = read(file->fd, block, left < PART_BYTES ? (size_t)left : PART_BYTES);
-        if (n < 0 && errno == EINTR) {
-            continue;
+    const int64_t hole_bytes_min = size / HOLES_MAX > HOLE_BYTES_MIN ? size / HOLES_MAX : HOLE_BYTES_MIN;
+    int64_t start = 0, end = 0;
+    while (end < size) {
+        const off_t data = lseek(fd, end, SEEK_DATA);
+        if (data >= size || (data < 0 && errno == ENXIO)) {
+            break;
         }
+        if (data - end >= hole_bytes_min) {
+            archive_entry_sparse_add_entry(entry, start, end - start);
+            start = data;
+        }
+        const off_t hole = data >= 0 ? lseek(fd, data, SEEK_HOLE) : -1;
+        end = hole > end && hole < size ? hole : size; /* after an error, the rest is read */
+    }
+    archive_entry_sparse_add_entry(entry, start, end - start);
+}
+
+/* `fd` is -1 for a hole, whose bytes the writer expects but does not read. */
+static int write_range(struct archive *archive, int fd, int64_t at, int64_t end)
+{
+    static char block[PART_BYTES];
+    while (at < end) {
+        const size_t wanted = end - at < PART_BYTES ? (size_t)(end - at) : PART_BYTES;
+        const ssize_t n = fd >= 0 ? pread(fd, block, wanted, at) : (ssize_t)wanted;
         if (n <= 0) {
             archive_set_error(archive, n < 0 ? errno : EIO, "%s",
                               n < 0 ? strerror(errno) : "it shrank while it was being read");
-            break;
+            return -1;
         }
         if (archive_write_data(archive, block, (size_t)n) != n) {
-            break;
+            return -1;
         }
-        left -= n;
+        at += n;
     }
-    free(block);
-    return left == 0 ? 0 : -1;
+    return 0;
+}
+
+static int write_file(struct archive *archive, struct archive_entry *entry, const void *ud)
+{
+    const int fd = *(const int *)ud;
+    la_int64_t done = 0, offset = 0, length = 0;
+    if (archive_entry_sparse_reset(entry) == 0) {
+        return write_range(archive, fd, 0, archive_entry_size(entry));
+    }
+    while (archive_entry_sparse_next(entry, &offset, &length) == ARCHIVE_OK) {
+        if (write_range(archive, -1, done, offset) < 0 || write_range(archive, fd, offset, offset + length) < 0) {
+            return -1;
+        }
+        done = offset + length;
+    }
+    return write_range(archive, -1, done, archive_entry_size(entry));
 }
 
 int helper__part_file(int stream, const char *path, int fd, int64_t size, struct error *err)
 {
-    return write_entry(stream, path, 0600, size, write_file, &(struct file_source){fd, size}, err);
+    struct archive_entry *entry = new_entry(path, 0600, size);
+    if (size > 0) {
+        list_data(entry, fd, size);
+    }
+    return write_entry(stream, entry, write_file, &fd, err);
 }

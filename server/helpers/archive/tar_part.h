@@ -20,7 +20,7 @@ int helper__part_pass(struct part *part, struct archive *archive, int file, int6
                       struct error *err);
 /* Writes a part with one file that has this text. */
 int helper__part_text(int stream, const char *path, int mode, const struct buf *text, struct error *err);
-/* Writes a part with one open file. It is an error if the file shrinks meanwhile. */
+/* Writes a part with one open file, without its holes. It is an error if the file shrinks meanwhile. */
 int helper__part_file(int stream, const char *path, int fd, int64_t size, struct error *err);
 
 #endif

@@ -370,11 +370,11 @@ static int restore_confined(void *ud, int archive, struct error *err)
 }
 
 /* "stream" (a pipe to read from), "target" (an existing empty folder), the id map -> "entries", "bytes". "open": no subvolume is made read-only. With "prefix" the stream is a backup, of which
- * the volume below that folder is restored; "owners": the ids that its files have, "folder": where in the target they go,
+ * the volume below that folder is restored; "owners": the ids that its files have, "folder": where in the target they go, "machine": see backup_format.h,
  * "skip" and "length": where they are in the stream, if that is uncompressed and goes on behind them. */
 int helper__restore(const json_t *in, json_t *out, struct error *err)
 {
-    const struct backup_place place = {helper__text(in, "prefix"), helper__text(in, "folder")};
+    const struct backup_place place = {helper__text(in, "prefix"), helper__text(in, "folder"), .machine = json_is_true(json_object_get(in, "machine"))};
     struct transfer transfer = {.in = helper__map(in, err), .place = *place.prefix ? &place : NULL, .open = json_is_true(json_object_get(in, "open"))};
     struct confined_result result = {0};
     int status = err->code ? (int)err->code : STATUS_OK;

@@ -10,6 +10,7 @@
 #include "confine.h"
 #include "portable_files.h"
 #include "sandbox.h"
+#include "server/model/machine_files.h"
 #include "writeback.h"
 #include <errno.h>
 #include <fcntl.h>
@@ -44,6 +45,7 @@ struct sandbox_job {
     int users;          /* the program's user namespace; -1 for the host's */
     bool receives, privileged, all, plain, custom;
     bool compress, no_delete;
+    bool machine;  /* the sender merges `rootfs` into the top directory, and leaves out the disk */
     bool trusted;  /* the attributes trusted.* and security.* are transferred, which needs CAP_SYS_ADMIN */
     bool no_btrfs; /* the volume cannot hold the attributes btrfs.* */
 };
@@ -127,6 +129,8 @@ static int drop_privileges(const struct sandbox_job *job, struct error *err)
 /* The shell exits when the other end has sent everything, and rsync waits for that. */
 #define REMOTE_SHELL "sh -c \"exec 5<&0; cat <&5 >&4 & exec cat <&3\""
 
+static const char exclude_disk[] = "--exclude=/" MACHINE_DISK_NAME;
+
 #define ARGUMENTS_MAX 32
 struct arguments {
     const char *list[ARGUMENTS_MAX + 1];
@@ -160,6 +164,8 @@ static void build_arguments(const struct sandbox_job *job, struct arguments *out
                              *const receive_all[] = {"--server", "-vlHogDtpAre.iLsfx", NULL},
                              *const into[] = {".", "/volume", NULL};
     static const char *const send[] = {"-ar", NULL}, *const from[] = {"-e", REMOTE_SHELL, "/volume/", "there:/x", NULL};
+    static const char *const from_machine[] = {"--exclude=/rootfs", exclude_disk,      "-e",       REMOTE_SHELL,
+                                               "/volume/",          "/volume/rootfs/", "there:/x", NULL};
     static const char *const here[] = {"/other/", "/volume/", NULL};
     const bool local = job->open.other >= 0;
     if (job->stream) {
@@ -179,7 +185,7 @@ static void build_arguments(const struct sandbox_job *job, struct arguments *out
     add_arguments(out, job->no_btrfs && !job->plain ? no_btrfs : none);
     add_arguments(out, job->all && (local || !job->receives) ? all : none);
     add_arguments(out, job->custom ? none : marks);
-    add_arguments(out, local ? here : job->receives ? into : from);
+    add_arguments(out, local ? here : job->receives ? into : job->machine ? from_machine : from);
 }
 
 static int run_program(const void *ud, int said, struct error *err)
@@ -262,7 +268,8 @@ int helper__receive_sandboxed(int volume, const char *folder, int pipe, bool dev
 
 /* Input: "volume"; "receives" (the volume is the target instead of the source); "from" and "to" (pipes) or "other" (a
  * local directory); "ids" (for a custom volume, whose files the other end sees with the inner IDs of these ranges);
- * "privileged" (keep device nodes); "trusted", "all", "plain", "compress" and "no_delete" (see build_arguments). */
+ * "privileged" (keep device nodes); "trusted", "all", "plain", "compress", "no_delete" and "machine" (see
+ * build_arguments). */
 int helper__rsync(const json_t *in, json_t *out, struct error *err)
 {
     const json_t *ids = json_object_get(in, "ids");
@@ -273,6 +280,7 @@ int helper__rsync(const json_t *in, json_t *out, struct error *err)
                               .plain = json_is_true(json_object_get(in, "plain")),
                               .compress = json_is_true(json_object_get(in, "compress")),
                               .no_delete = json_is_true(json_object_get(in, "no_delete")),
+                              .machine = json_is_true(json_object_get(in, "machine")),
                               .custom = json_is_array(ids),
                               .users = json_array_size(ids) > 0 ? helper__open_users(ids, err) : -1};
     if (err->code)

@@ -115,6 +115,7 @@ int migration_offer_send(struct migration_stream *control, const struct migratio
     PRESENT(&rsync, xattrs, LXD(RSYNC_FEATURES___XATTRS_XATTRS), offer->xattrs);
     PRESENT(&rsync, links, LXD(RSYNC_FEATURES___LINKS_LINKS), offer->links);
     PRESENT(&header, size, LXD(HEADER___SIZE_SIZE), offer->size);
+    PRESENT(&header, extents, LXD(HEADER___EXTENTS_EXTENTS), offer->extents);
     if (offer->index) {
         PRESENT(&header, index, LXD(HEADER___INDEX_INDEX), INDEX_VERSION);
     }
@@ -215,6 +216,8 @@ int migration_offer_receive(struct migration_stream *control, struct arena *aren
     out->refresh = header->refresh;
     out->index = header->index >= INDEX_VERSION;
     out->disk = header->form == FORM_DISK;
+    out->extents = header->extents;
+    out->size = header->size;
     out->xattrs = header->rsync == NULL || header->rsync->xattrs;
     out->compress = header->rsync != NULL && header->rsync->compress;
     out->no_delete = header->rsync != NULL && !header->rsync->delete_;

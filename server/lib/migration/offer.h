@@ -18,6 +18,7 @@ struct migration_offer {
     bool links;   /* both ends can send hard links and ACLs */
     bool index;   /* both ends support the message of index.h */
     bool disk;    /* the bytes of disks travel, not files */
+    bool extents; /* both ends can leave out the holes of disks */
     int64_t size; /* of the disk; 0 for files */
 };
 

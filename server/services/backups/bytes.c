@@ -2,6 +2,7 @@
  * their own, and may wait for the client and for the disk. */
 #include "backups.h"
 
+#include "proto/core/hint.h"
 #include "server/agent/transfer/backup_files.h"
 #include "server/cluster/members.h"
 #include "server/core/base/bytes.h"
@@ -155,6 +156,33 @@ static int receive_upload(struct rpc_call *call, const ProtobufCMessage *first, 
     return status == STATUS_OUT_OF_RANGE ? error_set(err, STATUS_CANCELLED, "The upload was interrupted") : status;
 }
 
+static bool is_iso(const ProtobufCMessage *request)
+{
+    return str_eq(codec_get_string(request, "import_type"), "iso");
+}
+
+static int check_import_type(const ProtobufCMessage *request, struct error *err)
+{
+    const char *type = codec_get_string(request, "import_type");
+    if (!str_empty(type) && !str_eq(type, "backup") && !is_iso(request)) {
+        return error_choice(err, "backup iso", "Unknown type of import \"%.64s\"", type);
+    }
+    if (is_iso(request) && str_empty(codec_get_string(request, "name"))) {
+        return error_set(err, STATUS_INVALID_ARGUMENT, "The volume for an ISO file needs a name");
+    }
+    return is_iso(request) ? volume_name_check(codec_get_string(request, "name"), err) : STATUS_OK;
+}
+
+static int measure_upload(const char *file, int64_t *bytes, struct error *err)
+{
+    int fd = -1;
+    if (host_backup_open(the_daemon->host, file, &fd, bytes, err) != STATUS_OK) {
+        return (int)err->code;
+    }
+    close(fd);
+    return *bytes > 0 ? STATUS_OK : error_set(err, STATUS_INVALID_ARGUMENT, "The ISO file is empty");
+}
+
 /* The upload is complete: asks the leader to create the instance or volume. */
 static int request_restore(struct rpc_call *call, const char *method, const ProtobufCMessage *request, const char *file,
                            Covey__V1__Operation **response, struct error *err)
@@ -162,7 +190,8 @@ static int request_restore(struct rpc_call *call, const char *method, const Prot
     Covey__Internal__V1__RestoreInstanceRequest restore = COVEY__INTERNAL__V1__RESTORE_INSTANCE_REQUEST__INIT;
     json_t *index = NULL;
     ProtobufCMessage *answer = NULL;
-    int status = host_backup_index(the_daemon->host, file, &index, err);
+    int status = is_iso(request) ? measure_upload(file, &restore.iso_bytes, err)
+                                 : host_backup_index(the_daemon->host, file, &index, err);
     if (status != STATUS_OK) {
         return status;
     }
@@ -174,7 +203,7 @@ static int request_restore(struct rpc_call *call, const char *method, const Prot
     restore.file = (char *)file;
     restore.pool = (char *)codec_get_string(request, "pool");
     restore.name = (char *)codec_get_string(request, "name");
-    restore.index = json_dumps(index, JSON_COMPACT);
+    restore.index = index != NULL ? json_dumps(index, JSON_COMPACT) : xstrdup("");
     json_decref(index);
     status = ask_cluster(call, "covey.internal.v1.Backups", method, &restore.base, &answer, rpc_arena(call), err);
     *response = (Covey__V1__Operation *)answer;
@@ -196,7 +225,7 @@ static int import_file(struct rpc_call *call, const char *method, Covey__V1__Ope
 {
     ProtobufCMessage *first = NULL;
     struct host_backup_upload upload;
-    if (rpc_recv(call, &first, rpc_arena(call), err) != STATUS_OK) {
+    if (rpc_recv(call, &first, rpc_arena(call), err) != STATUS_OK || check_import_type(first, err) != STATUS_OK) {
         return (int)err->code;
     }
     int status = host_backup_begin(the_daemon->host, &upload, err);

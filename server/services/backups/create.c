@@ -209,12 +209,15 @@ static int read_instance(struct sql *sql, struct backup_run *run, struct error *
                                        .instance = instance,
                                        .member = instance->member,
                                        .uuid = instance_uuid(instance)};
+    const bool machine = instance->type == INSTANCE_TYPE_MACHINE;
+    const char *parent = machine ? "backup/virtual-machine-snapshots" : "backup/snapshots";
     for (size_t i = 0; i < count; i++) {
         add_volume(run, snapshot_volume(snapshots[i].volume, spec, run->arena),
-                   arena_printf(run->arena, "backup/snapshots/%s", snapshots[i].name), false);
+                   arena_printf(run->arena, "%s/%s", parent, snapshots[i].name), false);
     }
-    add_volume(run, root_volume(spec, run->arena), "backup/container", false);
-    run->request.config_path = "backup/container/backup.yaml";
+    const char *prefix = arena_printf(run->arena, "backup/%s", instance_type_name(instance->type));
+    add_volume(run, root_volume(spec, run->arena), prefix, false);
+    run->request.config_path = arena_printf(run->arena, "%s/backup.yaml", prefix);
     const char *index = NULL;
     int status = backup_index(sql, instance, run->backup, snapshots, count, run->arena, &index, err);
     run->request.index = (char *)index;

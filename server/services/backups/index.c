@@ -21,9 +21,12 @@ static json_t *as_json(const ProtobufCMessage *message)
 }
 
 /* `message` is an instance or a snapshot of one. */
-static json_t *describe_instance(const ProtobufCMessage *message)
+static json_t *describe_instance(const ProtobufCMessage *message, enum instance_type type)
 {
     json_t *out = as_json(message);
+    if (type == INSTANCE_TYPE_MACHINE) {
+        return out;
+    }
     json_object_set_new(json_object_get(out, "config"), DISK_IDS, json_string("[]"));
     json_object_set_new(json_object_get(out, "expanded_config"), DISK_IDS, json_string("[]"));
     return out;
@@ -43,8 +46,8 @@ static json_t *describe_volume(struct sql *sql, const struct instance *instance,
         json_object_set_new(config, set.items[i].key, json_string(set.items[i].value));
     }
     return json_pack("{s:s, s:s, s:s, s:s, s:o, s:[]}", "name", snapshot != NULL ? snapshot : instance->name,
-                     "description", description, "type", "container", "content_type", "filesystem", "config", config,
-                     "used_by");
+                     "description", description, "type", instance_type_name(instance->type), "content_type",
+                     instance->type == INSTANCE_TYPE_MACHINE ? "block" : "filesystem", "config", config, "used_by");
 }
 
 json_t *about_pool(const Covey__Internal__V1__PoolSpec *pool)
@@ -118,11 +121,12 @@ json_t *about_instance(struct sql *sql, const struct instance *instance, const C
 {
     json_t *were = json_array(), *volumes = json_array();
     for (size_t i = 0; i < count; i++) {
-        json_array_append_new(were, describe_instance(&snapshot_show(&snapshots[i], arena)->base));
+        json_array_append_new(were, describe_instance(&snapshot_show(&snapshots[i], arena)->base, instance->type));
         json_array_append_new(volumes, describe_volume(sql, instance, snapshots[i].name, arena));
     }
-    return json_pack("{s:o, s:o, s:o, s:o, s:o}", "container", describe_instance(&instance_show(instance, arena)->base),
-                     "snapshots", were, "pool", about_pool(pool), "volume", describe_volume(sql, instance, NULL, arena),
+    return json_pack("{s:o, s:o, s:o, s:o, s:o}", "container",
+                     describe_instance(&instance_show(instance, arena)->base, instance->type), "snapshots", were,
+                     "pool", about_pool(pool), "volume", describe_volume(sql, instance, NULL, arena),
                      "volume_snapshots", volumes);
 }
 
@@ -141,6 +145,6 @@ int backup_index(struct sql *sql, const struct instance *instance, const struct 
     for (size_t i = 0; i < count; i++) {
         json_array_append_new(names, json_string(snapshots[i].name));
     }
-    return serialize_index("container", instance->name, backup, pool, names,
+    return serialize_index(instance_type_name(instance->type), instance->name, backup, pool, names,
                            about_instance(sql, instance, pool, snapshots, count, arena), arena, out, err);
 }

@@ -196,9 +196,10 @@ static int restore_from_index(struct rpc_call *call, struct restoring *in, json_
     Covey__V1__CreateInstanceRequest create = COVEY__V1__CREATE_INSTANCE_REQUEST__INIT;
     struct settings config = {0};
     const char *type = backup_text(index, "type");
-    if (type[0] != '\0' && strcmp(type, "container") != 0) {
-        return error_set(err, STATUS_INVALID_ARGUMENT, "The backup is of type \"%.64s\", not of a container", type);
+    if (!instance_type_valid(type)) {
+        return error_set(err, STATUS_INVALID_ARGUMENT, "The backup is of type \"%.64s\", not of an instance", type);
     }
+    in->from.disk_bytes = json_integer_value(json_object_get(index, "disk_bytes"));
     in->pool = backup_text(index, "pool");
     in->backend = backup_text(index, "backend");
     in->optimized = strcmp(backup_text(index, "optimized"), "true") == 0;
@@ -223,6 +224,7 @@ static int restore_from_index(struct rpc_call *call, struct restoring *in, json_
     profiles.values = was->profiles;
     profiles.n_values = was->n_profiles;
     create.name = !str_empty(in->request->name) ? in->request->name : (char *)backup_text(index, "name");
+    create.type = (char *)type;
     create.project = in->request->project;
     create.architecture = was->architecture;
     create.description = was->description;

@@ -24,30 +24,34 @@ static int read_index(const Request *request, const json_t *index, struct volume
         return error_set(err, STATUS_INVALID_ARGUMENT, "The backup is of type \"%.64s\", not of a custom volume",
                          backup_text(index, "type"));
     }
-    if (content[0] != '\0' && strcmp(content, "filesystem") != 0 && strcmp(content, "block") != 0) {
+    if (content[0] != '\0' && strcmp(content, "filesystem") != 0 &&
+        volume_content_number(content) == CONTENT_FILESYSTEM) {
         return error_set(err, STATUS_INVALID_ARGUMENT, "The backup is of a volume with unknown content: \"%.64s\"",
                          content);
     }
     if (strcmp(backup_text(index, "optimized"), "true") == 0) {
         out->driver = arena_strdup(out->arena, backup_text(index, "backend"));
     }
-    const char *name = !str_empty(request->name) ? request->name : arena_strdup(out->arena, backup_text(index, "name"));
-    out->import.place = (struct volume_filter){
-        .pool = request->pool, .project = request->project, .name = name, .member = request->member};
-    out->import.upload = request->file;
-    out->import.targeted = request->targeted;
-    if (volume_import_read(config, out->arena, &out->import, err) != STATUS_OK) {
-        return (int)err->code;
+    if (str_empty(request->name)) {
+        out->import.place.name = arena_strdup(out->arena, backup_text(index, "name"));
     }
-    return volume_name_check(name, err);
+    return volume_import_read(config, out->arena, &out->import, err);
 }
 
 static int read_request(const Request *request, struct volume_restore *out, struct error *err)
 {
+    out->import.place = (struct volume_filter){
+        .pool = request->pool, .project = request->project, .name = request->name, .member = request->member};
+    out->import.upload = request->file;
+    out->import.targeted = request->targeted;
     json_t *index = json_loads(request->index, 0, NULL);
-    const int status = read_index(request, index, out, err);
+    const int status = request->iso_bytes > 0 ? volume_import_iso(request->iso_bytes, out->arena, &out->import, err)
+                                              : read_index(request, index, out, err);
     json_decref(index);
-    return status;
+    if (status != STATUS_OK) {
+        return status;
+    }
+    return volume_name_check(out->import.place.name, err);
 }
 
 static int restore_run(struct op *op, struct error *err)

@@ -95,6 +95,7 @@ static const char *const names[] = {
     "container_syscall_intercept_sysinfo",
     "cpu_hotplug",
     "custom_block_volumes",
+    "custom_volume_iso",
     "custom_volume_backup",
     "custom_volume_refresh",
     "custom_volume_snapshot_expiry",

@@ -52,3 +52,17 @@ void transfer_from_backup(struct transfer *transfer, const char *upload)
     transfer->source = &source;
     transfer->upload = upload;
 }
+
+static int copy_raw_upload(struct transfer *transfer, struct error *err)
+{
+    Covey__Internal__V1__UnpackBackupRequest *request = unpack_request(transfer, &transfer->volume);
+    request->raw = true;
+    return agent_unpack_backup(transfer__route(transfer), request, NULL, err);
+}
+
+void transfer_from_raw_upload(struct transfer *transfer, const char *upload)
+{
+    static const struct transfer_source source = {.fetch_volume = copy_raw_upload};
+    transfer->source = &source;
+    transfer->upload = upload;
+}

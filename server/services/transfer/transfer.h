@@ -87,6 +87,8 @@ int transfer_from_member(struct sql *sql, struct transfer *transfer, uint64_t me
                          Covey__Internal__V1__VolumeSpec *volume, struct error *err);
 /* The source is a backup that was uploaded to the destination. */
 void transfer_from_backup(struct transfer *transfer, const char *upload);
+/* The same for an upload that is the disk of a custom volume. */
+void transfer_from_raw_upload(struct transfer *transfer, const char *upload);
 /* The source of a root volume is an image that the destination has. With "", an existing root stays and a new one is
  * empty. migration.h has the last kind of source: another server. */
 void transfer_from_image(struct transfer *transfer, const char *fingerprint);

@@ -96,12 +96,15 @@ static int check_content_type(const struct check *check, struct error *err)
 {
     const struct volume *next = check->in->next;
     const struct volume *current = check->in->current;
-    if (current != NULL && current->block != next->block) {
+    if (current != NULL && !str_eq(volume_content(current), volume_content(next))) {
         return error_set(err, STATUS_INVALID_ARGUMENT, "The volume is of content type \"%s\" and its source of \"%s\"",
                          volume_content(current), volume_content(next));
     }
     if (!next->block) {
         return STATUS_OK;
+    }
+    if (current != NULL && next->iso && volume_size(&current->config) != volume_size(&next->config)) {
+        return error_set(err, STATUS_INVALID_ARGUMENT, "The size of a volume of content type \"iso\" cannot change");
     }
     if (volume_flag(&check->changed, VOLUME_SHIFTED) || volume_flag(&check->changed, VOLUME_UNMAPPED)) {
         return error_set(err, STATUS_INVALID_ARGUMENT,
@@ -293,10 +296,13 @@ static int check_quota(struct sql *sql, const struct volume_admission *in, struc
     return status != STATUS_OK && size_is_zero && is_waived(in, err) ? STATUS_OK : status;
 }
 
-/* An older member would ignore these keys and change the owners of the files. */
+/* An older member would ignore these keys and change the owners of the files, and take an ISO for a block volume. */
 static int check_members_share(struct sql *sql, const struct check *check, struct error *err)
 {
     const struct settings *config = &check->in->next->config;
+    if (check->in->next->iso) {
+        return volume_require_level(sql, COVEY_API_MACHINES, err);
+    }
     if (!volume_flag(config, VOLUME_SHIFTED) && !volume_flag(config, VOLUME_UNMAPPED)) {
         return STATUS_OK;
     }

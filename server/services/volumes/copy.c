@@ -96,7 +96,7 @@ static int admit_copy(struct sql *sql, const struct copying *in, const struct vo
         return (int)err->code;
     }
     admission.snapshots = snapshots;
-    return volume_task_admit(sql, &in->task, source->block, admission, in->arena, err);
+    return volume_task_admit(sql, &in->task, volume_content(source), admission, in->arena, err);
 }
 
 static int plan_request(struct sql *sql, void *ud, struct error *err)
@@ -131,7 +131,7 @@ static int plan_request(struct sql *sql, void *ud, struct error *err)
     struct settings config = {0};
     settings_from_map(&config, in->request->config, in->request->n_config, in->arena);
     const struct settings *was = snapshot != NULL ? &snapshot->config : &source->config;
-    if (source->block && config.count > 0 && settings_get(&config, "size") == NULL) {
+    if (source->block && config.count > 0 && (source->iso || settings_get(&config, "size") == NULL)) {
         settings_set(&config, "size", settings_get(was, "size"), in->arena);
     }
     Covey__Internal__V1__VolumeSettings *settings = arena_alloc(in->arena, sizeof *settings);

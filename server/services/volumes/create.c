@@ -144,7 +144,8 @@ int volume_insert(struct sql *sql, struct volume *volume, int64_t term, struct e
                  "INSERT INTO storage_volumes (storage_pool_id, node_id, project_id, type, name, description, "
                  "creation_date, volume, term, content_type) VALUES (?1, ?2, ?3, 2, ?4, ?5, ?6, ?7, ?8, ?9)",
                  "iiissisii", volume->pool_id, (int64_t)volume->member, volume->project_id, volume->name,
-                 volume->description, volume->created_ns, volume->volume, term, (int64_t)volume->block) != STATUS_OK) {
+                 volume->description, volume->created_ns, volume->volume, term,
+                 (int64_t)volume_content_number(volume_content(volume))) != STATUS_OK) {
         return (int)err->code;
     }
     volume->id = sql_last_id(sql);
@@ -303,10 +304,15 @@ static int check_request(const Covey__V1__CreateStorageVolumeRequest *request, s
                          "Currently not allowed to create storage volumes of type \"%.64s\"", request->type);
     }
     if (!str_empty(request->content_type) && strcmp(request->content_type, "filesystem") != 0 &&
-        strcmp(request->content_type, "block") != 0) {
-        return error_choice(err, "filesystem block", "Invalid volume content type: \"%.64s\"", request->content_type);
+        volume_content_number(request->content_type) == CONTENT_FILESYSTEM) {
+        return error_choice(err, "filesystem block iso", "Invalid volume content type: \"%.64s\"",
+                            request->content_type);
     }
     const char *source = request->source != NULL ? request->source->type : "";
+    if (str_empty(source) && volume_content_number(request->content_type) == CONTENT_ISO) {
+        return error_set(err, STATUS_INVALID_ARGUMENT,
+                         "A volume of content type \"iso\" cannot be created empty: import an ISO file");
+    }
     if (!str_empty(source) && strcmp(source, "copy") != 0 && strcmp(source, "migration") != 0) {
         return error_choice(err, "copy migration", "Unknown source type \"%.64s\"", source);
     }
@@ -325,7 +331,7 @@ int create_storage_volume(struct rpc_call *call, const Covey__V1__CreateStorageV
     Covey__V1__CreateStorageVolumeResponse *out = arena_alloc(in.arena, sizeof *out);
     covey__v1__create_storage_volume_response__init(out);
     *response = out;
-    in.volume.block = str_eq(request->content_type, "block");
+    volume_set_content(&in.volume, request->content_type);
     if (volume_admit_counts(request->n_config, 0, err) != STATUS_OK || check_request(request, err) != STATUS_OK) {
         return (int)err->code;
     }

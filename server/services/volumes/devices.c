@@ -36,6 +36,23 @@ static int find_device_volume(struct sql *sql, int64_t project, uint64_t member,
     return status == STATUS_NOT_FOUND ? STATUS_OK : status; /* no such pool */
 }
 
+/* Every disk of a container has a path, so this also keeps block volumes away from containers. */
+static int check_path(const struct device_settings *device, const struct volume *volume, struct error *err)
+{
+    if (volume->block == (settings_get(&device->options, "path") == NULL)) {
+        return STATUS_OK;
+    }
+    if (!volume->block) {
+        return error_set(err, STATUS_INVALID_ARGUMENT,
+                         "Invalid devices: Device validation failed for \"%s\": Custom filesystem volumes need a path",
+                         device->name);
+    }
+    return error_set(err, STATUS_INVALID_ARGUMENT,
+                     "Invalid devices: Device validation failed for \"%s\": Custom %s volumes cannot be used on "
+                     "containers, and have no path in virtual machines",
+                     device->name, volume_content(volume));
+}
+
 int volumes_check_devices(struct sql *sql, int64_t project, uint64_t member, const struct device_set *devices,
                           struct error *err)
 {
@@ -61,11 +78,8 @@ int volumes_check_devices(struct sql *sql, int64_t project, uint64_t member, con
                                "Invalid devices: Device validation failed for \"%s\": Storage volume \"%.64s\" is used"
                                " by LXD itself",
                                device->name, name);
-        } else if (status == STATUS_OK && volume != NULL && volume->block) {
-            status = error_set(err, STATUS_INVALID_ARGUMENT,
-                               "Invalid devices: Device validation failed for \"%s\": Custom block volumes cannot be "
-                               "used on containers",
-                               device->name);
+        } else if (status == STATUS_OK && volume != NULL) {
+            status = check_path(device, volume, err);
         }
     }
     arena_clear(&arena);

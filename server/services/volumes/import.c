@@ -43,7 +43,7 @@ int volume_import_read(const json_t *index_config, struct arena *arena, struct v
     const json_t *volume = json_object_get(index_config, "volume");
     const json_t *snapshots = json_object_get(index_config, "volume_snapshots");
     struct settings names = {0};
-    out->block = str_eq(text_of(volume, "content_type", arena), "block");
+    out->content = text_of(volume, "content_type", arena);
     out->description = text_of(volume, "description", arena);
     out->snapshot_count = json_array_size(snapshots);
     if (read_config(volume, arena, &out->config, err) != STATUS_OK ||
@@ -67,6 +67,19 @@ int volume_import_read(const json_t *index_config, struct arena *arena, struct v
         }
         settings_set(&names, snapshot->name, "seen", arena);
     }
+    return STATUS_OK;
+}
+
+int volume_import_iso(int64_t bytes, struct arena *arena, struct volume_import *out, struct error *err)
+{
+    enum { SECTOR_BYTES = 2048 };
+    if (bytes < SECTOR_BYTES) {
+        return error_set(err, STATUS_INVALID_ARGUMENT, "An ISO file must have at least %d bytes", SECTOR_BYTES);
+    }
+    out->content = "iso";
+    out->raw = true;
+    out->description = "";
+    settings_set(&out->config, "size", arena_printf(arena, "%lld", (long long)bytes), arena);
     return STATUS_OK;
 }
 
@@ -102,7 +115,8 @@ static int compose_volume(struct sql *sql, const struct volume_import *import, b
 {
     const struct volume_filter *place = &import->place;
     struct phased_row pool = {0};
-    *out = (struct imported_volume){.volume = {.name = place->name, .member = place->member, .block = import->block}};
+    *out = (struct imported_volume){.volume = {.name = place->name, .member = place->member}};
+    volume_set_content(&out->volume, import->content);
     if (phased_load(sql, &pool_kind, place->pool, &pool, arena, err) != STATUS_OK ||
         pool_takes_custom(&pool, err) != STATUS_OK ||
         project_using(sql, place->project, "features.storage.volumes", &out->volume.project_id, err) != STATUS_OK) {
@@ -126,7 +140,7 @@ int volume_import_prepare(struct sql *sql, const struct volume_import *import, c
                                                .caller = caller,
                                                .targeted = import->targeted,
                                                .external = true,
-                                               .from_backup = true};
+                                               .from_backup = !import->raw};
     if (volume_snapshots_ready(sql, err) != STATUS_OK ||
         compose_volume(sql, import, !caller->restricted, arena, &next, err) != STATUS_OK ||
         volume_name_free(sql, &next.volume, err) != STATUS_OK || volume_admit(sql, &admission, err) != STATUS_OK) {
@@ -176,7 +190,7 @@ static int plan_import(struct sql *sql, struct volume_task *task, struct error *
     }
     target->pool = configured->pool; /* with the volume's own keys for the driver */
     target->unmapped = volume_flag(&run->import->config, VOLUME_UNMAPPED);
-    transfer_from_backup(transfer, run->import->upload);
+    (run->import->raw ? transfer_from_raw_upload : transfer_from_backup)(transfer, run->import->upload);
     for (size_t i = 0; i < run->import->snapshot_count; i++) {
         struct volume_snapshot snapshot = run->import->snapshots[i];
         snapshot.config = select_keys(&snapshot.config, run->next.driver, true, task->arena);
@@ -243,7 +257,7 @@ int volume_import_run(struct op *op, const struct volume_import *import, struct 
                                                    .store_step = "copied",
                                                    .crash_point = "volume:imported"};
     struct import_run run = {.import = import, .arena = op_arena(op)};
-    struct volume_task task = {.steps = &steps, .ud = &run, .block = import->block, .from_backup = true};
+    struct volume_task task = {.steps = &steps, .ud = &run, .content = import->content, .from_backup = !import->raw};
     if (op_taken_up(op) && resume_earlier_version(op, &run, err) != STATUS_OK) {
         return (int)err->code;
     }

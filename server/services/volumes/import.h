@@ -13,13 +13,17 @@ struct volume_import {
     /* From the backup's index, in the arena. */
     struct settings config;
     const char *description;
-    bool block;
+    const char *content; /* the name of the content type */
+    bool raw;            /* the upload is no backup, but the disk itself */
     struct volume_snapshot *snapshots;
     size_t snapshot_count;
 };
 
 /* Reads and validates the `config` object of the index. Call it outside transactions. */
 int volume_import_read(const json_t *index_config, struct arena *arena, struct volume_import *out, struct error *err);
+
+/* Instead of an index: the upload is the image of a CD with this size. */
+int volume_import_iso(int64_t bytes, struct arena *arena, struct volume_import *out, struct error *err);
 
 /* Inside the transaction that creates the operation: admits the import, and records the upload for removal. */
 int volume_import_prepare(struct sql *sql, const struct volume_import *import, const struct caller *caller,

@@ -7,6 +7,7 @@
 #include "server/core/base/mask.h"
 #include "server/core/base/project.h"
 #include "server/core/base/timestamp.h"
+#include "server/model/instance_type.h"
 #include "server/services/pools/pools.h"
 #include "server/services/snapshots/rows.h"
 #include <string.h>
@@ -187,7 +188,7 @@ int volume_settings_write(struct sql *sql, int64_t instance, const char *snapsho
 int volume_of_instance_spec(struct sql *sql, const struct volume *volume, struct arena *arena,
                             Covey__Internal__V1__VolumeSpec **out, struct error *err)
 {
-    static const char text[] = "SELECT coalesce(nullif(i.volume, ''), c.value), c.value FROM instances i"
+    static const char text[] = "SELECT coalesce(nullif(i.volume, ''), c.value), c.value, i.type FROM instances i"
                                " JOIN instances_config c ON c.instance_id = i.id AND c.key = 'volatile.uuid'"
                                " WHERE i.id = ?1";
     *out = arena_alloc(arena, sizeof **out);
@@ -199,6 +200,7 @@ int volume_of_instance_spec(struct sql *sql, const struct volume *volume, struct
     if (sql_next(s)) {
         (*out)->id = arena_strdup(arena, sql_text(s, 0));
         (*out)->uuid = arena_strdup(arena, sql_text(s, 1));
+        (*out)->machine = sql_int(s, 2) == INSTANCE_TYPE_MACHINE;
     }
     if (sql_done(s, err) != STATUS_OK) {
         return (int)err->code;

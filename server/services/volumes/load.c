@@ -55,7 +55,8 @@ static int take_rows(struct sql *sql, struct sql_stmt *s, struct arena *arena, s
                                              .pool_id = sql_int(s, 8),
                                              .project_id = sql_int(s, 9),
                                              .pool = arena_strdup(arena, sql_text(s, 10)),
-                                             .block = sql_int(s, 11) != 0};
+                                             .block = sql_int(s, 11) != CONTENT_FILESYSTEM,
+                                             .iso = sql_int(s, 11) == CONTENT_ISO};
     }
     int status = sql_done(s, err);
     for (size_t i = 0; i < *count && status == STATUS_OK; i++) {
@@ -234,6 +235,7 @@ int volume_spec(struct sql *sql, const struct volume *volume, struct arena *aren
     (*out)->id = (char *)volume->volume;
     (*out)->size = volume_size(&volume->config);
     (*out)->block = volume->block;
+    (*out)->iso = volume->iso;
     (*out)->shifted = volume_flag(&volume->config, VOLUME_SHIFTED);
     (*out)->unmapped = volume_flag(&volume->config, VOLUME_UNMAPPED);
     if (pool_spec_of(sql, volume->pool_id, volume->member, &(*out)->pool, arena, err) != STATUS_OK) {

@@ -60,7 +60,7 @@ static int find_place(struct sql *sql, struct receiving *in, struct error *err)
 
     in->driver = pool.type;
     select_supported(in, in->request->config, in->request->n_config, &config);
-    const bool block = str_eq(in->request->content_type, "block");
+    const bool block = volume_content_number(in->request->content_type) != CONTENT_FILESYSTEM;
     if (block && settings_get(&config, "size") == NULL) {
         settings_set(&config, "size", "10GiB", in->arena);
     }
@@ -91,7 +91,7 @@ static int find_place(struct sql *sql, struct receiving *in, struct error *err)
                                                .caller = in->caller,
                                                .targeted = in->targeted,
                                                .external = true};
-    return volume_task_admit(sql, &in->task, block, admission, in->arena, err);
+    return volume_task_admit(sql, &in->task, in->request->content_type, admission, in->arena, err);
 }
 
 /* ---- the run ---- */
@@ -158,8 +158,7 @@ static int receive_run(struct op *op, struct error *err)
     if (in.request == NULL) {
         return (int)err->code;
     }
-    struct volume_task task = {
-        .steps = &steps, .ud = &in, .request = &in.task, .block = str_eq(in.request->content_type, "block")};
+    struct volume_task task = {.steps = &steps, .ud = &in, .request = &in.task, .content = in.request->content_type};
     const int status = volume_task_run(op, &task, err);
     if (status == STATUS_OK && task.done) {
         migration_confirm(in.member, op_uuid(op));
@@ -188,8 +187,8 @@ static int rehearse_arrival(struct sql *sql, const struct receiving *in, const c
                             .member = in->member,
                             .name = in->request->name,
                             .description = in->request->description,
-                            .volume = id,
-                            .block = str_eq(in->request->content_type, "block")};
+                            .volume = id};
+    volume_set_content(&volume, in->request->content_type);
     settings_from_map(&volume.config, in->task.settings->config, in->task.settings->n_config, in->arena);
     return in->task.refreshed != 0 ? STATUS_OK : volume_insert(sql, &volume, 0, err);
 }

@@ -104,5 +104,16 @@ int64_t volume_size(const struct settings *config)
 
 const char *volume_content(const struct volume *volume)
 {
-    return volume->block ? "block" : "filesystem";
+    return volume->iso ? "iso" : volume->block ? "block" : "filesystem";
+}
+
+enum volume_content_number volume_content_number(const char *name)
+{
+    return str_eq(name, "iso") ? CONTENT_ISO : str_eq(name, "block") ? CONTENT_BLOCK : CONTENT_FILESYSTEM;
+}
+
+void volume_set_content(struct volume *volume, const char *name)
+{
+    volume->block = volume_content_number(name) != CONTENT_FILESYSTEM;
+    volume->iso = volume_content_number(name) == CONTENT_ISO;
 }

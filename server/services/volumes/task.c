@@ -83,7 +83,7 @@ int volume_task_admit_snapshots(struct sql *sql, struct volume_task *task, struc
                                                .project = op_project(transfer->op),
                                                .external = task->source == NULL ||
                                                            task->source->project_id != request->project};
-    return volume_task_admit(sql, request, task->block, admission, task->arena, err);
+    return volume_task_admit(sql, request, task->content, admission, task->arena, err);
 }
 
 /* ---- the writes ---- */
@@ -130,7 +130,7 @@ static int set_endpoints(struct sql *sql, struct volume_task *task, struct error
     struct transfer *transfer = &task->transfer;
     Covey__Internal__V1__VolumeSpec *source = NULL, *target = arena_alloc(task->arena, sizeof *target);
     if (task->source != NULL) {
-        task->block = task->source->block;
+        task->content = volume_content(task->source);
         if (volume_spec(sql, task->source, task->arena, &source, err) != STATUS_OK ||
             transfer_from_member(sql, transfer, task->source->member, source, err) != STATUS_OK) {
             return (int)err->code;
@@ -140,7 +140,8 @@ static int set_endpoints(struct sql *sql, struct volume_task *task, struct error
     target->kind = VOLUME_CUSTOM;
     target->id = transfer->id;
     target->size = volume_size(&config);
-    target->block = task->block;
+    target->block = volume_content_number(task->content) != CONTENT_FILESYSTEM;
+    target->iso = volume_content_number(task->content) == CONTENT_ISO;
     target->unmapped = source != NULL ? source->unmapped : volume_flag(&config, VOLUME_UNMAPPED);
     transfer_to_custom(transfer, request->member, owner_of(op_uuid(transfer->op), request->pool), target);
     return pool_spec_of(sql, request->pool, request->member, &target->pool, task->arena, err);
@@ -209,7 +210,7 @@ static int transfer_and_store(struct volume_task *task, struct error *err)
     }
     crash_point("volume:offered");
     if ((!task->rows_only && transfer_run(&task->transfer, err) != STATUS_OK) ||
-        (task->source == NULL && task->block && measure_disk(task, err) != STATUS_OK)) {
+        (task->source == NULL && task->transfer.volume.target->block && measure_disk(task, err) != STATUS_OK)) {
         return (int)err->code;
     }
     if (steps->crash_point != NULL) {

@@ -17,7 +17,7 @@ struct volume_task {
     const Covey__Internal__V1__VolumeTask *request;
     struct volume *source;    /* NULL if it is outside this cluster */
     struct volume *refreshed; /* NULL unless an existing volume gets the content */
-    bool block;
+    const char *content;      /* the name of the content type */
     bool from_backup;
     bool rows_only;     /* set by `plan` if no data has to move */
     bool done;          /* by an earlier run */
@@ -39,7 +39,7 @@ struct volume_task_steps {
     bool moves;              /* the source goes away, so no running instance may use it */
 };
 
-/* The run of the operation. The caller sets `steps`, and those of `request`, `ud`, `block` and `from_backup` that it
+/* The run of the operation. The caller sets `steps`, and those of `request`, `ud`, `content` and `from_backup` that it
  * knows. After a failure, everything that the operation has created is removed. */
 int volume_task_run(struct op *op, struct volume_task *task, struct error *err);
 
@@ -64,7 +64,7 @@ int volume_switch_content(struct sql *sql, const struct volume *volume, const st
 /* ---- task_store.c, inside transactions ---- */
 
 /* Admits the new or refreshed volume that the request describes. The caller fills in the rest of `admission`. */
-int volume_task_admit(struct sql *sql, const Covey__Internal__V1__VolumeTask *request, bool block,
+int volume_task_admit(struct sql *sql, const Covey__Internal__V1__VolumeTask *request, const char *content,
                       struct volume_admission admission, struct arena *arena, struct error *err);
 /* The `store` step that inserts or refreshes the volume, with its snapshots. */
 int volume_task_store(struct sql *sql, struct volume_task *task, struct error *err);

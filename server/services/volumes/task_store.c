@@ -3,7 +3,7 @@
 
 typedef Covey__Internal__V1__VolumeTask Request;
 
-int volume_task_admit(struct sql *sql, const Request *request, bool block, struct volume_admission admission,
+int volume_task_admit(struct sql *sql, const Request *request, const char *content, struct volume_admission admission,
                       struct arena *arena, struct error *err)
 {
     struct volume *refreshed = NULL;
@@ -16,7 +16,7 @@ int volume_task_admit(struct sql *sql, const Request *request, bool block, struc
     } else {
         return (int)err->code;
     }
-    next.block = block;
+    volume_set_content(&next, content);
     admission.next = &next;
     admission.current = refreshed;
     return volume_admit(sql, &admission, err);
@@ -38,8 +38,8 @@ static int insert_volume(struct sql *sql, const struct volume_task *task, int64_
                             .name = request->name,
                             .description = request->settings->description,
                             .member = request->member,
-                            .volume = task->transfer.id,
-                            .block = task->block};
+                            .volume = task->transfer.id};
+    volume_set_content(&volume, task->content);
     settings_from_map(&volume.config, request->settings->config, request->settings->n_config, task->arena);
     set_disk_size(task, &volume.config);
     const struct volume_admission admission = {.next = &volume,

@@ -26,7 +26,8 @@ struct volume {
     const char *member_name; /* "" in a shared pool */
     bool remote;             /* its pool is shared by all members */
     struct settings config;
-    bool block; /* its content type is "block" */
+    bool block; /* it is a disk: its content type is "block" or "iso" */
+    bool iso;   /* its content type is "iso" */
 };
 
 /* ---- load.c: inside a transaction ---- */
@@ -229,5 +230,10 @@ bool volume_key_supported(const char *key, const char *driver);
 bool volume_flag(const struct settings *config, const char *key); /* false when it is not set */
 int64_t volume_size(const struct settings *config);               /* bytes; 0 = no limit */
 const char *volume_content(const struct volume *volume);          /* content type */
+/* Sets `block` and `iso`. Any other name, and NULL, mean "filesystem". */
+void volume_set_content(struct volume *volume, const char *name);
+/* The number of a content type's name in storage_volumes.content_type. */
+enum volume_content_number { CONTENT_FILESYSTEM = 0, CONTENT_BLOCK = 1, CONTENT_ISO = 2 };
+enum volume_content_number volume_content_number(const char *name);
 
 #endif

@@ -135,7 +135,7 @@ def custom(member):
         status = os.stat(f"{kept}/default_{name}/file")
         assert (status.st_uid, status.st_gid, status.st_size) == (1001000, 1001001, 4), status
     refused(409, "already exists", member.rest.call, "POST", pool, open(target, "rb").read(), headers=BINARY)
-    refused(400, "not of a container", restore, member, open(target, "rb").read())
+    refused(400, "not of an instance", restore, member, open(target, "rb").read())
     refused(404, "Storage volume backup not found", member.rest.post, f"{path}/none", {"name": "x"})
     member.rest.post(path, {"name": "foo"})
     member.rest.post(f"{pool}/v1", {"name": "v4"})

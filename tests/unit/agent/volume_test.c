@@ -7,9 +7,11 @@
 #include "server/agent/storage/drivers/ceph.h"
 #include "server/agent/storage/drivers/disks.h"
 #include "server/agent/storage/drivers/drivers.h"
+#include "server/agent/storage/machine_volume.h"
 #include "server/agent/storage/storage.h"
 #include "server/agent/storage/volume_access.h"
 #include "server/agent/system/tools.h"
+#include "server/agent/transfer/machine_roots.h"
 #include "server/agent/transfer/volume_copies.h"
 #include "world.h"
 #include <sys/mount.h>
@@ -92,6 +94,7 @@ static Volume *root_of(Spec *spec)
     out->project = spec->project;
     out->instance = spec->name;
     out->uuid = spec->uuid;
+    out->machine = str_eq(spec->type, "virtual-machine");
     return out;
 }
 
@@ -1040,6 +1043,86 @@ static void test_leave(void **state)
 
 /* ---- set-up ---- */
 
+/* `size` is that of the root device, or NULL. */
+static Spec *machine_in(Pool *pool, const char *name, const char *size)
+{
+    Spec *spec = instance_in(pool, name);
+    spec->type = "virtual-machine";
+    spec->n_devices = 0;
+    spec_device(spec, "root",
+                arena_printf(&w.arena, "type=disk,path=/,pool=%s%s%s", pool->name, size != NULL ? ",size=" : "",
+                             size != NULL ? size : ""));
+    return spec;
+}
+
+/* Checks the size of the disk, that it is sparse, that it could be filled, and that it begins with the image's data. */
+static void has_disk(const Volume *of, int64_t bytes)
+{
+    struct stat st;
+    struct statvfs fs;
+    char first = 0;
+    int fd = -1;
+    OK(machine_volume__open_disk(file_of(of, ".."), false, &fd, &w.err));
+    assert_int_equal(fstat(fd, &st) | fstatvfs(fd, &fs), 0);
+    assert_int_equal(read(fd, &first, 1), 1);
+    close(fd);
+    assert_int_equal(st.st_size, bytes);
+    assert_in_range(st.st_blocks, 1, 4096);
+    assert_int_equal(first, 'x');
+    assert_true(!driver__find(of->pool->driver, &w.err)->sized || (int64_t)(fs.f_bavail * fs.f_frsize) > bytes);
+}
+
+static void test_machine(void **state)
+{
+    const int64_t mib = 1 << 20;
+    NEEDS(*state);
+    Pool *pool = pool_of(*state), *other = pool_spec("default", "dir", NULL);
+    struct host_image_info image;
+    const char *disk = arena_printf(&w.arena, "%s/disk.qcow2", w.dir);
+    shell(arena_printf(&w.arena, "cd %s; printf x >raw; truncate -s 8M raw; qemu-img convert -O qcow2 raw %s", w.dir,
+                       disk));
+    OK(upload(w.split_meta, disk, NULL, &image));
+    assert_true(image.machine);
+    FAILS(STATUS_INVALID_ARGUMENT, "more than the root disk's size",
+          machine_roots__create(w.host, machine_in(pool, "tiny", "4MiB"), image.fingerprint, &w.err));
+
+    Spec *spec = machine_in(pool, "v1", "64MiB");
+    OK(machine_roots__create(w.host, spec, image.fingerprint, &w.err));
+    Volume *root = root_of(spec), *before = volume(pool, SNAPSHOT, "before-growth");
+    before->machine = true;
+    has_disk(root, 64 * mib);
+    int nvram = -1;
+    OK(machine_volume__open_file(file_of(root, ".."), MACHINE_NVRAM_NAME, &nvram, &w.err));
+    assert_int_equal(write(nvram, "variables", 9), 9);
+    close(nvram);
+    OK(snapshot(root, before));
+
+    spec->devices = machine_in(pool, "v1", "1536MiB")->devices;
+    OK(volumes__root_limit(w.host, spec, &w.err));
+    has_disk(root, 1536 * mib);
+    spec->devices = machine_in(pool, "v1", "1GiB")->devices;
+    FAILS(STATUS_FAILED_PRECONDITION, "cannot be made smaller", volumes__root_limit(w.host, spec, &w.err));
+
+    /* Without a size of its own, a copy in another pool and back still gets enough space for its disk. */
+    Spec *away = machine_in(other, "v2", NULL), *back = machine_in(pool, "v3", NULL);
+    OK(volumes__copy_instance(w.host, root, NULL, away, &w.err));
+    OK(volumes__copy_instance(w.host, root_of(away), NULL, back, &w.err));
+    OK(volumes__root_limit(w.host, back, &w.err));
+    has_disk(root_of(back), 1536 * mib);
+    has_text(root_of(back), MACHINE_NVRAM_NAME, "variables");
+
+    OK(restore(root, before));
+    has_disk(root, 64 * mib);
+    has_text(root, MACHINE_NVRAM_NAME, "variables");
+    delete_volume(before);
+    Spec *const all[] = {spec, away, back};
+    for (size_t i = 0; i < 3; i++) {
+        OK(world_call("DeleteInstance", &all[i]->base, NULL));
+    }
+    OK(host_image_delete(w.host, image.fingerprint, &w.err));
+    host_image_info_free(&image);
+}
+
 static int setup(void **state)
 {
     signal(SIGPIPE, SIG_IGN); /* as in the daemon: a helper that ends early closes its pipe */
@@ -1092,6 +1175,7 @@ int main(int argc, char **argv)
         OVER_OWN(test_clone_of_image),
         ON(test_image_of_all, 4, "ceph"),
         OVER(test_size),
+        OVER(test_machine),
         ON(test_mounts, 1, "btrfs"),
         ON(test_mounts, 3, "zfs"),
         ON(test_failed_mount, 2, "lvm"),

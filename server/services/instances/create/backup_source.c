@@ -3,8 +3,10 @@
 #include "backup_source.h"
 
 #include "create.h"
+#include "proto/core/size.h"
 #include "server/core/base/timestamp.h"
 #include "server/model/device_options.h"
+#include "server/model/machine_files.h"
 #include "server/services/instances/admission/nics.h"
 #include "server/services/instances/guest/guest_changes.h"
 #include "server/services/instances/rules.h"
@@ -20,6 +22,20 @@ static void set_pool(struct device_set *devices, const char *name, const struct 
     settings_set(&device->options, "pool", pool, arena);
 }
 
+/* A machine's disk cannot shrink, so the root device gets its size, which the project then counts. Returns whether the
+ * options have changed. */
+static bool fit_size(struct settings *options, int64_t disk_bytes, struct arena *arena)
+{
+    const char *text = settings_get(options, "size");
+    int64_t size = 0;
+    if (text == NULL || size_parse(text, &size) != 0 || size == 0 || disk_bytes <= size ||
+        disk_bytes - size <= MACHINE_DISK_SLACK_BYTES) {
+        return false;
+    }
+    settings_set(options, "size", arena_printf(arena, "%lldB", (long long)disk_bytes), arena);
+    return true;
+}
+
 /* Puts the root disk into the backup's pool, with a device of the instance's own if the profiles say otherwise. */
 static int place_root_disk(struct sql *sql, struct creation *creation, struct error *err)
 {
@@ -33,13 +49,17 @@ static int place_root_disk(struct sql *sql, struct creation *creation, struct er
         return (int)err->code;
     }
     const struct device_settings *root = root_device(&expanded.devices);
+    struct settings options = {0};
     if (root == NULL) {
-        struct settings options = {0};
         settings_set(&options, "type", "disk", arena);
         settings_set(&options, "path", "/", arena);
         set_pool(&creation->own.devices, "root", &options, from->pool, arena);
-    } else if (!str_eq(settings_get(&root->options, "pool"), from->pool)) {
-        const struct settings options = root->options;
+        return STATUS_OK;
+    }
+    for (size_t i = 0; i < root->options.count; i++) {
+        settings_set(&options, root->options.items[i].key, root->options.items[i].value, arena);
+    }
+    if (fit_size(&options, from->disk_bytes, arena) || !str_eq(settings_get(&options, "pool"), from->pool)) {
         set_pool(&creation->own.devices, root->name, &options, from->pool, arena);
     }
     return STATUS_OK;
@@ -119,6 +139,7 @@ static int unpack_volumes(struct transfer *transfer, const struct instance *inst
 }
 
 const struct instance_source source_backup = {.has_original = true,
+                                              .links_snapshots = true,
                                               .leaves_files = true,
                                               .adjust = place_root_disk,
                                               .keep_volatile = keep_identity,

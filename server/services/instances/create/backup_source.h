@@ -16,6 +16,7 @@ struct backup_source {
     bool targeted;    /* the client has chosen that member */
     const char *pool; /* of the root disk, whatever devices and profiles say */
     int64_t created_ns;
+    int64_t disk_bytes; /* of a machine; 0 if unknown */
     bool renamed;
     struct settings was; /* the whole configuration in the backup, with its volatile keys */
     Covey__V1__InstanceSnapshot **snapshots;

@@ -1,0 +1,101 @@
+/* See disk_users.h. A start never waits for a copy, because the machine matters more. */
+#include "disk_users.h"
+
+#include "server/agent/devices/devices.h"
+#include "server/agent/registry/registry.h"
+#include "server/agent/registry/statuses.h"
+#include "server/agent/storage/quiesce.h"
+#include "server/agent/storage/volume_access.h"
+#include <stdlib.h>
+#include <sys/stat.h>
+
+struct paused_read {
+    struct host *host;
+    const VolumeSpec *volume;
+    int (*use)(void *ud, const char *path, struct error *err);
+    void *ud;
+};
+
+bool disk_users__can_write(const VolumeSpec *volume)
+{
+    return volume->block && !volume->iso && volume->kind == COVEY__INTERNAL__V1__VOLUME_KIND__VOLUME_CUSTOM;
+}
+
+static bool has_attached(const struct host *host, const InstanceStatus *instance, const char *source)
+{
+    char *key = instances__key(instance->project, instance->name);
+    json_t *parts = instances__alive((int)instance->status_code) ? devices__recorded(host, key, "now") : NULL;
+    bool found = false;
+    for (size_t i = 0; i < json_array_size(parts) && !found; i++) {
+        found = str_eq(part_text(json_array_get(parts, i), "source"), source);
+    }
+    json_decref(parts);
+    free(key);
+    return found;
+}
+
+static struct timespec modified_at(const char *disk)
+{
+    struct stat st = {0};
+    return lstat(disk, &st) == 0 ? st.st_mtim : (struct timespec){0}; /* the reader reports a missing disk */
+}
+
+static int use_unchanged(const struct paused_read *read, const char *path, struct arena *arena, struct error *err)
+{
+    const char *disk = arena_printf(arena, "%s/" VOLUME_DISK, path);
+    const struct timespec before = modified_at(disk);
+    if (read->use(read->ud, path, err) != STATUS_OK) {
+        return (int)err->code;
+    }
+    const struct timespec after = modified_at(disk);
+    if (before.tv_sec != after.tv_sec || before.tv_nsec != after.tv_nsec) {
+        return error_set(err, STATUS_UNAVAILABLE,
+                         "A machine began to use the block volume while it was being copied: try again");
+    }
+    return STATUS_OK;
+}
+
+static int use_paused(void *ud, const char *path, struct error *err)
+{
+    const struct paused_read *read = ud;
+    if (!disk_users__can_write(read->volume)) {
+        return read->use(read->ud, path, err);
+    }
+    struct arena arena;
+    InstanceStatus **list = NULL;
+    size_t count = 0;
+    int status = STATUS_OK;
+    arena_init(&arena);
+    host_instances(read->host, &arena, &list, &count);
+    struct quiesce *paused = xcalloc(count + 1, sizeof *paused);
+    const char *source = arena_printf(&arena, "%s/rootfs", path);
+    for (size_t i = 0; i < count && status == STATUS_OK; i++) {
+        InstanceSpec user = COVEY__INTERNAL__V1__INSTANCE_SPEC__INIT;
+        user.project = list[i]->project;
+        user.name = list[i]->name;
+        if (has_attached(read->host, list[i], source)) {
+            status = quiesce__begin(read->host, &user, true, &paused[i], err);
+        }
+    }
+    if (status == STATUS_OK) {
+        status = use_unchanged(read, path, &arena, err);
+    }
+    for (size_t i = 0; i < count; i++) {
+        quiesce__end(&paused[i]);
+    }
+    free(paused);
+    arena_clear(&arena);
+    return status;
+}
+
+int disk_users__pause_for(struct host *host, const VolumeSpec *volume, const char *path,
+                          int (*use)(void *ud, const char *path, struct error *err), void *ud, struct error *err)
+{
+    return use_paused(&(struct paused_read){host, volume, use, ud}, path, err);
+}
+
+int disk_users__read(struct host *host, const VolumeSpec *volume,
+                     int (*use)(void *ud, const char *path, struct error *err), void *ud, struct error *err)
+{
+    return volumes__read(host, volume, use_paused, &(struct paused_read){host, volume, use, ud}, err);
+}
