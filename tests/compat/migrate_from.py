@@ -233,7 +233,6 @@ def check_refusals(source, member):
     """Returns the flags with which the plan is accepted."""
     source.client("storage", "create", "tank", "dir")
     source.client("storage", "volume", "create", "tank", "far")
-    source.client("storage", "volume", "create", "default", "disk", "--type", "block", "size=1MiB")
     source.client("network", "create", "br0", "ipv4.address=10.66.0.1/24", "ipv6.address=none")
     source.rest.post("/1.0/profiles", {"name": "odd", "devices": {"x": {"type": "pci", "address": "00:01.0"}}})
     source.client("network", "acl", "create", "servers")
@@ -255,12 +254,12 @@ def check_refusals(source, member):
     before = contents(member)
     found = refusals(member)
     expected = {"network/br0": "different settings", "volume/tank/far": "no storage pool", "profile/odd": "pci",
-                "volume/default/disk": "content type", "profile/default": "different settings",
+                "profile/default": "different settings",
                 "instance/brief": "ephemeral", "instance/taken": "another object", "instance/static": "storage pool",
                 "acl/clients": "for OVN networks"}
     assert set(found) == set(expected) and all(text in found[name] for name, text in expected.items()), found
     flags = ["--pool", "tank=default", "--keep-existing"]
-    for name in ("volume/default/disk", "profile/odd", "instance/brief", "instance/taken", "acl/clients"):
+    for name in ("profile/odd", "instance/brief", "instance/taken", "acl/clients"):
         flags += ["--skip", name]
     assert "not in the subnet" in refusals(member, *flags)["instance/static"]
     flags += ["--network", "br0=eth0"]

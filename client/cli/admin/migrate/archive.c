@@ -1,6 +1,7 @@
 /* Turns the tar stream of a backup into a listing; see listing.h. Nothing here sends a request. */
 #include "client/cli/admin/migrate/listing.h"
 #include "server/model/file_attributes.h"
+#include "server/model/machine_files.h"
 #include "server/model/pax_records.h"
 
 #include <archive.h>
@@ -13,7 +14,7 @@
 #include <unistd.h>
 #include <zlib.h>
 
-enum { BLOCK_BYTES = 64 << 10 };
+enum { BLOCK_BYTES = 64 << 10, DISK_BLOCK_BYTES = 4096 };
 
 /* ---- the stream ---- */
 
@@ -144,6 +145,21 @@ static const char *listed_name(const char *path, bool instance, struct arena *ar
                         (int)(len > 0 && rest[len - 1] == '/' ? len - 1 : len), rest);
 }
 
+/* Returns the listing's name for the disk of a machine or a block volume, or NULL for another entry. */
+static const char *disk_name(struct archive_entry *entry, struct arena *arena)
+{
+    static const char *const owners[] = {"backup/virtual-machine", "backup/volume"};
+    const char *path = archive_entry_pathname(entry), *suffix = path != NULL ? strrchr(path, '.') : NULL;
+    for (size_t i = 0; i < sizeof owners / sizeof *owners && str_eq(suffix, ".img"); i++) {
+        const char *rest = str_prefix(path, owners[i]) ? path + strlen(owners[i]) : "";
+        const char *snapshot = rest == suffix ? rest : str_prefix(rest, "-snapshots/") ? strchr(rest, '/') + 1 : NULL;
+        if (snapshot != NULL && strchr(snapshot, '/') == NULL && archive_entry_filetype(entry) == AE_IFREG) {
+            return arena_printf(arena, "%.*s/" MACHINE_DISK_NAME, (int)(suffix - snapshot), snapshot);
+        }
+    }
+    return NULL;
+}
+
 static void digest_bytes(EVP_MD_CTX *context, const void *data, size_t size)
 {
     if (EVP_DigestUpdate(context, data, size) != 1) {
@@ -183,6 +199,51 @@ static bool digest_content(struct archive *archive, int64_t size, uint8_t digest
     return complete;
 }
 
+struct disk_block {
+    int64_t number;
+    uint8_t data[DISK_BLOCK_BYTES];
+};
+
+/* Also clears the block. */
+static void digest_block(EVP_MD_CTX *context, struct disk_block *block)
+{
+    if (block->data[0] != 0 || memcmp(block->data, block->data + 1, DISK_BLOCK_BYTES - 1) != 0) {
+        digest_bytes(context, block, sizeof *block);
+        memset(block->data, 0, DISK_BLOCK_BYTES);
+    }
+}
+
+/* A disk is mostly zeros, so only its other blocks count, each with its number. */
+static bool digest_disk(struct archive *archive, uint8_t digest[LISTING_DIGEST_BYTES])
+{
+    EVP_MD_CTX *context = EVP_MD_CTX_new();
+    struct disk_block block = {0};
+    const void *data = NULL;
+    size_t count = 0;
+    la_int64_t offset = 0;
+    int code = ARCHIVE_OK;
+    if (context == NULL || EVP_DigestInit_ex(context, EVP_sha256(), NULL) != 1) {
+        core_oom();
+    }
+    while ((code = archive_read_data_block(archive, &data, &count, &offset)) == ARCHIVE_OK) {
+        for (size_t done = 0; done < count;) {
+            const int64_t at = offset + (int64_t)done;
+            const size_t within = (size_t)at % DISK_BLOCK_BYTES;
+            const size_t taken = count - done < DISK_BLOCK_BYTES - within ? count - done : DISK_BLOCK_BYTES - within;
+            if (at / DISK_BLOCK_BYTES != block.number) {
+                digest_block(context, &block);
+                block.number = at / DISK_BLOCK_BYTES;
+            }
+            memcpy(block.data + within, (const uint8_t *)data + done, taken);
+            done += taken;
+        }
+    }
+    digest_block(context, &block);
+    const bool complete = code == ARCHIVE_EOF && EVP_DigestFinal_ex(context, digest, NULL) == 1;
+    EVP_MD_CTX_free(context);
+    return complete;
+}
+
 /* A hard link gets its target as `first_name`, until resolve_links(). */
 static bool add_file(struct listing *listing, struct tar_stream *stream, struct archive *archive,
                      struct archive_entry *entry, bool instance)
@@ -199,10 +260,15 @@ static bool add_file(struct listing *listing, struct tar_stream *stream, struct 
     read_attributes(&file, entry, &listing->arena);
     read_converted_acls(&file, stream, archive, &listing->arena);
     stream->records.header_position = -1;
+    const char *disk = disk_name(entry, &listing->arena);
+    if (disk != NULL) { /* only its content matters */
+        file = (struct listed_file){.name = disk, .target = "", .mode = AE_IFREG};
+    }
     if (file.name == NULL) {
         return archive_read_data_skip(archive) == ARCHIVE_OK;
     }
-    if (!digest_content(archive, archive_entry_size(entry), file.content)) {
+    if (disk != NULL ? !digest_disk(archive, file.content)
+                     : !digest_content(archive, archive_entry_size(entry), file.content)) {
         return false;
     }
     listing->files = arena_grow(&listing->arena, listing->files, listing->count, sizeof file);

@@ -278,8 +278,9 @@ static int check_volume(struct migration *run, struct item *item, struct error *
     const char *driver = json_text(json_object_get(run->source.pools, item->parent), "driver");
     const char *content = json_text(item->record, "content_type"), *key = NULL;
     json_t *value = NULL;
-    if (*content != '\0' && !str_eq(content, "filesystem")) {
-        item_refuse(item, "Its content type is %s, which only virtual machines use.", content);
+    if (str_eq(content, "iso") && !item->unverified) {
+        item->unverified = true;
+        item_note(item, "Its content is not compared, because LXD and Incus make no backups of ISO volumes.");
     }
     if (str_eq(driver, "cephfs") && json_object_get(run->pools, item->parent) == NULL) {
         item_refuse(item,
@@ -372,10 +373,6 @@ static void check_acl(struct migration *run, struct item *item)
 
 int checks_apply(struct migration *run, struct item *item, struct error *err)
 {
-    if (str_eq(json_text(item->record, "type"), "virtual-machine")) {
-        item_refuse(item, "covey does not run virtual machines.");
-        return STATUS_OK;
-    }
     if (item->member != NULL) {
         check_member(run, item);
     }

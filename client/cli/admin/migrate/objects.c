@@ -63,6 +63,7 @@ static int copy_image(struct migration *run, const struct item *item, struct err
                         json_pack("{s:s, s:s, s:s, s:s, s:s, s:s, s:s, s:s}", "type", "image", "mode", "pull", "server",
                                   run->url, "protocol", "lxd", "certificate", run->certificate, "fingerprint",
                                   item->name, "secret", secret, "project", item->project));
+    json_object_set_new(json_object_get(body, "source"), "image_type", json_string(json_text(item->record, "type")));
     return migrate_send(run, &run->destination, "POST", item_path(run, &run->destination, item, NULL, NULL), body, err);
 }
 
