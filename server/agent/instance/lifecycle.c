@@ -445,7 +445,7 @@ static bool halt_again(struct host *host, const char *key, int64_t pid)
  * After a reboot from inside the host may not know it yet, but still the one before, `known`. */
 static int wait_stopped(struct host *host, const char *key, int64_t known, const struct runtime_shutdown *halted, int64_t timeout_ms, struct rpc_call *call, struct error *err)
 {
-    enum { AGAIN_FIRST_MS = HOST_WAIT_SLICE_MS / 2, AGAIN_LAST_MS = 30 * 1000 };
+    enum { AGAIN_FIRST_MS = HOST_WAIT_SLICE_MS / 2, AGAIN_MS_MAX = 15 * 1000 };
     const int64_t asked = halted->pid;
     bool ignored = halted->ignored;
     int64_t pause_ms = AGAIN_FIRST_MS, again = time_mono_ms() + pause_ms;
@@ -473,8 +473,8 @@ static int wait_stopped(struct host *host, const char *key, int64_t known, const
         }
         if (ignored && time_mono_ms() >= again) {
             registry__unlock(host);
-            ignored = halt_again(host, key, asked) && pause_ms < AGAIN_LAST_MS;
-            pause_ms *= 2;
+            ignored = halt_again(host, key, asked);
+            pause_ms = pause_ms < AGAIN_MS_MAX / 2 ? pause_ms * 2 : AGAIN_MS_MAX;
             again = time_mono_ms() + pause_ms;
             registry__lock(host);
             continue;
@@ -561,7 +561,7 @@ int instances__freeze(struct host *host, const InstanceSpec *spec, bool unfreeze
     int64_t pid = 0;
     int before = instances__look(host, one, &pid);
     if (!instances__alive(before)) {
-        rc = error_set(err, STATUS_FAILED_PRECONDITION, "The container isn't running");
+        rc = error_set(err, STATUS_FAILED_PRECONDITION, "The %s isn't running", one->runtime->watches_init ? "container" : "instance");
     } else if (before != wanted) {
         if (!unfreeze)
             instances__change(host, one, INSTANCE_FREEZING, pid);

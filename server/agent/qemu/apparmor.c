@@ -15,6 +15,7 @@ char *machine_apparmor__profile(const char *name, const char *extra)
 {
     return xasprintf("profile %s flags=(attach_disconnected, mediate_deleted) {\n"
                      "  /{usr,bin,lib,lib64}/** rm,\n"
+                     "  /usr/{,local/}bin/qemu-system-x86_64 ix,\n"
                      "  /** rwk,\n"
                      "  / r,\n"
                      "  deny /{usr,sys}/** w,\n"

@@ -46,8 +46,7 @@ static bool exits_within(int pidfd, int64_t ms)
     return pidfd < 0 || control_wait_readable(pidfd, ms * host_patience);
 }
 
-/* A guest that is still booting misses the power button, and nothing tells when it listens. It is pressed repeatedly.
- */
+/* A guest that is still booting misses the power button, so the caller is always asked to repeat the request. */
 int machine__shutdown(struct host *host, const char *key, int64_t pid, struct runtime_shutdown *out, struct error *err)
 {
     struct error why = ERROR_INIT;
@@ -93,7 +92,7 @@ int machine__kill(struct host *host, const char *key, struct error *err)
 
 int machine__freeze(struct host *host, const char *key, struct error *err)
 {
-    return qemu__call(host, key, json_pack("{s:s}", "command", "pause"), -1, QEMU_CALL_MS_MAX, NULL, err);
+    return qemu__qmp(host, key, "stop", NULL, -1, NULL, err);
 }
 
 int machine__thaw(struct host *host, const char *key, struct error *err)

@@ -34,16 +34,7 @@ int machine__validate(struct host *host, const InstanceSpec *spec, struct error 
         return (int)err->code;
     }
     json_decref(limits);
-    json_t *words = raw_qemu_arguments(config__get(spec, "raw.qemu"), err);
-    if (words == NULL) {
-        return error_prefix(err, "Invalid raw.qemu");
-    }
-    json_decref(words);
-    json_t *sections = json_array();
-    const int status = raw_qemu_override(sections, config__get(spec, "raw.qemu.conf"), err);
-    json_decref(sections);
-    return status != STATUS_OK ? error_prefix(err, "Invalid raw.qemu.conf")
-                               : machine_apparmor__validate(host, spec, err);
+    return machine_apparmor__validate(host, spec, err);
 }
 
 /* ---- the description ---- */
@@ -219,7 +210,7 @@ static int start_supervisor(struct runtime_start *start, struct error *err)
     if (helper == NULL) {
         return (int)err->code;
     }
-    const char *const argv[] = {helper, "start", NULL};
+    const char *const argv[] = {helper, "start", start->directory, NULL};
     json_t *answer = NULL;
     const int status = host__program("covey-machine", argv, env, json_loads(start->config.data, 0, NULL),
                                      (struct process_limit){.timeout_ms = HELPER_START_MS_MAX}, &answer, err);

@@ -162,7 +162,7 @@ int exit_reason__admit_generation(const struct host *host, const char *key, int6
 }
 
 /* Returns "" if the guest chose to exit. */
-static char *describe_crash(const struct host *host, const char *key, struct arena *arena)
+static char *describe_crash(struct host *host, const char *key, struct arena *arena)
 {
     char text[LINK_BYTES_MAX];
     int64_t signo = 0;
@@ -172,7 +172,8 @@ static char *describe_crash(const struct host *host, const char *key, struct are
     if (parse_i64(text, 1, SIGSYS, &signo) != 0) {
         return "Its monitor process was killed, or its reboot failed";
     }
-    return arena_printf(arena, "Its init process was killed by SIG%s%s", sigabbrev_np((int)signo),
+    return arena_printf(arena, "Its %s process was killed by SIG%s%s",
+                        instances__runtime(host, key)->watches_init ? "init" : "QEMU", sigabbrev_np((int)signo),
                         signo == SIGKILL ? ", for example because memory ran out" : "");
 }
 

@@ -124,19 +124,35 @@ static int build_root(const json_t *description, uid_t user, struct error *err)
     return helper__pivot_root(err);
 }
 
-static int request_profile(const char *profile, struct error *err)
+static int open_profile_attribute(void)
 {
-    int fd = open("/proc/self/attr/apparmor/exec", O_WRONLY | O_CLOEXEC);
+    const int fd = open("/proc/self/attr/apparmor/current", O_WRONLY | O_CLOEXEC);
+    return fd >= 0 ? fd : open("/proc/self/attr/current", O_WRONLY | O_CLOEXEC);
+}
+
+static int become_user(uid_t user, struct error *err)
+{
+    if (setgroups(0, NULL) < 0 || setresgid(user, user, user) < 0 || setresuid(user, user, user) < 0) {
+        return error_errno(err, errno, "Failed to drop root privileges");
+    }
+    return STATUS_OK;
+}
+
+/* The profile applies at once, because a change of profile in execve() would clear the parent-death signal. It allows
+ * no capabilities, so the user changes first; only root can open the attribute. */
+static int become_confined_user(uid_t user, const char *profile, struct error *err)
+{
+    const int fd = open_profile_attribute();
     if (fd < 0) {
-        fd = open("/proc/self/attr/exec", O_WRONLY | O_CLOEXEC);
+        return error_errno(err, errno, "Failed to select QEMU's AppArmor profile");
     }
-    char *line = xasprintf("exec %s", profile);
-    const bool written = fd >= 0 && write(fd, line, strlen(line)) >= 0;
-    const int status = written ? STATUS_OK : error_errno(err, errno, "Failed to select QEMU's AppArmor profile");
+    char *line = xasprintf("changeprofile %s", profile);
+    int status = become_user(user, err);
+    if (status == STATUS_OK && write(fd, line, strlen(line)) < 0) {
+        status = error_errno(err, errno, "Failed to apply QEMU's AppArmor profile");
+    }
     free(line);
-    if (fd >= 0) {
-        close(fd);
-    }
+    close(fd);
     return status;
 }
 
@@ -162,13 +178,12 @@ int jail__enter(const json_t *description, uid_t user, struct error *err)
     }
     const char *profile = helper__text(description, "apparmor");
     if (build_root(description, user, err) != STATUS_OK || set_resource_limits(description, err) != STATUS_OK ||
-        (*profile != '\0' && request_profile(profile, err) != STATUS_OK)) {
+        (*profile != '\0' ? become_confined_user(user, profile, err) : become_user(user, err)) != STATUS_OK) {
         return (int)err->code;
     }
     /* The watchdog finds QEMU as a child of the supervisor, so QEMU must not outlive that. */
-    if (setgroups(0, NULL) < 0 || setresgid(user, user, user) < 0 || setresuid(user, user, user) < 0 ||
-        prctl(PR_SET_NO_NEW_PRIVS, 1, 0, 0, 0) < 0 || prctl(PR_SET_PDEATHSIG, SIGKILL) < 0) {
-        return error_errno(err, errno, "Failed to drop root privileges");
+    if (prctl(PR_SET_NO_NEW_PRIVS, 1, 0, 0, 0) < 0 || prctl(PR_SET_PDEATHSIG, SIGKILL) < 0) {
+        return error_errno(err, errno, "Failed to tie QEMU to its supervisor");
     }
     return STATUS_OK;
 }

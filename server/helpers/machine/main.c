@@ -13,5 +13,8 @@ int main(int argc, char **argv)
     if (argc == 2 && str_eq(argv[1], "serve-files")) {
         return guest_files__serve();
     }
+    if (argc == 3) { /* the run-time directory, which only identifies the supervisor in a list of processes */
+        argc--;
+    }
     return helper__main("covey-machine", argc, argv, commands, sizeof commands / sizeof *commands);
 }

@@ -119,13 +119,14 @@ static void close_monitor(void)
     uv_poll_stop(&monitor.poll);
 }
 
-static void on_ready(uv_poll_t *poll, int status, int events)
+/* Returns whether there may be more to read. */
+static bool read_messages(void)
 {
     char chunk[READ_BYTES];
     const ssize_t count = read(monitor.supervisor->monitor_fd, chunk, sizeof chunk);
     if (count == 0 || (count < 0 && errno != EAGAIN && errno != EINTR)) {
         close_monitor(); /* QEMU is exiting; the clients see the supervisor exit after it */
-        return;
+        return false;
     }
     buf_add(&monitor.input, chunk, count > 0 ? (size_t)count : 0);
     size_t used = 0;
@@ -142,6 +143,12 @@ static void on_ready(uv_poll_t *poll, int status, int events)
     } else if (monitor.input.len == 0) {
         buf_free(&monitor.input);
     }
+    return count > 0 && !monitor.closed;
+}
+
+static void on_ready(uv_poll_t *poll, int status, int events)
+{
+    read_messages();
     send_first();
 }
 
@@ -176,6 +183,13 @@ static int start(struct supervisor *supervisor, struct error *err)
     return STATUS_OK;
 }
 
+/* The last events say why QEMU has exited. */
+static void stop(struct supervisor *supervisor)
+{
+    while (!monitor.closed && read_messages()) {
+    }
+}
+
 static const struct supervisor_command commands[] = {{"qmp", handle_qmp}, {NULL, NULL}};
 
-const struct supervisor_module monitor_module = {.commands = commands, .start = start};
+const struct supervisor_module monitor_module = {.commands = commands, .start = start, .stop = stop};

@@ -24,6 +24,7 @@ void monitor__run(const char *execute, void (*done)(struct supervisor *superviso
 
 /* ---- power.c: follows the machine's run state ---- */
 extern const struct supervisor_module power_module;
+bool power__was_terminated(void);
 
 /* ---- console.c: the serial line ---- */
 extern const struct supervisor_module console_module;

@@ -30,7 +30,7 @@ static struct {
     uv_poll_t output_poll, exit_poll;
     uv_signal_t terminate;
     size_t started_modules;
-    bool aborted;
+    bool aborted, collected;
 } self = {.output = -1};
 
 /* What the supervisor reports to the process that has started it. */
@@ -53,7 +53,7 @@ const struct supervisor_command *supervisor__command(const char *name)
 
 void supervisor__emit(struct supervisor *supervisor, const char *name, const json_t *data)
 {
-    for (size_t i = 0; modules[i] != NULL; i++) {
+    for (size_t i = 0; i < self.started_modules; i++) {
         if (modules[i]->event != NULL) {
             modules[i]->event(supervisor, name, data);
         }
@@ -66,7 +66,9 @@ void supervisor__abort(struct supervisor *supervisor, const char *reason)
     bounded_log__write(&self.log, line, strlen(line));
     free(line);
     self.aborted = true;
-    kill(supervisor->qemu_pid, SIGKILL);
+    if (!self.collected) { /* otherwise the PID may have been reused */
+        kill(supervisor->qemu_pid, SIGKILL);
+    }
 }
 
 /* NULL only removes the record. */
@@ -113,9 +115,7 @@ static void collect_qemu(void)
     int status = 0;
     while (waitpid(self.shared.qemu_pid, &status, 0) < 0 && errno == EINTR) {
     }
-    char number[16];
-    snprintf(number, sizeof number, "%d", WIFSIGNALED(status) && !self.aborted ? WTERMSIG(status) : SIGABRT);
-    write_exit_record(status == 0 ? NULL : number);
+    self.collected = true;
     while (copy_output() > 0) {
     }
     for (size_t i = 0; i < self.started_modules; i++) {
@@ -123,6 +123,13 @@ static void collect_qemu(void)
             modules[i]->stop(&self.shared);
         }
     }
+    int signo = WIFSIGNALED(status) && !self.aborted ? WTERMSIG(status) : SIGABRT;
+    if (status == 0) {
+        signo = power__was_terminated() ? SIGTERM : 0;
+    }
+    char number[16];
+    snprintf(number, sizeof number, "%d", signo);
+    write_exit_record(signo == 0 ? NULL : number);
 }
 
 static int detach(struct error *err)
