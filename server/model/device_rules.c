@@ -28,6 +28,11 @@ static bool is_ceph(const char *source)
     return str_prefix(source, "ceph:") || str_prefix(source, "cephfs:");
 }
 
+bool device_source_is_generated(const char *source)
+{
+    return str_eq(source, DEVICE_CLOUD_INIT) || str_eq(source, DEVICE_AGENT);
+}
+
 static int check_disk(const struct device *device, struct error *err)
 {
     const char *path = device_get(device, "path"), *source = device_get(device, "source"), *pool = device_get(device, "pool");
@@ -45,7 +50,7 @@ static int check_disk(const struct device *device, struct error *err)
         return device__invalid(device, err, "Cannot use both \"required\" and deprecated \"optional\" properties at the same time%s", "");
     if (pool && device_get(device, "shift"))
         return device__invalid(device, err, "The \"shift\" property cannot be used with custom storage volumes%s", "");
-    if (!pool && !memory && !is_ceph(source) && !str_eq(source, DEVICE_CLOUD_INIT) && source[0] != '/')
+    if (!pool && !memory && !is_ceph(source) && !device_source_is_generated(source) && source[0] != '/')
         return device__invalid(device, err, "Invalid value for device option \"source\": %s", "Must be an absolute path");
     return STATUS_OK;
 }

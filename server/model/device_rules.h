@@ -22,6 +22,9 @@ enum { DEVICE_NAME_MAX = 64, DEVICE_OPTIONS_MAX = 64, DEVICES_MAX = 128, DEVICE_
 
 #define DEVICE_TMPFS "tmpfs:" /* source of a disk: memory */
 #define DEVICE_CLOUD_INIT "cloud-init:config" /* source of a disk: a generated CD with cloud-init's data */
+#define DEVICE_AGENT "agent:config" /* source of a disk: a generated CD with the guest agent */
+/* Whether this source of a disk is one of those CDs. Accepts NULL. */
+bool device_source_is_generated(const char *source);
 
 /* The value, or NULL. An empty value counts as absent. */
 const char *device_get(const struct device *device, const char *key);

@@ -112,9 +112,9 @@ static int check_container_device(const struct device *device, const char *type,
     if (!has_path) {
         return device__invalid(device, err, "Disk entry is missing the required \"source\" or \"path\" property%s", "");
     }
-    if (device_get(device, "pool") == NULL && str_eq(device_get(device, "source"), DEVICE_CLOUD_INIT)) {
+    if (device_get(device, "pool") == NULL && device_source_is_generated(device_get(device, "source"))) {
         return device__invalid(device, err, "Disks with source=%s are only supported by virtual machines",
-                               DEVICE_CLOUD_INIT);
+                               device_get(device, "source"));
     }
     return refuse_options(device, "io.bus io.cache", "Option \"%s\" is only supported by virtual machines", err);
 }

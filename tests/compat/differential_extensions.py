@@ -5,7 +5,7 @@ Every other extension of those servers must be announced. Delete a name here whe
 NOT_ANNOUNCED = {
     "later features of virtual machines": """
         gpu_mdev gpu_sriov disk_state_quota vsock_api instance_generation_id amd_sev
-        agent_config_drive disk_io_bus_cache_filesystem qemu_raw_qmp qemu_scriptlet instances_state_os_info
+        disk_io_bus_cache_filesystem qemu_raw_qmp qemu_scriptlet instances_state_os_info
         instance_console_screenshot instance_debug_memory instance_smbios11 security_iommu network_io_bus
         disk_io_bus_usb shared_custom_block_volumes""",
     "live migration": """

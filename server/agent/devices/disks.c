@@ -200,7 +200,7 @@ int disks__validate(const struct device *device, struct error *err)
     bool there = false;
     const char *source = device_get(device, "source");
     return str_eq(device_get(device, "type"), "disk") && source != NULL && device_get(device, "pool") == NULL &&
-                   !str_eq(source, DEVICE_TMPFS) && !str_prefix(source, "cloud-init:")
+                   !str_eq(source, DEVICE_TMPFS) && !device_source_is_generated(source)
                ? check_source(device, source, &st, &there, err)
                : STATUS_OK;
 }

@@ -1,6 +1,7 @@
 /* The disks and CDs of a virtual machine: its root disk, block and ISO volumes, files and block devices of the host,
- * and the cloud-init disk. All are raw. The daemon opens them, and QEMU receives only descriptors. */
+ * and generated CDs. All are raw. The daemon opens them, and QEMU receives only descriptors. */
 #include "hardware_parts.h"
+#include "iso.h"
 #include "server/agent/storage/machine_volume.h"
 #include "server/agent/storage/volumes.h"
 #include <errno.h>
@@ -16,7 +17,6 @@
 #include <sys/syscall.h>
 #include <unistd.h>
 
-#define CLOUD_INIT_SOURCE "cloud-init:config"
 enum {
     ZFS_MAGIC = 0x2fc12fc1,
     PCI_SERIAL_BYTES = 21, /* of virtio-blk and NVMe */
@@ -84,16 +84,31 @@ static int add_volume(const struct device_view *view, const struct device *devic
     return STATUS_OK;
 }
 
-/* The disk has the configuration of the time when it was attached. */
-static int add_cloud_init(const struct device_view *view, json_t *part, struct error *err)
+static int write_cd(const struct device_view *view, bool is_agent, const char *path, struct error *err)
+{
+    if (!is_agent) {
+        return cloud_init_disk__write(view, path, err);
+    }
+    char *share = runtime_file(view->host, view->key, QEMU_CONFIG_SHARE);
+    const int status = iso__write(view->host, share, "incus-agent", path, err);
+    free(share);
+    return status;
+}
+
+/* The CD has the content of the time when it was attached. */
+static int add_generated(const struct device_view *view, const char *source, json_t *part, struct error *err)
 {
     const struct part_owner owner = {view->host, view->key, 0};
-    char *path = hardware__file(&owner, part, "iso");
+    const bool is_agent = str_eq(source, DEVICE_AGENT);
+    char *path = hardware__file(&owner, part, is_agent ? "agent.iso" : "iso");
     const json_t *now = devices__now(view, part_text(part, "device"), drive_part.name);
     json_object_set_new(part, "source", json_string(path));
     json_object_set_new(part, "cdrom", json_true());
+    if (is_agent) { /* the loader of Incus's images looks for this */
+        json_object_set_new(part, "serial", json_string("incus_agent"));
+    }
     const int status =
-        view->dry_run || str_eq(part_text(now, "source"), path) ? STATUS_OK : cloud_init_disk__write(view, path, err);
+        view->dry_run || str_eq(part_text(now, "source"), path) ? STATUS_OK : write_cd(view, is_agent, path, err);
     free(path);
     return status == STATUS_OK ? STATUS_OK
                                : error_prefix(err, "Failed to start device \"%s\"", part_text(part, "device"));
@@ -131,7 +146,8 @@ static int add_source(const struct device_view *view, const struct device *devic
     if (device_get(device, "pool") != NULL) {
         return add_volume(view, device, part, err);
     }
-    return str_eq(source, CLOUD_INIT_SOURCE) ? add_cloud_init(view, part, err) : add_host_file(view, device, part, err);
+    return device_source_is_generated(source) ? add_generated(view, source, part, err)
+                                              : add_host_file(view, device, part, err);
 }
 
 static json_t *describe_limits(const struct device *device)
@@ -318,8 +334,9 @@ static json_t *describe_device(const json_t *part, const char *id)
     const char *bus = part_text(part, "bus");
     const bool scsi = str_eq(bus, "virtio-scsi"), nvme = str_eq(bus, "nvme");
     const json_int_t slot = hardware__number(part, "slot");
-    char serial[HARDWARE_LABEL_BYTES];
-    hardware__label(part_text(part, "device"), serial, scsi ? sizeof serial : PCI_SERIAL_BYTES);
+    char label[HARDWARE_LABEL_BYTES];
+    hardware__label(part_text(part, "device"), label, scsi ? sizeof label : PCI_SERIAL_BYTES);
+    const char *serial = json_object_get(part, "serial") != NULL ? part_text(part, "serial") : label;
     json_t *device =
         json_pack("{s:s, s:s, s:s}", "driver", nvme ? "nvme" : "virtio-blk-pci", "drive", id, "serial", serial);
     if (scsi) {

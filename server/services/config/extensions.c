@@ -9,6 +9,7 @@ static const char *const names[] = {
     "acme_http01_port",
     "access_management",
     "agent_nic_config",
+    "agent_config_drive",
     "api_filtering",
     "api_os",
     "auth_pki",

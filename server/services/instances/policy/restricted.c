@@ -1,6 +1,7 @@
 /* What a project with restricted=true forbids to instances and profiles. Pure. */
 #include "restricted.h"
 
+#include "server/model/device_rules.h"
 #include "server/model/id_ranges.h"
 #include <stdio.h>
 #include <stdlib.h>
@@ -199,7 +200,7 @@ static const char *forbidden_disk(const struct restricted_subject *subject, cons
 {
     const char *pool = settings_get(options, "pool"), *source = settings_get(options, "source"),
                *paths = restriction_value(subject->rules, "restricted.devices.disk.paths");
-    if ((pool != NULL && str_eq(settings_get(options, "path"), "/")) || str_eq(source, "cloud-init:config")) {
+    if ((pool != NULL && str_eq(settings_get(options, "path"), "/")) || device_source_is_generated(source)) {
         return NULL;
     }
     if (rule_is(subject, "restricted.devices.disk", "block")) {
