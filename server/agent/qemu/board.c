@@ -97,6 +97,9 @@ static void add_devices(json_t *sections, const struct board *board)
         GPU_PORT);
     if (board->has_spice) { /* without a listener: clients are added through QMP */
         add(sections, "spice", "port=0;disable-ticketing=on");
+        add(sections, "chardev \"qemu_spice-chardev\"", "backend=spicevmc;name=vdagent"); /* for the clipboard */
+        add(sections, "device \"qemu_spice\"",
+            "driver=virtserialport;bus=serial0.0;name=com.redhat.spice.0;chardev=qemu_spice-chardev");
     }
 }
 
