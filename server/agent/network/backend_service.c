@@ -121,9 +121,15 @@ static int inspect_backend(struct rpc_call *call, const Covey__Internal__V1__Ins
     covey__internal__v1__inspect_backend_response__init(*response);
     host_instances(ud, rpc_arena(call), &all, &count);
     for (size_t i = 0; i < count && request->instance != NULL; i++) {
-        if (str_eq(all[i]->name, request->instance->name) && str_eq(all[i]->project, request->instance->project) &&
-            all[i]->init_pid > 0) {
+        if (!str_eq(all[i]->name, request->instance->name) || !str_eq(all[i]->project, request->instance->project)) {
+            continue;
+        }
+        if (all[i]->init_pid > 0) {
             return backend_sockets_inspect(all[i]->init_pid, request, *response, err);
+        }
+        if (all[i]->pid > 0) { /* The sockets of a virtual machine are hidden, so it gets the whole time to drain. */
+            (*response)->has_connections = true;
+            return STATUS_OK;
         }
     }
     return error_set(err, STATUS_NOT_FOUND, "The instance has no network namespace on this host");
