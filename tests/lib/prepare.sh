@@ -30,11 +30,14 @@ install_packages() {
   [ -n "${COVEY_SKIP_DEPS:-}" ] || deploy/deps "$1" </dev/null || fail "deploy/deps $1 failed"
 }
 
-# The web UI's linters and browser driver.
+# The web UI's linters and browser driver, and the OIDC provider.
 install_ui_tools() {
-  if [ ! gateway/ui/node_modules/.package-lock.json -nt gateway/ui/package-lock.json ]; then
-    quiet "npm ci" npm --prefix gateway/ui ci --ignore-scripts --prefer-offline --no-audit --no-fund
-  fi
+  local directory
+  for directory in gateway/ui tests/lib/oidc; do
+    if [ ! $directory/node_modules/.package-lock.json -nt $directory/package-lock.json ]; then
+      quiet "npm ci" npm --prefix $directory ci --ignore-scripts --prefer-offline --no-audit --no-fund
+    fi
+  done
 }
 
 # For the sources in the current directory. In depend mode, a cache miss does not preprocess the file twice.
