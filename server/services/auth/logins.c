@@ -8,6 +8,7 @@
 #include "covey/v1/login.rpc.h"
 #include "proto/core/login_secret.h"
 #include "server/cluster/members.h"
+#include "server/core/audit/audit.h"
 #include "server/core/base/timestamp.h"
 #include "server/core/base/view.h"
 #include "server/core/events/events.h"
@@ -268,6 +269,8 @@ int logins_start(struct rpc_call *call, const struct account *account, char **co
     if (commit_and_propagate(insert_active_login, &in, err) != STATUS_OK) {
         return err->code;
     }
+    /* The record of the call itself has an unauthenticated caller. */
+    audit_record(&(struct audit_event){.caller = &owner, .method = "login", .result = "ok"});
     *cookie = cookie_value(rpc_arena(call), secret, LOGIN_SECONDS);
     return STATUS_OK;
 }
