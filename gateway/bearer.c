@@ -22,7 +22,7 @@ void bearer_read(struct request *r)
     char *c = value;
     for (; *c != '\0'; c++) {
         if (*c < ' ' || *c > '~') {
-            *c = ' ';
+            *c = '"';
         }
     }
     r->authorization = value;

@@ -188,7 +188,7 @@ static int check_form(const char *token, size_t length, struct error *err)
         return jwt_refuse(err, "it is longer than %d bytes", BEARER_TOKEN_BYTES_MAX);
     }
     for (size_t i = 0; i < length; i++) {
-        if (token[i] <= ' ' || token[i] > '~') {
+        if (token[i] <= ' ' || token[i] > '~' || token[i] == '"') {
             return jwt_refuse(err, "it has characters that no token has");
         }
     }
