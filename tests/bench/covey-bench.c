@@ -2,7 +2,7 @@
  * epoll and OpenSSL to keep the client's cost low. Prints one line of JSON: requests, errors, seconds, rate, latencies.
  *
  * covey-bench --address H:P[,H:P…] --cert BASE --method M --path P [--body TEXT] [--connections N] [--seconds S]
- *             [--wait]
+ *             [--wait] [--token BEARER, instead of --cert]
  *
  * BASE.crt and BASE.key are the client's certificate. Each `%N` in the path and body becomes the request's number. The
  * server's certificate is not verified, so use it on loopback only. A response other than 2xx or a broken connection
@@ -49,6 +49,7 @@ static struct {
     SSL_CTX *tls;
     int epoll_fd;
     const char *method, *path, *body;
+    char authorization[REQUEST_BYTES_MAX]; /* a whole header line, or "" */
     struct sockaddr_in addresses[LOAD_ADDRESSES_MAX];
     int address_count, connection_count;
     double seconds;
@@ -89,8 +90,8 @@ static void set_request(struct connection *connection, const char *method, const
 {
     int bytes =
         snprintf(connection->request, sizeof connection->request,
-                 "%s %s HTTP/1.1\r\nHost: covey\r\nContent-Type: application/json\r\nContent-Length: %zu\r\n\r\n%s",
-                 method, path, strlen(body), body);
+                 "%s %s HTTP/1.1\r\nHost: covey\r\n%sContent-Type: application/json\r\nContent-Length: %zu\r\n\r\n%s",
+                 method, path, bench.authorization, strlen(body), body);
     if (bytes < 0 || (size_t)bytes >= sizeof connection->request)
         errx(2, "request too long");
     connection->request_bytes = (size_t)bytes;
@@ -318,10 +319,11 @@ static int run(void)
 
 int main(int argc, char **argv)
 {
-    static const struct option options[] = {
-        {"address", 1, NULL, 'a'}, {"cert", 1, NULL, 'c'}, {"method", 1, NULL, 'm'},
-        {"path", 1, NULL, 'p'},    {"body", 1, NULL, 'b'}, {"connections", 1, NULL, 'n'},
-        {"seconds", 1, NULL, 's'}, {"wait", 0, NULL, 'w'}, {NULL, 0, NULL, 0}};
+    static const struct option options[] = {{"address", 1, NULL, 'a'}, {"cert", 1, NULL, 'c'},
+                                            {"method", 1, NULL, 'm'},  {"path", 1, NULL, 'p'},
+                                            {"body", 1, NULL, 'b'},    {"connections", 1, NULL, 'n'},
+                                            {"seconds", 1, NULL, 's'}, {"wait", 0, NULL, 'w'},
+                                            {"token", 1, NULL, 't'},   {NULL, 0, NULL, 0}};
     const char *cert = NULL;
     for (int option; (option = getopt_long(argc, argv, "", options, NULL)) != -1;) {
         switch (option) {
@@ -330,6 +332,9 @@ int main(int argc, char **argv)
             break;
         case 'c':
             cert = optarg;
+            break;
+        case 't':
+            snprintf(bench.authorization, sizeof bench.authorization, "Authorization: Bearer %s\r\n", optarg);
             break;
         case 'm':
             bench.method = optarg;
@@ -353,9 +358,9 @@ int main(int argc, char **argv)
             return 2;
         }
     }
-    if (!bench.address_count || !bench.path || !cert || bench.connection_count < 1 ||
+    if (!bench.address_count || !bench.path || (!cert && !*bench.authorization) || bench.connection_count < 1 ||
         bench.connection_count > LOAD_OUTSTANDING_MAX || bench.seconds <= 0)
-        errx(2, "--address, --cert, --path are needed; 1 to 1024 connections; seconds above 0");
+        errx(2, "--address, --cert or --token, --path are needed; 1 to 1024 connections; seconds above 0");
     signal(SIGPIPE, SIG_IGN);
     bench.tls = load_tls(cert);
     bench.epoll_fd = epoll_create1(EPOLL_CLOEXEC);

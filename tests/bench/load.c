@@ -55,12 +55,16 @@ SSL_CTX *load_tls(const char *base)
 {
     char file[4096];
     SSL_CTX *tls = SSL_CTX_new(TLS_client_method());
-    snprintf(file, sizeof file, "%s.crt", base);
-    if (!tls || SSL_CTX_use_certificate_file(tls, file, SSL_FILETYPE_PEM) != 1)
-        errx(2, "cannot load the certificate %s", file);
-    snprintf(file, sizeof file, "%s.key", base);
-    if (SSL_CTX_use_PrivateKey_file(tls, file, SSL_FILETYPE_PEM) != 1)
-        errx(2, "cannot load the key %s", file);
+    if (!tls)
+        errx(2, "out of resources");
+    if (base) {
+        snprintf(file, sizeof file, "%s.crt", base);
+        if (SSL_CTX_use_certificate_file(tls, file, SSL_FILETYPE_PEM) != 1)
+            errx(2, "cannot load the certificate %s", file);
+        snprintf(file, sizeof file, "%s.key", base);
+        if (SSL_CTX_use_PrivateKey_file(tls, file, SSL_FILETYPE_PEM) != 1)
+            errx(2, "cannot load the key %s", file);
+    }
     SSL_CTX_set_mode(tls, SSL_MODE_ENABLE_PARTIAL_WRITE | SSL_MODE_ACCEPT_MOVING_WRITE_BUFFER);
     SSL_CTX_set_read_ahead(tls, 1); /* a record and its header in one system call */
     return tls;

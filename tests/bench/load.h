@@ -18,7 +18,7 @@ int64_t load_now_ns(void);
 /* Reads H:P[,H:P…], IPv4 only; returns the count. `list` is changed. */
 int load_addresses(char *list, struct sockaddr_in addresses[LOAD_ADDRESSES_MAX]);
 
-/* For connections with the certificate BASE.crt and BASE.key. The server's is not verified here. */
+/* For connections with the certificate BASE.crt and BASE.key, or none for NULL. The server's is not verified here. */
 SSL_CTX *load_tls(const char *base);
 /* Connects and completes the handshake, and then makes the socket non-blocking. Returns NULL on failure. */
 SSL *load_connect(SSL_CTX *tls, const struct sockaddr_in *address);

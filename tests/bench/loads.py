@@ -35,8 +35,9 @@ def driver():
     sys.exit("bench: covey_bench is not built (cmake --build build/release --target covey_bench)")
 
 
-def load(cluster, base, seconds, connections, method, path, body):
-    command = [driver(), "--address", ",".join(member.core_address for member in cluster), "--cert", base,
+def load(cluster, base, seconds, connections, method, path, body, token=None):
+    caller = ["--token", token] if token else ["--cert", base]
+    command = [driver(), "--address", ",".join(member.core_address for member in cluster), *caller,
                "--method", method, "--path", path, "--body", body,
                "--connections", str(connections), "--seconds", str(seconds)]
     result = subprocess.run(command, capture_output=True, text=True, timeout=seconds + 60, check=False)
