@@ -19,6 +19,7 @@ from self_signed import self_signed
 
 AUDIENCE = "https://covey.test"
 SECRET = "a secret: with + and %"
+PORT = 9443
 PAGES_MAX = 10
 
 
@@ -45,16 +46,19 @@ class BearerClient(Client):
 
 
 class Provider:
-    """Browsers may return to `members`. The process runs in the caller's network namespace, and exits with the test."""
+    """Browsers may return to the cluster's members and to `names`. The process runs in the caller's network namespace,
+    by default on the first member's address, and exits with the test."""
 
-    def __init__(self, members, host="127.0.0.1", port=9443):
-        self.issuer = f"https://{host}:{port}"
+    def __init__(self, cluster, host=None, names=()):
+        host = host or cluster[1].host
+        names = [*names, *(member.core_address for member in cluster)]
+        self.issuer = f"https://{host}:{PORT}"
         base = self_signed("provider", host)
         self.certificate = f"{base}.crt"
         self.groups = {}
         replies, write_end = os.pipe()
         settings = {"issuer": self.issuer, "certificate": base, "secret": SECRET, "replies": write_end,
-                    "callbacks": [f"https://{member.core_address}/oidc/callback" for member in members]}
+                    "callbacks": [f"https://{name}/oidc/callback" for name in names]}
         script = os.path.join(harness.ROOT, "tests", "lib", "oidc", "provider.js")
         with open(os.path.join(harness.CURRENT.dir, "provider.log"), "ab") as log:
             self.process = subprocess.Popen(["node", script, json.dumps(settings)], stdin=subprocess.PIPE, stdout=log,
@@ -145,9 +149,9 @@ class Provider:
             form = urllib.parse.urlencode(fields | {"login": user, "password": "any"}).encode()
         raise AssertionError(f"the login did not end: {page}")
 
-    def run_logging_in(self, command, user, environment):
+    def run_logging_in(self, command, user, environment, code=0):
         """Runs a client that prints a URL of the device flow, and logs in there. Returns the client's output."""
-        environment = environment | {"SSL_CERT_FILE": self.certificate, "BROWSER": "/bin/true"}
+        environment = {"SSL_CERT_FILE": self.certificate, "BROWSER": "/bin/true"} | environment
         with subprocess.Popen(["timeout", str(harness.COMMAND_SECONDS), *command], env=environment, text=True,
                               stdin=subprocess.DEVNULL, stdout=subprocess.PIPE, stderr=subprocess.STDOUT) as client:
             output = ""
@@ -155,5 +159,5 @@ class Provider:
                 output += line
                 if line.startswith("URL: "):
                     self.log_in(line.split()[1], user)
-        assert client.returncode == 0 and "URL: " in output, f"{command}: exit {client.returncode}\n{output}"
+        assert client.returncode == code and "URL: " in output, f"{command}: exit {client.returncode}\n{output}"
         return output
