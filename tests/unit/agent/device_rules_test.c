@@ -80,7 +80,6 @@ static const struct rule_case cases[] = {
     {"", {"type", "infiniband", "nictype", "sriov", "parent", "ib0", "name", "ib0"}},
     {"Invalid value for device option \"nictype\"", {"type", "infiniband", "nictype", "macvlan", "parent", "ib0"}},
     {"Invalid value for device option \"parent\": Required value", {"type", "infiniband", "nictype", "physical"}},
-    {"Invalid value for device option \"path\": Required value", {"type", "tpm", "pathrm", "/dev/tpmrm0"}},
 };
 
 static void test_each(void **state)

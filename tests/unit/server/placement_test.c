@@ -319,6 +319,33 @@ static void rules_from_settings(void **state)
     arena_clear(&arena);
 }
 
+/* Each member is better than the one before it, although it has more instances. */
+static void virtual_machines(void **state)
+{
+    static const struct {
+        struct placement_machines host;
+        enum placement_verdict verdict;
+    } cases[] = {
+        {{.problem = "no QEMU", .capacity_bytes = 1000, .wanted_bytes = 400}, VERDICT_NO_MACHINES},
+        {{.capacity_bytes = 399, .wanted_bytes = 400}, VERDICT_TOO_SMALL},
+        {{.runs_now = true, .capacity_bytes = 1000, .wanted_bytes = 400, .running_bytes = 601}, VERDICT_MEMORY_TAKEN},
+        {{.emulated = true, .capacity_bytes = 1000, .wanted_bytes = 400}, VERDICT_EMULATES},
+        {{.capacity_bytes = 1000, .wanted_bytes = 400, .assigned_bytes = 900, .running_bytes = 900}, VERDICT_FULLER},
+        {{.runs_now = true, .capacity_bytes = 2000, .wanted_bytes = 400, .assigned_bytes = 1600, .running_bytes = 1600},
+         VERDICT_CHOSEN},
+    };
+    enum { COUNT = sizeof cases / sizeof *cases };
+    struct placement_member list[COUNT];
+    for (size_t i = 0; i < COUNT; i++) {
+        list[i] = member(i + 1, (int64_t)i);
+        list[i].machines = cases[i].host;
+    }
+    assert_int_equal(choose(list, COUNT, false, NULL, 0), COUNT);
+    for (size_t i = 0; i < COUNT; i++) {
+        assert_int_equal(list[i].verdict, cases[i].verdict);
+    }
+}
+
 int main(void)
 {
     const struct CMUnitTest tests[] = {
@@ -326,7 +353,7 @@ int main(void)
         cmocka_unit_test(names_and_replicas),  cmocka_unit_test(who_is_no_candidate),
         cmocka_unit_test(scheduler_modes),     cmocka_unit_test(architectures),
         cmocka_unit_test(creations_spread),    cmocka_unit_test(rules_as_defined),
-        cmocka_unit_test(rules_from_settings),
+        cmocka_unit_test(rules_from_settings), cmocka_unit_test(virtual_machines),
     };
     return cmocka_run_group_tests(tests, NULL, NULL);
 }

@@ -271,6 +271,7 @@ Covey__V1__Instance *instance_show(const struct instance *instance, struct arena
     record_add_summary(&record, &(struct instance_summary){.name = instance->name,
                                                            .project = instance->project,
                                                            .location = instance->member_name,
+                                                           .type = instance->type,
                                                            .code = CODE_STOPPED,
                                                            .used_ns = instance->used_ns});
     Covey__V1__Instance *out = record_unpack(&record, arena);
