@@ -44,7 +44,7 @@ static bool is_loaded(const char *name)
 
 static int run_parser(const char *option, const char *name, const char *extra, struct error *err)
 {
-    const char *const argv[] = {"apparmor_parser", option, "--skip-cache", NULL};
+    const char *const argv[] = {"apparmor_parser", option, "--skip-cache", "--quiet", NULL};
     char *profile = machine_apparmor__profile(name, extra);
     const int status = tool__run(argv, profile, NULL, err);
     free(profile);

@@ -25,7 +25,8 @@ enum {
 
 static bool host_key(const char *key)
 {
-    static const char *const others[] = {"linux.kernel_modules", "raw.lxc", "raw.idmap", "security.privileged"};
+    static const char *const others[] = {"linux.kernel_modules", "raw.apparmor", "raw.lxc", "raw.idmap",
+                                         "security.privileged"};
     for (size_t i = 0; i < sizeof others / sizeof *others; i++) {
         if (strcmp(key, others[i]) == 0) {
             return true;
