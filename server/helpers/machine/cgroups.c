@@ -25,16 +25,21 @@ static char *directory_of(const struct proc_cgroup *group)
     return xasprintf("%s%s", access(ROOT "/cgroup.controllers", F_OK) == 0 ? ROOT : ROOT "/unified", group->path);
 }
 
-static bool join(const char *directory)
+static bool write_setting(const char *directory, const char *file, const char *value)
 {
-    char *path = xasprintf("%s/cgroup.procs", directory);
+    char *path = xasprintf("%s/%s", directory, file);
     const int fd = open(path, O_WRONLY | O_CLOEXEC);
-    const bool joined = fd >= 0 && write(fd, "0", 1) == 1;
+    const bool written = fd >= 0 && write(fd, value, strlen(value)) > 0;
     if (fd >= 0) {
         close(fd);
     }
     free(path);
-    return joined;
+    return written;
+}
+
+static bool join(const char *directory)
+{
+    return write_setting(directory, "cgroup.procs", "0");
 }
 
 /* Like those of containers, the cgroups are created beside the services of process 1. A new cpuset of cgroup v1 has no
@@ -50,6 +55,9 @@ void machine_cgroups_enter(const char *name)
             *last = '\0';
         }
         char *parent = directory_of(&group), *own = xasprintf("%s" PREFIX "%.200s-%s", parent, name, suffix);
+        if (*group.controllers == '\0') { /* fails if the controller belongs to cgroup v1 */
+            write_setting(parent, "cgroup.subtree_control", "+memory");
+        }
         if (strstr(group.controllers, "cpuset") != NULL) {
             join(parent);
         } else if (mkdir(own, 0755) == 0 && !join(own)) {
