@@ -5,11 +5,13 @@ import { useEffect, useState } from "preact/hooks";
 import { Empty, Notice, Page } from "./components/basics";
 import { DialogHost } from "./components/dialog";
 import { Action, Toasts } from "./components/feedback";
+import { Writable } from "./components/writable";
 import { apiUrl } from "./data/api";
 import { followEvents } from "./data/events";
 import { shortName } from "./data/format";
 import { followInstances } from "./data/instances";
 import { useResource } from "./data/resource";
+import { administers, operates, permissions, viewsServer } from "./data/roles";
 import { link, route } from "./data/route";
 import {
   identity,
@@ -22,7 +24,9 @@ import {
   selectedProject,
   server,
   startSession,
+  useProject,
   watchCluster,
+  watchPermissions,
 } from "./data/session";
 import { useStore } from "./data/store";
 import type { Identity, Named } from "./data/types";
@@ -37,6 +41,7 @@ import { LaunchScreen } from "./screens/launch";
 import { NetworksScreen } from "./screens/networks";
 import { ProfilesScreen } from "./screens/profiles";
 import { ProjectsScreen } from "./screens/projects";
+import { RolesScreen } from "./screens/roles";
 import { SettingsScreen } from "./screens/settings";
 import { StorageScreen } from "./screens/storage";
 import { WarningsBanner, WarningsScreen } from "./screens/warnings";
@@ -49,7 +54,10 @@ interface Section {
   icon?: string;
   /** The title of the section that the navigation highlights instead. */
   parent?: string;
-  administrators?: boolean;
+  /** Whether the user's roles allow the section; by default they do. */
+  allowed?: () => boolean;
+  /** Whether the user may change what it shows, given the selected project; by default, only administrators may. */
+  writable?: (project: string) => boolean;
   screen: (path: string[]) => JSX.Element;
 }
 
@@ -57,23 +65,35 @@ const SECTIONS: Section[] = [
   {
     title: "Instances",
     icon: "M12 3l8 4.5v9L12 21l-8-4.5v-9zM4 7.5l8 4.5 8-4.5M12 12v9",
+    writable: () => operates(selectedProject.value),
     screen: ([project, name, tab = "overview"]) =>
       project && name ? <InstanceScreen project={project} name={name} tab={tab} /> : <InstancesScreen />,
   },
-  { title: "Launch", parent: "Instances", screen: () => <LaunchScreen /> },
+  { title: "Launch", parent: "Instances", allowed: operates, writable: () => true, screen: () => <LaunchScreen /> },
   {
     title: "Cluster",
     icon: "M4 4h16v6H4zM4 14h16v6H4zM8 7h1M8 17h1",
     screen: ([tab = "members"]) => <ClusterScreen tab={tab} />,
   },
-  { title: "Warnings", icon: "M12 4l9 16H3zM12 10v5M12 17v1", administrators: true, screen: () => <WarningsScreen /> },
-  { title: "Activity", icon: "M3 12h4l3-7 4 14 3-7h4", screen: ([tab = "events"]) => <ActivityScreen tab={tab} /> },
-  { title: "Audit", icon: "M6 3h12v18H6zM9 8h6M9 12h6M9 16h4", administrators: true, screen: () => <AuditScreen /> },
-  { title: "Images", icon: "M12 4l9 5-9 5-9-5zM3 14l9 5 9-5", screen: () => <ImagesScreen /> },
-  { title: "Profiles", icon: "M6 3h9l4 4v14H6zM10 12h5M10 16h5", screen: () => <ProfilesScreen /> },
+  { title: "Warnings", icon: "M12 4l9 16H3zM12 10v5M12 17v1", allowed: viewsServer, screen: () => <WarningsScreen /> },
+  {
+    title: "Activity",
+    icon: "M3 12h4l3-7 4 14 3-7h4",
+    writable: () => true,
+    screen: ([tab = "events"]) => <ActivityScreen tab={tab} />,
+  },
+  {
+    title: "Audit",
+    icon: "M6 3h12v18H6zM9 8h6M9 12h6M9 16h4",
+    allowed: isAdministrator,
+    screen: () => <AuditScreen />,
+  },
+  { title: "Images", icon: "M12 4l9 5-9 5-9-5zM3 14l9 5 9-5", writable: operates, screen: () => <ImagesScreen /> },
+  { title: "Profiles", icon: "M6 3h9l4 4v14H6zM10 12h5M10 16h5", writable: operates, screen: () => <ProfilesScreen /> },
   {
     title: "Storage",
     icon: "M5 6c0-4 14-4 14 0s-14 4-14 0v12c0 4 14 4 14 0V6M5 12c0 4 14 4 14 0",
+    writable: operates,
     screen: (path) => <StorageScreen path={path} />,
   },
   {
@@ -83,7 +103,13 @@ const SECTIONS: Section[] = [
   },
   { title: "Projects", icon: "M3 6h7l2 2h9v11H3z", screen: () => <ProjectsScreen /> },
   { title: "Access", icon: "M5 11h14v9H5zM8 11V8a4 4 0 018 0v3", screen: () => <AccessScreen /> },
-  { title: "Settings", icon: "M4 7h16M4 17h16M9 4v6M15 14v6", administrators: true, screen: () => <SettingsScreen /> },
+  {
+    title: "Roles",
+    icon: "M6 8a3 3 0 106 0 3 3 0 10-6 0M3 20c0-8 12-8 12 0M15 5a3 3 0 010 6M17 14c3 1 4 3 4 6",
+    allowed: () => viewsServer() || administers(),
+    screen: ([tab = "groups"]) => <RolesScreen tab={tab} />,
+  },
+  { title: "Settings", icon: "M4 7h16M4 17h16M9 4v6M15 14v6", allowed: viewsServer, screen: () => <SettingsScreen /> },
 ];
 
 function ThemeChoice(): JSX.Element {
@@ -141,7 +167,8 @@ function Frame({ user }: { user: Identity }): JSX.Element {
     const stops = [followInstances(), followEvents(), watchCluster()];
     return () => stops.forEach((stop) => stop());
   }, []);
-  const sections = SECTIONS.filter((section) => !section.administrators || isAdministrator());
+  const project = useProject();
+  const sections = SECTIONS.filter((section) => section.allowed?.() ?? true);
   const current = sections.find(({ title }) => title.toLowerCase() === (first || "instances"));
   const serverName = server.value?.environment.server_name;
   return (
@@ -179,8 +206,10 @@ function Frame({ user }: { user: Identity }): JSX.Element {
       </aside>
       <main>
         <ClusterProblems />
-        {isAdministrator() && current?.title !== "Warnings" && <WarningsBanner />}
-        {current?.screen(path) ?? (
+        {viewsServer() && current?.title !== "Warnings" && <WarningsBanner />}
+        {current ? (
+          <Writable value={(current.writable ?? isAdministrator)(project)}>{current.screen(path)}</Writable>
+        ) : (
           <Page title="Not found">
             <Empty title="This page does not exist">Choose one from the menu.</Empty>
           </Page>
@@ -225,12 +254,33 @@ function LoginScreen(): JSX.Element {
   );
 }
 
+function NoRoleScreen({ user }: { user: Identity }): JSX.Element {
+  return (
+    <main class="login card">
+      <h1>No access yet</h1>
+      <p>
+        You are logged in as {user.name}, but you are in no group that has a role. Ask an administrator for one. This
+        page continues when you have it.
+      </p>
+      <div class="actions">{user.login && <Action run={logOut}>Log out</Action>}</div>
+      <Toasts />
+    </main>
+  );
+}
+
+function Session({ user }: { user: Identity }): JSX.Element {
+  const granted = useStore(permissions);
+  useEffect(watchPermissions, []);
+  // With other roles, all lists and the event stream start again.
+  return granted.length > 0 ? <Frame key={JSON.stringify(granted)} user={user} /> : <NoRoleScreen user={user} />;
+}
+
 function App(): JSX.Element | null {
   const user = useStore(identity);
   if (!user) {
     return null;
   }
-  return user.trusted ? <Frame user={user} /> : <LoginScreen />;
+  return user.trusted ? <Session user={user} /> : <LoginScreen />;
 }
 
 document.documentElement.dataset.theme = localStorage.getItem("theme") ?? "";

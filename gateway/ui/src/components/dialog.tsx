@@ -6,6 +6,7 @@ import { change, messageOf } from "../data/api";
 import { Store, useStore } from "../data/store";
 import { Notice } from "./basics";
 import { notify, wroteSomething } from "./feedback";
+import { useWritable } from "./writable";
 
 const current = new Store<JSX.Element | undefined>(undefined);
 let opened = 0;
@@ -150,8 +151,11 @@ function QuestionDialog<K extends string>({ text, fields, command, submit, ...re
 /** A button that opens a dialog with a few fields. */
 export function AskButton<K extends string>(
   props: Question<K> & { label: string; primary?: boolean; disabled?: boolean; tooltip?: string },
-): JSX.Element {
+): JSX.Element | null {
   const { label, primary, disabled, tooltip, ...question } = props;
+  if (!useWritable()) {
+    return null;
+  }
   return (
     <button
       type="button"

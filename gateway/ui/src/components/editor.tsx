@@ -10,6 +10,7 @@ import { Notice } from "./basics";
 import { Dialog, Field, openDialog } from "./dialog";
 import { Action, notify } from "./feedback";
 import { DevicesForm, type Inherited, KeyForm } from "./key_form";
+import { Writable, useWritable } from "./writable";
 
 interface Document {
   description?: string;
@@ -65,6 +66,7 @@ function useEditor({
   inherited,
 }: Editable): [JSX.Element, () => Promise<void>, () => Promise<void>] {
   const tables = useKeyTables();
+  const writable = useWritable();
   const [state, setState] = useState<{
     loaded: Document;
     document: Document;
@@ -105,7 +107,11 @@ function useEditor({
       throw stale ? new Error("Not saved: another change was made meanwhile. Reload, and edit again.") : error;
     });
   };
-  const form = (
+  const form = !writable ? (
+    <div class="yaml">
+      <textarea aria-label="YAML" readOnly wrap="off" rows={state.text.split("\n").length} value={state.text} />
+    </div>
+  ) : (
     <div class="editor">
       <div>
         {fields.includes("description") && (
@@ -172,13 +178,20 @@ export function InlineEditor(props: Editable & { title: string; children?: Compo
 
 function EditorDialog(props: Editable & { what: string }): JSX.Element {
   const [form, save] = useEditor(props);
+  const writable = useWritable();
   return (
-    <Dialog title={`Edit ${props.what}`} wide submit={save}>
+    <Dialog title={`${writable ? "Edit" : "View"} ${props.what}`} wide submit={writable ? save : undefined}>
       {form}
     </Dialog>
   );
 }
 
 export function EditButton(props: Editable & { what: string }): JSX.Element {
-  return <button onClick={() => openDialog(<EditorDialog {...props} />)}>Edit</button>;
+  const writable = useWritable();
+  const dialog = (
+    <Writable value={writable}>
+      <EditorDialog {...props} />
+    </Writable>
+  );
+  return <button onClick={() => openDialog(dialog)}>{writable ? "Edit" : "View"}</button>;
 }

@@ -5,6 +5,7 @@ import { useState } from "preact/hooks";
 import { messageOf } from "../data/api";
 import { localWrites } from "../data/resource";
 import { Store, useStore } from "../data/store";
+import { useWritable } from "./writable";
 
 const SUCCESS_SHOWN_MS = 4000;
 
@@ -55,8 +56,11 @@ interface ActionProps {
 }
 
 /** A button that is busy while `run` runs, and reports its error. */
-export function Action({ run, disabled, primary, children }: ActionProps): JSX.Element {
+export function Action({ run, disabled, primary, children }: ActionProps): JSX.Element | null {
   const [busy, setBusy] = useState(false);
+  if (!useWritable()) {
+    return null;
+  }
   const start = async (): Promise<void> => {
     setBusy(true);
     await run().catch((error: unknown) => notify(messageOf(error), "bad"));

@@ -7,6 +7,7 @@ import { useResource } from "../data/resource";
 import type { SavedState } from "../data/types";
 import { Card, type Column, ResourceTable } from "./basics";
 import { AskButton, DeleteButton } from "./dialog";
+import { useWritable } from "./writable";
 
 /** Returns the URL of the owner, followed by an encoded suffix. */
 export type OwnerUrl = (suffix: string, query?: Record<string, string>) => string;
@@ -26,6 +27,7 @@ const NAME_FIELD = { name: { label: "Name", hint: "Leave empty for an automatic 
 export function SavedStates({ url }: { url: OwnerUrl }): JSX.Element {
   const snapshots = useResource<SavedState[]>(url("/snapshots", { recursion: "1" }), /-snapshot-/);
   const backups = useResource<SavedState[]>(url("/backups", { recursion: "1" }), /-backup-/);
+  const writable = useWritable();
   return (
     <>
       <Card
@@ -75,9 +77,11 @@ export function SavedStates({ url }: { url: OwnerUrl }): JSX.Element {
           empty={["No backups", "A backup is an archive that you can download and import elsewhere."]}
           actions={(backup) => (
             <>
-              <a class="button" download href={url(segments`/backups/${nameOf(backup)}/export`)}>
-                Download
-              </a>
+              {writable && (
+                <a class="button" download href={url(segments`/backups/${nameOf(backup)}/export`)}>
+                  Download
+                </a>
+              )}
               <DeleteButton what={`backup ${nameOf(backup)}`} url={url(segments`/backups/${nameOf(backup)}`)} />
             </>
           )}

@@ -1,7 +1,7 @@
 /** A placement decision, with the verdict on each member. */
 import type { JSX } from "preact";
 
-import { isAdministrator } from "../data/session";
+import { viewsServer } from "../data/roles";
 import type { Placement } from "../data/types";
 import { Status, Table } from "./basics";
 
@@ -20,7 +20,7 @@ export function Verdicts({ placement }: { placement: Placement }): JSX.Element {
         ["Member", (row) => row.member],
         ["Verdict", (row) => <Status text={verdict(row)} />],
         ["Reason", (row) => row.why],
-        isAdministrator() && ["Instances", (row) => row.instances],
+        viewsServer() && ["Instances", (row) => row.instances],
       ]}
     />
   );

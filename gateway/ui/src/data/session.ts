@@ -1,9 +1,11 @@
 /** Who is logged in, which project is selected, and the state of the cluster as this member reports it. */
 import { ApiError, apiUrl, get, messageOf, post } from "./api";
+import { operates, permissions, readPermissions, viewsServer } from "./roles";
 import { Store, repeat, useStore } from "./store";
 import type { Identity, Member, Server } from "./types";
 
 const MEMBER_POLL_MS = 3000;
+const PERMISSION_POLL_MS = 5000;
 /** A request for the member list waits for a leader, so a slow response already indicates a problem. */
 const LEADER_PATIENCE_MS = 5000;
 
@@ -37,19 +39,41 @@ export function isOffline(name: string): boolean {
 /** The project for screens that show one project at a time. */
 export function useProject(): string {
   const allowed = identity.value?.projects ?? [];
-  const fallback = allowed.length === 0 || allowed.includes("default") ? "default" : allowed[0];
-  return useStore(selectedProject) || (fallback ?? "default");
+  const visible = viewsServer() || allowed.includes("default") ? ["default", ...allowed] : allowed;
+  return useStore(selectedProject) || (visible.find((name) => operates(name)) ?? visible[0] ?? "default");
 }
+
+const NOBODY: Identity = { trusted: false, name: "", restricted: true, projects: [], login: false };
 
 async function loadIdentity(): Promise<void> {
   const found = await get<Identity>(apiUrl("/auth/identity"));
-  if (found.trusted) {
-    server.set(await get<Server>(apiUrl("")));
+  try {
+    if (found.trusted) {
+      const [about, granted] = await Promise.all([get<Server>(apiUrl("")), readPermissions()]);
+      server.set(about);
+      permissions.set(granted);
+    }
+  } catch (error) {
+    if (!isRefusal(error)) {
+      throw error;
+    }
+    loginError.set(messageOf(error)); // the identity is blocked
+    identity.set({ ...NOBODY, oidc: found.oidc });
+    return;
   }
-  if (found.restricted && !found.projects.includes(selectedProject.value)) {
+  if (!viewsServer() && !found.projects.includes(selectedProject.value)) {
     selectedProject.set("");
   }
   identity.set(found);
+}
+
+function isRefusal(error: unknown): boolean {
+  return error instanceof ApiError && error.status === 403;
+}
+
+async function reloadAfterRefusal(): Promise<void> {
+  loginError.set("Your login has ended.");
+  await loadIdentity().catch(() => undefined); // the next poll reports a connection problem
 }
 
 /** Redeems the secret of a login link, if there is one, and finds out who the user is. */
@@ -61,7 +85,7 @@ export async function startSession(): Promise<void> {
   }
   await loadIdentity().catch((error: unknown) => {
     loginError.set(messageOf(error));
-    identity.set({ trusted: false, name: "", restricted: true, projects: [], login: false });
+    identity.set(NOBODY);
   });
 }
 
@@ -85,9 +109,8 @@ async function pollMembers(): Promise<void> {
     }
   } catch (error) {
     const status = error instanceof ApiError ? error.status : 0;
-    if (status === 403) {
-      loginError.set("Your login has ended.");
-      await loadIdentity().catch(() => undefined); // the next poll reports a connection problem
+    if (isRefusal(error)) {
+      await reloadAfterRefusal();
     } else {
       const name = server.value?.environment.server_name ?? location.host;
       outage.set(status === 0 ? `${name}, which serves this page, does not respond. Reconnecting…` : noLeader);
@@ -100,4 +123,21 @@ async function pollMembers(): Promise<void> {
 /** Members going offline cause no event, so the member list is polled. Returns the stop function. */
 export function watchCluster(): () => void {
   return repeat(pollMembers, MEMBER_POLL_MS);
+}
+
+async function pollPermissions(): Promise<void> {
+  try {
+    if (JSON.stringify(await readPermissions()) !== JSON.stringify(permissions.value)) {
+      await loadIdentity();
+    }
+  } catch (error) {
+    if (isRefusal(error)) {
+      await reloadAfterRefusal();
+    } // the member list's poll reports other failures
+  }
+}
+
+/** Users receive no events about their groups, so their roles are polled. Returns the stop function. */
+export function watchPermissions(): () => void {
+  return repeat(pollPermissions, PERMISSION_POLL_MS);
 }

@@ -28,6 +28,7 @@ export interface Instance {
   name: string;
   project: string;
   description: string;
+  type: string;
   status: string;
   location: string;
   architecture: string;
@@ -77,6 +78,7 @@ export interface Operation {
   resources: Record<string, string[] | null> | null;
   metadata: Record<string, unknown> | null;
   may_cancel: boolean;
+  requestor?: { username: string };
   err: string;
   location: string;
 }

@@ -5,10 +5,11 @@ import { Card, Page, ResourceTable, Status, Tags } from "../components/basics";
 import { NAME_FIELD } from "../components/collection";
 import { AskButton, DeleteButton, showToken } from "../components/dialog";
 import { EditButton } from "../components/editor";
+import { Writable } from "../components/writable";
 import { apiUrl, post, segments } from "../data/api";
 import { encodeToken, formatTime, shortName } from "../data/format";
 import { useResource } from "../data/resource";
-import { isAdministrator } from "../data/session";
+import { viewsServer } from "../data/roles";
 import type { Operation } from "../data/types";
 
 interface Certificate {
@@ -106,7 +107,7 @@ export function AccessScreen(): JSX.Element {
   const logins = useResource<Login[]>(apiUrl("/auth/logins", { recursion: 1 }), /^(login|certificate)-/);
   return (
     <Page title="Access">
-      {isAdministrator() && <Certificates />}
+      {viewsServer() && <Certificates />}
       <Card title="Browser logins">
         <ResourceTable
           from={logins}
@@ -125,7 +126,9 @@ export function AccessScreen(): JSX.Element {
             ["Expires", (login) => formatTime(login.expires_at)],
           ]}
           actions={({ id }) => (
-            <DeleteButton label="Revoke" what="this login" url={apiUrl(segments`/auth/logins/${id}`)} />
+            <Writable value={true}>
+              <DeleteButton label="Revoke" what="this login" url={apiUrl(segments`/auth/logins/${id}`)} />
+            </Writable>
           )}
         />
       </Card>

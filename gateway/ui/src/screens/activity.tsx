@@ -14,6 +14,7 @@ import {
   timeline,
 } from "../data/events";
 import { formatSource, formatTime, plural, shortName } from "../data/format";
+import { operates } from "../data/roles";
 import { link } from "../data/route";
 import { useStore } from "../data/store";
 import type { Operation } from "../data/types";
@@ -88,11 +89,13 @@ function Operations(): JSX.Element {
           ],
           ["Object", objectOf],
           ["Member", (operation) => operation.location],
+          ["Requestor", (operation) => shortName(operation.requestor?.username ?? "")],
           ["Status", (one) => (isRunning(one) ? <Progress operation={one} /> : <Status text={one.status} />)],
         ]}
         actions={(operation) =>
           isRunning(operation) &&
-          operation.may_cancel && (
+          operation.may_cancel &&
+          operates(operation.project) && (
             <Action run={() => change("DELETE", apiUrl(segments`/operations/${operation.id}`))}>Cancel</Action>
           )
         }

@@ -6,6 +6,7 @@ import { Empty, Loaded, Page, Status } from "../components/basics";
 import { Graph } from "../components/charts";
 import { formatBytes, formatPercent, plural, MACHINE, typeName } from "../data/format";
 import { instanceKey, instances } from "../data/instances";
+import { operates } from "../data/roles";
 import { link } from "../data/route";
 import { isClustered, isOffline, members, selectedProject } from "../data/session";
 import { useStore } from "../data/store";
@@ -162,17 +163,17 @@ export function InstancesScreen(): JSX.Element {
   const empty = search ? (
     <Empty title="No instance matches">Search by name, type, status, project, member or description.</Empty>
   ) : (
-    <Empty title="No instances yet">
-      <a href={link("launch")}>Launch the first one.</a>
-    </Empty>
+    <Empty title="No instances yet">{operates(project) && <a href={link("launch")}>Launch the first one.</a>}</Empty>
   );
   return (
     <Page
       title="Instances"
       actions={
-        <a class="button primary" href={link("launch")}>
-          Launch
-        </a>
+        operates(project) && (
+          <a class="button primary" href={link("launch")}>
+            Launch
+          </a>
+        )
       }
     >
       <div class="toolbar">

@@ -16,8 +16,9 @@ import { EditButton } from "../components/editor";
 import { apiUrl, change, getTagged, segments } from "../data/api";
 import { memberKeyTest, useKeyTables } from "../data/keys";
 import { useResource } from "../data/resource";
+import { viewsServer } from "../data/roles";
 import { link } from "../data/route";
-import { isAdministrator, isClustered, members, useProject } from "../data/session";
+import { isClustered, members, useProject } from "../data/session";
 import type { Config, Named, Network } from "../data/types";
 
 const LEASE_POLL_MS = 10_000;
@@ -139,7 +140,7 @@ function Networks(): JSX.Element {
   const managed = { ...all, value: all.value?.filter((network) => network.managed) };
   const urlOf = (name: string): string => apiUrl(segments`/networks/${name}`, { project });
   return (
-    <Page title="Networks" actions={isAdministrator() && <CreateNetwork />}>
+    <Page title="Networks" actions={<CreateNetwork />}>
       <Card title="Managed networks">
         <ResourceTable
           from={managed}
@@ -153,7 +154,7 @@ function Networks(): JSX.Element {
             USED_BY,
           ]}
           actions={({ name, type }) =>
-            isAdministrator() && (
+            viewsServer() && (
               <>
                 <EditButton
                   what={`network ${name}`}
@@ -167,7 +168,7 @@ function Networks(): JSX.Element {
           }
         />
       </Card>
-      {isAdministrator() && <Acls />}
+      {viewsServer() && <Acls />}
     </Page>
   );
 }
@@ -251,7 +252,7 @@ function NetworkDetails({ name }: { name: string }): JSX.Element {
           ]}
         />
       </Card>
-      {routed && isAdministrator() && <Forwards network={name} project={project} />}
+      {routed && viewsServer() && <Forwards network={name} project={project} />}
     </Page>
   );
 }

@@ -9,7 +9,8 @@ import { EditButton } from "../components/editor";
 import { apiUrl, segments } from "../data/api";
 import { formatBytes } from "../data/format";
 import { useResource } from "../data/resource";
-import { isAdministrator, selectedProject } from "../data/session";
+import { viewsServer } from "../data/roles";
+import { selectedProject } from "../data/session";
 import type { Named } from "../data/types";
 
 function Limits({ project }: { project: string }): JSX.Element {
@@ -37,7 +38,7 @@ export function ProjectsScreen(): JSX.Element {
   const urlOf = (name: string): string => apiUrl(segments`/projects/${name}`);
   const hasLimits = ({ config }: Named): boolean => Object.keys(config).some((key) => key.startsWith("limits."));
   return (
-    <Page title="Projects" actions={isAdministrator() && <CreateButton kind="project" url={apiUrl("/projects")} />}>
+    <Page title="Projects" actions={<CreateButton kind="project" url={apiUrl("/projects")} />}>
       <Card title="Projects">
         <ResourceTable
           from={projects}
@@ -49,7 +50,7 @@ export function ProjectsScreen(): JSX.Element {
             USED_BY,
           ]}
           actions={({ name }) =>
-            isAdministrator() && (
+            viewsServer() && (
               <>
                 <EditButton
                   what={`project ${name}`}

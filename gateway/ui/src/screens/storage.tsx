@@ -14,10 +14,12 @@ import {
 import { AskButton, DeleteButton } from "../components/dialog";
 import { EditButton } from "../components/editor";
 import { type OwnerUrl, SavedStates } from "../components/saved_states";
+import { Writable } from "../components/writable";
 import { apiUrl, change, segments } from "../data/api";
 import { formatBytes } from "../data/format";
 import { memberKeyTest, useKeyTables } from "../data/keys";
 import { useResource } from "../data/resource";
+import { operates, viewsServer } from "../data/roles";
 import { link } from "../data/route";
 import { isAdministrator, isClustered, isDown, members, server, useProject } from "../data/session";
 import { useStore } from "../data/store";
@@ -73,7 +75,7 @@ function Pools(): JSX.Element {
             nameColumn((pool) => link("storage", pool.name)),
             ["Driver", (pool) => pool.driver],
             ["Status", (pool) => <Status text={pool.status} />],
-            isAdministrator() && [
+            viewsServer() && [
               "Disk space",
               ({ name, status }) =>
                 status === "Created" &&
@@ -82,8 +84,8 @@ function Pools(): JSX.Element {
             USED_BY,
           ]}
           actions={({ name, driver }) =>
-            isAdministrator() && (
-              <>
+            viewsServer() && (
+              <Writable value={isAdministrator()}>
                 <EditButton
                   what={`pool ${name}`}
                   url={urlOf(name)}
@@ -91,7 +93,7 @@ function Pools(): JSX.Element {
                   fields={["description", "config"]}
                 />
                 <DeleteButton what={`pool ${name}`} url={urlOf(name)} />
-              </>
+              </Writable>
             )
           }
         />
@@ -169,7 +171,9 @@ export function StorageScreen({ path }: { path: string[] }): JSX.Element {
   if (pool && volume) {
     return (
       <Page title={volume} parent={[pool, link("storage", pool)]}>
-        <SavedStates url={volumeUrl(pool, project, volume, location)} />
+        <Writable value={operates(project)}>
+          <SavedStates url={volumeUrl(pool, project, volume, location)} />
+        </Writable>
       </Page>
     );
   }

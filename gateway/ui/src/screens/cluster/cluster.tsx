@@ -9,6 +9,7 @@ import { EditButton } from "../../components/editor";
 import { apiUrl, forEachLimited, get, post, segments } from "../../data/api";
 import { command, encodeToken, formatBytes } from "../../data/format";
 import { instances } from "../../data/instances";
+import { viewsServer } from "../../data/roles";
 import { isAdministrator, isClustered, isOffline, members } from "../../data/session";
 import { repeat, useStore } from "../../data/store";
 import type { Member, MemberState, Operation } from "../../data/types";
@@ -121,7 +122,7 @@ function Members(): JSX.Element {
 }
 
 export function ClusterScreen({ tab }: { tab: string }): JSX.Element {
-  const planning = isClustered() && isAdministrator();
+  const planning = isClustered() && viewsServer();
   if (planning && (tab === "what-if" || tab === "rebalance")) {
     return (
       <Page title="Cluster">

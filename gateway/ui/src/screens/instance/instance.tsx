@@ -8,10 +8,12 @@ import { InlineEditor } from "../../components/editor";
 import type { Inherited } from "../../components/key_form";
 import { SavedStates } from "../../components/saved_states";
 import { Verdicts } from "../../components/verdicts";
+import { Writable } from "../../components/writable";
 import { apiUrl, change } from "../../data/api";
 import { command, formatBytes, formatPercent, formatTime, typeName } from "../../data/format";
 import { instanceKey, instanceUrl, instances, isActive } from "../../data/instances";
 import { useResource } from "../../data/resource";
+import { operates } from "../../data/roles";
 import { link, navigate } from "../../data/route";
 import { isClustered, isOffline, members } from "../../data/session";
 import { useStore } from "../../data/store";
@@ -23,7 +25,8 @@ import { MachineScreen } from "./screen";
 import { Console, Shell } from "./terminal";
 
 const TABS = ["Overview", "Terminal", "Console", "Screen", "Files", "Snapshots", "Configuration"];
-const NEEDS_MEMBER = ["terminal", "console", "screen", "files"];
+/** These tabs enter the instance, which needs its member and the role operator. */
+const ENTER = ["terminal", "console", "screen", "files"];
 const MIB = 1 << 20;
 
 function UsageCard(props: {
@@ -124,7 +127,10 @@ function MoveButton({ instance }: { instance: Instance }): JSX.Element {
 }
 
 function TabContent({ instance, tab }: { instance: Instance; tab: string }): JSX.Element | null {
-  if (NEEDS_MEMBER.includes(tab) && isOffline(instance.location)) {
+  if (ENTER.includes(tab) && !operates(instance.project)) {
+    return <Notice>This needs the role operator in project {instance.project}.</Notice>;
+  }
+  if (ENTER.includes(tab) && isOffline(instance.location)) {
     return null;
   }
   switch (tab) {
@@ -162,25 +168,30 @@ export function InstanceScreen({ project, name, tab }: { project: string; name: 
     );
   }
   const offline = isOffline(instance.location);
+  const writable = operates(project);
+  const tabs = TABS.filter(
+    (one) =>
+      (one !== "Screen" || instance.type === "virtual-machine") && (writable || !ENTER.includes(one.toLowerCase())),
+  );
   return (
-    <Page
-      title={name}
-      parent={parent}
-      badge={<Status text={offline ? "Offline" : instance.status} />}
-      actions={
-        <>
-          {isClustered() && <MoveButton instance={instance} />}
-          <PowerActions targets={[instance]} deleted={() => navigate("instances")} />
-        </>
-      }
-    >
-      {offline && <Notice>Its member {instance.location} is offline, so the state of this instance is unknown.</Notice>}
-      <Tabs
-        base={["instances", project, name]}
-        names={TABS.filter((one) => one !== "Screen" || instance.type === "virtual-machine")}
-        current={tab}
-      />
-      <TabContent key={instanceKey(instance)} instance={instance} tab={tab} />
-    </Page>
+    <Writable value={writable}>
+      <Page
+        title={name}
+        parent={parent}
+        badge={<Status text={offline ? "Offline" : instance.status} />}
+        actions={
+          <>
+            {isClustered() && <MoveButton instance={instance} />}
+            <PowerActions targets={[instance]} deleted={() => navigate("instances")} />
+          </>
+        }
+      >
+        {offline && (
+          <Notice>Its member {instance.location} is offline, so the state of this instance is unknown.</Notice>
+        )}
+        <Tabs base={["instances", project, name]} names={tabs} current={tab} />
+        <TabContent key={instanceKey(instance)} instance={instance} tab={tab} />
+      </Page>
+    </Writable>
   );
 }

@@ -1,0 +1,310 @@
+/** Groups and their roles, identities, and the groups of the identity provider. */
+import type { JSX } from "preact";
+import { useState } from "preact/hooks";
+
+import { Card, Notice, Page, ResourceTable, Status, Tabs, Tags } from "../components/basics";
+import { CreateButton, NAME_FIELD } from "../components/collection";
+import { AskButton, DeleteButton } from "../components/dialog";
+import { notify } from "../components/feedback";
+import { Writable } from "../components/writable";
+import { apiUrl, change, get, getTagged, segments } from "../data/api";
+import { command, plural, shortName } from "../data/format";
+import { type Resource, useResource } from "../data/resource";
+import { type Permission, administers, permission, projectOf, viewsServer } from "../data/roles";
+import { isAdministrator } from "../data/session";
+import type { Named } from "../data/types";
+
+const ROWS_PER_PAGE = 100;
+const CHANGES = /^(auth-group|identity|certificate|project)-/;
+
+interface Group {
+  name: string;
+  description: string;
+  permissions: Permission[];
+  identities: Record<string, string[]>;
+  identity_provider_groups: string[];
+}
+
+/** An identity or a provider group. */
+interface GroupMember {
+  name: string;
+  groups: string[];
+}
+
+interface Identity extends GroupMember {
+  authentication_method: string;
+  type: string;
+  id: string;
+  blocked: boolean;
+}
+
+function useList<T>(path: string): Resource<T[]> {
+  return useResource<T[]>(apiUrl(path, { recursion: 1 }), CHANGES);
+}
+
+/** A card with the first rows that match a search, because these lists can have thousands. */
+function SearchCard<T>(props: {
+  title: string;
+  from: Resource<T[]>;
+  text: (row: T) => string[];
+  create?: JSX.Element | false;
+  children: (shown: Resource<T[]>) => JSX.Element;
+}): JSX.Element {
+  const { title, from, text, create, children } = props;
+  const [search, setSearch] = useState("");
+  const [limit, setLimit] = useState(ROWS_PER_PAGE);
+  const matching = from.value?.filter((row) => text(row).join(" ").toLowerCase().includes(search.toLowerCase()));
+  const hidden = (matching?.length ?? 0) - limit;
+  return (
+    <Card
+      title={title}
+      actions={
+        <>
+          <input
+            type="search"
+            aria-label={`Search ${title.toLowerCase()}`}
+            placeholder="Search"
+            value={search}
+            onInput={(event) => setSearch(event.currentTarget.value)}
+          />
+          {create}
+        </>
+      }
+    >
+      {children({ ...from, value: matching?.slice(0, limit) })}
+      {hidden > 0 && <button onClick={() => setLimit(limit + ROWS_PER_PAGE)}>Show more ({hidden} left)</button>}
+    </Card>
+  );
+}
+
+function describe(one: Permission): string {
+  return `${one.entitlement} of ${projectOf(one) ? `project ${projectOf(one)}` : "the server"}`;
+}
+
+async function grant(url: string, project: string, role: string): Promise<void> {
+  await change("PATCH", url, { permissions: [permission(project, role)] });
+  if (project && role !== "viewer") {
+    const { config } = await get<Named>(apiUrl(segments`/projects/${project}`));
+    if (!/^(true|1|yes|on)$/i.test(config.restricted ?? "")) {
+      notify(`Project ${project} is not restricted, so its operators can become root on the hosts.`, "bad");
+    }
+  }
+}
+
+async function withdraw(url: string, described: string): Promise<unknown> {
+  const { value, etag } = await getTagged<Group>(url);
+  const permissions = value.permissions.filter((one) => describe(one) !== described);
+  return change("PUT", url, { description: value.description, permissions }, etag);
+}
+
+function GroupActions({ group, projects }: { group: Group; projects: string[] }): JSX.Element {
+  const url = apiUrl(segments`/auth/groups/${group.name}`);
+  const own = group.permissions.filter((one) => (projectOf(one) ? administers(projectOf(one)) : isAdministrator()));
+  return (
+    <>
+      <AskButton
+        label="Grant"
+        title={`Grant a role to ${group.name}`}
+        fields={{
+          project: {
+            label: "Where",
+            choices: [
+              ...projects.map((name): [string, string] => [name, `Project ${name}`]),
+              ...(isAdministrator() ? [["", "The whole server"] satisfies [string, string]] : []),
+            ],
+          },
+          role: { label: "Role", choices: ["viewer", "operator", "admin"], hint: "The server has no operators." },
+        }}
+        command={({ project, role }) =>
+          project
+            ? command`auth group permission add ${group.name} project ${project} ${role}`
+            : command`auth group permission add ${group.name} server ${role}`
+        }
+        submit={({ project, role }) => grant(url, project, role)}
+      />
+      <AskButton
+        label="Withdraw"
+        title={`Withdraw a role from ${group.name}`}
+        text="Terminals and transfers that depend on the role end."
+        danger
+        disabled={own.length === 0}
+        fields={{ role: { label: "Role", choices: own.map(describe) } }}
+        submit={({ role }) => withdraw(url, role)}
+      />
+      {isAdministrator() && <DeleteButton what={`group ${group.name}`} url={url} />}
+    </>
+  );
+}
+
+function Groups(): JSX.Element {
+  const projects = (useList<Named>("/projects").value ?? []).map(({ name }) => name).filter(administers);
+  return (
+    <SearchCard
+      title="Groups"
+      from={useList<Group>("/auth/groups")}
+      text={(group) => [group.name, group.description, ...group.permissions.map(describe)]}
+      create={isAdministrator() && <CreateButton kind="group" url={apiUrl("/auth/groups")} />}
+    >
+      {(shown) => (
+        <ResourceTable
+          from={shown}
+          empty={["No groups", "Roles are granted to groups, which users and restricted certificates join."]}
+          columns={[
+            [
+              "Name",
+              (group) => (
+                <>
+                  <strong>{group.name}</strong>
+                  <small>{group.description}</small>
+                </>
+              ),
+            ],
+            ["Roles", (group) => <Tags names={group.permissions.map(describe)} />],
+            viewsServer() && ["Members", (group) => plural(Object.values(group.identities).flat().length, "member")],
+            viewsServer() && ["Provider groups", (group) => <Tags names={group.identity_provider_groups} />],
+          ]}
+          actions={(group) => <GroupActions group={group} projects={projects} />}
+        />
+      )}
+    </SearchCard>
+  );
+}
+
+function MembershipActions({ member, url, all }: { member: GroupMember; url: string; all?: Group[] }): JSX.Element {
+  const others = (all ?? []).map(({ name }) => name).filter((name) => !member.groups.includes(name));
+  const leave = async ({ group }: { group: string }): Promise<unknown> => {
+    const { value, etag } = await getTagged<GroupMember>(url);
+    return change("PUT", url, { groups: value.groups.filter((name) => name !== group) }, etag);
+  };
+  return (
+    <>
+      <AskButton
+        label="Add to group"
+        title={`Add ${member.name} to a group`}
+        disabled={others.length === 0}
+        fields={{ group: { label: "Group", choices: others } }}
+        submit={({ group }) => change("PATCH", url, { groups: [group] })}
+      />
+      <AskButton
+        label="Remove from group"
+        title={`Remove ${member.name} from a group`}
+        disabled={member.groups.length === 0}
+        fields={{ group: { label: "Group", choices: member.groups } }}
+        submit={leave}
+      />
+    </>
+  );
+}
+
+function IdentityActions({ identity, groups }: { identity: Identity; groups?: Group[] }): JSX.Element {
+  const { authentication_method: method, id, name, blocked, type } = identity;
+  const url = apiUrl(segments`/auth/identities/${method}/${id}`);
+  const [label, action] = blocked ? ["Unblock", "unblock"] : ["Block", "block"];
+  return (
+    <>
+      {!type.includes("unrestricted") && <MembershipActions member={identity} url={url} all={groups} />}
+      <AskButton
+        label={label}
+        title={`${label} ${name}?`}
+        text={blocked ? undefined : "All its requests are refused at once, and its terminals and transfers end."}
+        danger={!blocked}
+        command={() => command`auth identity ${action} ${`${method}/${id}`}`}
+        submit={() => change("PUT", `${url}/state`, { action })}
+      />
+      {method === "oidc" && !blocked && <DeleteButton what={`the record of ${name}`} url={url} />}
+    </>
+  );
+}
+
+function Identities(): JSX.Element {
+  const groups = useList<Group>("/auth/groups").value;
+  return (
+    <SearchCard
+      title="Identities"
+      from={useList<Identity>("/auth/identities")}
+      text={(one) => [one.name, one.id, ...one.groups]}
+    >
+      {(shown) => (
+        <ResourceTable
+          from={shown}
+          empty={["No identities", "Trusted certificates appear here, and OIDC users after their first login."]}
+          columns={[
+            [
+              "Name",
+              (one) => (
+                <>
+                  <strong>{one.name}</strong>
+                  <small>{shortName(one.id)}</small>
+                </>
+              ),
+            ],
+            ["Type", (one) => one.type],
+            ["Groups", (one) => <Tags names={one.groups} />],
+            ["Status", (one) => <Status text={one.blocked ? "Blocked" : "Active"} />],
+          ]}
+          actions={(one) => <IdentityActions identity={one} groups={groups} />}
+        />
+      )}
+    </SearchCard>
+  );
+}
+
+function ProviderGroups(): JSX.Element {
+  const path = "/auth/identity-provider-groups";
+  const groups = useList<Group>("/auth/groups").value;
+  const urlOf = (name: string): string => apiUrl(path + segments`/${name}`);
+  return (
+    <SearchCard
+      title="Provider groups"
+      from={useList<GroupMember>(path)}
+      text={(one) => [one.name, ...one.groups]}
+      create={
+        <AskButton
+          label="Create provider group"
+          title="Create a provider group"
+          button="Create"
+          primary
+          fields={{ name: { ...NAME_FIELD, hint: "As it appears in the token's claim that oidc.groups.claim names." } }}
+          submit={(body) => change("POST", apiUrl(path), body)}
+        />
+      }
+    >
+      {(shown) => (
+        <ResourceTable
+          from={shown}
+          empty={["No provider groups", "They put all users of a group at the identity provider into groups here."]}
+          columns={[
+            ["Name", (one) => <strong>{one.name}</strong>],
+            ["Groups", (one) => <Tags names={one.groups} />],
+          ]}
+          actions={(one) => (
+            <>
+              <MembershipActions member={one} url={urlOf(one.name)} all={groups} />
+              <DeleteButton what={`provider group ${one.name}`} url={urlOf(one.name)} />
+            </>
+          )}
+        />
+      )}
+    </SearchCard>
+  );
+}
+
+export function RolesScreen({ tab }: { tab: string }): JSX.Element {
+  const shown = viewsServer() ? tab : "groups";
+  return (
+    <Page title="Roles">
+      {viewsServer() ? (
+        <Tabs base={["roles"]} names={["Groups", "Identities", "Provider groups"]} current={tab} />
+      ) : (
+        <Notice tone="good">You see and grant only the roles in the projects that you administer.</Notice>
+      )}
+      {shown === "identities" && <Identities />}
+      {shown === "provider-groups" && <ProviderGroups />}
+      {shown === "groups" && (
+        <Writable value={administers()}>
+          <Groups />
+        </Writable>
+      )}
+    </Page>
+  );
+}
