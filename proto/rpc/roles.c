@@ -194,9 +194,16 @@ int roles__check_project(const struct method *method, const struct caller *calle
     return rpc_require_role(caller, project, role > RPC_ROLE_VIEWER ? role : RPC_ROLE_VIEWER, err);
 }
 
+/* A browser sends its cookie with every request, and must still be able to log out or to log in as another user. */
+static bool is_login_step(const struct method *method)
+{
+    return method->access == RPC_ACCESS_ANYONE &&
+           (str_eq(method->service, "covey.v1.Logins") || str_eq(method->service, "covey.v1.Oidc"));
+}
+
 static int check_role(const struct method *method, const struct caller *caller, struct error *err)
 {
-    if (caller->permissions != NULL && caller->permissions->blocked) {
+    if (caller->permissions != NULL && caller->permissions->blocked && !is_login_step(method)) {
         return error_set(err, STATUS_PERMISSION_DENIED, "not authorized; an administrator has blocked %.200s",
                          caller_name(caller));
     }
