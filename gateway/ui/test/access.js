@@ -2,6 +2,7 @@
 import assert from "node:assert/strict";
 import { createServer } from "node:http";
 
+import { rolesInTheBrowser } from "./roles.js";
 import {
   api,
   button,
@@ -97,6 +98,7 @@ await inBrowser(async (open) => {
   await otherOrigin(admin, origin);
   await restrictedUser(open, origin);
   await withoutLink(open, origin);
+  await rolesInTheBrowser(open, origin, admin);
 
   await expectingFailedRequests(async () => {
     await covey("config", "login", "revoke", (await covey("config", "login", "list", "--format", "csv")).split(",")[0]);
