@@ -443,7 +443,7 @@ void view_load(struct daemon *daemon)
         struct arena arena;
         arena_init(&arena);
         struct error err = ERROR_INIT;
-        ProtobufCMessage *message = codec_unpack(&covey__internal__v1__view__descriptor, bytes, len, &arena, &err);
+        ProtobufCMessage *message = codec_unpack_answer(&covey__internal__v1__view__descriptor, bytes, len, &arena, &err);
         if (message != NULL) {
             view_install(daemon, (Covey__Internal__V1__View *)message);
         } else {
