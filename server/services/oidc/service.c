@@ -9,7 +9,7 @@
 
 #include <string.h>
 
-enum { TICK_MS = 5000 };
+enum { TICK_MS = 5000, SCHEMA_LOGIN_ACCOUNTS = 31 };
 
 static const char *scopes_joined(const struct oidc_settings *settings, const char *separator, struct arena *arena)
 {
@@ -88,7 +88,8 @@ static int check_settings(const struct settings *values, struct error *err)
                                            .authorities = authorities != NULL ? authorities : "",
                                            .asks_userinfo = str_eq(settings_get(values, "oidc.tokens"), "userinfo")};
     const struct view *view = view_get();
-    const bool upgraded = view->message->api_extensions >= COVEY_API_IDENTITIES;
+    const bool upgraded =
+        view->message->api_extensions >= COVEY_API_IDENTITIES && view->message->schema >= SCHEMA_LOGIN_ACCOUNTS;
     view_unref(view);
     if (!upgraded) {
         return error_set(err, STATUS_FAILED_PRECONDITION, "OIDC is unavailable until all members are upgraded");
