@@ -2,6 +2,7 @@
 #include "host.h"
 
 #include "proto/rpc/workers.h"
+#include "server/agent/application/application.h"
 #include "server/agent/devices/devices.h"
 #include "server/agent/devices/nic_reconnect.h"
 #include "server/agent/images/images.h"
@@ -37,6 +38,7 @@ static void tick(struct host *host)
     transfers__tick(host);
     drivers__tick(host);
     removal__tick(host);
+    health__tick(host);
 }
 
 static int make_directory(const struct host *host, const char *name, mode_t mode, struct error *err)
@@ -131,6 +133,7 @@ static int start_parts(struct host *host, struct error *err)
     if (networks__start(host, err) != STATUS_OK || instances__load(host, err) != STATUS_OK) {
         return (int)err->code;
     }
+    health__load(host);
     networks__watch_forwards(host, hairpin__apply_all);
     networks__watch_repairs(host, nics__reconnect_all);
     return watcher__start(host, tick, err);

@@ -2,6 +2,7 @@
  * run on the agent's worker threads and may block. */
 #include "covey/internal/v1/agent.rpc.h"
 #include "host.h"
+#include "server/agent/application/application.h"
 #include "server/agent/devices/devices.h"
 #include "server/agent/images/images.h"
 #include "server/agent/instance/instance.h"
@@ -51,5 +52,6 @@ void host_bind(struct host *host)
     devices__bind(host);
     networks__bind(host);
     images__bind(host);
+    application__bind(host);
     storage__bind(host);
 }

@@ -12,7 +12,8 @@ file(GLOB_RECURSE helper_sources CONFIGURE_DEPENDS ${CMAKE_CURRENT_LIST_DIR}/ins
   ${CMAKE_CURRENT_LIST_DIR}/archive/*.c ${CMAKE_CURRENT_LIST_DIR}/common/*.c)
 list(REMOVE_ITEM helper_sources ${covey-instance_main} ${covey-archive_main})
 list(APPEND helper_sources ${templates_sources} ${CMAKE_CURRENT_LIST_DIR}/watchdog/supervisors.c)
-foreach(rules id_ranges key_table key_hints syntax subnets expiry device_rules device_options amounts proxy_rules
+list(APPEND helper_sources ${CMAKE_CURRENT_LIST_DIR}/init/account.c)
+foreach(rules oci_rules id_ranges key_table key_hints syntax subnets expiry device_rules device_options amounts proxy_rules
   pax_records)
   list(APPEND helper_sources "${PROJECT_SOURCE_DIR}/server/model/${rules}.c")
 endforeach()

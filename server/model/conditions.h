@@ -58,6 +58,7 @@ enum warning_kind {
     WARNING_OIDC_PROVIDER = 51,
     WARNING_UNRESTRICTED_OPERATORS = 52, /* a group operates a project that is not restricted */
     WARNING_MACHINES = 54, /* a member cannot start its virtual machines, or they exceed its memory */
+    WARNING_APPLICATION_UNHEALTHY = 53,
     WARNING_KIND_END
 };
 enum warning_severity { WARNING_LOW, WARNING_MODERATE, WARNING_HIGH };

@@ -6,6 +6,7 @@
 #include "id_ranges.h"
 #include "instance_type.h"
 #include "key_hints.h"
+#include "oci_rules.h"
 #include "proto/core/hint.h"
 #include "schedule.h"
 #include <ctype.h>
@@ -289,6 +290,14 @@ static const struct value_type backup_target = {VALUE_STRING, .check = bucket_na
 static const struct value_type backup_schedule = {VALUE_STRING, .check = schedule_check_backups};
 static const struct value_type replica_schedule = {VALUE_STRING, .check = check_replica_schedule};
 static const struct value_type snapshot_schedule = {VALUE_STRING, .check = schedule_check};
+static const struct value_type command_line = {VALUE_STRING, .check = oci_check_command};
+static const struct value_type directory = {VALUE_STRING, .check = oci_check_directory};
+static const struct value_type duration = {VALUE_STRING, .check = oci_check_duration};
+static const struct value_type interval = {VALUE_STRING, .check = oci_check_interval};
+static const struct value_type address_list = {VALUE_STRING, .check = oci_check_nameservers};
+static const struct value_type domain_list = {VALUE_STRING, .check = oci_check_domains};
+static const struct value_type retry_count = {VALUE_INTEGER, INVALID_INTEGER, .min = 1, .max = 1000};
+static const struct value_type restart_condition = {VALUE_STRING, INVALID, .choices = "always on-failure"};
 static const struct value_type idmap_lines = {VALUE_LINES, .check = check_idmap};
 static const struct value_type lxc_lines = {VALUE_LINES, .check = raw_lxc_check};
 static const struct value_type syscall_lines = {VALUE_LINES, .check = check_syscalls};
@@ -306,6 +315,9 @@ static const struct config_key rows[] = {
     {"backups.target", &backup_target, NULL, KEY_LIVE,
      "Name of the S3 target that receives the scheduled backups; they stay on the member if empty."},
     {"boot.autorestart", &boolean, "false", KEY_LIVE, "Restart the instance automatically when it exits unexpectedly."},
+    {"boot.autorestart.condition", &restart_condition, "always", KEY_LIVE,
+     "Whether `boot.autorestart` applies `always`, or only `on-failure`: after a crash or an application's exit status "
+     "other than 0."},
     {"boot.autostart", &boolean, NULL, KEY_LIVE,
      "Start the instance when its member starts. Default: only if it was running before."},
     {"boot.autostart.delay", &integer, "0", KEY_LIVE, "Seconds to wait before the next instance is started."},
@@ -323,6 +335,18 @@ static const struct config_key rows[] = {
     {"environment.*", &one_line, NULL, KEY_LIVE,
      "Environment variables for `exec`, and from the next start for the init process. Values cannot contain line "
      "breaks."},
+    {"healthcheck.command", &command_line, NULL, KEY_LIVE,
+     "Command that checks an application's health, or `none`. Default: the image's.", CONTAINERS},
+    {"healthcheck.interval", &interval, "30s", KEY_LIVE, "Time between health checks, unless the image sets it.",
+     CONTAINERS},
+    {"healthcheck.retries", &retry_count, "3", KEY_LIVE,
+     "Consecutive failed checks that make an application unhealthy, unless the image sets it.", CONTAINERS},
+    {"healthcheck.start_interval", &interval, "5s", KEY_LIVE,
+     "Time between health checks during the start period, unless the image sets it.", CONTAINERS},
+    {"healthcheck.start_period", &duration, "0s", KEY_LIVE,
+     "Time after a start in which failed checks do not count, unless the image sets it.", CONTAINERS},
+    {"healthcheck.timeout", &interval, "30s", KEY_LIVE,
+     "Time after which a health check fails, unless the image sets it.", CONTAINERS},
     {"image.*", &any_string, NULL, KEY_LIVE, "Properties of the image from which the instance was created.",
      .instance_only = true},
     {"limits.cpu", &cpu_limit, NULL, KEY_LIVE,
@@ -368,6 +392,18 @@ static const struct config_key rows[] = {
      CONTAINERS},
     {"nvidia.runtime", &boolean, "false", KEY_NEXT_START, "Pass the host's NVIDIA libraries into the container.",
      CONTAINERS},
+    {"oci.cmd", &command_line, NULL, KEY_NEXT_START, "Arguments that replace the `Cmd` of an application's image.",
+     CONTAINERS},
+    {"oci.cwd", &directory, NULL, KEY_NEXT_START, "Working directory of an application. Default: the image's.",
+     CONTAINERS},
+    {"oci.dns.nameservers", &address_list, NULL, KEY_NEXT_START,
+     "Comma-separated DNS servers of an application. Default: those of its first network.", CONTAINERS},
+    {"oci.dns.search", &domain_list, NULL, KEY_NEXT_START,
+     "Comma-separated search domains of an application. Default: those of its first network.", CONTAINERS},
+    {"oci.entrypoint", &command_line, NULL, KEY_NEXT_START,
+     "Command line that replaces the `Entrypoint` and `Cmd` of an application's image.", CONTAINERS},
+    {"oci.gid", &uint32, NULL, KEY_NEXT_START, "Group ID of an application. Default: that of its user.", CONTAINERS},
+    {"oci.uid", &uint32, NULL, KEY_NEXT_START, "User ID of an application. Default: the image's user.", CONTAINERS},
     {"placement.spread", &spread_scope, NULL, KEY_LIVE,
      "Anti-affinity: place instances that have this key on different members (`member`) or in different failure "
      "domains (`failure-domain`)."},

@@ -3,6 +3,7 @@
 
 #include "key_hints.h"
 #include "network_rules.h"
+#include "oci_rules.h"
 #include "server_keys.h"
 #include "syntax.h"
 #include <arpa/inet.h>
@@ -77,6 +78,7 @@ static const struct value_type boolean = {VALUE_BOOL, "Invalid value for a boole
 static const struct value_type uint32 = {VALUE_INTEGER, "Invalid value for uint32", .max = UINT32_MAX};
 static const struct value_type byte_size = {VALUE_SIZE, "Invalid value for a size"};
 static const struct value_type name_list = {VALUE_STRING, .check = check_names};
+static const struct value_type host_list = {VALUE_STRING, .check = oci_check_hosts};
 static const struct value_type path_list = {VALUE_STRING, .check = check_paths};
 static const struct value_type id_range_list = {VALUE_STRING, .check = check_id_ranges};
 static const struct value_type subnet_list = {VALUE_STRING, .check = check_subnets};
@@ -163,6 +165,8 @@ static const struct config_key rows[] = {
      "Whether to `allow` or `block` devices of type `usb`."},
     {"restricted.idmap.gid", &id_range_list, NULL, KEY_LIVE, "Host GIDs that `raw.idmap` may use: `1000,2000-2999`."},
     {"restricted.idmap.uid", &id_range_list, NULL, KEY_LIVE, "Host UIDs that `raw.idmap` may use."},
+    {"restricted.images.servers", &host_list, NULL, KEY_LIVE,
+     "Comma-separated hosts, with optional ports, from which the project may download images. Default: all."},
     {"restricted.networks.access", &name_list, NULL, KEY_LIVE,
      "Comma-separated networks that the project may use. Default: all."},
     {"restricted.networks.subnets", &subnet_list, NULL, KEY_LIVE,

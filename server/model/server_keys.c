@@ -196,6 +196,7 @@ static int check_ovsdb_remotes(const char *value, struct error *err)
 }
 
 const struct value_type server_boolean = {VALUE_BOOL, "invalid boolean"};
+static const struct value_type server_size = {VALUE_SIZE, "Value must be a size such as 10GiB"};
 const struct value_type server_count = {VALUE_INTEGER, "Value must not be negative", .max = NUMBER_MAX};
 const struct value_type server_compression = {VALUE_STRING, .check = compression_check};
 const struct value_type server_architecture = {VALUE_STRING, .check = check_architecture};
@@ -389,6 +390,8 @@ static const struct config_key server_rows[] = {
     {"images.compression_algorithm", &server_compression, "gzip", KEY_LIVE,
      "Compression of new images: `none`, or a program with its options."},
     {"images.default_architecture", &server_architecture, NULL, KEY_LIVE, "Architecture preferred for images."},
+    {"images.max_unpacked_size", &server_size, "64GiB", KEY_LIVE,
+     "Limit on the files in the layers of an image from an OCI registry.", .later = true},
     {"images.remote_cache_expiry", &server_count, "10", KEY_LIVE, "Days until an unused cached image is deleted."},
     {"instances.placement.scriptlet", &scriptlet, NULL, KEY_LIVE,
      "Starlark scriptlet that chooses the member for an instance.", .later = true},

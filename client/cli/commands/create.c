@@ -408,6 +408,26 @@ static int set_rebuild_source(struct cli *cli, struct covey_client *client, json
     return done ? STATUS_OK : (int)err->code;
 }
 
+/* Downloads the image and checks the request while the instance is still running. The request then names that image. */
+static int prepare_rebuild(struct cli *cli, struct covey_client *client, const json_t *instance, json_t *request,
+                           struct error *err)
+{
+    json_t *final = NULL;
+    if (*json_text(json_object_get(request, "source"), "server") == '\0' &&
+        *json_text(json_object_get(instance, "config"), "volatile.container.oci") == '\0') {
+        return STATUS_OK;
+    }
+    json_t *preparation = json_copy(request);
+    json_object_set_new(preparation, "prepare", json_true());
+    const int status = cli_call_wait(cli, client, "Instances/RebuildInstance", preparation, &final, err);
+    const char *fingerprint = json_text(json_object_get(final, "metadata"), "fingerprint");
+    if (*fingerprint != '\0') {
+        json_object_set_new(request, "source", json_pack("{s:s,s:s}", "type", "image", "fingerprint", fingerprint));
+    }
+    json_decref(final);
+    return status;
+}
+
 static int rebuild_instance(struct cli *cli, struct covey_client *client, json_t *request, struct error *err)
 {
     const char *name = json_text(request, "name");
@@ -417,10 +437,16 @@ static int rebuild_instance(struct cli *cli, struct covey_client *client, json_t
         return (int)err->code;
     }
     const bool runs = instance != NULL && !str_eq(json_text(instance, "status"), "Stopped");
-    const int stopped = runs ? cli_stop_and_keep(cli, client, instance, err) : STATUS_OK;
+    const bool stopped = !runs || (prepare_rebuild(cli, client, instance, request, err) == STATUS_OK &&
+                                   cli_stop_and_keep(cli, client, instance, err) == STATUS_OK);
     json_decref(instance);
-    if (stopped != STATUS_OK ||
-        cli_call_wait(cli, client, "Instances/RebuildInstance", json_incref(request), NULL, err) != STATUS_OK) {
+    if (!stopped) {
+        return (int)err->code;
+    }
+    if (cli_call_wait(cli, client, "Instances/RebuildInstance", json_incref(request), NULL, err) != STATUS_OK) {
+        if (runs && cli_change_and_wait(cli, client, name, "start", -1, false, ERROR_IGNORED) != STATUS_OK) {
+            return error_hint(err, "the instance is stopped, and could not be started again");
+        }
         return (int)err->code;
     }
     return runs ? cli_change_and_wait(cli, client, name, "start", -1, false, err) : STATUS_OK;
@@ -439,7 +465,7 @@ int run_rebuild(struct cli *cli, struct error *err)
     if (cli_resolve(cli, cli->argv[cli->argc - 1], &client, &name, err) != STATUS_OK) {
         return (int)err->code;
     }
-    json_t *request = json_pack("{s:s}", "name", name);
+    json_t *request = json_pack("{s:s,s:b}", "name", name, "discard_data", cli_switch(cli, "discard-data"));
     const bool done = set_rebuild_source(cli, client, request, err) == STATUS_OK &&
                       rebuild_instance(cli, client, request, err) == STATUS_OK;
     json_decref(request);

@@ -7,6 +7,7 @@
 #include "client/cli/core/remote.h"
 #include "client/cli/core/signals.h"
 #include "client/cli/core/terminal.h"
+#include "covey/v1/image.pb-c.h"
 #include "proto/core/hint.h"
 #include <errno.h>
 #include <fcntl.h>
@@ -364,6 +365,24 @@ static int print_console(struct cli *cli, struct covey_client *client, const cha
     return status;
 }
 
+static int follow_console(struct cli *cli, struct covey_client *client, const char *name, struct error *err)
+{
+    struct covey_stream *stream = NULL;
+    ProtobufCMessage *message = NULL;
+    json_t *request = json_pack("{s:s,s:s,s:b}", "name", name, "project", cli_project(cli, client), "follow", true);
+    int status = client_stream_open(client, "Instances/GetInstanceConsoleLog", request, -1, &stream, err);
+    if (status != STATUS_OK)
+        return status;
+    while (terminal_flush() && (status = client_stream_receive(stream, &message, err)) == STATUS_OK) {
+        const ProtobufCBinaryData *data = &((const Covey__V1__ExportImageResponse *)message)->data;
+        terminal_write_raw(stdout, data->len > 0 ? (const void *)data->data : "", data->len);
+    }
+    if (status == STATUS_OUT_OF_RANGE)
+        status = rpc_status(stream->call, err);
+    covey_stream_free(stream);
+    return status;
+}
+
 int cli_console(struct cli *cli, struct covey_client *client, const char *name, int (*attached)(void *ud, struct error *err), void *ud, struct error *err)
 {
     struct session session = {.cli = cli, .client = client, .interactive = true, .console = true, .attached = attached, .attached_ud = ud};
@@ -394,7 +413,9 @@ int run_console(struct cli *cli, struct error *err)
     if (str_eq(type, "vga") && cli_switch(cli, "console-log"))
         return error_set(err, STATUS_INVALID_ARGUMENT, "--show-log is only supported by the type console");
     int status = cli_resolve(cli, cli->argv[0], &client, &name, err);
-    if (!status && cli_switch(cli, "console-log"))
+    if (!status && cli_switch(cli, "console-follow"))
+        status = follow_console(cli, client, name, err);
+    else if (!status && cli_switch(cli, "console-log"))
         status = print_console(cli, client, name, err);
     else if (!status && str_eq(type, "vga"))
         status = cli_screen(cli, client, name, err);

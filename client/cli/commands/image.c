@@ -5,6 +5,7 @@
 #include "client/cli/core/call.h"
 #include "client/cli/core/file_transfer.h"
 #include "client/cli/core/output.h"
+#include "client/cli/core/registry_remote.h"
 #include "client/cli/core/remote.h"
 #include "client/cli/core/signals.h"
 #include "client/cli/core/filter.h"
@@ -43,7 +44,7 @@ static int get_image(struct cli *cli, json_t **image, struct error *err)
 {
     struct covey_client *client;
     const char *server = remote_image_server(cli, cli->argv[0]);
-    if (server)
+    if (server && !registry_remote_find(cli, cli->argv[0]))
         return image_server_find(server, strchr(cli->argv[0], ':') + 1, cli_switch(cli, "image-vm"), image, err);
     int status = noun_get(cli, &noun_images, &client, image, NULL, err);
     if (!status && (status = image_check_type(cli, *image, err)) != STATUS_OK)
@@ -113,6 +114,8 @@ static int list_images(struct cli *cli, json_t **images, int *filters, struct er
     struct covey_client *client;
     json_t *reply;
     const char *server = remote_image_server(cli, cli->argc ? cli->argv[0] : NULL);
+    if (server && registry_remote_find(cli, cli->argv[0]))
+        server = NULL; /* refused below */
     int status = server ? cli_check_format(cli, err) : list_start(cli, &client, filters, err);
     *images = NULL;
     if (server && !status) {

@@ -5,6 +5,7 @@
 #include "client/cli/commands/instance.h"
 #include "client/cli/core/call.h"
 #include "client/cli/core/file_transfer.h"
+#include "client/cli/core/registry_remote.h"
 #include "client/cli/core/remote.h"
 #include "noun.h"
 
@@ -60,6 +61,9 @@ int image_source(struct cli *cli, const char *arg, json_t **source, json_t **ima
     if (server) {
         *source = json_pack("{s:s,s:s,s:s,s:s,s:s}", "type", "image", "mode", "pull", "server", server, "protocol",
                             "simplestreams", "alias", strchr(arg, ':') + 1);
+        const json_t *registry = registry_remote_find(cli, arg);
+        json_object_set(*source, "protocol", json_object_get(registry, "protocol"));
+        json_object_set(*source, "certificate", json_object_get(registry, "ca"));
         return STATUS_OK;
     }
     if (cli_resolve(cli, arg, &client, &name, err) != STATUS_OK) {

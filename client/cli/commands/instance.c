@@ -273,9 +273,16 @@ static void print_instance(const json_t *instance, const json_t *state)
     char *status = xstrdup(json_text(instance, "status"));
     for (char *c = status; *c; c++)
         *c = (char)(*c >= 'a' && *c <= 'z' ? *c - 32 : *c);
-    printf("Name: %s\nStatus: %s\nType: %s%s\nArchitecture: %s\n", json_text(instance, "name"), status, json_text(instance, "type"),
+    printf("Name: %s\nStatus: %s\nType: %s%s%s\nArchitecture: %s\n", json_text(instance, "name"), status, json_text(instance, "type"),
+           str_eq(json_text(json_object_get(instance, "config"), "volatile.container.oci"), "true") ? " (application)" : "",
            json_is_true(json_object_get(instance, "ephemeral")) ? " (ephemeral)" : "", json_text(instance, "architecture"));
     free(status);
+    if (*json_text(state, "health"))
+        printf("Health: %s\n", json_text(state, "health"));
+    if (*json_text(state, "health_detail"))
+        printf("Last check: %s\n", json_text(state, "health_detail"));
+    if (json_is_integer(json_object_get(state, "exit_status")))
+        printf("Exit status: %lld\n", (long long)json_integer_value(json_object_get(state, "exit_status")));
     if (*json_text(instance, "location") && strcmp(json_text(instance, "location"), "none") != 0)
         printf("Location: %s\n", json_text(instance, "location"));
     if (json_integer_value(json_object_get(state, "pid")) > 0)

@@ -27,7 +27,8 @@ static char *col_snapshots(const json_t *i) { return xasprintf("%zu", json_array
 
 static char *col_type(const json_t *i)
 {
-    char *type = text_upper(json_text(i, "type"));
+    const bool application = str_eq(json_text(json_object_get(i, "config"), "volatile.container.oci"), "true");
+    char *type = application ? xstrdup("CONTAINER (APP)") : text_upper(json_text(i, "type"));
     if (json_is_true(json_object_get(i, "ephemeral"))) {
         char *both = xasprintf("%s (EPHEMERAL)", type);
         free(type);

@@ -9,6 +9,7 @@
 #include "client/cli/core/yaml_json.h"
 #include "client/cli/core/rest.h"
 #include "proto/core/hint.h"
+#include "registry_remote.h"
 #include <errno.h>
 #include <pwd.h>
 #include <stdlib.h>
@@ -119,7 +120,7 @@ static const char *public_url(const json_t *remotes, const char *name)
 {
     const json_t *remote = json_object_get(json_object_get(remotes, "remotes"), name);
     if (remote)
-        return strcmp(json_text(remote, "protocol"), "simplestreams") == 0 ? json_text(remote, "addr") : NULL;
+        return str_eq(json_text(remote, "protocol"), "simplestreams") || registry_remote_is(remote) ? json_text(remote, "addr") : NULL;
     for (size_t i = 0; i < PUBLIC_SERVERS; i++)
         if (strcmp(public_servers[i].name, name) == 0)
             return public_servers[i].url;
@@ -163,6 +164,8 @@ static int pinned_fingerprint(const char *name, char fingerprint[FINGERPRINT_SIZ
 static int connect_remote(struct cli *cli, const char *name, struct covey_client **client, struct error *err)
 {
     const json_t *remote = json_object_get(json_object_get(cli->remotes, "remotes"), name);
+    if (registry_remote_is(remote))
+        return error_set(err, STATUS_INVALID_ARGUMENT, "The remote \"%s\" is a registry: its images can only be copied or launched", name);
     if (public_url(cli->remotes, name))
         return error_set(err, STATUS_INVALID_ARGUMENT, "The remote \"%s\" is a public image server: its images can only be listed, copied or launched", name);
     if (!remote) {
@@ -572,8 +575,12 @@ int run_remote_add(struct cli *cli, struct error *err)
         return save(cli, err);
     }
     const char *protocol = cli_flag(cli, "protocol");
+    if (str_eq(protocol, "oci"))
+        return registry_remote_add(cli, name, where, err) == STATUS_OK ? save(cli, err) : (int)err->code;
+    if (cli_flag(cli, "registry-ca"))
+        return error_set(err, STATUS_INVALID_ARGUMENT, "--ca needs --protocol=oci");
     if (protocol && !str_eq(protocol, "grpc") && !str_eq(protocol, "lxd") && !str_eq(protocol, "incus"))
-        return error_choice(err, "grpc lxd incus simplestreams", "Invalid protocol: %s", protocol);
+        return error_choice(err, "grpc lxd incus simplestreams oci", "Invalid protocol: %s", protocol);
     if (cli_flag(cli, "auth-type") && !str_eq(cli_flag(cli, "auth-type"), "tls") && !str_eq(cli_flag(cli, "auth-type"), "oidc"))
         return error_choice(err, "tls oidc", "Authentication type '%s' not supported by server", cli_flag(cli, "auth-type"));
     json_t *token = where ? token_decode_trust(where) : NULL;
@@ -616,10 +623,11 @@ int run_remote_list(struct cli *cli, struct error *err)
     char *unix_url = xasprintf("unix://%s/grpc.socket", cli_state_dir(cli));
     table_add(&table, strcmp(chosen, "local") == 0 ? "local (current)" : "local", unix_url, "grpc", "file access", "NO");
     free(unix_url);
+    registry_remote_hide_credentials(cli);
     json_object_foreach(json_object_get(cli->remotes, "remotes"), name, remote)
     {
         char *shown = xasprintf("%s%s", name, strcmp(name, chosen) == 0 ? " (current)" : "");
-        const bool stream = strcmp(json_text(remote, "protocol"), "simplestreams") == 0;
+        const bool stream = public_url(cli->remotes, name) != NULL;
         table_add(&table, shown, json_text(remote, "addr"), stream || str_eq(json_text(remote, "protocol"), "rest") ? json_text(remote, "protocol") : "grpc", stream ? "none" : uses_oidc(remote) ? "oidc" : "tls", stream ? "YES" : "NO");
         free(shown);
     }
@@ -726,7 +734,9 @@ int run_remote_set_url(struct cli *cli, struct error *err)
     json_t *remote = entry(cli, cli->argv[0], err);
     if (!remote)
         return (int)err->code;
-    const bool stream = strcmp(json_text(remote, "protocol"), "simplestreams") == 0;
+    if (registry_remote_is(remote) && registry_remote_check_url(cli->argv[1], err) != STATUS_OK)
+        return (int)err->code;
+    const bool stream = public_url(cli->remotes, cli->argv[0]) != NULL;
     char *address = stream ? xstrdup(cli->argv[1]) : server_address(cli->argv[1]);
     json_object_set_new(remote, "addr", json_string(address));
     free(address);

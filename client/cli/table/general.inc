@@ -41,13 +41,14 @@
 {"remote", "", "", 0, 0, "",
  "Manage remote servers", NULL,
  .description = "A remote is a name for another server. Put REMOTE: before an argument to use that server."},
-{"remote add", "", "<name> [<address|token>]", 1, 2, "password,token,accept-certificate,protocol,public,auth-type",
+{"remote add", "", "<name> [<address|token>]", 1, 2, "password,token,accept-certificate,protocol,registry-ca,public,auth-type",
  "Add a remote server", run_remote_add,
  .description = "Give a trust token from \"covey config trust add\" on the server, or the server's address. The "
                 "server's certificate is pinned. Without a token or password, you log in with the server's OIDC "
                 "provider, if it has one.",
  .examples = "covey remote add prod 192.0.2.1:8443\n"
-             "covey remote add mirror https://images.example.org --protocol simplestreams"},
+             "covey remote add mirror https://images.example.org --protocol simplestreams\n"
+             "covey remote add hub https://registry.example --protocol oci"},
 {"remote list", "ls", "", 0, 0, "format",
  "List remotes", run_remote_list},
 {"remote remove", "rm", "<remote>", 1, 1, "",

@@ -42,7 +42,7 @@
                 "a command that has flags of its own.",
  .examples = "covey exec web -- bash\n"
              "covey exec web --env LANG=C -- sh -c \"df -h /\""},
-{"console", "", "[<remote>:]<instance>", 1, 1, "force,console-log,console-type",
+{"console", "", "[<remote>:]<instance>", 1, 1, "force,console-log,console-follow,console-type",
  "Attach to the console of an instance", run_console,
  .description = "Press Ctrl+a and then q to detach. With --force, an existing console session is taken over.",
  .examples = "covey console web --show-log\ncovey console v1 --type=vga"},
@@ -94,7 +94,7 @@
  .description = "Deleting an instance also deletes its snapshots. With --force, a running instance is stopped first.",
  .examples = "covey delete web --force\n"
              "covey delete web/snap0"},
-{"rebuild", "", "[<remote>:]<image> [<remote>:]<instance>", 1, 2, "empty,force",
+{"rebuild", "", "[<remote>:]<image> [<remote>:]<instance>", 1, 2, "empty,force,discard-data",
  "Replace the root file system of an instance", run_rebuild,
  .description = "Replaces the root file system with that of an image, or with an empty one, and keeps the "
                 "configuration and devices. With --force, a running instance is stopped first and started again "

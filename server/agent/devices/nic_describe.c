@@ -1,5 +1,6 @@
 /* Translates a device of type nic or infiniband into its parts: its parent, its names, and its addresses. */
 #include "devices.h"
+#include "nic_addresses.h"
 #include "nic_claims.h"
 #include "nic_script.h"
 #include "server/agent/network/networks.h"
@@ -393,5 +394,8 @@ int nics__describe(struct device_view *view, const struct device *device, struct
     if (mtu_inherited) {
         json_object_set_new(part, "mtu_inherited", json_true());
     }
-    return complete_for_type(view, device, &at, part, err);
+    if (complete_for_type(view, device, &at, part, err) != STATUS_OK) {
+        return (int)err->code;
+    }
+    return nic_addresses__describe(view, device, part, err);
 }

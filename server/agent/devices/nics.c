@@ -446,6 +446,7 @@ static int register_with_dhcp(const struct part_owner *owner, const json_t *nic,
                                    .hwaddr = part_text(nic, "hwaddr"),
                                    .ipv4 = part_text(nic, "ipv4"),
                                    .ipv6 = part_text(nic, "ipv6"),
+                                   .announced = json_is_true(json_object_get(nic, "announced")),
                                    .is_running = is_running};
     return networks__remember_nic(owner->host, owner->key, &entry, err);
 }

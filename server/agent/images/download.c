@@ -90,11 +90,13 @@ int host_run_bucket_request(const char *command, json_t *in, json_t **out, struc
 
 /* ---- image servers ---- */
 
-static json_t *request_for(const Server *server)
+json_t *images__server_request(const Server *server)
 {
-    return json_pack("{s:s, s:s, s:s, s:{s:s, s:s}}", "server", server->url, "protocol", server->protocol,
-                     "certificate", server->certificate, "proxies", "https", server->proxy, "ignore",
-                     server->proxy_ignore);
+    /* A registry sends clients to other hosts for tokens and layers, so its certificate is an authority, not a pin. */
+    const char *trust = str_eq(server->protocol, "oci") ? "authorities" : "certificate";
+    return json_pack("{s:s, s:s, s:s, s:s, s:{s:s, s:s}}", "server", server->url, "protocol", server->protocol, trust,
+                     server->certificate, "credentials", server->credentials, "proxies", "https", server->proxy,
+                     "ignore", server->proxy_ignore);
 }
 
 /* ---- resolving a name ---- */
@@ -135,6 +137,9 @@ static Remote *parse_remote_image(const json_t *image, struct arena *arena)
         property->value = text_in(properties, key, arena);
         facts->properties[facts->n_properties++] = property;
     }
+    char *plan = json_dumps(json_object_get(image, "oci"), JSON_COMPACT);
+    out->oci = arena_strdup(arena, plan != NULL ? plan : "");
+    free(plan);
     out->files = arena_alloc(arena, (json_array_size(files) + 1) * sizeof(void *));
     for (size_t i = 0; i < json_array_size(files); i++) {
         File *file = arena_alloc(arena, sizeof(*file));
@@ -167,7 +172,7 @@ int images__resolve(struct host *host, const Covey__Internal__V1__ResolveImageRe
     *out = NULL;
     if (!request->server)
         return error_set(err, STATUS_INVALID_ARGUMENT, "Request has no server");
-    json_t *answer = NULL, *in = request_for(request->server);
+    json_t *answer = NULL, *in = images__server_request(request->server);
     json_t *more = json_pack("{s:s, s:s, s:s, s:o}", "alias", request->alias, "project", request->project, "secret",
                              request->secret, "architectures", list_architectures(request->architecture));
     json_object_set_new(more, "type", json_string(request->type));
@@ -260,7 +265,7 @@ static int download_files(struct download *in, const Covey__Internal__V1__Downlo
 {
     struct worker worker;
     struct error why = ERROR_INIT;
-    json_t *answer = NULL, *command = request_for(request->server);
+    json_t *answer = NULL, *command = images__server_request(request->server);
     json_object_set_new(command, "files", list_files(request->image));
     int status = worker__start_program(&worker, host_run_downloader, in->host, "fetch", command, true, err);
     if (status)
@@ -286,7 +291,9 @@ int images__download(struct host *host, const Covey__Internal__V1__DownloadImage
         return error_set(err, STATUS_INVALID_ARGUMENT, "Request has no server or no image");
     const char *fingerprint = request->image->facts->fingerprint;
     int status = STATUS_OK;
-    if (images__claim(host, fingerprint)) {
+    if (!str_empty(request->image->oci)) {
+        status = images__download_oci(host, request, call, &info, err);
+    } else if (images__claim(host, fingerprint)) {
         status = host_image_read_info(host, fingerprint, &info, err);
     } else if ((status = download_files(&in, request, err)) == STATUS_OK) {
         status = host_image_finish(in.upload, fingerprint, &info, err);
@@ -310,7 +317,7 @@ int images__push(struct host *host, const Covey__Internal__V1__PushImageRequest 
         return error_set(err, STATUS_INVALID_ARGUMENT, "Request has no server");
     int status = images__paths(host, request->fingerprint, &path[0], &path[1], err);
     if (!status && !(status = host_image_read_info(host, request->fingerprint, &info, err))) {
-        json_t *in = request_for(request->server), *files = json_array(), *profiles = json_array();
+        json_t *in = images__server_request(request->server), *files = json_array(), *profiles = json_array();
         const char *names[2] = {info.filename, info.rootfs_filename};
         for (int i = 0; i < 2 && *path[i]; i++)
             json_array_append_new(files, json_pack("{s:s, s:s}", "path", path[i], "name", names[i]));

@@ -43,8 +43,12 @@ ssize_t images__read(struct rpc_call *call, int pipe, void *data, size_t size, s
 /* Sends the last progress message, which describes the new image. */
 int images__tell_made(struct rpc_call *call, const struct host_image_info *info, struct error *err);
 
-/* ---- download.c, publish.c ---- */
+/* ---- download.c, registry.c, publish.c ---- */
 
+/* Returns the fields of a command of covey-download that say how to reach the server. */
+json_t *images__server_request(const Covey__Internal__V1__RemoteServer *server);
+int images__download_oci(struct host *host, const Covey__Internal__V1__DownloadImageRequest *request,
+                         struct rpc_call *call, struct host_image_info *info, struct error *err);
 int images__resolve(struct host *host, const Covey__Internal__V1__ResolveImageRequest *request, struct arena *arena,
                     Covey__Internal__V1__RemoteImage **out, struct error *err);
 int images__download(struct host *host, const Covey__Internal__V1__DownloadImageRequest *request, struct rpc_call *call,

@@ -3,6 +3,7 @@
  * limits can be restored after a reboot from inside, for which liblxc uses the configuration of the start. */
 #include "instance.h"
 #include "proto/core/passing.h"
+#include "server/agent/application/application.h"
 #include "server/agent/devices/devices.h"
 #include "server/agent/registry/registry.h"
 #include "server/agent/storage/volumes.h"
@@ -135,6 +136,7 @@ int instances__apply(struct host *host, const InstanceSpec *spec, bool running_o
         return err->code;
     if (!runs)
         return STATUS_OK;
+    health__follow(host, spec, false);
     if (!running_only && devices__root_grown(host, spec, err))
         return err->code;
     /* Changes on this member wait for the sweep, so the sweep must not wait for a busy container without need. */

@@ -8,6 +8,7 @@
 #include "server/agent/storage/idmaps.h"
 #include "server/agent/system/step.h"
 #include "server/agent/system/threads.h"
+#include "server/agent/application/application.h"
 #include <errno.h>
 #include <signal.h>
 #include <stdio.h>
@@ -87,6 +88,8 @@ static char *helper_line(struct host *host, const struct runtime *runtime, const
                              str_empty(cwd) ? "/" : cwd, "pty", request->interactive ? 1 : 0, "width", (json_int_t)request->width, "height",
                              (json_int_t)request->height, "tty_uid", (json_int_t)uid, "tty_gid", (json_int_t)gid,
                              "console", console);
+    if (root)
+        application__complete_exec(host, key, request, root);
     if (root)
         runtime->describe_exec(host, key, request->spec, root);
     char *text = root ? json_dumps(root, JSON_COMPACT) : NULL, *line = text ? xasprintf("%s\n", text) : NULL;

@@ -17,6 +17,7 @@
 #include "server/agent/storage/volumes.h"
 #include "server/agent/system/helper.h"
 #include "server/agent/system/step.h"
+#include "server/agent/application/application.h"
 #include <errno.h>
 #include <stdlib.h>
 #include <string.h>
@@ -405,6 +406,8 @@ int instances__start(struct host *host, const InstanceSpec *spec, struct arena *
     registry__unlock(host);
     if (!rc)
         instances__note_run(host, one->key);
+    if (!rc && pid > 0)
+        (*out)->checks_health = health__follow(host, spec, true);
     instances__leave(host, one);
     free(id);
     free(run);

@@ -3,6 +3,7 @@
 #include "proto/core/proc.h"
 #include "server/agent/registry/registry.h"
 #include "server/agent/storage/volumes.h"
+#include "server/agent/application/application.h"
 #include <string.h>
 #include <time.h>
 #include <unistd.h>
@@ -145,6 +146,7 @@ int state__get(struct host *host, const InstanceSpec *spec, struct arena *arena,
         }
         json_decref(answer);
     }
+    health__describe_state(host, spec, arena, state);
     disk(host, spec, arena, state);
     *out = state;
     return STATUS_OK;

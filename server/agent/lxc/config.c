@@ -68,6 +68,8 @@ int config__build(struct device_view *view, const struct config_paths *paths, st
     if (!rc)
         rc = config__system(&b, &local);
     if (!rc)
+        rc = config__application(&b, &local);
+    if (!rc)
         rc = config__limits(&b, &local);
     if (!rc)
         rc = config__keys(&b, &local);

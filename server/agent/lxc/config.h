@@ -6,12 +6,14 @@
 #include "server/model/id_ranges.h"
 
 struct device_view;
+struct application_start;
 
 struct config_paths {
     const char *rootfs, *log_dir, *seccomp;
-    const char *syscalls;        /* from seccomp__socket() */
-    const char *binds;           /* a directory for mounts that are bound on the host first */
-    const struct id_ranges *ids; /* empty for a privileged container */
+    const char *syscalls;                        /* from seccomp__socket() */
+    const char *binds;                           /* a directory for mounts that are bound on the host first */
+    const struct id_ranges *ids;                 /* empty for a privileged container */
+    const struct application_start *application; /* may be NULL */
 };
 
 /* Appends the configuration to `text`. The caller sets the host, spec, key and arena of `view`, and frees the parts and

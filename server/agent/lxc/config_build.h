@@ -30,6 +30,7 @@ int config__confinement(struct config_builder *b, struct error *err); /* capabil
 int config__system(struct config_builder *b, struct error *err);
 int config__limits(struct config_builder *b, struct error *err);       /* CPU, memory, processes */
 int config__keys(struct config_builder *b, struct error *err);         /* all other keys */
+int config__application(struct config_builder *b, struct error *err);  /* the init and mounts of an application */
 int config__guest_socket(struct config_builder *b, struct error *err); /* /dev/lxd */
 char *config__mount_path(struct arena *arena, const char *path);       /* escapes a path for a mount entry */
 int config__raw_lines(struct config_builder *b, const char *text, struct error *err); /* raw.lxc */

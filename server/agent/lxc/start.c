@@ -3,6 +3,7 @@
 #include "container.h"
 #include "proto/core/passing.h"
 #include "seccomp.h"
+#include "server/agent/application/application.h"
 #include "server/agent/devices/devices.h"
 #include "server/agent/storage/idmaps.h"
 #include "server/agent/system/helper.h"
@@ -36,19 +37,23 @@ static int build_config(struct runtime_start *start, struct id_ranges *ids, stru
 {
     struct device_view *view = start->view;
     const struct start_state *state = start->state;
+    struct application_start application;
     const struct config_paths paths = {.rootfs = state->rootfs,
                                        .log_dir = start->logs,
                                        .seccomp =
                                            state->policy != NULL ? path_in(start, start->directory, "seccomp") : NULL,
                                        .syscalls = state->syscalls,
                                        .binds = state->binds,
-                                       .ids = ids};
+                                       .ids = ids,
+                                       .application = &application};
     int64_t base = 0;
     if (idmap__start(view->host, view->spec, view->key, start->volume, ids, &base, err) != STATUS_OK) {
         return (int)err->code;
     }
     chmod(start->directory, ids->count > 0 ? 0711 : 0100); /* only root may see a privileged container */
-    if (config__build(view, &paths, &start->config, err) != STATUS_OK ||
+    if (application__begin(start, ids, &application, err) != STATUS_OK ||
+        config__build(view, &paths, &start->config, err) != STATUS_OK ||
+        (application.directory != NULL && application__add_network(start, &application, err) != STATUS_OK) ||
         devices__begin(view->host, view->key, ids, view, err) != STATUS_OK ||
         config__add_late_rules(view, &start->config, err) != STATUS_OK) {
         return (int)err->code;

@@ -3,6 +3,7 @@
 #include "network_private.h"
 #include "proto/core/proc.h"
 #include "server/agent/system/detached.h"
+#include "network_subnets.h"
 #include <errno.h>
 #include <signal.h>
 #include <stdio.h>
@@ -188,6 +189,7 @@ static void make_arguments(const struct network *network, struct arguments *list
         add(list, "--dhcp-lease-max=%d", NETWORK_LEASES_MAX);
     } else {
         add(list, "--dhcp-hostsfile=%s/dnsmasq.hosts", network->dir);
+        add(list, "--addn-hosts=%s/" ANNOUNCED_NAMES_FILE, network->dir);
     }
     add_ipv4(network, list);
     add_ipv6(network, list);
@@ -266,6 +268,7 @@ void dns__stop(struct network *network)
 
 void dns__reload(const struct network *network)
 {
+    announced__write_names(network);
     if (detached_alive(network->dns_fd))
         pidfd_send_signal(network->dns_fd, SIGHUP, NULL, 0);
 }
@@ -304,6 +307,7 @@ int dns__apply(struct network *network, struct error *err)
     char *hosts = xasprintf("%s/dnsmasq.hosts", network->dir), *leases = xasprintf("%s/dnsmasq.leases", network->dir);
     int rc = network->driver->spans_cluster ? STATUS_OK : dir_make(hosts, 0755, err); /* it reads them as an unprivileged user */
     rc = rc ? rc : write_raw(network, err);
+    announced__write_names(network);
     make_arguments(network, &list);
     find(network);
     if (!rc && (!detached_alive(network->dns_fd) || !detached_has_arguments(network->dns_pid, (const char *const *)list.items + 1) || access(leases, F_OK) < 0)) { /* without its files nobody sees the leases */

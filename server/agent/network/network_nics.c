@@ -2,6 +2,7 @@
  * it. The servers read them on SIGHUP. Any thread. */
 #include "server/model/device_rules.h"
 #include "network_private.h"
+#include "network_subnets.h"
 #include <dirent.h>
 #include <stdio.h>
 #include <stdlib.h>
@@ -228,6 +229,7 @@ static int remember(const struct host *host, const struct network *network, cons
     buf_puts(&line, "\n");
     if (stat(hosts, &st) == 0) { /* else the network has no server */
         rc = file_write_atomic(path, line.data, line.len, 0644, err);
+        rc = rc ? rc : announced__mark(network, strrchr(path, '/') + 1, nic->announced, err);
         dns__reload(network);
     }
     buf_free(&line);

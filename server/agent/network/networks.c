@@ -5,6 +5,7 @@
 #include "backend_probes.h"
 #include "interface_users.h"
 #include "ovn_private.h"
+#include "network_subnets.h"
 #include <dirent.h>
 #include <errno.h>
 #include <fcntl.h>
@@ -362,6 +363,8 @@ int networks__leases(struct host *host, const NetworkSpec *spec, struct arena *a
     pthread_mutex_lock(&host->networks->lock);
     HASH_FIND_STR(host->networks->all, spec->name, network);
     int rc = network && network->driver->manages_addresses ? dns__leases(network, arena, *out, err) : STATUS_OK;
+    if (!rc && network)
+        announced__add_leases(network, arena, *out);
     pthread_mutex_unlock(&host->networks->lock);
     return rc;
 }

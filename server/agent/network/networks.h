@@ -53,6 +53,7 @@ int networks__find_address(struct host *host, const struct nic_wish *wish, bool 
 struct dhcp_nic {
     const char *network, *instance, *device, *hwaddr;
     const char *ipv4, *ipv6; /* "" unless the NIC has a static address */
+    bool announced;          /* it takes no lease, but its name must resolve */
     /* Tells whether another instance that had one of these addresses still runs. */
     bool (*is_running)(const struct host *host, const char *key);
 };

@@ -79,11 +79,11 @@ static int parse_response(const char *name, const char *const argv[], const stru
 /* The commands of covey-archive. All others are covey-instance's, which loads fewer libraries. */
 static bool is_archive_command(const char *command)
 {
-    static const char *const names[] = {"unpack",        "pack",          "restore",        "receive",
-                                        "publish",       "backup",        "backup-index",   "backup-stream",
-                                        "metadata",      "describe",      "describe-anew",  "templates",
-                                        "template-list", "template-read", "template-write", "template-remove",
-                                        "send-changes",  "apply-changes", "write-iso"};
+    static const char *const names[] = {
+        "unpack",        "pack",          "restore",        "receive",         "publish",       "backup",
+        "backup-index",  "backup-stream", "metadata",       "describe",        "describe-anew", "templates",
+        "template-list", "template-read", "template-write", "template-remove", "send-changes",  "apply-changes",
+        "flatten",       "volume-data",   "write-iso"};
     for (size_t i = 0; i < sizeof(names) / sizeof(names[0]); i++)
         if (str_eq(command, names[i]))
             return true;

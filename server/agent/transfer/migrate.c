@@ -8,6 +8,7 @@
 #include "proto/core/secret.h"
 #include "received_owners.h"
 #include "rsync.h"
+#include "server/agent/application/application.h"
 #include "server/agent/instance/exec.h"
 #include "server/agent/instance/instance.h"
 #include "server/agent/registry/registry.h"
@@ -701,6 +702,7 @@ int migrate__take(struct host *host, const Covey__Internal__V1__TakeMigrationReq
     }
     if (status == STATUS_OK && request->volume == NULL) {
         idmap__next(host, request->spec, &session->arena, &taken.keys);
+        application__add_key(host, request->spec, &session->arena, taken.keys);
     }
     *out = (Covey__Internal__V1__TakenMigration *)codec_copy(&taken.base, arena);
     id_ranges_free(&in.ids);

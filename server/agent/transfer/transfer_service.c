@@ -5,6 +5,7 @@
 #include "machine_roots.h"
 #include "migrate.h"
 #include "passes.h"
+#include "server/agent/application/application.h"
 #include "server/agent/instance/instance.h"
 #include "server/agent/registry/registry.h"
 #include "server/agent/storage/idmaps.h"
@@ -38,6 +39,7 @@ static int create_instance(struct rpc_call *call, const Covey__Internal__V1__Cre
         return (int)err->code;
     }
     idmap__next(ud, spec, rpc_arena(call), response);
+    application__add_key(ud, spec, rpc_arena(call), *response);
     return STATUS_OK;
 }
 

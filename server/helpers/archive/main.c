@@ -10,6 +10,8 @@ static const struct helper_entry commands[] = {
     {"apply-changes", helper__apply_changes, true},
     {"receive", helper__receive, true},
     {"publish", helper__publish, true},
+    {"flatten", helper__flatten, true},
+    {"volume-data", helper__volume_data, true},
     {"backup", helper__backup, true},
     {"write-iso", helper__write_iso, true},
     {"backup-index", helper__backup_index, true},

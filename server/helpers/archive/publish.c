@@ -7,6 +7,7 @@
 #include "image_disk.h"
 #include "instance_metadata.h"
 #include "server/lib/templates/metadata.h"
+#include "server/model/oci_rules.h"
 #include <errno.h>
 #include <fcntl.h>
 #include <locale.h>
@@ -95,6 +96,9 @@ static int write_image(void *ud, struct confined_result *result, struct error *e
     }
     if (status == STATUS_OK) {
         status = write_description(in->in, out, err);
+    }
+    if (status == STATUS_OK && lstat(OCI_CONFIG_FILE, &st) == 0 && S_ISREG(st.st_mode)) {
+        status = helper__pack_folder(out, OCI_CONFIG_FILE, result, err);
     }
     if (status == STATUS_OK && lstat("templates", &st) == 0 && S_ISDIR(st.st_mode)) {
         status = helper__pack_folder(out, "templates", result, err);

@@ -7,6 +7,7 @@
 #include "image_disk.h"
 #include "qcow2.h"
 #include "server/helpers/common/writeback.h"
+#include "server/model/oci_rules.h"
 #include "shifted_backup.h"
 #include <errno.h>
 #include <fcntl.h>
@@ -40,7 +41,7 @@ bool helper__in_rootfs(const char *path)
 
 bool helper__belongs(const char *path)
 {
-    return str_eq(path, "metadata.yaml") || str_eq(path, "templates") || str_prefix(path, "templates/") || helper__in_rootfs(path);
+    return str_eq(path, "metadata.yaml") || str_eq(path, OCI_CONFIG_FILE) || str_eq(path, "templates") || str_prefix(path, "templates/") || helper__in_rootfs(path);
 }
 
 static int check_entry(struct unpack *u, struct archive_entry *entry, const char *path, struct error *err)

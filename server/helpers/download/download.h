@@ -25,6 +25,8 @@ struct web_answer {
     char type[256];                                         /* Content-Type */
     char image_hash[80], image_url[DOWNLOAD_URL_BYTES_MAX]; /* LXD-Image-Hash, LXD-Image-URL */
     char etag[256];
+    char challenge[DOWNLOAD_URL_BYTES_MAX], retry_after[32]; /* WWW-Authenticate, Retry-After */
+    bool redirected;                                         /* set by web_get_with() */
 };
 /* Reads the command's "proxies", "certificate" (PEM; if set, only that server is accepted) and "authorities" (PEM;
  * instead of the host's). Call it before dropping privileges. */
@@ -33,6 +35,9 @@ int web_init(const json_t *in, struct error *err);
  * `tolerant` is set. */
 int web_get(const char *url, web_sink sink, void *ud, int64_t bytes_max, bool tolerant, struct web_answer *out,
             struct error *err);
+/* The same with `headers`, which end with NULL. Any status is a success. These requests share their connections. */
+int web_get_with(const char *url, const char *const *headers, web_sink sink, void *ud, int64_t bytes_max,
+                 struct web_answer *out, struct error *err);
 int web_head(const char *url, struct web_answer *out, struct error *err); /* sends this machine's architectures */
 /* Gets a JSON object, which the caller releases. A 404 response sets *out to NULL and is not an error. */
 int web_json(const char *url, int64_t bytes_max, json_t **out, struct error *err);

@@ -1,8 +1,8 @@
 # covey-download: a program of its own, so that containers start without loading what HTTPS needs.
-foreach(file http pinned_name lxd simplestreams direct multipart s3 cipher)
+foreach(file http pinned_name lxd simplestreams direct multipart manifest registry s3 cipher)
   list(APPEND downloader_sources "${CMAKE_CURRENT_LIST_DIR}/${file}.c")
 endforeach()
-add_library(covey_downloader STATIC ${downloader_sources})
+add_library(covey_downloader STATIC ${downloader_sources} ${PROJECT_SOURCE_DIR}/server/model/oci_rules.c)
 target_link_libraries(covey_downloader PUBLIC covey_flags covey_core PkgConfig::CURL PkgConfig::JANSSON PkgConfig::OPENSSL PkgConfig::SSL)
 add_executable(covey-download "${CMAKE_CURRENT_LIST_DIR}/main.c")
 target_link_libraries(covey-download PRIVATE covey_downloader)

@@ -118,6 +118,10 @@ static size_t on_header(char *data, size_t size, size_t count, void *ud)
     }
     keep_header(line, "Content-Type", in->answer->type, sizeof in->answer->type);
     keep_header(line, "ETag", in->answer->etag, sizeof in->answer->etag);
+    keep_header(line, "Retry-After", in->answer->retry_after, sizeof in->answer->retry_after);
+    if (strncasecmp(in->answer->challenge, "Bearer ", strlen("Bearer ")) != 0) { /* a server may offer several */
+        keep_header(line, "WWW-Authenticate", in->answer->challenge, sizeof in->answer->challenge);
+    }
     keep_header(line, "LXD-Image-Hash", in->answer->image_hash, sizeof in->answer->image_hash);
     keep_header(line, "LXD-Image-URL", in->answer->image_url, sizeof in->answer->image_url);
     return size * count;
@@ -222,6 +226,32 @@ int web_get(const char *url, web_sink sink, void *ud, int64_t bytes_max, bool to
     }
     const int status = perform_transfer(&in, url, err);
     curl_easy_cleanup(in.curl);
+    return status;
+}
+
+int web_get_with(const char *url, const char *const *headers, web_sink sink, void *ud, int64_t bytes_max,
+                 struct web_answer *out, struct error *err)
+{
+    static CURLSH *connections;
+    struct transfer in = {.sink = sink, .ud = ud, .left = bytes_max, .tolerant = true, .answer = out};
+    struct curl_slist *list = NULL;
+    long redirects = 0;
+    if (begin_transfer(&in, url, err) != STATUS_OK) {
+        return (int)err->code;
+    }
+    if (connections == NULL && (connections = curl_share_init()) != NULL) {
+        curl_share_setopt(connections, CURLSHOPT_SHARE, CURL_LOCK_DATA_CONNECT);
+    }
+    for (; *headers != NULL; headers++) {
+        list = curl_slist_append(list, *headers);
+    }
+    curl_easy_setopt(in.curl, CURLOPT_SHARE, connections);
+    curl_easy_setopt(in.curl, CURLOPT_HTTPHEADER, list);
+    const int status = perform_transfer(&in, url, err);
+    curl_easy_getinfo(in.curl, CURLINFO_REDIRECT_COUNT, &redirects);
+    out->redirected = redirects > 0;
+    curl_easy_cleanup(in.curl);
+    curl_slist_free_all(list);
     return status;
 }
 

@@ -2,6 +2,7 @@
  * privileges before it reads anything from another server. The pipe, the files to send and the host's certificate
  * authorities are opened before that. */
 #include "download.h"
+#include "registry.h"
 #include "s3.h"
 #include <errno.h>
 #include <fcntl.h>
@@ -120,6 +121,19 @@ static int fetch_image(const json_t *in, json_t *out, struct error *err)
     return STATUS_OK;
 }
 
+/* ---- fetch-layers: the layers of an image in a registry, without frames ---- */
+
+static int on_layer_data(void *ud, const void *data, size_t len, struct error *err)
+{
+    return write_to_pipe(*(const int *)ud, data, len, err);
+}
+
+static int fetch_layers(const json_t *in, json_t *out, struct error *err)
+{
+    int pipe = (int)json_integer_value(json_object_get(in, "fd"));
+    return registry_fetch(in, on_layer_data, &pipe, err);
+}
+
 /* ---- resolve and push ---- */
 
 static int resolve_image(const json_t *in, json_t *out, struct error *err)
@@ -129,6 +143,8 @@ static int resolve_image(const json_t *in, json_t *out, struct error *err)
     int status;
     if (strcmp(protocol, "simplestreams") == 0) {
         status = streams_resolve(in, &image, err);
+    } else if (strcmp(protocol, "oci") == 0) {
+        status = registry_resolve(in, &image, err);
     } else if (strcmp(protocol, "direct") == 0) {
         status = direct_resolve(in, &image, err);
     } else if (strcmp(protocol, "lxd") == 0 || *protocol == '\0') {
@@ -218,7 +234,7 @@ int main(int argc, char **argv)
     } commands[] = {{"resolve", resolve_image}, {"fetch", fetch_image},       {"push", push_image},
                     {"request", web_request},   {"s3-list", s3_list},         {"s3-delete", s3_delete},
                     {"s3-begin", s3_begin},     {"s3-put-part", s3_put_part}, {"s3-complete", s3_complete},
-                    {"s3-abort", s3_abort},     {"s3-get-part", s3_get_part}};
+                    {"s3-abort", s3_abort},     {"s3-get-part", s3_get_part}, {"fetch-layers", fetch_layers}};
     struct error err = ERROR_INIT;
     size_t command = 0;
     log_init("covey-download", LOG_LEVEL_WARN);

@@ -152,6 +152,8 @@ static const char *const names[] = {
     "instance_nic_bridged_vlan",
     "instance_nic_network",
     "instance_nic_routed_neighbor_probe",
+    "instance_oci",
+    "instance_oci_entrypoint",
     "instance_pool_move",
     "instance_project_move",
     "instance_ready_state",

@@ -84,9 +84,14 @@ struct image_wish {
     const Covey__V1__CreateImageRequest *options; /* what the record gets besides; NULL: nothing */
     const char *step;                             /* NULL, or different for each that the operation brings; at most 16 bytes */
     const Covey__V1__Image *replaces;             /* NULL, or the older version whose place it takes */
+    bool newest;                                  /* with `cached`: a registry is asked whether the tag has moved */
+    Covey__Internal__V1__ImagePull *pull;         /* set by registry.c */
 };
 /* In an operation: the project has the image afterwards. */
 int image_bring(struct op *op, const struct image_wish *wish, char fingerprint[65], struct error *err);
+/* Its second half, after image_resolve(). */
+int image_fetch(struct op *op, const struct image_wish *wish, const Covey__Internal__V1__RemoteImage *remote, char fingerprint[65], struct error *err);
+bool image_keeps_up_to_date(const char *project);
 /* How that server is reached: also by the configured proxies. */
 Covey__Internal__V1__RemoteServer *image_server(const Covey__V1__ImageSource *source, struct arena *arena);
 int image_source_check(const Covey__V1__ImageSource *source, struct error *err);

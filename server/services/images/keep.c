@@ -2,6 +2,7 @@
  * has it copied; the second removes record and files. A new leader may repeat any step. */
 #include "admission.h"
 #include "holders.h"
+#include "registry.h"
 #include "unpacked.h"
 
 #include "server/cluster/members.h"
@@ -46,6 +47,9 @@ static int insert_parts(struct sql *sql, const Covey__Internal__V1__RegisterImag
     }
     if (status != STATUS_OK) {
         return status;
+    }
+    if (registry_store_pull(sql, image, request->pull, true, err) != STATUS_OK) {
+        return (int)err->code;
     }
     if (request->profiles == NULL) {
         return image_store_profiles(sql, image, request->project, (char *[]){"default"}, 1, err);

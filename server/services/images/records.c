@@ -1,5 +1,6 @@
 /* Rows of images: finding, loading, storing parts. Everything runs inside the caller's transaction. */
 #include "images.h"
+#include "registry.h"
 
 #include "server/core/base/etag.h"
 #include "server/core/base/project.h"
@@ -240,6 +241,11 @@ int image_load(struct sql *sql, int64_t id, const char *project, Covey__V1__Imag
     status = status == STATUS_OK ? load_aliases(sql, id, image, arena, err) : status;
     status = status == STATUS_OK ? load_profiles(sql, id, project, image, arena, err) : status;
     status = status == STATUS_OK ? load_source(sql, id, image, arena, err) : status;
+    int64_t user = 0;
+    bool needs_credentials = false;
+    status = status == STATUS_OK ? project_id(sql, project, &user, err) : status;
+    status = status == STATUS_OK ? image_needs_credentials(sql, id, user, &needs_credentials, err) : status;
+    image->needs_credentials = needs_credentials;
     image->etag = etag_make(arena, &image->base, "auto_update,properties,public,expires_at,profiles");
     *out = image;
     return status;

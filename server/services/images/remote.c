@@ -2,6 +2,8 @@
  * (server/agent/images/download.c); other members copy it from there. A file that any project already has is not
  * downloaded again. This runs in operations, and every step can be repeated. */
 #include "admission.h"
+#include "holders.h"
+#include "registry.h"
 #include "routes.h"
 
 #include "proto/core/hint.h"
@@ -9,6 +11,7 @@
 #include "server/core/base/keys.h"
 #include "server/core/base/names.h"
 #include "server/core/base/project.h"
+#include "server/model/oci_rules.h"
 #include <stdlib.h>
 #include <string.h>
 
@@ -38,8 +41,11 @@ int image_source_check(const Covey__V1__ImageSource *source, struct error *err)
                          url ? "Only https:// is supported for remote image import"
                              : "Image servers must be https:// URLs");
     }
+    if (!url && str_eq(protocol, OCI_PROTOCOL)) {
+        return registry_check_source(source, err);
+    }
     if (!url && strcmp(protocol, "lxd") != 0 && strcmp(protocol, "simplestreams") != 0) {
-        return error_choice(err, "lxd simplestreams", "Unsupported protocol: %.64s", protocol);
+        return error_choice(err, "lxd simplestreams oci", "Unsupported protocol: %.64s", protocol);
     }
     if (!url && str_empty(source->alias) && str_empty(source->fingerprint)) {
         return error_set(err, STATUS_INVALID_ARGUMENT, "must specify one of alias or fingerprint for init from image");
@@ -67,6 +73,7 @@ Covey__Internal__V1__RemoteServer *image_server(const Covey__V1__ImageSource *so
     out->url = url ? source->url : source->server;
     out->protocol = url ? "direct" : protocol_of(source);
     out->certificate = source->certificate;
+    out->credentials = str_eq(out->protocol, OCI_PROTOCOL) ? source->secret : "";
     out->proxy = copy_config(view, "core.proxy_https", arena);
     out->proxy_ignore = copy_config(view, "core.proxy_ignore_hosts", arena);
     view_unref(view);
@@ -153,7 +160,7 @@ static bool updates_cached(const char *project)
            parse_bool(text, &on) == 0 && on;
 }
 
-static bool keeps_up_to_date(const char *project)
+bool image_keeps_up_to_date(const char *project)
 {
     char text[24];
     int64_t hours = 0;
@@ -254,7 +261,11 @@ static int build_record(struct op *op, const struct image_wish *wish, const Cove
     out->cached = wish->replaces != NULL ? wish->replaces->cached : wish->cached;
     out->replaces = wish->replaces != NULL ? wish->replaces->fingerprint : "";
     const size_t added = options != NULL ? options->n_properties : 0;
-    out->properties = arena_alloc(op_arena(op), (from->n_properties + added + 1) * sizeof(void *));
+    out->properties = arena_alloc(op_arena(op), (made->n_properties + from->n_properties + added + 1) * sizeof(void *));
+    for (size_t i = 0; i < made->n_properties && wish->pull != NULL; i++) { /* only the layers tell the user's IDs */
+        set_property(out, made->properties[i]->key, made->properties[i]->value, op_arena(op));
+    }
+    out->pull = wish->pull;
     for (size_t i = 0; i < from->n_properties; i++) {
         set_property(out, from->properties[i]->key, from->properties[i]->value, op_arena(op));
     }
@@ -279,8 +290,9 @@ static Covey__V1__ImageUpdateSource *update_source(const struct image_wish *wish
 {
     const Covey__V1__ImageSource *source = wish->source;
     const char *name = name_of(source);
-    if (!str_empty(source->secret) || strcmp(source->type, "url") == 0 ||
-        strncmp(name, fingerprint, strlen(name)) == 0) {
+    if (wish->pull != NULL ? strchr(name, '@') != NULL
+                           : !str_empty(source->secret) || strcmp(source->type, "url") == 0 ||
+                                 strncmp(name, fingerprint, strlen(name)) == 0) {
         return NULL;
     }
     Covey__V1__ImageUpdateSource *out = arena_alloc(arena, sizeof *out);
@@ -317,48 +329,74 @@ static int admit_download(const struct image_wish *wish, const Covey__Internal__
     return daemon_read(the_daemon, DB_LINEARIZABLE, read_admitted, &admission, NULL, err);
 }
 
-/* The caller holds the lock of this download. */
+/* Sets *found and applies the request's options if the project has the image. */
+static int adopt_local(struct op *op, const struct image_wish *wish, const char *fingerprint, bool *found,
+                       struct error *err)
+{
+    struct local_lookup here = {.wish = wish, .fingerprint = fingerprint};
+    struct adoption adoption = {
+        .wish = wish, .fingerprint = fingerprint, .source = update_source(wish, fingerprint, op_arena(op))};
+    char step[32];
+    if (daemon_read(the_daemon, DB_LINEARIZABLE, read_local, &here, NULL, err) != STATUS_OK) {
+        return (int)err->code;
+    }
+    *found = here.found[0] != '\0';
+    if (!*found) {
+        return STATUS_OK;
+    }
+    op_set_metadata(op, "fingerprint", json_string(fingerprint));
+    /* In an update, the caller transfers the options of the former image. */
+    return wish->step != NULL ? STATUS_OK
+                              : op_write(op, step_of(wish, "adopt", step), adopt_write, &adoption, NULL, err);
+}
+
+/* The caller holds the lock of this download. `fingerprint` changes if a registry's image gets its file. */
 static int download_locked(struct op *op, const struct image_wish *wish, const Covey__Internal__V1__RemoteImage *remote,
-                           struct error *err)
+                           char fingerprint[65], struct error *err)
 {
     struct arena *arena = op_arena(op);
-    struct local_lookup here = {.wish = wish, .fingerprint = remote->facts->fingerprint};
-    struct adoption adoption = {
-        .wish = wish, .fingerprint = here.fingerprint, .source = update_source(wish, here.fingerprint, arena)};
     Covey__Internal__V1__DownloadImageRequest request = COVEY__INTERNAL__V1__DOWNLOAD_IMAGE_REQUEST__INIT;
     Covey__Internal__V1__RegisterImageRequest record;
     const Covey__Internal__V1__ImageFacts *made = NULL;
     char step[32];
     uint64_t holder = 0;
     int64_t records = 0;
-    int status = daemon_read(the_daemon, DB_LINEARIZABLE, read_local, &here, NULL, err);
-    if (status != STATUS_OK || here.found[0] != '\0') {
-        op_set_metadata(op, "fingerprint", json_string(here.fingerprint));
-        /* In an update, the caller transfers the options of the former image. */
-        if (status != STATUS_OK || wish->step != NULL) {
-            return status;
-        }
-        return op_write(op, step_of(wish, "adopt", step), adopt_write, &adoption, NULL, err);
+    bool found = false;
+    const int status = adopt_local(op, wish, fingerprint, &found, err);
+    if (status != STATUS_OK || found) {
+        return status;
     }
     if (admit_download(wish, remote->facts, err) != STATUS_OK) {
         return (int)err->code;
     }
     /* If another project has the image, its holder only reads the file and downloads nothing. */
-    if (image_holder(here.fingerprint, &holder, &records, err) != STATUS_OK) {
+    if (image_holder(fingerprint, &holder, &records, err) != STATUS_OK) {
         return (int)err->code;
     }
     holder = holder != 0 ? holder : wish->member;
     request.server = image_server(wish->source, arena);
-    request.image = (Covey__Internal__V1__RemoteImage *)(uintptr_t)remote;
+    request.unpacked_bytes_max = registry_unpacked_bytes_max();
+    request.image = arena_memdup(arena, remote, sizeof *remote);
+    request.image->facts = arena_memdup(arena, remote->facts, sizeof *remote->facts);
+    request.image->facts->fingerprint = fingerprint;
     const struct agent_stream stream = agent_download_image_stream(&request);
     if (image_produce(op, holder, stream, "rootfs", remote->facts->size, &made, err) != STATUS_OK ||
         build_record(op, wish, remote->facts, made, &record, err) != STATUS_OK) {
         return (int)err->code;
     }
+    if (!str_eq(fingerprint, made->fingerprint)) {
+        snprintf(fingerprint, 65, "%s", made->fingerprint);
+        if (adopt_local(op, wish, fingerprint, &found, err) != STATUS_OK) {
+            return (int)err->code;
+        }
+    }
+    if (found) {
+        return image_hold(fingerprint, holder, err);
+    }
     record.member = holder;
-    record.source = (Covey__V1__ImageUpdateSource *)(uintptr_t)adoption.source;
+    record.source = update_source(wish, fingerprint, arena);
     record.auto_update =
-        adoption.source != NULL && (wish->options != NULL ? record.auto_update : updates_cached(wish->project));
+        record.source != NULL && (wish->options != NULL ? record.auto_update : updates_cached(wish->project));
     return image_keep(op, step_of(wish, "record", step), &record, err);
 }
 
@@ -366,7 +404,13 @@ int image_bring(struct op *op, const struct image_wish *wish, char fingerprint[6
 {
     struct local_lookup cached = {.wish = wish};
     Covey__Internal__V1__RemoteImage *remote = NULL;
-    if (wish->cached && str_empty(wish->source->secret) && keeps_up_to_date(wish->project)) {
+    if (image_server_admit(wish->project, wish->source, err) != STATUS_OK) {
+        return (int)err->code;
+    }
+    if (str_eq(wish->source->protocol, OCI_PROTOCOL) && !str_eq(wish->source->type, "url")) {
+        return registry_bring(op, wish, fingerprint, err);
+    }
+    if (wish->cached && str_empty(wish->source->secret) && image_keeps_up_to_date(wish->project)) {
         int status = daemon_read(the_daemon, DB_LINEARIZABLE, read_local, &cached, NULL, err);
         if (status != STATUS_OK || cached.found[0] != '\0') {
             memcpy(fingerprint, cached.found, sizeof cached.found);
@@ -377,16 +421,26 @@ int image_bring(struct op *op, const struct image_wish *wish, char fingerprint[6
     if (status != STATUS_OK) {
         return status;
     }
-    snprintf(fingerprint, 65, "%s", remote->facts->fingerprint);
+    return image_fetch(op, wish, remote, fingerprint, err);
+}
+
+int image_fetch(struct op *op, const struct image_wish *wish, const Covey__Internal__V1__RemoteImage *remote,
+                char fingerprint[65], struct error *err)
+{
+    const char *claimed = remote->facts->fingerprint;
+    int status = STATUS_OK;
     /* Other operations that need the same image wait here. */
-    while ((status = name_lock(LOCK_NOUN, fingerprint, err)) == STATUS_UNAVAILABLE && !op_cancelled(op) &&
+    while ((status = name_lock(LOCK_NOUN, claimed, err)) == STATUS_UNAVAILABLE && !op_cancelled(op) &&
            daemon_leads(the_daemon)) {
         *err = (struct error)ERROR_INIT;
     }
     if (status != STATUS_OK) {
         return status;
     }
-    status = download_locked(op, wish, remote, err);
-    name_unlock(LOCK_NOUN, fingerprint);
+    status = registry_find_file(wish, claimed, fingerprint, err);
+    if (status == STATUS_OK) {
+        status = download_locked(op, wish, remote, fingerprint, err);
+    }
+    name_unlock(LOCK_NOUN, claimed);
     return status;
 }

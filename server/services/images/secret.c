@@ -2,6 +2,7 @@
  * whose operation shows it to its creator; the database stores its hash. This file also sends an image to another
  * server that has issued such a secret. */
 #include "admission.h"
+#include "registry.h"
 #include "routes.h"
 
 #include "server/cluster/members.h"
@@ -44,7 +45,7 @@ static int find_image(struct sql *sql, struct new_secret *in, struct error *err)
         return (int)err->code;
     }
     snprintf(in->fingerprint, sizeof in->fingerprint, "%s", image->fingerprint);
-    return STATUS_OK;
+    return image->needs_credentials ? image_refuse_private(err) : STATUS_OK;
 }
 
 static int read_image(struct sql *sql, void *ud, struct error *err)

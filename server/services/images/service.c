@@ -3,6 +3,7 @@
 #include "admission.h"
 
 #include "proto/rpc/omitted.h"
+#include "registry.h"
 #include "server/core/base/change.h"
 #include "server/core/base/etag.h"
 #include "server/core/base/filter.h"
@@ -225,6 +226,9 @@ static int update_write(struct sql *sql, void *ud, struct buf *result, struct er
     const struct image_admission admission = admission_of(in);
     if (status != STATUS_OK || image_admit(sql, &admission, err) != STATUS_OK) {
         return (int)err->code;
+    }
+    if (now->needs_credentials) { /* this project could make it public */
+        return image_refuse_private(err);
     }
     buf_puts(result, now->fingerprint);
     if (mask_has(request->update_mask, "auto_update")) {

@@ -9,6 +9,7 @@
 #include "server/core/base/bytes.h"
 #include "server/core/base/quota.h"
 #include "server/cluster/cluster.h"
+#include "server/services/images/registry.h"
 #include <stdlib.h>
 #include <string.h>
 #include <unistd.h>
@@ -378,6 +379,9 @@ int export_image(struct rpc_call *call, const Covey__V1__ExportImageRequest *req
     if (first && !found->public_ && str_empty(request->secret) && /* a viewer finds the image too */
         rpc_require_role(rpc_caller(call), project_or_default(request->project), RPC_ROLE_OPERATOR, err) != STATUS_OK) {
         return err->code;
+    }
+    if (found->needs_credentials) {
+        return image_refuse_private(err);
     }
     if (!str_empty(request->secret) && first) {
         Covey__Internal__V1__UseImageSecretResponse *known = NULL;

@@ -5,6 +5,7 @@
 #include "server/services/instances/access/session.h"
 #include "server/core/base/project.h"
 #include "server/cluster/members.h"
+#include "server/model/oci_rules.h"
 
 #include <inttypes.h>
 #include <stdlib.h>
@@ -89,9 +90,12 @@ static struct settings environment_of(const Covey__V1__ExecInstanceRequest *requ
 {
     static const char prefix[] = "environment.";
     struct settings out = {0};
-    settings_set(&out, "PATH", "/usr/local/sbin:/usr/local/bin:/usr/sbin:/usr/bin:/sbin:/bin", arena);
-    settings_set(&out, "LANG", "C.UTF-8", arena);
-    if (request->user == 0) {
+    const bool application = settings_get(config, OCI_INSTANCE_KEY) != NULL; /* its host adds the image's defaults */
+    if (!application) {
+        settings_set(&out, "PATH", "/usr/local/sbin:/usr/local/bin:/usr/sbin:/usr/bin:/sbin:/bin", arena);
+        settings_set(&out, "LANG", "C.UTF-8", arena);
+    }
+    if (request->user == 0 && !application) {
         settings_set(&out, "HOME", "/root", arena);
         settings_set(&out, "USER", "root", arena);
     }
@@ -155,7 +159,7 @@ int exec_instance(struct rpc_call *call, const Covey__V1__ExecInstanceRequest *r
     }
     int checks = session_check_running(instance, spec, arena, err);
     struct settings environment = environment_of(request, &instance->expanded.config, arena), secrets = {0};
-    const char *home = settings_get(&environment, "HOME");
+    const char *home = settings_get(&instance->own.config, OCI_INSTANCE_KEY) != NULL ? "" : settings_get(&environment, "HOME");
     short_spec.project = (char *)project;
     short_spec.name = request->name;
     stored.spec = &short_spec;

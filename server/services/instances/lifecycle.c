@@ -14,6 +14,7 @@
 #include "server/core/base/project.h"
 #include "server/core/base/quota.h"
 #include "server/cluster/members.h"
+#include "server/services/instances/run/unhealthy.h"
 
 #include <inttypes.h>
 #include <pthread.h>
@@ -137,7 +138,7 @@ static int stop_and_tell(struct op *op, const struct change *change, const struc
         return (int)err->code;
     }
     instance_event(change->force || change->timeout_s == 0 ? "instance-stopped" : "instance-shutdown", instance,
-                   op_requestor(op), NULL);
+                   op_requestor(op), instance_stop_context(instance, spec, arena));
     const int status = instance->ephemeral ? instance_remove_ephemeral(op, instance, spec, err) : STATUS_OK;
     crash_point("stop:done");
     return status;
@@ -667,6 +668,7 @@ int update_instances_state(struct rpc_call *call, const Covey__V1__UpdateInstanc
 void lifecycle_register(void)
 {
     automatic_start_bind();
+    unhealthy_bind();
     for (size_t i = 0; i < ACTION_COUNT; i++) {
         op_register(&one_kinds[i]);
         op_register(&all_kinds[i]);

@@ -10,6 +10,7 @@
 #include "server/services/networks/addresses/devices.h"
 #include "server/services/pools/pools.h"
 #include "server/services/volumes/devices.h"
+#include "server/services/instances/read/application_nics.h"
 
 #include <stdlib.h>
 #include <string.h>
@@ -120,6 +121,9 @@ int instance_agent_spec(struct sql *sql, const struct instance *instance, struct
         return (int)err->code;
     }
     if (instance_describe_ovn_nics(sql, instance->project_id, &instance->expanded.devices, spec, arena, err) != STATUS_OK) {
+        return (int)err->code;
+    }
+    if (instance_describe_application_nics(sql, instance, spec, arena, err) != STATUS_OK) {
         return (int)err->code;
     }
     int status = volumes_of_devices(sql, instance->project_id, instance->member, &instance->expanded.devices, arena, &spec->volumes, &spec->n_volumes, err);

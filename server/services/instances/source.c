@@ -1,6 +1,7 @@
 /* Image records for new instances, and names for those that come without. */
 #include "source.h"
 #include "server/core/base/project.h"
+#include "server/services/images/registry.h"
 
 #include <ctype.h>
 #include <stdio.h>
@@ -102,6 +103,8 @@ int image_find(struct sql *sql, int64_t project, const Covey__V1__InstanceSource
     int status;
     *out = (struct image_record){0};
     int64_t profiles = project_of_feature(sql, project, "features.profiles");
+    const int64_t user = project;
+    bool needs_credentials = false;
     project = project_of_feature(sql, project, "features.images");
     if (!str_empty(source->alias)) {
         status = by_alias(sql, project, source->alias, &out->id, err);
@@ -112,6 +115,8 @@ int image_find(struct sql *sql, int64_t project, const Covey__V1__InstanceSource
     } else {
         status = error_set(err, STATUS_INVALID_ARGUMENT, "Must specify one of alias, fingerprint or properties for init from image");
     }
+    status = status == STATUS_OK ? image_needs_credentials(sql, out->id, user, &needs_credentials, err) : status;
+    status = status == STATUS_OK && needs_credentials ? image_refuse_private(err) : status;
     status = status == STATUS_OK ? read_record(sql, out->id, arena, out, err) : status;
     return status == STATUS_OK ? read_profiles(sql, out->id, profiles, arena, out, err) : status;
 }

@@ -12,6 +12,7 @@
 #include "server/core/operations/operations.h"
 #include "server/helpers/scriptlet/runner.h"
 #include "server/helpers/scriptlet/values.h"
+#include "server/model/oci_rules.h"
 #include "server/model/sql_values.h"
 #include "wanted.h"
 #include <stdatomic.h>
@@ -88,7 +89,10 @@ static void write_source(struct buf *out, const Covey__V1__InstanceSource *sourc
         write_pair(out, from->properties[i]->key, from->properties[i]->value);
     }
     value_end(out);
-    write_pair(out, "server", from->server);
+    struct arena arena;
+    arena_init(&arena);
+    write_pair(out, "server", url_without_credentials(from->server, &arena));
+    arena_clear(&arena);
     write_pair(out, "secret", "");
     write_pair(out, "protocol", from->protocol);
     write_pair(out, "base-image", "");

@@ -5,6 +5,7 @@
 #include "proto/core/core.h"
 #include "proto/core/proc.h"
 #include "server/helpers/common/exit_record.h"
+#include "server/helpers/init/plan.h"
 #include <errno.h>
 #include <signal.h>
 #include <stdio.h>
@@ -15,7 +16,7 @@
 
 static struct {
     pid_t pid; /* 0 in other processes than the monitor and its children */
-    char *record;
+    char *record, *exit_status;
 } monitor;
 
 /* NULL only removes the record. */
@@ -31,6 +32,7 @@ void init_exit__watch(const char *lxcpath, const char *name)
 {
     monitor.pid = getpid();
     monitor.record = xasprintf("%s/%s/" EXIT_RECORD, lxcpath, name);
+    monitor.exit_status = xasprintf("%s/%s/" APPLICATION_DIRECTORY "/" APPLICATION_EXIT_STATUS, lxcpath, name);
     write_record(EXIT_UNSEEN);
 }
 
@@ -45,6 +47,16 @@ static bool is_init(pid_t pid)
     return found;
 }
 
+/* Only an application has the directory for it. */
+static void record_exit_status(int status)
+{
+    char number[16];
+    snprintf(number, sizeof number, "%d", status);
+    if (symlink(number, monitor.exit_status) < 0) {
+        return;
+    }
+}
+
 /* The kernel reports a guest's poweroff as SIGINT and its reboot as SIGHUP. An init cannot be killed with these. */
 static void record_status(int status)
 {
@@ -52,6 +64,7 @@ static void record_status(int status)
     const int signo = WIFSIGNALED(status) ? WTERMSIG(status) : 0;
     snprintf(number, sizeof number, "%d", signo);
     if (signo != SIGHUP) {
+        record_exit_status(signo == 0 ? WEXITSTATUS(status) : signo == SIGINT ? 0 : 128 + signo);
         write_record(signo == 0 || signo == SIGINT ? NULL : number);
     }
 }

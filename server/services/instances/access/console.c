@@ -1,6 +1,7 @@
 /* The console of an instance, and the screen of a virtual machine. An operation attaches to it, with streams that
  * clients open as they do for a command. The member that holds the instance serves and clears the log
  * (ROUTE_HOLDER). */
+#include "console_follow.h"
 #include "holder.h"
 #include "server/cluster/agents.h"
 #include "server/services/instances/handlers.h"
@@ -128,10 +129,13 @@ int get_instance_console_log(struct rpc_call *call, const Covey__V1__InstanceCon
     for (size_t i = 0; i < 2 && status == STATUS_OK; i++) { /* what is appended meanwhile is left out */
         status = bytes_send(call, log.fds[i], log.sizes[i], 0, err);
     }
-    host_console_close(&log);
     if (status == STATUS_OK) {
         instance_tell(call, spec, "instance-console-retrieved", NULL);
     }
+    if (status == STATUS_OK && request->follow) {
+        status = console_follow(call, spec, &log, err);
+    }
+    host_console_close(&log);
     return status;
 }
 

@@ -67,6 +67,13 @@ static int check_keys_known(struct sql *sql, const struct settings *before, cons
     } newer[] = {{"backups.target", COVEY_API_BUCKETS},
                  {VOLUMES_FOLLOW, COVEY_API_BUCKETS},
                  {"security.csm", COVEY_API_MACHINES}};
+    for (size_t i = 0; i < after->count; i++) {
+        const char *key = after->items[i].key;
+        if ((str_prefix(key, "oci.") || str_prefix(key, "healthcheck.") || str_prefix(key, "boot.autorestart.")) &&
+            settings_get(before, key) == NULL && volume_require_level(sql, COVEY_API_APPLICATIONS, err) != STATUS_OK) {
+            return error_prefix(err, "Cannot set %s yet", key);
+        }
+    }
     for (size_t i = 0; i < sizeof newer / sizeof *newer; i++) {
         if (settings_get(after, newer[i].key) != NULL && settings_get(before, newer[i].key) == NULL &&
             volume_require_level(sql, newer[i].level, err) != STATUS_OK) {

@@ -33,7 +33,7 @@ static bool host_key(const char *key)
         }
     }
     return (str_prefix(key, "limits.") && !str_prefix(key, "limits.kernel.")) || str_prefix(key, "security.idmap.") ||
-           str_prefix(key, "security.syscalls.intercept.");
+           str_prefix(key, "healthcheck.") || str_prefix(key, "security.syscalls.intercept.");
 }
 
 static bool keys_differ(const struct settings *a, const struct settings *b)

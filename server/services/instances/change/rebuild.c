@@ -1,5 +1,6 @@
 /* Rebuilds a stopped instance. It gets a new root volume, from an image or empty, and keeps its name, settings and
  * devices. One transaction switches it over, so a crash leaves either the former root or the new one. On the leader. */
+#include "rebuild_options.h"
 #include "server/model/sql_values.h"
 #include "server/services/instances/admission/admission.h"
 #include "server/services/instances/create/create.h"
@@ -11,7 +12,8 @@
 #include "server/core/base/project.h"
 #include <string.h>
 
-enum { ARG_PROJECT, ARG_NAME, ARG_IMAGE, ARG_VOLUME, ARG_COUNT }; /* of the stored request; image "": an empty root */
+/* Of the stored request. The image "" is an empty root, or one to download. The options may be missing. */
+enum { ARG_PROJECT, ARG_NAME, ARG_IMAGE, ARG_VOLUME, ARG_OPTIONS, ARG_COUNT };
 
 struct rebuild {
     struct arena *arena;
@@ -21,6 +23,7 @@ struct rebuild {
     const Covey__Internal__V1__InstanceSpec *spec; /* before the rebuild */
     struct transfer transfer;
     const Covey__V1__InstanceSource *source;
+    bool discards_data;
 };
 
 /* ---- steps ---- */
@@ -141,6 +144,9 @@ static int rebuild_locked(struct rebuild *in, struct error *err)
     if (in->instance->phase != PHASE_CREATED || code_alive(instance_live_status(in->instance, in->spec, in->arena))) {
         return error_set(err, STATUS_FAILED_PRECONDITION, "Instance must be stopped to be rebuilt");
     }
+    if (!in->discards_data && rebuild_check_data(in->op, in->instance, in->spec, err) != STATUS_OK) {
+        return (int)err->code;
+    }
     int status = make_root(in, err);
     if (status == STATUS_OK) {
         instance_event("instance-rebuilt", in->instance, op_requestor(in->op), NULL);
@@ -149,6 +155,24 @@ static int rebuild_locked(struct rebuild *in, struct error *err)
     }
     copies_remove_later(instance_uuid(in->instance));
     return status;
+}
+
+static int read_admitted(struct sql *sql, void *ud, struct error *err)
+{
+    struct instance *now = NULL;
+    struct settings config = {0};
+    return compose_config(sql, ud, &now, &config, err);
+}
+
+/* Does what a rebuild can do while the instance is running. */
+static int prepare_only(struct rebuild *in, struct error *err)
+{
+    op_set_metadata(in->op, "fingerprint", json_string(in->image));
+    if (daemon_read(the_daemon, DB_LINEARIZABLE, read_admitted, in, NULL, err) != STATUS_OK ||
+        (*in->image != '\0' && instance_fetch_image(in->op, in->instance, in->image, err) != STATUS_OK)) {
+        return (int)err->code;
+    }
+    return in->discards_data ? STATUS_OK : rebuild_check_data(in->op, in->instance, in->spec, err);
 }
 
 static int rebuild_run(struct op *op, struct error *err)
@@ -160,12 +184,27 @@ static int rebuild_run(struct op *op, struct error *err)
     if (list == NULL) {
         return (int)err->code;
     }
-    if (list->n_values != ARG_COUNT) {
+    if (list->n_values < ARG_OPTIONS) {
         return error_set(err, STATUS_INTERNAL, "The stored request of a rebuild is invalid");
     }
     const char *project = list->values[ARG_PROJECT], *name = list->values[ARG_NAME];
-    if (instance_find(project, name, op_arena(op), &instance, NULL, err) != STATUS_OK ||
-        instance_enter(instance->id, "rebuild", false, err) != STATUS_OK) {
+    const Covey__V1__RebuildInstanceRequest *options =
+        rebuild_options_read(list->n_values > ARG_OPTIONS ? list->values[ARG_OPTIONS] : NULL, op_arena(op), err);
+    struct rebuild in = {.arena = op_arena(op),
+                         .op = op,
+                         .image = list->values[ARG_IMAGE],
+                         .volume = list->values[ARG_VOLUME],
+                         .discards_data = options != NULL && options->discard_data};
+    if (options == NULL || instance_find(project, name, op_arena(op), &instance, &spec, err) != STATUS_OK ||
+        rebuild_download(op, instance, options->source, &in.image, err) != STATUS_OK) {
+        return (int)err->code;
+    }
+    if (options->prepare) {
+        in.instance = instance;
+        in.spec = spec;
+        return prepare_only(&in, err);
+    }
+    if (instance_enter(instance->id, "rebuild", false, err) != STATUS_OK) {
         return (int)err->code;
     }
     const int64_t id = instance->id;
@@ -176,12 +215,8 @@ static int rebuild_run(struct op *op, struct error *err)
         status = error_set(err, STATUS_NOT_FOUND, "Instance not found");
     }
     if (status == STATUS_OK && (status = instance_settle_stop(instance, spec, op_arena(op), err)) == STATUS_OK) {
-        struct rebuild in = {.arena = op_arena(op),
-                             .op = op,
-                             .image = list->values[ARG_IMAGE],
-                             .volume = list->values[ARG_VOLUME],
-                             .instance = instance,
-                             .spec = spec};
+        in.instance = instance;
+        in.spec = spec;
         status = rebuild_locked(&in, err);
     }
     instance_leave(id);
@@ -206,6 +241,9 @@ static int check_rebuild(struct sql *sql, void *ud, struct error *err)
         return error_set(err, STATUS_FAILED_PRECONDITION, "Cannot rebuild an instance with snapshots");
     }
     in->image = "";
+    if (rebuild_is_remote(in->source)) {
+        return STATUS_OK; /* the operation admits the image when it has it */
+    }
     if (str_eq(in->source->type, "image")) {
         if (image_find(sql, in->instance->project_id, in->source, in->arena, &image, err) != STATUS_OK ||
             source_check_type("image", image.type, in->instance->type, err) != STATUS_OK) {
@@ -238,7 +276,7 @@ int rebuild_instance(struct rpc_call *call, const Covey__V1__RebuildInstanceRequ
     if (checks == STATUS_OK) {
         checks = instance_reachable(instance, err);
     }
-    if (checks == STATUS_OK && code_alive(instance_live_status(instance, spec, arena))) {
+    if (checks == STATUS_OK && !request->prepare && code_alive(instance_live_status(instance, spec, arena))) {
         checks = error_set(err, STATUS_FAILED_PRECONDITION, "Instance must be stopped to be rebuilt");
     }
     if (checks == STATUS_OK) {
@@ -247,9 +285,10 @@ int rebuild_instance(struct rpc_call *call, const Covey__V1__RebuildInstanceRequ
     }
     uuid_new(volume);
     Covey__V1__StringList stored = COVEY__V1__STRING_LIST__INIT;
-    char *values[ARG_COUNT] = {(char *)project, request->name, (char *)in.image, volume};
+    char *values[ARG_COUNT] = {(char *)project, request->name, (char *)in.image, volume,
+                               rebuild_options_write(request, arena)};
     stored.values = values;
-    stored.n_values = ARG_COUNT;
+    stored.n_values = values[ARG_OPTIONS] != NULL ? ARG_COUNT : ARG_OPTIONS;
     struct op_spec op = {.kind = &rebuild_kind,
                          .project = project,
                          .member = instance != NULL ? instance->member : 0,

@@ -3,6 +3,7 @@
 #define COVEY_SERVER_SERVICES_INSTANCES_CREATE_CREATE_H
 
 #include "copy_source.h"
+#include "covey/v1/image.pb-c.h"
 #include "server/services/instances/source.h"
 #include "server/services/placement/candidates.h"
 #include "source_table.h"
@@ -63,5 +64,8 @@ int creation_keep_snapshots(struct sql *sql, const struct instance *instance, st
 
 /* Has the instance's member pull the image, unless it has it. Blocks. */
 int instance_fetch_image(struct op *op, const struct instance *instance, const char *fingerprint, struct error *err);
+
+/* Fills `out`, which borrows the texts, for an image of another server. */
+void instance_image_source(const Covey__V1__InstanceSource *from, Covey__V1__ImageSource *out);
 
 #endif

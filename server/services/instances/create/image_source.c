@@ -115,7 +115,7 @@ const struct instance_source source_image = {.trigger = "create", .resolve = res
 
 /* ---- an image of another server: it is cached on the member that is likely to get the instance ---- */
 
-static void to_image_source(const Covey__V1__InstanceSource *from, Covey__V1__ImageSource *out)
+void instance_image_source(const Covey__V1__InstanceSource *from, Covey__V1__ImageSource *out)
 {
     covey__v1__image_source__init(out);
     out->type = from->type;
@@ -132,7 +132,7 @@ static void to_image_source(const Covey__V1__InstanceSource *from, Covey__V1__Im
 static int check_remote_image(const Covey__V1__InstanceSource *source, struct error *err)
 {
     Covey__V1__ImageSource image;
-    to_image_source(source, &image);
+    instance_image_source(source, &image);
     return image_source_check(&image, err);
 }
 
@@ -182,7 +182,7 @@ static int download_image(struct op *op, const Covey__V1__CreateInstanceRequest 
     if (status != STATUS_OK || late.inserted > 0) {
         return status;
     }
-    to_image_source(request->source, &image);
+    instance_image_source(request->source, &image);
     image.image_type = request->type;
     struct image_wish wish = {
         .project = request->project, .source = &image, .member = image_member(op_member(op)), .cached = true};

@@ -342,7 +342,8 @@ int restricted_check_new(const struct restricted_subject *subject, const struct 
 /* Keys that describe the host or the instance's identity. */
 static bool is_protected(const char *key)
 {
-    static const char *const keys[] = {"volatile.apply_template", "volatile.base_image", "volatile.last_state.power"};
+    static const char *const keys[] = {"volatile.apply_template", "volatile.base_image", "volatile.container.oci",
+                                       "volatile.last_state.power"};
     const char *end = strrchr(key, '.');
     return str_prefix(key, "volatile.") && !AMONG(keys, key) && strcmp(end, ".apply_quota") != 0 &&
            strcmp(end, ".hwaddr") != 0;

@@ -5,11 +5,13 @@
 #include "automatic_start.h"
 #include "lifecycle.h"
 #include "ready.h"
+#include "restart_delay.h"
 #include "server/cluster/agents.h"
 #include "server/cluster/cluster.h"
 #include "server/cluster/members.h"
 #include "server/core/base/background_task.h"
 #include "server/core/base/cluster_calls.h"
+#include "server/model/oci_rules.h"
 #include <inttypes.h>
 #include <pthread.h>
 #include <stdatomic.h>
@@ -31,6 +33,7 @@ struct report { /* at most one per instance */
     bool changed;   /* it has exited or rebooted, and was not just reported for the first time */
     bool matters;   /* the row may disagree with the host, or the instance may have rebooted */
     bool seen_idle; /* no operation held it in the round before */
+    int64_t due_ms; /* of an application's restart */
     UT_hash_handle hh;
 };
 
@@ -100,9 +103,31 @@ static bool is_recorded_as_running(const struct instance *instance)
     return str_eq(settings_get(&instance->own.config, POWER_KEY), "RUNNING");
 }
 
-static bool restarts_automatically(const struct instance *instance)
+static bool has_failed(const struct power_report *host)
 {
-    return config_flag(&instance->expanded.config, "boot.autorestart", false) != 0;
+    return !str_empty(host->crash) || host->exit_status != 0;
+}
+
+static bool restarts_automatically(const struct instance *instance, const struct power_report *host)
+{
+    const struct settings *config = &instance->expanded.config;
+    return config_flag(config, "boot.autorestart", false) != 0 &&
+           (has_failed(host) || !str_eq(settings_get(config, "boot.autorestart.condition"), "on-failure"));
+}
+
+static bool is_application(const struct instance *instance)
+{
+    return settings_get(&instance->own.config, OCI_INSTANCE_KEY) != NULL;
+}
+
+const char *instance_stop_context(const struct instance *instance, const Covey__Internal__V1__InstanceSpec *spec,
+                                  struct arena *arena)
+{
+    struct power_report host = {0};
+    const bool known = is_application(instance) &&
+                       power_ask_host(instance->member, spec, arena, &host, ERROR_IGNORED) == STATUS_OK &&
+                       host.has_exit_status;
+    return known ? arena_printf(arena, "{\"exit_status\":%" PRId64 "}", host.exit_status) : NULL;
 }
 
 /* Nobody wanted an instance that has crashed to stop, so it is reported until a user starts or stops it. */
@@ -154,7 +179,7 @@ static int settle_stop(struct instance *instance, const Covey__Internal__V1__Ins
         return STATUS_OK;
     }
     const enum power_event event = power_observe(&instance->power, &host);
-    if (event == POWER_EXITED && (instance->ephemeral || restarts_automatically(instance))) {
+    if (event == POWER_EXITED && (instance->ephemeral || restarts_automatically(instance, &host))) {
         return STATUS_OK; /* the report deletes or restarts it */
     }
     if (event == POWER_EXITED && moves && !str_empty(host.crash)) {
@@ -179,8 +204,9 @@ int instance_settle_stop_in_move(struct instance *instance, const Covey__Interna
 
 /* Records the end of a run, and deletes an ephemeral instance. */
 static int end_run(const struct instance *instance, const Covey__Internal__V1__InstanceSpec *spec,
-                   struct power_change *change, struct error *err)
+                   struct power_change *change, struct arena *arena, struct error *err)
 {
+    const char *context = instance_stop_context(instance, spec, arena);
     log_info("instance.halted", "instance=%s project=%s", instance->name, instance->project);
     change->generation = instance->power.generation;
     if (instance_record_stop(NULL, instance, change, instance->ephemeral, err) != STATUS_OK) {
@@ -189,13 +215,13 @@ static int end_run(const struct instance *instance, const Covey__Internal__V1__I
     if (!change->applied) {
         return error_set(err, STATUS_ABORTED, "A request has been accepted meanwhile"); /* the report is kept */
     }
-    instance_event("instance-shutdown", instance, NULL, NULL);
+    instance_event("instance-shutdown", instance, NULL, context);
     return instance->ephemeral ? instance_remove_ephemeral(NULL, instance, spec, err) : STATUS_OK;
 }
 
-/* Sets `restart` if the instance is to be started again. */
-static int handle_exit(struct instance *instance, const Covey__Internal__V1__InstanceSpec *spec, struct arena *arena,
-                       struct start_condition *restart, struct error *err)
+/* Sets `restart` if the instance is to be started again, or `waits` if that is not due yet. */
+static int handle_exit(struct report *report, struct instance *instance, const Covey__Internal__V1__InstanceSpec *spec,
+                       struct arena *arena, struct start_condition *restart, bool *waits, struct error *err)
 {
     struct power_report host = {0};
     if (power_ask_host(instance->member, spec, arena, &host, err) != STATUS_OK) {
@@ -203,7 +229,7 @@ static int handle_exit(struct instance *instance, const Covey__Internal__V1__Ins
     }
     struct power_change change = {.event = host.alive ? POWER_NO_EVENT : power_observe(&instance->power, &host)};
     if (power_awaits_exit(instance->power.state) && change.event == POWER_STOP_DONE) {
-        return end_run(instance, spec, &change, err);
+        return end_run(instance, spec, &change, arena, err);
     }
     /* An ephemeral instance is kept if only the host knows of the stop: it may have been persistent at the time. */
     if (change.event != POWER_EXITED) {
@@ -213,7 +239,15 @@ static int handle_exit(struct instance *instance, const Covey__Internal__V1__Ins
     if (instance->member_state == MEMBER_EVACUATED) { /* it must run again after the member's restore */
         return STATUS_OK;
     }
-    if (restarts_automatically(instance) && count_restart(instance->id)) {
+    if (restarts_automatically(instance, &host) && is_application(instance)) {
+        const int64_t now_ms = time_mono_ms(), left_ms = restart_delay_left_ms(instance->id, instance->used_ns, now_ms);
+        report->due_ms = now_ms + left_ms;
+        *waits = left_ms > 0;
+    }
+    if (*waits) {
+        return STATUS_OK;
+    }
+    if (restarts_automatically(instance, &host) && (is_application(instance) || count_restart(instance->id))) {
         *restart = (struct start_condition){.member = instance->member,
                                             .created_ns = instance->created_ns,
                                             .used_ns = instance->used_ns,
@@ -222,19 +256,19 @@ static int handle_exit(struct instance *instance, const Covey__Internal__V1__Ins
         return STATUS_OK;
     }
     change = result_of(POWER_EXITED, &host);
-    if (restarts_automatically(instance)) {
+    if (restarts_automatically(instance, &host)) {
         change.event = POWER_GAVE_UP;
         change.error =
             arena_printf(arena, "It exited %d times within a minute, so boot.autorestart gave up", RESTARTS_MAX + 1);
         log_warn("instance.autorestart", "instance=%s project=%s error=\"%s\"", instance->name, instance->project,
                  change.error);
     }
-    return end_run(instance, spec, &change, err);
+    return end_run(instance, spec, &change, arena, err);
 }
 
 /* With the instance locked. Sets `waits` if a request's operation has to end first. */
-static int examine_instance(const struct report *report, struct arena *arena, struct start_condition *restart,
-                            bool *waits, struct error *err)
+static int examine_instance(struct report *report, struct arena *arena, struct start_condition *restart, bool *waits,
+                            struct error *err)
 {
     struct instance *instance = NULL;
     Covey__Internal__V1__InstanceSpec *spec = NULL;
@@ -258,7 +292,7 @@ static int examine_instance(const struct report *report, struct arena *arena, st
     if (state->status_code == CODE_STOPPED) {
         /* The report of an early exit may have arrived before the start noted the instance as running. */
         instance_status_note(the_daemon, instance->member, instance->project, instance->name, CODE_STOPPED);
-        return handle_exit(instance, spec, arena, restart, err);
+        return handle_exit(report, instance, spec, arena, restart, waits, err);
     }
     if (state->pid <= 0) {
         return STATUS_OK;
@@ -276,6 +310,9 @@ static bool handle_report(struct report *report)
     const bool was_idle = report->seen_idle;
     if (report->id == 0) {
         return true;
+    }
+    if (report->matters && time_mono_ms() < report->due_ms) {
+        return false;
     }
     report->seen_idle = !instance_busy(report->id);
     if (!report->seen_idle || !report->matters) {
@@ -320,6 +357,7 @@ static void take_reports(void)
             HASH_ADD_KEYPTR(hh, halted.reports, report->key, strlen(report->key), report);
         }
         report->seen_idle = false;
+        report->due_ms = 0;
         report->alive = list[i].alive;
         report->changed = report->changed || list[i].changed;
     }
@@ -369,6 +407,7 @@ static bool run_round(void)
     const bool leads = daemon_leads(the_daemon);
     take_reports();
     forget_old_restarts();
+    restart_delay_prune(time_mono_ms());
     if (leads && halted.reports != NULL &&
         daemon_read(the_daemon, DB_LINEARIZABLE, read_rows, NULL, NULL, &err) != STATUS_OK) {
         log_info("instance.halted", "error=\"%s\"", err.text);
@@ -395,6 +434,17 @@ void instances_settle_halted(void)
     }
 }
 
+/* Returns the time until the next restart of an application that is waiting, or BACKGROUND_DONE. */
+static int64_t next_restart_ms(void)
+{
+    int64_t next_ms = BACKGROUND_DONE;
+    for (const struct report *report = halted.reports; report != NULL; report = report->hh.next) {
+        const int64_t left_ms = report->due_ms - time_mono_ms() + RETRY_MS;
+        next_ms = left_ms > 0 && (next_ms == BACKGROUND_DONE || left_ms < next_ms) ? left_ms : next_ms;
+    }
+    return next_ms;
+}
+
 static int64_t handle_reports(void *ud)
 {
     static int64_t until_ms;
@@ -403,8 +453,9 @@ static int64_t handle_reports(void *ud)
     }
     pthread_mutex_lock(&halted.lock);
     const bool waiting = run_round() && time_mono_ms() < until_ms;
+    const int64_t next_ms = waiting ? RETRY_MS : next_restart_ms();
     pthread_mutex_unlock(&halted.lock);
-    return waiting ? RETRY_MS : BACKGROUND_DONE;
+    return next_ms;
 }
 
 static void on_report(void)

@@ -23,4 +23,8 @@ int instance_settle_stop(struct instance *instance, const Covey__Internal__V1__I
 int instance_settle_stop_in_move(struct instance *instance, const Covey__Internal__V1__InstanceSpec *spec,
                                  struct arena *arena, struct error *err);
 
+/* Returns the context of a stop event, which has an application's exit status, or NULL. May ask the member. */
+const char *instance_stop_context(const struct instance *instance, const Covey__Internal__V1__InstanceSpec *spec,
+                                  struct arena *arena);
+
 #endif

@@ -7,6 +7,7 @@
 #include "server/services/networks/addresses/backends.h"
 #include "server/services/networks/addresses/ovn_drain.h"
 #include "server/services/networks/delivery/drain.h"
+#include "unhealthy.h"
 #include <inttypes.h>
 
 enum { POWER_STEP = 24 /* storage/schema/024_power.sql */ };
@@ -172,7 +173,10 @@ int power_ask_host(uint64_t member, const Covey__Internal__V1__InstanceSpec *spe
                                          .halted = one->halted,
                                          .final_stop = one->final_stop,
                                          .generation = one->generation,
-                                         .crash = one->crash};
+                                         .crash = one->crash,
+                                         .health = one->health,
+                                         .has_exit_status = one->_exit_status_case != 0,
+                                         .exit_status = one->exit_status};
         }
     }
     return STATUS_OK;
@@ -250,7 +254,12 @@ int power_call(uint64_t member, const char *method, const ProtobufCMessage *requ
     if (status == STATUS_OK) {
         status = call_with_generation(member, method, request, spec, answer, arena, timeout_ms, err);
     }
-    if (releases_backends(is_stop, status)) {
+    if (status == STATUS_OK && !is_stop && answer != NULL &&
+        ((const Covey__Internal__V1__StartInstanceResponse *)*answer)->checks_health) {
+        ovn_drain_begin(&ovn, UNHEALTHY_HOLD_MS, false);
+        drain_begin(&drain, UNHEALTHY_HOLD_MS, false);
+        unhealthy_withhold(spec->project, spec->name);
+    } else if (releases_backends(is_stop, status)) {
         drain_release(&drain);
         ovn_drain_release(&ovn);
     }

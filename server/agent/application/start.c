@@ -1,0 +1,294 @@
+/* Fills the directory that covey-init reads; see server/helpers/init/plan.h. It belongs to the host's root, and only
+ * the container's root can read it, because the environment may hold secrets. */
+#include "start.h"
+
+#include "application.h"
+#include "proto/core/passing.h"
+#include "proto/core/program.h"
+#include "server/agent/devices/devices.h"
+#include "server/agent/devices/nic_addresses.h"
+#include "server/helpers/init/plan.h"
+#include "server/model/oci_rules.h"
+
+#include <dirent.h>
+#include <errno.h>
+#include <fcntl.h>
+#include <signal.h>
+#include <stdlib.h>
+#include <string.h>
+#include <sys/stat.h>
+#include <unistd.h>
+
+enum { INIT_BYTES_MAX = 16 << 20, PLAN_BYTES_MAX = 16 << 20, GROUP_IDS_MAX = 1 << 30 };
+
+static int write_file(const struct runtime_start *start, const char *name, const struct buf *text, mode_t mode,
+                      struct error *err)
+{
+    const char *path = arena_printf(start->view->arena, "%s/" APPLICATION_DIRECTORY "/%s", start->directory, name);
+    return file_write_passing(path, text->data, text->len, mode, err);
+}
+
+static void add_record(struct buf *plan, const char *name, const char *value)
+{
+    buf_printf(plan, "%s=%s", name, value);
+    buf_add(plan, "", 1);
+}
+
+static void add_records(struct buf *plan, const char *name, const json_t *values)
+{
+    for (size_t i = 0; i < json_array_size(values); i++) {
+        add_record(plan, name, json_string_value(json_array_get(values, i)));
+    }
+}
+
+/* ---- the process ---- */
+
+/* Applies the keys oci.entrypoint, oci.cmd and oci.cwd to the image. */
+static int override_command(const InstanceSpec *spec, json_t *image, struct error *err)
+{
+    const char *entrypoint = config__get(spec, "oci.entrypoint"), *command = config__get(spec, "oci.cmd");
+    json_t *args = json_object_get(image, "args"), *words = NULL;
+    json_int_t replaced = json_integer_value(json_object_get(image, "cmd_count"));
+    if (entrypoint != NULL) {
+        if (command_split(entrypoint, &args, err) != STATUS_OK) {
+            return error_prefix(err, "Invalid config: oci.entrypoint");
+        }
+        json_object_set_new(image, "args", args);
+        replaced = 0;
+    }
+    if (command != NULL && command_split(command, &words, err) != STATUS_OK) {
+        return error_prefix(err, "Invalid config: oci.cmd");
+    }
+    for (; words != NULL && replaced > 0 && json_array_size(args) > 0; replaced--) {
+        json_array_remove(args, json_array_size(args) - 1);
+    }
+    json_array_extend(args, words);
+    json_decref(words);
+    if (config__get(spec, "oci.cwd") != NULL) {
+        json_object_set_new(image, "cwd", json_string(config__get(spec, "oci.cwd")));
+    }
+    return json_array_size(args) > 0
+               ? STATUS_OK
+               : error_set(err, STATUS_FAILED_PRECONDITION, "The image has no command: set oci.entrypoint");
+}
+
+static const char *choose_user(const InstanceSpec *spec, const json_t *image, struct arena *arena)
+{
+    const char *uid = config__get(spec, "oci.uid"), *gid = config__get(spec, "oci.gid");
+    const char *user = uid != NULL ? uid : application__text(image, "user");
+    return gid != NULL ? arena_printf(arena, "%.*s:%s", (int)strcspn(user, ":"), user, gid) : user;
+}
+
+static void add_environment(struct buf *plan, const InstanceSpec *spec, const json_t *image, struct arena *arena)
+{
+    static const char prefix[] = "environment.";
+    json_t *environment = json_array();
+    for (size_t i = 0; i < spec->n_config; i++) {
+        const char *key = spec->config[i]->key, *value = spec->config[i]->value;
+        if (str_prefix(key, prefix) && !str_empty(value)) {
+            json_array_append_new(environment, json_sprintf("%s=%s", key + strlen(prefix), value));
+        }
+    }
+    application__add_image_variables(environment, image);
+    application__add_variable(environment, arena_printf(arena, "HOSTNAME=%s", spec->name));
+    add_records(plan, "env", environment);
+    json_decref(environment);
+}
+
+/* Lets a program that is not root use low ports and ping, unless the user has decided otherwise. */
+static void add_sysctls(struct buf *plan, const InstanceSpec *spec, const struct id_ranges *ids, struct arena *arena)
+{
+    int64_t last = GROUP_IDS_MAX;
+    while (last > 0 && id_ranges_outside(ids, true, last - 1) < id_ranges_outside(ids, true, 0)) {
+        last /= 2; /* the kernel needs both ends of the range to be mapped, in this order */
+    }
+    if (config__get(spec, "linux.sysctl.net.ipv4.ip_unprivileged_port_start") == NULL) {
+        add_record(plan, "sysctl", "net/ipv4/ip_unprivileged_port_start=0");
+    }
+    if (config__get(spec, "linux.sysctl.net.ipv4.ping_group_range") == NULL && last > 0) {
+        add_record(plan, "sysctl", arena_printf(arena, "net/ipv4/ping_group_range=0 %lld", (long long)last - 1));
+    }
+}
+
+/* Returns whether the program has to be process 1, and sets the signal that stops it. With 0, the host finds it out. */
+static bool is_init(const char *program, int *stop)
+{
+    static const char *const systems[] = {"/sbin/init", "/usr/sbin/init", "/lib/systemd/systemd",
+                                          "/usr/lib/systemd/systemd"};
+    for (size_t i = 0; i < sizeof systems / sizeof *systems; i++) {
+        if (str_eq(program, systems[i])) {
+            return true;
+        }
+    }
+    *stop = *stop != 0 ? *stop : SIGTERM;
+    return str_eq(program, "/init") || str_eq(program, "/s6-init");
+}
+
+static int write_plan(const struct runtime_start *start, const json_t *image, const struct id_ranges *ids,
+                      struct application_start *out, struct error *err)
+{
+    const InstanceSpec *spec = start->view->spec;
+    struct arena *arena = start->view->arena;
+    const json_t *args = json_object_get(image, "args");
+    int stop = (int)json_integer_value(json_object_get(image, "stop"));
+    struct buf plan = {0};
+    if (is_init(json_string_value(json_array_get(args, 0)), &stop)) {
+        add_record(&plan, "direct", "");
+        out->halt_signal = stop;
+    }
+    add_record(&plan, "stop", arena_printf(arena, "%d", stop));
+    add_record(&plan, "cwd", application__text(image, "cwd"));
+    add_record(&plan, "user", choose_user(spec, image, arena));
+    add_records(&plan, "arg", args);
+    add_environment(&plan, spec, image, arena);
+    add_sysctls(&plan, spec, ids, arena);
+    const int status = write_file(start, APPLICATION_PLAN, &plan, 0644, err);
+    buf_free(&plan);
+    return status;
+}
+
+/* Each container gets a copy, so that a privileged one cannot change the init of others. */
+static int copy_init(const struct runtime_start *start, struct error *err)
+{
+    struct buf program = {0};
+    char *path = program_find("covey-init", err);
+    const bool copied = path != NULL && file_read(path, INIT_BYTES_MAX, &program, err) == STATUS_OK &&
+                        write_file(start, APPLICATION_INIT, &program, 0755, err) == STATUS_OK;
+    buf_free(&program);
+    free(path);
+    return copied ? STATUS_OK : (int)err->code;
+}
+
+static bool is_run_empty(const char *path)
+{
+    const int fd = open(path, O_RDONLY | O_DIRECTORY | O_CLOEXEC | O_NOFOLLOW);
+    bool empty = fd >= 0 || errno == ENOENT;
+    DIR *directory = fd >= 0 ? fdopendir(fd) : NULL;
+    for (const struct dirent *entry; empty && directory != NULL && (entry = readdir(directory)) != NULL;) {
+        empty = str_eq(entry->d_name, ".") || str_eq(entry->d_name, "..");
+    }
+    if (directory != NULL) {
+        closedir(directory);
+    }
+    return empty;
+}
+
+static int fill_directory(const struct runtime_start *start, json_t *image, const struct id_ranges *ids,
+                          struct application_start *out, struct error *err)
+{
+    if (override_command(start->view->spec, image, err) != STATUS_OK) {
+        return (int)err->code;
+    }
+    if (mkdir(out->directory, 0700) < 0 || chown(out->directory, 0, (gid_t)id_ranges_outside(ids, true, 0)) < 0 ||
+        chmod(out->directory, 0750) < 0) {
+        return error_errno(err, errno, "Failed to create %s", out->directory);
+    }
+    struct buf text = {.data = json_dumps(image, JSON_COMPACT)};
+    text.len = strlen(text.data);
+    const bool written = write_file(start, STARTED_IMAGE_FILE, &text, 0600, err) == STATUS_OK &&
+                         copy_init(start, err) == STATUS_OK && write_plan(start, image, ids, out, err) == STATUS_OK;
+    buf_free(&text);
+    out->empty_run = is_run_empty(arena_printf(start->view->arena, "%s/rootfs/run", start->volume));
+    return written ? STATUS_OK : (int)err->code;
+}
+
+int application__begin(struct runtime_start *start, const struct id_ranges *ids, struct application_start *out,
+                       struct error *err)
+{
+    struct device_view *view = start->view;
+    const char *directory = arena_printf(view->arena, "%s/" APPLICATION_DIRECTORY, start->directory);
+    json_t *image = NULL;
+    *out = (struct application_start){0};
+    if (dir_remove_all(directory, err) != STATUS_OK ||
+        application__read_image(start->volume, &image, err) != STATUS_OK) {
+        return (int)err->code;
+    }
+    if ((image != NULL) != config__bool(view->spec, OCI_INSTANCE_KEY)) {
+        devices__decide(view, "container", "oci", image != NULL ? "true" : NULL);
+    }
+    if (image == NULL) {
+        return STATUS_OK;
+    }
+    out->directory = directory;
+    const int status = fill_directory(start, image, ids, out, err);
+    json_decref(image);
+    return status;
+}
+
+/* ---- the network ---- */
+
+struct network_files {
+    struct buf plan, hosts;
+    const char *nameservers, *domains; /* of the first NIC that has any */
+};
+
+static void add_host_names(struct network_files *files, const json_t *addresses, const char *name)
+{
+    for (size_t i = 0; i < json_array_size(addresses); i++) {
+        const char *address = json_string_value(json_array_get(addresses, i));
+        buf_printf(&files->hosts, "%.*s\t%s\n", (int)strcspn(address, "/"), address, name);
+    }
+}
+
+static void add_part(struct network_files *files, const json_t *part, const char *name)
+{
+    add_host_names(files, json_object_get(part, "inside"), name);
+    if (!str_eq(part_text(part, "kind"), address_part.name)) {
+        return;
+    }
+    add_record(&files->plan, "await", part_text(part, "interface"));
+    add_host_names(files, json_object_get(part, "addresses"), name);
+    if (str_empty(files->nameservers)) {
+        files->nameservers = part_text(part, "nameservers");
+        files->domains = part_text(part, "domains");
+    }
+}
+
+static void add_items(struct buf *out, const char *list, const char *before, const char *after)
+{
+    for (const char *at = list != NULL ? list : ""; *(at += strspn(at, ", ")) != '\0'; at += strcspn(at, ", ")) {
+        buf_printf(out, "%s%.*s%s", before, (int)strcspn(at, ", "), at, after);
+    }
+}
+
+static void format_resolver(const InstanceSpec *spec, const struct network_files *files, struct buf *out)
+{
+    const char *nameservers = config__get(spec, "oci.dns.nameservers"), *domains = config__get(spec, "oci.dns.search");
+    add_items(out, nameservers != NULL ? nameservers : files->nameservers, "nameserver ", "\n");
+    domains = domains != NULL ? domains : files->domains;
+    if (out->len > 0 && !str_empty(domains)) {
+        buf_puts(out, "search");
+        add_items(out, domains, " ", "");
+        buf_puts(out, "\n");
+    }
+}
+
+int application__add_network(const struct runtime_start *start, const struct application_start *application,
+                             struct error *err)
+{
+    const struct device_view *view = start->view;
+    struct network_files files = {0};
+    struct buf hostname = {0}, resolver = {0};
+    const int status = file_read(arena_printf(view->arena, "%s/" APPLICATION_PLAN, application->directory),
+                                 PLAN_BYTES_MAX, &files.plan, err);
+    buf_printf(&hostname, "%s\n", view->spec->name);
+    buf_puts(&files.hosts, "127.0.0.1\tlocalhost\n::1\tlocalhost ip6-localhost ip6-loopback\n");
+    const size_t without_name = files.hosts.len;
+    for (size_t i = 0; i < json_array_size(view->parts); i++) {
+        add_part(&files, json_array_get(view->parts, i), view->spec->name);
+    }
+    if (files.hosts.len == without_name) {
+        buf_printf(&files.hosts, "127.0.1.1\t%s\n", view->spec->name);
+    }
+    format_resolver(view->spec, &files, &resolver);
+    const bool written = status == STATUS_OK &&
+                         write_file(start, APPLICATION_PLAN, &files.plan, 0644, err) == STATUS_OK &&
+                         write_file(start, "hosts", &files.hosts, 0644, err) == STATUS_OK &&
+                         write_file(start, "hostname", &hostname, 0644, err) == STATUS_OK &&
+                         (resolver.len == 0 || write_file(start, "resolv.conf", &resolver, 0644, err) == STATUS_OK);
+    buf_free(&files.plan);
+    buf_free(&files.hosts);
+    buf_free(&hostname);
+    buf_free(&resolver);
+    return written ? STATUS_OK : (int)err->code;
+}

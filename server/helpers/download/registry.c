@@ -1,0 +1,329 @@
+/* See registry.h. Requests begin without credentials, and answer the registry's challenge when they get one. libcurl
+ * does not pass the Authorization header on when a redirection leaves the host. */
+#include "registry.h"
+
+#include "manifest.h"
+
+#include <openssl/evp.h>
+#include <stdio.h>
+#include <stdlib.h>
+#include <string.h>
+
+#define ACCEPT_MANIFESTS                                                                                               \
+    "Accept: application/vnd.oci.image.index.v1+json, application/vnd.oci.image.manifest.v1+json, "                    \
+    "application/vnd.docker.distribution.manifest.list.v2+json, application/vnd.docker.distribution.manifest.v2+json"
+
+enum {
+    TOKEN_BYTES_MAX = 1 << 20,
+    INDEX_DEPTH_MAX = 3,
+    HTTP_UNAUTHORIZED = 401,
+    HTTP_FORBIDDEN = 403,
+    HTTP_NOT_FOUND = 404,
+    HTTP_TOO_MANY_REQUESTS = 429,
+};
+
+struct session {
+    struct arena arena;
+    struct oci_registry registry;
+    const char *credentials, *repository;
+    const char *authorization; /* the whole header, or NULL */
+};
+
+/* Counts and hashes a body on its way to another sink. */
+struct body {
+    web_sink sink;
+    void *ud;
+    EVP_MD_CTX *hash;
+    int64_t bytes;
+    char digest[OCI_DIGEST_BYTES + 1];
+};
+
+static int session_open(const json_t *in, struct session *session, struct error *err)
+{
+    *session = (struct session){.credentials = text_of(in, "credentials"), .repository = text_of(in, "repository")};
+    arena_init(&session->arena);
+    return oci_registry_parse(text_of(in, "server"), &session->arena, &session->registry, err);
+}
+
+static int collect(void *ud, const void *data, size_t len, struct error *err)
+{
+    buf_add(ud, data, len);
+    return STATUS_OK;
+}
+
+/* ---- requests ---- */
+
+static int check_answer(const struct session *session, const struct web_answer *answer, struct error *err)
+{
+    const char *host = session->registry.host;
+    int64_t wait_s = 0;
+    switch (answer->status) {
+    case HTTP_UNAUTHORIZED:
+    case HTTP_FORBIDDEN:
+        return error_set(
+            err, STATUS_PERMISSION_DENIED, "The registry %s denies access to \"%s\": %s", host, session->repository,
+            *session->credentials != '\0' ? "the user name or password is wrong, or the user may not pull this image"
+                                          : "the image needs credentials, or does not exist");
+    case HTTP_NOT_FOUND:
+        return error_set(err, STATUS_NOT_FOUND, "The image was not found in the registry %s", host);
+    case HTTP_TOO_MANY_REQUESTS:
+        if (parse_i64(answer->retry_after, 1, INT32_MAX, &wait_s) == 0) {
+            return error_set(err, STATUS_RESOURCE_EXHAUSTED,
+                             "The rate limit of the registry %s is exceeded: try again in %lld s", host,
+                             (long long)wait_s);
+        }
+        return error_set(err, STATUS_RESOURCE_EXHAUSTED, "The rate limit of the registry %s is exceeded", host);
+    default:
+        return answer->status / 100 == 2
+                   ? STATUS_OK
+                   : error_set(err, STATUS_UNAVAILABLE, "The registry %s is unavailable: HTTP status %lld", host,
+                               (long long)answer->status);
+    }
+}
+
+static const char *basic_header(struct session *session)
+{
+    char *encoded = base64_encode(session->credentials, strlen(session->credentials));
+    const char *header = arena_printf(&session->arena, "Authorization: Basic %s", encoded);
+    free(encoded);
+    return *session->credentials != '\0' ? header : NULL;
+}
+
+static int read_token(struct session *session, const struct buf *text, struct error *err)
+{
+    json_t *answer = json_loadb(text->len > 0 ? text->data : "", text->len, 0, NULL);
+    const char *token = text_of(answer, *text_of(answer, "token") != '\0' ? "token" : "access_token");
+    const bool valid = *token != '\0' && str_plain(token);
+    session->authorization = valid ? arena_printf(&session->arena, "Authorization: Bearer %s", token) : NULL;
+    json_decref(answer);
+    return valid ? STATUS_OK
+                 : error_set(err, STATUS_UNAVAILABLE, "The registry %s issued no valid token", session->registry.host);
+}
+
+static int request_token(struct session *session, const json_t *challenge, struct error *err)
+{
+    const char *realm = text_of(challenge, "realm"), *headers[] = {basic_header(session), NULL};
+    struct buf url = {0}, text = {0};
+    struct web_answer answer;
+    buf_printf(&url, "%s%cscope=", realm, strchr(realm, '?') != NULL ? '&' : '?');
+    url_add(&url, arena_printf(&session->arena, "repository:%s:pull", session->repository));
+    if (*text_of(challenge, "service") != '\0') {
+        buf_puts(&url, "&service=");
+        url_add(&url, text_of(challenge, "service"));
+    }
+    int status = web_get_with(url.data, headers, collect, &text, TOKEN_BYTES_MAX, &answer, err);
+    if (status != STATUS_OK) {
+        status = error_prefix(err, "Failed to get a token for the registry %s", session->registry.host);
+    } else if ((status = check_answer(session, &answer, err)) == STATUS_OK) {
+        status = read_token(session, &text, err);
+    }
+    buf_free(&url);
+    buf_free(&text);
+    return status;
+}
+
+static int answer_challenge(struct session *session, const char *text, struct error *err)
+{
+    json_t *challenge = challenge_parse(text);
+    int status = STATUS_OK;
+    if (str_eq(text_of(challenge, "scheme"), "bearer")) {
+        status = request_token(session, challenge, err);
+    } else {
+        session->authorization = basic_header(session);
+    }
+    json_decref(challenge);
+    return status;
+}
+
+static int take_part(void *ud, const void *data, size_t len, struct error *err)
+{
+    struct body *body = ud;
+    body->bytes += (int64_t)len;
+    if (EVP_DigestUpdate(body->hash, data, len) != 1) {
+        core_oom();
+    }
+    return body->sink(body->ud, data, len, err);
+}
+
+/* A token may expire during a pull, so every request may answer one challenge. */
+static int send_request(struct session *session, const char *url, int64_t bytes_max, struct body *body,
+                        struct error *err)
+{
+    struct web_answer answer;
+    for (int attempt = 0;; attempt++) {
+        const char *headers[] = {ACCEPT_MANIFESTS ", */*", session->authorization, NULL};
+        const int status = web_get_with(url, headers, take_part, body, bytes_max, &answer, err);
+        if (status == STATUS_UNAVAILABLE) {
+            return error_prefix(err, "The registry %s is unavailable", session->registry.host);
+        }
+        if (status != STATUS_OK) {
+            return status;
+        }
+        /* The challenge of a host that a redirection leads to must not get the credentials. */
+        if (answer.status != HTTP_UNAUTHORIZED || attempt > 0 || answer.redirected) {
+            return check_answer(session, &answer, err);
+        }
+        if (answer_challenge(session, answer.challenge, err) != STATUS_OK) {
+            return (int)err->code;
+        }
+    }
+}
+
+/* Gets a manifest or a blob by a tag or a digest, and verifies the latter. A negative size is unknown. */
+static int get_verified(struct session *session, const char *kind, const char *name, int64_t size, struct body *body,
+                        struct error *err)
+{
+    uint8_t hash[EVP_MAX_MD_SIZE];
+    unsigned length = 0;
+    const char *url = arena_printf(&session->arena, "https://%s/v2/%s/%s/%s", session->registry.host,
+                                   session->repository, kind, name);
+    body->hash = EVP_MD_CTX_new();
+    if (body->hash == NULL || EVP_DigestInit_ex(body->hash, EVP_sha256(), NULL) != 1) {
+        core_oom();
+    }
+    const int status = send_request(session, url, size >= 0 ? size : MANIFEST_BYTES_MAX, body, err);
+    if (EVP_DigestFinal_ex(body->hash, hash, &length) != 1) {
+        core_oom();
+    }
+    EVP_MD_CTX_free(body->hash);
+    snprintf(body->digest, sizeof body->digest, "sha256:");
+    hex_encode(hash, length, body->digest + strlen("sha256:"));
+    if (status != STATUS_OK) {
+        return status;
+    }
+    if (oci_digest_valid(name) && (!str_eq(name, body->digest) || (size >= 0 && size != body->bytes))) {
+        return error_set(err, STATUS_DATA_LOSS, "Wrong digest or size: the registry %s sent %lld bytes with %s for %s",
+                         session->registry.host, (long long)body->bytes, body->digest, name);
+    }
+    return STATUS_OK;
+}
+
+static int64_t size_of(const json_t *descriptor)
+{
+    return json_integer_value(json_object_get(descriptor, "size"));
+}
+
+/* ---- resolving ---- */
+
+/* Follows indexes to the manifest for this host. */
+static int find_manifest(struct session *session, const char *name, const json_t *architectures, json_t **out,
+                         const char **digest, struct error *err)
+{
+    int64_t size = -1;
+    session->authorization = NULL;
+    for (int depth = 0; depth <= INDEX_DEPTH_MAX; depth++) {
+        struct buf text = {0};
+        struct body body = {.sink = collect, .ud = &text};
+        int status = get_verified(session, "manifests", name, size, &body, err);
+        if (status == STATUS_OK) {
+            status = manifest_parse(text.data, text.len, architectures, out, err);
+        }
+        buf_free(&text);
+        const json_t *next = status == STATUS_OK ? json_object_get(*out, "manifest") : NULL;
+        if (next == NULL) {
+            *digest = arena_strdup(&session->arena, body.digest);
+            return status;
+        }
+        name = arena_strdup(&session->arena, text_of(next, "digest"));
+        size = size_of(next);
+        json_decref(*out);
+        *out = NULL;
+    }
+    return error_set(err, STATUS_INVALID_ARGUMENT, "The image's indexes are nested more than %d deep", INDEX_DEPTH_MAX);
+}
+
+static bool is_absent(int status)
+{
+    return status == STATUS_NOT_FOUND || status == STATUS_PERMISSION_DENIED;
+}
+
+/* Some registries keep their official images under "library/", which users leave out. */
+static int find_repository(struct session *session, const struct oci_reference *reference, const json_t *architectures,
+                           json_t **out, const char **digest, struct error *err)
+{
+    const char *prefix = session->registry.prefix;
+    const char *name = reference->digest[0] != '\0' ? reference->digest : reference->tag;
+    struct error second = ERROR_INIT;
+    session->repository =
+        arena_printf(&session->arena, "%s%s%s", prefix, *prefix != '\0' ? "/" : "", reference->repository);
+    const int status = find_manifest(session, name, architectures, out, digest, err);
+    if (!is_absent(status) || strchr(session->repository, '/') != NULL) {
+        return status;
+    }
+    session->repository = arena_printf(&session->arena, "library/%s", reference->repository);
+    if (!is_absent(find_manifest(session, name, architectures, out, digest, &second))) {
+        *err = second;
+    }
+    return (int)err->code;
+}
+
+static int describe_image(struct session *session, const json_t *manifest, json_t **out, struct error *err)
+{
+    const json_t *config = json_object_get(manifest, "config");
+    struct buf text = {0};
+    struct body body = {.sink = collect, .ud = &text};
+    int status = get_verified(session, "blobs", text_of(config, "digest"), size_of(config), &body, err);
+    if (status == STATUS_OK) {
+        status = manifest_parse_config(text.data, text.len, json_object_get(manifest, "layers"), out, err);
+    }
+    buf_free(&text);
+    return status;
+}
+
+static json_t *build_image(const struct session *session, const char *alias, const char *digest, json_t *layers,
+                           json_t *plan)
+{
+    /* The file does not have the name, so that its fingerprint is the same for every tag and registry. */
+    json_object_set_new(json_object_get(plan, "properties"), "oci.digest", json_string(digest));
+    json_t *properties = json_copy(json_object_get(plan, "properties"));
+    json_int_t size = 0;
+    for (size_t i = 0; i < json_array_size(layers); i++) {
+        size += size_of(json_array_get(layers, i));
+    }
+    json_object_set_new(properties, "id", json_string(alias));
+    json_object_set_new(properties, "description",
+                        json_sprintf("%s/%s (OCI)", session->registry.host, session->repository));
+    json_object_set_new(plan, "repository", json_string(session->repository));
+    json_object_set(plan, "layers", layers);
+    return json_pack("{s:s, s:O, s:O, s:I, s:o, s:O}", "fingerprint", digest + strlen("sha256:"), "architecture",
+                     json_object_get(plan, "architecture"), "created_at", json_object_get(plan, "created_at"), "size",
+                     size, "properties", properties, "oci", plan);
+}
+
+int registry_resolve(const json_t *in, json_t **image, struct error *err)
+{
+    struct session session;
+    struct oci_reference reference;
+    json_t *manifest = NULL, *plan = NULL;
+    const char *digest = "";
+    const bool found = session_open(in, &session, err) == STATUS_OK &&
+                       oci_reference_parse(text_of(in, "alias"), &reference, err) == STATUS_OK &&
+                       find_repository(&session, &reference, json_object_get(in, "architectures"), &manifest, &digest,
+                                       err) == STATUS_OK &&
+                       describe_image(&session, manifest, &plan, err) == STATUS_OK;
+    if (found) {
+        *image = build_image(&session, text_of(in, "alias"), digest, json_object_get(manifest, "layers"), plan);
+    }
+    json_decref(plan);
+    json_decref(manifest);
+    arena_clear(&session.arena);
+    return found ? STATUS_OK : (int)err->code;
+}
+
+/* ---- fetching ---- */
+
+int registry_fetch(const json_t *in, web_sink sink, void *ud, struct error *err)
+{
+    struct session session;
+    const json_t *layers = json_object_get(in, "layers");
+    int status = session_open(in, &session, err);
+    for (size_t i = 0; i < json_array_size(layers) && status == STATUS_OK; i++) {
+        const json_t *layer = json_array_get(layers, i);
+        struct body body = {.sink = sink, .ud = ud};
+        if (get_verified(&session, "blobs", text_of(layer, "digest"), size_of(layer), &body, err) != STATUS_OK) {
+            status = error_prefix(err, "Failed to download layer %zu", i + 1);
+        }
+    }
+    arena_clear(&session.arena);
+    return status;
+}

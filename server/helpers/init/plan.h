@@ -1,0 +1,24 @@
+/* What the agent tells covey-init. The directory "application" of an instance's run-time directory exists only for an
+ * application, and is mounted in the container. Its file "plan" is a series of NAME=VALUE, each with a final zero byte:
+ *
+ *   arg, env   one for each argument and variable
+ *   cwd, user  the directory, and USER[:GROUP] by names or numbers
+ *   stop       the signal that asks the program to exit
+ *   direct     present if the program is an init itself
+ *   await      an interface that gets its addresses from the host
+ *   sysctl     PATH=VALUE, below /proc/sys
+ */
+#ifndef COVEY_SERVER_HELPERS_INIT_PLAN_H
+#define COVEY_SERVER_HELPERS_INIT_PLAN_H
+
+#define APPLICATION_DIRECTORY "application"
+#define APPLICATION_MOUNT "/dev/.covey"
+#define APPLICATION_INIT "init"
+#define APPLICATION_PLAN "plan"
+#define APPLICATION_LEASED_RESOLVER "resolv.dhcp" /* covey-address writes it; used if there is no resolv.conf */
+#define APPLICATION_EXIT_STATUS "exit-status"     /* a symbolic link to the number, which the monitor writes */
+
+/* covey-address gives an interface this alias when its addresses and routes are set. */
+#define INTERFACE_READY "configured by covey"
+
+#endif

@@ -1,0 +1,139 @@
+/* What covey-init does before the program starts. A step that fails is reported, and the program starts anyway. */
+#include "init.h"
+#include "plan.h"
+
+#include <err.h>
+#include <fcntl.h>
+#include <limits.h>
+#include <linux/if_addr.h>
+#include <stdio.h>
+#include <stdlib.h>
+#include <string.h>
+#include <sys/mount.h>
+#include <sys/stat.h>
+#include <unistd.h>
+
+enum { ADDRESS_WAIT_MS = 30000, TENTATIVE_WAIT_MS = 3000, PAUSE_MS_MAX = 50, PAUSE_DIVISOR = 10 };
+
+char *read_whole(const char *path, size_t *size)
+{
+    char *data = NULL, part[BUFSIZ];
+    FILE *file = fopen(path, "re"), *copy = file != NULL ? open_memstream(&data, size) : NULL;
+    for (size_t count; copy != NULL && (count = fread(part, 1, sizeof part, file)) > 0;) {
+        fwrite(part, 1, count, copy);
+    }
+    if (copy != NULL) {
+        fclose(copy);
+    }
+    if (file != NULL) {
+        fclose(file);
+    }
+    return data;
+}
+
+static bool write_whole(const char *path, const char *data, size_t size)
+{
+    const int fd = open(path, O_WRONLY | O_CREAT | O_TRUNC | O_CLOEXEC | O_NOFOLLOW | O_NONBLOCK, 0644);
+    const bool written = fd >= 0 && write(fd, data, size) == (ssize_t)size;
+    return (fd < 0 || close(fd) == 0) && written;
+}
+
+/* ---- the network ---- */
+
+static bool is_configured(const char *interface)
+{
+    char path[PATH_MAX];
+    size_t size = 0;
+    snprintf(path, sizeof path, "/sys/class/net/%s/ifalias", interface);
+    char *alias = read_whole(path, &size);
+    const bool ready = alias != NULL && strcmp(alias, INTERFACE_READY "\n") == 0;
+    free(alias);
+    return ready;
+}
+
+/* A program cannot bind to an IPv6 address while the kernel checks that it is unique. */
+static bool has_usable_addresses(const char *unused)
+{
+    char scope[3], flags[3];
+    bool usable = true;
+    FILE *file = fopen("/proc/net/if_inet6", "re");
+    while (file != NULL && fscanf(file, "%*s %*s %*s %2s %2s %*s", scope, flags) == 2) {
+        usable = usable && (strcmp(scope, "00") != 0 ||
+                            (strtoul(flags, NULL, 16) & (IFA_F_TENTATIVE | IFA_F_DADFAILED)) != IFA_F_TENTATIVE);
+    }
+    if (file != NULL) {
+        fclose(file);
+    }
+    return usable;
+}
+
+static bool await(bool (*condition)(const char *argument), const char *argument, unsigned limit_ms)
+{
+    for (unsigned waited_ms = 0; !condition(argument);) {
+        const unsigned pause_ms =
+            waited_ms / PAUSE_DIVISOR < PAUSE_MS_MAX ? waited_ms / PAUSE_DIVISOR + 1 : PAUSE_MS_MAX;
+        if (waited_ms >= limit_ms) {
+            return false;
+        }
+        usleep(pause_ms * 1000);
+        waited_ms += pause_ms;
+    }
+    return true;
+}
+
+/* ---- /etc ---- */
+
+static bool is_mount_point(const char *path)
+{
+    struct statx file;
+    return statx(AT_FDCWD, path, AT_SYMLINK_NOFOLLOW, 0, &file) == 0 &&
+           (file.stx_attributes & STATX_ATTR_MOUNT_ROOT) != 0;
+}
+
+/* A copy in /dev is mounted over the image's file, so that it is writable and stays out of snapshots and published
+ * images. A disk device at that path takes precedence. */
+static void provide_file(const char *name, const char *source)
+{
+    char from[PATH_MAX], copy[PATH_MAX], path[PATH_MAX];
+    struct stat file;
+    size_t size = 0;
+    snprintf(from, sizeof from, APPLICATION_MOUNT "/%s", source);
+    snprintf(copy, sizeof copy, APPLICATION_MOUNT "-%s", name);
+    snprintf(path, sizeof path, "/etc/%s", name);
+    char *text = is_mount_point(path) ? NULL : read_whole(from, &size);
+    if (text == NULL) {
+        return;
+    }
+    if (lstat(path, &file) != 0 || !S_ISREG(file.st_mode)) {
+        mkdir("/etc", 0755);
+        unlink(path);
+        write_whole(path, "", 0);
+    }
+    if ((!write_whole(copy, text, size) || mount(copy, path, NULL, MS_BIND, NULL) != 0) &&
+        !write_whole(path, text, size)) {
+        warn("cannot write %s", path);
+    }
+    free(text);
+}
+
+void prepare_container(const struct plan *plan)
+{
+    for (const char *name = NULL; (name = plan_next(plan, "await", name)) != NULL;) {
+        if (!await(is_configured, name, ADDRESS_WAIT_MS)) {
+            warnx("%s has no address after %d s; starting without it", name, ADDRESS_WAIT_MS / 1000);
+        }
+    }
+    await(has_usable_addresses, NULL, TENTATIVE_WAIT_MS);
+    for (const char *pair = NULL; (pair = plan_next(plan, "sysctl", pair)) != NULL;) {
+        char path[PATH_MAX];
+        const char *value = strchr(pair, '=') + 1;
+        snprintf(path, sizeof path, "/proc/sys/%.*s", (int)(value - pair - 1), pair);
+        if (!write_whole(path, value, strlen(value))) {
+            warn("cannot write %s", path);
+        }
+    }
+    provide_file("hostname", "hostname");
+    provide_file("hosts", "hosts");
+    const bool configured = access(APPLICATION_MOUNT "/resolv.conf", F_OK) == 0;
+    provide_file("resolv.conf", configured ? "resolv.conf" : APPLICATION_LEASED_RESOLVER);
+}

@@ -1,0 +1,13 @@
+/* Follows a console log through its rotations. Runs on the call's thread. */
+#ifndef COVEY_SERVER_SERVICES_INSTANCES_ACCESS_CONSOLE_FOLLOW_H
+#define COVEY_SERVER_SERVICES_INSTANCES_ACCESS_CONSOLE_FOLLOW_H
+
+#include "proto/rpc/rpc.h"
+#include "server/agent/instance/logs.h"
+
+/* Sends what is written after `log`, which has been sent, until the call is cancelled or the log is removed. The caller
+ * still closes `log`. */
+int console_follow(struct rpc_call *call, const Covey__Internal__V1__InstanceSpec *spec, struct host_console_log *log,
+                   struct error *err);
+
+#endif

@@ -1,0 +1,20 @@
+/* The growing pauses between the restarts of an application. It may be waiting for a database, so boot.autorestart
+ * never gives up on it. The table is in the leader's memory; the caller serializes all calls and supplies the time. */
+#ifndef COVEY_SERVER_SERVICES_INSTANCES_RUN_RESTART_DELAY_H
+#define COVEY_SERVER_SERVICES_INSTANCES_RUN_RESTART_DELAY_H
+
+#include <stdint.h>
+
+enum {
+    RESTART_DELAY_MS_MIN = 250,
+    RESTART_DELAY_MS_MAX = 60 * 1000,
+    RESTART_STABLE_MS = 10 * 1000, /* after a run of this length, the pauses begin again with the shortest */
+};
+
+/* Call this repeatedly for an application that has exited. `run` identifies its last start. Returns the milliseconds
+ * that it still has to wait. After 0, the caller starts it. */
+int64_t restart_delay_left_ms(int64_t instance, int64_t run, int64_t now_ms);
+/* Forgets the applications that have been running for a while, or have not been restarted. */
+void restart_delay_prune(int64_t now_ms);
+
+#endif
