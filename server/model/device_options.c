@@ -217,8 +217,8 @@ static const struct config_key disk_rows[] = {
      "Mount point in the instance; `/` for the root disk. It is required, except for the drives of a virtual machine. "
      "While the instance runs, only the size and the limits of its root disk can change."},
     {"source", &inner_path, NULL, KEY_LIVE,
-     "A file or directory of the host (bind mount), a custom volume of `pool`, `tmpfs:` (containers) or "
-     "`cloud-init:config` and `agent:config` (virtual machines)."},
+     "A file or directory of the host (bind mount), a custom volume of `pool` (`VOLUME` or `VOLUME/SUBPATH`), `tmpfs:` "
+     "(containers) or `cloud-init:config` and `agent:config` (virtual machines)."},
     {"pool", &any_string, NULL, KEY_LIVE,
      "Storage pool of the root disk or of the custom volume. To change the pool of a root disk, move the instance."},
     {"size", &byte_size, NULL, KEY_LIVE,

@@ -8,6 +8,7 @@
 #include "schedule.h"
 #include "snapshot_pattern.h"
 #include <ctype.h>
+#include <stdlib.h>
 #include <string.h>
 
 enum { KEY_NAME_BYTES_MAX = 255, VOLUME_VALUE_BYTES_MAX = 64 * 1024 };
@@ -197,6 +198,12 @@ static int check_record_size(const char *value, struct error *err)
     return pool_key_check("zfs", "volume.zfs.blocksize", value, err);
 }
 
+static bool is_octal_mode(const char *value)
+{
+    return strlen(value) <= strlen("07777") && value[strspn(value, "01234567")] == '\0' &&
+           strtoul(value, NULL, 8) <= 07777;
+}
+
 static const struct value_type volume_boolean = {VALUE_BOOL, "not true or false"};
 static const struct value_type volume_bytes = {VALUE_SIZE, "not a size such as 10GiB"};
 static const struct value_type volume_expiry = {VALUE_EXPIRY, "not a duration such as \"2w 3d\""};
@@ -207,6 +214,9 @@ static const struct value_type volume_backup_target = {VALUE_STRING, .check = bu
 static const struct value_type volume_backup_count = {VALUE_INTEGER, "not a number from 1 to 1000", .min = 1,
                                                       .max = 1000};
 
+static const struct value_type volume_id = {VALUE_INTEGER, "not a number from 0 to 4294967294", .max = UINT32_MAX - 1};
+static const struct value_type volume_mode = {VALUE_STRING, "not an octal mode such as 0750", is_octal_mode};
+
 static const struct config_key volume_rows[] = {
     {"backups.keep", &volume_backup_count, "3", KEY_LIVE, "Number of backups from `backups.schedule` to keep."},
     {"backups.schedule", &volume_schedule, NULL, KEY_LIVE,
@@ -214,6 +224,9 @@ static const struct config_key volume_rows[] = {
      "instance that attaches the volume and has a `backups.target`."},
     {"backups.target", &volume_backup_target, NULL, KEY_LIVE,
      "Name of the S3 target that receives the scheduled backups; they stay on the member if empty."},
+    {"initial.gid", &volume_id, "0", KEY_AT_CREATION, "Group of the root directory of a new, empty volume."},
+    {"initial.mode", &volume_mode, "0711", KEY_AT_CREATION, "Mode of the root directory of a new, empty volume."},
+    {"initial.uid", &volume_id, "0", KEY_AT_CREATION, "Owner of the root directory of a new, empty volume."},
     {"size", &volume_bytes, NULL, KEY_LIVE, "Size limit of the volume."},
     {"security.shifted", &volume_boolean, "false", KEY_NEXT_START,
      "Show the files to each container with that container's UID/GID map (idmapped mount), so that containers with "

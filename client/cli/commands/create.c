@@ -5,6 +5,7 @@
 #include "client/cli/commands/transfer.h"
 #include "client/cli/core/call.h"
 #include "client/cli/core/remote.h"
+#include "proto/core/hint.h"
 #include <stdlib.h>
 #include <string.h>
 

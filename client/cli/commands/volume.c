@@ -3,6 +3,7 @@
 #include "client/cli/core/call.h"
 #include "client/cli/core/remote.h"
 #include "noun.h"
+#include "server/model/volume_source.h"
 #include <stdlib.h>
 #include <string.h>
 
@@ -224,8 +225,8 @@ static int detach_volume(struct cli *cli, json_t *record, void *ud, struct error
     const char *name = NULL, *found = NULL;
     json_object_foreach(devices, name, device)
     {
-        bool same =
-            strcmp(json_text(device, "pool"), in->pool) == 0 && strcmp(json_text(device, "source"), in->volume) == 0;
+        bool same = strcmp(json_text(device, "pool"), in->pool) == 0 &&
+                    volume_source_names(json_text(device, "source"), in->volume);
         found = same && (in->device == NULL || strcmp(in->device, name) == 0) ? name : found;
     }
     if (found == NULL) {

@@ -2,7 +2,7 @@
 #include "health_check.h"
 
 #include "server/agent/registry/registry.h"
-#include "server/agent/system/limits.h"
+#include "server/agent/system/step.h"
 #include "server/helpers/init/plan.h"
 #include "server/model/key_table.h"
 #include "server/model/oci_rules.h"

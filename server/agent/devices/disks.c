@@ -1,6 +1,7 @@
 /* Disk devices other than the root: files and directories of the host, and custom volumes. Also mounts any part in a
  * running container. */
 #include "devices.h"
+#include "disk_subpaths.h"
 #include "server/agent/registry/registry.h"
 #include "server/agent/storage/links.h"
 #include "server/agent/storage/volume_access.h"
@@ -9,6 +10,7 @@
 #include "server/agent/system/helper.h"
 #include "server/model/device_rules.h"
 #include "server/model/instance_type.h"
+#include "server/model/volume_source.h"
 #include <errno.h>
 #include <limits.h>
 #include <linux/mount.h>
@@ -39,7 +41,8 @@ const char *disks__find_user(const struct device_view *view, const char *source)
         size_t k = 0;
         json_array_foreach(parts, k, part)
         {
-            user = str_eq(part_text(part, "source"), source) ? list[i]->name : user;
+            const bool is_subpath = json_object_get(part, "volume") != NULL && json_object_get(part, "beneath") != NULL;
+            user = str_eq(part_text(part, is_subpath ? "beneath" : "source"), source) ? list[i]->name : user;
         }
         json_decref(parts);
         free(key);
@@ -323,9 +326,11 @@ static int add_source(struct device_view *view, const struct device *device, con
                       json_t *ids, struct error *err)
 {
     const char *propagation = device_get(device, "propagation");
+    const char *subpath = device_get(device, "pool") != NULL ? volume_source_subpath(device_get(device, "source")) : "";
     struct stat st;
-    bool there = false;
-    if (check_source(device, source, &st, &there, err) != STATUS_OK) {
+    bool there = true;
+    if ((*subpath != '\0' ? disk_subpaths__find(view, device, source, &st, err)
+                          : check_source(device, source, &st, &there, err)) != STATUS_OK) {
         return (int)err->code;
     }
     if (!there) {
@@ -341,6 +346,10 @@ static int add_source(struct device_view *view, const struct device *device, con
     }
     if (device_get(device, "pool") != NULL) {
         json_object_set_new(part, "volume", json_string(device_get(device, "source")));
+    }
+    if (*subpath != '\0') {
+        json_object_set_new(part, "beneath", json_string(source));
+        json_object_set_new(part, "source", json_sprintf("%s%s", source, subpath));
     }
     if (propagation != NULL) {
         json_object_set_new(part, "propagation", json_string(propagation));

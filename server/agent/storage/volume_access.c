@@ -218,7 +218,7 @@ static int write_empty_volume(struct host *host, const VolumeSpec *spec, const c
     if (empty_root__create(folder, ids, 0711, err) != STATUS_OK || idmap__record(host, folder, ids, err) != STATUS_OK) {
         return (int)err->code;
     }
-    return spec->block ? disk__resize(folder, spec->size, err) : STATUS_OK;
+    return spec->block ? disk__resize(folder, spec->size, err) : volume_ids__set_initial(spec, folder, ids, err);
 }
 
 int volumes__fill_empty(struct host *host, const VolumeSpec *spec, const char *folder, struct error *err)

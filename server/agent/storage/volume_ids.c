@@ -6,7 +6,10 @@
 
 #include "idmaps.h"
 #include "server/agent/system/host_context.h"
+#include <errno.h>
+#include <fcntl.h>
 #include <stdlib.h>
+#include <sys/stat.h>
 #include <unistd.h>
 
 void volume_ids__new(const struct host *host, const VolumeSpec *volume, struct id_ranges *out)
@@ -14,6 +17,30 @@ void volume_ids__new(const struct host *host, const VolumeSpec *volume, struct i
     if (!volume->unmapped) {
         id_ranges_plain(out, host->map.uid, host->map.gid, host->map.size);
     }
+}
+
+int volume_ids__set_initial(const VolumeSpec *volume, const char *path, const struct id_ranges *ids, struct error *err)
+{
+    const bool has_mode = volume->_initial_mode_case != 0;
+    if (volume->initial_uid == 0 && volume->initial_gid == 0 && !has_mode) {
+        return STATUS_OK;
+    }
+    const int64_t uid = id_ranges_outside(ids, false, volume->initial_uid);
+    const int64_t gid = id_ranges_outside(ids, true, volume->initial_gid);
+    if (uid < 0 || gid < 0) {
+        return error_set(err, STATUS_INVALID_ARGUMENT, "%s is outside the UID/GID map of containers",
+                         uid < 0 ? "initial.uid" : "initial.gid");
+    }
+    char *root = xasprintf("%s/rootfs", path);
+    const int fd = open(root, O_RDONLY | O_DIRECTORY | O_NOFOLLOW | O_CLOEXEC);
+    const bool set = fd >= 0 && fchown(fd, (uid_t)uid, (gid_t)gid) == 0 &&
+                     (!has_mode || fchmod(fd, volume->initial_mode) == 0) && fsync(fd) == 0;
+    const int status = set ? STATUS_OK : error_errno(err, errno, "Failed to set the owner and mode of the volume");
+    if (fd >= 0) {
+        close(fd);
+    }
+    free(root);
+    return status;
 }
 
 static bool change_was_interrupted(const char *path)

@@ -11,6 +11,10 @@ struct host;
 /* The map that the files of a new custom volume or snapshot get. The caller frees `out`, which must be empty. */
 void volume_ids__new(const struct host *host, const Covey__Internal__V1__VolumeSpec *volume, struct id_ranges *out);
 
+/* Applies the keys initial.* to the root directory of a new, empty volume at `path`, whose files have the map `ids`. */
+int volume_ids__set_initial(const Covey__Internal__V1__VolumeSpec *volume, const char *path,
+                            const struct id_ranges *ids, struct error *err);
+
 /* Whether the owners of the files at `path` must be changed before a container with the map `container` mounts them. */
 bool volume_ids__need_change(const struct host *host, const Covey__Internal__V1__VolumeSpec *volume, const char *path,
                              const struct id_ranges *container);

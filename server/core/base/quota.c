@@ -6,6 +6,7 @@
 #include "restrictions.h"
 #include "server/model/device_rules.h"
 #include "server/model/sql_values.h"
+#include "server/model/volume_source.h"
 #include <stdlib.h>
 #include <string.h>
 
@@ -108,8 +109,9 @@ static const char root_disks_query[] =
 /* Joins the devices `d` of a table's objects that name the volume `v` in the pool `o`. */
 #define NAMING(table, reference)                                                                                       \
     table "_devices d JOIN " table "_devices_config s ON s." reference                                                 \
-          " = d.id AND s.key = 'source' AND s.value = v.name"                                                          \
-          " JOIN " table "_devices_config q ON q." reference " = d.id AND q.key = 'pool' AND q.value = o.name"
+          " = d.id AND s.key = 'source' AND " SQL_SOURCE_NAMES(                                                        \
+              "s.value", "v.name") " JOIN " table "_devices_config q ON q." reference                                  \
+                                   " = d.id AND q.key = 'pool' AND q.value = o.name"
 #define OWN_DEVICES NAMING("instances", "instance_device_id")
 #define PROFILE_DEVICES NAMING("profiles", "profile_device_id")
 /* The instance `i` counts, and may use the volumes of the project ?1. */
@@ -350,7 +352,7 @@ static bool attaches_volume(const struct spec *expanded, const char *pool, const
     for (size_t i = 0; expanded != NULL && i < expanded->devices.count; i++) {
         const char *in = settings_get(&expanded->devices.items[i].options, "pool");
         const char *source = settings_get(&expanded->devices.items[i].options, "source");
-        if (in != NULL && source != NULL && (pool == NULL || (str_eq(in, pool) && str_eq(source, name)))) {
+        if (in != NULL && source != NULL && (pool == NULL || (str_eq(in, pool) && volume_source_names(source, name)))) {
             return true;
         }
     }

@@ -6,6 +6,7 @@
 #include "server/core/base/quota.h"
 #include "server/model/sql_values.h"
 #include "server/model/volume_kinds.h"
+#include "server/model/volume_source.h"
 #include "server/services/volumes/admission.h"
 #include <stdlib.h>
 #include <string.h>
@@ -139,7 +140,10 @@ void change_volumes_attach_left(const struct changed_volumes *changed, const str
         if (volume != NULL) {
             struct settings options = {0};
             settings_overlay(&options, &device->options, arena);
-            settings_set(&options, "source", changed->left[volume - changed->followers.volumes].name, arena);
+            settings_set(&options, "source",
+                         arena_printf(arena, "%s%s", changed->left[volume - changed->followers.volumes].name,
+                                      volume_source_subpath(settings_get(&options, "source"))),
+                         arena);
             devices_add(&own->devices, device->name, arena)->options = options;
         }
     }

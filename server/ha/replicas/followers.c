@@ -1,6 +1,7 @@
 /* See followers.h. */
 #include "followers.h"
 
+#include "server/model/volume_source.h"
 #include "server/services/volumes/devices.h"
 
 int followers_load(struct sql *sql, const struct instance *instance, struct arena *arena, struct followers *out,
@@ -21,7 +22,7 @@ const struct volume *followers_attached_by(const struct followers *followers, co
     for (size_t i = 0; i < followers->count; i++) {
         const struct volume *volume = &followers->volumes[i];
         if (str_eq(settings_get(&device->options, "pool"), volume->pool) &&
-            str_eq(settings_get(&device->options, "source"), volume->name)) {
+            volume_source_names(settings_get(&device->options, "source"), volume->name)) {
             return volume;
         }
     }

@@ -309,6 +309,22 @@ static int check_members_share(struct sql *sql, const struct check *check, struc
     return volume_require_level(sql, COVEY_API_SHARING, err);
 }
 
+/* An older member would ignore these keys too. */
+static int check_initial(struct sql *sql, const struct check *check, struct error *err)
+{
+    for (size_t i = 0; i < check->changed.count; i++) {
+        const char *key = check->changed.items[i].key;
+        if (str_prefix(key, "initial.") && check->in->next->block) {
+            return error_set(err, STATUS_INVALID_ARGUMENT, "Volume option \"%s\" needs the content type filesystem",
+                             key);
+        }
+        if (str_prefix(key, "initial.") && volume_require_level(sql, COVEY_API_APPLICATIONS, err) != STATUS_OK) {
+            return error_prefix(err, "Cannot set %s yet", key);
+        }
+    }
+    return STATUS_OK;
+}
+
 static int check_all(struct sql *sql, struct check *check, struct error *err)
 {
     char *driver = NULL;
@@ -321,7 +337,8 @@ static int check_all(struct sql *sql, struct check *check, struct error *err)
     free(driver);
     find_changed(check);
     if (check_validity(check, err) != STATUS_OK || check_members_share(sql, check, err) != STATUS_OK ||
-        check_restrictions(sql, check, err) != STATUS_OK || check_protected_keys(check, err) != STATUS_OK) {
+        check_initial(sql, check, err) != STATUS_OK || check_restrictions(sql, check, err) != STATUS_OK ||
+        check_protected_keys(check, err) != STATUS_OK) {
         return (int)err->code;
     }
     return check_quota(sql, check->in, err);

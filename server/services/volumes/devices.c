@@ -1,19 +1,21 @@
 /* See devices.h. */
 #include "devices.h"
 
+#include "admission.h"
 #include "server/core/base/project.h"
+#include "server/model/volume_source.h"
 #include "volumes.h"
 #include <stdlib.h>
 #include <string.h>
 
 /* The name of the volume that the device attaches, or NULL. */
-static const char *volume_of(const struct device_settings *device)
+static const char *volume_of(const struct device_settings *device, struct arena *arena)
 {
     const struct settings *options = &device->options;
     const char *source = settings_get(options, "source");
     bool attaches = str_eq(settings_get(options, "type"), "disk") && settings_get(options, "pool") != NULL &&
                     source != NULL && !str_eq(settings_get(options, "path"), "/");
-    return attaches ? source : NULL;
+    return attaches ? arena_strndup(arena, source, strcspn(source, "/")) : NULL;
 }
 
 /* Member 0 means any member. *out is NULL if the volume does not exist. */
@@ -29,7 +31,7 @@ static int find_device_volume(struct sql *sql, int64_t project, uint64_t member,
     }
     struct volume_filter filter = {.pool = settings_get(&device->options, "pool"),
                                    .project = arena_strdup(arena, name),
-                                   .name = volume_of(device),
+                                   .name = volume_of(device, arena),
                                    .member = member};
     free(name);
     status = volumes_load(sql, &filter, arena, out, &count, err);
@@ -53,6 +55,22 @@ static int check_path(const struct device_settings *device, const struct volume 
                      device->name, volume_content(volume));
 }
 
+/* An older member would mount the whole volume. */
+static int check_subpath(struct sql *sql, const struct device_settings *device, const struct volume *volume,
+                         struct error *err)
+{
+    if (volume == NULL || *volume_source_subpath(settings_get(&device->options, "source")) == '\0') {
+        return STATUS_OK;
+    }
+    if (volume->block) {
+        return error_set(err, STATUS_INVALID_ARGUMENT,
+                         "Invalid devices: Device validation failed for \"%s\": A subpath needs a volume of content "
+                         "type filesystem",
+                         device->name);
+    }
+    return volume_require_level(sql, COVEY_API_APPLICATIONS, err);
+}
+
 int volumes_check_devices(struct sql *sql, int64_t project, uint64_t member, const struct device_set *devices,
                           struct error *err)
 {
@@ -61,10 +79,13 @@ int volumes_check_devices(struct sql *sql, int64_t project, uint64_t member, con
     arena_init(&arena);
     for (size_t i = 0; i < devices->count && status == STATUS_OK; i++) {
         const struct device_settings *device = &devices->items[i];
-        const char *name = volume_of(device);
+        const char *name = volume_of(device, &arena);
         struct volume *volume = NULL;
         bool serves = false;
         status = name != NULL ? find_device_volume(sql, project, member, device, &arena, &volume, err) : STATUS_OK;
+        if (status == STATUS_OK) {
+            status = check_subpath(sql, device, volume, err);
+        }
         if (status == STATUS_OK && name != NULL && volume == NULL) {
             status =
                 error_set(err, STATUS_INVALID_ARGUMENT,
@@ -95,7 +116,7 @@ int volumes_of_devices(struct sql *sql, int64_t project, uint64_t member, const 
     for (size_t i = 0; i < devices->count && status == STATUS_OK; i++) {
         const struct device_settings *device = &devices->items[i];
         struct volume *volume = NULL;
-        if (volume_of(device) == NULL ||
+        if (volume_of(device, arena) == NULL ||
             (status = find_device_volume(sql, project, member, device, arena, &volume, err)) != STATUS_OK ||
             volume == NULL) {
             continue;
@@ -129,7 +150,7 @@ int volumes_lacking(struct sql *sql, int64_t project, uint64_t member, const str
     int status = STATUS_OK;
     *name = NULL;
     for (size_t i = 0; i < devices->count && status == STATUS_OK && *name == NULL; i++) {
-        const char *wanted = volume_of(&devices->items[i]);
+        const char *wanted = volume_of(&devices->items[i], arena);
         struct volume *volume = NULL;
         if (wanted != NULL) {
             status = find_device_volume(sql, project, member, &devices->items[i], arena, &volume, err);
@@ -174,7 +195,7 @@ int volumes_following(struct sql *sql, int64_t project, int64_t instance, uint64
         const struct device_settings *device = &expanded->devices.items[i];
         struct volume *volume = NULL;
         bool follows = false;
-        int status = volume_of(device) != NULL ? find_device_volume(sql, project, member, device, arena, &volume, err)
+        int status = volume_of(device, arena) != NULL ? find_device_volume(sql, project, member, device, arena, &volume, err)
                                                : STATUS_OK;
         if (status == STATUS_OK && volume != NULL && !volume->remote && !is_listed(*out, *count, volume->id)) {
             status = attached_only_by(sql, volume, instance, arena, &follows, err);
@@ -201,7 +222,7 @@ struct device_set volumes_other_devices(const struct device_set *devices, const 
         const struct device_settings *device = &devices->items[i];
         bool attaches = false;
         for (size_t k = 0; k < count && !attaches; k++) {
-            attaches = str_eq(volume_of(device), volumes[k].name) &&
+            attaches = str_eq(volume_of(device, arena), volumes[k].name) &&
                        str_eq(settings_get(&device->options, "pool"), volumes[k].pool);
         }
         if (!attaches) {
@@ -244,7 +265,7 @@ int volumes_find_sharers(struct sql *sql, int64_t project, int64_t instance, con
     *out = NULL;
     *count = 0;
     for (size_t i = 0; i < devices->count; i++) {
-        const char *name = volume_of(&devices->items[i]);
+        const char *name = volume_of(&devices->items[i], arena);
         struct volume *volume = NULL;
         struct volume_user *users = NULL;
         size_t user_count = 0;

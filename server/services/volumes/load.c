@@ -5,6 +5,7 @@
 #include "server/core/base/quota.h"
 #include "server/model/instance_type.h"
 #include "server/model/sql_values.h"
+#include "server/model/volume_source.h"
 #include "server/services/pools/pools.h"
 #include <string.h>
 
@@ -226,6 +227,18 @@ static void prefer_own(Covey__Internal__V1__PoolSpec *pool, const struct setting
     }
 }
 
+static void describe_initial(const struct settings *config, Covey__Internal__V1__VolumeSpec *out)
+{
+    const char *uid = settings_get(config, "initial.uid"), *gid = settings_get(config, "initial.gid");
+    const char *mode = settings_get(config, "initial.mode");
+    out->initial_uid = uid != NULL ? (uint32_t)strtoul(uid, NULL, 10) : 0;
+    out->initial_gid = gid != NULL ? (uint32_t)strtoul(gid, NULL, 10) : 0;
+    if (mode != NULL) {
+        out->_initial_mode_case = COVEY__INTERNAL__V1__VOLUME_SPEC___INITIAL_MODE_INITIAL_MODE;
+        out->initial_mode = (uint32_t)strtoul(mode, NULL, 8);
+    }
+}
+
 int volume_spec(struct sql *sql, const struct volume *volume, struct arena *arena,
                 Covey__Internal__V1__VolumeSpec **out, struct error *err)
 {
@@ -238,6 +251,7 @@ int volume_spec(struct sql *sql, const struct volume *volume, struct arena *aren
     (*out)->iso = volume->iso;
     (*out)->shifted = volume_flag(&volume->config, VOLUME_SHIFTED);
     (*out)->unmapped = volume_flag(&volume->config, VOLUME_UNMAPPED);
+    describe_initial(&volume->config, *out);
     if (pool_spec_of(sql, volume->pool_id, volume->member, &(*out)->pool, arena, err) != STATUS_OK) {
         return (int)err->code;
     }
@@ -298,8 +312,10 @@ char *volume_resources(const struct volume_filter *filter, struct arena *arena)
 
 /* Joins the devices of a table's objects that name the volume ?1 in the pool ?2. */
 #define NAMING(table, reference)                                                                                       \
-    table "_devices d JOIN " table "_devices_config s ON s." reference " = d.id AND s.key = 'source' AND s.value = ?1" \
-          " JOIN " table "_devices_config q ON q." reference " = d.id AND q.key = 'pool' AND q.value = ?2"
+    table "_devices d JOIN " table "_devices_config s ON s." reference                                                 \
+          " = d.id AND s.key = 'source' AND " SQL_SOURCE_NAMES(                                                        \
+              "s.value", "?1") " JOIN " table "_devices_config q ON q." reference                                      \
+                               " = d.id AND q.key = 'pool' AND q.value = ?2"
 
 int volume_users(struct sql *sql, const struct volume *volume, struct arena *arena, struct volume_user **out,
                  size_t *count, struct error *err)

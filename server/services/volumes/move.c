@@ -86,8 +86,8 @@ int volume_place_change(struct sql *sql, const struct volume *volume, const Task
                         struct error *err)
 {
     static const char *const follow[] = {
-        "UPDATE instances_devices_config SET value = ?2 WHERE id = ?1",
-        "UPDATE profiles_devices_config SET value = ?2 WHERE id = ?1",
+        "UPDATE instances_devices_config SET value = ?2 || substr(value, instr(value || '/', '/')) WHERE id = ?1",
+        "UPDATE profiles_devices_config SET value = ?2 || substr(value, instr(value || '/', '/')) WHERE id = ?1",
         "UPDATE instances_devices_config SET value = (SELECT name FROM storage_pools WHERE id = ?2) WHERE key = 'pool'"
         " AND instance_device_id = (SELECT instance_device_id FROM instances_devices_config WHERE id = ?1)",
         "UPDATE profiles_devices_config SET value = (SELECT name FROM storage_pools WHERE id = ?2) WHERE key = 'pool'"

@@ -1,7 +1,6 @@
 /* See console_follow.h. The files stay open, and their positions are what has been sent. */
 #include "console_follow.h"
 
-#include "server/core/base/background_task.h"
 #include "server/core/base/bytes.h"
 
 #include <sys/stat.h>
