@@ -9,8 +9,8 @@
 static int send_plain(const struct agent_route *route, const char *service, const char *method,
                       const ProtobufCMessage *request, ProtobufCMessage **response, struct error *err)
 {
-    assert(str_eq(service, covey__internal__v1__agent__descriptor.name));
-    return agent_call(the_daemon, route->member, method, request, response, route->arena, route->timeout_ms, err);
+    const struct rpc_options options = {.timeout_ms = route->timeout_ms == 0 ? AGENT_TIMEOUT_MS : route->timeout_ms};
+    return member_call(the_daemon, route->member, service, method, request, response, route->arena, options, err);
 }
 
 static int send_as_leader(const struct agent_route *route, const char *service, const char *method,

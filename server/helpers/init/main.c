@@ -15,8 +15,6 @@
 #include <termios.h>
 #include <unistd.h>
 
-#define SIGNAL_HALT (SIGRTMIN + 3) /* what the host sends to an init that waits for it */
-
 enum { CHECK_COMMAND_INDEX = 3 };
 
 char *plan_next(const struct plan *plan, const char *name, const char *previous)
@@ -124,7 +122,8 @@ static int supervise(pid_t program, int stop_signal, const sigset_t *all)
         const int signo = sigwaitinfo(all, NULL);
         int status = 0;
         if (signo > 0 && signo != SIGCHLD) {
-            kill(program, signo == SIGNAL_HALT ? stop_signal : signo);
+            /* liblxc asks an init to halt with one of these two, depending on its signal mask. */
+            kill(program, signo == SIGPWR || signo == SIGRTMIN + 3 ? stop_signal : signo);
         }
         for (pid_t child; (child = waitpid(-1, &status, WNOHANG)) > 0;) {
             if (child == program) {
@@ -162,14 +161,14 @@ int main(int argc, char **argv)
         errx(EXIT_SETUP_FAILED, "this program runs only in the applications of covey");
     }
     const bool checks = argc > CHECK_COMMAND_INDEX && strcmp(argv[1], "check") == 0;
+    sigfillset(&all);
+    sigprocmask(SIG_SETMASK, &all, NULL); /* a stop during the preparation stays pending */
     if (!checks) {
         prepare_container(&plan);
     }
-    sigfillset(&all);
     if (!checks && plan_next(&plan, "direct", NULL) != NULL) {
         execute(&plan, list_arguments(&plan));
     }
-    sigprocmask(SIG_SETMASK, &all, NULL);
     if (checks) {
         return run_check(&plan, strtol(argv[2], NULL, 10), argv + CHECK_COMMAND_INDEX);
     }

@@ -386,7 +386,8 @@ int registry_bring(struct op *op, const struct image_wish *wish, char fingerprin
 {
     struct lookup cached;
     Covey__Internal__V1__RemoteImage *remote = NULL;
-    if (parse_pull(wish, op_arena(op), &cached, err) != STATUS_OK ||
+    if (registry_check_source(wish->source, err) != STATUS_OK ||
+        parse_pull(wish, op_arena(op), &cached, err) != STATUS_OK ||
         daemon_read(the_daemon, DB_LINEARIZABLE, read_cached, &cached, NULL, err) != STATUS_OK) {
         return (int)err->code;
     }

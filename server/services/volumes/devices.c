@@ -195,8 +195,9 @@ int volumes_following(struct sql *sql, int64_t project, int64_t instance, uint64
         const struct device_settings *device = &expanded->devices.items[i];
         struct volume *volume = NULL;
         bool follows = false;
-        int status = volume_of(device, arena) != NULL ? find_device_volume(sql, project, member, device, arena, &volume, err)
-                                               : STATUS_OK;
+        int status = volume_of(device, arena) != NULL
+                         ? find_device_volume(sql, project, member, device, arena, &volume, err)
+                         : STATUS_OK;
         if (status == STATUS_OK && volume != NULL && !volume->remote && !is_listed(*out, *count, volume->id)) {
             status = attached_only_by(sql, volume, instance, arena, &follows, err);
         }
