@@ -35,7 +35,7 @@ static int basics(struct config_builder *b, struct error *err)
     CONFIG_LINE("name", "lxc.log.file = %s/lxc.log", b->paths->log_dir);
     CONFIG_LINE("name", "lxc.log.level = WARN");
     CONFIG_LINE("name", "lxc.console.logfile = %s/console.log", b->paths->log_dir);
-    CONFIG_LINE("name", "lxc.console.buffer.size = auto");
+    /* No ring buffer: liblxc would replace the log with it at each stop, and lose the output of earlier runs. */
     CONFIG_LINE("name", "lxc.console.size = auto"); /* 128 KiB, and as much in console.log.1 */
     CONFIG_LINE("name", "lxc.console.rotate = 1");
     CONFIG_LINE("name", "lxc.tty.max = 0");
