@@ -49,6 +49,7 @@ int rebuild_download(struct op *op, const struct instance *instance, const Covey
     Covey__V1__ImageSource image;
     char *found = arena_alloc(op_arena(op), sizeof(char[65]));
     instance_image_source(source, &image);
+    image.image_type = (char *)instance_type_name(instance->type);
     const struct image_wish wish = {.project = instance->project,
                                     .source = &image,
                                     .member = image_member(instance->member),
