@@ -57,8 +57,8 @@ enum warning_kind {
     WARNING_ACME = 50,
     WARNING_OIDC_PROVIDER = 51,
     WARNING_UNRESTRICTED_OPERATORS = 52, /* a group operates a project that is not restricted */
-    WARNING_MACHINES = 54, /* a member cannot start its virtual machines, or they exceed its memory */
     WARNING_APPLICATION_UNHEALTHY = 53,
+    WARNING_MACHINES = 54, /* a member cannot start its virtual machines, or they exceed its memory */
     WARNING_KIND_END
 };
 enum warning_severity { WARNING_LOW, WARNING_MODERATE, WARNING_HIGH };
