@@ -13,7 +13,7 @@ file(GLOB_RECURSE helper_sources CONFIGURE_DEPENDS ${CMAKE_CURRENT_LIST_DIR}/ins
 list(REMOVE_ITEM helper_sources ${covey-instance_main} ${covey-archive_main})
 list(APPEND helper_sources ${templates_sources} ${CMAKE_CURRENT_LIST_DIR}/watchdog/supervisors.c)
 list(APPEND helper_sources ${CMAKE_CURRENT_LIST_DIR}/init/account.c)
-foreach(rules oci_rules volume_source id_ranges key_table key_hints syntax subnets expiry device_rules device_options amounts proxy_rules
+foreach(rules oci_rules id_ranges key_table key_hints syntax subnets expiry device_rules device_options amounts proxy_rules
   pax_records)
   list(APPEND helper_sources "${PROJECT_SOURCE_DIR}/server/model/${rules}.c")
 endforeach()

@@ -4,7 +4,6 @@
 #include "device_options.h"
 #include "proto/core/core.h"
 #include "proxy_rules.h"
-#include "volume_source.h"
 #include <stdio.h>
 #include <stdlib.h>
 #include <string.h>
@@ -49,8 +48,6 @@ static int check_disk(const struct device *device, struct error *err)
         return device__invalid(device, err, "Only the root disk may have a size quota%s", "");
     if (device_get(device, "required") && device_get(device, "optional"))
         return device__invalid(device, err, "Cannot use both \"required\" and deprecated \"optional\" properties at the same time%s", "");
-    if (pool && !volume_source_valid(source))
-        return device__invalid(device, err, "Invalid value for device option \"source\": %s", "A subpath must not contain \".\" or \"..\"");
     if (pool && device_get(device, "shift"))
         return device__invalid(device, err, "The \"shift\" property cannot be used with custom storage volumes%s", "");
     if (!pool && !memory && !is_ceph(source) && !device_source_is_generated(source) && source[0] != '/')

@@ -12,14 +12,3 @@ const char *volume_source_subpath(const char *source)
 {
     return source + strcspn(source, "/");
 }
-
-bool volume_source_valid(const char *source)
-{
-    for (const char *at = strchr(source, '/'); at != NULL; at = strchr(at + 1, '/')) {
-        const size_t length = strcspn(at + 1, "/");
-        if ((length == 1 || length == 2) && strspn(at + 1, ".") == length) {
-            return false;
-        }
-    }
-    return true;
-}

@@ -12,7 +12,5 @@ bool volume_source_names(const char *source, const char *volume);
     ") + 1, 1) IN ('', '/'))"
 /* Returns what follows the volume's name, with its slash, or "". */
 const char *volume_source_subpath(const char *source);
-/* Whether no component of the subpath is "." or "..". */
-bool volume_source_valid(const char *source);
 
 #endif

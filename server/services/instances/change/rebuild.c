@@ -49,7 +49,8 @@ static int compose_config(struct sql *sql, const struct rebuild *in, struct inst
     Covey__V1__InstanceSource source = COVEY__V1__INSTANCE_SOURCE__INIT;
     source.fingerprint = (char *)in->image;
     if (instance_load_id(sql, in->instance->id, in->arena, now, err) != STATUS_OK ||
-        (*in->image != '\0' && image_find(sql, (*now)->project_id, &source, in->arena, &image, err) != STATUS_OK)) {
+        (*in->image != '\0' && image_find(sql, (*now)->project_id, &source, in->arena, &image, err) != STATUS_OK) ||
+        (*in->image != '\0' && source_check_type("image", image.type, (*now)->type, err) != STATUS_OK)) {
         return (int)err->code;
     }
     struct instance next = **now;
