@@ -73,6 +73,48 @@ static void a_change_makes_the_next_view(void **state)
     }
 }
 
+/* Principals whose bit is set. Two bits of `salt` choose each one's block, group or role. */
+static Covey__Internal__V1__View *view_of_principals(struct arena *arena, uint64_t revision, unsigned present, unsigned salt)
+{
+    static char *groups[] = {"web"};
+    static Covey__Internal__V1__ViewGrant grant = COVEY__INTERNAL__V1__VIEW_GRANT__INIT, *grants[] = {&grant};
+    Covey__Internal__V1__View *out = view(arena, revision, 1, 0);
+    out->principals = arena_alloc(arena, MANY * sizeof(void *));
+    for (int i = 0; i < MANY; i++) {
+        if (present >> i & 1) {
+            Covey__Internal__V1__ViewPrincipal *one = out->principals[out->n_principals++] = arena_alloc(arena, sizeof *one);
+            const unsigned variant = salt >> 2 * i & 3;
+            covey__internal__v1__view_principal__init(one);
+            one->key = arena_printf(arena, "g%02d", i);
+            one->blocked = variant == 1;
+            one->groups = groups;
+            one->n_groups = variant == 2;
+            one->grants = grants;
+            one->n_grants = variant == 3;
+        }
+    }
+    return out;
+}
+
+static void changed_principals_reach_the_members_at_once(void **state)
+{
+    struct arena arena;
+    arena_init(&arena);
+    srand(7);
+    for (int i = 0; i < ROUNDS; i++) {
+        const unsigned present = (unsigned)rand() & 0xfff, salt = (unsigned)rand();
+        Covey__Internal__V1__View *base = view_of_principals(&arena, 5, present, salt);
+        Covey__Internal__V1__View *now = view_of_principals(&arena, 6, (unsigned)rand() & 0xfff, (unsigned)rand());
+        Covey__Internal__V1__View *change = (Covey__Internal__V1__View *)codec_copy(&view_difference(base, now, &arena)->base, &arena);
+        assert_true(codec_equal(&view_merge(base, change, &arena)->base, &now->base));
+        change = view_difference(base, view_of_principals(&arena, 6, present ^ 1U << i % MANY, salt), &arena);
+        assert_int_equal(change->n_principals + change->n_removed_principals, 1);
+        assert_false(view_change_is_growth(base, change));
+        arena_clear(&arena);
+    }
+    arena_clear(&arena);
+}
+
 static void only_what_changed_travels(void **state)
 {
     struct arena arena;
@@ -170,6 +212,7 @@ int main(void)
 {
     const struct CMUnitTest tests[] = {
         cmocka_unit_test(a_change_makes_the_next_view),
+        cmocka_unit_test(changed_principals_reach_the_members_at_once),
         cmocka_unit_test(only_what_changed_travels),
         cmocka_unit_test(a_change_to_another_view_is_refused),
         cmocka_unit_test(a_stream_cannot_change_its_term),
