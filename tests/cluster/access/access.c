@@ -57,9 +57,11 @@ static bool is_refused(struct rpc_channel *channel, const struct method *method,
     grpc_byte_buffer_destroy(buffer);
     grpc_slice_unref(slice);
     calls++;
-    if (status == STATUS_UNAVAILABLE || (status == STATUS_DEADLINE_EXCEEDED && !stays_open)) {
+    if (status == STATUS_UNAVAILABLE || (status == STATUS_DEADLINE_EXCEEDED && !stays_open) ||
+        status == STATUS_UNIMPLEMENTED) { /* the method has no handler */
         printf("%s: %s\n", method->path, err.text);
         wrong++;
+        return expected;
     }
     return status == STATUS_PERMISSION_DENIED && str_prefix(err.text, "not authorized");
 }

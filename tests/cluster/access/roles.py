@@ -5,8 +5,9 @@ import yaml
 
 from grants import GROUPS, SERVER, holder, permission, permissions
 from harness import Cluster, main, needs_covey, refused, test, wait_until
-from open_streams import (BIG_BYTES, SECONDS, Browser, Session, assert_closes, begin, check_revocation,
-                          create_tenant_project, log_in, read_to_end, trust)
+from oidc_provider import BearerClient, Provider
+from open_streams import (BIG_BYTES, SECONDS, Browser, Session, assert_closes, assert_ended, begin, check_shell_ends,
+                          create_tenant_project, log_in, open_streams, read_to_end, trust)
 from rest import EventStream
 
 TSIG_KEY = "c2VjcmV0IG9mIHRoZSB6b25lIHRlYW0="
@@ -188,7 +189,10 @@ def check_streams(cluster):
     user = holder(cluster[1], "user", {"team": "operator", "other": "operator"})
     client = user.client(cluster[2])
     kept, events = Session(client, client, "other"), EventStream(client, "lifecycle", "&project=other")
-    check_revocation(cluster, user.client, lambda: user.set_roles({"other": "operator"}))
+    opened = [open_streams(member, user.client(member), cluster[1].rest, "team") for member in cluster]
+    user.set_roles({"other": "operator"})
+    for streams in opened:
+        assert_ended(streams, cluster[1].rest, "team")
     kept.assert_answers()
     cluster[1].rest.patch("/1.0/instances/c?project=other", {"description": "after the change"})
     events.wait_for(lambda event: event["metadata"]["action"] == "instance-updated", SECONDS)
@@ -203,15 +207,47 @@ def check_streams(cluster):
     return user
 
 
-def check_blocking(cluster, user):
+def check_blocked_certificate(cluster, user):
     user.set_roles({SERVER: "admin"})
     browser = Browser(cluster[2], log_in(cluster[1], user.base)[1])
     refused(400, "cannot block itself", browser.put, "/1.0/auth/identities/tls/user/state", {"action": "block"})
-    check_revocation(cluster, user.client, lambda: cluster[2].covey("auth", "identity", "block", "tls/user"))
+    check_shell_ends(cluster, browser, lambda: cluster[2].covey("auth", "identity", "block", "tls/user"))
     for client in (browser, *map(user.client, cluster)):
         refused(403, "has blocked", client.get, "/1.0")
     cluster[2].covey("auth", "identity", "unblock", "tls/user")
-    assert browser.get("/1.0/warnings") is not None
+    assert user.fingerprint in str(browser.get("/1.0/certificates"))
+
+
+def check_users(cluster, provider):
+    admin, users = cluster[1].rest, "/1.0/auth/identities/oidc"
+    provider.configure(cluster[1])
+    alice = BearerClient(cluster[2], provider.token("alice", ["dev", "unknown"]))
+    assert alice.get("/1.0")["auth"] == "trusted"
+    refused(403, "alice@example.org is in no group", alice.get, "/1.0/instances?project=team")
+    wait_until(lambda: admin.get(users) == [f"{users}/alice"], SECONDS, "the user's record")
+    cluster[1].covey("auth", "identity", "group", "add", "oidc/alice@example.org", "guests")
+    admin.post(GROUPS, {"name": "web", "permissions": permissions({"team": "operator"})})
+    admin.post("/1.0/auth/identity-provider-groups", {"name": "dev", "groups": ["web"]})
+    current = alice.get(CURRENT)
+    assert (current["groups"], current["effective_groups"]) == (["guests"], ["guests", "web"]), current
+    assert current["effective_permissions"] == permissions({"other": "viewer", "team": "operator"})
+    assert BearerClient(cluster[2], provider.token("alice")).get("/1.0/projects") == ["/1.0/projects/other"]
+    namesake = BearerClient(cluster[2], provider.token("mallory", email="alice@example.org"))
+    refused(403, "is in no group", namesake.get, "/1.0/projects")
+    requestor = alice.post("/1.0/instances/c/exec?project=team", {"command": ["true"]})["requestor"]
+    assert (requestor["username"], requestor["protocol"]) == ("alice@example.org", "oidc")
+
+    dev = "/1.0/auth/identity-provider-groups/dev"
+    check_shell_ends(cluster, alice, lambda: admin.put(dev, {"groups": []}))
+    admin.put(dev, {"groups": ["web"]})
+    wait_until(lambda: len(admin.get(users)) == 2, SECONDS, "the second record")
+    fails(cluster[1], "use its ID", "identity", "block", "oidc/alice@example.org")
+    check_shell_ends(cluster, alice, lambda: cluster[1].covey("auth", "identity", "block", "oidc/alice"))
+    for member in cluster:
+        refused(403, "has blocked alice", BearerClient(member, provider.token("alice", ["dev"])).get, "/1.0")
+    fails(cluster[1], "unblock it first", "identity", "delete", "oidc/alice")
+    cluster[1].covey("auth", "identity", "delete", "oidc/mallory")
+    assert admin.get(users) == [f"{users}/alice"]
 
 
 def check_absent_member(cluster, viewer):
@@ -241,7 +277,10 @@ def groups_and_roles():
     check_two_roles(cluster, operator)
     check_project_administrator(cluster)
     check_renamed_project(cluster)
-    check_blocking(cluster, check_streams(cluster))
+    check_blocked_certificate(cluster, check_streams(cluster))
+    provider = Provider(cluster)
+    check_users(cluster, provider)
+    provider.close()
     check_absent_member(cluster, viewer)
 
 
