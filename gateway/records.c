@@ -49,6 +49,19 @@ static ssize_t send_with_header(gnutls_session_t session, struct buf *header, co
     return gnutls_record_send2(session, body, size, 0, 0);
 }
 
+/* After GNUTLS_E_AGAIN, gnutls sends only the record that it has kept, even if the caller has more data by then. On an
+ * upgraded connection, libmicrohttpd takes that short count for a full socket, and waits for an event that never comes.
+ * The rest is therefore sent too, so that the count is short only if the socket is full. */
+static ssize_t send_with_rest(gnutls_session_t session, const char *data, size_t size)
+{
+    const ssize_t sent = gnutls_record_send2(session, data, size, 0, 0);
+    if (sent <= 0 || (size_t)sent == size || size > RECORD_BYTES_MAX) {
+        return sent;
+    }
+    const ssize_t rest = gnutls_record_send2(session, data + sent, size - (size_t)sent, 0, 0);
+    return rest > 0 ? sent + rest : sent; /* the next call gets the error again */
+}
+
 __attribute__((visibility("default"))) ssize_t gnutls_record_send(gnutls_session_t session, const void *data,
                                                                   size_t data_size)
 {
@@ -65,5 +78,5 @@ __attribute__((visibility("default"))) ssize_t gnutls_record_send(gnutls_session
         buf_add(&peer->held, data, data_size);
         return (ssize_t)data_size;
     }
-    return gnutls_record_send2(session, data, data_size, 0, 0);
+    return send_with_rest(session, data, data_size);
 }

@@ -3,6 +3,7 @@
 #include <dlfcn.h>
 #include <fcntl.h>
 #include <gnutls/gnutls.h>
+#include <sys/ioctl.h>
 #include <sys/resource.h>
 #include <sys/wait.h>
 
@@ -328,38 +329,96 @@ static size_t first_record_of_profile(gnutls_session_t session, size_t name_leng
     return first;
 }
 
-/* The gateway's socket takes less than a long record, so the gateway has to retry the longer responses. */
+struct narrow_client {
+    gnutls_session_t session;
+    gnutls_certificate_credentials_t credentials;
+    int fd;
+};
+
+static void tcp_pair(int pair[2])
+{
+    struct sockaddr_in addr = {.sin_family = AF_INET, .sin_addr.s_addr = htonl(INADDR_LOOPBACK)};
+    const int listener = socket(AF_INET, SOCK_STREAM | SOCK_CLOEXEC, 0);
+    assert_int_equal(bind(listener, (struct sockaddr *)&addr, sizeof addr), 0);
+    assert_int_equal(listen(listener, 1), 0);
+    assert_int_equal(getsockname(listener, (struct sockaddr *)&addr, &(socklen_t){sizeof addr}), 0);
+    pair[0] = socket(AF_INET, SOCK_STREAM | SOCK_CLOEXEC, 0);
+    assert_int_equal(setsockopt(pair[0], SOL_SOCKET, SO_RCVBUF, &(int){1}, sizeof(int)), 0);
+    assert_int_equal(connect(pair[0], (struct sockaddr *)&addr, sizeof addr), 0);
+    pair[1] = accept4(listener, NULL, NULL, SOCK_CLOEXEC);
+    close(listener);
+}
+
+/* The gateway's socket takes less than a long record, so the gateway has to retry those. */
+static struct narrow_client narrow_connect(size_t record_size)
+{
+    struct narrow_client client;
+    int pair[2];
+    tcp_pair(pair);
+    assert_int_equal(setsockopt(pair[1], SOL_SOCKET, SO_SNDBUF, &(int){1}, sizeof(int)), 0);
+    assert_int_equal(fcntl(pair[1], F_SETFL, O_NONBLOCK), 0);
+    pthread_mutex_lock(&feed_lock);
+    pass(feed_fd, pair[1], "tcp 127.0.0.1:1");
+    pthread_mutex_unlock(&feed_lock);
+    close(pair[1]);
+    client.fd = pair[0];
+    assert_int_equal(gnutls_init(&client.session, GNUTLS_CLIENT | GNUTLS_NO_TICKETS), 0);
+    assert_int_equal(gnutls_certificate_allocate_credentials(&client.credentials), 0);
+    assert_int_equal(gnutls_certificate_set_x509_key_file(client.credentials, path_of("client.crt"),
+                                                          path_of("client.key"), GNUTLS_X509_FMT_PEM), 0);
+    assert_int_equal(gnutls_credentials_set(client.session, GNUTLS_CRD_CERTIFICATE, client.credentials), 0);
+    assert_int_equal(gnutls_set_default_priority(client.session), 0);
+    assert_int_equal(gnutls_record_set_max_size(client.session, record_size), 0);
+    gnutls_transport_set_int(client.session, client.fd);
+    assert_int_equal(gnutls_handshake(client.session), 0);
+    return client;
+}
+
+static void narrow_close(const struct narrow_client *client)
+{
+    gnutls_deinit(client->session);
+    gnutls_certificate_free_credentials(client->credentials);
+    close(client->fd);
+}
+
 static void header_and_body_share_a_record(void **state)
 {
     static const size_t record_sizes[] = {16 << 10, 512}, name_lengths[] = {1, 9000, 17000, 2};
     for (size_t i = 0; i < sizeof(record_sizes) / sizeof(*record_sizes); i++) {
-        gnutls_session_t session;
-        gnutls_certificate_credentials_t credentials;
-        int pair[2];
-        assert_int_equal(socketpair(AF_UNIX, SOCK_STREAM | SOCK_CLOEXEC, 0, pair), 0);
-        assert_int_equal(setsockopt(pair[1], SOL_SOCKET, SO_SNDBUF, &(int){1}, sizeof(int)), 0);
-        assert_int_equal(fcntl(pair[1], F_SETFL, O_NONBLOCK), 0);
-        pthread_mutex_lock(&feed_lock);
-        pass(feed_fd, pair[1], "tcp 127.0.0.1:1");
-        pthread_mutex_unlock(&feed_lock);
-        close(pair[1]);
-        assert_int_equal(gnutls_init(&session, GNUTLS_CLIENT | GNUTLS_NO_TICKETS), 0);
-        assert_int_equal(gnutls_certificate_allocate_credentials(&credentials), 0);
-        assert_int_equal(gnutls_certificate_set_x509_key_file(credentials, path_of("client.crt"), path_of("client.key"),
-                                                              GNUTLS_X509_FMT_PEM), 0);
-        assert_int_equal(gnutls_credentials_set(session, GNUTLS_CRD_CERTIFICATE, credentials), 0);
-        assert_int_equal(gnutls_set_default_priority(session), 0);
-        assert_int_equal(gnutls_record_set_max_size(session, record_sizes[i]), 0);
-        gnutls_transport_set_int(session, pair[0]);
-        assert_int_equal(gnutls_handshake(session), 0);
+        const struct narrow_client client = narrow_connect(record_sizes[i]);
         for (size_t k = 0; k < sizeof(name_lengths) / sizeof(*name_lengths); k++) {
-            size_t length, first = first_record_of_profile(session, name_lengths[k], &length);
+            size_t length, first = first_record_of_profile(client.session, name_lengths[k], &length);
             assert_int_equal(first, length < record_sizes[i] ? length : record_sizes[i]);
         }
-        gnutls_deinit(session);
-        gnutls_certificate_free_credentials(credentials);
-        close(pair[0]);
+        narrow_close(&client);
     }
+}
+
+/* A short record has to wait for the reader, and more data arrives behind it. */
+static void websocket_outlasts_a_slow_reader(void **state)
+{
+    enum { HEAD = 8, PAYLOAD = 12000, MESSAGES = 8, ROUNDS = 3 };
+    static const char request[] = "GET /1.0/operations/x/websocket?secret=s3cret HTTP/1.1\r\nHost: x\r\nConnection: Upgrade\r\n"
+                                  "Upgrade: websocket\r\nSec-WebSocket-Version: 13\r\nSec-WebSocket-Key: dGhlIHNhbXBsZSBub25jZQ==\r\n\r\n";
+    const struct narrow_client client = narrow_connect(16 << 10);
+    uint8_t message[HEAD + PAYLOAD] = {0x82, 0x80 | 126, PAYLOAD >> 8, PAYLOAD & 0xff}, record[16 << 10];
+    memset(message + HEAD, '#', PAYLOAD);
+    gnutls_record_set_timeout(client.session, WAIT_MS_MAX);
+    assert_int_equal(gnutls_record_send2(client.session, request, strlen(request), 0, 0), strlen(request));
+    assert_true(gnutls_record_recv(client.session, record, sizeof record) > 0);
+    for (int round = 0; round < ROUNDS; round++) {
+        for (int i = 0, waiting = 0; i < MESSAGES; i++) {
+            assert_int_equal(gnutls_record_send2(client.session, message, sizeof message, 0, 0), sizeof message);
+            WAIT_FOR(ioctl(client.fd, FIONREAD, &waiting) == 0 && waiting > 100);
+        }
+        for (int missing = MESSAGES * PAYLOAD; missing > 0;) {
+            const ssize_t got = gnutls_record_recv(client.session, record, sizeof record);
+            assert_true(got > 0);
+            for (ssize_t i = 0; i < got; i++)
+                missing -= record[i] == '#';
+        }
+    }
+    narrow_close(&client);
 }
 
 static void asks_without_authorities(void **state)
@@ -568,6 +627,7 @@ int main(void)
         cmocka_unit_test(closing_keeps_the_connection),
         cmocka_unit_test(bodies_over_tls),
         cmocka_unit_test(header_and_body_share_a_record),
+        cmocka_unit_test(websocket_outlasts_a_slow_reader),
         cmocka_unit_test(silent_strangers_make_room),
         cmocka_unit_test(more_connections_than_there_may_be),
         cmocka_unit_test(feed_is_found_again),
