@@ -6,6 +6,8 @@
 #define MACHINE_DISK_NAME "root.img"    /* a sparse raw disk; block volumes have one too */
 #define MACHINE_NVRAM_NAME "qemu.nvram" /* the firmware's variables; also the prefix of files that describe them */
 #define TPM_STATE_PREFIX "tpm."         /* with a device's name, the directory of its state; containers have it too */
+/* The one-time triggers of templates whose files the guest's agent has not written yet, separated by spaces. */
+#define MACHINE_PENDING_TEMPLATES_NAME "templates.pending"
 
 /* A disk may exceed its configured size by this much, because LXD and Incus round it up to the extents of LVM. */
 #define MACHINE_DISK_SLACK_BYTES (4 << 20)

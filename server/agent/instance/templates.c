@@ -19,8 +19,6 @@
 
 enum { DESCRIPTION_BYTES_MAX = 1 << 20, PENDING_BYTES_MAX = 64 };
 #define TRIGGER "volatile.apply_template"
-/* Beside a machine's disk: the one-time triggers whose files its agent has not written yet, separated by spaces. */
-#define PENDING_FILE "templates.pending"
 
 /* Whether metadata.yaml contains the word "templates" at all, which saves most starts a process. The helper parses the
  * file. */
@@ -84,7 +82,7 @@ static int update_pending(const char *volume, const char *trigger, json_t *trigg
     char before[PENDING_BYTES_MAX + 1] = "";
     struct buf after = {0};
     int file = -1;
-    if (machine_volume__open_file(volume, PENDING_FILE, &file, err) != STATUS_OK) {
+    if (machine_volume__open_file(volume, MACHINE_PENDING_TEMPLATES_NAME, &file, err) != STATUS_OK) {
         return (int)err->code;
     }
     bool done = pread(file, before, PENDING_BYTES_MAX, 0) >= 0;
@@ -120,7 +118,7 @@ static int render_for_agent(struct host *host, const InstanceSpec *spec, const c
         return (int)err->code;
     }
     if (pending) {
-        json_object_set_new(answer, "pending", json_sprintf("%s/rootfs/" PENDING_FILE, volume));
+        json_object_set_new(answer, "pending", json_sprintf("%s/rootfs/" MACHINE_PENDING_TEMPLATES_NAME, volume));
     }
     char *text = json_dumps(answer, JSON_COMPACT);
     const int status = file_write_passing(target, text, strlen(text), 0600, err);

@@ -134,8 +134,8 @@ static int copy_tpm(struct import *import, int directory, const char *name, stru
     return status;
 }
 
-/* Incus and later versions of LXD link the name to a file beside it that is named after the firmware. */
-static int copy_nvram(struct import *import, int directory, const char *name, struct error *err)
+/* Incus and later versions of LXD link the variables to a file beside them that is named after the firmware. */
+static int copy_state(struct import *import, int directory, const char *name, struct error *err)
 {
     char target[NAME_MAX + 1] = "";
     const bool is_link = readlinkat(directory, name, target, NAME_MAX) > 0;
@@ -166,7 +166,8 @@ static int adopt_entry(struct import *import, int directory, const char *name, s
     if (str_prefix(name, TPM_STATE_PREFIX)) {
         return copy_tpm(import, directory, name, err);
     }
-    return str_prefix(name, MACHINE_NVRAM_NAME) ? copy_nvram(import, directory, name, err) : STATUS_OK;
+    const bool is_state = str_prefix(name, MACHINE_NVRAM_NAME) || str_eq(name, MACHINE_PENDING_TEMPLATES_NAME);
+    return is_state ? copy_state(import, directory, name, err) : STATUS_OK;
 }
 
 static int remove_state(struct import *import, int directory, const char *name, struct error *err)

@@ -602,7 +602,9 @@ static int receive_volumes(void *ud, const char *folder, struct error *err)
     if (receive_one(in, in->like, NULL, err) != STATUS_OK) {
         return (int)err->code;
     }
-    return receives_machine(in) ? machine_import__check_size(in->request->spec, folder, err) : STATUS_OK;
+    /* After a refresh, the client stores the original's size. */
+    const bool is_new_machine = receives_machine(in) && in->like == NULL;
+    return is_new_machine ? machine_import__check_size(in->request->spec, folder, err) : STATUS_OK;
 }
 
 static int clone_like(void *ud, const struct pool *pool, char **path, struct error *err)

@@ -111,7 +111,8 @@ static bool is_restored(const struct backup_place *place, const char *path)
     if (place->machine) { /* the variables may be a link to a file that is named after the firmware */
         const char *extension = strrchr(path, '.');
         return (helper__belongs(path) && !helper__in_rootfs(path)) || str_prefix(path, TPM_STATE_PREFIX) ||
-               str_prefix(path, MACHINE_NVRAM_NAME) || (str_eq(extension, ".fd") && strchr(path, '/') == NULL);
+               str_eq(path, MACHINE_PENDING_TEMPLATES_NAME) || str_prefix(path, MACHINE_NVRAM_NAME) ||
+               (str_eq(extension, ".fd") && strchr(path, '/') == NULL);
     }
     return *place->folder != '\0' || helper__belongs(path) || str_prefix(path, TPM_STATE_PREFIX);
 }

@@ -111,6 +111,22 @@ def check_sizes(member, image_digest):
     member.covey("delete", "blank")
 
 
+def check_quota(member):
+    """A disk that is larger than the size that its project counts cannot be used."""
+    project = ("--project", "counted")
+    member.covey("project", "create", "counted", "-c", "limits.disk=100MiB")
+    member.covey("profile", "device", "add", "default", "root", "disk", "path=/", "pool=default", "size=60MiB",
+                 *project)
+    member.covey("init", "--empty", "--vm", "large", *project, stdin="")
+    fails(member, "cannot be made smaller", "copy", "large", "small", "-d", "root,size=10MiB", *project)
+    member.covey("init", "--empty", "--vm", "small", "-d", "root,size=10MiB", *project, stdin="")
+    member.covey("copy", "large", "small", "--refresh", *project, check=False)
+    fails(member, "its root device needs at least that size", "start", "small", *project)
+    fails(member, "cannot be made smaller", "profile", "device", "set", "default", "root", "size=10MiB", *project)
+    assert member.covey("profile", "device", "get", "default", "root", "size", *project).stdout.strip() == "60MiB"
+    member.covey("delete", "large", "small", *project)
+
+
 def check_copy(member, name, history):
     """`history` has the state of each snapshot, and that of the machine under None."""
     assert member.rest.get(f"/1.0/instances/{name}")["type"] == "virtual-machine"
@@ -184,29 +200,36 @@ def check_pool(one, two, pool, other_pool):
     one.covey("delete", "v1")
 
 
-def check_bucket(one, two):
-    history = create_history(one, "v1", "--target", one.name)
-    key = one.covey("backup", "create", "off", "v1").stdout.strip()
-    one.covey("backup", "import", "off", key, "v2", "--target", two.name)
-    check_copy(two, "v2", history)
-    one.covey("delete", "v1", "v2")
-
-
 @test(300)
+def s3_backups_of_machines():
+    machines.need_machines()
+    cluster = Cluster(1)
+    member = cluster[1]
+    machines.allow_emulation(member)
+    server = S3Server(f"{cluster.prefix}.50")
+    member.rest.patch("/1.0", {"config": server.config("off")})
+    import_tiny_image(member)
+    history = create_history(member, "v1")
+    key = member.covey("backup", "create", "off", "v1", "--compression", "none").stdout.strip()
+    assert (server.bucket / key).stat().st_size < 4 * MIB
+    member.covey("backup", "import", "off", key, "v2")
+    check_copy(member, "v2", history)
+
+
+@test(600)
 def machine_disks():
     machines.need_machines()
     cluster = Cluster(2)
     one, two = cluster
     machines.allow_emulation(one, two)
     create_pool(cluster, "fast", "btrfs")
-    one.rest.patch("/1.0", {"config": S3Server(f"{cluster.prefix}.50").config("off")})
     image_digest = import_tiny_image(one)
     check_bad_images(one)
     check_links_in_templates(one)
     check_sizes(one, image_digest)
+    check_quota(one)
     check_pool(one, two, "default", "fast")
     check_pool(one, two, "fast", "default")
-    check_bucket(one, two)
     wait_until(lambda: not any(volumes_in(f"{member.dir}/storage-pools/default/{kind}") for member in cluster
                                for kind in ("containers", "snapshots")), 60, "the removal of all volumes")
 
@@ -280,7 +303,7 @@ def check_tpm_of_container(member):
     assert (root_of(member, "keys2").parent / disks.TPM).read_bytes() == b"sealed"
 
 
-@test(300)
+@test(600)
 def machine_disks_between_servers():
     machines.need_machines()
     here, there = Cluster(2, formed=False)
@@ -291,12 +314,15 @@ def machine_disks_between_servers():
         here.lxc("remote", "add", name, server.core_address, "--accept-certificate", "--password", PASSWORD)
     import_tiny_image(here)
     history = create_history(here, "v1")
+    (root_of(here, "v1") / "templates.pending").write_text("create")
     for mode in ("pull", "push", "relay"):
         here.lxc("copy", "here:v1", f"there:{mode}", "--mode", mode)
         wait_until(lambda: not there.rest.get("/1.0/operations").get("running"), 60, "the end of the target's work")
         check_copy(there, mode, history)
+        assert (root_of(there, mode) / "templates.pending").read_text() == "create"
     change(root_of(there, "pull"))
     here.covey("snapshot", "v1", "s2")
+    here.covey("config", "device", "set", "v1", "root", "size=10GiB")
     history |= {"s2": history[None], None: change(root_of(here, "v1"))}
     here.lxc("copy", "here:v1", "there:pull", "--refresh")
     check_copy(there, "pull", history)

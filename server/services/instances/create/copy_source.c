@@ -5,6 +5,7 @@
 #include "create.h"
 #include "server/core/base/project.h"
 #include "server/services/instances/move/root_transfer.h"
+#include "server/services/instances/run/disk_size.h"
 #include <string.h>
 
 enum { VOLUME_SETTINGS_STEP = 11 }; /* storage/schema/011_volume_snapshots.sql */
@@ -185,7 +186,8 @@ static int copy_while_locked(struct transfer *transfer, const struct instance *i
 {
     struct snapshot *rows = NULL;
     size_t count = 0;
-    if (creation_load_snapshots(transfer->op, instance, &rows, &count, err) != STATUS_OK) {
+    if (disk_size_check(instance, transfer->from, transfer->volume.source, op_arena(transfer->op), err) != STATUS_OK ||
+        creation_load_snapshots(transfer->op, instance, &rows, &count, err) != STATUS_OK) {
         return (int)err->code;
     }
     for (size_t i = 0; i < count; i++) {

@@ -2,6 +2,7 @@
  * holds the instance, except under "failures". */
 #include "lifecycle.h"
 
+#include "disk_size.h"
 #include "proto/core/hint.h"
 #include "ready.h"
 #include "server/cluster/agents.h"
@@ -189,7 +190,8 @@ int instance_start_accepted(struct op *op, const struct instance *instance, Cove
 {
     struct start_record in = {.instance = instance, .by_operation = op != NULL};
     struct remote_volumes volumes;
-    if (instance_nics_prepare_start(instance, err) != STATUS_OK) {
+    if (disk_size_check_start(instance, spec, arena, err) != STATUS_OK ||
+        instance_nics_prepare_start(instance, err) != STATUS_OK) {
         return (int)err->code;
     }
     /* Before the start, because the new guest may declare itself ready before the start is recorded. */
