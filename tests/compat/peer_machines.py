@@ -1,0 +1,159 @@
+"""Stopped virtual machines, block volumes and ISO volumes, to and from real LXD and Incus daemons.
+
+Incus has only volumes here, because it cannot store machines on a host without vhost_vsock. LXD 5.0 has no ISO volumes.
+"""
+import os
+import pathlib
+
+import disks
+import harness
+import machines
+from disks import MIB, root_of, volume_disk
+from harness import Skip, main, needs_covey, test
+from namespaces import NetworkCluster
+from peer_daemons import PeerDaemon
+
+SIZE = 192 * MIB  # the peers send every byte of a disk
+
+
+def start_lxd(member):
+    """LXD stores machines only on a host that could run them. These never start, so they need no vhost_vsock."""
+    if not os.path.exists("/dev/kvm"):
+        raise Skip("LXD needs /dev/kvm to store machines")
+    peer = PeerDaemon("lxd", beside=member)
+    modprobe = pathlib.Path(harness.CURRENT.dir, "programs", "modprobe")
+    modprobe.parent.mkdir()
+    modprobe.write_text('#!/bin/sh\ncase "$*" in *vhost_vsock) ;; *) exec /usr/sbin/modprobe "$@" ;; esac\n')
+    modprobe.chmod(0o755)
+    peer.environment["PATH"] = f"{modprobe.parent}:{peer.environment['PATH']}"
+    return peer.start().listen()
+
+
+def connect(peer, member):
+    """The peer's client gets the remote `covey`, and covey's client the remote `old`."""
+    token = member.lxc("config", "trust", "add", "--name", "peer", "--quiet").stdout.split()[-1]
+    peer.client("remote", "add", "covey", token)
+    arguments = ["--name", "covey"] if peer.kind == "lxd" else ["covey"]
+    member.covey("remote", "add", "old", peer.client("config", "trust", "add", *arguments).stdout.split()[-1])
+
+
+def peer_root(peer, name):
+    return pathlib.Path(peer.dir, "storage-pools/default/virtual-machines", name)
+
+
+def peer_disk(peer, name):
+    return pathlib.Path(peer.dir, f"storage-pools/default/custom/default_{name}/root.img")
+
+
+def change_original(peer):
+    """Writes beyond the image's partitions. The firmware's variables are behind a link, as in Incus."""
+    root = peer_root(peer, "v1")
+    with open(root / "root.img", "r+b") as disk:
+        os.pwrite(disk.fileno(), os.urandom(5000), SIZE - 8 * MIB)
+    if not (root / "qemu.nvram").is_symlink():
+        (root / "qemu.nvram").unlink(missing_ok=True)
+        (root / "qemu.nvram").symlink_to("OVMF_VARS_4M.ms.fd")
+    (root / disks.TPM).parent.mkdir(exist_ok=True)
+    for name in ("qemu.nvram", disks.TPM):
+        (root / name).write_bytes(os.urandom(64))
+    return disks.state_of(root)
+
+
+def create_original(peer):
+    """Returns the states of the snapshot and of the machine."""
+    peer.client("image", "import", machines.image_file("metadata.tar.gz"), machines.image_file("disk.qcow2"),
+                "--alias", "machine")
+    peer.client("init", "machine", "v1", "--vm", "-d", f"root,size={SIZE}B", "-c", "limits.memory=256MiB")
+    snapshot = change_original(peer)
+    peer.rest.post("/1.0/instances/v1/snapshots", {"name": "s0"})
+    return {"s0": snapshot, None: change_original(peer)}
+
+
+def check_copy(member, name, history):
+    assert member.rest.get(f"/1.0/instances/{name}")["type"] == "virtual-machine"
+    used = disks.used_bytes(machines.image_file("disk.raw")) + MIB
+    for snapshot, state in history.items():
+        disks.check_root(root_of(member, name, snapshot), state, used)
+
+
+def check_machines(peer, member, history):
+    backup = os.path.join(harness.CURRENT.dir, "backup.tar")
+    peer.client("copy", "v1", "covey:copied")
+    check_copy(member, "copied", history)
+    history[None] = change_original(peer)
+    peer.client("copy", "v1", "covey:copied", "--refresh", "--mode", "relay")
+    check_copy(member, "copied", history)
+    peer.client("export", "v1", backup, "--compression", "none")
+    member.covey("import", backup, "imported")
+    check_copy(member, "imported", history)
+
+    member.covey("export", "copied", backup, "--compression", "none")
+    peer.client("import", backup, "restored")
+    peer.client("copy", "covey:copied", "returned")
+    for name in ("restored", "returned"):
+        assert disks.state_of(peer_root(peer, name)) == history[None], name
+        snapshot = pathlib.Path(peer.dir, "storage-pools/default/virtual-machines-snapshots", name, "s0")
+        assert disks.state_of(snapshot) == history["s0"], name
+        peer.client("delete", name)
+    member.covey("delete", "copied", "imported")
+
+
+def check_volumes(peer, member):
+    backup = os.path.join(harness.CURRENT.dir, "volume.tar")
+    peer.client("storage", "volume", "create", "default", "data", "--type", "block", "size=16MiB")
+    digest = disks.scribble(peer_disk(peer, "data"))
+    peer.client("storage", "volume", "copy", "default/data", "covey:default/copied")
+    peer.client("storage", "volume", "export", "default", "data", backup, "--compression", "none")
+    member.covey("storage", "volume", "import", "default", backup, "imported")
+    for name in ("copied", "imported"):
+        assert disks.digest(volume_disk(member, name)) == digest and disks.used_bytes(volume_disk(member, name)) < MIB
+    member.covey("storage", "volume", "export", "default", "copied", backup)
+    peer.client("storage", "volume", "import", "default", backup, "restored")
+    peer.client("storage", "volume", "copy", "covey:default/copied", "default/returned")
+    for name in ("restored", "returned"):
+        assert disks.digest(peer_disk(peer, name)) == digest, name
+        peer.client("storage", "volume", "delete", "default", name)
+    return digest
+
+
+@test(900)
+def machines_from_lxd():
+    machines.need_machines()
+    member = NetworkCluster(1)[1]
+    machines.allow_emulation(member)
+    peer = start_lxd(member)
+    connect(peer, member)
+    history = create_original(peer)
+    check_machines(peer, member, history)
+    digest = check_volumes(peer, member)
+
+    peer.client("storage", "volume", "attach", "default", "data", "v1")
+    member.admin("migrate-from", "old", "--yes", seconds=240)
+    check_copy(member, "v1", history)
+    assert disks.digest(volume_disk(member, "data")) == digest
+    assert member.rest.get("/1.0/images/aliases/machine")["type"] == "virtual-machine"
+    member.covey("config", "set", "v1", *(f"{key}={value}" for key, value in machines.BIOS.items()))
+    member.covey("start", "v1")
+    machines.wait_for_console(member, "v1")
+    member.covey("stop", "-f", "v1")
+
+
+@test(300)
+def disk_volumes_from_incus():
+    needs_covey("the other server is the peer")
+    member = NetworkCluster(1)[1]
+    peer = PeerDaemon("incus", beside=member).start().listen()
+    connect(peer, member)
+    digest = check_volumes(peer, member)
+    iso = pathlib.Path(harness.CURRENT.dir, "installer.iso")
+    iso.write_bytes(os.urandom(MIB))
+    peer.client("storage", "volume", "import", "covey:default", str(iso), "uploaded")
+    peer.client("storage", "volume", "import", "default", str(iso), "cd")
+    member.admin("migrate-from", "old", "--yes", seconds=240)
+    assert disks.digest(volume_disk(member, "data")) == digest
+    for name in ("uploaded", "cd"):
+        assert member.rest.get(f"/1.0/storage-pools/default/volumes/custom/{name}")["content_type"] == "iso"
+        assert volume_disk(member, name).read_bytes() == iso.read_bytes()
+
+
+main()
