@@ -220,6 +220,11 @@ static int set_cpu_count(const struct machine *machine, int64_t wanted, struct e
     if (count_cpus(machine, &count, err) != STATUS_OK) {
         return (int)err->code;
     }
+    /* The firmware sets up a new CPU in System Management Mode, and never returns from that under emulation. */
+    if (wanted > count && has_fact(machine, "emulated") && has_fact(machine, "smm")) {
+        return error_set(err, STATUS_FAILED_PRECONDITION,
+                         "CPUs cannot be added to a virtual machine that is running with Secure Boot under emulation");
+    }
     if (wanted > count) {
         return plug_cpus(machine, wanted - count, err);
     }

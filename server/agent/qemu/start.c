@@ -129,9 +129,9 @@ static int add_board(const struct runtime_start *start, struct qemu_plan *plan, 
     const struct board board = {limits, bounds, &firmware, machine__has_module("ui-spice-core"),
                                 machine__has_module("hw-display-virtio-vga")};
     const int status = write_board(start, plan, &board, err);
-    json_object_set_new(
-        plan->description, "machine",
-        json_pack("{s:b, s:O}", "emulated", plan->emulated, "hugepages", json_object_get(limits, "hugepages")));
+    json_object_set_new(plan->description, "machine",
+                        json_pack("{s:b, s:b, s:O}", "emulated", plan->emulated, "smm", firmware.needs_smm, "hugepages",
+                                  json_object_get(limits, "hugepages")));
     json_decref(bounds);
     json_decref(limits);
     return status;

@@ -58,6 +58,11 @@ def guest_memory(member, name):
     return int(shell(member, name, "grep MemTotal /proc/meminfo").split()[1]) * 1024
 
 
+def wait_for_memory(member, name, size):
+    """The guest's kernel takes a little of each module for itself."""
+    wait_until(lambda: abs(guest_memory(member, name) - size) < 8 * MIB, SECONDS, f"{size // MIB} MiB", every=0.5)
+
+
 def wait_for_cpus(member, name, count):
     wait_until(lambda: shell(member, name, "grep -c ^processor /proc/cpuinfo") == str(count), SECONDS, f"{count} CPUs")
 
@@ -82,7 +87,7 @@ def check_size(member):
     before = guest_memory(member, "v1")
     configure(member, "v1", {"limits.cpu": "2", "limits.memory": "448MiB"})
     wait_for_cpus(member, "v1", 2)
-    wait_until(lambda: abs(guest_memory(member, "v1") - before - 192 * MIB) < 8 * MIB, SECONDS, "192 MiB more")
+    wait_for_memory(member, "v1", before + 192 * MIB)
     configure(member, "v1", {"limits.memory": "224MiB"})
     assert abs(guest_memory(member, "v1") - before + 32 * MIB) < 8 * MIB
 
@@ -90,7 +95,7 @@ def check_size(member):
     refused(400, "at most", configure, member, "v1", {"limits.cpu": "200"})
     config = member.rest.get("/1.0/instances/v1")["config"]
     assert (config["limits.cpu"], config["limits.memory"]) == ("2", "224MiB")
-    wait_until(lambda: abs(guest_memory(member, "v1") - before + 32 * MIB) < 8 * MIB, SECONDS, "the earlier memory")
+    wait_for_memory(member, "v1", before - 32 * MIB)
 
 
 def check_daemon_crash(member):
@@ -137,17 +142,18 @@ def machine_reboots():
     member = cluster[1]
     machines.prepare(cluster)
     machines.launch(member, "v1")
+    memory = guest_memory(member, "v1") + 64 * MIB
     configure(member, "v1", {"limits.memory": "320MiB"})
     pid, boot = state(member, "v1")["pid"], boot_id(member, "v1")
     shell(member, "v1", "echo kept >/root/file; reboot", check=False)
     machines.wait_for_console(member, "v1", count=2)
     machines.wait_for_agent(member, "v1")
     assert boot_id(member, "v1") != boot and state(member, "v1")["pid"] == pid
-    wait_until(lambda: 256 * MIB < guest_memory(member, "v1") < 320 * MIB, SECONDS, "the memory before the reboot")
+    wait_for_memory(member, "v1", memory)
 
-    member.covey("restart", "v1", seconds=BOOT_SECONDS)
     member.covey("stop", "v1", seconds=BOOT_SECONDS)
     member.covey("start", "v1")
+    member.covey("restart", "v1", seconds=BOOT_SECONDS)
     machines.wait_for_agent(member, "v1")
     assert shell(member, "v1", "cat /root/file") == "kept"
     shell(member, "v1", "poweroff", check=False)
@@ -164,8 +170,7 @@ def machine_firmware():
     member.covey("launch", "machine", "v1", "--vm", "-c", "limits.memory=384MiB", stdin="")
     machines.wait_for_agent(member, "v1")
     assert "Secure boot enabled" in shell(member, "v1", "dmesg")
-    configure(member, "v1", {"limits.cpu": "2"})
-    wait_for_cpus(member, "v1", 2)
+    refused(400, "Secure Boot under emulation", configure, member, "v1", {"limits.cpu": "2"})
 
     def restart(config):
         member.covey("stop", "v1", "--force")
@@ -175,11 +180,13 @@ def machine_firmware():
         shell(member, "v1", "modprobe efivarfs; mount -t efivarfs none /sys/firmware/efi/efivars")
 
     variable = "/sys/firmware/efi/efivars/Test-12345678-1234-1234-1234-123456789abc"
-    restart({"limits.cpu": "1", "security.secureboot": "false"})
+    restart({"security.secureboot": "false"})
     assert "Secure boot enabled" not in shell(member, "v1", "dmesg")
     shell(member, "v1", rf"printf '\7\0\0\0kept' >/run/value; cat /run/value >{variable}")
     restart({})
     assert shell(member, "v1", f"tail -c 4 {variable}") == "kept"
+    configure(member, "v1", {"limits.cpu": "2"})
+    wait_for_cpus(member, "v1", 2)
 
 
 def check_confinement(member):
