@@ -73,14 +73,11 @@ int application__read_image(const char *volume, json_t **out, struct error *err)
     struct stat file;
     struct buf text = {0};
     char *path = xasprintf("%s/" OCI_CONFIG_FILE, volume);
-    const bool exists = lstat(path, &file) == 0 && S_ISREG(file.st_mode); /* the container cannot replace it */
-    int status = exists ? file_read(path, OCI_CONFIG_BYTES_MAX, &text, err) : STATUS_OK;
+    /* The container cannot replace it. An image of a system container may have an unrelated file of this name. */
+    const bool exists = lstat(path, &file) == 0 && S_ISREG(file.st_mode) && file.st_size <= OCI_CONFIG_BYTES_MAX;
+    const int status = exists ? file_read(path, OCI_CONFIG_BYTES_MAX, &text, err) : STATUS_OK;
     json_t *config = text.len > 0 && status == STATUS_OK ? json_loadb(text.data, text.len, 0, NULL) : NULL;
     *out = json_is_object(json_object_get(config, "process")) ? describe(config) : NULL;
-    if (exists && status == STATUS_OK && *out == NULL) {
-        status =
-            error_set(err, STATUS_FAILED_PRECONDITION, "The application's " OCI_CONFIG_FILE " has no valid process");
-    }
     json_decref(config);
     buf_free(&text);
     free(path);

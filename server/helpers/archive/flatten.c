@@ -2,6 +2,7 @@
  * rootfs/. A child without privileges and without a file system reads the layers. */
 #include "commands.h"
 #include "layers.h"
+#include "pack_text.h"
 #include "server/helpers/common/confine.h"
 #include "server/helpers/init/account.h"
 #include "server/lib/templates/metadata.h"
@@ -178,20 +179,6 @@ static void complete_runtime(struct layer_tree *tree, json_t *runtime, json_t *p
     json_decref(own);
 }
 
-static bool write_text(struct archive *out, const char *name, const char *text, time_t mtime)
-{
-    struct archive_entry *entry = archive_entry_new();
-    const size_t length = strlen(text);
-    archive_entry_set_pathname(entry, name);
-    archive_entry_set_mode(entry, AE_IFREG | 0644);
-    archive_entry_set_size(entry, (la_int64_t)length);
-    archive_entry_set_mtime(entry, mtime, 0);
-    const bool written =
-        archive_write_header(out, entry) == ARCHIVE_OK && archive_write_data(out, text, length) == (la_ssize_t)length;
-    archive_entry_free(entry);
-    return written;
-}
-
 static int refuse_output(struct archive *out, struct error *err)
 {
     return error_set(err, STATUS_UNAVAILABLE, "Failed to write the image: %s", archive_error_string(out));
@@ -205,16 +192,15 @@ static int write_descriptions(const json_t *plan, struct layer_tree *tree, struc
     complete_runtime(tree, runtime, properties);
     json_t *metadata = json_pack("{s:s, s:I, s:O}", "architecture", helper__text(plan, "architecture"), "creation_date",
                                  (json_int_t)created, "properties", properties);
-    char *config = json_dumps(runtime, JSON_COMPACT);
-    int status = metadata_write(metadata, &yaml, err);
-    if (status == STATUS_OK && (config == NULL || !write_text(out, "metadata.yaml", yaml.data, created) ||
-                                !write_text(out, OCI_CONFIG_FILE, config, created))) {
-        status = refuse_output(out, err);
-    }
-    free(config);
+    struct buf config = {.data = json_dumps(runtime, JSON_COMPACT)};
+    config.len = strlen(config.data);
+    const bool written = metadata_write(metadata, &yaml, err) == STATUS_OK &&
+                         helper__pack_text(out, "metadata.yaml", &yaml, created, err) == STATUS_OK &&
+                         helper__pack_text(out, OCI_CONFIG_FILE, &config, created, err) == STATUS_OK;
+    buf_free(&config);
     json_decref(metadata);
     buf_free(&yaml);
-    return status;
+    return written ? STATUS_OK : (int)err->code;
 }
 
 static int write_image(const struct flatten *work, struct layer_tree *tree, struct error *err)

@@ -6,6 +6,7 @@
 #include "compression.h"
 #include "image_disk.h"
 #include "instance_metadata.h"
+#include "pack_text.h"
 #include "server/lib/templates/metadata.h"
 #include "server/model/oci_rules.h"
 #include <errno.h>
@@ -57,21 +58,21 @@ static int write_description(const json_t *in, struct archive *out, struct error
         status = metadata_write(metadata, &yaml, err);
     }
     if (status == STATUS_OK) {
-        struct archive_entry *entry = archive_entry_new();
-        archive_entry_set_pathname(entry, "metadata.yaml");
-        archive_entry_set_filetype(entry, AE_IFREG);
-        archive_entry_set_perm(entry, 0644);
-        archive_entry_set_size(entry, (la_int64_t)yaml.len);
-        archive_entry_set_mtime(entry, (time_t)helper__number(metadata, "creation_date", 0), 0);
-        if (archive_write_header(out, entry) != ARCHIVE_OK ||
-            archive_write_data(out, yaml.data, yaml.len) != (la_ssize_t)yaml.len) {
-            status = error_set(err, STATUS_UNAVAILABLE, "Failed to write the image: %s", archive_error_string(out));
-        }
-        archive_entry_free(entry);
+        status =
+            helper__pack_text(out, "metadata.yaml", &yaml, (time_t)helper__number(metadata, "creation_date", 0), err);
     }
     buf_free(&yaml);
     json_decref(metadata);
     return status;
+}
+
+static int write_runtime_config(struct archive *out, time_t mtime, struct error *err)
+{
+    struct buf text = {0};
+    const bool written = file_read(OCI_CONFIG_FILE, OCI_CONFIG_BYTES_MAX, &text, err) == STATUS_OK &&
+                         helper__pack_text(out, OCI_CONFIG_FILE, &text, mtime, err) == STATUS_OK;
+    buf_free(&text);
+    return written ? STATUS_OK : (int)err->code;
 }
 
 static int write_image(void *ud, struct confined_result *result, struct error *err)
@@ -98,7 +99,7 @@ static int write_image(void *ud, struct confined_result *result, struct error *e
         status = write_description(in->in, out, err);
     }
     if (status == STATUS_OK && lstat(OCI_CONFIG_FILE, &st) == 0 && S_ISREG(st.st_mode)) {
-        status = helper__pack_folder(out, OCI_CONFIG_FILE, result, err);
+        status = write_runtime_config(out, st.st_mtime, err);
     }
     if (status == STATUS_OK && lstat("templates", &st) == 0 && S_ISDIR(st.st_mode)) {
         status = helper__pack_folder(out, "templates", result, err);
