@@ -582,3 +582,13 @@ put_parsers("client_input", {
         "c status=stopped,running u.a=b", "ipv4=192.0.2.0/25 ipv6=fd00::9 'c[\\d]'", "os=Deb.an debian ab name=^c"]],
     "values": ["192.0.2.1:8443", "[fd00::1]:22", "node-1", "2026-01-02T03:04:05Z"],
 })
+put_parsers("agent_link", {
+    "bytes": [bytes(20) + b"covey-agent-link" + struct.pack("<IIQQ", 1, 1, 7, 0), struct.pack("<III", 2, 0, 3) + b"abc"],
+    "frames": [b"\1\x80\0\x0a\1guest-api\2\x80\0\3GET\4\x80\0\0\5\x80\0\0", b"\2\0\1\xff" * 20 + b"\3\0\0\4\0\0\0\0"],
+    "answers": [json.dumps(answer) + "\n" for answer in [
+        {"error": "failed", "code": 5},
+        {"processes": 1, "network": {"eth0": {"hwaddr": "0:1", "counters": dict.fromkeys("abcdefgh", 1),
+                                              "addresses": [{"family": "inet6", "address": "fd00::1"}]}}},
+        {"cpu": [["0", "user", 1]], "filesystem": [["/dev/sda", "ext4", "/", 1, 2, 3]], "processes": [[1]]},
+        {"type": "file", "size": 1, "uid": 0, "gid": 0, "mode": 420, "modified_s": 1, "modified_ns": 0}]] + ["a\0b\0"],
+})

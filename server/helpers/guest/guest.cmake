@@ -6,6 +6,9 @@ target_link_libraries(covey-machine PRIVATE covey_agent_link covey_helper)
 if(COVEY_SANITIZE MATCHES thread) # see helpers.cmake
   target_compile_options(covey_agent_link PRIVATE -fno-sanitize=all)
 endif()
+covey_unit_test(helpers/agent_link covey_agent_link covey_core)
+covey_unit_test(helpers/guest_reports covey_core PkgConfig::JANSSON)
+target_sources(test_helpers_guest_reports PRIVATE "${PROJECT_SOURCE_DIR}/server/helpers/machine/guest_reports.c")
 
 # covey-agent runs in any guest, so it is static and never has a sanitizer. It therefore has its own build of the code
 # that it shares, and the linker drops the functions that it does not call.
@@ -22,9 +25,9 @@ endforeach()
 find_library(COVEY_JANSSON_STATIC libjansson.a REQUIRED)
 add_executable(covey-agent ${agent_sources} ${agent_link_sources})
 target_link_libraries(covey-agent PRIVATE covey_flags ${COVEY_JANSSON_STATIC})
-target_compile_options(covey-agent PRIVATE -ffunction-sections -fdata-sections -fno-sanitize=all)
+target_compile_options(covey-agent PRIVATE -fPIE -ffunction-sections -fdata-sections -fno-sanitize=all)
 # Every guest copies it into memory, so it has no symbols.
-target_link_options(covey-agent PRIVATE -static -s -Wl,--gc-sections -fno-sanitize=all)
+target_link_options(covey-agent PRIVATE -static-pie -s -Wl,--gc-sections -fno-sanitize=all)
 set_target_properties(covey-agent PROPERTIES INSTALL_RPATH ""
   RUNTIME_OUTPUT_DIRECTORY "${PROJECT_BINARY_DIR}/libexec/covey")
 install(TARGETS covey-agent RUNTIME DESTINATION ${CMAKE_INSTALL_LIBEXECDIR}/covey)

@@ -178,16 +178,28 @@ static void on_setup(void *ud, const json_t *answer, const struct error *err)
     }
 }
 
-static void begin_setup(void)
+/* Shorter paths come first, so that no share hides one inside it. */
+static json_t *list_shares(void)
 {
-    struct error err = ERROR_INIT;
-    json_t *mount = json_array(), *share = NULL;
+    json_t *list = json_array(), *share = NULL;
     const char *device = NULL;
     json_object_foreach(setup.shares, device, share)
     {
-        json_array_append(mount, share);
+        size_t at = json_array_size(list);
+        while (at > 0 &&
+               strlen(helper__text(json_array_get(list, at - 1), "path")) > strlen(helper__text(share, "path"))) {
+            at--;
+        }
+        json_array_insert(list, at, share);
     }
-    json_t *request = json_pack("{s:o, s:O*, s:o}", "templates", due_templates(), "nics", setup.nics, "mount", mount);
+    return list;
+}
+
+static void begin_setup(void)
+{
+    struct error err = ERROR_INIT;
+    json_t *request =
+        json_pack("{s:o, s:O*, s:o}", "templates", due_templates(), "nics", setup.nics, "mount", list_shares());
     setup.outdated = false;
     setup.call = guest_call__start(SERVICE_SETUP, request, SETUP_MS_MAX, on_setup, NULL, &err);
     if (setup.call == NULL) {
