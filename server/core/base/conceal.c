@@ -21,6 +21,9 @@ static bool is_server_secret(const char *name, const char *value)
 {
     const struct config_key *key = config_key_find(name);
     const bool has_password = strchr(value, '@') != NULL && (str_prefix(name, "core.proxy_") || strstr(value, "://"));
+    if (str_eq(name, "backups.unconfirmed_restore")) { /* it has the paused BGP peers with their passwords */
+        return true;
+    }
     /* A key of a newer member is unknown here. */
     return key == NULL || server_key_is_secret(key->name) || fnmatch("*.api.key", name, 0) == 0 ||
            fnmatch("*.private_key", name, 0) == 0 || has_password;

@@ -126,10 +126,11 @@ def check_secrets_of_operations(cluster, viewers, operator):
 
 def check_server_viewer(cluster, auditor):
     admin, client = cluster[1].rest, auditor.client(cluster[2])
-    hidden = {"core.proxy_http": "http://user:password3@127.0.0.1:1", "backups.target.s3.secret_key": "password4"}
+    hidden = {"core.proxy_http": "http://user:password3@127.0.0.1:1", "backups.target.s3.secret_key": "password4",
+              "backups.unconfirmed_restore": '{"publish": [{"config": {"bgp.peers.a.password": "password5"}}]}'}
     admin.patch("/1.0", {"config": hidden | {"user.note": "shown"}})
     config = client.get("/1.0")["config"]
-    assert config["user.note"] == "shown" and [config[key] for key in hidden] == ["true", "true"], config
+    assert config["user.note"] == "shown" and {config[key] for key in hidden} == {"true"}, config
     admin.patch("/1.0", {"config": dict.fromkeys(hidden, "")})
     assert len(client.get("/1.0/instances?all-projects=true")) == 2
     for url in ("/1.0/projects", "/1.0/certificates", f"{GROUPS}?recursion=1",
