@@ -8,6 +8,7 @@ import re
 import shutil
 import subprocess
 
+import boot_media
 import harness
 import machines
 from harness import ROOT, busybox_image, certificate_body, client_certificate, main, refused, test, wait_until
@@ -124,6 +125,18 @@ def web_ui_access():
     cluster = harness.Cluster(3)
     cluster.import_image()
     run_script(cluster, "access.js")
+
+
+@test(400)
+def web_ui_machine():
+    """The screen and keyboard of a virtual machine on another member."""
+    cluster = harness.Cluster(2)
+    machines.allow_emulation(*cluster)
+    boot_media.init_empty(cluster[1], "v1", "--target", cluster[2].name)
+    cluster[1].covey("config", "device", "add", "v1", "cd", "disk", f"source={boot_media.echo_cd('ready')}")
+    cluster[1].covey("start", "v1")
+    machines.wait_for_console(cluster[1], "v1", "ready")
+    run_script(cluster, "machine.js")
 
 
 def log_in(member, secret):
