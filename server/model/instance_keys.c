@@ -373,7 +373,7 @@ static const struct config_key rows[] = {
     {"limits.memory.swap", &boolean, "true", KEY_LIVE, "Whether the instance's memory may be swapped out.", CONTAINERS},
     {"limits.memory.swap.priority", &priority, "10", KEY_LIVE,
      "Swap priority, 0 to 10 (cgroup v1 only). With a higher value, memory is swapped out later.", CONTAINERS},
-    {"limits.network.priority", &priority, NULL, KEY_LIVE, "Priority of outgoing traffic, 0 to 10.", CONTAINERS},
+    {"limits.network.priority", &priority, NULL, KEY_LIVE, "Priority of outgoing traffic, 0 to 10."},
     {"limits.processes", &process_limit, NULL, KEY_LIVE, "Maximum number of processes and threads; -1 means no limit.",
      CONTAINERS},
     {"linux.kernel_modules", &module_list, NULL, KEY_LIVE,

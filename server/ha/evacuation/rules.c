@@ -57,7 +57,7 @@ bool device_movable(const struct device_settings *device, const char *remote)
     const char *type = settings_get(&device->options, "type"), *path = settings_get(&device->options, "path");
     if (str_eq(type, "disk")) { /* the root's contents go along; any other one is of this host or of a pool that is */
         return (str_eq(path, "/") && settings_get(&device->options, "source") == NULL) || names_remote(device, remote) ||
-               device_source_is_generated(settings_get(&device->options, "source"));
+               (settings_get(&device->options, "pool") == NULL && device_source_is_generated(settings_get(&device->options, "source")));
     }
     if (str_eq(type, "nic")) { /* a managed network is on every member, an interface of the host is not */
         return settings_get(&device->options, "network") != NULL;

@@ -10,6 +10,7 @@
 #include "server/core/base/names.h"
 #include "server/core/base/project.h"
 #include "server/core/events/events.h"
+#include "server/services/volumes/admission.h"
 #include <inttypes.h>
 #include <stdlib.h>
 #include <string.h>
@@ -70,6 +71,10 @@ static int record_write(struct sql *sql, void *ud, struct buf *result, struct er
     }
     if (taken > 0) {
         return error_set(err, STATUS_ALREADY_EXISTS, "Image with same fingerprint already exists");
+    }
+    /* An older member cannot store a copy. */
+    if (instance_type_is_machine(request->type) && volume_require_level(sql, COVEY_API_MACHINES, err) != STATUS_OK) {
+        return error_prefix(err, "Cannot add images of virtual machines yet");
     }
     const struct image_admission admission = admission_of(request);
     if (image_admit(sql, &admission, err) != STATUS_OK) {

@@ -42,6 +42,18 @@ def recover_from_its_volume(asked, holder):
     assert machines.boot_id(asked, "v1") == boot
 
 
+def forecast_counts_memory(asked, holder, survivor):
+    def forecast():
+        return asked.covey("cluster", "what-if", holder.name, check=False).stdout
+    asked.rest.post(f"/1.0/instances?target={survivor.name}", {  # Without a system, it never touches its memory.
+        "name": "large", "type": "virtual-machine", "source": {"type": "none"},
+        "config": machines.BIOS | {"limits.memory": "100%"}})
+    asked.covey("start", "large")
+    wait_until(lambda: "No surviving member" in forecast(), SECONDS, "a forecast without a failover", every=1)
+    asked.covey("delete", "--force", "large")
+    assert f"from its replica on {survivor.name}" in forecast(), forecast()
+
+
 @test(900)
 def machine_fails_over():
     speed_up()
@@ -67,7 +79,7 @@ def machine_fails_over():
     machines.shell(leader, "v1", "echo replicated >/data; sync")
     leader.covey("replica", "update", "v1", seconds=300)
     machines.shell(leader, "v1", "echo lost >/data; sync")
-    assert first.name in leader.covey("cluster", "what-if", second.name).stdout
+    forecast_counts_memory(leader, second, first)
 
     # Both sides of the partition are alive, and the watchdog kills QEMU before the replica starts.
     qemu = leader.rest.get("/1.0/instances/v1/state")["pid"]

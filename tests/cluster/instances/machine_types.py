@@ -100,6 +100,12 @@ def projects_by_type(member):
         refused(403, "low-level", rest.post, path, body("v1", config))
     refused(403, "PCI", rest.post, path, body("v1", devices={"d": {"type": "pci", "address": "0000:01:00.0"}}))
     rest.post(path, body("v1"))  # limits.processes counts only containers
+    # A generated disk gives no access to the host, but a volume of that name is an ordinary disk.
+    member.lxc("project", "set", "team", "restricted.devices.disk", "block")
+    seed = {"type": "disk", "source": "cloud-init:config"}
+    rest.patch("/1.0/instances/v1?project=team", {"devices": {"seed": seed}})
+    refused(403, "Disk devices are forbidden", rest.patch, "/1.0/profiles/default?project=team",
+            {"devices": {"d": seed | {"pool": "default", "path": "/d"}}})
     refused(400, f'instances of type "{MACHINE}"', rest.post, path, body("v2"))
     rest.post(path, {"name": "c1", "source": {"type": "none"}, "config": {"limits.processes": "10"}})
     used = rest.get("/1.0/projects/team/state")["resources"]
@@ -157,6 +163,8 @@ def machine_images():
     assert len(server.seen) == requests, "the cache has it"
     assert [first.rest.get(f"/1.0/instances/{name}")["config"]["volatile.base_image"]
             for name in ("v1", "v2", "c1")] == [machine, machine, container]
+    first.covey("rebuild", "streams:tiny/1", "v2")
+    assert first.rest.get("/1.0/instances/v2")["config"]["volatile.base_image"] == machine
     for name in ("v1", "v2"):
         first.rest.delete(f"/1.0/instances/{name}")
 
@@ -194,19 +202,22 @@ def members_without_support(cluster):
         await_verdict(rest, lacking, "cannot run virtual machines: QEMU is not installed")
         refused(400, "install the package qemu-system-x86", rest.post, f"/1.0/instances?target={lacking.name}",
                 body("bad"))
-        for number in range(3):
+        for number in range(6):
             rest.post("/1.0/instances", body(f"small{number}", machines.SMALL))
         assert lacking.name not in {one["location"] for one in rest.get("/1.0/instances?recursion=1")}
         fails(cluster[1], "QEMU is not installed", "move", "small0", "--target", lacking.name)
+        assert "small" not in cluster[1].covey("cluster", "rebalance", "--dry-run").stdout
         rest.post("/1.0/instances", {"name": "c1", "source": {"type": "none"}})
         assert rest.get("/1.0/instances/c1")["location"] == lacking.name
+        rest.delete("/1.0/instances/c1")
     with without_kvm(lacking):
         lacking.rest.patch("/1.0", {"config": {"vm.emulation": "false"}})
         await_verdict(rest, lacking, "KVM is not available")
         machines.allow_emulation(lacking)
         await_verdict(rest, lacking, "chosen")
-    for name in ("small0", "small1", "small2"):
-        rest.delete(f"/1.0/instances/{name}")
+    assert "small" in cluster[1].covey("cluster", "rebalance", "--dry-run").stdout
+    for number in range(6):
+        rest.delete(f"/1.0/instances/small{number}")
 
 
 @test(300)
@@ -255,11 +266,14 @@ def machines_wait_for_the_upgrade():
     for member in cluster:
         refused(400, "Cannot create virtual machines yet", cluster[1].rest.post, "/1.0/instances",
                 {"name": "v1", "type": MACHINE, "source": {"type": "none"}})
+        fails(cluster[1], "Cannot add images of virtual machines yet", "image", "import",
+              machines.image_file("metadata.tar.gz"), machines.image_file("disk.qcow2"))
         member.extra_environment.clear()
         member.restart()
         cluster.wait_online(SECONDS)
     machines.allow_emulation(*cluster)
     wait_until(lambda: cluster[1].rest.post("/1.0/instances", body("v1")), SECONDS, "a machine after the upgrade")
+    machines.import_image(cluster[1])
 
 
 main()

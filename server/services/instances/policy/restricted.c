@@ -200,7 +200,7 @@ static const char *forbidden_disk(const struct restricted_subject *subject, cons
 {
     const char *pool = settings_get(options, "pool"), *source = settings_get(options, "source"),
                *paths = restriction_value(subject->rules, "restricted.devices.disk.paths");
-    if ((pool != NULL && str_eq(settings_get(options, "path"), "/")) || device_source_is_generated(source)) {
+    if (pool != NULL ? str_eq(settings_get(options, "path"), "/") : device_source_is_generated(source)) {
         return NULL;
     }
     if (rule_is(subject, "restricted.devices.disk", "block")) {
