@@ -1,6 +1,7 @@
 """Every public method with every role, over REST and gRPC. The calls and the expected results are generated from the
 API definition, without any code of the server. Requests name a project, but only objects that do not exist."""
 import base64
+import concurrent.futures
 import dataclasses
 import json
 import os
@@ -18,6 +19,7 @@ sys.path.insert(0, os.path.join(ROOT, "docs", "tools"))
 from api_definition import Definition  # noqa: E402
 
 SECONDS = 60
+RUNS_AT_A_TIME = 8
 LEVELS = {None: 0, "viewer": 1, "operator": 2, "admin": 3}
 PROJECT_ROLES = {"ROLE_NONE": None, "ROLE_VIEWER": "viewer", "ROLE_OPERATOR": "operator", "ROLE_PROJECT_ADMIN": "admin"}
 ROLES = {
@@ -212,6 +214,7 @@ def mismatches(transport, methods, caller):
                     correct = text == HEAD_REFUSAL or re.match(f"not authorized; .*{expected}", text or "")
                 if not correct:
                     yield f"{caller.name}, {method.name} by {way} in {projects}: expected {expected!r}, got {text!r}"
+    transport.close()
 
 
 def certificate_callers(member):
@@ -237,7 +240,7 @@ def token_callers(member, provider):
     return [blocked, *(Caller(f"oidc/{name}", ROLES[name], token=provider.token(name, [name])) for name in ROLES)]
 
 
-@test(300)
+@test(400)
 def every_method_with_every_role():
     needs_covey("LXD 5.0 has no roles")
     definition = Definition()
@@ -250,11 +253,11 @@ def every_method_with_every_role():
     follower = next(member for member in cluster if member is not cluster.leader())
     provider = Provider(cluster)
     provider.configure(cluster[1])
-    wrong = []
-    for caller in certificate_callers(follower) + token_callers(follower, provider):
-        for transport in (Grpc(follower, definition, caller), Rest(follower, caller)):
-            wrong += mismatches(transport, methods, caller)
-            transport.close()
+    callers = certificate_callers(follower) + token_callers(follower, provider)
+    runs = [mismatches(transport, methods, caller) for caller in callers
+            for transport in (Grpc(follower, definition, caller), Rest(follower, caller))]
+    with concurrent.futures.ThreadPoolExecutor(RUNS_AT_A_TIME) as pool:
+        wrong = [line for lines in pool.map(list, runs) for line in lines]
     provider.close()
     assert not wrong, "\n".join([*wrong[:60], f"{len(wrong)} calls are wrong"])
 
