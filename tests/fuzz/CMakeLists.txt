@@ -68,6 +68,7 @@ covey_fuzz(proxy_header covey_server)
 covey_fuzz(scriptlet_frames covey_scriptlet_runner)
 covey_fuzz(sftp covey_helper)
 covey_fuzz(simplestreams covey_downloader)
+covey_fuzz(manifest covey_downloader)
 covey_fuzz(timezone covey_core)
 
 # These read the host's files and tools. The linker replaces the listed functions, so that they reach no host.

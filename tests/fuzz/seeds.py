@@ -347,6 +347,15 @@ WHOLE = {"whole": {"ftype": "lxd_combined.tar.gz", "path": "w", "size": 3.0, "sh
 put("simplestreams", "debian", json.dumps({"products": {"p": {
     "aliases": "debian/12, debian/bookworm", "arch": "amd64", "os": "Debian", "requirements": {"cgroup": "v2"},
     "versions": {"20240131_07:42": {"items": ITEMS, "label": "x"}, "20240131.10": {"items": WHOLE}}}}}))
+BLOB = {"digest": "sha256:" + "ab" * 32, "size": 7}
+put_all("manifest", ['Bearer realm="https://a.test/token",service=a,scope="x\\"y"', *map(json.dumps, [
+    {"schemaVersion": 2, "manifests": [BLOB | {"platform": {"os": "linux", "architecture": "arm", "variant": "v7"}}]},
+    {"schemaVersion": 2, "config": BLOB | {"mediaType": "application/vnd.oci.image.config.v1+json"},
+     "layers": [BLOB | {"mediaType": "application/vnd.oci.image.layer.v1.tar+gzip"}]},
+    {"os": "linux", "architecture": "amd64", "created": "2024-01-31T07:42:00Z", "rootfs": {"diff_ids": [BLOB["digest"]]},
+     "config": {"Entrypoint": ["a b"], "Cmd": ["c'"], "Env": ["A=1"], "User": "app:1", "WorkingDir": "srv",
+                "StopSignal": "SIGRTMIN+3", "Volumes": {"/data": {}},
+                "Healthcheck": {"Test": ["CMD-SHELL", "true"], "Interval": 10 ** 9, "Retries": 2}}}])])
 put_all("timezone", [time_zone("CET-1CEST,M3.5.0,M10.5.0/3"), time_zone("<+0545>-5:45"), time_zone("")])
 
 
