@@ -31,8 +31,8 @@ NOT_ANNOUNCED = {
     "other storage options": """
         storage_lvm_vg_rename storage_lvm_thinpool_rename storage_images_delete storage_ceph_force_osd_reuse
         storage_pool_source_wipe zfs_block_mode zfs_delegate disk_initial_volume_configuration storage_lvm_cluster
-        storage_zfs_vdev disk_volume_subpath projects_limits_disk_pool storage_lvm_metadatasize
-        storage_lvm_cluster_create custom_volume_refresh_exclude_older_snapshots storage_initial_owner
+        storage_zfs_vdev projects_limits_disk_pool storage_lvm_metadatasize
+        storage_lvm_cluster_create custom_volume_refresh_exclude_older_snapshots
         snapshot_disk_usage""",
     "external authentication and certificates": """
         macaroon_authentication candid_authentication candid_config candid_config_key rbac oidc oidc_claim oidc_scopes

@@ -16,8 +16,9 @@ def migrate_oci():
     incus.client("init", "-q", "busybox", "app")
     pathlib.Path(incus.dir, "storage-pools/default/containers/app/config.json").write_text(
         runtime_config(["sh", "-c", "echo $GREETING; exec sleep 1000"], ["GREETING=hello"], "/mnt"), encoding="utf-8")
+    incus.client("image", "set-property", "busybox", "type", "oci")
     member.covey("remote", "add", "incus", incus.client("config", "trust", "add", "covey").stdout.split()[-1])
-    member.admin("migrate-from", "incus", "--yes")
+    assert "Pull it from there again" in member.admin("migrate-from", "incus", "--yes").stdout
     assert member.rest.get("/1.0/instances/app")["config"]["volatile.container.oci"] == "true"
     member.covey("start", "app")
     wait_until(lambda: "hello" in member.covey("console", "app", "--show-log").stdout, 60, "the program's output")

@@ -197,7 +197,7 @@ def check_private_images(member, registry, front, locked):
     member.covey("init", "secret", "newer", *guest)
     shown = [member.rest.get(f"/1.0/{what}?recursion=1") for what in ("images", "instances", "operations")]
     shown += [events.matching(lambda event: True), member.covey("remote", "list", "-f", "json").stdout,
-              pathlib.Path(member.logfile).read_text(encoding="utf-8")]
+              member.covey("audit", "-f", "json").stdout, pathlib.Path(member.logfile).read_text(encoding="utf-8")]
     assert all("s3cr" not in json.dumps(one) for one in shown) and locked.url in json.dumps(shown[0])
 
 

@@ -6,6 +6,7 @@ import socket
 
 import harness
 from harness import main, needs_covey, test, wait_until
+from oci_images import application_file
 from overlay_cluster import PORT, SECONDS, listening
 from ovn_lab import OUTSIDE, OvnCluster, expect, ping
 
@@ -32,6 +33,18 @@ def expect_answer(place, expected, *question):
 
 def learn_ipv6(place):
     place.ipv6 = wait_until(lambda: [one for one in place.addresses() if ":" in one], SECONDS, "an IPv6 address")[0]
+
+
+def check_application(cluster, two):
+    """It has no DHCP client, and its addresses and resolver exist before its program starts."""
+    asked, script = cluster.asked(), "ip addr; ip route; cat /etc/resolv.conf; echo ready; exec sleep 1000"
+    asked.covey("image", "import", application_file(["sh", "-c", script]), "--alias", "application")
+    asked.covey("launch", "application", "app", "-n", "blue", "--target", cluster[1].name)
+    log = wait_until(lambda: "ready" in (text := asked.covey("console", "app", "--show-log").stdout) and text, SECONDS)
+    for part in ("inet 10.50.0.", "inet6 fd50:", "default via 10.50.0.1", f"nameserver {OUTSIDE}", "search lxd"):
+        assert part in log, (part, log)
+    cluster.instance("app").reach(two)
+    asked.covey("delete", "--force", "app")
 
 
 def check_basics(cluster, router, one, two):
@@ -310,6 +323,7 @@ def ovn_packets():
     one, two = cluster.launch("one", cluster[1], "blue"), cluster.launch("two", cluster[2], "blue")
     far = cluster.launch("far", cluster[3], "green")
     check_basics(cluster, router, one, two)
+    check_application(cluster, two)
     check_port_security_and_routes(cluster, router, one, two)
     check_forward_and_balancer(cluster, one, two)
     check_udp_forward(cluster, one, two)

@@ -79,6 +79,10 @@ static const char *reason_to_skip(struct migration *run, const struct item *item
     if (item->kind == ITEM_VOLUME && is_server_volume(item)) {
         return "The source keeps its own images or backups in the volume.";
     }
+    /* Incus does not give such an image the hash of its file as its fingerprint, so no copy could be verified. */
+    if (item->kind == ITEM_IMAGE && str_eq(json_text(json_object_get(item->record, "properties"), "type"), "oci")) {
+        return "The image is from an OCI registry. Pull it from there again.";
+    }
     if (item->kind == ITEM_IMAGE && json_is_true(json_object_get(item->record, "cached")) &&
         json_array_size(json_object_get(item->record, "aliases")) == 0) {
         return "The image is only cached. It is downloaded again when it is needed.";
