@@ -140,6 +140,10 @@ static int write_plan(const struct runtime_start *start, const json_t *image, co
     add_record(&plan, "cwd", application__text(image, "cwd"));
     add_record(&plan, "user", choose_user(spec, image, arena));
     add_records(&plan, "arg", args);
+    json_t *volumes = json_object_get(image, "volumes");
+    for (void *at = json_object_iter(volumes); at != NULL; at = json_object_iter_next(volumes, at)) {
+        add_record(&plan, "volume", arena_printf(arena, "/%s", json_object_iter_key(at)));
+    }
     add_environment(&plan, spec, image, arena);
     add_sysctls(&plan, spec, ids, arena);
     const int status = write_file(start, APPLICATION_PLAN, &plan, 0644, err);

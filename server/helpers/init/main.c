@@ -165,6 +165,9 @@ int main(int argc, char **argv)
     sigprocmask(SIG_SETMASK, &all, NULL); /* a stop during the preparation stays pending */
     if (!checks) {
         prepare_container(&plan);
+        for (char *path = NULL; (path = plan_next(&plan, "volume", path)) != NULL;) {
+            make_directory(path);
+        }
     }
     if (!checks && plan_next(&plan, "direct", NULL) != NULL) {
         execute(&plan, list_arguments(&plan));

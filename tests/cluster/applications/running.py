@@ -140,7 +140,8 @@ def check_volumes_and_rebuild(member, registry):
     files = layer(directory("data", uid=1000), directory("cache", uid=1000), entry("cache/shipped", "x"))
     for version in "12":
         registry.push(f"app:{version}", [base_layer(), files], shell(f"echo $VERSION >>/data/runs; echo up; {IDLE}")
-                      | {"User": "app", "Env": [f"VERSION={version}"], "Volumes": {"/data": {}, "/cache": {}}})
+                      | {"User": "app", "Env": [f"VERSION={version}"],
+                         "Volumes": dict.fromkeys(("/data", "/cache", "/new/dir"), {})})
     volume = ("storage", "volume")
     fails(member, "not an octal mode", *volume, "create", "default", "bad", "initial.mode=999")
     member.covey(*volume, "create", "default", "data", "initial.uid=1000", "initial.gid=1001", "initial.mode=0750")
@@ -163,7 +164,7 @@ def check_volumes_and_rebuild(member, registry):
     assert "app:2" in [one["properties"]["id"] for one in member.rest.get("/1.0/images?recursion=1")]
     member.covey("rebuild", "hub:app:2", "db", "--force", "--discard-data")
     wait_for_log(member, "db", "up")
-    assert run_inside(member, "db", "cat /data/runs; ls /cache") == "1\n2\nshipped\n"
+    assert run_inside(member, "db", "cat /data/runs; ls /cache; ls /new/dir") == "1\n2\nshipped\n"
     assert state(member, "db")["network"]["eth0"]["addresses"] == addresses
     member.covey("stop", "db")
     member.covey("rebuild", "hub:app:1", "db")  # what the image has shipped is no data
