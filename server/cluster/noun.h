@@ -28,7 +28,7 @@ struct noun {                             /* any hook may be NULL */
     const struct joining *joining; /* see join.h */
 };
 
-enum { NOUNS_MAX = 32 };
+enum { NOUNS_MAX = 48 };
 void noun_register(const struct noun *noun); /* at startup, in hook order; `noun` must be static */
 const struct noun *const *nouns(void);       /* NULL-terminated */
 /* These call the hook of the same name for every resource type. */

@@ -79,6 +79,10 @@ static struct buf *begin_sample(struct metrics *metrics, const struct metrics_ow
 void metrics_add(struct metrics *metrics, const struct metrics_owner *owner, enum family family,
                  const char *const *labels, uint64_t value)
 {
+    if (metrics->take != NULL) {
+        metrics->take(metrics->ud, family, labels, value);
+        return;
+    }
     for (const char *const *label = labels; label != NULL && label[0] != NULL; label += 2) {
         if (!utf8_valid(label[1], strlen(label[1]))) {
             return;
@@ -91,6 +95,10 @@ void metrics_add_time(struct metrics *metrics, const struct metrics_owner *owner
                       uint64_t ns)
 {
     enum { NS_PER_S = 1000000000 };
+    if (metrics->take != NULL) {
+        metrics->take(metrics->ud, CPU_SECONDS, labels, ns);
+        return;
+    }
     buf_printf(begin_sample(metrics, owner, CPU_SECONDS, labels), "%" PRIu64 ".%09" PRIu64 "\n", ns / NS_PER_S,
                ns % NS_PER_S);
 }

@@ -46,6 +46,9 @@ enum family { /* in output order */
 
 struct metrics { /* zero-initialise */
     struct buf samples[FAMILIES];
+    /* Optional: receives each sample instead, without the owner's labels. CPU time is in nanoseconds. */
+    void (*take)(void *ud, enum family family, const char *const *labels, uint64_t value);
+    void *ud;
 };
 struct metrics_owner { /* the instance that the samples describe */
     const char *project, *name, *type;

@@ -21,7 +21,8 @@ DAEMON = tuple(f"server/{layer}/" for layer in ("core", "cluster", "ha", "servic
 OTHER_THREADS = {
     "task->name",  # the mechanism itself
     # They run as long as the daemon does, or as long as a feature is enabled.
-    '"bgp"', '"devices"', '"dns listen"', '"health"', '"lease"', '"listeners"', '"log events"', '"oidc"',
+    '"bgp"', '"devices"', '"dns listen"', '"health"', '"history"', '"lease"', '"listeners"', '"log events"',
+    '"oidc"',
     # They run once at startup.
     '"autostart"', '"own volumes"', '"scriptlet-check"',
     # Each thread serves one object or one call.

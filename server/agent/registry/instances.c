@@ -354,12 +354,19 @@ static bool key_split(const char *key, char *project, char *name, size_t size)
     return host__name_ok(project) && instance_name_check(name, ERROR_IGNORED) == STATUS_OK;
 }
 
+static json_t *read_start_file(const struct host *host, const char *key)
+{
+    char *path = runtime_file(host, key, "start.json");
+    struct buf text = {0};
+    json_t *root = file_read(path, START_FILE_BYTES_MAX, &text, ERROR_IGNORED) ? NULL : json_loadb(text.data, text.len, 0, NULL);
+    buf_free(&text);
+    free(path);
+    return root;
+}
+
 static void load_started(struct host *host, struct instance *one)
 {
-    char *path = runtime_file(host, one->key, "start.json");
-    struct buf text = {0};
-    struct error err = ERROR_INIT;
-    json_t *root = file_read(path, START_FILE_BYTES_MAX, &text, &err) ? NULL : json_loadb(text.data, text.len, 0, NULL);
+    json_t *root = read_start_file(host, one->key);
     const char *operation = json_string_value(json_object_get(root, "operation")), *key;
     snprintf(one->operation, sizeof(one->operation), "%s", operation ? operation : "");
     instances__set_volume(one, json_string_value(json_object_get(root, "volume")));
@@ -372,8 +379,18 @@ static void load_started(struct host *host, struct instance *one)
             (struct volatile_key){xstrdup(key), xstrdup(json_string_value(value) ? json_string_value(value) : "")};
     }
     json_decref(root);
-    buf_free(&text);
-    free(path);
+}
+
+const char *host_started_id(const struct host *host, const char *project, const char *name, struct arena *arena)
+{
+    char *key = instances__key(project, name);
+    json_t *root = read_start_file(host, key);
+    const char *uuid = json_string_value(json_object_get(root, "uuid"));
+    const char *id = !str_empty(uuid) ? uuid : json_string_value(json_object_get(root, "volume"));
+    id = arena_strdup(arena, id ? id : "");
+    json_decref(root);
+    free(key);
+    return id;
 }
 
 /* Asks one runtime for the statuses of its instances. Returns how many are running. */

@@ -8,6 +8,9 @@
 
 /* Returns the statuses of all containers that this host knows, allocated in `arena`. */
 void host_instances(struct host *host, struct arena *arena, InstanceStatus ***out, size_t *count);
+/* Returns the volatile.uuid with which an instance was last started, or its root volume's ID if an earlier version
+ * started it. Empty if neither is known. Reads a file. */
+const char *host_started_id(const struct host *host, const char *project, const char *name, struct arena *arena);
 /* Whether a user's stop has reached the container since it last ran. The database may not have recorded it. */
 bool host_has_final_stop(const struct host *host, const char *project, const char *name);
 /* Like host_instances(), and also sets `final_stop` and `generation`, for which it reads links. */

@@ -405,6 +405,11 @@ bool events__kept_locked(uint64_t number, struct arena *arena, Covey__V1__Event 
     return after_locked(number, false, arena, out, count, &range);
 }
 
+uint64_t events__oldest_locked(void)
+{
+    return events.ring.dropped;
+}
+
 bool events_after(uint64_t number, bool by_log, struct arena *arena, Covey__V1__Event ***out, size_t *count, struct event_range *range)
 {
     pthread_mutex_lock(&events.lock);

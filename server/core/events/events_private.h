@@ -30,6 +30,8 @@ void events__unlock(void);
 bool events__place_locked(uint64_t *last);
 /* Those after `number`, copies in arena; false when some of them are not kept any more. */
 bool events__kept_locked(uint64_t number, struct arena *arena, Covey__V1__Event ***out, size_t *count);
+/* Returns the lowest `number` that events__kept_locked() accepts. */
+uint64_t events__oldest_locked(void);
 
 /* ---- watchers.c ---- */
 struct watcher;

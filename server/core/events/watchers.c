@@ -25,6 +25,7 @@ struct watcher { /* the list and the call's done hook each hold a reference */
     bool listed;
     bool stands;    /* the first message was sent; false while this member has no position in the event order */
     uint64_t after; /* it resumed after this number; 0 for a new stream */
+    size_t recent;  /* how many earlier events a new stream begins with */
     struct watcher *prev, *next;
 };
 
@@ -231,6 +232,7 @@ static struct watcher *watcher_create(struct rpc_call *call, const Covey__V1__Wa
     struct watcher *watcher = xcalloc(1, sizeof *watcher);
     atomic_init(&watcher->references, 2);
     watcher->call = call;
+    watcher->recent = request->recent;
     watcher->project = xstrdup(project_or_default(request->project));
     const bool over_rest = rpc_metadata(call, "covey-caller-protocol") != NULL;
     watcher->token = token_watch_create(caller, !over_rest || request->numbered);
@@ -258,6 +260,27 @@ static int refuse_resume(uint64_t from, struct error *err)
     return error_set(err, STATUS_OUT_OF_RANGE, "events after number %" PRIu64 " are no longer available", from);
 }
 
+/* Returns the newest stored events that match the watcher, oldest first. */
+static void find_recent_locked(const struct watcher *watcher, struct arena *arena, Covey__V1__Event ***list,
+                               size_t *count)
+{
+    size_t total = 0, bytes = 0;
+    events__kept_locked(events__oldest_locked(), arena, list, &total);
+    size_t first = total;
+    for (size_t i = total; i-- > 0 && total - first < watcher->recent;) {
+        if (!event_matches(&watcher->filter, (*list)[i])) {
+            continue;
+        }
+        bytes += protobuf_c_message_get_packed_size(&(*list)[i]->base);
+        if (bytes > RPC_STREAM_QUEUE_BYTES_MAX / 2) {
+            break;
+        }
+        (*list)[--first] = (*list)[i];
+    }
+    *list += first;
+    *count = total - first;
+}
+
 /* Sends the stored events after `from` and registers the watcher under one lock, so that no event is missed. */
 static int start_locked(struct watcher *watcher, uint64_t from, struct error *err)
 {
@@ -274,6 +297,9 @@ static int start_locked(struct watcher *watcher, uint64_t from, struct error *er
     watcher->after = from;
     if (from != 0 && (!placed || !events__kept_locked(from, &arena, &list, &count))) {
         status = refuse_resume(from, err);
+    }
+    if (from == 0 && placed && watcher->recent > 0) {
+        find_recent_locked(watcher, &arena, &list, &count);
     }
     if (status == STATUS_OK && placed) {
         status = send_greeting(watcher, last, err);
