@@ -448,6 +448,11 @@ const struct device_type *device_type_find(const char *name)
     return NULL;
 }
 
+const struct device_type *device_type_at(size_t index)
+{
+    return index < sizeof device_types / sizeof *device_types ? &device_types[index] : NULL;
+}
+
 int device_type_hint(struct error *err)
 {
     struct buf names = {0};

@@ -16,6 +16,7 @@ extern const struct key_table disk_options, nic_options, proxy_options, unix_opt
 
 const struct device_type *device_type_find(const char *name); /* NULL for an unknown type */
 int device_type_hint(struct error *err);                      /* lists the types as the choices */
+const struct device_type *device_type_at(size_t index);       /* NULL after the last */
 /* Validates one option. What is well-formed but not implemented passes; device_supported() refuses it. */
 int device_option_check(const struct key_table *options, const char *name, const char *value, struct error *err);
 

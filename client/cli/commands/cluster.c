@@ -2,6 +2,7 @@
 #include "client/cli/commands/cluster.h"
 #include "client/cli/commands/commands.h"
 #include "client/cli/core/call.h"
+#include "client/cli/core/columns.h"
 #include "client/cli/core/output.h"
 #include "client/cli/core/questions.h"
 #include "client/cli/core/remote.h"
@@ -32,33 +33,40 @@ int cluster_needed(struct cli *cli, struct covey_client *client, struct error *e
     return enabled ? STATUS_OK : error_set(err, STATUS_FAILED_PRECONDITION, "LXD server isn't part of a cluster; \"covey cluster form\" creates one");
 }
 
+static char *col_name(const json_t *member) { return xstrdup(json_text(member, "server_name")); }
+static char *col_url(const json_t *member) { return xstrdup(json_text(member, "url")); }
+static char *col_role_lines(const json_t *member) { return join_texts(json_object_get(member, "roles"), "\n"); }
+static char *col_role_list(const json_t *member) { return join_texts(json_object_get(member, "roles"), ","); }
+static char *col_groups(const json_t *member) { return join_texts(json_object_get(member, "groups"), ","); }
+static char *col_architecture(const json_t *member) { return xstrdup(json_text(member, "architecture")); }
+static char *col_domain(const json_t *member) { return xstrdup(json_text(member, "failure_domain")); }
+static char *col_description(const json_t *member) { return xstrdup(json_text(member, "description")); }
+static char *col_state(const json_t *member) { return text_upper(json_text(member, "status")); }
+static char *col_message(const json_t *member) { return xstrdup(json_text(member, "message")); }
+
 int run_cluster_list(struct cli *cli, struct error *err)
 {
+    const bool csv = str_eq(cli_flag(cli, "format"), "csv");
+    const struct column all[] = {
+        {'n', "NAME", col_name},
+        {'u', "URL", col_url},
+        {'r', "ROLES", csv ? col_role_list : col_role_lines},
+        {'a', "ARCHITECTURE", col_architecture},
+        {'f', "FAILURE DOMAIN", col_domain},
+        {'d', "DESCRIPTION", col_description},
+        {'s', "STATE", col_state},
+        {'m', "MESSAGE", col_message},
+        {'g', "GROUPS", col_groups},
+    };
+    const char *letters = cli_flag(cli, "columns");
     struct covey_client *client;
-    int status = cli_list_begin(cli, &client, err);
-    if (!status)
-        status = cluster_needed(cli, client, err);
+    struct columns chosen;
     json_t *reply;
-    if (!status)
-        status = cli_call(cli, client, "Cluster/ListMembers", json_pack("{s:i}", "recursion", 1), &reply, err);
-    if (status)
-        return status;
-    static const char *const headers[] = {"NAME", "URL", "ROLES", "ARCHITECTURE", "FAILURE DOMAIN", "DESCRIPTION", "STATE", "MESSAGE"};
-    struct table table;
-    table_init(&table, headers, 8);
-    bool csv = str_eq(cli_flag(cli, "format"), "csv");
-    const json_t *members = json_object_get(reply, "members"), *member;
-    size_t index;
-    json_array_foreach(members, index, member)
-    {
-        char *roles = join_texts(json_object_get(member, "roles"), csv ? "," : "\n");
-        char *state = text_upper(json_text(member, "status"));
-        table_add(&table, json_text(member, "server_name"), json_text(member, "url"), roles, json_text(member, "architecture"),
-                  json_text(member, "failure_domain"), json_text(member, "description"), state, json_text(member, "message"));
-        free(state);
-        free(roles);
-    }
-    status = cli_list_end(cli, &table, members, err);
+    if (columns_choose(all, sizeof(all) / sizeof(*all), letters ? letters : "nurafdsm", &chosen, err) ||
+        cli_list_begin(cli, &client, err) || cluster_needed(cli, client, err) ||
+        cli_call(cli, client, "Cluster/ListMembers", json_pack("{s:i}", "recursion", 1), &reply, err))
+        return err->code;
+    int status = columns_print(cli, &chosen, json_object_get(reply, "members"), err);
     json_decref(reply);
     return status;
 }

@@ -22,9 +22,9 @@ command_function run_backup_list, run_backup_create, run_backup_export, run_back
 /* restore.c, restore_confirm.c */
 command_function run_backup_restore, run_backup_confirm;
 /* cluster.c */
-command_function run_cluster_list, run_cluster_show, run_cluster_get, run_cluster_set, run_cluster_unset,
-    run_cluster_add, run_cluster_list_tokens, run_cluster_revoke_token, run_cluster_enable, run_cluster_remove,
-    run_cluster_evacuate, run_cluster_restore, run_cluster_rename, run_cluster_update_certificate;
+command_function run_cluster_list, run_cluster_show, run_cluster_info, run_cluster_get, run_cluster_set,
+    run_cluster_unset, run_cluster_add, run_cluster_list_tokens, run_cluster_revoke_token, run_cluster_enable,
+    run_cluster_remove, run_cluster_evacuate, run_cluster_restore, run_cluster_rename, run_cluster_update_certificate;
 /* config.c */
 command_function run_config_get, run_config_set, run_config_unset, run_config_show, run_config_edit, run_trust_add,
     run_trust_list, run_trust_remove, run_trust_list_tokens, run_trust_revoke_token;

@@ -20,7 +20,7 @@ static const char *split_snapshot_name(char *name)
     return slash + 1;
 }
 
-int run_snapshot(struct cli *cli, struct error *err)
+static int create_snapshot(struct cli *cli, struct error *err)
 {
     struct covey_client *client = NULL;
     char *name = NULL;
@@ -146,27 +146,114 @@ int cli_rename_snapshot(struct cli *cli, struct covey_client *client, const char
     return cli_call_wait(cli, client, "Instances/RenameInstanceSnapshot", request, NULL, err);
 }
 
-void cli_print_snapshots(const json_t *snapshots)
+static void fill_table(const json_t *snapshots, struct table *table)
 {
     static const char *const headers[] = {"NAME", "TAKEN AT", "EXPIRES AT", "STATEFUL"};
-    struct table table;
-    struct buf text = {0};
-    json_t *one = NULL;
-    size_t index = 0;
-    if (json_array_size(snapshots) == 0) {
-        return;
-    }
-    table_init(&table, headers, sizeof headers / sizeof *headers);
-    json_array_foreach(snapshots, index, one)
-    {
+    table_init(table, headers, sizeof headers / sizeof *headers);
+    for (size_t i = 0; i < json_array_size(snapshots); i++) {
+        const json_t *one = json_array_get(snapshots, i);
         char taken[CLI_SHORT_TIME_SIZE], expires[CLI_SHORT_TIME_SIZE];
         cli_local_time(json_text(one, "created_at"), taken);
         cli_local_time(json_text(one, "expires_at"), expires);
-        table_add(&table, json_text(one, "name"), taken, expires,
+        table_add(table, json_text(one, "name"), taken, expires,
                   json_is_true(json_object_get(one, "stateful")) ? "YES" : "NO");
     }
+}
+
+void cli_print_snapshots(const json_t *snapshots)
+{
+    struct table table;
+    struct buf text = {0};
+    if (json_array_size(snapshots) == 0) {
+        return;
+    }
+    fill_table(snapshots, &table);
     table_render(&table, &text);
     printf("\nSnapshots:\n%s", text.data);
     buf_free(&text);
     table_free(&table);
+}
+
+/* ---- the forms of Incus: snapshot VERB INSTANCE [SNAPSHOT] ---- */
+
+static int list_snapshots(struct cli *cli, struct error *err)
+{
+    struct covey_client *client = NULL;
+    struct table table;
+    char *name = NULL;
+    json_t *reply = NULL;
+    if (cli_check_format(cli, err) != STATUS_OK || cli_resolve(cli, cli->argv[0], &client, &name, err) != STATUS_OK) {
+        return (int)err->code;
+    }
+    json_t *request = json_pack("{s:s, s:i}", "instance", name, "recursion", 1);
+    free(name);
+    if (cli_call(cli, client, "Instances/ListInstanceSnapshots", request, &reply, err) != STATUS_OK) {
+        return (int)err->code;
+    }
+    fill_table(json_object_get(reply, "snapshots"), &table);
+    const int status = cli_print(cli, &table, json_object_get(reply, "snapshots"), err);
+    table_free(&table);
+    json_decref(reply);
+    return status;
+}
+
+static int delete_snapshot(struct cli *cli, struct error *err)
+{
+    struct covey_client *client = NULL;
+    char *name = NULL;
+    if (cli_resolve(cli, cli->argv[0], &client, &name, err) != STATUS_OK) {
+        return (int)err->code;
+    }
+    json_t *request = json_pack("{s:s, s:s}", "instance", name, "name", cli->argv[1]);
+    free(name);
+    return cli_call_wait(cli, client, "Instances/DeleteInstanceSnapshot", request, NULL, err);
+}
+
+static const struct verb {
+    const char *word;
+    int args_min, args_max; /* after the word */
+    command_run run;
+} verbs[] = {{"create", 1, 2, create_snapshot},
+             {"list", 1, 1, list_snapshots},
+             {"restore", 2, 2, run_restore},
+             {"delete", 2, 2, delete_snapshot}};
+
+/* Whether the first argument names an instance, so that "snapshot list web" takes its snapshot "web". If the default
+ * remote cannot tell, only an argument that names another remote settles it. */
+static bool names_instance(struct cli *cli)
+{
+    struct covey_client *client = NULL;
+    if (cli->argc > 2) {
+        return false;
+    }
+    int status = cli_resolve(cli, NULL, &client, NULL, ERROR_IGNORED);
+    if (status == STATUS_OK) {
+        status = cli_call(cli, client, "Instances/GetInstance", json_pack("{s:s}", "name", cli->argv[0]), NULL,
+                          ERROR_IGNORED);
+    }
+    return status == STATUS_OK || (status != STATUS_NOT_FOUND && strchr(cli->argv[cli->argc - 1], ':') == NULL);
+}
+
+static int run_verb(struct cli *cli, const struct verb *verb, struct error *err)
+{
+    if (cli->argc - 1 < verb->args_min || cli->argc - 1 > verb->args_max) {
+        return error_set(err, STATUS_INVALID_ARGUMENT, "\"snapshot %s\" needs an instance%s", verb->word,
+                         verb->args_min > 1 ? " and a snapshot" : "");
+    }
+    cli->argc--;
+    memmove((void *)cli->argv, (void *)(cli->argv + 1), (size_t)cli->argc * sizeof *cli->argv);
+    return verb->run(cli, err);
+}
+
+int run_snapshot(struct cli *cli, struct error *err)
+{
+    for (size_t i = 0; i < sizeof verbs / sizeof *verbs; i++) {
+        if (str_eq(cli->argv[0], verbs[i].word) && !names_instance(cli)) {
+            return run_verb(cli, &verbs[i], err);
+        }
+    }
+    if (cli->argc > 2) {
+        return error_because(err, CAUSE_TOO_MANY_ARGUMENTS, STATUS_INVALID_ARGUMENT, "Invalid number of arguments");
+    }
+    return create_snapshot(cli, err);
 }

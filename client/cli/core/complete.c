@@ -3,6 +3,7 @@
 #include "client/cli/core/complete.h"
 #include "client/cli/core/complete_keys.h"
 #include "client/cli/core/remote.h"
+#include "server/model/device_options.h"
 #include <stdlib.h>
 #include <string.h>
 
@@ -54,6 +55,21 @@ static void offer_names(struct cli *cli, const char *placeholder, const char *ty
         return;
     json_array_foreach(json_object_get(reply, source->list), index, item) offer(json_text(item, source->key), typed, out);
     json_decref(reply);
+}
+
+static void offer_snapshots(struct cli *cli, const char *instance, const char *typed, FILE *out)
+{
+    const struct covey_options options = {.timeout_ms = CLI_COMPLETION_TIMEOUT_MS};
+    struct covey_client *client;
+    json_t *reply = NULL, *item;
+    char *name;
+    size_t index;
+    if (cli_resolve(cli, instance, &client, &name, ERROR_IGNORED))
+        return;
+    client_call_options(client, "Instances/ListInstanceSnapshots", json_pack("{s:s,s:i}", "instance", name, "recursion", 1), &reply, NULL, &options, ERROR_IGNORED);
+    json_array_foreach(json_object_get(reply, "snapshots"), index, item) offer(json_text(item, "name"), typed, out);
+    json_decref(reply);
+    free(name);
 }
 
 /* The n-th word of the usage line's arguments; the last one repeats when it ends with "...". */
@@ -141,6 +157,11 @@ void complete_words(struct cli *cli, int count, char **words, FILE *out)
                 offer(completion_scripts[i].shell, typed, out);
         else if (strstr(placeholder, "<key>"))
             complete_keys(command->path, str_prefix(command->path, "config ") && (parsed.argc == 0 || strpbrk(parsed.argv[0], ".=")), typed, strstr(placeholder, "<value>") != NULL, out);
+        else if (strcmp(command->path, "restore") == 0 && parsed.argc == 1)
+            offer_snapshots(cli, parsed.argv[0], typed, out);
+        else if (strcmp(placeholder, "<type>") == 0 && strstr(command->path, "device add"))
+            for (size_t i = 0; device_type_at(i); i++)
+                offer(device_type_at(i)->name, typed, out);
         else if (*placeholder)
             offer_names(cli, str_prefix(placeholder, "[<remote>:]<") ? placeholder + 11 : placeholder, typed, out);
         free(placeholder);

@@ -29,6 +29,10 @@ int flag_unknown(const struct cli *cli, const struct command *command, const cha
         return error_set(err, STATUS_INVALID_ARGUMENT,
                          "unknown flag: %s; put -- before a command that has flags of its own", arg);
     }
+    if (command_has_flag(command, "format") &&
+        (letter != '\0' ? letter == 'o' : len == strlen("output") && str_prefix(name, "output"))) {
+        return error_set(err, STATUS_INVALID_ARGUMENT, "unknown flag: %s; --format or -f chooses the format", arg);
+    }
     return letter != '\0' ? error_set(err, STATUS_INVALID_ARGUMENT, "unknown shorthand flag: '%c' in %s", letter, arg)
                           : error_set(err, STATUS_INVALID_ARGUMENT, "unknown flag: --%.*s", (int)len, name);
 }

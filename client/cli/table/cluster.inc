@@ -1,8 +1,12 @@
 /* Rows of the command table (../table.c): the cluster and its members. */
 {"cluster", "", "", 0, 0, "",
  "Manage the cluster and its members", NULL},
-{"cluster list", "ls", "[<remote>:]", 0, 1, "format",
- "List cluster members", run_cluster_list},
+{"cluster list", "ls", "[<remote>:]", 0, 1, "format,columns",
+ "List cluster members", run_cluster_list,
+ .description = "Column letters: n name, u URL, r roles, a architecture, f failure domain, d description, s state, "
+                "m message, g groups. The role \"database\" marks a voter."},
+{"cluster info", "", "[<remote>:]<member>", 1, 1, "",
+ "Show the load, memory and disk space of a member", run_cluster_info},
 {"cluster show", "", "[<remote>:]<member>", 1, 1, "",
  "Show the details of a member", run_cluster_show},
 {"cluster get", "", "[<remote>:]<member> <key>", 2, 2, "",

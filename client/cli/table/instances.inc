@@ -130,10 +130,14 @@
  .description = "The copy gets new MAC addresses. With --refresh, an existing copy is updated incrementally.",
  .examples = "covey copy web/snap0 test\n"
              "covey copy web other:web --refresh"},
-{"snapshot", "", "[<remote>:]<instance> [<name>]", 1, 2, "stateful,no-expiry,reuse",
+{"snapshot", "", "[<remote>:]<instance> [<name>]", 1, 3, "stateful,no-expiry,reuse,format",
  "Create a snapshot of an instance", run_snapshot,
- .description = "Without a name, the snapshot is named according to the instance's snapshots.pattern key.",
- .examples = "covey snapshot web before-upgrade --no-expiry"},
+ .description = "Without a name, the snapshot is named according to the instance's snapshots.pattern key.\n"
+                "The forms of Incus work too: create, list, restore or delete before the instance. With only one "
+                "more argument, an instance of that name takes precedence.",
+ .examples = "covey snapshot web before-upgrade --no-expiry\n"
+             "covey snapshot list web\n"
+             "covey snapshot restore web before-upgrade"},
 {"publish", "", "[<remote>:]<instance>[/<snapshot>] [<remote>:] [<key>=<value>...]", 1, -1,
  "alias,public,compression,expire,force,reuse",
  "Create an image from an instance or a snapshot", run_publish,
