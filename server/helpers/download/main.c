@@ -156,6 +156,26 @@ static int resolve_image(const json_t *in, json_t *out, struct error *err)
     return status;
 }
 
+/* Lists a simplestreams server's images that have an alias and the given "architecture". */
+static int list_catalog(const json_t *in, json_t *out, struct error *err)
+{
+    json_t *images = NULL, *catalog = json_array();
+    const int status = streams_list(text_of(in, "server"), NULL, &images, err);
+    for (size_t i = 0; i < json_array_size(images); i++) {
+        const json_t *image = json_array_get(images, i);
+        json_t *aliases = json_object_get(image, "aliases");
+        if (json_array_size(aliases) > 0 && str_eq(text_of(image, "architecture"), text_of(in, "architecture"))) {
+            json_array_append_new(catalog,
+                                  json_pack("{s:O, s:s, s:s, s:O}", "aliases", aliases, "description",
+                                            text_of(json_object_get(image, "properties"), "description"), "type",
+                                            text_of(image, "type"), "size", json_object_get(image, "size")));
+        }
+    }
+    json_decref(images);
+    json_object_set_new(out, "images", catalog);
+    return status;
+}
+
 static int push_image(const json_t *in, json_t *out, struct error *err)
 {
     struct web_upload files[DOWNLOAD_FILES_MAX] = {0};
@@ -231,10 +251,11 @@ int main(int argc, char **argv)
     static const struct {
         const char *name;
         int (*run)(const json_t *in, json_t *out, struct error *err);
-    } commands[] = {{"resolve", resolve_image}, {"fetch", fetch_image},       {"push", push_image},
-                    {"request", web_request},   {"s3-list", s3_list},         {"s3-delete", s3_delete},
-                    {"s3-begin", s3_begin},     {"s3-put-part", s3_put_part}, {"s3-complete", s3_complete},
-                    {"s3-abort", s3_abort},     {"s3-get-part", s3_get_part}, {"fetch-layers", fetch_layers}};
+    } commands[] = {{"resolve", resolve_image},    {"catalog", list_catalog}, {"fetch", fetch_image},
+                    {"push", push_image},          {"request", web_request},  {"s3-list", s3_list},
+                    {"s3-delete", s3_delete},      {"s3-begin", s3_begin},    {"s3-put-part", s3_put_part},
+                    {"s3-complete", s3_complete},  {"s3-abort", s3_abort},    {"s3-get-part", s3_get_part},
+                    {"fetch-layers", fetch_layers}};
     struct error err = ERROR_INIT;
     size_t command = 0;
     log_init("covey-download", LOG_LEVEL_WARN);

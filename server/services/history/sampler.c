@@ -14,7 +14,7 @@
 
 enum {
     INTERVAL_MS = 60000,
-    SWEEP_EVERY = 60,           /* passes */
+    SWEEP_EVERY = 60,            /* passes */
     FORMER_INSTANCES_MAX = 2000, /* files that are kept besides those of running instances */
     NAME_LENGTH = 32,
     NS_PER_S = 1000000000,
@@ -146,7 +146,8 @@ static void sample_instances(struct sampler *sampler, struct arena *arena)
         struct tracked *one = instances[i]->pid > 0 && runtime != NULL ? track(sampler, instances[i], arena) : NULL;
         if (one != NULL) {
             struct measurement now = {0};
-            runtime->metrics(host, instances[i], mounts, arena, &(struct metrics){.take = add_sample, .ud = now.values});
+            runtime->metrics(host, instances[i], mounts, arena,
+                             &(struct metrics){.take = add_sample, .ud = now.values});
             store(sampler, one->path, &one->last, now);
         }
     }

@@ -113,9 +113,9 @@ static void ask_member(void *ud, size_t index, struct arena *arena)
     if (member->state == MEMBER_PENDING) {
         return;
     }
-    const int status = member_call(the_daemon, member->id, "covey.internal.v1.MemberHistories", "ReadHistory",
-                                   &merge->request.base, &part, arena, (struct rpc_options){.timeout_ms = READ_MS},
-                                   ERROR_IGNORED);
+    const int status =
+        member_call(the_daemon, member->id, "covey.internal.v1.MemberHistories", "ReadHistory", &merge->request.base,
+                    &part, arena, (struct rpc_options){.timeout_ms = READ_MS}, ERROR_IGNORED);
     pthread_mutex_lock(&merge->lock);
     if (status == STATUS_OK && part != NULL) {
         merge_samples(&merge->reading, (const History *)part);
@@ -167,7 +167,8 @@ static void bind_methods(struct daemon *daemon)
         RPC_METHOD(Api_UsageHistories, GetMemberHistory, get_member_history),
         RPC_METHOD(Api_UsageHistories, GetInstanceHistory, get_instance_history),
     };
-    static const struct rpc_binding member_methods[] = {RPC_METHOD(Internal_MemberHistories, ReadHistory, read_history)};
+    static const struct rpc_binding member_methods[] = {
+        RPC_METHOD(Internal_MemberHistories, ReadHistory, read_history)};
     rpc_bind("covey.v1.UsageHistories", public_methods, sizeof public_methods / sizeof *public_methods, NULL);
     rpc_bind("covey.internal.v1.MemberHistories", member_methods, sizeof member_methods / sizeof *member_methods, NULL);
 }
