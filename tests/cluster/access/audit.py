@@ -4,6 +4,7 @@ import glob
 import json
 import os
 import pathlib
+import socket
 import subprocess
 
 import harness
@@ -59,7 +60,10 @@ def act_as_tenant(cluster):
     refused(403, "", alice.post, "/1.0/profiles", {"name": "p"})
     refused(403, "", alice.post, "/1.0/projects", {"name": "mine"})
     refused(403, "", alice.get, "/1.0/audit?project=shop")
-    assert entry.lxc("file", "pull", "--project", "shop", "c1/tmp/a\x1b[2J", "-").stdout == SECRET
+    with socket.socket(socket.AF_UNIX) as sftp:
+        sftp.connect(os.path.join(entry.dir, "unix.socket"))
+        sftp.sendall(f"GET {url % '/sftp'} HTTP/1.1\r\nHost: x\r\nConnection: Upgrade\r\nUpgrade: sftp\r\n\r\n".encode())
+        assert b" 101 " in sftp.recv(4096)
     alice.put(url % "/state", {"action": "stop", "force": True})
     return entry, holder
 
