@@ -2,93 +2,15 @@
 
 COVEY_SCREENSHOTS=DIRECTORY saves a picture of each screen.
 """
-import json
-import os
-import re
-import shutil
-import subprocess
-
 import boot_media
 import harness
 import machines
-from harness import ROOT, busybox_image, certificate_body, client_certificate, main, refused, test, wait_until
+from background import speed_up
+from browser import run_script
+from harness import certificate_body, client_certificate, main, refused, test, wait_until
 from host_cluster import HostCluster
 
 OFFLINE_THRESHOLD = {"cluster.offline_threshold": "11"}
-
-
-class Host:
-    """The functions that a script can call with `host(NAME, ARGUMENT…)`."""
-
-    def __init__(self, cluster):
-        self.cluster = cluster
-        self.members = {member.name: member for member in cluster}
-        self.proxy = None
-
-    def covey(self, name, *arguments):
-        return self.members[name].covey(*arguments).stdout
-
-    def get(self, name, path):
-        return self.members[name].rest.get(path)
-
-    def image(self):
-        return busybox_image()
-
-    def leader(self):
-        return self.cluster.leader().name
-
-    def kill(self, name):
-        self.members[name].kill()
-
-    def start(self, name):
-        self.members[name].start()
-
-    def power_off(self, instance):
-        """The shutdown may kill the command, so its exit code is ignored. -n avoids syncing the host's disks."""
-        self.cluster[1].covey("exec", instance, "--", "poweroff", "-n", "-f", check=False)
-
-    def certificate(self, name, projects):
-        """Trusts a new certificate, and returns its path without the extension."""
-        base = client_certificate(name)
-        self.cluster[1].rest.post("/1.0/certificates", {
-            "type": "client", "name": name, "certificate": certificate_body(base), "restricted": bool(projects),
-            "projects": projects})
-        return base
-
-    def accepts_password(self):
-        base, member = client_certificate(), self.cluster[1]
-        login = json.dumps({"type": "client", "password": harness.PASSWORD})
-        result = member.run(["curl", "-sk", "--cert", f"{base}.crt", "--key", f"{base}.key", "--data", login,
-                             f"https://{member.core_address}/1.0/certificates"])
-        return json.loads(result.stdout)["type"] != "error"
-
-    def secret(self, name, certificate):
-        return self.members[name].tls(cert=certificate).post("/1.0/auth/logins", {})["secret"]
-
-    def incus_webui(self, name):
-        member = self.members[name]
-        environment = member.environment() | {"INCUS_DIR": member.dir, "INCUS_CONF": f"{member.test.dir}/incus-conf",
-                                              "PATH": "/nonexistent"}  # so that it opens no browser
-        self.proxy = subprocess.Popen([shutil.which("incus"), "webui"], env=environment, stdout=subprocess.PIPE,
-                                      text=True)
-        return re.search(r"http://\S+", self.proxy.stdout.readline()).group()
-
-
-def run_script(cluster, name, launcher=()):
-    host = Host(cluster)
-    environment = dict(os.environ, HOME=harness.CURRENT.dir, TMPDIR=harness.CURRENT.dir)
-    with subprocess.Popen([*launcher, "node", os.path.join(ROOT, "gateway", "ui", "test", name)],
-                          stdin=subprocess.PIPE, stdout=subprocess.PIPE, text=True, env=environment) as script:
-        try:
-            for line in script.stdout:
-                function, *arguments = json.loads(line)
-                print(json.dumps(getattr(host, function)(*arguments)), file=script.stdin, flush=True)
-        finally:
-            script.stdin.close()
-            if host.proxy:
-                host.proxy.terminate()
-                host.proxy.wait()
-    assert script.returncode == 0, f"{name} failed"
 
 
 @test(400)
@@ -104,6 +26,7 @@ def web_ui_machine_type():
 @test(1200)
 def web_ui_screens():
     """The main action of every screen, with markup in users' text."""
+    speed_up(10)  # for the usage history
     cluster = HostCluster(3)
     # Chromium aborts its requests whenever an address of its host changes, so it gets a host without a daemon.
     desktop = cluster.add(start=False)

@@ -3,7 +3,7 @@ import { type JSX, render } from "preact";
 import { useEffect, useState } from "preact/hooks";
 
 import { Empty, Notice, Page } from "./components/basics";
-import { DialogHost } from "./components/dialog";
+import { DialogHost, ask } from "./components/dialog";
 import { Action, Toasts } from "./components/feedback";
 import { Writable } from "./components/writable";
 import { apiUrl } from "./data/api";
@@ -12,14 +12,16 @@ import { shortName } from "./data/format";
 import { followInstances } from "./data/instances";
 import { useResource } from "./data/resource";
 import { administers, operates, permissions, viewsServer } from "./data/roles";
-import { link, route } from "./data/route";
+import { interruptedLink, link, route } from "./data/route";
 import {
   identity,
   isAdministrator,
   isDown,
+  isOwnMemberDown,
   logOut,
   loginError,
   members,
+  otherMembers,
   outage,
   selectedProject,
   server,
@@ -30,15 +32,18 @@ import {
 } from "./data/session";
 import { useStore } from "./data/store";
 import type { Identity, Named } from "./data/types";
+import { forgetEdits } from "./data/unsaved";
 import { AccessScreen } from "./screens/access";
 import { ActivityScreen, OperationsBar } from "./screens/activity";
 import { AuditScreen } from "./screens/audit";
+import { BackupsScreen } from "./screens/backups";
 import { ClusterScreen } from "./screens/cluster/cluster";
 import { ImagesScreen } from "./screens/images";
 import { InstanceScreen } from "./screens/instance/instance";
 import { InstancesScreen } from "./screens/instances";
-import { LaunchScreen } from "./screens/launch";
-import { NetworksScreen } from "./screens/networks";
+import { LaunchScreen } from "./screens/launch/launch";
+import { NetworksScreen } from "./screens/network/networks";
+import { OverviewScreen } from "./screens/overview/overview";
 import { ProfilesScreen } from "./screens/profiles";
 import { ProjectsScreen } from "./screens/projects";
 import { RolesScreen } from "./screens/roles";
@@ -63,17 +68,23 @@ interface Section {
 
 const SECTIONS: Section[] = [
   {
+    title: "Overview",
+    icon: "M4 4h7v9H4zM13 4h7v5h-7zM13 11h7v9h-7zM4 15h7v5H4z",
+    allowed: viewsServer,
+    screen: () => <OverviewScreen />,
+  },
+  {
     title: "Instances",
     icon: "M12 3l8 4.5v9L12 21l-8-4.5v-9zM4 7.5l8 4.5 8-4.5M12 12v9",
     writable: () => operates(selectedProject.value),
-    screen: ([project, name, tab = "overview"]) =>
-      project && name ? <InstanceScreen project={project} name={name} tab={tab} /> : <InstancesScreen />,
+    screen: ([project, name, ...path]) =>
+      project && name ? <InstanceScreen project={project} name={name} path={path} /> : <InstancesScreen />,
   },
   { title: "Launch", parent: "Instances", allowed: operates, writable: () => true, screen: () => <LaunchScreen /> },
   {
     title: "Cluster",
     icon: "M4 4h16v6H4zM4 14h16v6H4zM8 7h1M8 17h1",
-    screen: ([tab = "members"]) => <ClusterScreen tab={tab} />,
+    screen: ([tab = "members", member]) => <ClusterScreen tab={tab} member={member} />,
   },
   { title: "Warnings", icon: "M12 4l9 16H3zM12 10v5M12 17v1", allowed: viewsServer, screen: () => <WarningsScreen /> },
   {
@@ -96,10 +107,11 @@ const SECTIONS: Section[] = [
     writable: operates,
     screen: (path) => <StorageScreen path={path} />,
   },
+  { title: "Backups", icon: "M3 5h18v4H3zM5 9v11h14V9M10 13h4", allowed: viewsServer, screen: () => <BackupsScreen /> },
   {
     title: "Networks",
     icon: "M9 3h6v5H9zM3 16h6v5H3zM15 16h6v5h-6zM12 8v4M6 16v-4h12v4",
-    screen: ([name]) => <NetworksScreen name={name} />,
+    screen: (path) => <NetworksScreen path={path} />,
   },
   { title: "Projects", icon: "M3 6h7l2 2h9v11H3z", screen: () => <ProjectsScreen /> },
   { title: "Access", icon: "M5 11h14v9H5zM8 11V8a4 4 0 018 0v3", screen: () => <AccessScreen /> },
@@ -109,7 +121,12 @@ const SECTIONS: Section[] = [
     allowed: () => viewsServer() || administers(),
     screen: ([tab = "groups"]) => <RolesScreen tab={tab} />,
   },
-  { title: "Settings", icon: "M4 7h16M4 17h16M9 4v6M15 14v6", allowed: viewsServer, screen: () => <SettingsScreen /> },
+  {
+    title: "Settings",
+    icon: "M4 7h16M4 17h16M9 4v6M15 14v6",
+    allowed: viewsServer,
+    screen: ([member]) => <SettingsScreen member={member} />,
+  },
 ];
 
 function ThemeChoice(): JSX.Element {
@@ -151,7 +168,20 @@ function ClusterProblems(): JSX.Element | null {
     .filter(isDown)
     .map((member) => member.server_name);
   if (reason) {
-    return <Notice>{reason}</Notice>;
+    return (
+      <Notice>
+        <span>{reason}</span>
+        {isOwnMemberDown(reason) && (
+          <span class="actions">
+            {otherMembers.value.map(([name, origin]) => (
+              <a key={name} href={`${origin}/ui/${location.hash}`}>
+                Continue on {name}
+              </a>
+            ))}
+          </span>
+        )}
+      </Notice>
+    );
   }
   return offline.length === 0 ? null : (
     <Notice tone="warn">
@@ -169,12 +199,12 @@ function Frame({ user }: { user: Identity }): JSX.Element {
   }, []);
   const project = useProject();
   const sections = SECTIONS.filter((section) => section.allowed?.() ?? true);
-  const current = sections.find(({ title }) => title.toLowerCase() === (first || "instances"));
+  const current = first ? sections.find(({ title }) => title.toLowerCase() === first) : sections[0];
   const serverName = server.value?.environment.server_name;
   return (
     <div class="frame">
       <aside>
-        <a class="brand" href={link("instances")}>
+        <a class="brand" href={link()}>
           <img src="/ui/icon.svg" alt="" />
           covey
         </a>
@@ -204,9 +234,9 @@ function Frame({ user }: { user: Identity }): JSX.Element {
           {user.login && <Action run={logOut}>Log out</Action>}
         </div>
       </aside>
-      <main>
+      <main tabIndex={0}>
         <ClusterProblems />
-        {viewsServer() && current?.title !== "Warnings" && <WarningsBanner />}
+        {viewsServer() && !["Overview", "Warnings"].includes(current?.title ?? "") && <WarningsBanner />}
         {current ? (
           <Writable value={(current.writable ?? isAdministrator)(project)}>{current.screen(path)}</Writable>
         ) : (
@@ -283,6 +313,22 @@ function App(): JSX.Element | null {
   return user.trusted ? <Session user={user} /> : <LoginScreen />;
 }
 
+interruptedLink.subscribe((hash) => {
+  // An open dialog holds the edit itself, and would be replaced by the question.
+  if (!document.querySelector("dialog")) {
+    ask({
+      title: "Discard your changes?",
+      text: "They are not saved.",
+      button: "Discard",
+      danger: true,
+      submit: () => {
+        forgetEdits();
+        location.hash = hash;
+        return Promise.resolve();
+      },
+    });
+  }
+});
 document.documentElement.dataset.theme = localStorage.getItem("theme") ?? "";
 render(<App />, document.body);
 void startSession();

@@ -74,6 +74,7 @@ async function withoutLink(open, origin) {
   const base = await host("certificate", "operator", []);
   const clientCertificates = [{ origin, certPath: `${base}.crt`, keyPath: `${base}.key` }];
   for (const page of [await open(origin, { clientCertificates }), await open(await host("incus_webui", "node2"))]) {
+    await follow(page, "Instances");
     await row(page, "secret").waitFor(); // the list is loaded only after the event stream has opened
     assert.equal(await button(page, "Log out").count(), 0);
     await page.close();
@@ -87,6 +88,7 @@ await inBrowser(async (open) => {
   const link = await loginLink("node1");
   const { origin } = new URL(link);
   const admin = await open(link);
+  await follow(admin, "Instances");
   await row(admin, "secret").waitFor();
   assert(!admin.url().includes("login="));
   const [{ httpOnly, secure, sameSite }] = await admin.context().cookies();

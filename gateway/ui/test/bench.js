@@ -1,5 +1,5 @@
 /** For tests/bench/ui.py. Arguments: a login link, and the number of instances. Prints the results as JSON. */
-import { inBrowser, sees } from "./support.js";
+import { follow, inBrowser, sees } from "./support.js";
 
 const LOADS = 5;
 const FRAMES = 120;
@@ -7,6 +7,7 @@ const FRAMES = 120;
 await inBrowser(async (open) => {
   const [link, count] = process.argv.slice(2);
   const page = await open(link);
+  await follow(page, "Instances");
   await sees(page, `${Number(count).toLocaleString("en-US")} instances`);
   const times = [];
   for (let load = 0; load < LOADS; load++) {

@@ -21,6 +21,7 @@ await inBrowser(async (open) => {
   await covey("launch", "busybox", "stranded", "--target", leader);
   await covey("launch", "busybox", "healthy", "--target", third);
   const page = await open(await loginLink(serving));
+  await follow(page, "Instances");
   await row(page, "stranded").getByText("Running").waitFor();
 
   await expectingFailedRequests(async () => {
@@ -79,6 +80,8 @@ await inBrowser(async (open) => {
     // Changes that are made while the page's own member is down appear when it returns.
     await host("kill", serving);
     await sees(page, "which serves this page, does not respond");
+    const other = await page.getByRole("link", { name: `Continue on ${third}` }).getAttribute("href");
+    assert.equal(new URL(other).origin, new URL(await loginLink(third)).origin);
     await host("covey", third, "init", "busybox", "newcomer", "--target", third);
     await host("start", serving);
     await row(page, "newcomer").waitFor();

@@ -3,6 +3,7 @@ import { follow, inBrowser, sees } from "./support.js";
 
 await inBrowser(async (open) => {
   const page = await open(process.argv[2]);
+  await follow(page, "Instances");
   await sees(page, "3 instances");
   await follow(page, "c2");
   await follow(page, "Terminal");

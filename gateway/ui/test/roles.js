@@ -15,7 +15,10 @@ import {
   sees,
 } from "./support.js";
 
-const WRITES = /^(Create|Delete|Edit|Save|Start|Stop|Restart|Move|Upload|Download|Add|Take|Remove|Grant|Block)/;
+const WRITES = new RegExp(
+  "^(Create|Delete|Edit|Save|Start|Stop|Restart|Move|Upload|Download|Add|Take|Remove|Grant|Block|" +
+    "Set|Copy|Rename|Publish|Export|Import|Rebuild|Freeze|Apply|Restore|Evacuate|Back up)",
+);
 
 async function visitReadOnly(page, names) {
   for (const name of names) {
@@ -32,7 +35,7 @@ async function asProjectViewer(page) {
   assert.equal(await page.getByRole("link", { name: /^(Launch|Roles|Settings)$/ }).count(), 0);
   await visitReadOnly(page, ["Instances", "theirs", "Snapshots", "Configuration"]);
   assert.match(await field(page, "YAML").inputValue(), /volatile\./);
-  assert.equal(await page.getByRole("link", { name: /^(Terminal|Console|Files)$/ }).count(), 0);
+  assert.equal(await page.getByRole("link", { name: /^(Terminal|Console|Files|Logs)$/ }).count(), 0);
   await screenshot(page, "viewer");
   await visitReadOnly(page, ["Cluster", "Activity", "Images", "Storage", "Networks", "Projects", "Profiles"]);
   await button(page, "View").click();
@@ -42,7 +45,17 @@ async function asProjectViewer(page) {
 
 async function asServerViewer(page) {
   await follow(page, "Settings");
-  await visitReadOnly(page, ["Settings", "Warnings", "Storage", "Networks", "Projects", "Access", "Cluster"]);
+  await visitReadOnly(page, [
+    "Settings",
+    "Overview",
+    "Backups",
+    "Warnings",
+    "Storage",
+    "Networks",
+    "Projects",
+    "Access",
+    "Cluster",
+  ]);
   await visitReadOnly(page, ["What if", "Rebalance", "Roles", "Identities", "Provider groups", "Instances"]);
   await row(page, "secret").waitFor();
 }

@@ -11,6 +11,7 @@ import {
   covey,
   expectingFailedRequests,
   field,
+  fill,
   fillDialog,
   follow,
   host,
@@ -20,14 +21,10 @@ import {
   screenshot,
   sees,
   until,
+  upload,
 } from "./support.js";
 
 const MARKUP = "<img src=x onerror=alert(1)><b>bold</b>";
-
-async function upload(page, files) {
-  const [chooser] = await Promise.all([page.waitForEvent("filechooser"), button(page, "Upload").click()]);
-  await chooser.setFiles(files);
-}
 
 async function setKey(scope, key, value) {
   await field(scope, "Find a key").first().fill(key);
@@ -45,20 +42,34 @@ async function images(page) {
 
 async function networks(page) {
   await follow(page, "Networks");
-  await act(page, page, "Create network", { Name: "br0", Type: "bridge", Configuration: "ipv4.address=10.99.0.1/24" });
+  await act(page, page, "Create network", { Name: "br0", Type: "bridge", "IPv4 gateway and subnet": "10.99.0.1/24" });
   await row(page, "br0").getByText("Created").waitFor();
   await act(page, page, "Create ACL", { Name: "web" });
-  await act(page, page, "Add rule", { Protocol: "tcp", "Destination ports": "443" });
+  await button(row(page, "web"), "Edit").click();
+  await button(page, "Add ingress rule").click();
+  await fill(page, { Protocol: "tcp", "Destination ports": "443" });
+  await screenshot(page, "acl");
+  await page.keyboard.press("Escape");
+  await sees(page, "Your changes are not saved.");
+  await fillDialog(page);
+  await sees(page, "allow tcp 443");
   assert.equal((await api("/network-acls/web")).ingress[0].destination_port, "443");
   await screenshot(page, "networks");
   await follow(page, "br0");
   await act(page, page, "Create forward", {
     "Listen address": "192.0.2.80",
     "Listen ports": "80",
-    "Target address": "10.99.0.9",
+    Target: "10.99.0.9",
   });
   await sees(page, "tcp 80 → 10.99.0.9:80");
   await screenshot(page, "network");
+
+  await follow(page, "Networks");
+  await act(page, page, "Create zone", { Name: "lab.test" });
+  await follow(page, "lab.test");
+  await act(page, page, "Create record", { Name: "mail", Type: "A", Value: "192.0.2.25", TTL: "60" });
+  await sees(page, "A 192.0.2.25");
+  await screenshot(page, "zone");
 }
 
 async function profiles(page) {
@@ -70,7 +81,7 @@ async function profiles(page) {
   await field(dialog, "Name of a new device").fill("eth0");
   await field(dialog, "Device type").selectOption("nic");
   await field(dialog, "Name of a new device").press("Enter");
-  await setKey(dialog.locator("fieldset"), "network", "br0");
+  await field(dialog, "network").fill("br0");
   assert.match(await field(dialog, "YAML").inputValue(), /limits.processes: "500"[^]*network: br0/);
   await screenshot(page, "editor");
   await fillDialog(page);
@@ -84,6 +95,10 @@ async function launch(page) {
   await follow(page, "Launch");
   await field(page, "Name").fill("web1");
   await field(page, "small").check();
+  await expectingFailedRequests(async () => {
+    await field(page, "Memory").fill("2G");
+    await page.locator("[aria-label=Memory][aria-invalid=true] + [role=alert]").waitFor();
+  });
   await field(page, "Memory").fill("256MiB");
   await field(page, "Target").selectOption("node2");
   await row(page, "node2").getByText("Chosen", { exact: true }).waitFor();
@@ -108,11 +123,20 @@ async function terminals(page) {
   await sees(page, "web1-42");
   await sees(page, "lease of 10.99.0.");
   await screenshot(page, "terminal");
+  await page.keyboard.type("kept=$((7 * 8)); sleep 1; echo away-$kept\n");
+  await follow(page, "Cluster");
+  await follow(page, "Shell in web1");
+  await sees(page, "away-56");
+  await page.keyboard.type("echo back-$kept\n");
+  await sees(page, "back-56");
   await page.keyboard.type("exit\n");
   await sees(page, "The session has ended.");
   await covey("exec", "web1", "--", "sh", "-c", `echo '${MARKUP}' >/dev/console`);
   await follow(page, "Console");
   await sees(page, MARKUP);
+  await follow(page, "Logs");
+  await sees(page.getByRole("region", { name: "Logs" }), MARKUP);
+  await screenshot(page, "logs");
 }
 
 async function files(page) {
@@ -126,6 +150,10 @@ async function files(page) {
   await page.locator("dialog").waitFor({ state: "detached" });
   const [download] = await Promise.all([page.waitForEvent("download"), follow(page, "Download")]);
   assert.equal(readFileSync(await download.path(), "utf8"), "grüß\r\n");
+  await upload(page, { name, mimeType: "text/plain", buffer: Buffer.from("other") });
+  await sees(page, "The present contents are lost.");
+  await button(page, "Cancel").click();
+  assert.equal(await covey("exec", "web1", "--", "cat", `/root/${name}`), "grüß\n");
   await act(page, page, "New directory", { Name: "logs" });
   await button(page, "logs/").waitFor();
   await screenshot(page, "files");
@@ -155,11 +183,17 @@ async function configuration(page) {
     await button(page, "Save").click();
     await sees(page, "another change was made meanwhile");
   });
-  await button(page, "Dismiss").click();
-  await button(page, "Reload").click();
+  await follow(page, "Files");
+  await sees(page, "Discard your changes?");
+  await button(page, "Cancel").click();
+  assert.match(await yaml.inputValue(), /user.version/);
+  await button(page, "Discard and reload").click();
   await field(page, "Find a key").first().fill("");
   await field(page, "user.other").waitFor();
   await edit();
+  await covey("stop", "--force", "web1");
+  await covey("config", "set", "web1", "volatile.apply_template=copy"); // like any key that the server sets itself
+  await covey("start", "web1");
   await button(page, "Save").click();
   await page.getByText("Saved", { exact: true }).waitFor(); // as a substring, it matches "Save" before "Description"
   const { config } = await api("/instances/web1");
@@ -173,6 +207,8 @@ async function instanceList(page) {
   }
   await covey("exec", "web1", "--", "udhcpc", "-qn", "-s", "/usr/share/udhcpc/default.script");
   await row(page, "web1").getByText("10.99.0.").waitFor();
+  await field(page, "Search instances").fill("10.99.0.");
+  await page.getByText("1 instance", { exact: true }).waitFor();
   await field(page, "Search instances").fill("stopped");
   await sees(page, "4 instances");
   await field(page, "Select all").check();
@@ -203,6 +239,12 @@ async function cluster(page) {
   await follow(page, "Cluster");
   await row(page, "leader").getByText(" of ").waitFor();
   await screenshot(page, "cluster");
+  await follow(page, "node2");
+  await row(page, "web1").waitFor();
+  await button(page, "24 hours").click();
+  await page.getByRole("img", { name: "Memory, with a peak" }).waitFor();
+  await screenshot(page, "member");
+  await follow(page, "Cluster");
   await button(page, "Add member").click();
   await fillDialog(page, { "Name of the new member": "node4" });
   const token = JSON.parse(Buffer.from(await field(page, "Token").inputValue(), "base64"));
@@ -237,7 +279,15 @@ async function cluster(page) {
 
 async function storage(page) {
   await follow(page, "Storage");
-  await act(page, page, "Create pool", { Name: "bulk" });
+  await button(page, "Create pool").click();
+  await page.getByText("Values that differ between members").click();
+  await expectingFailedRequests(async () => {
+    await fillDialog(page, { Name: "bulk", "Directory on node2": "/missing" });
+    await sees(page, "/missing");
+  });
+  await screenshot(page, "create-pool");
+  await fillDialog(page, { "Directory on node2": "" });
+  await page.locator("dialog").waitFor({ state: "detached" });
   await row(page, "bulk")
     .getByText(/node3: .* of /)
     .waitFor();
@@ -295,20 +345,24 @@ async function projectNetworks(page) {
 
 async function activity(page) {
   await follow(page, "Activity");
+  await page.reload(); // the events and operations are older than the page
   await page
     .getByRole("listitem")
     .filter({ hasText: /instance-created instances\/web1.*by root \(login\)/ })
     .waitFor();
-  await field(page, "Theme").selectOption("dark");
   await screenshot(page, "events");
   await follow(page, "Operations");
   await row(page, "Evacuating").getByText("Success").waitFor();
   await screenshot(page, "operations");
+  await follow(page, "Audit");
+  await row(page, "CreateProfile").first().waitFor();
+  await screenshot(page, "audit");
+  await field(page, "Theme").selectOption("dark");
 }
 
 async function narrowWindow(page) {
   await page.setViewportSize({ width: 390, height: 760 });
-  for (const name of ["Cluster", "Settings", "Instances"]) {
+  for (const name of ["Overview", "Cluster", "Settings", "Instances"]) {
     await page.getByRole("navigation", { name: "Main" }).getByRole("link", { name }).press("Enter");
     await page.getByRole("heading", { name, level: 1 }).waitFor();
     assert(await page.locator("main").evaluate((main) => main.scrollWidth <= main.clientWidth), `${name} overflows`);
@@ -318,6 +372,8 @@ async function narrowWindow(page) {
 
 await inBrowser(async (open) => {
   const page = await open(await loginLink("node1"));
+  await page.getByRole("heading", { name: "Overview" }).waitFor();
+  await follow(page, "Instances");
   await sees(page, "No instances yet");
   for (const step of [
     images,

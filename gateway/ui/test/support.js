@@ -1,9 +1,10 @@
-/** Shared by the browser tests, which tests/compat/web_ui.py starts. Standard input and output are its channel. */
+/** Shared by the browser tests, which tests/lib/browser.py starts. Standard input and output are its channel. */
 import assert from "node:assert/strict";
 import { existsSync } from "node:fs";
 import { createInterface } from "node:readline";
 import { setTimeout as sleep } from "node:timers/promises";
 
+import axe from "axe-core";
 import { chromium } from "playwright-core";
 
 const TIMEOUT_MS = 60_000;
@@ -15,7 +16,7 @@ const problems = [];
 const unreliableUrls = [];
 let failuresExpected = false;
 
-/** Calls a method of `Host` in web_ui.py. */
+/** Calls a method of `Host` in browser.py. */
 export async function host(...call) {
   console.log(JSON.stringify(call));
   return JSON.parse((await replies.next()).value);
@@ -46,11 +47,34 @@ export function acceptFailedRequests(pattern) {
   unreliableUrls.push(pattern);
 }
 
-export async function screenshot(page, name) {
+async function savePicture(page, name) {
   if (process.env.COVEY_SCREENSHOTS) {
     await sleep(500);
     await page.screenshot({ path: `${process.env.COVEY_SCREENSHOTS}/${name}.png` });
   }
+}
+
+async function checkAccessibility(page, name, options) {
+  if (!(await page.evaluate(() => "axe" in globalThis))) {
+    await page.evaluate(axe.source);
+  }
+  const { violations } = await page.evaluate(
+    (own) => globalThis.axe.run({ resultTypes: ["violations"], ...own }),
+    options,
+  );
+  for (const { id, impact, nodes } of violations.filter((one) => ["serious", "critical"].includes(one.impact))) {
+    problems.push(`${name}: ${id} (${impact}): ${nodes[0].html.slice(0, 200)} ${nodes[0].failureSummary}`);
+  }
+}
+
+/** Checks the screen with axe-core, in the light and the dark theme, and saves pictures of both if they are wanted. */
+export async function screenshot(page, name) {
+  await checkAccessibility(page, name, {});
+  await savePicture(page, name);
+  await page.emulateMedia({ colorScheme: "dark" });
+  await checkAccessibility(page, `${name}, dark`, { runOnly: ["color-contrast"] });
+  await savePicture(page, `${name}-dark`);
+  await page.emulateMedia({ colorScheme: "light" });
 }
 
 export const button = (scope, name) => scope.getByRole("button", { name, exact: true });
@@ -59,14 +83,23 @@ export const row = (page, text) => page.getByRole("row").filter({ hasText: text 
 export const follow = (page, name) => page.getByRole("link", { name, exact: true }).first().click();
 export const sees = (scope, text) => scope.getByText(text).first().waitFor();
 
-/** Fills in the open dialog and presses its main button. */
-export async function fillDialog(page, values = {}) {
-  const dialog = page.locator("dialog");
+export async function fill(scope, values) {
   for (const [label, value] of Object.entries(values)) {
-    const control = field(dialog, label);
+    const control = field(scope, label);
     const isSelect = await control.evaluate((element) => element.tagName === "SELECT");
     await (isSelect ? control.selectOption(value) : control.fill(value));
   }
+}
+
+export async function upload(page, files) {
+  const [chooser] = await Promise.all([page.waitForEvent("filechooser"), button(page, "Upload").click()]);
+  await chooser.setFiles(files);
+}
+
+/** Fills in the open dialog and presses its main button. */
+export async function fillDialog(page, values = {}) {
+  const dialog = page.locator("dialog");
+  await fill(dialog, values);
   await dialog.locator("form > .actions button").last().click();
 }
 
@@ -108,12 +141,12 @@ export async function inBrowser(test) {
   };
   try {
     await test(open);
-    assert.equal(problems.length, 0, "errors in the browser's console");
+    assert.equal(problems.length, 0, "errors in the browser's console, or findings of axe-core");
   } catch (error) {
     console.error(error, problems);
     for (const page of pages.filter((one) => !one.isClosed())) {
       console.error(`--- ${page.url()}\n${await page.locator("body").innerText()}`);
-      await screenshot(page, "failure");
+      await savePicture(page, "failure");
     }
     process.exitCode = 1;
   }

@@ -61,9 +61,9 @@ export function Tabs({ base, names, current }: { base: string[]; names: string[]
 }
 
 const TONES: [RegExp, string][] = [
-  [/^(running|ready|online|created|success|active|chosen|resolved|fails over)$/i, "good"],
-  [/^(error|errored|offline|failure|unavailable|high|stays down)$/i, "bad"],
-  [/^(frozen|evacuated|pending|blocked|new|moderate|cancelling)$/i, "warn"],
+  [/^(running|ready|online|created|success|active|chosen|resolved|fails over|healthy)$/i, "good"],
+  [/^(error|errored|offline|failure|unavailable|high|stays down|unhealthy)$/i, "bad"],
+  [/^(frozen|evacuated|pending|blocked|new|moderate|cancelling|starting|degraded|draining)$/i, "warn"],
 ];
 
 export function Status({ text }: { text: string }): JSX.Element {
@@ -138,14 +138,18 @@ export function Table<T>({ rows, columns, actions, empty }: TableProps<T>): JSX.
   }
   const shown = columns.filter((column) => column !== false);
   return (
-    <div class="table">
+    <div class="table" tabIndex={0}>
       <table>
         <thead>
           <tr>
             {shown.map(([title]) => (
               <th key={title}>{title}</th>
             ))}
-            {actions && <th aria-label="Actions" />}
+            {actions && (
+              <th>
+                <span class="hidden-label">Actions</span>
+              </th>
+            )}
           </tr>
         </thead>
         <tbody>

@@ -1,6 +1,9 @@
 /** Usage as graphs. */
 import type { JSX } from "preact";
 
+import type { Amount } from "../data/capacity";
+import { formatBytes } from "../data/format";
+
 const HEIGHT = 100;
 const NEARLY_FULL = 0.9;
 
@@ -28,4 +31,9 @@ export function Meter({ used, total, label }: { used: number; total: number; lab
       {label}
     </span>
   );
+}
+
+/** Shows bytes. */
+export function AmountMeter({ amount }: { amount?: Amount }): JSX.Element | null {
+  return amount ? <Meter {...amount} label={`${formatBytes(amount.used)} of ${formatBytes(amount.total)}`} /> : null;
 }

@@ -1,11 +1,13 @@
 /** Modal dialogs. The native element traps the focus and closes on Escape. */
 import type { ComponentChildren, JSX } from "preact";
-import { useLayoutEffect, useRef, useState } from "preact/hooks";
+import { useId, useLayoutEffect, useRef, useState } from "preact/hooks";
 
 import { change, messageOf } from "../data/api";
 import { Store, useStore } from "../data/store";
+import { useUnsaved } from "../data/unsaved";
 import { Notice } from "./basics";
 import { notify, wroteSomething } from "./feedback";
+import { useFieldError, useFormError } from "./form_errors";
 import { useWritable } from "./writable";
 
 const current = new Store<JSX.Element | undefined>(undefined);
@@ -26,19 +28,35 @@ interface DialogProps {
   button?: string;
   danger?: boolean;
   wide?: boolean;
+  /** Closing the dialog would lose an edit, so it asks first. */
+  unsaved?: boolean;
   /** The equivalent command line. */
   command?: string;
   children: ComponentChildren;
 }
 
-export function Dialog({ title, submit, button = "Save", danger, wide, command, children }: DialogProps): JSX.Element {
+export function Dialog(props: DialogProps): JSX.Element {
+  const { title, submit, button = "Save", danger, wide, unsaved = false, command, children } = props;
   const element = useRef<HTMLDialogElement>(null);
   const [busy, setBusy] = useState(false);
   const [error, setError] = useState("");
+  const [withErrors, generalError] = useFormError(error);
+  const [leaving, setLeaving] = useState(false);
+  useUnsaved(unsaved && !busy);
+  const leave = (event: Event): void => {
+    event.preventDefault();
+    if (unsaved && !busy) {
+      setLeaving(true);
+    } else {
+      element.current?.close();
+    }
+  };
   useLayoutEffect(() => element.current?.showModal(), []);
   const send = async (event: Event): Promise<void> => {
     event.preventDefault();
     setBusy(true);
+    setError("");
+    setLeaving(false);
     try {
       await submit?.();
       element.current?.close();
@@ -59,15 +77,24 @@ export function Dialog({ title, submit, button = "Save", danger, wide, command, 
       ref={element}
       class={wide ? "wide" : ""}
       aria-label={title}
+      onCancel={leave}
       onClose={() => own.current === opened && current.set(undefined)}
     >
       <form onSubmit={(event) => void send(event)}>
         <h2>{title}</h2>
-        <div class="dialog-body">{children}</div>
-        {error && <Notice>{error}</Notice>}
+        <div class="dialog-body">{withErrors(children)}</div>
+        {generalError && <Notice>{generalError}</Notice>}
+        {leaving && (
+          <Notice tone="warn">
+            <span>Your changes are not saved.</span>
+            <button type="button" onClick={() => element.current?.close()}>
+              Discard them
+            </button>
+          </Notice>
+        )}
         {command && <code class="command">{command}</code>}
         <div class="actions">
-          <button type="button" onClick={() => element.current?.close()}>
+          <button type="button" onClick={leave}>
             {submit && !busy ? "Cancel" : "Close"}
           </button>
           {submit && (
@@ -87,13 +114,21 @@ export interface FieldSpec {
   initial?: string;
   required?: boolean;
   multiline?: boolean;
+  secret?: boolean;
+  /** The words by which the server's errors refer to this field. */
+  names?: string[];
+  /** Offered while the user types. */
+  suggestions?: string[];
   /** Pairs of value and label, or values that are their own labels. */
   choices?: (string | [string, string])[];
 }
 
 export function Field(props: FieldSpec & { value: string; onChange: (value: string) => void }): JSX.Element {
-  const { label, hint, required, multiline, choices, value, onChange } = props;
+  const { label, hint, required, multiline, secret, names = [], suggestions, choices, value, onChange } = props;
+  const error = useFieldError(names);
+  const list = useId();
   const control = {
+    ...error.attributes,
     value,
     required,
     "aria-label": label,
@@ -112,7 +147,20 @@ export function Field(props: FieldSpec & { value: string; onChange: (value: stri
           ))}
         </select>
       )}
-      {!options && (multiline ? <textarea {...control} rows={5} spellcheck={false} /> : <input {...control} />)}
+      {!options &&
+        (multiline ? (
+          <textarea {...control} rows={5} spellcheck={false} />
+        ) : (
+          <input {...control} type={secret ? "password" : "text"} autocomplete="off" list={suggestions && list} />
+        ))}
+      {suggestions && (
+        <datalist id={list}>
+          {suggestions.map((text) => (
+            <option key={text} value={text} />
+          ))}
+        </datalist>
+      )}
+      {error.notice}
       {hint && <small>{hint}</small>}
     </label>
   );
@@ -139,6 +187,7 @@ function QuestionDialog<K extends string>({ text, fields, command, submit, ...re
       {specs.map(([name, spec]) => (
         <Field
           key={name}
+          names={[name]}
           {...spec}
           value={values[name]}
           onChange={(value) => setValues({ ...values, [name]: value })}
@@ -146,6 +195,11 @@ function QuestionDialog<K extends string>({ text, fields, command, submit, ...re
       ))}
     </Dialog>
   );
+}
+
+/** Opens a dialog that asks before `submit` runs. */
+export function ask<K extends string>(question: Question<K>): void {
+  openDialog(<QuestionDialog {...question} />);
 }
 
 /** A button that opens a dialog with a few fields. */
@@ -162,7 +216,7 @@ export function AskButton<K extends string>(
       class={primary ? "primary" : ""}
       disabled={disabled}
       title={tooltip}
-      onClick={() => openDialog(<QuestionDialog button={label} {...question} />)}
+      onClick={() => ask({ button: label, ...question })}
     >
       {label}
     </button>

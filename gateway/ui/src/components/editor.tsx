@@ -1,31 +1,58 @@
 /** Edits an API object as a form and as YAML, side by side. Saving sends If-Match, so no other change is lost. */
-import type { ComponentChildren, JSX } from "preact";
+import type { JSX } from "preact";
 import { useEffect, useState } from "preact/hooks";
 import { parse, stringify } from "yaml";
 
 import { ApiError, change, getTagged, messageOf } from "../data/api";
 import { isHidden, keyGroups, useKeyTables } from "../data/keys";
 import type { Config, Devices } from "../data/types";
+import { useUnsaved } from "../data/unsaved";
 import { Notice } from "./basics";
-import { Dialog, Field, openDialog } from "./dialog";
+import { Dialog, openDialog } from "./dialog";
 import { Action, notify } from "./feedback";
-import { DevicesForm, type Inherited, KeyForm } from "./key_form";
+import { useFormError } from "./form_errors";
+import { DevicesForm, type Inherited, type InheritedDevices, KeyForm } from "./key_form";
+import { ListForm, type ListSpec, type Row, ValueField, type ValueSpec } from "./list_form";
 import { Writable, useWritable } from "./writable";
 
-interface Document {
+/** The forms of the API's fields. Configuration keys, devices and lists have their own. */
+const VALUES: Record<string, ValueSpec> = {
+  description: { label: "Description" },
+  profiles: { label: "Profiles", kind: "words", hint: "Later ones override earlier ones.", names: ["profile"] },
+  ephemeral: { label: "Delete it when it stops", kind: "flag" },
+  public: { label: "Public", kind: "flag" },
+  auto_update: { label: "Update it automatically", kind: "flag" },
+  failure_domain: { label: "Failure domain" },
+  groups: { label: "Groups", kind: "words", names: ["group"] },
+};
+
+export interface Document {
   description?: string;
   config?: Config;
   devices?: Devices;
   [field: string]: unknown;
 }
 
-export interface Editable {
-  url: string;
+interface Shape {
   /** The name of the object's key table; empty if it has none. */
   entity: string;
   /** The writable fields. */
   fields: string[];
+  /** The forms of fields that only this kind of object has. */
+  values?: Record<string, ValueSpec>;
+  lists?: Record<string, ListSpec>;
   inherited?: Inherited;
+  inheritedDevices?: InheritedDevices;
+}
+
+export type Editable = Shape & { url: string };
+
+interface Draft {
+  loaded: Document;
+  document: Document;
+  text: string;
+  /** Why the text is invalid. */
+  error: string;
 }
 
 function isMapOf(value: unknown, check: (item: unknown) => boolean): boolean {
@@ -59,80 +86,78 @@ function parseDocument(text: string, loaded: Document): Document {
   return document;
 }
 
-function useEditor({
-  url,
-  entity,
-  fields,
-  inherited,
-}: Editable): [JSX.Element, () => Promise<void>, () => Promise<void>] {
-  const tables = useKeyTables();
-  const writable = useWritable();
-  const [state, setState] = useState<{
-    loaded: Document;
-    document: Document;
-    text: string;
-    etag: string;
-    error: string;
-  }>();
-  const [loadError, setLoadError] = useState("");
-  const load = async (): Promise<void> => {
-    const { value, etag } = await getTagged<Document>(url);
-    const document = Object.fromEntries(fields.map((field) => [field, value[field]]));
-    setState({ loaded: document, document, text: stringify(document, { lineWidth: 0 }), etag, error: "" });
-  };
-  useEffect(() => void load().catch((error: unknown) => setLoadError(messageOf(error))), [url]);
-  if (!state) {
-    const pending = loadError ? <Notice>{loadError}</Notice> : <p class="loading">Loading…</p>;
-    return [pending, () => Promise.reject(new Error("Nothing is loaded yet")), load];
-  }
+function toYaml(document: Document): string {
+  return stringify(document, { lineWidth: 0 });
+}
 
-  const { document } = state;
+function draftOf(document: Document): Draft {
+  return { loaded: document, document, text: toYaml(document), error: "" };
+}
+
+function isUnsaved(draft?: Draft): boolean {
+  return draft !== undefined && draft.text !== toYaml(draft.loaded);
+}
+
+function validDocument(draft?: Draft): Document {
+  if (!draft || draft.error) {
+    throw new Error(draft ? `The YAML is invalid: ${draft.error}` : "Nothing is loaded yet");
+  }
+  return draft.document;
+}
+
+function DraftForm(props: { shape: Shape; draft: Draft; onChange: (draft: Draft) => void }): JSX.Element {
+  const { shape, draft, onChange } = props;
+  const { entity, fields, lists = {} } = shape;
+  const { document } = draft;
+  const tables = useKeyTables();
+  if (!useWritable()) {
+    return (
+      <div class="yaml">
+        <textarea aria-label="YAML" readOnly wrap="off" rows={draft.text.split("\n").length} value={draft.text} />
+      </div>
+    );
+  }
   const edit = (changes: Document): void => {
     const changed = { ...document, ...changes };
-    setState({ ...state, document: changed, text: stringify(changed, { lineWidth: 0 }), error: "" });
+    onChange({ ...draft, document: changed, text: toYaml(changed), error: "" });
   };
   const editText = (text: string): void => {
     try {
-      setState({ ...state, text, document: parseDocument(text, state.loaded), error: "" });
+      onChange({ ...draft, text, document: parseDocument(text, draft.loaded), error: "" });
     } catch (error) {
-      setState({ ...state, text, error: messageOf(error) });
+      onChange({ ...draft, text, error: messageOf(error) });
     }
   };
-  const save = async (): Promise<void> => {
-    if (state.error) {
-      throw new Error(`The YAML is invalid: ${state.error}`);
+  const formOf = (name: string): JSX.Element | undefined => {
+    const [value, list, spec] = [document[name], lists[name], shape.values?.[name] ?? VALUES[name]];
+    const set = (changed: unknown): void => edit({ [name]: changed });
+    if (list) {
+      const rows = Array.isArray(value) ? (value as (Row | null)[]).map((row) => row ?? {}) : [];
+      return <ListForm key={name} spec={list} rows={rows} onChange={set} />;
     }
-    await change("PUT", url, document, state.etag).catch((error: unknown) => {
-      const stale = error instanceof ApiError && error.status === 412;
-      throw stale ? new Error("Not saved: another change was made meanwhile. Reload, and edit again.") : error;
-    });
+    return spec && <ValueField key={name} names={[name]} {...spec} value={value} onChange={set} />;
   };
-  const form = !writable ? (
-    <div class="yaml">
-      <textarea aria-label="YAML" readOnly wrap="off" rows={state.text.split("\n").length} value={state.text} />
-    </div>
-  ) : (
+  return (
     <div class="editor">
       <div>
-        {fields.includes("description") && (
-          <Field
-            label="Description"
-            value={document.description ?? ""}
-            onChange={(text) => edit({ description: text })}
-          />
-        )}
+        {fields.map(formOf)}
         {fields.includes("config") && fields.length > 1 && <h3>Keys</h3>}
         {fields.includes("config") && (
           <KeyForm
             groups={keyGroups(tables, entity)}
             config={document.config ?? {}}
-            inherited={inherited}
+            inherited={shape.inherited}
             onChange={(config) => edit({ config })}
           />
         )}
         {fields.includes("devices") && <h3>Devices</h3>}
         {fields.includes("devices") && (
-          <DevicesForm tables={tables} devices={document.devices ?? {}} onChange={(devices) => edit({ devices })} />
+          <DevicesForm
+            tables={tables}
+            devices={document.devices ?? {}}
+            inherited={shape.inheritedDevices}
+            onChange={(devices) => edit({ devices })}
+          />
         )}
       </div>
       <div class="yaml">
@@ -140,47 +165,109 @@ function useEditor({
           aria-label="YAML"
           spellcheck={false}
           wrap="off"
-          value={state.text}
+          value={draft.text}
           onInput={(event) => editText(event.currentTarget.value)}
         />
-        {state.error && <Notice>{state.error}</Notice>}
+        {draft.error && <Notice>{draft.error}</Notice>}
       </div>
     </div>
   );
-  return [form, save, load];
 }
 
-export function InlineEditor(props: Editable & { title: string; children?: ComponentChildren }): JSX.Element {
-  const [form, save, load] = useEditor(props);
+function withoutVolatile({ config = {}, ...rest }: Document): string {
+  return stringify(
+    { ...rest, config: Object.fromEntries(Object.entries(config).filter(([key]) => !key.startsWith("volatile."))) },
+    { sortMapEntries: true },
+  );
+}
+
+/** The server changes volatile keys at each start. Those that the user has not edited get their current values. */
+function withCurrentVolatile(loaded: Document, edited: Document, current: Document): Document {
+  const [before = {}, after = {}, now = {}] = [loaded.config, edited.config, current.config];
+  const follows = (key: string): boolean => key.startsWith("volatile.") && before[key] === after[key];
+  const entries = [
+    ...Object.entries(after).filter(([key]) => !follows(key)),
+    ...Object.entries(now).filter(([key]) => follows(key)),
+  ];
+  return edited.config ? { ...edited, config: Object.fromEntries(entries) } : edited;
+}
+
+interface Editor {
+  form: JSX.Element;
+  unsaved: boolean;
+  save: () => Promise<void>;
+  load: () => Promise<void>;
+}
+
+function useEditor({ url, ...shape }: Editable): Editor {
+  const [draft, setDraft] = useState<Draft>();
+  const [loadError, setLoadError] = useState("");
+  const read = async (): Promise<[Document, string]> => {
+    const { value, etag } = await getTagged<Document>(url);
+    return [Object.fromEntries(shape.fields.map((field) => [field, value[field]])), etag];
+  };
+  const load = async (): Promise<void> => setDraft(draftOf((await read())[0]));
+  useEffect(() => void load().catch((error: unknown) => setLoadError(messageOf(error))), [url]);
+  const save = async (): Promise<void> => {
+    const conflict = new Error("Not saved: another change was made meanwhile. Reload, and edit again.");
+    const edited = validDocument(draft);
+    const loaded = draft?.loaded ?? {};
+    const [current, etag] = await read();
+    if (withoutVolatile(current) !== withoutVolatile(loaded)) {
+      throw conflict;
+    }
+    await change("PUT", url, withCurrentVolatile(loaded, edited, current), { "If-Match": etag }).catch(
+      (error: unknown) => {
+        throw error instanceof ApiError && error.status === 412 ? conflict : error;
+      },
+    );
+  };
+  const pending = loadError ? <Notice>{loadError}</Notice> : <p class="loading">Loading…</p>;
+  const form = draft ? <DraftForm shape={shape} draft={draft} onChange={setDraft} /> : pending;
+  return { form, unsaved: isUnsaved(draft), save, load };
+}
+
+export function InlineEditor(props: Editable & { title: string }): JSX.Element {
+  const { form, unsaved, save, load } = useEditor(props);
+  const [error, setError] = useState("");
+  const [withErrors, generalError] = useFormError(error);
+  useUnsaved(unsaved);
+  const attempt = (work: () => Promise<void>): Promise<void> => {
+    setError("");
+    return work().catch((failure: unknown) => setError(messageOf(failure)));
+  };
+  const saveAndLoad = async (): Promise<void> => {
+    await save();
+    await load();
+    notify("Saved");
+  };
   return (
     <section class="card" aria-label={props.title}>
       <header>
         <h2>{props.title}</h2>
         <div class="actions">
-          {props.children}
-          <Action run={load}>Reload</Action>
-          <Action
-            primary
-            run={() =>
-              save()
-                .then(load)
-                .then(() => notify("Saved"))
-            }
-          >
+          <Action run={() => attempt(load)}>{unsaved ? "Discard and reload" : "Reload"}</Action>
+          <Action primary run={() => attempt(saveAndLoad)}>
             Save
           </Action>
         </div>
       </header>
-      {form}
+      {generalError && <Notice>{generalError}</Notice>}
+      {withErrors(form)}
     </section>
   );
 }
 
 function EditorDialog(props: Editable & { what: string }): JSX.Element {
-  const [form, save] = useEditor(props);
+  const { form, unsaved, save } = useEditor(props);
   const writable = useWritable();
   return (
-    <Dialog title={`${writable ? "Edit" : "View"} ${props.what}`} wide submit={writable ? save : undefined}>
+    <Dialog
+      title={`${writable ? "Edit" : "View"} ${props.what}`}
+      wide
+      unsaved={unsaved}
+      submit={writable ? save : undefined}
+    >
       {form}
     </Dialog>
   );
@@ -194,4 +281,30 @@ export function EditButton(props: Editable & { what: string }): JSX.Element {
     </Writable>
   );
   return <button onClick={() => openDialog(dialog)}>{writable ? "Edit" : "View"}</button>;
+}
+
+type Creatable = Shape & { kind: string; initial?: Document; create: (document: Document) => Promise<unknown> };
+
+function CreateDialog({ kind, initial = {}, create, ...shape }: Creatable): JSX.Element {
+  const [draft, setDraft] = useState(() => draftOf(initial));
+  return (
+    <Dialog
+      title={`Create ${kind}`}
+      button="Create"
+      wide
+      unsaved={isUnsaved(draft)}
+      submit={async () => create(validDocument(draft))}
+    >
+      <DraftForm shape={shape} draft={draft} onChange={setDraft} />
+    </Dialog>
+  );
+}
+
+/** Creates an object with the same forms that edit it. */
+export function NewButton(props: Creatable): JSX.Element | null {
+  return useWritable() ? (
+    <button class="primary" onClick={() => openDialog(<CreateDialog {...props} />)}>
+      Create {props.kind}
+    </button>
+  ) : null;
 }

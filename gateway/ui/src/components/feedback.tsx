@@ -4,6 +4,7 @@ import { useState } from "preact/hooks";
 
 import { messageOf } from "../data/api";
 import { localWrites } from "../data/resource";
+import { route } from "../data/route";
 import { Store, useStore } from "../data/store";
 import { useWritable } from "./writable";
 
@@ -20,7 +21,7 @@ function dismiss(toast: Toast): void {
   toasts.set(toasts.value.filter((other) => other !== toast));
 }
 
-/** An error stays until it is dismissed. */
+/** An error stays until it is dismissed, or the user opens another screen. */
 export function notify(text: string, tone: Toast["tone"] = "good"): void {
   const toast = { text, tone };
   toasts.set([...toasts.value, toast]);
@@ -43,6 +44,9 @@ export function Toasts(): JSX.Element {
     </div>
   );
 }
+
+/** Errors concern the screen on which they occurred. */
+route.subscribe(() => toasts.set(toasts.value.filter(({ tone }) => tone === "good")));
 
 export function wroteSomething(): void {
   localWrites.set(localWrites.value + 1);
@@ -86,14 +90,14 @@ export function UploadButton({
   upload,
 }: {
   label: string;
-  upload: (file: File) => Promise<unknown>;
+  upload: (files: File[]) => Promise<unknown>;
 }): JSX.Element {
   const choose = (): Promise<unknown> =>
     new Promise((resolve, reject) => {
       const input = document.createElement("input");
       input.type = "file";
       input.oncancel = resolve;
-      input.onchange = () => Promise.all([...(input.files ?? [])].map(upload)).then(resolve, reject);
+      input.onchange = () => upload([...(input.files ?? [])]).then(resolve, reject);
       input.click();
     });
   return <Action run={choose}>{label}</Action>;

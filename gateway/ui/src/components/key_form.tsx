@@ -2,11 +2,13 @@
 import type { JSX } from "preact";
 import { useState } from "preact/hooks";
 
-import { type KeyGroups, type KeyInfo, type KeyTables, isHidden, keyGroups } from "../data/keys";
+import { type KeyGroups, type KeyInfo, type KeyTables, isHidden, keyGroups, withValue } from "../data/keys";
 import type { Config, Devices } from "../data/types";
+import { useFieldError } from "./form_errors";
 
 /** Values that apply where the object sets none, with the name of the profile that provides each. */
 export type Inherited = Record<string, { value: string; profile: string }>;
+export type InheritedDevices = Record<string, { options: Config; profile: string }>;
 
 const DEVICE_TYPES = [
   "disk",
@@ -22,15 +24,20 @@ const DEVICE_TYPES = [
   "none",
 ];
 
-function withValue(config: Config, name: string, value: string): Config {
-  const changed = { ...config, [name]: value };
-  if (value === "") {
-    delete changed[name];
-  }
-  return changed;
+/** The options that most devices of a type need. */
+const MAIN_OPTIONS: Record<string, string[]> = {
+  disk: ["pool", "source", "path", "size"],
+  nic: ["network"],
+  proxy: ["listen", "connect"],
+};
+
+export function describeDevice({ type = "", ...options }: Config): string {
+  return [type, ...Object.entries(options).map((pair) => pair.join("="))].join(" ");
 }
 
 interface KeyProps {
+  /** The device whose option this is. */
+  device?: string;
   name: string;
   info?: KeyInfo;
   value: string;
@@ -38,11 +45,13 @@ interface KeyProps {
   onChange: (value: string) => void;
 }
 
-function KeyField({ name, info, value: stored, inherited, onChange }: KeyProps): JSX.Element {
+function KeyField({ device, name, info, value: stored, inherited, onChange }: KeyProps): JSX.Element {
+  const error = useFieldError([name], device);
   const value = isHidden(stored) ? "" : stored;
   const fallback = isHidden(stored) ? "set, and not shown" : (inherited?.value ?? info?.default ?? "");
   const choices = info?.type === "bool" ? ["true", "false"] : (info?.choices ?? []);
   const control = {
+    ...error.attributes,
     value,
     "aria-label": name,
     onInput: (event: { currentTarget: { value: string } }) => onChange(event.currentTarget.value),
@@ -71,6 +80,7 @@ function KeyField({ name, info, value: stored, inherited, onChange }: KeyProps):
         {info?.scope === "local" && <span class="tag">per member</span>}
       </span>
       {input}
+      {error.notice}
       {info && (
         <small title={info.longdesc}>
           {info.shortdesc.replaceAll("`", "")}
@@ -109,18 +119,26 @@ function AddRow(props: { label: string; add: (name: string) => void; children?: 
 }
 
 interface FormProps {
+  /** Keys that have a field elsewhere. */
+  omitted?: string[];
+  device?: string;
   groups: KeyGroups;
   config: Config;
   inherited?: Inherited;
   onChange: (config: Config) => void;
 }
 
-export function KeyForm({ groups, config, inherited = {}, onChange }: FormProps): JSX.Element {
+/** CPU and memory are what users change most. */
+function rank(keys: KeyInfo[]): number {
+  return keys.some(({ name }) => name === "limits.cpu") ? 0 : 1;
+}
+
+export function KeyForm({ omitted = [], device, groups, config, inherited = {}, onChange }: FormProps): JSX.Element {
   const [filter, setFilter] = useState("");
   // Keys without a row in the table keep their field while it is empty.
   const [added, setAdded] = useState<string[]>([]);
   const [initial] = useState(config);
-  const listed = new Set(groups.flatMap(([, keys]) => keys.map(({ name }) => name)));
+  const listed = new Set([...omitted, ...groups.flatMap(([, keys]) => keys.map(({ name }) => name))]);
   const others = [...new Set([...Object.keys({ ...initial, ...config, ...inherited }), ...added])].filter(
     (name) => !listed.has(name) && !/^(volatile|image)\./.test(name),
   );
@@ -128,6 +146,7 @@ export function KeyForm({ groups, config, inherited = {}, onChange }: FormProps)
   const field = (name: string, info?: KeyInfo): JSX.Element => (
     <KeyField
       key={name}
+      device={device}
       name={name}
       info={info}
       value={config[name] ?? ""}
@@ -144,21 +163,23 @@ export function KeyForm({ groups, config, inherited = {}, onChange }: FormProps)
         value={filter}
         onInput={(event) => setFilter(event.currentTarget.value)}
       />
-      {groups.map(([title, keys]) => {
-        const shown = keys.filter((key) => matches(`${key.name} ${key.shortdesc}`));
-        const set = keys.filter(({ name }) => name in config || name in inherited).length;
-        return (
-          shown.length > 0 && (
-            <details key={title} open={filter !== ""}>
-              <summary>
-                {title.replace("-", " ")}
-                {set > 0 && <span class="tag">{set} set</span>}
-              </summary>
-              {shown.map((key) => field(key.name, key))}
-            </details>
-          )
-        );
-      })}
+      {[...groups]
+        .sort(([, a], [, b]) => rank(a) - rank(b))
+        .map(([title, keys]) => {
+          const shown = keys.filter((key) => !omitted.includes(key.name) && matches(`${key.name} ${key.shortdesc}`));
+          const set = keys.filter(({ name }) => name in config || name in inherited).length;
+          return (
+            shown.length > 0 && (
+              <details key={title} open={filter !== "" || undefined}>
+                <summary>
+                  {title.replace("-", " ")}
+                  {set > 0 && <span class="tag">{set} set</span>}
+                </summary>
+                {shown.map((key) => field(key.name, key))}
+              </details>
+            )
+          );
+        })}
       {others.filter(matches).map((name) => field(name))}
       <AddRow label="Another key, such as user.note" add={(name) => setAdded([...added, name])} />
     </div>
@@ -168,12 +189,15 @@ export function KeyForm({ groups, config, inherited = {}, onChange }: FormProps)
 interface DevicesProps {
   tables?: KeyTables;
   devices: Devices;
+  inherited?: InheritedDevices;
   onChange: (devices: Devices) => void;
 }
 
-export function DevicesForm({ tables, devices, onChange }: DevicesProps): JSX.Element {
+export function DevicesForm({ tables, devices, inherited = {}, onChange }: DevicesProps): JSX.Element {
   const [newType, setNewType] = useState("disk");
   const all = keyGroups(tables, "devices");
+  const optionsOf = (type: string): KeyInfo[] =>
+    all.find(([title]) => title === type.replace(/^unix-(char|block)$/, "unix-char-block"))?.[1] ?? [];
   const remove = (name: string): void =>
     onChange(Object.fromEntries(Object.entries(devices).filter(([n]) => n !== name)));
   return (
@@ -183,18 +207,41 @@ export function DevicesForm({ tables, devices, onChange }: DevicesProps): JSX.El
           <legend>
             {name} <span class="tag">{type}</span>
           </legend>
+          {MAIN_OPTIONS[type]?.map((option) => (
+            <KeyField
+              key={option}
+              device={name}
+              name={option}
+              info={optionsOf(type).find((info) => info.name === option)}
+              value={options[option] ?? ""}
+              onChange={(value) => onChange({ ...devices, [name]: withValue({ type, ...options }, option, value) })}
+            />
+          ))}
           <KeyForm
+            device={name}
+            omitted={MAIN_OPTIONS[type]}
             config={options}
             onChange={(changed) => onChange({ ...devices, [name]: { type, ...changed } })}
-            groups={all
-              .filter(([title]) => title === type.replace(/^unix-(char|block)$/, "unix-char-block"))
-              .map(([, keys]) => ["Options", keys])}
+            groups={[["More options", optionsOf(type)]]}
           />
           <button type="button" onClick={() => remove(name)}>
             Remove {name}
           </button>
         </fieldset>
       ))}
+      {Object.entries(inherited)
+        .filter(([name]) => !(name in devices))
+        .map(([name, { options, profile }]) => (
+          <div key={name} class="add-row">
+            <span class="grows">
+              {name} <span class="tag">from {profile}</span>
+              <small>{describeDevice(options)}</small>
+            </span>
+            <button type="button" onClick={() => onChange({ ...devices, [name]: options })}>
+              Override {name}
+            </button>
+          </div>
+        ))}
       <AddRow label="Name of a new device" add={(name) => onChange({ [name]: { type: newType }, ...devices })}>
         <select aria-label="Device type" value={newType} onInput={(event) => setNewType(event.currentTarget.value)}>
           {DEVICE_TYPES.map((type) => (

@@ -1,7 +1,7 @@
 /** The snapshots and backups of an instance or a custom volume. */
 import type { JSX } from "preact";
 
-import { change, segments } from "../data/api";
+import { change, request, segments } from "../data/api";
 import { formatTime } from "../data/format";
 import { useResource } from "../data/resource";
 import type { SavedState } from "../data/types";
@@ -24,7 +24,13 @@ const COLUMNS: Column<SavedState>[] = [
 ];
 const NAME_FIELD = { name: { label: "Name", hint: "Leave empty for an automatic name." } };
 
-export function SavedStates({ url }: { url: OwnerUrl }): JSX.Element {
+interface Props {
+  url: OwnerUrl;
+  /** Creates a new instance or volume from a backup's file. */
+  restoreBackup: (archive: Blob, name: string) => Promise<unknown>;
+}
+
+export function SavedStates({ url, restoreBackup }: Props): JSX.Element {
   const snapshots = useResource<SavedState[]>(url("/snapshots", { recursion: "1" }), /-snapshot-/);
   const backups = useResource<SavedState[]>(url("/backups", { recursion: "1" }), /-backup-/);
   const writable = useWritable();
@@ -77,6 +83,15 @@ export function SavedStates({ url }: { url: OwnerUrl }): JSX.Element {
           empty={["No backups", "A backup is an archive that you can download and import elsewhere."]}
           actions={(backup) => (
             <>
+              <AskButton
+                label="Restore"
+                title={`Restore ${nameOf(backup)} under a new name`}
+                text="The backup passes through this browser, so keep the page open."
+                fields={{ name: { label: "New name", required: true, names: ["name", "already exists"] } }}
+                submit={async ({ name }) =>
+                  restoreBackup(await (await request(url(segments`/backups/${nameOf(backup)}/export`))).blob(), name)
+                }
+              />
               {writable && (
                 <a class="button" download href={url(segments`/backups/${nameOf(backup)}/export`)}>
                   Download

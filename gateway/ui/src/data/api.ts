@@ -2,6 +2,8 @@
 import type { Operation } from "./types";
 
 type Query = Record<string, string | number | undefined>;
+/** Empty ones are omitted. */
+type HeaderFields = Record<string, string>;
 
 const READ_TIMEOUT_MS = 30_000;
 const WAIT_SLICE_S = 30;
@@ -66,12 +68,12 @@ export async function get<T>(url: string): Promise<T> {
   return (await getTagged<T>(url)).value;
 }
 
-async function submit<T>(method: string, url: string, body: unknown, etag = ""): Promise<[string, T]> {
+async function submit<T>(method: string, url: string, body: unknown, extra: HeaderFields = {}): Promise<[string, T]> {
   const raw = body instanceof Blob;
-  const headers: Record<string, string> = { "Content-Type": raw ? "application/octet-stream" : "application/json" };
-  if (etag) {
-    headers["If-Match"] = etag;
-  }
+  const headers = {
+    "Content-Type": raw ? "application/octet-stream" : "application/json",
+    ...Object.fromEntries(Object.entries(extra).filter(([, value]) => value)),
+  };
   const response = await request(url, { method, headers, body: raw ? body : JSON.stringify(body) });
   const envelope = (await response.json()) as { type: string; metadata: T };
   return [envelope.type, envelope.metadata];
@@ -83,8 +85,8 @@ export async function post<T>(url: string, body: unknown = {}): Promise<T> {
 }
 
 /** Sends a write, and waits for its operation if it starts one. Throws if either fails. */
-export async function change(method: string, url: string, body?: unknown, etag?: string): Promise<Operation> {
-  const [type, first] = await submit<Operation>(method, url, body, etag);
+export async function change(method: string, url: string, body?: unknown, headers?: HeaderFields): Promise<Operation> {
+  const [type, first] = await submit<Operation>(method, url, body, headers);
   let operation = first;
   while (type === "async" && operation.status_code < OPERATION_SUCCESS) {
     const response = await request(apiUrl(segments`/operations/${operation.id}/wait`, { timeout: WAIT_SLICE_S }));
@@ -94,6 +96,17 @@ export async function change(method: string, url: string, body?: unknown, etag?:
     throw new ApiError(operation.err || operation.status, operation.status_code);
   }
   return operation;
+}
+
+/** Reads an object and writes it back changed. Fails if another client has changed it in between. */
+export async function update<T>(url: string, edit: (stored: T) => object): Promise<Operation> {
+  const { value, etag } = await getTagged<T>(url);
+  return change("PUT", url, edit(value), { "If-Match": etag });
+}
+
+/** The name of the instance that an operation has created. */
+export function createdInstance(operation: Operation): string {
+  return operation.resources?.instances?.[0]?.replace(/^.*\/|\?.*/g, "") ?? "";
 }
 
 /** Runs `work` for each item, a few at a time, so that requests leave connections free for the rest of the page. */

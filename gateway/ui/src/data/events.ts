@@ -40,13 +40,17 @@ export function isRunning(operation: Operation): boolean {
   return operation.status_code < OPERATION_SUCCESS;
 }
 
-function trackOperation(operation: TrackedOperation): void {
+function listOperation(operation: TrackedOperation): void {
   if (operation.class === "token") {
     return;
   }
   const all = [operation, ...operations.value.filter((other) => other.id !== operation.id)];
   let finished = 0;
   operations.set(all.filter((one) => isRunning(one) || ++finished <= FINISHED_OPERATIONS_MAX));
+}
+
+function trackOperation(operation: TrackedOperation): void {
+  listOperation(operation);
   if (!isRunning(operation)) {
     lastFinished.set(operation);
   }
@@ -71,6 +75,15 @@ function addToTimeline(message: Message, event?: Lifecycle): TimelineEntry {
   return entry;
 }
 
+/** An event from before the page was opened changes no state. The list of running operations is loaded instead. */
+function addEarlier(message: Message): void {
+  if (message.type === "lifecycle") {
+    addToTimeline(message, message.metadata as Lifecycle);
+  } else if (!isRunning(message.metadata as Operation)) {
+    listOperation({ ...(message.metadata as Operation), project: message.project ?? "" });
+  }
+}
+
 /** Returns the stop function. */
 export function followEvents(): () => void {
   let position = "";
@@ -80,16 +93,27 @@ export function followEvents(): () => void {
 
   const connect = (resume: boolean): void => {
     let established = false;
+    /** The first stream of a page begins with earlier events, up to this number. */
+    let earlierUntil: bigint | undefined;
+    const isFirst = position === "";
     socket = openSocket(
       apiUrl("/events", {
         type: "lifecycle,operation",
         "all-projects": "true",
         numbered: "true",
         from: resume ? position : "",
+        recent: position ? "" : TIMELINE_MAX,
       }),
     );
     socket.onmessage = ({ data }: MessageEvent<string>) => {
       const message = JSON.parse(data) as Message;
+      if (message.type && earlierUntil !== undefined && BigInt(message.number) <= earlierUntil) {
+        addEarlier(message);
+        return;
+      }
+      if (isFirst && !message.type) {
+        earlierUntil = BigInt(message.number);
+      }
       if (message.type === "lifecycle") {
         lastEvent.set(addToTimeline(message, message.metadata as Lifecycle));
       } else if (message.type === "operation") {

@@ -23,7 +23,10 @@ export function formatDuration(seconds: number): string {
   if (seconds < 120) {
     return `${Math.round(seconds)} s`;
   }
-  return seconds < 7200 ? `${Math.round(seconds / 60)} min` : `${Math.round(seconds / 3600)} h`;
+  if (seconds < 7200) {
+    return `${Math.round(seconds / 60)} min`;
+  }
+  return seconds < 72 * 3600 ? `${Math.round(seconds / 3600)} h` : `${Math.round(seconds / 86400)} days`;
 }
 
 export function plural(count: number, noun: string): string {
@@ -62,4 +65,9 @@ export function encodeToken(nameField: string, name: string, metadata: Record<st
   const { fingerprint, addresses, secret, expiresAt = "0001-01-01T00:00:00Z" } = metadata ?? {};
   const json = JSON.stringify({ [nameField]: name, fingerprint, addresses, secret, expires_at: expiresAt });
   return btoa(String.fromCharCode(...new TextEncoder().encode(json)));
+}
+
+/** Turns "cluster-member-healed" into "Cluster member healed". */
+export function formatAction(action: string): string {
+  return action.replaceAll("-", " ").replace(/^./, (letter) => letter.toUpperCase());
 }

@@ -1,6 +1,7 @@
 /** The server's key tables, from which the configuration forms are built. */
 import { apiUrl } from "./api";
 import { useResource } from "./resource";
+import type { Config } from "./types";
 
 export interface KeyInfo {
   name: string;
@@ -43,4 +44,13 @@ export function memberKeyTest(tables: KeyTables | undefined, entity: string): (n
 /** The server returns a secret that is set as `true` instead of its text, and keeps it if it gets `true` back. */
 export function isHidden(value: unknown): boolean {
   return value === true;
+}
+
+/** An empty value unsets the key. */
+export function withValue(config: Config, name: string, value: string): Config {
+  const changed = { ...config, [name]: value };
+  if (value === "") {
+    delete changed[name];
+  }
+  return changed;
 }

@@ -54,6 +54,6 @@ export function useResource<T>(url: string, actions?: RegExp, pollMs = 0): Resou
       clearInterval(poll);
       subscriptions.forEach((unsubscribe) => unsubscribe());
     };
-  }, [url]);
+  }, [url, pollMs]);
   return state.url === url ? state : { error: "" };
 }

@@ -1,5 +1,6 @@
 /** The current screen, kept in the URL's fragment as "#/SEGMENT/…". */
 import { Store } from "./store";
+import { hasUnsavedEdits } from "./unsaved";
 
 function parse(): string[] {
   try {
@@ -10,7 +11,20 @@ function parse(): string[] {
 }
 
 export const route = new Store(parse());
-addEventListener("hashchange", () => (location.hash.startsWith("#login=") ? location.reload() : route.set(parse())));
+/** Where the user wanted to go while an edit was unsaved. */
+export const interruptedLink = new Store("");
+
+addEventListener("hashchange", ({ oldURL }) => {
+  const wanted = location.hash;
+  if (wanted.startsWith("#login=")) {
+    location.reload();
+  } else if (hasUnsavedEdits()) {
+    history.replaceState(null, "", oldURL);
+    interruptedLink.set(wanted || link());
+  } else {
+    route.set(parse());
+  }
+});
 
 export function link(...path: string[]): string {
   return "#/" + path.map(encodeURIComponent).join("/");
@@ -18,4 +32,22 @@ export function link(...path: string[]): string {
 
 export function navigate(...path: string[]): void {
   location.hash = link(...path);
+}
+
+/** The screen that shows the object with this API URL, if there is one. */
+export function linkToObject(url: string): string | undefined {
+  const { pathname, searchParams } = new URL(url, location.origin);
+  const [kind, first = "", second = ""] = pathname.split("/").slice(2).map(decodeURIComponent);
+  switch (kind) {
+    case "instances":
+      return link("instances", searchParams.get("project") ?? "default", first);
+    case "cluster":
+      return first === "members" ? link("cluster", first, second) : undefined;
+    case "storage-pools":
+      return link("storage", first);
+    case "networks":
+      return link("networks", first);
+    default:
+      return undefined;
+  }
 }

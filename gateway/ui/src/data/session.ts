@@ -8,12 +8,17 @@ const MEMBER_POLL_MS = 3000;
 const PERMISSION_POLL_MS = 5000;
 /** A request for the member list waits for a leader, so a slow response already indicates a problem. */
 const LEADER_PATIENCE_MS = 5000;
+const OWN_MEMBER_PATIENCE_MS = 3000;
+const OTHER_MEMBERS_MAX = 3;
+const NO_RESPONSE = "does not respond. Reconnecting…";
 
 export const identity = new Store<Identity | undefined>(undefined);
 export const server = new Store<Server | undefined>(undefined);
 export const members = new Store<Member[]>([]);
 /** Why the cluster cannot be reached; empty if it can. */
 export const outage = new Store("");
+/** The names and origins of a few other members that serve the UI too. */
+export const otherMembers = new Store<[name: string, origin: string][]>([]);
 export const loginError = new Store("");
 /** Empty means all projects. */
 export const selectedProject = new Store(sessionStorage.getItem("project") ?? "");
@@ -94,27 +99,57 @@ export async function logOut(): Promise<void> {
   location.reload();
 }
 
+/** The identity needs no leader, so its absence shows that this member is the problem. */
+async function explainOutage(): Promise<string> {
+  const signal = AbortSignal.timeout(OWN_MEMBER_PATIENCE_MS);
+  const responds = await fetch(apiUrl("/auth/identity"), { cache: "no-store", signal }).then(
+    ({ status }) => status < 500,
+    () => false,
+  );
+  return responds
+    ? "The cluster has no leader. Instances keep running, but nothing can be read or changed until a majority of " +
+        "the voters is online."
+    : `${server.value?.environment.server_name ?? location.host}, which serves this page, ${NO_RESPONSE}`;
+}
+
+export function isOwnMemberDown(reason: string): boolean {
+  return reason.endsWith(NO_RESPONSE);
+}
+
+/** Clients may use another network than members, so each member is asked while the cluster still answers. */
+async function learnAddresses(list: Member[]): Promise<void> {
+  const own = server.value?.environment.server_name;
+  const others = list.filter((one) => one.server_name !== own && !isDown(one)).slice(0, OTHER_MEMBERS_MAX);
+  const found = await Promise.all(
+    others.map(async ({ server_name: name, url }): Promise<[string, string]> => {
+      const about = viewsServer() ? await get<Server>(apiUrl("", { target: name })).catch(() => undefined) : undefined;
+      const addresses = about?.environment.addresses ?? [];
+      const address = addresses.find((one) => url.endsWith(one) && addresses.length > 1) ?? addresses[0];
+      return [name, address ? `https://${address}` : url];
+    }),
+  );
+  otherMembers.set(found);
+}
+
 async function pollMembers(): Promise<void> {
-  const noLeader =
-    "The cluster has no leader. Instances keep running, but nothing can be read or changed until a " +
-    "majority of the voters is online.";
-  const slow = setTimeout(() => outage.set(noLeader), LEADER_PATIENCE_MS);
+  let answered = false;
+  const report = (): Promise<unknown> => explainOutage().then((reason) => answered || outage.set(reason));
+  const slow = setTimeout(() => void report(), LEADER_PATIENCE_MS);
   try {
     const list = await get<Member[]>(apiUrl(isClustered() ? "/cluster/members" : "/projects", { recursion: 1 }));
+    answered = true;
+    if (isClustered()) {
+      list.sort((a, b) => a.server_name.localeCompare(b.server_name, undefined, { numeric: true }));
+    }
     if (isClustered() && JSON.stringify(list) !== JSON.stringify(members.value)) {
       members.set(list);
+      void learnAddresses(list);
     }
     if (outage.value) {
       outage.set("");
     }
   } catch (error) {
-    const status = error instanceof ApiError ? error.status : 0;
-    if (isRefusal(error)) {
-      await reloadAfterRefusal();
-    } else {
-      const name = server.value?.environment.server_name ?? location.host;
-      outage.set(status === 0 ? `${name}, which serves this page, does not respond. Reconnecting…` : noLeader);
-    }
+    await (isRefusal(error) ? reloadAfterRefusal() : report());
   } finally {
     clearTimeout(slow);
   }

@@ -13,7 +13,12 @@ export interface Identity {
 }
 
 export interface Server {
-  environment: { server_name: string; server_clustered: boolean; storage_supported_drivers: { Name: string }[] };
+  environment: {
+    addresses?: string[];
+    server_name: string;
+    server_clustered: boolean;
+    storage_supported_drivers: { Name: string }[];
+  };
 }
 
 /** An object with a name and configuration: a profile, project, pool, volume, network or ACL. */
@@ -43,7 +48,6 @@ export interface Instance {
 
 export interface InterfaceState {
   addresses: { address: string; scope: string; family: string }[];
-  counters: { bytes_received: number; bytes_sent: number };
   type: string;
 }
 
@@ -52,6 +56,10 @@ export interface InstanceState {
   memory: { usage: number };
   network: Record<string, InterfaceState> | null;
   processes: number;
+  disk: Record<string, { usage: number }> | null;
+  health?: string;
+  health_detail?: string;
+  exit_status?: number;
 }
 
 export interface Member {
@@ -62,10 +70,6 @@ export interface Member {
   failure_domain: string;
   status: string;
   message: string;
-}
-
-export interface MemberState {
-  sysinfo: { load_averages: number[]; total_ram: number; free_ram: number; buffered_ram: number };
 }
 
 export interface Operation {

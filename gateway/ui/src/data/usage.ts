@@ -1,4 +1,4 @@
-/** Samples the resource usage of the instances on screen. The server stores no history, so the page keeps one. */
+/** Samples the resource usage of the instances on screen. The small graphs of the list show these samples. */
 import { useEffect, useRef } from "preact/hooks";
 
 import { forEachLimited, get } from "./api";
@@ -16,48 +16,29 @@ const NS_PER_MS = 1e6;
 export interface Usage {
   takenMs: number;
   state: InstanceState;
-  /** Oldest first. CPU is in percent of one core, memory in bytes, and traffic in bytes per second. */
+  /** Oldest first. CPU is in percent of one core. */
   cpu: number[];
-  memory: number[];
-  traffic: number[];
 }
 
 const usages = new Store(new Map<string, Usage>());
 const attemptedMs = new Map<string, number>();
 
-function externalInterfaces(state: InstanceState): NonNullable<InstanceState["network"]>[string][] {
-  return Object.values(state.network ?? {}).filter(({ type }) => type !== "loopback");
-}
-
 export function addressesOf(state: InstanceState): string[] {
-  return externalInterfaces(state)
+  return Object.values(state.network ?? {})
+    .filter(({ type }) => type !== "loopback")
     .flatMap(({ addresses }) => addresses)
     .filter(({ scope }) => scope === "global")
     .map(({ address }) => address);
 }
 
-function totalTraffic(state: InstanceState): number {
-  return externalInterfaces(state).reduce(
-    (sum, { counters }) => sum + counters.bytes_received + counters.bytes_sent,
-    0,
-  );
-}
-
 function withSample(old: Usage | undefined, state: InstanceState): Usage {
   const takenMs = performance.now();
   if (!old) {
-    return { takenMs, state, cpu: [], memory: [state.memory.usage], traffic: [] };
+    return { takenMs, state, cpu: [] };
   }
-  const elapsedMs = takenMs - old.takenMs;
-  // Counters start again from zero when the instance restarts.
-  const append = (series: number[], value: number): number[] => [...series.slice(1 - SAMPLES_MAX), Math.max(0, value)];
-  return {
-    takenMs,
-    state,
-    cpu: append(old.cpu, (100 * (state.cpu.usage - old.state.cpu.usage)) / NS_PER_MS / elapsedMs),
-    memory: append(old.memory, state.memory.usage),
-    traffic: append(old.traffic, (1000 * (totalTraffic(state) - totalTraffic(old.state))) / elapsedMs),
-  };
+  // The counter starts again from zero when the instance restarts.
+  const percent = Math.max(0, (100 * (state.cpu.usage - old.state.cpu.usage)) / NS_PER_MS / (takenMs - old.takenMs));
+  return { takenMs, state, cpu: [...old.cpu.slice(1 - SAMPLES_MAX), percent] };
 }
 
 async function sample(key: string): Promise<void> {

@@ -13,11 +13,12 @@ import {
   operations,
   timeline,
 } from "../data/events";
-import { formatSource, formatTime, plural, shortName } from "../data/format";
+import { formatAction, formatSource, formatTime, plural, shortName } from "../data/format";
 import { operates } from "../data/roles";
 import { link } from "../data/route";
 import { useStore } from "../data/store";
 import type { Operation } from "../data/types";
+import { OpenShells } from "./instance/terminal";
 
 const ENTRIES_PER_PAGE = 200;
 
@@ -50,6 +51,7 @@ export function OperationsBar(): JSX.Element {
       <a href={link("activity", first ? "operations" : "events")}>
         {first ? plural(tasks.length, "running operation") : "No running operations"}
       </a>
+      <OpenShells />
       {first && (
         <>
           <span>
@@ -60,7 +62,7 @@ export function OperationsBar(): JSX.Element {
       )}
       {!first && newest && (
         <span class="muted">
-          {newest.action} {formatSource(newest.source)}
+          {formatAction(newest.action)}: {formatSource(newest.source)}
         </span>
       )}
     </footer>
@@ -69,10 +71,7 @@ export function OperationsBar(): JSX.Element {
 
 function Operations(): JSX.Element {
   return (
-    <Card
-      title="Operations"
-      actions={<small>Running ones, and the last {FINISHED_OPERATIONS_MAX} that this page saw</small>}
-    >
+    <Card title="Operations" actions={<small>Running ones, and up to {FINISHED_OPERATIONS_MAX} recent ones</small>}>
       <Table
         rows={useStore(operations)}
         empty={["No operations", "Launches, moves and backups appear here as they run."]}

@@ -77,7 +77,10 @@ export function AuditScreen(): JSX.Element {
                 empty={["No records", "No request matches."]}
                 columns={[
                   ["Time", (record) => formatTime(record.time)],
-                  ["User", (record) => <span title={record.address}>{record.name || record.identity.slice(0, 32)}</span>],
+                  [
+                    "User",
+                    (record) => <span title={record.address}>{record.name || record.identity.slice(0, 32)}</span>,
+                  ],
                   ["Project", (record) => record.project],
                   ["Method", (record) => record.method],
                   ["Object", (record) => record.object],

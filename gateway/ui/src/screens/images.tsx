@@ -16,6 +16,14 @@ export const DEFAULT_IMAGE_SERVER = "https://images.linuxcontainers.org";
 
 export const TYPE_CHOICES = ["container", MACHINE].map((type): [string, string] => [type, typeName(type)]);
 
+export function imageChoices(images: Image[]): [string, string][] {
+  return images.map(({ fingerprint, aliases, properties, type }) => [
+    fingerprint,
+    (aliases[0]?.name ?? properties.description ?? shortName(fingerprint)) +
+      (type === MACHINE ? " (virtual machine)" : ""),
+  ]);
+}
+
 function ImageActions({ image: { fingerprint }, project }: { image: Image; project: string }): JSX.Element {
   const url = apiUrl(segments`/images/${fingerprint}`, { project });
   const what = `image ${shortName(fingerprint)}`;
@@ -48,7 +56,10 @@ export function ImagesScreen(): JSX.Element {
       title="Images"
       actions={
         <>
-          <UploadButton label="Upload" upload={(file) => change("POST", url, file)} />
+          <UploadButton
+            label="Upload"
+            upload={(files) => Promise.all(files.map((file) => change("POST", url, file)))}
+          />
           <AskButton
             label="Download from a server"
             button="Download"
@@ -56,7 +67,7 @@ export function ImagesScreen(): JSX.Element {
             primary
             fields={{
               server: { label: "Image server", initial: DEFAULT_IMAGE_SERVER, required: true },
-              protocol: { label: "Protocol", choices: ["simplestreams", "lxd"] },
+              protocol: { label: "Protocol", choices: ["simplestreams", "lxd", "oci"] },
               alias: { label: "Alias", hint: "For example, debian/12.", required: true },
               image_type: { label: "Type", choices: TYPE_CHOICES },
             }}

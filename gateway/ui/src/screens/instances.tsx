@@ -4,14 +4,17 @@ import { useLayoutEffect, useMemo, useRef, useState } from "preact/hooks";
 
 import { Empty, Loaded, Page, Status } from "../components/basics";
 import { Graph } from "../components/charts";
+import { apiUrl } from "../data/api";
 import { formatBytes, formatPercent, plural, MACHINE, typeName } from "../data/format";
 import { instanceKey, instances } from "../data/instances";
+import { type Resource, useResource } from "../data/resource";
 import { operates } from "../data/roles";
 import { link } from "../data/route";
 import { isClustered, isOffline, members, selectedProject } from "../data/session";
 import { useStore } from "../data/store";
-import type { Instance } from "../data/types";
+import type { Instance, InstanceState } from "../data/types";
 import { type Usage, addressesOf, useUsage } from "../data/usage";
+import { ImportButton } from "./instance/import";
 import { PowerActions } from "./instance/power";
 
 /** Must equal the row height of `.instances` in style.css. */
@@ -22,9 +25,25 @@ const SORT_KEYS = { Name: "name", Status: "status", Project: "project", Member: 
 type SortColumn = keyof typeof SORT_KEYS;
 const collator = new Intl.Collator(undefined, { numeric: true });
 
-function matches(instance: Instance, words: string[]): boolean {
+/** Addresses need the state of every instance, so they are loaded only while the search may be one. */
+function useAddresses(search: string): Resource<Map<string, string>> {
+  const wanted = /(^| )(\d{1,3}\.\d|\.\d{1,3}\b|[0-9a-f]{1,4}:)/i.test(search);
+  const { value, error } = useResource<(Instance & { state: InstanceState | null })[]>(
+    wanted ? apiUrl("/instances", { recursion: 2, "all-projects": "true" }) : "",
+  );
+  return useMemo(
+    () => ({
+      value: new Map(value?.map((one) => [instanceKey(one), one.state ? addressesOf(one.state).join(" ") : ""])),
+      error: error || (wanted && !value ? "Looking up addresses…" : ""),
+    }),
+    [value, error, wanted],
+  );
+}
+
+function matches(instance: Instance, addresses: string, words: string[]): boolean {
   const { name, project, status, location, description } = instance;
-  const text = `${name} ${project} ${status} ${location} ${description} ${typeName(instance.type)}`.toLowerCase();
+  const text =
+    `${name} ${project} ${status} ${location} ${description} ${typeName(instance.type)} ${addresses}`.toLowerCase();
   return words.every((word) => text.includes(word));
 }
 
@@ -51,7 +70,9 @@ function Row({ instance, usage, selected, toggle }: RowProps): JSX.Element {
       </td>
       <td class="optional">{instance.project}</td>
       {isClustered() && <td class="optional">{instance.location}</td>}
-      <td class="optional mono">{usage && addressesOf(usage.state).join(", ")}</td>
+      <td class="optional mono" title={usage && addressesOf(usage.state).join("\n")}>
+        {usage && addressesOf(usage.state).join(", ")}
+      </td>
       <td class="optional">
         {usage && cpu !== undefined && (
           <span class="spark">
@@ -111,7 +132,7 @@ function List({ rows, selection, select, header }: ListProps): JSX.Element {
             {header("Status")}
             {header("Project", true)}
             {isClustered() && header("Member", true)}
-            <th class="optional">Addresses</th>
+            <th class="optional addresses">Addresses</th>
             <th class="optional">CPU</th>
             <th>Memory</th>
           </tr>
@@ -141,13 +162,18 @@ export function InstancesScreen(): JSX.Element {
   const [search, setSearch] = useState("");
   const [order, setOrder] = useState<{ column: SortColumn; sign: number }>({ column: "Name", sign: 1 });
   const [selection, setSelection] = useState(new Set<string>());
+  const addresses = useAddresses(search);
   const rows = useMemo(() => {
     const words = search.toLowerCase().split(" ");
     const field = SORT_KEYS[order.column];
     return [...(all.value?.values() ?? [])]
-      .filter((instance) => (!project || instance.project === project) && matches(instance, words))
+      .filter(
+        (instance) =>
+          (!project || instance.project === project) &&
+          matches(instance, addresses.value?.get(instanceKey(instance)) ?? "", words),
+      )
       .sort((a, b) => order.sign * (collator.compare(a[field], b[field]) || collator.compare(a.name, b.name)));
-  }, [all, project, search, order]);
+  }, [all, project, search, order, addresses]);
   // Instances that a filter hides are never acted on.
   const selected = rows.filter((instance) => selection.has(instanceKey(instance)));
   const header = (column: SortColumn, optional = false): JSX.Element => {
@@ -161,7 +187,9 @@ export function InstancesScreen(): JSX.Element {
     );
   };
   const empty = search ? (
-    <Empty title="No instance matches">Search by name, type, status, project, member or description.</Empty>
+    <Empty title={addresses.error || "No instance matches"}>
+      Search by name, address, type, status, project, member or description.
+    </Empty>
   ) : (
     <Empty title="No instances yet">{operates(project) && <a href={link("launch")}>Launch the first one.</a>}</Empty>
   );
@@ -170,9 +198,12 @@ export function InstancesScreen(): JSX.Element {
       title="Instances"
       actions={
         operates(project) && (
-          <a class="button primary" href={link("launch")}>
-            Launch
-          </a>
+          <>
+            <ImportButton />
+            <a class="button primary" href={link("launch")}>
+              Launch
+            </a>
+          </>
         )
       }
     >

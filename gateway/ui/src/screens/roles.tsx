@@ -7,7 +7,7 @@ import { CreateButton, NAME_FIELD } from "../components/collection";
 import { AskButton, DeleteButton } from "../components/dialog";
 import { notify } from "../components/feedback";
 import { Writable } from "../components/writable";
-import { apiUrl, change, get, getTagged, segments } from "../data/api";
+import { apiUrl, change, get, segments, update } from "../data/api";
 import { command, plural, shortName } from "../data/format";
 import { type Resource, useResource } from "../data/resource";
 import { type Permission, administers, permission, projectOf, viewsServer } from "../data/roles";
@@ -91,10 +91,11 @@ async function grant(url: string, project: string, role: string): Promise<void> 
   }
 }
 
-async function withdraw(url: string, described: string): Promise<unknown> {
-  const { value, etag } = await getTagged<Group>(url);
-  const permissions = value.permissions.filter((one) => describe(one) !== described);
-  return change("PUT", url, { description: value.description, permissions }, etag);
+function withdraw(url: string, described: string): Promise<unknown> {
+  return update<Group>(url, ({ description, permissions }) => ({
+    description,
+    permissions: permissions.filter((one) => describe(one) !== described),
+  }));
 }
 
 function GroupActions({ group, projects }: { group: Group; projects: string[] }): JSX.Element {
@@ -172,10 +173,8 @@ function Groups(): JSX.Element {
 
 function MembershipActions({ member, url, all }: { member: GroupMember; url: string; all?: Group[] }): JSX.Element {
   const others = (all ?? []).map(({ name }) => name).filter((name) => !member.groups.includes(name));
-  const leave = async ({ group }: { group: string }): Promise<unknown> => {
-    const { value, etag } = await getTagged<GroupMember>(url);
-    return change("PUT", url, { groups: value.groups.filter((name) => name !== group) }, etag);
-  };
+  const leave = ({ group }: { group: string }): Promise<unknown> =>
+    update<GroupMember>(url, ({ groups }) => ({ groups: groups.filter((name) => name !== group) }));
   return (
     <>
       <AskButton

@@ -3,27 +3,44 @@ import type { JSX } from "preact";
 
 import { Card, Page, ResourceTable, Status } from "../components/basics";
 import { Meter } from "../components/charts";
-import {
-  CONFIG_FIELD,
-  NAME_FIELD,
-  USED_BY,
-  createOnAllMembers,
-  nameColumn,
-  parseConfig,
-} from "../components/collection";
+import { NAME_FIELD, USED_BY, nameColumn } from "../components/collection";
 import { AskButton, DeleteButton } from "../components/dialog";
 import { EditButton } from "../components/editor";
+import { CreateOnMembers, type Variant } from "../components/create_on_members";
 import { type OwnerUrl, SavedStates } from "../components/saved_states";
 import { Writable } from "../components/writable";
 import { apiUrl, change, segments } from "../data/api";
 import { formatBytes } from "../data/format";
-import { memberKeyTest, useKeyTables } from "../data/keys";
 import { useResource } from "../data/resource";
 import { operates, viewsServer } from "../data/roles";
-import { link } from "../data/route";
+import { link, navigate } from "../data/route";
 import { isAdministrator, isClustered, isDown, members, server, useProject } from "../data/session";
 import { useStore } from "../data/store";
 import type { Pool, Volume } from "../data/types";
+
+const DRIVER_KEYS: Record<string, Variant["keys"]> = {
+  dir: { source: { label: "Directory", hint: "An empty directory. Without one, the pool is in the state directory." } },
+  ceph: {
+    "ceph.cluster_name": { label: "Ceph cluster" },
+    "ceph.osd.pool_name": { label: "OSD pool", hint: "Empty means the name of this pool." },
+  },
+};
+const DISK_KEYS: Variant["keys"] = {
+  source: { label: "Disk", hint: "A block device, whose data is lost. Without one, the pool is a loop file." },
+  size: { label: "Size of the loop file", hint: "For example, 100GiB." },
+};
+
+function variantsOf(drivers: string[]): Variant[] {
+  return [...drivers]
+    .sort((a, b) => Number(b === "dir") - Number(a === "dir"))
+    .map((driver) => ({
+      id: driver,
+      label: driver,
+      entity: `storage_${driver}`,
+      body: { driver },
+      keys: DRIVER_KEYS[driver] ?? (driver.startsWith("ceph") ? {} : DISK_KEYS),
+    }));
+}
 
 function PoolUsage({ pool, target }: { pool: string; target?: string }): JSX.Element {
   const url = apiUrl(segments`/storage-pools/${pool}/resources`, { target });
@@ -35,7 +52,6 @@ function PoolUsage({ pool, target }: { pool: string; target?: string }): JSX.Ele
 
 function Pools(): JSX.Element {
   const pools = useResource<Pool[]>(apiUrl("/storage-pools", { recursion: 1 }), /^storage-pool-/);
-  const tables = useKeyTables();
   const online = useStore(members)
     .filter((member) => !isDown(member))
     .map((member) => member.server_name);
@@ -46,24 +62,7 @@ function Pools(): JSX.Element {
       title="Storage"
       actions={
         isAdministrator() && (
-          <AskButton
-            label="Create pool"
-            title="Create a storage pool"
-            button="Create"
-            primary
-            fields={{
-              name: NAME_FIELD,
-              driver: { label: "Driver", choices: drivers, initial: "dir" },
-              config: CONFIG_FIELD,
-            }}
-            submit={async (pool) =>
-              createOnAllMembers(
-                "/storage-pools",
-                { ...pool, config: parseConfig(pool.config) },
-                memberKeyTest(tables, `storage_${pool.driver}`),
-              )
-            }
-          />
+          <CreateOnMembers kind="pool" path="/storage-pools" choice="Driver" variants={variantsOf(drivers)} />
         )
       }
     >
@@ -172,7 +171,15 @@ export function StorageScreen({ path }: { path: string[] }): JSX.Element {
     return (
       <Page title={volume} parent={[pool, link("storage", pool)]}>
         <Writable value={operates(project)}>
-          <SavedStates url={volumeUrl(pool, project, volume, location)} />
+          <SavedStates
+            url={volumeUrl(pool, project, volume, location)}
+            restoreBackup={async (archive, name) => {
+              const target = location === "none" ? "" : location;
+              const url = apiUrl(segments`/storage-pools/${pool}/volumes/custom`, { project, target });
+              await change("POST", url, archive, { "X-LXD-name": name });
+              navigate("storage", pool);
+            }}
+          />
         </Writable>
       </Page>
     );

@@ -28,16 +28,19 @@ interface Warning {
   fix?: string;
 }
 
+export function bySeverity<T extends { severity: string }>(list: T[]): T[] {
+  return [...list].sort((a, b) => SEVERITIES.indexOf(a.severity) - SEVERITIES.indexOf(b.severity));
+}
+
 /** The warnings that are not resolved, the most severe first. */
 function useWarnings(): Resource<Warning[]> {
   const url = apiUrl("/warnings", { recursion: 1, details: "true", filter: "status ne resolved" });
   const { value, error } = useResource<Warning[]>(url, /^warning-/, POLL_MS);
-  const rank = ({ severity }: Warning): number => SEVERITIES.indexOf(severity);
-  return { value: value && [...value].sort((a, b) => rank(a) - rank(b)), error };
+  return { value: value && bySeverity(value), error };
 }
 
 /** A fix names its commands in quotation marks. */
-function Fix({ text = "" }: { text?: string }): JSX.Element {
+export function Fix({ text = "" }: { text?: string }): JSX.Element {
   return <>{text.split('"').map((part, index) => (index % 2 === 1 ? <code key={index}>{part}</code> : part))}</>;
 }
 

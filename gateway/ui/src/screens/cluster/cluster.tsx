@@ -1,56 +1,21 @@
 /** The cluster: members, join tokens, and the tabs for planning. */
 import type { JSX } from "preact";
-import { useEffect, useState } from "preact/hooks";
 
-import { Card, Empty, Page, Status, Table, Tabs, Tags } from "../../components/basics";
-import { Meter } from "../../components/charts";
+import { Card, Empty, Page, Status, Table, Tabs } from "../../components/basics";
+import { AmountMeter } from "../../components/charts";
 import { AskButton, showToken } from "../../components/dialog";
-import { EditButton } from "../../components/editor";
-import { apiUrl, forEachLimited, get, post, segments } from "../../data/api";
-import { command, encodeToken, formatBytes } from "../../data/format";
+import { apiUrl, post } from "../../data/api";
+import { useCapacities } from "../../data/capacity";
+import { command, encodeToken } from "../../data/format";
 import { instances } from "../../data/instances";
 import { viewsServer } from "../../data/roles";
-import { isAdministrator, isClustered, isOffline, members } from "../../data/session";
-import { repeat, useStore } from "../../data/store";
-import type { Member, MemberState, Operation } from "../../data/types";
-import { MaintenanceButton } from "./maintenance";
+import { link } from "../../data/route";
+import { isAdministrator, isClustered, members } from "../../data/session";
+import { useStore } from "../../data/store";
+import type { Operation } from "../../data/types";
+import { MemberActions, MemberScreen, Roles } from "./member";
 import { Rebalance } from "./rebalance";
 import { WhatIf } from "./what_if";
-
-const LOAD_POLL_MS = 5000;
-const ROLE_NAMES: Record<string, string> = {
-  "database-leader": "leader",
-  database: "voter",
-  "database-standby": "stand-by",
-};
-
-function useMemberStates(): Record<string, MemberState | undefined> {
-  const [states, setStates] = useState<Record<string, MemberState | undefined>>({});
-  const sample = async ({ server_name: name }: Member): Promise<void> => {
-    const url = apiUrl(segments`/cluster/members/${name}/state`);
-    // A member that does not respond is shown without load until its status explains why.
-    const state = isOffline(name) ? undefined : await get<MemberState>(url).catch(() => undefined);
-    setStates((old) => ({ ...old, [name]: state }));
-  };
-  useEffect(() => repeat(() => forEachLimited(members.value, sample), LOAD_POLL_MS), [members.value.length]);
-  return states;
-}
-
-function MemberActions({ member }: { member: Member }): JSX.Element {
-  const name = member.server_name;
-  const url = apiUrl(segments`/cluster/members/${name}`);
-  return (
-    <>
-      <MaintenanceButton member={member} />
-      <EditButton
-        what={name}
-        url={url}
-        entity="cluster"
-        fields={["description", "failure_domain", "roles", "groups", "config"]}
-      />
-    </>
-  );
-}
 
 async function createJoinToken({ name }: { name: string }): Promise<void> {
   const operation = await post<Operation>(apiUrl("/cluster/members"), { server_name: name });
@@ -63,13 +28,9 @@ async function createJoinToken({ name }: { name: string }): Promise<void> {
 
 function Members(): JSX.Element {
   const list = useStore(members);
-  const states = useMemberStates();
+  const states = useCapacities(list.map((member) => member.server_name));
   const counts = new Map<string, number>();
   useStore(instances).value?.forEach(({ location }) => counts.set(location, (counts.get(location) ?? 0) + 1));
-  const memory = ({ sysinfo: { total_ram: total, free_ram, buffered_ram } }: MemberState): JSX.Element => {
-    const used = total - free_ram - buffered_ram;
-    return <Meter used={used} total={total} label={`${formatBytes(used)} of ${formatBytes(total)}`} />;
-  };
   return (
     <Card
       title="Members"
@@ -78,6 +39,7 @@ function Members(): JSX.Element {
           <AskButton
             label="Add member"
             title="Create a join token"
+            text="To add several hosts without tokens, run “covey cluster form” on this cluster and on each of them."
             button="Create token"
             primary
             submit={createJoinToken}
@@ -95,7 +57,7 @@ function Members(): JSX.Element {
             "Name",
             (member) => (
               <>
-                <strong>{member.server_name}</strong>
+                <a href={link("cluster", "members", member.server_name)}>{member.server_name}</a>
                 <small>{member.url}</small>
               </>
             ),
@@ -109,11 +71,14 @@ function Members(): JSX.Element {
               </>
             ),
           ],
-          ["Roles", (member) => <Tags names={member.roles.map((role) => ROLE_NAMES[role] ?? role)} />],
+          ["Roles", (member) => <Roles member={member} />],
           ["Failure domain", (member) => member.failure_domain],
           ["Instances", (member) => counts.get(member.server_name) ?? 0],
           ["Load", (member) => states[member.server_name]?.sysinfo.load_averages[0]?.toFixed(2)],
-          ["Memory, with cache", ({ server_name: name }) => states[name] && memory(states[name])],
+          viewsServer() && [
+            "Memory",
+            ({ server_name: name }) => <AmountMeter amount={states[name]?.resources?.memory} />,
+          ],
         ]}
         actions={isAdministrator() ? (member) => <MemberActions member={member} /> : undefined}
       />
@@ -121,13 +86,16 @@ function Members(): JSX.Element {
   );
 }
 
-export function ClusterScreen({ tab }: { tab: string }): JSX.Element {
+export function ClusterScreen({ tab, member }: { tab: string; member?: string }): JSX.Element {
+  if (tab === "members" && member) {
+    return <MemberScreen key={member} name={member} />;
+  }
   const planning = isClustered() && viewsServer();
   if (planning && (tab === "what-if" || tab === "rebalance")) {
     return (
       <Page title="Cluster">
         <Tabs base={["cluster"]} names={["Members", "What if", "Rebalance"]} current={tab} />
-        {tab === "what-if" ? <WhatIf /> : <Rebalance />}
+        {tab === "what-if" ? <WhatIf member={member} /> : <Rebalance />}
       </Page>
     );
   }
@@ -138,7 +106,7 @@ export function ClusterScreen({ tab }: { tab: string }): JSX.Element {
         <Members />
       ) : (
         <div class="card">
-          <Empty title="This server is not clustered">Run “covey cluster enable NAME” on it to add more hosts.</Empty>
+          <Empty title="This server is not clustered">Run “covey cluster form” on it to add more hosts.</Empty>
         </div>
       )}
     </Page>

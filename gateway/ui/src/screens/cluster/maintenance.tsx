@@ -1,14 +1,27 @@
 /** Evacuating and restoring a member: the server's plan before, and the result afterwards. */
 import type { JSX } from "preact";
+import { useState } from "preact/hooks";
 
 import { Loaded, Notice, Table } from "../../components/basics";
-import { Dialog, openDialog } from "../../components/dialog";
+import { Dialog, Field, openDialog } from "../../components/dialog";
 import { notify } from "../../components/feedback";
 import { apiUrl, change, segments } from "../../data/api";
 import { command, plural } from "../../data/format";
 import { useResource } from "../../data/resource";
 import { isDown } from "../../data/session";
 import type { Member, Operation } from "../../data/types";
+
+const MODES: Record<string, [string, string][]> = {
+  evacuate: [
+    ["", "As each one's cluster.evacuate says"],
+    ["migrate", "Move all"],
+    ["stop", "Stop all"],
+  ],
+  restore: [
+    ["", "Bring them back"],
+    ["skip", "Leave them where they are"],
+  ],
+};
 
 interface Outcome {
   name: string;
@@ -62,16 +75,18 @@ function PlanTable({ outcomes }: { outcomes: Outcome[] }): JSX.Element {
 function MaintenanceDialog({ name, label }: { name: string; label: string }): JSX.Element {
   const action = label.toLowerCase();
   const path = segments`/cluster/members/${name}/state`;
-  const plan = useResource<{ instances: Outcome[] }>(apiUrl(`${path}/plan`, { action }));
+  const [mode, setMode] = useState("");
+  const plan = useResource<{ instances: Outcome[] }>(apiUrl(`${path}/plan`, { action, mode }));
   return (
     <Dialog
       title={`${label} ${name}?`}
       button={label}
       wide
-      command={command`cluster ${action} ${name}`}
-      submit={() => change("POST", apiUrl(path), { action }).then(reportOutcomes)}
+      command={command`cluster ${action} ${name}` + (mode && ` --action ${mode}`)}
+      submit={() => change("POST", apiUrl(path), { action, mode }).then(reportOutcomes)}
     >
       <p>A running instance is stopped for its move, and started again.</p>
+      <Field label="Instances" choices={MODES[action]} value={mode} onChange={setMode} />
       <Loaded from={plan}>{({ instances }) => <PlanTable outcomes={instances} />}</Loaded>
     </Dialog>
   );

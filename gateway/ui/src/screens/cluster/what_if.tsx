@@ -12,7 +12,7 @@ import { useStore } from "../../data/store";
 
 const REFRESH_MS = 10_000;
 
-interface Forecast {
+export interface Forecast {
   voters: number;
   voters_left: number;
   quorum: boolean;
@@ -55,9 +55,9 @@ function Result({ forecast }: { forecast: Forecast }): JSX.Element {
   );
 }
 
-export function WhatIf(): JSX.Element {
+export function WhatIf({ member }: { member?: string }): JSX.Element {
   const all = useStore(members);
-  const [lost, setLost] = useState<string[]>([]);
+  const [lost, setLost] = useState(member ? [member] : []);
   const url = lost.length > 0 ? apiUrl("/cluster/what-if", { members: lost.join() }) : "";
   const forecast = useResource<Forecast>(url, /^(instance|cluster)-/, REFRESH_MS);
   const choice = (label: string, names: string[]): JSX.Element => {

@@ -3,12 +3,13 @@ import type { JSX } from "preact";
 import { useEffect, useState } from "preact/hooks";
 
 import { Card, Loaded, Table } from "../../components/basics";
-import { AskButton, DeleteButton, Dialog, openDialog } from "../../components/dialog";
+import { AskButton, DeleteButton, Dialog, ask, openDialog } from "../../components/dialog";
 import { Action, UploadButton } from "../../components/feedback";
-import { change, forEachLimited, request } from "../../data/api";
+import { change, forEachLimited, get, request } from "../../data/api";
 import { formatBytes } from "../../data/format";
 import { instanceUrl } from "../../data/instances";
 import { useResource } from "../../data/resource";
+import { navigate } from "../../data/route";
 import type { Instance } from "../../data/types";
 
 /** Each entry's attributes cost a request. */
@@ -66,7 +67,12 @@ function FileDialog({ path, url, original }: { path: string; url: string; origin
   // A text area turns every line ending into LF.
   const lineEnd = original.includes("\r\n") ? "\r\n" : "\n";
   return (
-    <Dialog title={path} wide submit={() => change("POST", url, new Blob([text.replace(/\r?\n/g, lineEnd)]))}>
+    <Dialog
+      title={path}
+      wide
+      unsaved={text !== original}
+      submit={() => change("POST", url, new Blob([text.replace(/\r?\n/g, lineEnd)]))}
+    >
       <textarea
         aria-label="Contents"
         rows={24}
@@ -79,8 +85,7 @@ function FileDialog({ path, url, original }: { path: string; url: string; origin
   );
 }
 
-export function Files({ instance }: { instance: Instance }): JSX.Element {
-  const [directory, setDirectory] = useState<string[]>([]);
+export function Files({ instance, directory }: { instance: Instance; directory: string[] }): JSX.Element {
   const [limit, setLimit] = useState(ENTRIES_PER_PAGE);
   const pathOf = (...names: string[]): string => "/" + [...directory, ...names].join("/");
   const urlOf = (...names: string[]): string => instanceUrl(instance, "/files", { path: pathOf(...names) });
@@ -90,11 +95,25 @@ export function Files({ instance }: { instance: Instance }): JSX.Element {
   const attributes = useAttributes(shown.map((name) => urlOf(name)));
   const of = (name: string): Attributes | undefined => attributes.get(urlOf(name));
   const enter = (path: string[]): void => {
-    setDirectory(path);
+    navigate("instances", instance.project, instance.name, "files", ...path);
     setLimit(ENTRIES_PER_PAGE);
   };
   const open = async (name: string): Promise<void> =>
     openDialog(<FileDialog path={pathOf(name)} url={urlOf(name)} original={await readText(urlOf(name))} />);
+  const upload = async (files: File[]): Promise<unknown> => {
+    const send = (): Promise<unknown> => Promise.all(files.map((file) => change("POST", urlOf(file.name), file)));
+    const present = await get<string[]>(urlOf());
+    const replaced = files.map(({ name }) => name).filter((name) => present.includes(name));
+    return replaced.length === 0
+      ? send()
+      : ask({
+          title: `Replace ${replaced.map((name) => pathOf(name)).join(", ")}?`,
+          text: "The present contents are lost.",
+          button: "Replace",
+          danger: true,
+          submit: send,
+        });
+  };
   const makeDirectory = ({ name }: { name: string }): Promise<unknown> =>
     request(urlOf(name), { method: "POST", headers: { "X-LXD-type": "directory" } });
   return (
@@ -109,7 +128,7 @@ export function Files({ instance }: { instance: Instance }): JSX.Element {
             fields={{ name: { label: "Name", required: true } }}
             submit={makeDirectory}
           />
-          <UploadButton label="Upload" upload={(file) => change("POST", urlOf(file.name), file)} />
+          <UploadButton label="Upload" upload={upload} />
         </>
       }
     >

@@ -1,84 +1,104 @@
-/** One instance: its header, its tabs, and the overview. */
+/** One instance: its header, its tabs, and the summary. */
 import type { JSX } from "preact";
 
-import { Card, Empty, Facts, Loaded, Notice, Page, Status, Tabs, Tags } from "../../components/basics";
-import { Graph } from "../../components/charts";
-import { AskButton } from "../../components/dialog";
+import { Card, Empty, Facts, Loaded, Notice, Page, Status, Table, Tabs, Tags } from "../../components/basics";
 import { InlineEditor } from "../../components/editor";
-import type { Inherited } from "../../components/key_form";
-import { SavedStates } from "../../components/saved_states";
+import { UsageHistory } from "../../components/history";
+import { type Inherited, type InheritedDevices, describeDevice } from "../../components/key_form";
 import { Verdicts } from "../../components/verdicts";
 import { Writable } from "../../components/writable";
-import { apiUrl, change } from "../../data/api";
-import { command, formatBytes, formatPercent, formatTime, typeName } from "../../data/format";
+import { apiUrl } from "../../data/api";
+import { formatBytes, formatTime, typeName } from "../../data/format";
 import { instanceKey, instanceUrl, instances, isActive } from "../../data/instances";
 import { useResource } from "../../data/resource";
 import { operates } from "../../data/roles";
 import { link, navigate } from "../../data/route";
 import { isClustered, isOffline, members } from "../../data/session";
 import { useStore } from "../../data/store";
-import type { Instance, Placement, Profile } from "../../data/types";
-import { addressesOf, useUsage } from "../../data/usage";
+import type { Instance, InstanceState, Placement, Profile } from "../../data/types";
+import { addressesOf } from "../../data/usage";
 import { Files } from "./files";
+import { Logs } from "./logs";
+import { ManageActions } from "./manage";
 import { PowerActions } from "./power";
+import { Protection } from "./protection";
 import { MachineScreen } from "./screen";
 import { Console, Shell } from "./terminal";
 
-const TABS = ["Overview", "Terminal", "Console", "Screen", "Files", "Snapshots", "Configuration"];
+const TABS = ["Summary", "Terminal", "Console", "Screen", "Files", "Logs", "Snapshots", "Configuration"];
 /** These tabs enter the instance, which needs its member and the role operator. */
-const ENTER = ["terminal", "console", "screen", "files"];
-const MIB = 1 << 20;
+const ENTER = ["terminal", "console", "screen", "files", "logs"];
+const STATE_POLL_MS = 3000;
 
-function UsageCard(props: {
-  title: string;
-  samples?: number[];
-  floor: number;
-  format: (n: number) => string;
-}): JSX.Element {
-  const { title, samples = [], floor, format } = props;
-  const last = samples.at(-1);
+function Details({ instance }: { instance: Instance }): JSX.Element {
+  const url = isOffline(instance.location) ? "" : instanceUrl(instance, "/state");
+  const state = useResource<InstanceState>(
+    url,
+    /^instance-(?!deleted|renamed)/,
+    isActive(instance) ? STATE_POLL_MS : 0,
+  ).value;
+  const live = isActive(instance) ? state : undefined;
+  const limits = Object.entries(instance.expanded_config).filter(([key]) => key.startsWith("limits."));
+  const diskBytes = Object.values(state?.disk ?? {}).reduce((total, { usage }) => total + Math.max(0, usage), 0);
+  const application: [string, JSX.Element | string][] = [];
+  if (live?.health) {
+    application.push([
+      "Health",
+      <>
+        <Status text={live.health} />
+        <small>{live.health_detail}</small>
+      </>,
+    ]);
+  }
+  if (!live && state?.exit_status !== undefined) {
+    application.push(["Exit status", `${state.exit_status}`]);
+  }
   return (
-    <Card title={title} actions={<strong>{last === undefined ? "–" : format(last)}</strong>}>
-      <Graph samples={samples} floor={floor} />
-      <small>{last === undefined ? "No samples yet" : `Peak in this graph: ${format(Math.max(...samples))}`}</small>
+    <Card title="Details" actions={<ManageActions instance={instance} />}>
+      <Facts
+        rows={[
+          ["Description", instance.description],
+          ["Type", instance.type && typeName(instance.type)],
+          ["Project", instance.project],
+          ["Member", isClustered() && <a href={link("cluster", "members", instance.location)}>{instance.location}</a>],
+          ["Addresses", live && addressesOf(live).length > 0 && <Tags names={addressesOf(live)} />],
+          ...application,
+          ["Image", instance.config["image.description"]],
+          ["Profiles", instance.profiles.length > 0 && <Tags names={instance.profiles} />],
+          ["Limits", limits.length > 0 && <Tags names={limits.map((pair) => pair.join("="))} />],
+          ["Memory in use", live && formatBytes(live.memory.usage)],
+          ["Disk space in use", diskBytes > 0 && formatBytes(diskBytes)],
+          ["Processes", live?.processes === -1 ? "Unknown: no guest agent runs" : live?.processes],
+          // The record of an offline member's instance has no creation time.
+          ["Created", Date.parse(instance.created_at) > 0 && formatTime(instance.created_at)],
+        ]}
+      />
     </Card>
   );
 }
 
-function Overview({ instance }: { instance: Instance }): JSX.Element {
-  const usage = useUsage([instance])(instance);
+function Summary({ instance }: { instance: Instance }): JSX.Element {
   const placement = useResource<Placement>(isClustered() ? instanceUrl(instance, "/placement") : "");
-  const limits = Object.entries(instance.expanded_config).filter(([key]) => key.startsWith("limits."));
+  const devices = Object.entries(instance.expanded_devices);
   return (
     <>
-      <div class="grid">
-        <UsageCard title="CPU" samples={usage?.cpu} floor={10} format={formatPercent} />
-        <UsageCard title="Memory" samples={usage?.memory} floor={MIB} format={formatBytes} />
-        <UsageCard title="Network" samples={usage?.traffic} floor={1024} format={(rate) => `${formatBytes(rate)}/s`} />
-      </div>
-      <Card title="Details">
-        <Facts
-          rows={[
-            ["Description", instance.description],
-            ["Type", instance.type && typeName(instance.type)],
-            ["Project", instance.project],
-            ["Member", isClustered() && instance.location],
-            ["Addresses", usage && addressesOf(usage.state).join(", ")],
-            ["Image", instance.config["image.description"]],
-            ["Profiles", instance.profiles.length > 0 && <Tags names={instance.profiles} />],
-            ["Limits", limits.length > 0 && <Tags names={limits.map((pair) => pair.join("="))} />],
-            ["Processes", usage?.state.processes === -1 ? "Unknown: no guest agent runs" : usage?.state.processes],
-            ["Created", formatTime(instance.created_at)],
-          ]}
-        />
-      </Card>
+      <Details instance={instance} />
+      <UsageHistory url={(range) => instanceUrl(instance, "/history", { range })} />
+      {devices.length > 0 && (
+        <Card title="Devices">
+          <Table
+            rows={devices}
+            empty={["", ""]}
+            columns={[
+              ["Name", ([name]) => name],
+              ["Options", ([, options]) => <span class="mono">{describeDevice(options)}</span>],
+              ["Defined in", ([name]) => (name in instance.devices ? "the instance" : "a profile")],
+            ]}
+          />
+        </Card>
+      )}
       {isClustered() && (
-        <Card
-          title="Why it is on this member"
-          actions={
-            placement.value?.reason && <Tags names={[placement.value.reason, `by ${placement.value.decided_by}`]} />
-          }
-        >
+        <Card title="Why it is on this member">
           <Loaded from={placement}>{(value) => <Verdicts placement={value} />}</Loaded>
         </Card>
       )}
@@ -92,11 +112,11 @@ function Configuration({ instance }: { instance: Instance }): JSX.Element {
     /^profile-/,
   );
   const inherited: Inherited = {};
-  const inheritedDevices = new Map<string, string>();
+  const inheritedDevices: InheritedDevices = {};
   for (const profile of instance.profiles) {
     const { config = {}, devices = {} } = profiles.value?.find(({ name }) => name === profile) ?? {};
     Object.entries(config).forEach(([key, value]) => (inherited[key] = { value, profile }));
-    Object.keys(devices).forEach((name) => inheritedDevices.set(name, profile));
+    Object.entries(devices).forEach(([name, options]) => (inheritedDevices[name] = { options, profile }));
   }
   return (
     <InlineEditor
@@ -104,29 +124,13 @@ function Configuration({ instance }: { instance: Instance }): JSX.Element {
       url={instanceUrl(instance)}
       entity="instance"
       inherited={inherited}
-      fields={["description", "architecture", "ephemeral", "profiles", "config", "devices"]}
-    >
-      <Tags names={[...inheritedDevices].map(([name, profile]) => `device ${name} from ${profile}`)} />
-    </InlineEditor>
-  );
-}
-
-function MoveButton({ instance }: { instance: Instance }): JSX.Element {
-  const others = useStore(members).filter((one) => one.status === "Online" && one.server_name !== instance.location);
-  return (
-    <AskButton
-      label="Move"
-      title={`Move ${instance.name}`}
-      disabled={others.length === 0 || isActive(instance)}
-      tooltip={isActive(instance) ? "Stop the instance to move it." : undefined}
-      fields={{ target: { label: "Member", choices: others.map((one) => one.server_name) } }}
-      command={({ target }) => command`move ${instance.name} --target ${target} --project ${instance.project}`}
-      submit={({ target }) => change("POST", instanceUrl(instance, "", { target }), { migration: true })}
+      inheritedDevices={inheritedDevices}
+      fields={["description", "architecture", "profiles", "ephemeral", "config", "devices"]}
     />
   );
 }
 
-function TabContent({ instance, tab }: { instance: Instance; tab: string }): JSX.Element | null {
+function TabContent({ instance, tab, path }: { instance: Instance; tab: string; path: string[] }): JSX.Element | null {
   if (ENTER.includes(tab) && !operates(instance.project)) {
     return <Notice>This needs the role operator in project {instance.project}.</Notice>;
   }
@@ -141,17 +145,21 @@ function TabContent({ instance, tab }: { instance: Instance; tab: string }): JSX
     case "screen":
       return <MachineScreen instance={instance} />;
     case "files":
-      return <Files instance={instance} />;
+      return <Files instance={instance} directory={path} />;
+    case "logs":
+      return <Logs instance={instance} />;
     case "snapshots":
-      return <SavedStates url={(suffix, query) => instanceUrl(instance, suffix, query)} />;
+      return <Protection instance={instance} />;
     case "configuration":
       return <Configuration instance={instance} />;
     default:
-      return <Overview instance={instance} />;
+      return <Summary instance={instance} />;
   }
 }
 
-export function InstanceScreen({ project, name, tab }: { project: string; name: string; tab: string }): JSX.Element {
+export function InstanceScreen(props: { project: string; name: string; path: string[] }): JSX.Element {
+  const { project, name } = props;
+  const [tab = "summary", ...path] = props.path;
   const all = useStore(instances);
   useStore(members);
   const instance = all.value?.get(instanceKey({ project, name }));
@@ -179,18 +187,13 @@ export function InstanceScreen({ project, name, tab }: { project: string; name: 
         title={name}
         parent={parent}
         badge={<Status text={offline ? "Offline" : instance.status} />}
-        actions={
-          <>
-            {isClustered() && <MoveButton instance={instance} />}
-            <PowerActions targets={[instance]} deleted={() => navigate("instances")} />
-          </>
-        }
+        actions={<PowerActions targets={[instance]} deleted={() => navigate("instances")} />}
       >
         {offline && (
           <Notice>Its member {instance.location} is offline, so the state of this instance is unknown.</Notice>
         )}
         <Tabs base={["instances", project, name]} names={tabs} current={tab} />
-        <TabContent key={instanceKey(instance)} instance={instance} tab={tab} />
+        <TabContent key={instanceKey(instance)} instance={instance} tab={tab} path={path} />
       </Page>
     </Writable>
   );

@@ -11,7 +11,7 @@ import type { Instance } from "../../data/types";
 const STOP_TIMEOUT_S = 60;
 const FAILURES_NAMED = 3;
 
-function setState(instance: Instance, action: string, force = false): Promise<unknown> {
+export function setState(instance: Instance, action: string, force = false): Promise<unknown> {
   return change("PUT", instanceUrl(instance, "/state"), { action, force, timeout: STOP_TIMEOUT_S });
 }
 
@@ -54,7 +54,7 @@ export function PowerActions({ targets, deleted }: { targets: Instance[]; delete
         disabled={startable.length === 0}
         run={() => forAll(startable, (one) => setState(one, one.status === "Frozen" ? "unfreeze" : "start"))}
       >
-        Start
+        {startable.length > 0 && startable.every(({ status }) => status === "Frozen") ? "Resume" : "Start"}
       </Action>
       <AskButton
         label="Restart"

@@ -1,4 +1,4 @@
-/** An interactive shell and the console, in xterm.js. */
+/** An interactive shell and the console, in xterm.js. A shell keeps running while the user is on other screens. */
 import { FitAddon } from "@xterm/addon-fit";
 import { Terminal } from "@xterm/xterm";
 import "@xterm/xterm/css/xterm.css";
@@ -7,8 +7,11 @@ import { useEffect, useRef, useState } from "preact/hooks";
 
 import { Card, Empty, Notice } from "../../components/basics";
 import { apiUrl, messageOf, openSocket, post, request, segments } from "../../data/api";
-import { instanceUrl, isActive } from "../../data/instances";
+import { instanceKey, instanceUrl, isActive } from "../../data/instances";
+import { link } from "../../data/route";
+import { Store, useStore } from "../../data/store";
 import type { Instance, Operation } from "../../data/types";
+import { guardPage } from "../../data/unsaved";
 
 const LOGIN_SHELL = ["sh", "-c", "if command -v bash >/dev/null; then exec bash -l; else exec sh -l; fi"];
 
@@ -45,32 +48,83 @@ function attach(terminal: Terminal, operation: Operation, ended: () => void): ()
   };
 }
 
-function Session({ start }: { start: Start }): JSX.Element {
-  const element = useRef<HTMLDivElement>(null);
+interface Session {
+  host: HTMLDivElement;
+  terminal: Terminal;
+  /** Why the session has ended; empty while it runs. */
+  ended: Store<string>;
+  close: () => void;
+}
+
+/** By instance. Only one client can use a console, so a console's session ends with its tab. */
+const shells = new Store(new Map<string, Session>());
+
+function runningShells(): string[] {
+  return [...shells.value].filter(([, { ended }]) => !ended.value).map(([key]) => key);
+}
+
+guardPage(() => runningShells().length > 0);
+
+function openSession(parent: HTMLElement, start: Start): Session {
+  const host = parent.appendChild(document.createElement("div"));
+  const terminal = new Terminal({ fontSize: 14, scrollback: 10000, theme: { background: "#0c1214" } });
+  const fit = new FitAddon();
+  const ended = new Store("");
+  terminal.loadAddon(fit);
+  terminal.open(host);
+  // Tab belongs to the shell, so Shift+Tab is the keyboard's way out of the terminal.
+  terminal.attachCustomKeyEventHandler((event) => !(event.key === "Tab" && event.shiftKey));
+  fit.fit();
+  const observer = new ResizeObserver(() => host.isConnected && fit.fit());
+  observer.observe(host);
+  const attached = start(terminal).then(
+    (operation) => attach(terminal, operation, () => ended.set("The session has ended.")),
+    (error: unknown) => ended.set(messageOf(error)),
+  );
+  const close = (): void => {
+    observer.disconnect();
+    host.remove();
+    void attached.then((detach) => {
+      detach?.();
+      terminal.dispose();
+    });
+  };
+  return { host, terminal, ended, close };
+}
+
+function keepShell(key: string, session?: Session): void {
+  const all = new Map(shells.value);
+  all.get(key)?.close();
+  all.delete(key);
+  shells.set(session ? all.set(key, session) : all);
+  session?.ended.subscribe(() => shells.set(shells.value));
+}
+
+/** With `keep`, the session outlives the component under that key, so its last output can be read later too. */
+function SessionView({ start, keep }: { start: Start; keep?: string }): JSX.Element {
+  const frame = useRef<HTMLDivElement>(null);
   const [attempt, setAttempt] = useState(0);
   const [ended, setEnded] = useState("");
   useEffect(() => {
-    const host = element.current as HTMLDivElement;
-    const terminal = new Terminal({ fontSize: 14, scrollback: 10000, theme: { background: "#0c1214" } });
-    const fit = new FitAddon();
-    terminal.loadAddon(fit);
-    terminal.open(host);
-    // Tab belongs to the shell, so Shift+Tab is the keyboard's way out of the terminal.
-    terminal.attachCustomKeyEventHandler((event) => !(event.key === "Tab" && event.shiftKey));
-    fit.fit();
-    const observer = new ResizeObserver(() => fit.fit());
-    observer.observe(host);
-    setEnded("");
-    const session = start(terminal).then(
-      (operation) => attach(terminal, operation, () => setEnded("The session has ended.")),
-      (error: unknown) => setEnded(messageOf(error)),
-    );
+    const parent = frame.current as HTMLDivElement;
+    const kept = keep && attempt === 0 ? shells.value.get(keep) : undefined;
+    const session = kept ?? openSession(parent, start);
+    if (kept) {
+      parent.append(kept.host);
+      kept.terminal.focus();
+    } else if (keep) {
+      keepShell(keep, session);
+    }
+    setEnded(session.ended.value);
+    const unsubscribe = session.ended.subscribe(setEnded);
     return () => {
-      observer.disconnect();
-      void session.then((detach) => {
-        detach?.();
-        terminal.dispose();
-      });
+      unsubscribe();
+      session.host.remove();
+      if (!keep) {
+        session.close();
+      } else if (session.ended.value) {
+        keepShell(keep);
+      }
     };
   }, [attempt]);
   return (
@@ -81,9 +135,21 @@ function Session({ start }: { start: Start }): JSX.Element {
           <button onClick={() => setAttempt(attempt + 1)}>Reconnect</button>
         </Notice>
       )}
-      <div class="terminal-frame">
-        <div key={attempt} ref={element} />
-      </div>
+      <div class="terminal-frame" ref={frame} />
+    </>
+  );
+}
+
+/** Links to the shells that are running. */
+export function OpenShells(): JSX.Element {
+  useStore(shells);
+  return (
+    <>
+      {runningShells().map((key) => (
+        <a key={key} class="tag" href={link("instances", ...key.split("/"), "terminal")}>
+          Shell in {key.split("/")[1]}
+        </a>
+      ))}
     </>
   );
 }
@@ -105,7 +171,7 @@ export function Shell({ instance }: { instance: Instance }): JSX.Element {
       height: rows,
       environment: { TERM: "xterm-256color" },
     });
-  return <Session start={start} />;
+  return <SessionView start={start} keep={instanceKey(instance)} />;
 }
 
 async function consoleLog(instance: Instance): Promise<string> {
@@ -131,5 +197,5 @@ export function Console({ instance }: { instance: Instance }): JSX.Element {
     terminal.write(await consoleLog(instance));
     return post(instanceUrl(instance, "/console"), { type: "console", width: terminal.cols, height: terminal.rows });
   };
-  return isActive(instance) ? <Session start={start} /> : <ConsoleLog instance={instance} />;
+  return isActive(instance) ? <SessionView start={start} /> : <ConsoleLog instance={instance} />;
 }

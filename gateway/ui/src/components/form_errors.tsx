@@ -1,0 +1,77 @@
+/** Shows a form's error at the field that it names. The server's errors name the field or key that they concern. */
+import { type ComponentChildren, type JSX, type RefObject, createContext } from "preact";
+import { useContext, useEffect, useId, useRef, useState } from "preact/hooks";
+
+interface Claim {
+  /** The error belongs to the field if it mentions one of these, and the scope. */
+  names: string[];
+  scope: string;
+}
+
+interface FormError {
+  message: string;
+  claims: Map<string, Claim>;
+  /** The ID of the field that shows the message. */
+  shownAt?: string;
+}
+
+const context = createContext<FormError>({ message: "", claims: new Map() });
+
+/** "listen_address" also matches "Listen address", but not "user.listen_address". */
+function mentions(message: string, name: string): boolean {
+  const pattern = name.replace(/[^\w ]/g, "\\$&").replace(/_/g, "[_ ]");
+  return new RegExp(`(?<![\\w.-])${pattern}(?![\\w-]|\\.\\w)`, "i").test(message);
+}
+
+/** The longest name is the most specific. */
+function findField(message: string, claims: Map<string, Claim>): string | undefined {
+  return [...claims]
+    .filter(([, { scope }]) => !scope || mentions(message, scope))
+    .flatMap(([id, { names }]) => names.filter((name) => mentions(message, name)).map((name) => ({ id, name })))
+    .sort((a, b) => b.name.length - a.name.length)[0]?.id;
+}
+
+/** Returns a function that wraps the form's fields, and the message if no field shows it. */
+export function useFormError(message: string): [(fields: ComponentChildren) => JSX.Element, string] {
+  const [claims] = useState(() => new Map<string, Claim>());
+  const shownAt = message ? findField(message, claims) : undefined;
+  return [
+    (fields) => <context.Provider value={{ message, claims, shownAt }}>{fields}</context.Provider>,
+    shownAt ? "" : message,
+  ];
+}
+
+interface FieldError {
+  /** For the field's control. */
+  attributes: { "aria-invalid"?: true; "aria-describedby"?: string };
+  notice?: JSX.Element;
+}
+
+function reveal(notice: RefObject<HTMLElement>): void {
+  for (let group = notice.current?.closest("details"); group; group = group.parentElement?.closest("details")) {
+    group.open = true;
+  }
+  notice.current?.scrollIntoView({ block: "nearest" });
+}
+
+export function useFieldError(names: string[], scope = ""): FieldError {
+  const { message, claims, shownAt } = useContext(context);
+  const id = useId();
+  const notice = useRef<HTMLElement>(null);
+  useEffect(() => {
+    claims.set(id, { names, scope });
+    return () => claims.delete(id);
+  }, [names.join(), scope]);
+  useEffect(() => reveal(notice), [message, shownAt]);
+  if (shownAt !== id) {
+    return { attributes: {} };
+  }
+  return {
+    attributes: { "aria-invalid": true, "aria-describedby": id },
+    notice: (
+      <small id={id} ref={notice} class="field-error" role="alert">
+        {message}
+      </small>
+    ),
+  };
+}

@@ -1,0 +1,46 @@
+/** The members' load, memory and disk space, which change without events. */
+import { useEffect, useState } from "preact/hooks";
+
+import { apiUrl, forEachLimited, get, segments } from "./api";
+import { viewsServer } from "./roles";
+import { isOffline } from "./session";
+import { repeat } from "./store";
+
+const POLL_MS = 10_000;
+
+export interface Amount {
+  used: number;
+  total: number;
+}
+
+interface MemberState {
+  sysinfo: { uptime: number; load_averages: number[] };
+  storage_pools: Record<string, { space: Amount }> | null;
+}
+
+interface Resources {
+  cpu: { total: number };
+  memory: Amount;
+}
+
+/** `resources` is missing if the user may not read them. */
+export type Capacity = MemberState & { resources?: Resources };
+
+async function measure(name: string): Promise<Capacity> {
+  const [state, resources] = await Promise.all([
+    get<MemberState>(apiUrl(segments`/cluster/members/${name}/state`)),
+    viewsServer() ? get<Resources>(apiUrl("/resources", { target: name })) : undefined,
+  ]);
+  return { ...state, resources };
+}
+
+/** A member that does not respond has no entry; its status explains why. */
+export function useCapacities(names: string[]): Record<string, Capacity | undefined> {
+  const [all, setAll] = useState<Record<string, Capacity | undefined>>({});
+  const sample = async (name: string): Promise<void> => {
+    const capacity = isOffline(name) ? undefined : await measure(name).catch(() => undefined);
+    setAll((old) => ({ ...old, [name]: capacity }));
+  };
+  useEffect(() => repeat(() => forEachLimited(names, sample), POLL_MS), [names.join(), names.filter(isOffline).join()]);
+  return all;
+}

@@ -1,0 +1,147 @@
+/** One member: its state, usage, pools and instances. */
+import type { JSX } from "preact";
+import { useState } from "preact/hooks";
+
+import { Card, Empty, Facts, Notice, Page, Status, Table, Tags } from "../../components/basics";
+import { AmountMeter } from "../../components/charts";
+import { AskButton } from "../../components/dialog";
+import { EditButton } from "../../components/editor";
+import { UsageHistory } from "../../components/history";
+import { apiUrl, change, segments } from "../../data/api";
+import { useCapacities } from "../../data/capacity";
+import { command, formatDuration, typeName } from "../../data/format";
+import { instances } from "../../data/instances";
+import { viewsServer } from "../../data/roles";
+import { link, navigate } from "../../data/route";
+import { isAdministrator, isDown, members } from "../../data/session";
+import { useStore } from "../../data/store";
+import type { Member } from "../../data/types";
+import { MaintenanceButton } from "./maintenance";
+
+const INSTANCES_PER_PAGE = 100;
+const ROLE_NAMES: Record<string, string> = {
+  "database-leader": "leader",
+  database: "voter",
+  "database-standby": "stand-by",
+};
+
+export function Roles({ member }: { member: Member }): JSX.Element {
+  return <Tags names={member.roles.map((role) => ROLE_NAMES[role] ?? role)} />;
+}
+
+export function MemberActions({ member }: { member: Member }): JSX.Element {
+  const name = member.server_name;
+  return (
+    <>
+      {isAdministrator() && <MaintenanceButton member={member} />}
+      <EditButton
+        what={name}
+        url={apiUrl(segments`/cluster/members/${name}`)}
+        entity="cluster"
+        fields={["description", "failure_domain", "roles", "groups", "config"]}
+      />
+    </>
+  );
+}
+
+function RemoveButton({ member }: { member: Member }): JSX.Element {
+  const name = member.server_name;
+  const force = isDown(member);
+  return (
+    <AskButton
+      label="Remove"
+      title={`Remove ${name} from the cluster?`}
+      danger
+      text={
+        force
+          ? "The member is offline, so it is removed by force. Instances and volumes that exist only on it are lost."
+          : "Move or delete its instances and volumes first."
+      }
+      fields={{ confirmation: { label: "Type the member's name", required: true, names: ["confirmation"] } }}
+      command={() => command`cluster remove ${name}` + (force ? " --force" : "")}
+      submit={async ({ confirmation }) => {
+        if (confirmation !== name) {
+          throw new Error(`The confirmation must be “${name}”`);
+        }
+        await change("DELETE", apiUrl(segments`/cluster/members/${name}`, { force: force ? 1 : undefined }));
+        navigate("cluster");
+      }}
+    />
+  );
+}
+
+function Instances({ member }: { member: Member }): JSX.Element {
+  const [limit, setLimit] = useState(INSTANCES_PER_PAGE);
+  const own = [...(useStore(instances).value?.values() ?? [])].filter((one) => one.location === member.server_name);
+  return (
+    <Card title="Instances">
+      <Table
+        rows={own.slice(0, limit)}
+        empty={["No instances", "This member has none."]}
+        columns={[
+          ["Name", ({ project, name }) => <a href={link("instances", project, name)}>{name}</a>],
+          ["Project", (instance) => instance.project],
+          ["Type", (instance) => typeName(instance.type)],
+          ["Status", (instance) => <Status text={isDown(member) ? "Offline" : instance.status} />],
+        ]}
+      />
+      {own.length > limit && (
+        <button onClick={() => setLimit(limit + INSTANCES_PER_PAGE)}>Show more ({own.length - limit} left)</button>
+      )}
+    </Card>
+  );
+}
+
+export function MemberScreen({ name }: { name: string }): JSX.Element {
+  const all = useStore(members);
+  const member = all.find((one) => one.server_name === name);
+  const capacity = useCapacities(member ? [name] : [])[name];
+  const parent: [string, string] = ["Cluster", link("cluster")];
+  if (!member) {
+    return (
+      <Page title={name} parent={parent}>
+        {all.length > 0 && <Empty title="Member not found">It may have been renamed or removed.</Empty>}
+      </Page>
+    );
+  }
+  const pools = Object.entries(capacity?.storage_pools ?? {});
+  return (
+    <Page
+      title={name}
+      parent={parent}
+      badge={<Status text={member.status} />}
+      actions={
+        viewsServer() && (
+          <>
+            <MemberActions member={member} />
+            <RemoveButton member={member} />
+          </>
+        )
+      }
+    >
+      {member.status !== "Online" && <Notice tone="warn">{member.message}</Notice>}
+      <Card title="Details">
+        <Facts
+          rows={[
+            ["Cluster address", member.url],
+            ["Roles", member.roles.length > 0 && <Roles member={member} />],
+            ["Groups", member.groups.length > 0 && <Tags names={member.groups} />],
+            ["Failure domain", member.failure_domain],
+            ["Uptime of the host", capacity && formatDuration(capacity.sysinfo.uptime)],
+            ["Load", capacity?.sysinfo.load_averages.map((load) => load.toFixed(2)).join(", ")],
+            ["CPU threads", capacity?.resources?.cpu.total],
+            ["Memory", capacity?.resources && <AmountMeter amount={capacity.resources.memory} />],
+            ...pools.map(([pool, { space }]): [string, JSX.Element] => [
+              `Pool ${pool}`,
+              <AmountMeter amount={space} />,
+            ]),
+          ]}
+        />
+      </Card>
+      {viewsServer() && !isDown(member) && (
+        <UsageHistory member url={(range) => apiUrl("/history", { target: name, range })} />
+      )}
+      <Instances member={member} />
+    </Page>
+  );
+}

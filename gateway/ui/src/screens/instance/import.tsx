@@ -1,0 +1,60 @@
+/** Creating an instance from a backup file. */
+import type { JSX } from "preact";
+import { useState } from "preact/hooks";
+
+import { Dialog, Field, openDialog } from "../../components/dialog";
+import { apiUrl, change, createdInstance } from "../../data/api";
+import { useResource } from "../../data/resource";
+import { navigate } from "../../data/route";
+import { useProject } from "../../data/session";
+import type { Pool } from "../../data/types";
+
+/** Empty options mean those in the backup. Shows the new instance. */
+export async function importInstance(
+  project: string,
+  archive: Blob,
+  { name, pool = "" }: { name: string; pool?: string },
+): Promise<void> {
+  if (/[^ -~]/.test(name)) {
+    throw new Error("The name may contain only letters, digits and hyphens"); // a header cannot carry the others
+  }
+  const headers = { "X-LXD-name": name, "X-LXD-pool": pool };
+  const operation = await change("POST", apiUrl("/instances", { project }), archive, headers);
+  navigate("instances", project, name || createdInstance(operation));
+}
+
+function ImportDialog(): JSX.Element {
+  const project = useProject();
+  const pools = useResource<Pool[]>(apiUrl("/storage-pools", { recursion: 1 })).value ?? [];
+  const [file, setFile] = useState<File>();
+  const [options, setOptions] = useState({ name: "", pool: "" });
+  return (
+    <Dialog
+      title={`Import an instance into ${project}`}
+      button="Import"
+      submit={() => importInstance(project, file ?? new Blob(), options)}
+    >
+      <label class="field">
+        <span>Backup file</span>
+        <input type="file" required onChange={(event) => setFile(event.currentTarget.files?.[0])} />
+      </label>
+      <Field
+        label="Name"
+        hint="Empty means the name in the backup."
+        names={["name", "already exists"]}
+        value={options.name}
+        onChange={(name) => setOptions({ ...options, name })}
+      />
+      <Field
+        label="Pool"
+        choices={[["", "As in the backup"], ...pools.map((pool) => pool.name)]}
+        value={options.pool}
+        onChange={(pool) => setOptions({ ...options, pool })}
+      />
+    </Dialog>
+  );
+}
+
+export function ImportButton(): JSX.Element {
+  return <button onClick={() => openDialog(<ImportDialog />)}>Import</button>;
+}

@@ -1,0 +1,238 @@
+/** The launch form. A dry run after each change shows where the instance would be placed, and why. */
+import type { JSX } from "preact";
+import { useEffect, useState } from "preact/hooks";
+
+import { Card, Empty, Notice, Page } from "../../components/basics";
+import { Field, type FieldSpec } from "../../components/dialog";
+import { notify } from "../../components/feedback";
+import { useFormError } from "../../components/form_errors";
+import { KeyForm } from "../../components/key_form";
+import { Verdicts } from "../../components/verdicts";
+import { apiUrl, change, createdInstance, messageOf, post } from "../../data/api";
+import { MACHINE, command } from "../../data/format";
+import { instanceUrl } from "../../data/instances";
+import { keyGroups, useKeyTables, withValue } from "../../data/keys";
+import { useResource } from "../../data/resource";
+import { link, navigate, route } from "../../data/route";
+import { isClustered, members, useProject } from "../../data/session";
+import { useStore } from "../../data/store";
+import type { Config, Devices, Image, Named, Network, Placement, Pool, Profile } from "../../data/types";
+import { useUnsaved } from "../../data/unsaved";
+import { NO_SOURCE, SourceFields, sourceOf } from "./source";
+
+const DRY_RUN_DELAY_MS = 300;
+const MAIN_KEYS = { cpu: "limits.cpu", memory: "limits.memory", userData: "cloud-init.user-data" };
+
+type Preview = { placement?: Placement; error?: string };
+
+function usePlacementPreview(project: string, target: string, body?: object): Preview {
+  const [preview, setPreview] = useState<Preview>({});
+  const online = useStore(members)
+    .map(({ status }) => status)
+    .join();
+  useEffect(() => {
+    let wanted = true;
+    const dryRun = (): Promise<Preview> =>
+      post<Placement>(apiUrl("/instances", { project, target, "dry-run": 1 }), body).then(
+        (placement) => ({ placement }),
+        (error: unknown) => ({ error: messageOf(error) }),
+      );
+    const timer = setTimeout(
+      () => body && void dryRun().then((result) => wanted && setPreview(result)),
+      DRY_RUN_DELAY_MS,
+    );
+    return () => {
+      wanted = false;
+      clearTimeout(timer);
+    };
+  }, [project, target, online, JSON.stringify(body)]);
+  return body ? preview : {};
+}
+
+function PreviewCard({ preview: { placement, error } }: { preview: Preview }): JSX.Element {
+  return (
+    <Card title="Where it would be placed">
+      {placement && !placement.member && <Notice>No member can take this instance.</Notice>}
+      {placement && <Verdicts placement={placement} />}
+      {!placement && <Empty title="No preview yet">{error ? "Correct the form first." : "Choose an image."}</Empty>}
+    </Card>
+  );
+}
+
+function ProfileChoice(props: { all: Named[]; chosen: string[]; onChange: (names: string[]) => void }): JSX.Element {
+  const { all, chosen, onChange } = props;
+  return (
+    <fieldset>
+      <legend>Profiles, applied in the order of selection</legend>
+      {all.map(({ name }) => (
+        <label key={name} class="choice">
+          <input
+            type="checkbox"
+            checked={chosen.includes(name)}
+            onChange={() => onChange(chosen.includes(name) ? chosen.filter((one) => one !== name) : [...chosen, name])}
+          />
+          {name}
+        </label>
+      ))}
+    </fieldset>
+  );
+}
+
+/** The devices that override those of the profiles. The last profile with a device of the kind provides the rest. */
+function devicesOf(form: Record<"pool" | "size" | "network", string>, profiles: Profile[]): Devices {
+  const inherited = Object.entries(Object.assign({}, ...profiles.map((one) => one.devices)) as Devices);
+  const [rootName = "root", root] = inherited.find(([, one]) => one.type === "disk" && one.path === "/") ?? [];
+  const [nicName = "eth0"] = inherited.find(([, one]) => one.type === "nic") ?? [];
+  const { pool, size, network } = form;
+  return {
+    ...((pool || size) && {
+      [rootName]: { type: "disk", path: "/", ...root, ...(pool && { pool }), ...(size && { size }) },
+    }),
+    ...(network && { [nicName]: { type: "nic", network } }),
+  };
+}
+
+export function LaunchScreen(): JSX.Element {
+  const project = useProject();
+  const tables = useKeyTables();
+  const listOf = <T,>(path: string, actions?: RegExp): T[] | undefined =>
+    useResource<T[]>(path && apiUrl(path, { recursion: 1, project }), actions).value;
+  const images = listOf<Image>("/images", /^image-/);
+  const allProfiles = listOf<Profile>("/profiles", /^profile-/) ?? [];
+  const pools = listOf<Pool>("/storage-pools", /^storage-pool-/) ?? [];
+  const networks = listOf<Network>("/networks", /^network-/)?.filter(({ managed }) => managed) ?? [];
+  const groups = listOf<Named>(isClustered() ? "/cluster/groups" : "") ?? [];
+  const [form, setForm] = useState({ name: "", target: "", pool: "", size: "", network: "" });
+  const [choice, setChoice] = useState(NO_SOURCE);
+  const [profiles, setProfiles] = useState(["default"]);
+  const [config, setConfig] = useState<Config>({});
+  const [progress, setProgress] = useState({ busy: false, error: "" });
+  const bind = (field: keyof typeof form): { value: string; onChange: (value: string) => void } => ({
+    value: form[field],
+    onChange: (value) => setForm({ ...form, [field]: value }),
+  });
+  const bindKey = (key: string): ReturnType<typeof bind> & { names: string[] } => ({
+    names: [key],
+    value: config[key] ?? "",
+    onChange: (value) => setConfig(withValue(config, key, value)),
+  });
+
+  const { type, ...source } = sourceOf(choice, images ?? []);
+  const chosenProfiles = profiles.flatMap((name) => allProfiles.filter((one) => one.name === name));
+  const body = { type, profiles, config, devices: devicesOf(form, chosenProfiles) };
+  const previewBody = images && isClustered() ? { ...body, source: source.localRequest } : undefined;
+  const preview = usePlacementPreview(project, form.target, previewBody);
+  const [withErrors, generalError] = useFormError(progress.error || (preview.error ?? ""));
+  useUnsaved(!progress.busy && (form.name !== "" || Object.keys(config).length > 0));
+
+  const launch = async (event: Event): Promise<void> => {
+    event.preventDefault();
+    setProgress({ busy: true, error: "" });
+    try {
+      const request = { ...body, name: form.name, source: source.request };
+      const operation = await change("POST", apiUrl("/instances", { project, target: form.target }), request);
+      const name = form.name || createdInstance(operation);
+      const isEmpty = source.word === "--empty"; // it needs an installation medium first
+      if (!isEmpty) {
+        await change("PUT", instanceUrl({ project, name }, "/state"), { action: "start" }).catch((error: unknown) => {
+          throw new Error(`${name} was created, but did not start: ${messageOf(error)}`);
+        });
+      }
+      if (route.value[0] === "launch") {
+        navigate("instances", project, name, isEmpty ? "configuration" : "summary");
+      }
+    } catch (error) {
+      setProgress({ busy: false, error: messageOf(error) });
+      if (route.value[0] !== "launch") {
+        notify(messageOf(error), "bad");
+      }
+    }
+  };
+  const words = [
+    command`${source.word === "--empty" ? "init" : "launch"} ${source.word}`,
+    ...[
+      form.name && command`${form.name}`,
+      type === MACHINE ? "--vm" : "",
+      form.target && command`--target ${form.target}`,
+      form.pool && command`-s ${form.pool}`,
+      form.size && command`-d ${`root,size=${form.size}`}`,
+      form.network && command`-n ${form.network}`,
+      command`--project ${project}`,
+      ...profiles.map((name) => command`-p ${name}`),
+      ...Object.entries(config).map((pair) => command`-c ${pair.join("=")}`),
+    ].map((text) => text.replace(/^covey /, "")),
+  ];
+  const fromProfiles = (list: Named[]): FieldSpec["choices"] => [
+    ["", "As in the profiles"],
+    ...list.map(({ name }) => name),
+  ];
+  const fields = (
+    <>
+      <Field
+        label="Name"
+        hint={`In the project ${project}. Leave empty for a generated name.`}
+        names={["instance name", "already exists"]}
+        {...bind("name")}
+      />
+      {images && <SourceFields project={project} images={images} choice={choice} onChange={setChoice} />}
+      <ProfileChoice all={allProfiles} chosen={profiles} onChange={setProfiles} />
+      <div class="pair">
+        <Field
+          label="CPUs"
+          hint={type === MACHINE ? "Empty means 1." : "Empty means no limit."}
+          {...bindKey(MAIN_KEYS.cpu)}
+        />
+        <Field
+          label="Memory"
+          hint={type === MACHINE ? "Empty means 1GiB." : "For example, 2GiB."}
+          {...bindKey(MAIN_KEYS.memory)}
+        />
+        <Field label="Disk size" hint="For example, 20GiB." names={["size"]} {...bind("size")} />
+        <Field label="Pool" choices={fromProfiles(pools)} {...bind("pool")} />
+        <Field label="Network" choices={fromProfiles(networks)} {...bind("network")} />
+        {isClustered() && (
+          <Field
+            label="Target"
+            {...bind("target")}
+            choices={[
+              ["", "Automatic"],
+              ...members.value.map((one) => one.server_name),
+              ...groups.map(({ name }) => `@${name}`),
+            ]}
+          />
+        )}
+      </div>
+      <Field label="cloud-init user data" multiline {...bindKey(MAIN_KEYS.userData)} />
+      <details>
+        <summary>All configuration keys</summary>
+        <KeyForm
+          omitted={Object.values(MAIN_KEYS)}
+          groups={keyGroups(tables, "instance")}
+          config={config}
+          onChange={setConfig}
+        />
+      </details>
+    </>
+  );
+  return (
+    <Page title="Launch an instance" parent={["Instances", link("instances")]}>
+      <div class="columns">
+        <form
+          class="card"
+          onSubmit={(event) => void launch(event)}
+          onInput={() => progress.error && setProgress({ busy: false, error: "" })}
+        >
+          {withErrors(fields)}
+          <code class="command">{words.filter(Boolean).join(" ")}</code>
+          <div class="form-footer">
+            {generalError && <Notice>{generalError}</Notice>}
+            <button class="primary" disabled={progress.busy || !images} aria-busy={progress.busy}>
+              Launch
+            </button>
+          </div>
+        </form>
+        {isClustered() && <PreviewCard preview={preview} />}
+      </div>
+    </Page>
+  );
+}

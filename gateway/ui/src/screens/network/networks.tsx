@@ -1,0 +1,160 @@
+/** The managed networks of a project, and a network's page. */
+import type { JSX } from "preact";
+
+import { Card, Loaded, Page, ResourceTable, Status, Table } from "../../components/basics";
+import { USED_BY, nameColumn } from "../../components/collection";
+import { CreateOnMembers, type Variant } from "../../components/create_on_members";
+import { DeleteButton } from "../../components/dialog";
+import { EditButton } from "../../components/editor";
+import { apiUrl, segments } from "../../data/api";
+import { useResource } from "../../data/resource";
+import { viewsServer } from "../../data/roles";
+import { link } from "../../data/route";
+import { isClustered, useProject } from "../../data/session";
+import type { Network } from "../../data/types";
+import { Acls } from "./acls";
+import { Forwards, LoadBalancers, Peers } from "./published";
+import { ZoneScreen, Zones } from "./zones";
+
+const LEASE_POLL_MS = 10_000;
+const OVERLAY = "overlay";
+const OVN = "ovn";
+const SUBNETS: Variant["keys"] = {
+  "ipv4.address": { label: "IPv4 gateway and subnet", hint: "For example, 10.1.0.1/24, or none. Empty chooses one." },
+  "ipv6.address": { label: "IPv6 gateway and subnet", hint: "For example, fd42::1/64, or none. Empty chooses one." },
+};
+const PARENT: Variant["keys"] = {
+  parent: { label: "Host interface" },
+  vlan: { label: "VLAN", hint: "Empty means untagged." },
+};
+
+interface Lease {
+  hostname: string;
+  address: string;
+  hwaddr: string;
+  type: string;
+  location: string;
+}
+
+function isOverlay({ config }: Network): boolean {
+  return config["bridge.mode"] === OVERLAY;
+}
+
+function variantsIn(project: string): Variant[] {
+  const plain = (type: string, keys: Variant["keys"]): Variant => ({
+    id: type,
+    label: type,
+    entity: `network_${type}`,
+    body: { type },
+    keys,
+  });
+  const overlay = { id: OVERLAY, label: "overlay across all members", config: { "bridge.mode": OVERLAY }, direct: {} };
+  const uplink = { network: { label: "Uplink network", names: ["uplink"] } };
+  return [
+    ...(isClustered() ? [{ ...plain("bridge", SUBNETS), ...overlay }] : []),
+    plain("bridge", SUBNETS),
+    plain("macvlan", PARENT),
+    { ...plain(OVN, { ...uplink, ...SUBNETS }), direct: { project } }, // the only type that a project can own
+    plain("physical", PARENT),
+  ];
+}
+
+function Networks(): JSX.Element {
+  const project = useProject();
+  const all = useResource<Network[]>(apiUrl("/networks", { project, recursion: 1 }), /^network-/);
+  const managed = { ...all, value: all.value?.filter((network) => network.managed) };
+  const urlOf = (name: string): string => apiUrl(segments`/networks/${name}`, { project });
+  return (
+    <Page
+      title="Networks"
+      actions={<CreateOnMembers kind="network" path="/networks" choice="Type" variants={variantsIn(project)} />}
+    >
+      <Card title="Managed networks">
+        <ResourceTable
+          from={managed}
+          empty={["No managed networks", "Create one to give instances addresses and names."]}
+          columns={[
+            nameColumn((network) => link("networks", network.name)),
+            ["Type", (network) => (isOverlay(network) ? OVERLAY : network.type)],
+            ["IPv4", (network) => network.config["ipv4.address"]],
+            ["IPv6", (network) => network.config["ipv6.address"]],
+            ["Status", (network) => <Status text={network.status} />],
+            USED_BY,
+          ]}
+          actions={({ name, type }) =>
+            viewsServer() && (
+              <>
+                <EditButton
+                  what={`network ${name}`}
+                  url={urlOf(name)}
+                  entity={`network_${type}`}
+                  fields={["description", "config"]}
+                />
+                <DeleteButton what={`network ${name}`} url={urlOf(name)} />
+              </>
+            )
+          }
+        />
+      </Card>
+      {viewsServer() && <Acls networks={managed.value?.filter(isRouted).map(({ name }) => name) ?? []} />}
+      {viewsServer() && <Zones />}
+    </Page>
+  );
+}
+
+function isRouted({ type }: Network): boolean {
+  return type === "bridge" || type === OVN;
+}
+
+function NetworkDetails({ network, project }: { network: Network; project: string }): JSX.Element {
+  const { name, type } = network;
+  const leases = useResource<Lease[]>(
+    isRouted(network) ? apiUrl(segments`/networks/${name}/leases`, { project }) : "",
+    /^instance-/,
+    LEASE_POLL_MS,
+  );
+  const spansMembers = isOverlay(network) || type === OVN;
+  const place = { network: name, project };
+  return (
+    <>
+      {isRouted(network) && viewsServer() && <Forwards {...place} perMember={type !== OVN} />}
+      {spansMembers && viewsServer() && <LoadBalancers {...place} />}
+      {type === OVN && viewsServer() && <Peers {...place} />}
+      <Card title="Leases">
+        <Loaded from={isRouted(network) ? leases : { value: [], error: "" }}>
+          {(rows) => (
+            <Table
+              rows={rows}
+              empty={["No leases", "Instances on a bridge appear here once they have an address."]}
+              columns={[
+                ["Name", (lease) => lease.hostname],
+                ["Address", (lease) => <span class="mono">{lease.address}</span>],
+                ["MAC address", (lease) => <span class="mono">{lease.hwaddr}</span>],
+                ["Type", (lease) => lease.type],
+                isClustered() && ["Member", (lease) => lease.location],
+              ]}
+            />
+          )}
+        </Loaded>
+      </Card>
+    </>
+  );
+}
+
+function NetworkScreen({ name }: { name: string }): JSX.Element {
+  const project = useProject();
+  const network = useResource<Network>(apiUrl(segments`/networks/${name}`, { project }));
+  return (
+    <Page title={name} parent={["Networks", link("networks")]}>
+      <Loaded from={network}>{(value) => <NetworkDetails network={value} project={project} />}</Loaded>
+    </Page>
+  );
+}
+
+/** A zone's route is "zones/NAME", and a network's has one segment. */
+export function NetworksScreen({ path: [name, zone] }: { path: string[] }): JSX.Element {
+  if (zone) {
+    return <ZoneScreen name={zone} />;
+  }
+  return name ? <NetworkScreen name={name} /> : <Networks />;
+}

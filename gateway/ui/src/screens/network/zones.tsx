@@ -1,0 +1,119 @@
+/** DNS zones and their records. */
+import type { JSX } from "preact";
+
+import { Card, Page, ResourceTable, Tags } from "../../components/basics";
+import { NAME_FIELD, USED_BY, nameColumn } from "../../components/collection";
+import { AskButton, DeleteButton } from "../../components/dialog";
+import { EditButton, NewButton } from "../../components/editor";
+import { type ListSpec, newRow } from "../../components/list_form";
+import { apiUrl, change, segments } from "../../data/api";
+import { useResource } from "../../data/resource";
+import { link } from "../../data/route";
+import { useProject } from "../../data/session";
+import type { Named } from "../../data/types";
+
+type ZoneRecord = Named & { entries: { type: string; value: string }[] };
+
+const ENTRIES: ListSpec = {
+  noun: "entry",
+  columns: {
+    type: { label: "Type", required: true, suggestions: ["A", "AAAA", "CNAME", "MX", "SRV", "TXT"] },
+    value: { label: "Value", required: true },
+    ttl: { label: "TTL", hint: "In seconds. Empty means 300.", kind: "number" },
+  },
+};
+const RECORD = { entity: "", lists: { entries: ENTRIES } };
+
+export function Zones(): JSX.Element {
+  const project = useProject();
+  const urlOf = (name: string): string => apiUrl(segments`/network-zones/${name}`, { project });
+  return (
+    <Card
+      title="DNS zones"
+      actions={
+        <AskButton
+          label="Create zone"
+          title="Create a DNS zone"
+          button="Create"
+          primary
+          text="To publish a network's instances, name the zone in the network's key dns.zone.forward."
+          fields={{
+            name: { ...NAME_FIELD, hint: "For example, lab.example.net." },
+            address: { label: "Secondary server", hint: "The address of a DNS server that may transfer the zone." },
+            key: { label: "Its TSIG key", hint: "In Base64. Optional.", secret: true },
+          }}
+          submit={({ name, address, key }) =>
+            change("POST", apiUrl("/network-zones", { project }), {
+              name,
+              config: {
+                ...(address && { "peers.secondary.address": address }),
+                ...(key && { "peers.secondary.key": key }),
+              },
+            })
+          }
+        />
+      }
+    >
+      <ResourceTable
+        from={useResource<Named[]>(apiUrl("/network-zones", { project, recursion: 1 }), /^network-zone-/)}
+        empty={["No zones", "A zone gives the names of instances to your DNS servers."]}
+        columns={[nameColumn((zone) => link("networks", "zones", zone.name)), USED_BY]}
+        actions={({ name }) => (
+          <>
+            <EditButton
+              what={`zone ${name}`}
+              url={urlOf(name)}
+              entity="network_zone"
+              fields={["description", "config"]}
+            />
+            <DeleteButton what={`zone ${name}`} url={urlOf(name)} />
+          </>
+        )}
+      />
+    </Card>
+  );
+}
+
+export function ZoneScreen({ name }: { name: string }): JSX.Element {
+  const project = useProject();
+  const path = segments`/network-zones/${name}/records`;
+  const urlOf = (record: Named): string => apiUrl(path + segments`/${record.name}`, { project });
+  return (
+    <Page
+      title={name}
+      parent={["Networks", link("networks")]}
+      actions={
+        <NewButton
+          kind="record"
+          {...RECORD}
+          fields={["name", "entries"]}
+          values={{ name: NAME_FIELD }}
+          initial={{ name: "", entries: [newRow(ENTRIES)] }}
+          create={(record) => change("POST", apiUrl(path, { project }), record)}
+        />
+      }
+    >
+      <Card title="Records">
+        <ResourceTable
+          from={useResource<ZoneRecord[]>(apiUrl(path, { project, recursion: 1 }), /^network-zone-/)}
+          empty={["No records", "Instances get theirs automatically. Add others here."]}
+          columns={[
+            nameColumn(),
+            ["Entries", (record) => <Tags names={record.entries.map(({ type, value }) => `${type} ${value}`)} />],
+          ]}
+          actions={(record) => (
+            <>
+              <EditButton
+                what={`record ${record.name}`}
+                url={urlOf(record)}
+                {...RECORD}
+                fields={["description", "entries", "config"]}
+              />
+              <DeleteButton what={`record ${record.name}`} url={urlOf(record)} />
+            </>
+          )}
+        />
+      </Card>
+    </Page>
+  );
+}

@@ -1,0 +1,66 @@
+/** The members, and what the failure of each would cause. */
+import type { JSX } from "preact";
+import { useEffect, useState } from "preact/hooks";
+
+import { Card, Status, Table } from "../../components/basics";
+import { AmountMeter } from "../../components/charts";
+import { apiUrl, forEachLimited, get, messageOf } from "../../data/api";
+import type { Capacity } from "../../data/capacity";
+import { formatDuration, plural } from "../../data/format";
+import { link } from "../../data/route";
+import { isDown, members } from "../../data/session";
+import { repeat, useStore } from "../../data/store";
+import type { Forecast } from "../cluster/what_if";
+
+const POLL_MS = 30_000;
+
+/** `forecast` is text if the request has failed. */
+function Loss({ name, forecast }: { name: string; forecast?: Forecast | string }): JSX.Element {
+  if (typeof forecast !== "object") {
+    return <span class="muted">{forecast}</span>;
+  }
+  const moved = forecast.instances.filter((instance) => instance.fails_over);
+  const down = forecast.instances.length - moved.length;
+  const lost = moved.reduce((most, instance) => Math.max(most, instance.data_loss_seconds), 0);
+  const parts = [
+    !forecast.quorum && "The cluster loses its quorum",
+    down > 0 && `${plural(down, "instance")} would stay down`,
+    moved.length > 0 && `${plural(moved.length, "instance")} would fail over`,
+    lost > 0 && `up to ${formatDuration(lost)} of data would be lost`,
+  ].filter(Boolean);
+  const tone = !forecast.quorum ? "bad" : down > 0 ? "warn" : "good";
+  return (
+    <a class={`status wraps ${tone}`} href={link("cluster", "what-if", name)}>
+      {parts.join("; ") || "No instance is affected"}
+    </a>
+  );
+}
+
+export function MemberLosses({ capacities }: { capacities: Record<string, Capacity | undefined> }): JSX.Element {
+  const all = useStore(members);
+  const online = all.filter((member) => !isDown(member)).map((member) => member.server_name);
+  const [forecasts, setForecasts] = useState<Record<string, Forecast | string>>({});
+  const load = async (name: string): Promise<void> => {
+    const forecast = await get<Forecast>(apiUrl("/cluster/what-if", { members: name })).catch(messageOf);
+    setForecasts((old) => ({ ...old, [name]: forecast }));
+  };
+  useEffect(() => repeat(() => forEachLimited(online, load), POLL_MS), [online.join()]);
+  return (
+    <Card title="Members">
+      <Table
+        rows={all}
+        empty={["Loading…", ""]}
+        columns={[
+          ["Name", ({ server_name: name }) => <a href={link("cluster", "members", name)}>{name}</a>],
+          ["Status", (member) => <Status text={isDown(member) ? "Offline" : member.status} />],
+          ["Load", ({ server_name: name }) => capacities[name]?.sysinfo.load_averages[0]?.toFixed(2)],
+          ["Memory", ({ server_name: name }) => <AmountMeter amount={capacities[name]?.resources?.memory} />],
+          [
+            "If it failed now",
+            ({ server_name: name }) => online.includes(name) && <Loss name={name} forecast={forecasts[name]} />,
+          ],
+        ]}
+      />
+    </Card>
+  );
+}

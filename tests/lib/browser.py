@@ -1,0 +1,83 @@
+"""Runs the browser scripts of gateway/ui/test, and answers their calls."""
+import json
+import os
+import re
+import shutil
+import subprocess
+
+import harness
+from harness import ROOT, busybox_image, certificate_body, client_certificate
+
+
+class Host:
+    """The functions that a script can call with `host(NAME, ARGUMENT…)`."""
+
+    def __init__(self, cluster):
+        self.cluster = cluster
+        self.members = {member.name: member for member in cluster}
+        self.proxy = None
+
+    def covey(self, name, *arguments):
+        return self.members[name].covey(*arguments).stdout
+
+    def get(self, name, path):
+        return self.members[name].rest.get(path)
+
+    def image(self):
+        return busybox_image()
+
+    def leader(self):
+        return self.cluster.leader().name
+
+    def kill(self, name):
+        self.members[name].kill()
+
+    def start(self, name):
+        self.members[name].start()
+
+    def power_off(self, instance):
+        """The shutdown may kill the command, so its exit code is ignored. -n avoids syncing the host's disks."""
+        self.cluster[1].covey("exec", instance, "--", "poweroff", "-n", "-f", check=False)
+
+    def certificate(self, name, projects):
+        """Trusts a new certificate, and returns its path without the extension."""
+        base = client_certificate(name)
+        self.cluster[1].rest.post("/1.0/certificates", {
+            "type": "client", "name": name, "certificate": certificate_body(base), "restricted": bool(projects),
+            "projects": projects})
+        return base
+
+    def accepts_password(self):
+        base, member = client_certificate(), self.cluster[1]
+        login = json.dumps({"type": "client", "password": harness.PASSWORD})
+        result = member.run(["curl", "-sk", "--cert", f"{base}.crt", "--key", f"{base}.key", "--data", login,
+                             f"https://{member.core_address}/1.0/certificates"])
+        return json.loads(result.stdout)["type"] != "error"
+
+    def secret(self, name, certificate):
+        return self.members[name].tls(cert=certificate).post("/1.0/auth/logins", {})["secret"]
+
+    def incus_webui(self, name):
+        member = self.members[name]
+        environment = member.environment() | {"INCUS_DIR": member.dir, "INCUS_CONF": f"{member.test.dir}/incus-conf",
+                                              "PATH": "/nonexistent"}  # so that it opens no browser
+        self.proxy = subprocess.Popen([shutil.which("incus"), "webui"], env=environment, stdout=subprocess.PIPE,
+                                      text=True)
+        return re.search(r"http://\S+", self.proxy.stdout.readline()).group()
+
+
+def run_script(cluster, name, launcher=(), host=None):
+    host = host or Host(cluster)
+    environment = dict(os.environ, HOME=harness.CURRENT.dir, TMPDIR=harness.CURRENT.dir)
+    with subprocess.Popen([*launcher, "node", os.path.join(ROOT, "gateway", "ui", "test", name)],
+                          stdin=subprocess.PIPE, stdout=subprocess.PIPE, text=True, env=environment) as script:
+        try:
+            for line in script.stdout:
+                function, *arguments = json.loads(line)
+                print(json.dumps(getattr(host, function)(*arguments)), file=script.stdin, flush=True)
+        finally:
+            script.stdin.close()
+            if host.proxy:
+                host.proxy.terminate()
+                host.proxy.wait()
+    assert script.returncode == 0, f"{name} failed"
