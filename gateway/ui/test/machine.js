@@ -1,5 +1,15 @@
 /** The screen of a virtual machine that shows green, and writes every key to its serial console. */
-import { button, covey, expectingFailedRequests, follow, inBrowser, loginLink, screenshot, sees, until } from "./support.js";
+import {
+  button,
+  covey,
+  expectingFailedRequests,
+  follow,
+  inBrowser,
+  loginLink,
+  screenshot,
+  sees,
+  until,
+} from "./support.js";
 
 const consoleHas = async (text, count = 1) => (await covey("console", "v1", "--show-log")).split(text).length > count;
 
@@ -12,6 +22,7 @@ async function seesGreen(page) {
 
 await inBrowser(async (open) => {
   const page = await open(await loginLink("node1"));
+  await follow(page, "Instances");
   await follow(page, "v1");
   await follow(page, "Screen");
   const canvas = await seesGreen(page);

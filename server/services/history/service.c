@@ -1,8 +1,10 @@
 /* Binds covey.v1.UsageHistories, and the method through which the leader reads the members' files. */
 #include "history.h"
 
+#include "covey/internal/v1/history.call.h"
 #include "covey/internal/v1/history.rpc.h"
 #include "covey/v1/history.rpc.h"
+#include "server/cluster/agents.h"
 #include "server/cluster/members.h"
 #include "server/cluster/noun.h"
 #include "server/services/instances/instance.h"
@@ -109,16 +111,15 @@ static void ask_member(void *ud, size_t index, struct arena *arena)
 {
     struct merge *merge = ud;
     const Covey__Internal__V1__ViewMember *member = merge->view->members[index];
-    ProtobufCMessage *part = NULL;
+    History *part = NULL;
     if (member->state == MEMBER_PENDING) {
         return;
     }
     const int status =
-        member_call(the_daemon, member->id, "covey.internal.v1.MemberHistories", "ReadHistory", &merge->request.base,
-                    &part, arena, (struct rpc_options){.timeout_ms = READ_MS}, ERROR_IGNORED);
+        history_agent_read_history(to_agent(member->id, arena, READ_MS), &merge->request, &part, ERROR_IGNORED);
     pthread_mutex_lock(&merge->lock);
     if (status == STATUS_OK && part != NULL) {
-        merge_samples(&merge->reading, (const History *)part);
+        merge_samples(&merge->reading, part);
     } else {
         merge->unread[index] = status != STATUS_UNIMPLEMENTED; /* an earlier version has recorded nothing */
     }
@@ -167,10 +168,9 @@ static void bind_methods(struct daemon *daemon)
         RPC_METHOD(Api_UsageHistories, GetMemberHistory, get_member_history),
         RPC_METHOD(Api_UsageHistories, GetInstanceHistory, get_instance_history),
     };
-    static const struct rpc_binding member_methods[] = {
-        RPC_METHOD(Internal_MemberHistories, ReadHistory, read_history)};
+    static const struct rpc_binding member_methods[] = {RPC_METHOD(Internal_HistoryAgent, ReadHistory, read_history)};
     rpc_bind("covey.v1.UsageHistories", public_methods, sizeof public_methods / sizeof *public_methods, NULL);
-    rpc_bind("covey.internal.v1.MemberHistories", member_methods, sizeof member_methods / sizeof *member_methods, NULL);
+    rpc_bind("covey.internal.v1.HistoryAgent", member_methods, sizeof member_methods / sizeof *member_methods, NULL);
 }
 
 static void start_sampling(struct daemon *daemon)

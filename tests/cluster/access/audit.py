@@ -62,7 +62,8 @@ def act_as_tenant(cluster):
     refused(403, "", alice.get, "/1.0/audit?project=shop")
     with socket.socket(socket.AF_UNIX) as sftp:
         sftp.connect(os.path.join(entry.dir, "unix.socket"))
-        sftp.sendall(f"GET {url % '/sftp'} HTTP/1.1\r\nHost: x\r\nConnection: Upgrade\r\nUpgrade: sftp\r\n\r\n".encode())
+        request = f"GET {url % '/sftp'} HTTP/1.1\r\nHost: x\r\nConnection: Upgrade\r\nUpgrade: sftp\r\n\r\n"
+        sftp.sendall(request.encode())
         assert b" 101 " in sftp.recv(4096)
     alice.put(url % "/state", {"action": "stop", "force": True})
     return entry, holder
