@@ -141,6 +141,7 @@ void peer_close(struct peer *peer)
 {
     free(peer->cert_base64);
     free(peer->guest_project);
+    free(peer->authorization);
     free(peer->guest_name);
     free(peer->room);
     buf_free(&peer->held);

@@ -26,6 +26,8 @@ struct peer { /* one per connection */
     char address[64];
     char fingerprint[FINGERPRINT_SIZE];
     char *cert_base64; /* DER; NULL = none given */
+    char *authorization; /* of its last request with a token, which the next one usually repeats; bearer.c */
+    char token_digest[FINGERPRINT_SIZE];
     uint32_t uid;      /* of a guest, as the host sees it */
     int32_t host_pid;  /* of a guest that is not in a container, such as a virtual machine's supervisor; otherwise 0 */
     char *guest_project, *guest_name; /* its container, when the daemon has said so (guest.c) */

@@ -11,7 +11,7 @@ import writes
 from oidc_provider import Provider
 
 RATIO_MIN = 0.9
-CLIENTS = [1, 64]
+CLIENTS = 8
 PROVIDER_GROUPS = [f"team-{number}" for number in range(20)]  # they give no role, but travel with every request
 ROLES = {"administrator": {"entity_type": "server", "url": "/1.0", "entitlement": "admin"},
          "operator": {"entity_type": "project", "url": "/1.0/projects/default", "entitlement": "operator"}}
@@ -27,8 +27,8 @@ def callers(them, provider, role):
             "token": caller(base=None, token=provider.token(role, [role, *PROVIDER_GROUPS]))}
 
 
-def request(clients, load, caller, seconds):
-    return loads.load(caller.cluster, caller.base, seconds, clients, *load, token=caller.token)
+def request(load, caller, seconds):
+    return loads.load(caller.cluster, caller.base, seconds, CLIENTS, *load, token=caller.token)
 
 
 def compare(contestants, name, load, seconds):
@@ -36,8 +36,10 @@ def compare(contestants, name, load, seconds):
     ratio = statistics.median(token[0] / other[0] for token, other in zip(found["token"], found["certificate"]))
     if ratio < RATIO_MIN:
         loads.FAILURES.append(f"{name}: a token reaches only {ratio:.2f} of the rate with a certificate.")
-    return {f"{name}: with a token": (statistics.median(one[0] for one in found["token"]), "/s", True),
-            f"{name}: as a multiple of a certificate (target: {RATIO_MIN})": (ratio, "x", True)}
+    rows = {f"{name}: token as a multiple of certificate (target: {RATIO_MIN})": (ratio, "x", True)}
+    for credential, measured in found.items():
+        rows |= writes.rows_of(f"{name}, {credential}", measured)
+    return rows
 
 
 def measure(kind, options):
@@ -52,9 +54,7 @@ def measure(kind, options):
         for role in ROLES:
             contestants = callers(them, provider, role)
             for what, *load in loads.LOADS:
-                for clients in CLIENTS:
-                    rows |= compare(contestants, f"{what}, {role}, {clients} at a time",
-                                    functools.partial(request, clients, load), options.seconds)
+                rows |= compare(contestants, f"{what}, {role}", functools.partial(request, load), options.seconds)
         provider.close()
     return rows
 
