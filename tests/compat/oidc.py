@@ -205,6 +205,15 @@ def check_browser_logins(cluster, provider):
     refused(403, "not authorized", cluster[2].tls().get, "/1.0/projects", headers=cookie)
     configure(cluster[1], client_id="covey", client_secret="", device_client_id="")
 
+    link = BearerClient(cluster[2], provider.token("bob", ["dev"])).post("/1.0/auth/logins", {})
+    reply = browser.request("POST", "/1.0/auth/login", {"secret": link["secret"]})
+    cookie = {"Cookie": reply.headers["Set-Cookie"].split(";")[0]}
+    assert browser.get("/1.0/projects", headers=cookie) == ["/1.0/projects/shop"]
+    refused(403, "login link requires", browser.post, "/1.0/auth/logins", {}, headers=cookie)
+    cluster[1].covey("auth", "identity", "block", "oidc/bob@example.org")
+    refused(403, "blocked", browser.get, "/1.0/projects", headers=cookie)
+    cluster[1].covey("auth", "identity", "unblock", "oidc/bob@example.org")
+
 
 def check_stream_expiry(cluster, provider):
     member = cluster[2]
