@@ -10,10 +10,9 @@ import harness
 import machines
 from disks import MIB, root_of, volume_disk
 from harness import Skip, main, needs_covey, test
+from moving import create_pool
 from namespaces import NetworkCluster
 from peer_daemons import PeerDaemon
-
-SIZE = 192 * MIB  # the peers send every byte of a disk
 
 
 def start_lxd(member):
@@ -37,19 +36,20 @@ def connect(peer, member):
     member.covey("remote", "add", "old", peer.client("config", "trust", "add", *arguments).stdout.split()[-1])
 
 
-def peer_root(peer, name):
-    return pathlib.Path(peer.dir, "storage-pools/default/virtual-machines", name)
+def peer_root(peer, name, pool="default", snapshot=None):
+    """The path leads through the peer's mount namespace."""
+    place = f"virtual-machines-snapshots/{name}/{snapshot}" if snapshot else f"virtual-machines/{name}"
+    return pathlib.Path(f"/proc/{peer.process.pid}/root{peer.dir}/storage-pools/{pool}/{place}")
 
 
 def peer_disk(peer, name):
     return pathlib.Path(peer.dir, f"storage-pools/default/custom/default_{name}/root.img")
 
 
-def change_original(peer):
-    """Writes beyond the image's partitions. The firmware's variables are behind a link, as in Incus."""
-    root = peer_root(peer, "v1")
+def change_original(root):
+    """Writes near the disk's end. The firmware's variables are behind a link, as in Incus."""
     with open(root / "root.img", "r+b") as disk:
-        os.pwrite(disk.fileno(), os.urandom(5000), SIZE - 8 * MIB)
+        os.pwrite(disk.fileno(), os.urandom(5000), disk.seek(0, os.SEEK_END) - MIB)
     if not (root / "qemu.nvram").is_symlink():
         (root / "qemu.nvram").unlink(missing_ok=True)
         (root / "qemu.nvram").symlink_to("OVMF_VARS_4M.ms.fd")
@@ -59,43 +59,63 @@ def change_original(peer):
     return disks.state_of(root)
 
 
-def create_original(peer):
-    """Returns the states of the snapshot and of the machine."""
-    peer.client("image", "import", machines.image_file("metadata.tar.gz"), machines.image_file("disk.qcow2"),
-                "--alias", "machine")
-    peer.client("init", "machine", "v1", "--vm", "-d", f"root,size={SIZE}B", "-c", "limits.memory=256MiB")
-    snapshot = change_original(peer)
-    peer.rest.post("/1.0/instances/v1/snapshots", {"name": "s0"})
-    return {"s0": snapshot, None: change_original(peer)}
+def create_original(peer, image, name, size, pool="default"):
+    """Returns the states of the snapshot and of the machine. The peers send every byte, so the disk is small."""
+    peer.client("init", image, name, "--vm", "-s", pool, "-c", "limits.memory=256MiB", "-d", f"root,size={size}")
+    snapshot = change_original(peer_root(peer, name, pool))
+    peer.rest.post(f"/1.0/instances/{name}/snapshots", {"name": "s0"})
+    return {"s0": snapshot, None: change_original(peer_root(peer, name, pool))}
 
 
-def check_copy(member, name, history):
+def check_copy(member, name, history, used_max=MIB):
     assert member.rest.get(f"/1.0/instances/{name}")["type"] == "virtual-machine"
-    used = disks.used_bytes(machines.image_file("disk.raw")) + MIB
     for snapshot, state in history.items():
-        disks.check_root(root_of(member, name, snapshot), state, used)
+        disks.check_root(root_of(member, name, snapshot), state, used_max)
 
 
-def check_machines(peer, member, history):
+def check_returned(peer, name, history, pool="default"):
+    for snapshot, state in history.items():
+        assert disks.state_of(peer_root(peer, name, pool, snapshot)) == state, (name, snapshot)
+    peer.client("delete", name)
+
+
+def check_machines(peer, member):
     backup = os.path.join(harness.CURRENT.dir, "backup.tar")
-    peer.client("copy", "v1", "covey:copied")
+    history = create_original(peer, "--empty", "small", "32MiB")
+    peer.client("copy", "small", "covey:copied")
     check_copy(member, "copied", history)
-    history[None] = change_original(peer)
-    peer.client("copy", "v1", "covey:copied", "--refresh", "--mode", "relay")
+    history[None] = change_original(peer_root(peer, "small"))
+    peer.client("copy", "small", "covey:copied", "--refresh", "--mode", "relay")
     check_copy(member, "copied", history)
-    peer.client("export", "v1", backup, "--compression", "none")
+    peer.client("export", "small", backup, "--compression", "none")
     member.covey("import", backup, "imported")
     check_copy(member, "imported", history)
 
     member.covey("export", "copied", backup, "--compression", "none")
     peer.client("import", backup, "restored")
+    check_returned(peer, "restored", history)
     peer.client("copy", "covey:copied", "returned")
-    for name in ("restored", "returned"):
-        assert disks.state_of(peer_root(peer, name)) == history[None], name
-        snapshot = pathlib.Path(peer.dir, "storage-pools/default/virtual-machines-snapshots", name, "s0")
-        assert disks.state_of(snapshot) == history["s0"], name
-        peer.client("delete", name)
+    check_returned(peer, "returned", history)
+    peer.client("delete", "small")
     member.covey("delete", "copied", "imported")
+
+
+def check_btrfs(peer, cluster):
+    """LXD offers its driver's streams for a copy, and puts them into an optimized backup."""
+    member, backup = cluster[1], os.path.join(harness.CURRENT.dir, "optimized.tar")
+    peer.client("storage", "create", "fast", "btrfs", "size=1GiB")
+    create_pool(cluster, "fast", "btrfs")
+    history = create_original(peer, "--empty", "small", "32MiB", "fast")
+    peer.client("copy", "small", "covey:copied")
+    check_copy(member, "copied", history)
+    peer.client("export", "small", backup, "--optimized-storage", "--compression", "none")
+    member.covey("import", backup, "imported")
+    check_copy(member, "imported", history, 32 * MIB)
+    member.covey("export", "copied", backup, "--optimized-storage", "--compression", "none")
+    peer.client("import", backup, "optimized")
+    check_returned(peer, "optimized", history, "fast")
+    peer.client("delete", "small")
+    peer.client("storage", "delete", "fast")
 
 
 def check_volumes(peer, member):
@@ -119,17 +139,21 @@ def check_volumes(peer, member):
 @test(900)
 def machines_from_lxd():
     machines.need_machines()
-    member = NetworkCluster(1)[1]
+    cluster = NetworkCluster(1)
+    member = cluster[1]
     machines.allow_emulation(member)
     peer = start_lxd(member)
     connect(peer, member)
-    history = create_original(peer)
-    check_machines(peer, member, history)
+    check_machines(peer, member)
+    check_btrfs(peer, cluster)
     digest = check_volumes(peer, member)
 
+    peer.client("image", "import", machines.image_file("metadata.tar.gz"), machines.image_file("disk.qcow2"),
+                "--alias", "machine")
+    history = create_original(peer, "machine", "v1", "136MiB")
     peer.client("storage", "volume", "attach", "default", "data", "v1")
     member.admin("migrate-from", "old", "--yes", seconds=240)
-    check_copy(member, "v1", history)
+    check_copy(member, "v1", history, disks.used_bytes(machines.image_file("disk.raw")) + MIB)
     assert disks.digest(volume_disk(member, "data")) == digest
     assert member.rest.get("/1.0/images/aliases/machine")["type"] == "virtual-machine"
     member.covey("config", "set", "v1", *(f"{key}={value}" for key, value in machines.BIOS.items()))
