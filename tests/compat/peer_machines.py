@@ -74,6 +74,8 @@ def check_copy(member, name, history, used_max=MIB):
 
 
 def check_returned(peer, name, history, pool="default"):
+    shown = peer.rest.get(f"/1.0/instances/{name}?recursion=1")
+    assert (shown["type"], [one["name"] for one in shown["snapshots"]]) == ("virtual-machine", ["s0"]), shown
     for snapshot, state in history.items():
         assert disks.state_of(peer_root(peer, name, pool, snapshot)) == state, (name, snapshot)
     peer.client("delete", name)
