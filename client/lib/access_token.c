@@ -40,6 +40,11 @@ int client_authorize(struct covey_client *client, struct client_authorization *a
 struct rpc_call *client_open(struct covey_client *client, const struct method *method, const ProtobufCMessage *request,
                              int64_t timeout_ms, struct error *err)
 {
+    /* A stream cannot be repeated, so a unary call first gets a refused token replaced. */
+    if (client->tokens.get != NULL && !client->token_accepted &&
+        client_call(client, "Server/ListVersions", NULL, NULL, err) != STATUS_OK) {
+        return NULL;
+    }
     struct client_authorization authorization = {0};
     struct rpc_options options = {.timeout_ms = timeout_ms};
     if (client_authorize(client, &authorization, &options, err) != STATUS_OK) {

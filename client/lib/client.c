@@ -265,6 +265,9 @@ static int call_message(struct covey_client *client, const struct method *method
             *err = why;
         }
     } while (retry);
+    if (status == STATUS_OK && authorization.value != NULL) {
+        client->token_accepted = true;
+    }
     free(authorization.value);
     return status;
 }

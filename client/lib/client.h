@@ -19,6 +19,7 @@ struct covey_client {
     struct rpc_channel *channel;
     char *name; /* path or address, for texts */
     struct covey_token_source tokens;
+    atomic_bool token_accepted; /* a call with a token has succeeded */
 };
 
 struct covey_stream {

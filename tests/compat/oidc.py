@@ -349,8 +349,7 @@ def check_incus(user):
     large.write_text("x" * (1 << 20))
     user.run("file", "push", str(large), "c1/tmp/large")
     assert user.run("file", "pull", "c1/tmp/large", "-").stdout == large.read_text()
-    user.run("config", "set", "c1", f"user.large={'x' * 100_000}")  # more than an untrusted client may send
-    user.run("config", "unset", "c1", "user.large")
+    user.run("config", "set", "c1", *(f"user.{key}={'x' * 50_000}" for key in "xy"))  # too much for untrusted clients
 
 
 def check_covey(user):
@@ -359,7 +358,16 @@ def check_covey(user):
     assert user.tokens.stat().st_mode & 0o777 == 0o600
     assert "oidc" in user.run("remote", "list").stdout
     assert user.run("exec", "c1", "--", "hostname").stdout == "c1\n"
-    user.run("file", "push", provider.certificate, "c1/tmp/file")
+    user.change_tokens(access_token=user.short_token(-1))
+    user.run("file", "push", provider.certificate, "c1/root/file")
+    backup = str(user.directory / "backup.tar")
+    user.run("export", "c1", backup, "--compression", "none")
+    user.change_tokens(access_token=user.short_token(-1))
+    user.run("import", backup, "c2")
+    source = json.loads(user.run("query", "/1.0/instances/c2?project=shop").stdout)["location"]
+    user.run("move", "c2", "--target", "node2" if source == "node1" else "node1")
+    assert "BEGIN CERTIFICATE" in user.run("file", "pull", "c2/root/file", "-").stdout
+    user.run("delete", "c2")
     for stale in ({"renew_at": 1}, {"access_token": user.short_token(-1)}):
         user.change_tokens(**stale)
         renewals = provider.requests("/token")
