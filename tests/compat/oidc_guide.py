@@ -10,6 +10,7 @@ import subprocess
 
 import harness
 from acme_authority import Authority
+from browser import run_script
 from harness import PORT, ROOT, main, needs_covey, program, test, wait_until
 from oidc_provider import Provider
 
@@ -46,13 +47,6 @@ class Reader:
         context = ssl.create_default_context(cafile=self.authority.roots)
         with context.wrap_socket(socket.create_connection((DOMAIN, PORT), 30), server_hostname=DOMAIN) as connection:
             return connection.getpeercert(binary_form=True)
-
-
-def use_browser():
-    environment = dict(os.environ, HOME=harness.CURRENT.dir, TMPDIR=harness.CURRENT.dir,
-                       COVEY_URL=f"https://{DOMAIN}:{PORT}")
-    script = os.path.join(ROOT, "gateway", "ui", "test", "oidc.js")
-    subprocess.run(["node", script], env=environment, input=b"", check=True)
 
 
 def check_audit_log(member, shown):
@@ -94,7 +88,8 @@ def oidc_guide():
             elif mark.startswith("as "):
                 assert "| shop (current) " in output and "default" not in output, output
         assert "\nweb1\n" in output, output
-        use_browser()
+        os.environ["COVEY_URL"] = f"https://{DOMAIN}:{PORT}"
+        run_script(cluster, "oidc.js")
         check_audit_log(admin, reader.type(*audit))
         admin.covey("delete", "--force", "web1", "--project", "shop")
 

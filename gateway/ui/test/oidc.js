@@ -35,6 +35,7 @@ await inBrowser(async (open) => {
   const projects = () => field(page, "Project").locator("option").allInnerTexts();
   await until(async () => (await projects()).includes("shop"));
   assert.deepEqual(await projects(), ["All projects", "shop"]);
+  await follow(page, "Instances");
   await row(page, "web1").waitFor();
   assert.equal(await row(page, "private").count(), 0);
   assert.equal(await page.evaluate(() => document.cookie), "", "scripts can read a cookie");
