@@ -35,9 +35,8 @@ NOT_ANNOUNCED = {
         storage_lvm_cluster_create custom_volume_refresh_exclude_older_snapshots
         snapshot_disk_usage""",
     "external authentication and certificates": """
-        macaroon_authentication candid_authentication candid_config candid_config_key rbac oidc oidc_claim oidc_scopes
-        auth_user auth_tls_jwt authorization_scriptlet instance_access project_access certificate_description acme
-        acme_dns01 acme_http01_port""",
+        macaroon_authentication candid_authentication candid_config candid_config_key rbac auth_tls_jwt
+        authorization_scriptlet certificate_description""",
     "hardware details and kinds of GPU": """
         resources_infiniband resources_disk_sata resources_network_firmware resources_gpu_mdev resources_network_usb
         resources_gpu_usb resources_pci_vpd resources_load resources_cpu_flags gpu_mig gpu_mig_uuid device_usb_serial

@@ -111,6 +111,15 @@ SERVER = {
     "instances.types": ("small=c1-m2", "small"),
     **each(("text",), "network.ovn.ca_cert network.ovn.client_cert network.ovn.client_key"),  # Both refuse it.
     "network.ovn.northbound_connection": ("unix:{dir}/ovn.sock",),
+    **each(BOOL[:2], "acme.agree_tos acme.provider.check_propagation audit.journal vm.emulation"),
+    **each(("1GiB", "big"), "audit.max_size images.max_unpacked_size"),
+    **each(WORD, "acme.eab.kid acme.provider oidc.audience oidc.claim oidc.client.id oidc.client.secret "
+                 "oidc.device.client.id oidc.groups.claim"),
+    # Valid values would make covey contact a server, or need other keys, so both must refuse these.
+    **each(("not valid!",), "acme.ca_cert acme.ca_url acme.challenge acme.domain acme.eab.hmac acme.email "
+                            "acme.http.port acme.provider.environment acme.provider.resolvers oidc.ca_cert "
+                            "oidc.issuer oidc.tokens"),
+    "oidc.scopes": ("openid", "a\nb"),
     "nonesuch": ("1",),
 }
 
@@ -142,6 +151,14 @@ PROFILE = {
                    "limits.kernel.nonesuch limits.hugepages.4MB image.os volatile.base_image"),
     **each(("64",), " ".join(f"limits.kernel.{name}" for name in (
         "as core cpu data fsize locks memlock msgqueue nice nproc rss rtprio rttime sigpending stack").split())),
+    **each(("30", "soon"), "healthcheck.interval healthcheck.retries healthcheck.start_interval "
+                           "healthcheck.start_period healthcheck.timeout oci.gid oci.uid"),
+    **each(("/bin/true", "'open"), "healthcheck.command oci.cmd oci.entrypoint"),
+    "boot.autorestart.condition": ("on-failure", "sometimes"),
+    "oci.cwd": ("/srv", "srv"),
+    "oci.dns.nameservers": IPV4[:2],
+    "oci.dns.search": ("a.example", "a b"),
+    "security.csm": BOOL[:2],
     "backups.target": ("off", "a/b"),
     "boot.host_shutdown_action": ("force-stop", "halt"),
     "cloud-init.network-config": ("version: 2\nethernets: {eth0: {dhcp4: true}}\n", "a: [\n"),
@@ -211,6 +228,7 @@ PROJECT = {
     "restricted.containers.interception": ("full", "some", "allow", "block"),
     "restricted.containers.privilege": ("isolated", "block", "allow", "unprivileged"),
     "restricted.devices.disk.paths": ("/srv", "srv", "/srv,/home/a b", "/srv/, /", "/srv/..data", "/srv/../etc"),
+    "restricted.images.servers": ("images.example", "a b"),
     "restricted.networks.subnets": ("br0:192.0.2.0/24", "192.0.2.0/24", "br0:2001:db8::/64, br0:192.0.2.0/24",
                                     "br0:192.0.2.1/24", "br0:0.0.0.0/0"),
     "user.note": TEXT,
@@ -221,6 +239,7 @@ VOLUME = {
     **each(BOOL, "security.shifted security.unmapped"),
     "backups.keep": ("7", "0"),
     "backups.schedule": ("@daily", "@startup"),
+    **each(("700", "some"), "initial.gid initial.mode initial.uid"),
     "backups.target": ("off", "a/b"),
     "size": SIZE,
     "snapshots.expiry": EXPIRY,
@@ -372,6 +391,7 @@ DEVICES = {
         "pool": ("default", "nonesuch", ""), "source": ("{dir}",), "readonly": BOOL, "recursive": ("true",)}),
     "disk": ({"type": "disk", "path": "/mnt", "source": "{dir}"}, {
         **each(BOOL, "readonly required optional recursive shift"),
+        "io.bus": ("nvme", "ide"), "io.cache": ("unsafe", "some"),
         "path": ("/srv/a", "", "srv", "/srv/a/", "/srv//a", "/srv/./a", "/srv/../a", "/srv/a b", "/srv/..a"),
         "source": ("{dir}/", "relative", "{dir}/../shared", "{dir}/nonesuch", "/dev/null", "tmpfs:", "ceph:pool/image",
                    "cephfs:fs/path", "cloud-init:config"),

@@ -109,7 +109,7 @@ def check_api(member):
     for path, body, text in (
             ("/1.0/instances", {"name": "a", "source": {"type": "tape"}}, "Unknown source type tape; use image, copy"),
             ("/1.0/instances", {"name": "a", "type": "jail"}, "Invalid instance type; use container"),
-            ("/1.0/storage-pools/default/volumes/custom", {"name": "a", "content_type": "x"}, "filesystem or block")):
+            ("/1.0/storage-pools/default/volumes/custom", {"name": "a", "content_type": "x"}, "block or iso")):
         refused(400, text, rest.post, path, body)
     refused(400, "Unknown action: 'kill'; use start, stop", rest.put, "/1.0/instances/c1/state", {"action": "kill"})
 
