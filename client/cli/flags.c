@@ -123,7 +123,7 @@ const struct flag flag_table[] = {
     {"import-type", "type", 0, "type", "Type of the file: backup or iso"},
     {"stateless", "stateless", 0, NULL, "Stop a running instance, and start it at the destination"},
     {"stateless-start", "stateless", 0, NULL, "Ignore the runtime state (always the case)"},
-    {"console", "console", 0, NULL, "Attach to the instance's console"},
+    {"console", "console", 0, NULL, "Attach to the instance's console; --console=vga shows the screen"},
     {"stream", "stream", 0, NULL, "For client streams, read one JSON message per line of standard input"},
     {"mask", "mask", 0, "fields", "Comma-separated fields to change (update_mask)"},
     {"recursive", "recursive", 'r', NULL, "Copy directories recursively"},

@@ -62,6 +62,11 @@ def check_sessions(member):
         member.covey("stop", "--force", "v1")
         assert second.wait(SECONDS) == 0
     assert not os.path.exists(socket)
+    command = [program("covey"), "start", "v1", "--console=vga"]
+    with subprocess.Popen(command, env=environment, stdout=subprocess.PIPE, text=True) as third:
+        assert "Connect a SPICE client" in third.stdout.readline()
+        third.terminate()
+        assert third.wait(SECONDS) == 0
 
 
 @test(300)

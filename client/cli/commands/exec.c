@@ -385,6 +385,8 @@ static int follow_console(struct cli *cli, struct covey_client *client, const ch
 
 int cli_console(struct cli *cli, struct covey_client *client, const char *name, int (*attached)(void *ud, struct error *err), void *ud, struct error *err)
 {
+    if (str_eq(cli_flag(cli, "console"), "vga"))
+        return attached ? error_set(err, STATUS_INVALID_ARGUMENT, "--console=vga can't be used while stopping an instance") : cli_screen(cli, client, name, err);
     struct session session = {.cli = cli, .client = client, .interactive = true, .console = true, .attached = attached, .attached_ud = ud};
     json_t *operation;
     struct winsize size = {0};

@@ -98,6 +98,8 @@ static int clear_switch(struct cli *cli, const struct flag *flag)
 static int set_switch(struct cli *cli, const struct flag *flag, const char *value, struct error *err)
 {
     bool on = true;
+    if (str_eq(flag->id, "console") && (str_eq(value, "console") || str_eq(value, "vga"))) /* it can name the type */
+        return add_flag(cli, flag, value, err);
     if (value && parse_bool(value, &on))
         return error_set(err, STATUS_INVALID_ARGUMENT, "invalid argument \"%s\" for \"--%s\": expected true or false", value, flag->name);
     return on ? add_flag(cli, flag, "true", err) : clear_switch(cli, flag);
