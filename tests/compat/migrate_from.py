@@ -234,7 +234,8 @@ def check_refusals(source, member):
     source.client("storage", "create", "tank", "dir")
     source.client("storage", "volume", "create", "tank", "far")
     source.client("network", "create", "br0", "ipv4.address=10.66.0.1/24", "ipv6.address=none")
-    source.rest.post("/1.0/profiles", {"name": "odd", "devices": {"x": {"type": "pci", "address": "00:01.0"}}})
+    unsupported = {"type": "disk", "source": "ceph:pool/image", "path": "/mnt"}
+    source.rest.post("/1.0/profiles", {"name": "odd", "devices": {"x": unsupported}})
     source.client("network", "acl", "create", "servers")
     source.rest.post("/1.0/network-acls",
                      {"name": "clients", "ingress": [{"action": "allow", "source": "servers", "state": "enabled"}]})
@@ -253,7 +254,7 @@ def check_refusals(source, member):
     member.rest.put("/1.0/profiles/default", {"config": {"user.own": "yes"}, "devices": ROOT_DISK})
     before = contents(member)
     found = refusals(member)
-    expected = {"network/br0": "different settings", "volume/tank/far": "no storage pool", "profile/odd": "pci",
+    expected = {"network/br0": "different settings", "volume/tank/far": "no storage pool", "profile/odd": "ceph",
                 "profile/default": "different settings",
                 "instance/brief": "ephemeral", "instance/taken": "another object", "instance/static": "storage pool",
                 "acl/clients": "for OVN networks"}
