@@ -42,9 +42,12 @@ struct change { /* one state change; stored as a StoredStateChange */
 /* ---- one change ---- */
 
 /* Without a time limit: until the instance is gone, somebody cancels, or another member leads and does this again. */
-static int wait_patiently(struct op *op, const struct instance *instance, int64_t first_pid, struct error *err)
+static int wait_patiently(struct op *op, const struct instance *instance, int64_t first_pid,
+                          Covey__Internal__V1__StopInstanceRequest again, struct error *err)
 {
-    for (;;) {
+    enum { AGAIN_MS = 5 * 1000 };
+    again.timeout_ms = 1; /* 0 would kill the instance */
+    for (int64_t again_at = time_mono_ms() + AGAIN_MS;;) {
         int64_t pid = 0, code = instance_status(the_daemon, instance->member, instance->project, instance->name, &pid);
         if (op_cancelled(op)) {
             return error_set(err, STATUS_CANCELLED, "The stop was cancelled");
@@ -57,6 +60,14 @@ static int wait_patiently(struct op *op, const struct instance *instance, int64_
         }
         if (pid > 0 && first_pid > 0 && pid != first_pid) {
             return error_set(err, STATUS_FAILED_PRECONDITION, "The instance restarted instead of stopping");
+        }
+        if (instance_type_is_machine(again.spec->type) && time_mono_ms() >= again_at) { /* it may have been booting */
+            struct arena arena;
+            ProtobufCMessage *answer = NULL;
+            arena_init(&arena);
+            agent_call(the_daemon, instance->member, "StopInstance", &again.base, &answer, &arena, AGAIN_MS, ERROR_IGNORED);
+            arena_clear(&arena);
+            again_at = time_mono_ms() + AGAIN_MS;
         }
         usleep(INSTANCE_PATIENT_POLL_MS * 1000);
     }
@@ -85,7 +96,7 @@ static int do_stop(struct op *op, const struct change *change, const struct inst
     int status = power_call(instance->member, "StopInstance", &request.base, spec, &answer, arena, wait_ms, err);
     if (status == STATUS_DEADLINE_EXCEEDED && is_patient(change)) {
         *err = (struct error)ERROR_INIT;
-        status = wait_patiently(op, instance, pid, err);
+        status = wait_patiently(op, instance, pid, request, err);
         if (status == STATUS_OK) { /* the host dropped its record of the request when its own wait ended */
             agent_call(the_daemon, instance->member, "StopInstance", &request.base, &answer, arena, wait_ms, ERROR_IGNORED);
         }
