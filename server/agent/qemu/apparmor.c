@@ -17,7 +17,7 @@ char *machine_apparmor__profile(const char *name, const char *extra)
                      "  /{usr,bin,lib,lib64}/** rm,\n"
                      "  /usr/{,local/}bin/qemu-system-x86_64 ix,\n"
                      "  /** rwk,\n"
-                     "  / r,\n"
+                     "  / rw,\n" /* the name of memory on huge pages */
                      "  deny /{usr,sys}/** w,\n"
                      "  deny /proc/{sys/**,sysrq-trigger} w,\n"
                      "  unix,\n"
