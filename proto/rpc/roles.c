@@ -268,7 +268,7 @@ int roles__authorize(struct rpc_call *call, struct error *err)
 void roles__to_md(const struct caller *caller, struct md_list *list)
 {
     if (caller->permissions != NULL) {
-        char text[8];
+        char text[16];
         snprintf(text, sizeof text, "%d", (int)caller->permissions->narrowed_to);
         covey_assert(md_add(list, ROLE_KEY, text));
     }

@@ -89,6 +89,7 @@ static bool is_empty(const Covey__V1__Project *project)
 
 static int refuse_not_empty(const Covey__V1__Project *project, const char *action, struct error *err)
 {
+    covey_assert(project != NULL);
     char *urls[HINT_ITEMS_MAX];
     size_t count = 0;
     for (size_t i = 0; i < project->n_used_by; i++) {

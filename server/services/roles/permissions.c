@@ -65,7 +65,7 @@ static int parse_url(const Covey__V1__Permission *permission, const char **proje
     }
     const char *name = str_prefix(permission->url, PROJECTS_URL "/") ? permission->url + sizeof PROJECTS_URL : "";
     const char *decoded = strpbrk(name, "/?") == NULL ? decode_segment(name, arena) : NULL;
-    if (str_empty(decoded)) {
+    if (decoded == NULL || *decoded == '\0') {
         return error_set(err, STATUS_INVALID_ARGUMENT, "url: must be " PROJECTS_URL "/NAME for a project");
     }
     *project = decoded;
