@@ -37,6 +37,7 @@ await inBrowser(async (open) => {
 
   // A second viewer is refused until it takes the screen over.
   const other = await open(await loginLink("node2"));
+  await follow(other, "Instances");
   await follow(other, "v1");
   await expectingFailedRequests(async () => {
     await follow(other, "Screen");
