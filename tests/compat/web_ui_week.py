@@ -14,6 +14,7 @@ from namespaces import inside
 from oci_images import base_layer, directory, entry, layer
 from oci_registry import Registry
 from overlay_cluster import OUTSIDE, OverlayCluster
+from s3_server import S3Server
 
 APPLICATION = {"Cmd": ["/bin/sh", "-c", "httpd -p 81 -h /www && exec httpd -f -h /www"],
                "Healthcheck": {"Test": ["CMD", "true"], "Interval": 2_000_000_000}}
@@ -23,6 +24,11 @@ class WeekHost(Host):
     def __init__(self, cluster, image_server, registry):
         super().__init__(cluster)
         self.image_server, self.registry = image_server, registry
+
+    def bucket(self):
+        server = S3Server(OUTSIDE, launcher=("nsenter", f"--net=/run/netns/{self.cluster.switch}"))
+        self.stop_bucket = server.stop
+        return {key.split(".")[-1]: value for key, value in server.config("any").items()}
 
     def sources(self):
         return {"imageServer": self.image_server.url, "registry": self.registry.url.removeprefix("https://"),

@@ -283,7 +283,7 @@ async function storage(page) {
   await page.getByText("Values that differ between members").click();
   await expectingFailedRequests(async () => {
     await fillDialog(page, { Name: "bulk", "Directory on node2": "/missing" });
-    await sees(page, "/missing");
+    await sees(page.getByRole("group", { name: "Member node2" }), "doesn't exist");
   });
   await screenshot(page, "create-pool");
   await fillDialog(page, { "Directory on node2": "" });

@@ -27,6 +27,18 @@ const instance = (name) => api(`/instances/${name}?project=shop`);
 const hasStatus = (page, status) => page.locator(".page-header").getByText(status, { exact: true }).waitFor();
 const answers = (port) => host("answers", LISTEN, port);
 
+/** Uses only the keyboard. */
+async function createProject(page, name) {
+  await page.getByRole("link", { name: "Projects", exact: true }).press("Enter");
+  await page.getByRole("heading", { name: "Projects", level: 1 }).waitFor();
+  const create = button(page, "Create project");
+  await until(() => page.keyboard.press("Tab").then(() => create.evaluate((one) => one === document.activeElement)));
+  await page.keyboard.press("Enter");
+  await page.locator("dialog input:focus").waitFor();
+  await page.keyboard.type(`${name}\n`);
+  await row(page, name).waitFor();
+}
+
 async function show(page, name) {
   await follow(page, "Instances");
   await follow(page, name);
@@ -41,8 +53,7 @@ async function prepare(page) {
     "IPv4 gateway and subnet": "10.99.0.1/24",
     "IPv6 gateway and subnet": "none",
   });
-  await follow(page, "Projects");
-  await act(page, page, "Create project", { Name: "shop" });
+  await createProject(page, "shop");
   await field(page, "Project").selectOption("shop");
 }
 
@@ -125,6 +136,28 @@ async function backUpAndRestore(page) {
   await button(page, "Cancel").click();
 }
 
+async function useBucket(page) {
+  const bucket = await host("bucket");
+  await follow(page, "Backups");
+  await act(page, page, "Add target", {
+    Name: "offsite",
+    "URL of the S3 server": bucket.url,
+    Bucket: bucket.bucket,
+    "Access key": bucket.access_key,
+    "Secret key": bucket.secret_key,
+    "Encryption key": bucket.encryption_key,
+    "Private certificate authority": bucket.ca_cert,
+  });
+  await show(page, "tools");
+  await follow(page, "Snapshots");
+  await act(page, page, "Set schedules", { "Create backups": "@daily", "Backup target": "offsite" });
+  await button(page, "Back up to offsite now").click();
+  await follow(page, "Backups");
+  await act(page, row(page, "tools"), "Restore", { Name: "fetched" });
+  await screenshot(page, "backups");
+  assert.equal(await host("covey", "node1", "file", "pull", "--project", "shop", "fetched/notes", "-"), "keep this");
+}
+
 async function manage(page) {
   await follow(page, "Summary");
   await act(page, page, "Rename", { "New name": "template" });
@@ -167,9 +200,6 @@ async function maintain(page) {
 }
 
 async function findFault(page) {
-  await follow(page, "Backups");
-  await sees(page, "No backup targets");
-  await screenshot(page, "backups");
   await follow(page, "Overview");
   await row(page, "node2").getByText("would stay down").waitFor();
   await row(page, "tools").getByText("Replica").waitFor();
@@ -182,13 +212,14 @@ async function findFault(page) {
   await sees(page, "Exit status");
   await button(page, "Start").click();
   await until(() => answers(80));
+  await host("stop_bucket");
 }
 
 await inBrowser(async (open) => {
   const page = await open(await loginLink("node1"));
   // Polls overlap deletions, renames and moves, and the preview refuses a form without a pool.
   acceptFailedRequests(/\/instances\/[^?]+\?project=shop|dry-run/);
-  for (const step of [prepare, launchAll, publish, backUpAndRestore, manage, maintain, findFault]) {
+  for (const step of [prepare, launchAll, publish, backUpAndRestore, manage, useBucket, maintain, findFault]) {
     await step(page);
   }
 });

@@ -73,6 +73,8 @@ function CreateDialog({ kind, path, choice, variants }: Props): JSX.Element {
     <Field
       key={key}
       label={`${variant.keys[key]?.label ?? key} on ${target}`}
+      names={[key]}
+      scope={target}
       value={overrides[target]?.[key] ?? ""}
       onChange={(value) => setOverrides({ ...overrides, [target]: withValue(overrides[target] ?? {}, key, value) })}
     />

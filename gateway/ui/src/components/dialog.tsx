@@ -117,6 +117,8 @@ export interface FieldSpec {
   secret?: boolean;
   /** The words by which the server's errors refer to this field. */
   names?: string[];
+  /** A word that such errors also have, if several fields have the same names. */
+  scope?: string;
   /** Offered while the user types. */
   suggestions?: string[];
   /** Pairs of value and label, or values that are their own labels. */
@@ -125,7 +127,7 @@ export interface FieldSpec {
 
 export function Field(props: FieldSpec & { value: string; onChange: (value: string) => void }): JSX.Element {
   const { label, hint, required, multiline, secret, names = [], suggestions, choices, value, onChange } = props;
-  const error = useFieldError(names);
+  const error = useFieldError(names, props.scope);
   const list = useId();
   const control = {
     ...error.attributes,

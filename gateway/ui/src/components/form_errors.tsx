@@ -23,12 +23,14 @@ function mentions(message: string, name: string): boolean {
   return new RegExp(`(?<![\\w.-])${pattern}(?![\\w-]|\\.\\w)`, "i").test(message);
 }
 
-/** The longest name is the most specific. */
+/** The longest name is the most specific, and then the one with a scope. */
 function findField(message: string, claims: Map<string, Claim>): string | undefined {
   return [...claims]
     .filter(([, { scope }]) => !scope || mentions(message, scope))
-    .flatMap(([id, { names }]) => names.filter((name) => mentions(message, name)).map((name) => ({ id, name })))
-    .sort((a, b) => b.name.length - a.name.length)[0]?.id;
+    .flatMap(([id, { names, scope }]) =>
+      names.filter((name) => mentions(message, name)).map((name) => ({ id, name, scope })),
+    )
+    .sort((a, b) => b.name.length - a.name.length || b.scope.length - a.scope.length)[0]?.id;
 }
 
 /** Returns a function that wraps the form's fields, and the message if no field shows it. */

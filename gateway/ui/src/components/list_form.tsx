@@ -2,6 +2,7 @@
 import type { JSX } from "preact";
 import { useState } from "preact/hooks";
 
+import { capitalize } from "../data/format";
 import { Field, type FieldSpec } from "./dialog";
 
 /** `kind` is the field's type in the API, if that is not text. */
@@ -69,7 +70,7 @@ export function ListForm(props: { spec: ListSpec; rows: Row[]; onChange: (rows: 
     <div class="key-form">
       {rows.map((row, index) => (
         <fieldset key={index}>
-          <legend>{`${spec.noun} ${index + 1}`}</legend>
+          <legend>{`${capitalize(spec.noun)} ${index + 1}`}</legend>
           <div class="pair">
             {Object.entries(spec.columns).map(([name, column]) => (
               <ValueField key={name} {...column} value={row[name]} onChange={(value) => set(index, name, value)} />

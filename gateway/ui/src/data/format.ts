@@ -67,7 +67,11 @@ export function encodeToken(nameField: string, name: string, metadata: Record<st
   return btoa(String.fromCharCode(...new TextEncoder().encode(json)));
 }
 
+export function capitalize(text: string): string {
+  return text.replace(/^./, (letter) => letter.toUpperCase());
+}
+
 /** Turns "cluster-member-healed" into "Cluster member healed". */
 export function formatAction(action: string): string {
-  return action.replaceAll("-", " ").replace(/^./, (letter) => letter.toUpperCase());
+  return capitalize(action.replaceAll("-", " ").replace(" acl ", " ACL "));
 }

@@ -76,17 +76,43 @@ export function AuditScreen(): JSX.Element {
                 rows={[...records].reverse()}
                 empty={["No records", "No request matches."]}
                 columns={[
-                  ["Time", (record) => formatTime(record.time)],
+                  [
+                    "Time",
+                    (record) => (
+                      <span class="nowrap">
+                        {formatTime(record.time)}
+                        <small>{record.location}</small>
+                      </span>
+                    ),
+                  ],
                   [
                     "User",
-                    (record) => <span title={record.address}>{record.name || record.identity.slice(0, 32)}</span>,
+                    (record) => (
+                      <span class="breaks">
+                        {record.name || record.identity.slice(0, 32)}
+                        <small>{record.address.replace("@", "")}</small>
+                      </span>
+                    ),
                   ],
-                  ["Project", (record) => record.project],
-                  ["Method", (record) => record.method],
-                  ["Object", (record) => record.object],
-                  ["Detail", describe],
+                  [
+                    "Request",
+                    (record) => (
+                      <span class="breaks">
+                        {record.method}
+                        <small>{describe(record)}</small>
+                      </span>
+                    ),
+                  ],
+                  [
+                    "Object",
+                    (record) => (
+                      <span class="breaks">
+                        {record.object}
+                        <small>{record.project && `Project ${record.project}`}</small>
+                      </span>
+                    ),
+                  ],
                   ["Result", (record) => record.result && <Status text={record.result} />],
-                  ["Member", (record) => record.location],
                 ]}
               />
               {more && <button onClick={() => setFilter({ ...filter, until: records[0]?.time ?? "" })}>Older</button>}

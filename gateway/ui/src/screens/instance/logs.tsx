@@ -7,15 +7,14 @@ import { messageOf, request } from "../../data/api";
 import { formatBytes } from "../../data/format";
 import { instanceUrl } from "../../data/instances";
 import { type Resource, useResource } from "../../data/resource";
-import { repeat } from "../../data/store";
 import type { Instance } from "../../data/types";
 
-const POLL_MS = 5000;
 const SHOWN_BYTES_MAX = 1 << 20;
 // eslint-disable-next-line no-control-regex -- terminals' escape sequences begin with a control character
 const ESCAPE_SEQUENCE = /\x1b\[[0-9;?]*[A-Za-z]/g;
 
-function useLog(url: string): Resource<{ text: string; cut: boolean }> {
+/** Every read is an event and a record in the audit log, so logs are not polled. */
+function useLog(url: string, attempt: number): Resource<{ text: string; cut: boolean }> {
   const [log, setLog] = useState<ReturnType<typeof useLog> & { url: string }>();
   const load = async (): Promise<void> => {
     try {
@@ -26,7 +25,7 @@ function useLog(url: string): Resource<{ text: string; cut: boolean }> {
       setLog({ url, error: messageOf(error) });
     }
   };
-  useEffect(() => repeat(load, POLL_MS), [url]);
+  useEffect(() => void load(), [url, attempt]);
   return log?.url === url ? log : { error: "" };
 }
 
@@ -35,7 +34,8 @@ export function Logs({ instance }: { instance: Instance }): JSX.Element {
   const listing = useResource<string[]>(instanceUrl(instance, "/logs"), /^instance-/);
   const files = listing.value?.map((url) => url.replace(/^.*\/|\?.*/g, "")) ?? [];
   const url = instanceUrl(instance, file ? `/logs/${file}` : "/console");
-  const log = useLog(url);
+  const [attempt, setAttempt] = useState(0);
+  const log = useLog(url, attempt);
   return (
     <Card
       title="Logs"
@@ -47,6 +47,7 @@ export function Logs({ instance }: { instance: Instance }): JSX.Element {
               <option key={name}>{name}</option>
             ))}
           </select>
+          <button onClick={() => setAttempt(attempt + 1)}>Refresh</button>
           <a class="button" download={file || "console.log"} href={url}>
             Download
           </a>
