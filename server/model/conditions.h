@@ -58,7 +58,7 @@ enum warning_kind {
     WARNING_OIDC_PROVIDER = 51,
     WARNING_UNRESTRICTED_OPERATORS = 52, /* a group operates a project that is not restricted */
     WARNING_APPLICATION_UNHEALTHY = 53,
-    WARNING_MACHINES = 54, /* a member cannot start its virtual machines, or they exceed its memory */
+    WARNING_MACHINES = 54,    /* a member cannot start its virtual machines, or they exceed its memory */
     WARNING_GUEST_SETUP = 55, /* a virtual machine's agent could not apply a template, a NIC's settings or a share */
     WARNING_KIND_END
 };

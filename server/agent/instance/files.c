@@ -127,8 +127,9 @@ static int find_relay(struct host_file *file, const struct runtime *runtime, str
 /* With `holds`, keeps a stopped container from being moved or started until the transfer ends. */
 static int locate_files(struct host_file *file, bool holds, struct error *err)
 {
-    if (instances__check_spec(file->spec, err) != STATUS_OK) {
-        return (int)err->code;
+    int status = instances__check_spec(file->spec, err);
+    if (status != STATUS_OK) {
+        return status;
     }
     const struct runtime *runtime = runtime_find(file->host, file->spec->type, err);
     if (runtime == NULL) {
@@ -137,7 +138,7 @@ static int locate_files(struct host_file *file, bool holds, struct error *err)
     if (runtime->find_file_relay != NULL) {
         return find_relay(file, runtime, err);
     }
-    const int status = find_root(file, err);
+    status = find_root(file, err);
     if (status != STATUS_OK || file->root >= 0 || !holds) {
         return status;
     }
@@ -152,6 +153,7 @@ static int locate_files(struct host_file *file, bool holds, struct error *err)
 static int open_stopped_root(const char *volume, int *root, struct error *err)
 {
     const int flags = O_PATH | O_DIRECTORY | O_NOFOLLOW | O_CLOEXEC;
+    covey_assert(volume != NULL);
     const int directory = open(volume, flags);
     if (directory < 0) {
         return error_errno(err, errno, "Failed to open the volume");

@@ -25,7 +25,7 @@ static void notify_service_manager(void)
     static const char message[] = "READY=1";
     struct sockaddr_un address = {.sun_family = AF_UNIX};
     const char *path = getenv("NOTIFY_SOCKET");
-    if (str_empty(path) || strlen(path) >= sizeof address.sun_path) {
+    if (path == NULL || path[0] == '\0' || strlen(path) >= sizeof address.sun_path) {
         return;
     }
     memcpy(address.sun_path, path, strlen(path));

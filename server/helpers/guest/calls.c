@@ -132,10 +132,13 @@ void calls__abort(void)
 void calls__reap(void)
 {
     for (pid_t pid = 0; (pid = waitpid(-1, NULL, WNOHANG)) > 0;) {
-        struct abortable_child *child = NULL;
-        LL_SEARCH_SCALAR(abortable, child, pid, pid);
+        struct abortable_child **place = &abortable;
+        while (*place != NULL && (*place)->pid != pid) {
+            place = &(*place)->next;
+        }
+        struct abortable_child *child = *place;
         if (child != NULL) {
-            LL_DELETE(abortable, child);
+            *place = child->next;
             free(child);
         }
     }

@@ -148,7 +148,7 @@ static void test_stalled_stream_blocks_no_other_and_loses_nothing(void **state)
         }
         count = write(stalled, chunk, sizeof chunk);
         settle();
-        assert_true(sent < 8 * LINK_WINDOW_BYTES);
+        assert_true(sent < (size_t)8 * LINK_WINDOW_BYTES);
     }
     assert_true(sent > LINK_WINDOW_BYTES);
     const int other = open_call(&host, "known");
