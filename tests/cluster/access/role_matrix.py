@@ -141,6 +141,8 @@ class Grpc:
                                            grpc.ssl_channel_credentials(pem.encode(), *files), list(options.items()))
         self.definition = definition
         self.metadata = [("authorization", f"Bearer {caller.token}")] if caller.token else []
+        # The server closes a connection that sends much before its first permitted call.
+        self.channel.unary_unary("/covey.v1.Logins/GetIdentity")(b"", timeout=SECONDS, metadata=self.metadata)
 
     def refusals(self, method, projects):
         values = dict(zip(project_fields(method), projects)) | HARMLESS.get(method.name, {})
