@@ -115,7 +115,7 @@ int jwt_decode(const char *text, struct jwt *out, struct error *err)
         out->header = decode_object(text, first);
         out->claims = decode_object(first + 1, second);
     }
-    if (out->header == NULL || out->claims == NULL) {
+    if (second == NULL || out->header == NULL || out->claims == NULL) {
         return jwt_refuse(err, "it is not a signed JWT; opaque tokens require oidc.tokens=userinfo");
     }
     const char *algorithm = text_of(out->header, "alg");

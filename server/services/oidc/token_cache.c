@@ -23,6 +23,7 @@ static struct {
 static void remove_locked(struct entry *entry)
 {
     HASH_DEL(cache.entries, entry);
+    covey_assert(cache.entries != entry);
     cache.bytes -= entry->bytes;
     free(entry);
 }
@@ -57,7 +58,7 @@ void token_cache_put(const char digest[FINGERPRINT_SIZE], const struct cached_to
         remove_locked(former);
     }
     while (cache.entries != NULL && cache.bytes + entry->bytes > TOKEN_CACHE_BYTES_MAX) {
-        remove_locked(cache.entries); // NOLINT(clang-analyzer-unix.Malloc): HASH_DEL has advanced the head
+        remove_locked(cache.entries);
     }
     HASH_ADD_STR(cache.entries, digest, entry);
     cache.bytes += entry->bytes;
