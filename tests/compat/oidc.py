@@ -234,10 +234,9 @@ def warnings(member):
 
 def check_keys(cluster, provider):
     member = cluster[2]
-    old = provider.token("alice")
-    assert name_of(member, old)
+    old, new = provider.token("alice"), provider.token("alice", key="rsa2", iat=None)
     provider.publish("rsa2", "ec1")
-    new = provider.token("alice", key="rsa2")
+    assert name_of(member, old), "the member has not fetched the keys yet"
     assert name_of(member, new), "a new key works at once"
     refused(401, "not signed by a current key", name_of, member, old)
     unknown = [provider.token(f"user{number}", key="ec-foreign", iat=1) for number in range(30)]

@@ -243,6 +243,7 @@ static void fetch_locked(void)
         json_decref(state.fetched);
         state.fetched = json_incref(fetched);
         rebuild_locked();
+        daemon_changed(); /* the gateway may keep responses for tokens of a withdrawn key */
     }
     state.fetching = false;
     pthread_cond_broadcast(&state.fetch_ended);
