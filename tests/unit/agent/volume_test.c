@@ -1077,7 +1077,7 @@ static void test_machine(void **state)
     const int64_t mib = 1 << 20;
     NEEDS(*state);
     Pool *pool = pool_of(*state), *other = pool_spec("default", "dir", NULL);
-    struct host_image_info image;
+    struct host_image_info image = {0};
     const char *disk = arena_printf(&w.arena, "%s/disk.qcow2", w.dir);
     shell(arena_printf(&w.arena, "cd %s; printf x >raw; truncate -s 8M raw; qemu-img convert -O qcow2 raw %s", w.dir,
                        disk));
