@@ -53,4 +53,6 @@ NOT_ANNOUNCED = {
         init_preseed_storage_volumes init_preseed_profile_project api_filtering_extended""",
 }
 # Announced by released versions, although it is only a heading in LXD's documentation.
-OWN = {"backup_s3_upload", "network_bridge_overlay", "proxy_priv_drop"}
+OWN = {"backup_s3_upload", "network_bridge_overlay", "proxy_priv_drop", "access_management", "acme_eab",
+       "instance_oci", "instance_oci_entrypoint", "oidc_client_secret", "oidc_device_client_id", "oidc_groups_claim",
+       "operation_requestor"}
