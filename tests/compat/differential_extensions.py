@@ -52,7 +52,7 @@ NOT_ANNOUNCED = {
         instance_memory_swap_bytes instances_lxcfs_per_instance cluster_rebalance image_import_alias
         init_preseed_storage_volumes init_preseed_profile_project api_filtering_extended""",
 }
-# Announced by released versions, although it is only a heading in LXD's documentation.
+# covey's own names, those of later LXD and Incus versions, and one that is only a heading in LXD's documentation.
 OWN = {"backup_s3_upload", "network_bridge_overlay", "proxy_priv_drop", "access_management", "acme_eab",
        "instance_oci", "instance_oci_entrypoint", "oidc_client_secret", "oidc_device_client_id", "oidc_groups_claim",
        "operation_requestor"}
