@@ -177,6 +177,21 @@ def tpm():
     in_machine(QEMU, script("devices"), "tpm")
 
 
+@scenario(1200)
+def ci_machine_confinement():
+    in_machine(USER_MODE, script("machines"), "emulated")
+
+
+@scenario(2 * HOUR)
+def machine_kvm():
+    image = os.path.join(BUILD, "vm-machine.tar.gz")  # the machine sees only this tree
+    run(os.path.join(ROOT, "deploy", "make-vm-image"), image)
+    try:
+        in_machine(QEMU, script("machines"), "kvm", image)
+    finally:
+        os.unlink(image)
+
+
 @scenario(HOUR)
 def nesting():
     in_machine(USER_MODE, script("systems"), "nesting")
