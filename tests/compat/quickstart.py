@@ -9,6 +9,7 @@ import subprocess
 
 import harness
 import leftovers
+import machines
 import user_host
 from harness import PORT, ROOT, Member, execute, main, needs_covey, test, wait_until
 from rest import Client
@@ -88,7 +89,8 @@ class Demo:
         self.run("down")
         assert cgroups and not any(one in cgroups_named(one[0]) for one in cgroups), "cgroups are left"
         assert not os.path.exists(self.dir)
-        assert not leftovers.processes(harness.CURRENT.id), "processes are left"
+        left = leftovers.processes(harness.CURRENT.id)
+        assert not left, output("ps", "-f", "-p", ",".join(map(str, [os.getpid(), *left])))
         assert not user_host.mounts_since(self.mounts)
         after = host_state()
         assert after == self.before, {key: (self.before[key], after[key]) for key in after
@@ -165,6 +167,17 @@ def quickstart_debian():
     demo = Demo()
     assert demo.run("up", "--debian").count("RUNNING") == 4
     wait_until(lambda: demo.succeeds("c2", "ping -4 -c1 -W1 debian"), 120, "c2 reaches the Debian container by name")
+    demo.remove()
+
+
+@test(900, alone=True)
+def quickstart_machine():
+    machines.need_machines()
+    demo = Demo()
+    assert demo.run("up", "--vm").count("RUNNING") == 4
+    wait_until(lambda: demo.succeeds("v1", "ping -4 -c1 -W1 c2"), 120, "the machine reaches c2 by name")
+    for pid in demo.pids():  # so that `down` must find the machine's processes itself
+        os.kill(pid, signal.SIGKILL)
     demo.remove()
 
 
