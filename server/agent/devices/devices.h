@@ -47,7 +47,7 @@ struct part_kind {
 };
 /* Adds the kinds that a runtime implements; the list ends with NULL. Call it at the daemon's start, before any thread
  * uses parts. */
-void parts__register(const struct part_kind *const *kinds);
+void parts__register(const struct part_kind *const *list);
 const struct part_kind *parts__kind(const json_t *part); /* NULL for a kind of a later version */
 extern const struct part_kind mount_part;                /* disks.c */
 extern const struct part_kind limit_part;                /* disk_limits.c */
