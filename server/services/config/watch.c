@@ -73,6 +73,18 @@ static struct settings watched_values(const struct watch *watch, const struct co
     return values;
 }
 
+static bool sets_hidden_key(const struct watch *watch, const struct config_change *change)
+{
+    for (size_t i = 0; i < server_keys.count; i++) {
+        const struct config_key *key = &server_keys.keys[i];
+        if (key->hidden && str_prefix(key->name, watch->watcher->prefix) &&
+            !str_empty(json_string_value(json_object_get(change->global, key->name)))) {
+            return true;
+        }
+    }
+    return false;
+}
+
 int server__check_watched(const struct config_change *change, struct error *err)
 {
     struct arena arena;
@@ -82,7 +94,7 @@ int server__check_watched(const struct config_change *change, struct error *err)
         struct watch *watch = &watches[i];
         const struct settings before = watched_values(watch, NULL, &arena);
         const struct settings after = watched_values(watch, change, &arena);
-        if (watch->watcher->check != NULL && !settings_same(&before, &after)) {
+        if (watch->watcher->check != NULL && (!settings_same(&before, &after) || sets_hidden_key(watch, change))) {
             pthread_mutex_lock(&watch->lock);
             watch->current = false;
             status = watch->watcher->check(&after, err);

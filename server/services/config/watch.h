@@ -17,9 +17,9 @@ const char *config_effective(const char *key, struct arena *arena);
  * configuration. */
 struct config_watcher {
     const char *prefix; /* of the keys, such as "maas." or "core.bgp_" */
-    /* Optional. Called on the member that serves an update, if the update changes one of the values, before anything
-     * is stored. An error refuses the whole update. The hook may already act on the values, for example bind a
-     * socket: `changed` follows in every case. */
+    /* Optional. Called on the member that serves an update, if the update changes one of the values or sets a hidden
+     * key, before anything is stored. An error refuses the whole update. The hook may already act on the values, for
+     * example bind a socket: `changed` follows in every case. */
     int (*check)(const struct settings *values, struct error *err);
     /* Optional. Called on every member once it serves, and whenever its values have changed. On the member that serves
      * an update, it returns before the update is answered; after a failed update it gets the former values again. */

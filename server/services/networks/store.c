@@ -93,7 +93,10 @@ int network_check_writer(struct sql *sql, const struct caller *caller, const cha
     if (network_project(sql, project, &own, err) != STATUS_OK) {
         return (int)err->code;
     }
-    return caller->restricted && !own ? error_set(err, STATUS_PERMISSION_DENIED, "not authorized") : STATUS_OK;
+    if (caller->restricted && !own) {
+        return error_set(err, STATUS_PERMISSION_DENIED, "not authorized; this needs the role admin of the server");
+    }
+    return STATUS_OK;
 }
 
 int network_load_for_write(struct sql *sql, const struct caller *caller, const char *project, const char *name,

@@ -144,6 +144,20 @@ def check_server_viewer(cluster, auditor):
             {"restricted": False})
 
 
+def check_host_network(cluster, auditor, operator):
+    admin, key = cluster[1].rest, "bgp.peers.top.password"
+    for member in cluster:
+        admin.post(f"/1.0/networks?target={member.name}",
+                   {"name": "up", "type": "physical", "config": {"parent": "lo"}})
+    peer = {"bgp.peers.top.address": "127.0.0.9", "bgp.peers.top.asn": "65001", key: "password6"}
+    admin.post("/1.0/networks", {"name": "up", "type": "physical", "config": peer})
+    for member in cluster:
+        assert auditor.client(member).get("/1.0/networks/up")["config"] == peer | {key: "true"}
+        assert "password6" not in str(auditor.client(member).get("/1.0/networks?recursion=1"))
+        refused(403, "the role admin of the server", operator.client(member).delete, "/1.0/networks/up?project=team")
+    admin.delete("/1.0/networks/up")
+
+
 def check_two_roles(cluster, operator):
     """Copying out of a project reads its data, which a viewer of that project may not."""
     client = operator.client(cluster[2])
@@ -275,6 +289,7 @@ def groups_and_roles():
     check_viewer(cluster, viewer)
     check_secrets_of_operations(cluster, (viewer, auditor), operator)
     check_server_viewer(cluster, auditor)
+    check_host_network(cluster, auditor, operator)
     check_two_roles(cluster, operator)
     check_project_administrator(cluster)
     check_renamed_project(cluster)
@@ -283,6 +298,41 @@ def groups_and_roles():
     check_users(cluster, provider)
     provider.close()
     check_absent_member(cluster, viewer)
+
+
+@test(120)
+def roles_wait_for_upgrade():
+    """An older member would let a blocked certificate in, and show the client's secret."""
+    needs_covey("LXD 5.0 has no roles")
+    cluster = Cluster(0, formed=False)
+    for _ in range(2):
+        member = cluster.add(start=False)
+        member.extra_environment["COVEY_TEST_API_LEVEL_BUMP"] = "-1"
+        member.start()
+    cluster.form()
+    admin = cluster[1].rest
+    robot = holder(cluster[1], "robot", None, ("default",))
+    requests = [lambda: admin.patch("/1.0", {"config": {"oidc.client.secret": "password7"}}),
+                lambda: admin.patch("/1.0", {"config": {"oidc.client.id": "covey"}}),
+                lambda: admin.post(GROUPS, {"name": "web"}),
+                lambda: admin.post("/1.0/auth/identity-provider-groups", {"name": "dev"}),
+                lambda: robot.set_state("block")]
+
+    def upgrade(member):
+        member.extra_environment.clear()
+        member.restart()
+        cluster.wait_online(SECONDS)
+    upgrade(cluster[1])
+    for request in requests:
+        refused(400, "until all members are upgraded", request)
+    admin.put("/1.0", admin.get("/1.0"))
+    assert robot.client(cluster[1]).get("/1.0/projects") == ["/1.0/projects/default"]
+
+    upgrade(cluster[2])
+    wait_until(lambda: not cluster[1].covey("config", "set", "oidc.claim=name", check=False).returncode, SECONDS)
+    for request in requests:
+        request()
+    assert admin.get("/1.0")["config"]["oidc.client.secret"] is True
 
 
 main()
