@@ -56,6 +56,11 @@ static const char *public_text(const ProtobufCMessage *request, const char *name
                                                                                      : codec_get_string(request, name);
 }
 
+static bool creates_object(const struct method *method)
+{
+    return str_prefix(method->name, "Create") || str_prefix(method->name, "Import");
+}
+
 /* The method's REST path with the request's fields. A creation names the new object. */
 static void add_object(struct buf *out, const struct method *method, const ProtobufCMessage *request)
 {
@@ -77,7 +82,7 @@ static void add_object(struct buf *out, const struct method *method, const Proto
         }
     }
     const char *name = public_text(request, "name");
-    if (*name != '\0' && strstr(path, "{name}") == NULL) {
+    if (*name != '\0' && creates_object(method) && strstr(path, "{name}") == NULL) {
         buf_printf(&object, "/%s", name);
     }
     audit__add_text(out, "object", object.data);
@@ -107,8 +112,42 @@ static const ProtobufCMessage *message_field(const ProtobufCMessage *message, co
     return *(const ProtobufCMessage *const *)((const char *)message + field->offset);
 }
 
+static void add_pair(struct buf *detail, const char *name, const char *value)
+{
+    if (*value != '\0') {
+        buf_printf(detail, "%s%s=%s", detail->len > 0 ? " " : "", name, value);
+    }
+}
+
+/* Where data comes from or goes to: the instance or volume that is copied or published, and a second project. */
+static void add_origin(struct buf *detail, const struct method *method, const ProtobufCMessage *request)
+{
+    const ProtobufCMessage *source = message_field(request, "source");
+    if (source != NULL) {
+        add_pair(detail, "source", public_text(source, "source"));
+        add_pair(detail, "source", public_text(source, "name"));
+    }
+    for (size_t i = 1; i < method->project_field_count; i++) {
+        add_pair(detail, method->project_fields[i], codec_get_string(request, method->project_fields[i]));
+    }
+}
+
+/* The groups and permissions that a request assigns. */
+static void add_grants(struct buf *detail, const ProtobufCMessage *request)
+{
+    size_t count = 0;
+    const void *const *groups = repeated_field(request, "groups", PROTOBUF_C_TYPE_STRING, &count);
+    for (size_t i = 0; i < count && detail->len <= AUDIT_TEXT_BYTES_MAX; i++) {
+        add_pair(detail, "group", groups[i]);
+    }
+    const void *const *permissions = repeated_field(request, "permissions", PROTOBUF_C_TYPE_MESSAGE, &count);
+    for (size_t i = 0; i < count && detail->len <= AUDIT_TEXT_BYTES_MAX; i++) {
+        add_pair(detail, codec_get_string(permissions[i], "entitlement"), codec_get_string(permissions[i], "url"));
+    }
+}
+
 /* Arguments often hold passwords, so only the program's name is kept. */
-static void add_detail(struct buf *out, const ProtobufCMessage *request)
+static void add_detail(struct buf *out, const struct method *method, const ProtobufCMessage *request)
 {
     static const char *const names[] = {"action", "path", "restore", "new_name", "target"};
     struct buf detail = {0};
@@ -117,12 +156,15 @@ static void add_detail(struct buf *out, const ProtobufCMessage *request)
     if (count > 0) {
         buf_printf(&detail, "program=%.*s", (int)strcspn(command[0], " \t\n"), (const char *)command[0]);
     }
-    for (size_t i = 0; i < sizeof names / sizeof *names; i++) {
-        const char *value = public_text(request, names[i]);
-        if (*value != '\0') {
-            buf_printf(&detail, "%s%s=%s", detail.len > 0 ? " " : "", names[i], value);
-        }
+    const char *old_name = public_text(request, "old_name"), *name = public_text(request, "name");
+    if (*old_name != '\0' && !str_eq(old_name, name)) {
+        add_pair(&detail, "new_name", name);
     }
+    for (size_t i = 0; i < sizeof names / sizeof *names; i++) {
+        add_pair(&detail, names[i], public_text(request, names[i]));
+    }
+    add_origin(&detail, method, request);
+    add_grants(&detail, request);
     audit__add_text(out, "detail", detail.data);
     buf_free(&detail);
 }
@@ -166,11 +208,11 @@ static char *describe(const struct method *method, const ProtobufCMessage *reque
     const bool has_project = method->project_field_count > 0;
     const char *project = codec_get_string(request, has_project ? method->project_fields[0] : "project");
     if (*project == '\0' && str_eq(method->service, "covey.v1.Projects")) {
-        project = codec_get_string(request, "name");
+        project = codec_get_string(request, codec_has_field(request->descriptor, "old_name") ? "old_name" : "name");
     }
     audit__add_text(&out, "project", *project == '\0' && has_project ? "default" : project);
     add_object(&out, method, request);
-    add_detail(&out, request);
+    add_detail(&out, method, request);
     add_keys(&out, request);
     return buf_take(&out);
 }

@@ -69,6 +69,23 @@ def act_as_tenant(cluster):
     return entry, holder
 
 
+def check_details(member):
+    """Renames, copies between projects, and grants."""
+    member.covey("project", "create", "before")
+    member.covey("project", "rename", "before", "after")
+    member.covey("copy", "c2", "c3", "--project", "shop", "--target-project", "default")
+    member.covey("move", "c3", "c4", "--target-project", "shop")
+    member.covey("auth", "group", "create", "web")
+    member.covey("auth", "group", "permission", "add", "web", "project", "shop", "admin")
+    member.covey("auth", "identity", "group", "add", "tls/alice", "web")
+    found = records(member, "--user", "root")
+    only(found, object="/1.0/projects/before", project="before", detail="new_name=after")
+    only(found, object="/1.0/instances/c3", project="default", detail="source=c2 source.project=shop")
+    only(found, object="/1.0/instances/c3", project="default", detail="new_name=c4 target_project=shop")
+    only(found, object="/1.0/auth/groups/web", detail="admin=/1.0/projects/shop")
+    only(found, object="/1.0/auth/identities/tls/alice", detail="group=web")
+
+
 @test(300)
 def audit_records_requests():
     needs_covey("LXD has no audit log")
@@ -111,6 +128,8 @@ def audit_records_requests():
     refused(400, "since: must be an age", entry.rest.get, "/1.0/audit?since=yesterday")
     refused(400, "limit: must be between", entry.rest.get, "/1.0/audit?limit=100001")
     refused(400, "at least 1MiB", entry.rest.patch, "/1.0", {"config": {"audit.max_size": "1kB"}})
+
+    check_details(entry)
 
     holder.kill()
     cluster.leader().stop()
