@@ -193,6 +193,14 @@ def machine_kvm():
 
 
 @scenario(HOUR)
+def passthrough():
+    os.environ["COVEY_VM_HARDWARE"] = (
+        "-machine q35,kernel-irqchip=split -device intel-iommu,intremap=on -device edu,addr=10 "
+        "-device bochs-display,addr=11 -device qemu-xhci -device usb-kbd")
+    in_machine(QEMU, script("passthrough"))
+
+
+@scenario(HOUR)
 def nesting():
     in_machine(USER_MODE, script("systems"), "nesting")
 
