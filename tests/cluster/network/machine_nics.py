@@ -188,7 +188,7 @@ def machine_on_ovn():
     machines.prepare(cluster)
     cluster.create_uplink()
     cluster.create_network("blue", {"ipv4.address": "10.50.0.1/24", "ipv4.nat": "true", "ipv6.address": "none"})
-    cluster.create_network("green", {"ipv4.address": "10.60.0.1/24", "ipv6.address": "none"})
+    cluster.create_network("green", {"ipv4.address": "10.60.0.1/24", "ipv4.nat": "true", "ipv6.address": "none"})
     machines.launch(cluster[1], "v1", "--target", cluster[2].name, "--network", "blue")
     container = cluster.launch("c1", cluster[1], "blue")
     guest = Guest(cluster[1], "v1")
