@@ -64,11 +64,15 @@ static void restart_delays_grow_and_reset(void **state)
     int64_t now_ms = 1, run = 0;
     for (int64_t expected_ms = RESTART_DELAY_MS_MIN; run < 20; run++) {
         assert_int_equal(restart_delay_left_ms(1, run, now_ms), expected_ms);
+        assert_int_equal(restart_delay_loops(1, &run, now_ms), expected_ms >= RESTART_LOOP_MS);
+        assert_false(restart_delay_loops(1, &(int64_t){run + 1}, now_ms)); /* a user has started it */
         now_ms += expected_ms;
         restart_delay_prune(now_ms);
         assert_int_equal(restart_delay_left_ms(1, run, now_ms), 0);
         expected_ms = 2 * expected_ms < RESTART_DELAY_MS_MAX ? 2 * expected_ms : RESTART_DELAY_MS_MAX;
     }
+    assert_true(restart_delay_loops(1, &run, now_ms + RESTART_STABLE_MS - 1));
+    assert_false(restart_delay_loops(1, &run, now_ms + RESTART_STABLE_MS));
     assert_int_equal(restart_delay_left_ms(1, run, now_ms + RESTART_STABLE_MS), RESTART_DELAY_MS_MIN);
     restart_delay_prune(INT64_MAX);
 }

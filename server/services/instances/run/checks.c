@@ -2,6 +2,7 @@
 #include "checks.h"
 
 #include "lifecycle.h"
+#include "restart_delay.h"
 #include "server/agent/devices/device_check.h"
 #include "server/agent/system/conditions.h"
 #include "server/cluster/cluster.h"
@@ -17,7 +18,7 @@ enum {
     IGNORED_STOP_MS = 3600 * 1000, /* the longest boot.host_shutdown_timeout */
 };
 
-/* An instance whose status differs from its desired state. */
+/* An instance whose status differs from its desired state, or that may be in a restart loop. */
 struct mismatch {
     int64_t id;
     uint64_t member;
@@ -85,7 +86,8 @@ static void keep_mismatches(struct round *round)
         }
         one.code = instance_status(the_daemon, one.member, one.project, one.name, NULL);
         if (code_alive(one.code) == power_awaits_exit(one.power.state) ||
-            (!code_alive(one.code) && power_should_run(one.power.state))) {
+            (power_should_run(one.power.state) &&
+             (!code_alive(one.code) || restart_delay_loops(one.id, NULL, time_mono_ms())))) {
             round->list[kept++] = one;
         }
     }
@@ -128,6 +130,19 @@ struct findings_of_round {
     size_t count;
 };
 
+static void add_finding(struct findings_of_round *findings, const struct instance *instance, const char *cause,
+                        const char *fix)
+{
+    findings->list = arena_grow(&findings->round->arena, findings->list, findings->count, sizeof *findings->list);
+    findings->list[findings->count++] = (struct condition){.kind = WARNING_INSTANCE_NOT_RUNNING,
+                                                           .object = CONDITION_INSTANCE,
+                                                           .project = instance->project,
+                                                           .name = instance->name,
+                                                           .member = instance->member,
+                                                           .cause = cause,
+                                                           .fix = fix};
+}
+
 static int examine(struct sql *sql, struct findings_of_round *findings, struct mismatch *one, struct error *err)
 {
     struct arena *arena = &findings->round->arena;
@@ -139,6 +154,14 @@ static int examine(struct sql *sql, struct findings_of_round *findings, struct m
     }
     one->power = instance->power;
     one->since_ms = one->power.pending ? time_mono_ms() : find_since(one);
+    const char *object = str_eq(instance->project, "default")
+                             ? instance->name
+                             : arena_printf(arena, "%s --project %s", instance->name, instance->project);
+    if (power_should_run(one->power.state) && restart_delay_loops(one->id, &instance->used_ns, time_mono_ms())) {
+        add_finding(findings, instance, "Its program keeps exiting soon after boot.autorestart has started it",
+                    arena_printf(arena, "Look for the cause with \"covey console %s --show-log\".", object));
+        return STATUS_OK;
+    }
     if (one->power.pending || code_alive(one->code) ||
         !(power_should_run(one->power.state) || one->power.state == POWER_FAILED)) {
         return STATUS_OK;
@@ -154,9 +177,6 @@ static int examine(struct sql *sql, struct findings_of_round *findings, struct m
     if (cause == NULL) {
         return STATUS_OK;
     }
-    const char *object = str_eq(instance->project, "default")
-                             ? instance->name
-                             : arena_printf(arena, "%s --project %s", instance->name, instance->project);
     const char *fix = "Remove the cause, and run";
     if (one->code == CODE_ERROR) {
         fix = arena_printf(arena, "Run \"covey stop --force %s\", and then", object);
@@ -164,15 +184,7 @@ static int examine(struct sql *sql, struct findings_of_round *findings, struct m
         fix = arena_printf(
             arena, "If it is to stay stopped, run \"covey stop %s\". Otherwise remove the cause, and run", object);
     }
-    findings->list = arena_grow(arena, findings->list, findings->count, sizeof *findings->list);
-    findings->list[findings->count++] =
-        (struct condition){.kind = WARNING_INSTANCE_NOT_RUNNING,
-                           .object = CONDITION_INSTANCE,
-                           .project = instance->project,
-                           .name = instance->name,
-                           .member = instance->member,
-                           .cause = cause,
-                           .fix = arena_printf(arena, "%s \"covey start %s\".", fix, object)};
+    add_finding(findings, instance, cause, arena_printf(arena, "%s \"covey start %s\".", fix, object));
     return STATUS_OK;
 }
 

@@ -3,6 +3,7 @@
 
 #include "proto/core/core.h"
 
+#include <pthread.h>
 #include <stdlib.h>
 #include <uthash.h>
 
@@ -14,10 +15,12 @@ struct delay {
 };
 
 static struct delay *delays;
+static pthread_mutex_t lock = PTHREAD_MUTEX_INITIALIZER;
 
 int64_t restart_delay_left_ms(int64_t instance, int64_t run, int64_t now_ms)
 {
     struct delay *delay = NULL;
+    pthread_mutex_lock(&lock);
     HASH_FIND(hh, delays, &instance, sizeof instance, delay);
     if (delay == NULL) {
         delay = xcalloc(1, sizeof *delay);
@@ -32,16 +35,30 @@ int64_t restart_delay_left_ms(int64_t instance, int64_t run, int64_t now_ms)
         delay->due_ms = now_ms + delay->pause_ms;
         delay->restarted_ms = 0;
     }
-    if (now_ms < delay->due_ms) {
-        return delay->due_ms - now_ms;
+    const int64_t left_ms = now_ms < delay->due_ms ? delay->due_ms - now_ms : 0;
+    if (left_ms == 0) {
+        delay->restarted_ms = now_ms;
     }
-    delay->restarted_ms = now_ms;
-    return 0;
+    pthread_mutex_unlock(&lock);
+    return left_ms;
+}
+
+bool restart_delay_loops(int64_t instance, const int64_t *run, int64_t now_ms)
+{
+    struct delay *delay = NULL;
+    pthread_mutex_lock(&lock);
+    HASH_FIND(hh, delays, &instance, sizeof instance, delay);
+    const bool loops = delay != NULL && delay->pause_ms >= RESTART_LOOP_MS &&
+                       (delay->restarted_ms == 0 ? run == NULL || *run == delay->run
+                                                 : now_ms - delay->restarted_ms < RESTART_STABLE_MS);
+    pthread_mutex_unlock(&lock);
+    return loops;
 }
 
 void restart_delay_prune(int64_t now_ms)
 {
     struct delay *delay = NULL, *next = NULL;
+    pthread_mutex_lock(&lock);
     HASH_ITER(hh, delays, delay, next)
     {
         if (now_ms - delay->due_ms > RESTART_DELAY_MS_MAX) {
@@ -49,4 +66,5 @@ void restart_delay_prune(int64_t now_ms)
             free(delay);
         }
     }
+    pthread_mutex_unlock(&lock);
 }
