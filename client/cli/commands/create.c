@@ -429,6 +429,17 @@ static int prepare_rebuild(struct cli *cli, struct covey_client *client, const j
     return status;
 }
 
+/* An application that is waiting for boot.autorestart may start at any time, so it counts as running. */
+static bool is_active(const json_t *instance)
+{
+    const json_t *config = json_object_get(instance, "expanded_config");
+    bool restarts = false;
+    return !str_eq(json_text(instance, "status"), "Stopped") ||
+           (*json_text(config, "volatile.container.oci") != '\0' &&
+            str_eq(json_text(config, "volatile.last_state.power"), "RUNNING") &&
+            parse_bool(json_text(config, "boot.autorestart"), &restarts) == 0 && restarts);
+}
+
 static int rebuild_instance(struct cli *cli, struct covey_client *client, json_t *request, struct error *err)
 {
     const char *name = json_text(request, "name");
@@ -437,7 +448,7 @@ static int rebuild_instance(struct cli *cli, struct covey_client *client, json_t
         cli_call(cli, client, "Instances/GetInstance", json_pack("{s:s}", "name", name), &instance, err) != STATUS_OK) {
         return (int)err->code;
     }
-    const bool runs = instance != NULL && !str_eq(json_text(instance, "status"), "Stopped");
+    const bool runs = instance != NULL && is_active(instance);
     const bool stopped = !runs || (prepare_rebuild(cli, client, instance, request, err) == STATUS_OK &&
                                    cli_stop_and_keep(cli, client, instance, err) == STATUS_OK);
     json_decref(instance);

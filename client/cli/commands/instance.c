@@ -33,15 +33,31 @@ static int set_ephemeral(struct cli *cli, struct covey_client *client, const cha
     return cli_call(cli, client, "Instances/UpdateInstance", request, NULL, err);
 }
 
+/* An application gets time to save its data, because its volumes are kept. */
+static int stop_for_change(struct cli *cli, struct covey_client *client, const json_t *instance, struct error *err)
+{
+    enum { APPLICATION_STOP_SECONDS = 30 };
+    const char *name = json_text(instance, "name");
+    if (*json_text(json_object_get(instance, "config"), "volatile.container.oci") != '\0' &&
+        str_eq(json_text(instance, "status"), "Running")) {
+        const int status = cli_change_and_wait(cli, client, name, "stop", APPLICATION_STOP_SECONDS, false, err);
+        if (status == STATUS_OK || status == STATUS_CANCELLED) {
+            return status;
+        }
+        *err = (struct error)ERROR_INIT;
+    }
+    return cli_change_and_wait(cli, client, name, "stop", -1, true, err);
+}
+
 int cli_stop_and_keep(struct cli *cli, struct covey_client *client, const json_t *instance, struct error *err)
 {
     const char *name = json_text(instance, "name");
     if (!json_is_true(json_object_get(instance, "ephemeral")))
-        return cli_change_and_wait(cli, client, name, "stop", -1, true, err);
+        return stop_for_change(cli, client, instance, err);
     if (set_ephemeral(cli, client, name, false, err) != STATUS_OK)
         return (int)err->code;
     /* After a failure the stop may still be pending, and would delete an instance that is ephemeral again. */
-    if (cli_change_and_wait(cli, client, name, "stop", -1, true, err) != STATUS_OK)
+    if (stop_for_change(cli, client, instance, err) != STATUS_OK)
         return error_prefix(err, "Instance \"%s\" is no longer ephemeral", name);
     if (set_ephemeral(cli, client, name, true, err) != STATUS_OK)
         return error_prefix(err, "Instance \"%s\" is stopped and no longer ephemeral", name);

@@ -7,7 +7,8 @@
 /* Changes the state of an instance. If that fails, the error says where the log is. */
 int cli_change_and_wait(struct cli *cli, struct covey_client *client, const char *name, const char *action,
                         int64_t timeout, bool force, struct error *err);
-/* Stops an instance by force for a command that starts it again. An ephemeral instance is not deleted. */
+/* Stops an instance by force for a command that starts it again. An application is asked to stop first. An
+ * ephemeral instance is not deleted. */
 int cli_stop_and_keep(struct cli *cli, struct covey_client *client, const json_t *instance, struct error *err);
 /* Deletes the instance or snapshot that `arg` names. With `force`, a running instance is stopped first. */
 int cli_delete_instance(struct cli *cli, const char *arg, bool force, struct error *err);
