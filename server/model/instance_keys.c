@@ -403,6 +403,8 @@ static const struct config_key rows[] = {
     {"oci.entrypoint", &command_line, NULL, KEY_NEXT_START,
      "Command line that replaces the `Entrypoint` and `Cmd` of an application's image.", CONTAINERS},
     {"oci.gid", &uint32, NULL, KEY_NEXT_START, "Group ID of an application. Default: that of its user.", CONTAINERS},
+    {"oci.init", &boolean, "true", KEY_NEXT_START,
+     "Run an application's program under a small init. With `false`, the program is process 1.", CONTAINERS},
     {"oci.uid", &uint32, NULL, KEY_NEXT_START, "User ID of an application. Default: the image's user.", CONTAINERS},
     {"placement.spread", &spread_scope, NULL, KEY_LIVE,
      "Anti-affinity: place instances that have this key on different members (`member`) or in different failure "

@@ -158,6 +158,7 @@ PROFILE = {
     "oci.cwd": ("/srv", "srv"),
     "oci.dns.nameservers": IPV4[:2],
     "oci.dns.search": ("a.example", "a b"),
+    "oci.init": BOOL[:2],
     "security.csm": BOOL[:2],
     "backups.target": ("off", "a/b"),
     "boot.host_shutdown_action": ("force-stop", "halt"),

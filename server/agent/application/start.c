@@ -132,7 +132,8 @@ static int write_plan(const struct runtime_start *start, const json_t *image, co
     const json_t *args = json_object_get(image, "args");
     int stop = (int)json_integer_value(json_object_get(image, "stop"));
     struct buf plan = {0};
-    if (is_init(json_string_value(json_array_get(args, 0)), &stop)) {
+    const bool declines_init = config__get(spec, "oci.init") != NULL && !config__bool(spec, "oci.init");
+    if (is_init(json_string_value(json_array_get(args, 0)), &stop) || declines_init) {
         add_record(&plan, "direct", "");
         out->halt_signal = stop;
     }
