@@ -91,6 +91,36 @@ def check_exits(member, registry):
     assert len(starts) == 4 and starts[3] - starts[2] >= 1, starts
 
 
+def check_own_init(member, registry):
+    """/init is process 1 anyway, and a script that leads to it if the user says so."""
+    script = "echo process $$ >/proc/1/fd/1; trap 'exit 5' TERM; echo up; while :; do sleep 1000 & wait $!; done"
+    files = layer(entry("init", f"#!/bin/sh\n{script}\n", mode=0o755))
+    registry.push("app:init", [base_layer(), files], {"Cmd": ["/init"], "User": "app"})
+    member.covey("init", "hub:app:init", "own")
+    for run, keys in enumerate((["oci.init=true"], ["oci.init=false", "oci.entrypoint=sh -c 'exec /init'"]), 1):
+        member.covey("config", "set", "own", *keys)
+        member.covey("start", "own")
+        assert wait_for_log(member, "own", "up", run) == "process 1\nup\n" * run
+        member.covey("stop", "own")
+        assert state(member, "own")["exit_status"] == 5
+    member.covey("delete", "own")
+
+
+def check_restart_loop(member, registry):
+    """The doctor reports the loop, and a rebuild ends it without waiting for the next restart."""
+    def is_reported():
+        return "Instance broken: Its program keeps exiting" in member.admin("doctor", check=False).stdout
+    registry.push("app:broken", [base_layer()], shell("exit 3"))
+    registry.push("app:repaired", [base_layer()], shell(IDLE))
+    member.covey("launch", "hub:app:broken", "broken", "-c", "boot.autorestart=true")
+    wait_until(is_reported, SECONDS, "the doctor to report the loop")
+    wait_for_state(member, "broken", status="Stopped")
+    member.covey("rebuild", "hub:app:repaired", "broken", "--force")
+    assert state(member, "broken")["status"] == "Running"
+    wait_until(lambda: not is_reported(), SECONDS, "the report to end")
+    member.covey("delete", "--force", "broken")
+
+
 def check_log(member):
     """The follower sees a restart and rotations."""
     path = os.path.join(harness.CURRENT.dir, "followed")
@@ -138,8 +168,9 @@ def check_health(member, registry):
 
 def check_volumes_and_rebuild(member, registry):
     files = layer(directory("data", uid=1000), directory("cache", uid=1000), entry("cache/shipped", "x"))
+    script = f"echo $VERSION >>/data/runs; trap 'echo saved >>/data/runs' EXIT; echo up; {IDLE}"
     for version in "12":
-        registry.push(f"app:{version}", [base_layer(), files], shell(f"echo $VERSION >>/data/runs; echo up; {IDLE}")
+        registry.push(f"app:{version}", [base_layer(), files], shell(script)
                       | {"User": "app", "Env": [f"VERSION={version}"],
                          "Volumes": dict.fromkeys(("/data", "/cache", "/new/dir"), {})})
     volume = ("storage", "volume")
@@ -164,7 +195,7 @@ def check_volumes_and_rebuild(member, registry):
     assert "app:2" in [one["properties"]["id"] for one in member.rest.get("/1.0/images?recursion=1")]
     member.covey("rebuild", "hub:app:2", "db", "--force", "--discard-data")
     wait_for_log(member, "db", "up")
-    assert run_inside(member, "db", "cat /data/runs; ls /cache; ls /new/dir") == "1\n2\nshipped\n"
+    assert run_inside(member, "db", "cat /data/runs; ls /cache; ls /new/dir") == "1\nsaved\n2\nshipped\n"
     assert state(member, "db")["network"]["eth0"]["addresses"] == addresses
     member.covey("stop", "db")
     member.covey("rebuild", "hub:app:1", "db")  # what the image has shipped is no data
@@ -234,6 +265,8 @@ def application_runs():
         registry.add_remote(member, "hub")
         check_process(member, registry)
         check_exits(member, registry)
+        check_own_init(member, registry)
+        check_restart_loop(member, registry)
         check_log(member)
         check_health(member, registry)
         check_volumes_and_rebuild(member, registry)
