@@ -178,11 +178,21 @@ static void set_options(struct transfer *in, const char *url)
     }
 }
 
+/* Viewers read errors in operations and warnings, so the credentials and the query are left out. */
+static char *url_for_errors(const char *url)
+{
+    const char *scheme_end = strstr(url, "://");
+    const char *authority = scheme_end != NULL ? scheme_end + strlen("://") : url;
+    const char *at = memrchr(authority, '@', strcspn(authority, "/?"));
+    const char *host = at != NULL ? at + 1 : authority;
+    return xasprintf("%.*s%.*s", (int)(authority - url), url, (int)strcspn(host, "?"), host);
+}
+
 static int perform_transfer(struct transfer *in, const char *url, struct error *err)
 {
     char why[CURL_ERROR_SIZE] = "";
     long status = 0;
-    char *host = xasprintf("%.*s", (int)strcspn(url, "?"), url); /* the query may contain secrets */
+    char *host = url_for_errors(url);
     curl_easy_setopt(in->curl, CURLOPT_ERRORBUFFER, why);
     const CURLcode code = curl_easy_perform(in->curl);
     curl_easy_getinfo(in->curl, CURLINFO_RESPONSE_CODE, &status);

@@ -11,6 +11,7 @@
 #include "server/core/base/project.h"
 #include "server/cluster/noun.h"
 #include "server/core/events/events.h"
+#include "server/model/oci_rules.h"
 #include <stdlib.h>
 #include <string.h>
 
@@ -101,6 +102,19 @@ static int read_all(struct sql *sql, void *ud, struct error *err)
     return status == STATUS_OK ? read_project(sql, in, project, err) : status;
 }
 
+/* The URL of an image's server can hold a password, which only the server's administrators see. */
+static void conceal_credentials(struct lookup *in, const struct caller *caller, size_t count)
+{
+    for (size_t i = 0; i < count && (caller->class == CALLER_NONE || caller->restricted); i++) {
+        Covey__V1__ImageUpdateSource *source = in->images[i]->update_source;
+        const char *scheme_end = source != NULL ? strstr(source->server, "://") : NULL;
+        const char *authority = scheme_end != NULL ? scheme_end + strlen("://") : "";
+        if (memchr(authority, '@', strcspn(authority, "/")) != NULL) {
+            source->server = url_without_credentials(source->server, in->arena);
+        }
+    }
+}
+
 static int list_images(struct rpc_call *call, const Covey__V1__ListImagesRequest *request, Covey__V1__ListImagesResponse **response,
                        struct error *err, void *ud)
 {
@@ -114,9 +128,12 @@ static int list_images(struct rpc_call *call, const Covey__V1__ListImagesRequest
     }
     in.public_only = !in.everywhere && !rpc_sees(in.caller, in.project);
     int status = daemon_read(the_daemon, DB_LINEARIZABLE, read_all, &in, NULL, err);
-    status = status == STATUS_OK ? filter_keep(request->filter, in.images, &in.count, err) : status;
     if (status != STATUS_OK) {
         return status;
+    }
+    conceal_credentials(&in, in.caller, in.count);
+    if (filter_keep(request->filter, in.images, &in.count, err) != STATUS_OK) {
+        return (int)err->code;
     }
     Covey__V1__ListImagesResponse *out = arena_alloc(in.arena, sizeof *out);
     covey__v1__list_images_response__init(out);
@@ -142,6 +159,7 @@ static int get_image(struct rpc_call *call, const Covey__V1__GetImageRequest *re
     in.public_only = !rpc_sees(rpc_caller(call), in.project);
     int status = daemon_read(the_daemon, DB_LINEARIZABLE, read_one, &in, NULL, err);
     if (status == STATUS_OK) {
+        conceal_credentials(&in, rpc_caller(call), 1);
         *response = in.images[0];
     }
     return status;

@@ -1,10 +1,12 @@
 """Groups and roles as administrators and their users meet them. role_matrix.py checks each method's role."""
 import json
+import pathlib
 
 import yaml
 
 from grants import GROUPS, SERVER, holder, permission, permissions
-from harness import Cluster, main, needs_covey, refused, test, wait_until
+from harness import Cluster, busybox_image, main, needs_covey, refused, test, wait_until
+from image_server import ImageServer, split
 from oidc_provider import BearerClient, Provider
 from open_streams import (BIG_BYTES, SECONDS, Browser, Session, assert_closes, assert_ended, begin, check_shell_ends,
                           create_tenant_project, log_in, open_streams, read_to_end, trust)
@@ -158,6 +160,24 @@ def check_host_network(cluster, auditor, operator):
     admin.delete("/1.0/networks/up")
 
 
+def check_image_server(cluster, auditor):
+    """The password in the URL of an image server."""
+    admin, client = cluster[1].rest, auditor.client(cluster[2])
+    server = ImageServer(cluster[1].host, cluster[1].test.dir)
+    image = "/1.0/images/" + server.offer("tiny", "20240101_0000", *split(busybox_image()))
+    source = {"type": "image", "mode": "pull", "protocol": "simplestreams", "alias": "tiny",
+              "server": server.url.replace("//", "//user:password8@")}
+    refused(400, f"{server.url}/streams", admin.post, "/1.0/images", {"source": source})
+    assert "password8" not in str(client.get("/1.0/operations?recursion=1"))
+    source["certificate"] = pathlib.Path(server.certificate).read_text(encoding="ascii")
+    admin.post("/1.0/images", {"source": source, "public": True, "auto_update": True})
+    assert admin.get(image)["update_source"]["server"] == source["server"]
+    for reader in (client, cluster[2].tls()):
+        assert reader.get(image)["update_source"]["server"] == server.url
+        assert "password8" not in str(reader.get("/1.0/images?recursion=1"))
+    admin.delete(image)
+
+
 def check_two_roles(cluster, operator):
     """Copying out of a project reads its data, which a viewer of that project may not."""
     client = operator.client(cluster[2])
@@ -290,6 +310,7 @@ def groups_and_roles():
     check_secrets_of_operations(cluster, (viewer, auditor), operator)
     check_server_viewer(cluster, auditor)
     check_host_network(cluster, auditor, operator)
+    check_image_server(cluster, auditor)
     check_two_roles(cluster, operator)
     check_project_administrator(cluster)
     check_renamed_project(cluster)
