@@ -157,9 +157,15 @@ int rename__run(struct op *op, int (*work)(struct rename_run *run, struct error 
         return err->code;
     }
     const bool ready = rename__find(&run, err) == STATUS_OK && instance_settle_stop(run.instance, run.spec, op_arena(op), err) == STATUS_OK;
+    const bool awaited_restart = ready && instance_awaits_restart(run.instance, run.spec, op_arena(op));
     int status = ready ? work(&run, err) : (int)err->code;
+    const bool restarts = awaited_restart && status == STATUS_OK && rename__find(&run, ERROR_IGNORED) == STATUS_OK &&
+                          !code_alive(instance_live_status(run.instance, run.spec, op_arena(op)));
     instance_nics_publish(run.request.instance);
     instance_leave(run.request.instance);
+    if (restarts) {
+        instance_restart_now(run.instance, op_arena(op));
+    }
     return status;
 }
 

@@ -107,12 +107,15 @@ def check_own_init(member, registry):
 
 
 def check_restart_loop(member, registry):
-    """The doctor reports the loop, and a rebuild ends it without waiting for the next restart."""
+    """The doctor reports the loop, which survives a rename. A rebuild ends it without waiting for the next restart."""
     def is_reported():
         return "Instance broken: Its program keeps exiting" in member.admin("doctor", check=False).stdout
-    registry.push("app:broken", [base_layer()], shell("exit 3"))
+    registry.push("app:broken", [base_layer()], shell("echo run; exit 3"))
     registry.push("app:repaired", [base_layer()], shell(IDLE))
-    member.covey("launch", "hub:app:broken", "broken", "-c", "boot.autorestart=true")
+    member.covey("launch", "hub:app:broken", "former", "-c", "boot.autorestart=true")
+    wait_for_log(member, "former", "run", 4)
+    wait_until(lambda: member.covey("rename", "former", "broken", check=False).returncode == 0, SECONDS, "a pause")
+    wait_for_log(member, "broken", "run", log(member, "broken").count("run") + 1)
     wait_until(is_reported, SECONDS, "the doctor to report the loop")
     wait_for_state(member, "broken", status="Stopped")
     member.covey("rebuild", "hub:app:repaired", "broken", "--force")

@@ -85,14 +85,22 @@ static void forget_old_restarts(void)
     }
 }
 
+static struct start_condition restart_condition(const struct instance *instance)
+{
+    return (struct start_condition){.member = instance->member,
+                                    .created_ns = instance->created_ns,
+                                    .used_ns = instance->used_ns,
+                                    .generation = instance->power.generation,
+                                    .event = POWER_RESUME};
+}
+
 /* Does not wait for the operation. */
-static int request_start(const struct report *report, const struct start_condition *condition, struct arena *arena,
-                         struct error *err)
+static int request_start(const char *project, const char *name, const struct start_condition *condition,
+                         struct arena *arena, struct error *err)
 {
     Covey__V1__Operation *operation = NULL;
-    log_info("instance.autorestart", "instance=%s project=%s", report->name, report->project);
-    const int status =
-        automatic_start_request(report->project, report->name, condition, ASK_MS, arena, &operation, err);
+    log_info("instance.autorestart", "instance=%s project=%s", name, project);
+    const int status = automatic_start_request(project, name, condition, ASK_MS, arena, &operation, err);
     return status == STATUS_ABORTED ? STATUS_OK : status;
 }
 
@@ -118,6 +126,26 @@ static bool restarts_automatically(const struct instance *instance, const struct
 static bool is_application(const struct instance *instance)
 {
     return settings_get(&instance->own.config, OCI_INSTANCE_KEY) != NULL;
+}
+
+bool instance_awaits_restart(const struct instance *instance, const Covey__Internal__V1__InstanceSpec *spec,
+                             struct arena *arena)
+{
+    struct power_report host = {0};
+    return is_application(instance) && power_should_run(instance->power.state) &&
+           member_online(the_daemon, instance->member) &&
+           power_ask_host(instance->member, spec, arena, &host, ERROR_IGNORED) == STATUS_OK &&
+           power_observe(&instance->power, &host) == POWER_EXITED && restarts_automatically(instance, &host);
+}
+
+void instance_restart_now(const struct instance *instance, struct arena *arena)
+{
+    struct error err = ERROR_INIT;
+    const struct start_condition condition = restart_condition(instance);
+    if (request_start(instance->project, instance->name, &condition, arena, &err) != STATUS_OK) {
+        log_warn("instance.autorestart", "instance=%s project=%s error=\"%s\"", instance->name, instance->project,
+                 err.text);
+    }
 }
 
 const char *instance_stop_context(const struct instance *instance, const Covey__Internal__V1__InstanceSpec *spec,
@@ -248,11 +276,7 @@ static int handle_exit(struct report *report, struct instance *instance, const C
         return STATUS_OK;
     }
     if (restarts_automatically(instance, &host) && (is_application(instance) || count_restart(instance->id))) {
-        *restart = (struct start_condition){.member = instance->member,
-                                            .created_ns = instance->created_ns,
-                                            .used_ns = instance->used_ns,
-                                            .generation = instance->power.generation,
-                                            .event = POWER_RESUME};
+        *restart = restart_condition(instance);
         return STATUS_OK;
     }
     change = result_of(POWER_EXITED, &host);
@@ -329,7 +353,7 @@ static bool handle_report(struct report *report)
     int status = examine_instance(report, &arena, &restart, &waits, &err);
     instance_leave(report->id);
     if (status == STATUS_OK && restart.member != 0) {
-        status = request_start(report, &restart, &arena, &err);
+        status = request_start(report->project, report->name, &restart, &arena, &err);
     }
     arena_clear(&arena);
     if (status != STATUS_OK && status != STATUS_NOT_FOUND) {

@@ -23,6 +23,13 @@ int instance_settle_stop(struct instance *instance, const Covey__Internal__V1__I
 int instance_settle_stop_in_move(struct instance *instance, const Covey__Internal__V1__InstanceSpec *spec,
                                  struct arena *arena, struct error *err);
 
+/* Whether it is an application that has exited, and that boot.autorestart is going to start. Only its host knows of the
+ * exit, so an operation that replaces its state there calls instance_restart_now() after it has left the lock. */
+bool instance_awaits_restart(const struct instance *instance, const Covey__Internal__V1__InstanceSpec *spec,
+                             struct arena *arena);
+/* Requests the start without waiting for it, and logs a failure. A user's newer request takes precedence. */
+void instance_restart_now(const struct instance *instance, struct arena *arena);
+
 /* Returns the context of a stop event, which has an application's exit status, or NULL. May ask the member. */
 const char *instance_stop_context(const struct instance *instance, const Covey__Internal__V1__InstanceSpec *spec,
                                   struct arena *arena);
