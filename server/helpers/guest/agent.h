@@ -24,6 +24,9 @@ void calls__abort(void);
 /* After SIGCHLD. */
 void calls__reap(void);
 
+/* hotplug.c: starts the process that brings added CPUs and memory online. The agent also works without it. */
+void hotplug__start(void);
+
 /* api_socket.c: /dev/lxd/sock and /dev/incus/sock. The listener is -1 while they are hidden. */
 void api_socket__show(bool shown);
 int api_socket__listener(void);

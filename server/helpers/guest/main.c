@@ -79,7 +79,11 @@ static int run(struct error *err)
     const int port = boot__open_port(err);
     const int children = port >= 0 ? watch_children(err) : -1;
     struct link *link = children >= 0 ? link_create(port, &owner, err) : NULL;
-    return link != NULL ? serve(link, children, err) : (int)err->code;
+    if (link == NULL) {
+        return (int)err->code;
+    }
+    hotplug__start();
+    return serve(link, children, err);
 }
 
 /* Loaders pass the options of LXD's and Incus's agents, so arguments are ignored. */

@@ -83,7 +83,16 @@ def check_console(member):
     assert "49th" not in machines.console_log(member, "v1")
 
 
+def leave_added_hardware_offline(member):
+    """As in Debian, nothing but the agent then brings added CPUs and memory online, also after a reboot."""
+    shell(member, "v1", """set -e; sed -i '/add cpu/d' /etc/hotplug
+        echo offline >/sys/devices/system/memory/auto_online_blocks
+        modprobe vfat; mkdir /run/boot; mount -t vfat /dev/sda1 /run/boot
+        sed -i s/memhp_default_state=online// /run/boot/syslinux.cfg; umount /run/boot""")
+
+
 def check_size(member):
+    leave_added_hardware_offline(member)
     before = guest_memory(member, "v1")
     configure(member, "v1", {"limits.cpu": "2", "limits.memory": "448MiB"})
     wait_for_cpus(member, "v1", 2)
@@ -142,6 +151,7 @@ def machine_reboots():
     member = cluster[1]
     machines.prepare(cluster)
     machines.launch(member, "v1")
+    leave_added_hardware_offline(member)
     memory = guest_memory(member, "v1") + 64 * MIB
     configure(member, "v1", {"limits.memory": "320MiB"})
     pid, boot = state(member, "v1")["pid"], boot_id(member, "v1")
