@@ -1,4 +1,4 @@
-"""Fencing, moves, renames and replicas while the programs of two versions work together. Start them with ./run."""
+"""Scenarios in which the programs or data of two versions meet. Start them with ./run."""
 import glob
 import os
 import select
@@ -7,6 +7,7 @@ import signal
 import socket
 from unittest import mock
 
+import machines
 from harness import Cluster, Member, execute, main, refused, test, wait_until
 
 EARLIER, CURRENT = os.environ["COVEY_EARLIER_PREFIX"], os.environ["COVEY_PREFIX"]
@@ -236,6 +237,67 @@ def replicas_under_new_leader():
 @test()
 def replicas_under_earlier_leader():
     replicas_across_versions(upgraded=2)
+
+
+@test(600)
+def block_volumes_reach_a_machine():
+    """The earlier version stores a block volume with a snapshot and a backup. A machine then reads all three."""
+    machines.need_machines()
+    cluster = Hosts(1)
+    member = cluster[1]
+    member.covey("storage", "create", "fast", "btrfs", "size=600MiB", "--target", member.name)
+    member.covey("storage", "create", "fast", "btrfs")
+    pools = ("default", "fast")
+
+    def write(pool, disk, text):
+        with open(disk, "r+b") as file:
+            file.write(f"{pool}-{text}\n".encode())
+
+    for pool in pools:
+        url = f"/1.0/storage-pools/{pool}/volumes/custom"
+        member.rest.post(url, {"name": "data", "content_type": "block", "config": {"size": "8MiB"}})
+        (disk,) = glob.glob(f"{member.dir}/storage-pools/{pool}/*/*/rootfs/root.img")
+        write(pool, disk, "snapshot")
+        member.rest.post(f"{url}/data/snapshots", {"name": "s"})
+        write(pool, disk, "backup")
+        member.rest.post(f"{url}/data/backups", {"name": "b"})
+        write(pool, disk, "current")
+    member.upgrade()
+    machines.prepare(cluster)
+    machines.init(member, "v")
+    for pool in pools:
+        url = f"/1.0/storage-pools/{pool}/volumes/custom"
+        member.rest.post(url, member.rest.request("GET", f"{url}/data/backups/b/export").body,
+                         headers={"Content-Type": "application/octet-stream", "X-LXD-name": "restored"})
+        member.covey("storage", "volume", "copy", f"{pool}/data/s", f"{pool}/older")
+        for name in "data", "restored", "older":
+            member.covey("storage", "volume", "attach", pool, name, "v", f"{pool}-{name}")
+    member.covey("start", "v")
+    machines.wait_for_agent(member, "v")
+    found = machines.shell(member, "v", "for disk in /dev/sd[b-g]; do head -n 1 $disk; done").split()
+    assert sorted(found) == [f"{pool}-{text}" for pool in pools for text in ("backup", "current", "snapshot")], found
+
+
+@test()
+def new_features_wait_for_the_last_member():
+    cluster = Hosts(2)
+    cluster[1].upgrade()
+    cluster.wait_online()
+    cluster[2].restart()  # hands the leadership to the upgraded member
+    cluster.wait_online()
+    rest, none = cluster[1].rest, {"type": "none"}
+    for method, path, body in (
+            ("POST", "/1.0/instances", {"name": "v", "type": "virtual-machine", "source": none}),
+            ("POST", "/1.0/instances", {"name": "a", "source": {"type": "image", "protocol": "oci", "alias": "a",
+                                                                "server": "https://127.0.0.1:1"}}),
+            ("POST", "/1.0/auth/groups", {"name": "g"}),
+            ("PATCH", "/1.0", {"config": {"oidc.issuer": "https://127.0.0.1:1", "oidc.client.id": "covey"}}),
+            ("PATCH", "/1.0", {"config": {"acme.domain": "covey.test", "acme.ca_url": "https://127.0.0.1:1",
+                                          "acme.agree_tos": "true", "acme.email": "a@covey.test"}})):
+        refused((400, 501, 503), "upgrade", getattr(rest, method.lower()), path, body)
+    rest.post("/1.0/instances?target=node2", {"name": "c", "source": none})
+    assert rest.get("/1.0/instances/c/history")["unread"] == []
+    assert [one["location"] for one in rest.get("/1.0/audit")["unread"]] == ["node2"]
 
 
 main()
