@@ -321,10 +321,12 @@ static void print_instance(const json_t *instance, const json_t *state)
         print_network(json_object_get(state, "network"));
 }
 
-static int print_log(struct cli *cli, struct covey_client *client, const char *name, struct error *err)
+static int print_log(struct cli *cli, struct covey_client *client, const json_t *instance, struct error *err)
 {
+    const char *file = str_eq(json_text(instance, "type"), "virtual-machine") ? "qemu.log" : "lxc.log";
+    json_t *request = json_pack("{s:s,s:s}", "name", json_text(instance, "name"), "file", file);
     struct buf text = {0};
-    int status = cli_read_file(cli, client, "Instances/GetInstanceLog", json_pack("{s:s,s:s}", "name", name, "file", "lxc.log"), &text, err);
+    int status = cli_read_file(cli, client, "Instances/GetInstanceLog", request, &text, err);
     if (!status) {
         printf("\nLog:\n\n");
         fwrite(text.data ? text.data : "", 1, text.len, stdout);
@@ -373,7 +375,7 @@ int run_info(struct cli *cli, struct error *err)
             cli_show_replicas(cli, client, name);
         }
         if (!status && cli_switch(cli, "show-log"))
-            status = print_log(cli, client, name, err);
+            status = print_log(cli, client, instance, err);
     }
     json_decref(instance);
     json_decref(state);

@@ -270,6 +270,7 @@ def check_raw_keys(member):
                             (f"-drive file={member.dir}/server.key,format=raw", "No such file")):
         configure(member, "v1", {"raw.qemu": arguments})
         refused(400, text, start, member, "v1")
+        assert text in member.covey("info", "v1", "--show-log").stdout
         assert state(member, "v1")["status"] == "Stopped" and not supervisors(member)
 
     uuid = "11111111-2222-3333-4444-555555555555"
