@@ -47,6 +47,41 @@ static int describe_disk(struct device_view *view, const struct device *device, 
     return is_directory(view, device) ? shares__describe(view, device, err) : drives__describe(view, device, err);
 }
 
+static int validate_host_disk(const struct device *device, struct error *err)
+{
+    const char *source = device_get(device, "source");
+    struct stat st;
+    if (!str_eq(device_get(device, "type"), "disk") || device_get(device, "pool") != NULL || source == NULL ||
+        source[0] != '/' || stat(source, &st) < 0) {
+        return STATUS_OK;
+    }
+    if (S_ISDIR(st.st_mode) && device_get(device, "path") == NULL) {
+        return error_set(err, STATUS_INVALID_ARGUMENT,
+                         "Invalid device \"%s\": A shared directory needs the option \"path\"", device->name);
+    }
+    if (!S_ISDIR(st.st_mode) && !S_ISREG(st.st_mode) && !S_ISBLK(st.st_mode)) {
+        return error_set(err, STATUS_INVALID_ARGUMENT,
+                         "Invalid device \"%s\": The source of a virtual machine's disk must be the absolute path of a "
+                         "file, a block device or a directory",
+                         device->name);
+    }
+    return STATUS_OK;
+}
+
+int hardware__validate(const InstanceSpec *spec, struct error *err)
+{
+    struct arena arena;
+    size_t count = 0;
+    int status = STATUS_OK;
+    arena_init(&arena);
+    const struct device *devices = config__devices(spec, &arena, &count);
+    for (size_t i = 0; i < count && status == STATUS_OK; i++) {
+        status = validate_host_disk(&devices[i], err);
+    }
+    arena_clear(&arena);
+    return status;
+}
+
 static int refuse_device(struct device_view *view, const struct device *device, struct error *err)
 {
     return error_set(err, STATUS_INVALID_ARGUMENT,

@@ -10,6 +10,8 @@ extern const struct runtime_device hardware_devices[];
 
 /* Call this at the daemon's start, before any record of devices is used. */
 void hardware__register(void);
+/* Refuses the disks of this host that no start could attach. A missing source is left to disks__validate(). */
+int hardware__validate(const InstanceSpec *spec, struct error *err);
 /* Describes the devices, prepares their host side, and adds to the plan what QMP cannot add later. The run-time
  * directory must exist. */
 int hardware__configure(struct runtime_start *start, struct qemu_plan *plan, struct error *err);

@@ -34,6 +34,9 @@ int machine__validate(struct host *host, const InstanceSpec *spec, struct error 
         return (int)err->code;
     }
     json_decref(limits);
+    if (hardware__validate(spec, err) != STATUS_OK) {
+        return (int)err->code;
+    }
     return machine_apparmor__validate(host, spec, err);
 }
 

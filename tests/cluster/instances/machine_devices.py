@@ -188,6 +188,8 @@ def machine_drives_and_shares():
     guest.device("add", "seed", "disk", "source=cloud-init:config")
     guest.device("add", "host", "disk", f"source={directory}", "path=/srv/host")
     guest.device("add", "chip", "tpm")
+    guest.refuses('needs the option "path"', "add", "nowhere", "disk", f"source={directory}")
+    guest.refuses("must be the absolute path of a file", "add", "odd", "disk", "source=/dev/null")
     member.covey("start", "v1")
     machines.wait_for_agent(member, "v1")
 
