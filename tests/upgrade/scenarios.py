@@ -271,10 +271,11 @@ def block_volumes_reach_a_machine():
                          headers={"Content-Type": "application/octet-stream", "X-LXD-name": "restored"})
         member.covey("storage", "volume", "copy", f"{pool}/data/s", f"{pool}/older")
         for name in "data", "restored", "older":
-            member.covey("storage", "volume", "attach", pool, name, "v", f"{pool}-{name}")
+            member.covey("config", "device", "add", "v", f"{pool}-{name}", "disk", f"pool={pool}", f"source={name}")
     member.covey("start", "v")
     machines.wait_for_agent(member, "v")
-    found = machines.shell(member, "v", "for disk in /dev/sd[b-g]; do head -n 1 $disk; done").split()
+    script = "cd /sys/block; for one in sd*; do [ $(cat $one/size) != 16384 ] || head -n 1 /dev/$one; done"
+    found = machines.shell(member, "v", script).split()
     assert sorted(found) == [f"{pool}-{text}" for pool in pools for text in ("backup", "current", "snapshot")], found
 
 

@@ -164,7 +164,7 @@ static void split_upload(void **state)
 
 static void bad_forms(void **state)
 {
-    static const char *const pairs[][2] = {{"metadata", "rootfs.img"}, {"rootfs", "metadata"}, {"other", "rootfs"}, {"metadata", "metadata"}, {"metadata", NULL}};
+    static const char *const pairs[][2] = {{"metadata", "rootfs.iso"}, {"rootfs", "metadata"}, {"other", "rootfs"}, {"metadata", "metadata"}, {"metadata", NULL}};
     for (size_t i = 0; i < sizeof(pairs) / sizeof(pairs[0]); i++) {
         struct buf body = form(pairs[i][0], 100, pairs[i][1], 100000);
         EXPECT("POST", "/1.0/images", FORM, body.data, 400, ERROR_BODY(400, "Invalid multipart image"));

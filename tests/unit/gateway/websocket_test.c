@@ -133,7 +133,7 @@ static void bad_upgrades(void **state)
 static void events(void **state)
 {
     struct client c = ws_connect("/1.0/events?type=lifecycle&target=%40nogroup&project=p", "");
-    EXPECT_SEEN("{\"type\":\"lifecycle\",\"project\":\"p\",\"all-projects\":false,\"from\":0,\"numbered\":false}");
+    EXPECT_SEEN("{\"type\":\"lifecycle\",\"project\":\"p\",\"all-projects\":false,\"from\":0,\"numbered\":false,\"recent\":0}");
     struct frame ping = ws_recv(&c, false);
     static const char first[] = "{\"type\":\"lifecycle\",\"timestamp\":\"0001-01-01T00:00:00Z\",\"metadata\":null,\"location\":\"node1\"}";
     bool event_first = ping.op == OP_TEXT; /* either may come first */
