@@ -335,9 +335,11 @@ static int print_log(struct cli *cli, struct covey_client *client, const json_t 
     return status;
 }
 
-/* `lxc info` writes the fields of a storage driver small, other than the API. */
-static void small_driver_keys(json_t *server)
+/* `lxc info` writes the fields of a storage driver small, other than the API, and does not name the caller. */
+static void format_as_lxc(json_t *server)
 {
+    json_object_del(server, "auth_user_name");
+    json_object_del(server, "auth_user_method");
     json_t *drivers = json_object_get(json_object_get(server, "environment"), "storage_supported_drivers"), *driver;
     size_t index;
     json_array_foreach(drivers, index, driver)
@@ -358,7 +360,7 @@ int run_info(struct cli *cli, struct error *err)
     } else if (!*name) {
         status = cli_call(cli, client, cli_switch(cli, "resources") ? "Server/GetResources" : "Server/GetServer", NULL, &instance, err);
         if (!status) {
-            small_driver_keys(instance);
+            format_as_lxc(instance);
             status = cli_print_yaml(instance);
         }
     } else if (cli_switch(cli, "placement")) {
