@@ -10,7 +10,7 @@ enum { AUDIT_TIME_SIZE = 28 };
 /* Begins to record calls. Call this before any listener opens. */
 void audit_start(struct daemon *daemon);
 /* Applies audit.max_size, where 0 turns the log off, and audit.journal. Never blocks. */
-void audit_configure(int64_t size_max_bytes, bool journal);
+void audit_configure(int64_t limit_bytes, bool journal);
 /* Writes the remaining records. Call this after the last call has ended. Blocks. */
 void audit_stop(void);
 
