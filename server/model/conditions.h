@@ -60,6 +60,7 @@ enum warning_kind {
     WARNING_APPLICATION_UNHEALTHY = 53,
     WARNING_MACHINES = 54,    /* a member cannot start its virtual machines, or they exceed its memory */
     WARNING_GUEST_SETUP = 55, /* a virtual machine's agent could not apply a template, a NIC's settings or a share */
+    WARNING_LIVE_MOVE = 56,   /* a virtual machine is paused until its member learns the outcome of a live move */
     WARNING_KIND_END
 };
 enum warning_severity { WARNING_LOW, WARNING_MODERATE, WARNING_HIGH };

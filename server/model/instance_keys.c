@@ -503,7 +503,8 @@ static const struct config_key rows[] = {
     USER_KEYS,
     {"volatile.*", &any_string, NULL, KEY_NEXT_START, "Internal state that covey maintains.", .instance_only = true},
     {"volumes.follow", &boolean, "false", KEY_LIVE,
-     "Move and replicate the custom volumes that only this instance attaches together with the instance."},
+     "Move and replicate the custom volumes that only this instance attaches together with the instance. "
+     "If it is not set, the block and ISO volumes of a virtual machine follow it."},
 };
 const struct key_table instance_keys = {KEY_ROWS(rows), .variants = INSTANCE_TYPE_NAMES};
 

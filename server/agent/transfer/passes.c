@@ -38,7 +38,8 @@ static json_t *descriptor_path(int fd)
 struct source {
     struct host *host;
     const VolumeSpec *volume;
-    bool last;
+    bool last;         /* the volume is not in use */
+    bool without_disk; /* as in CopyPassRequest */
     int manifest; /* -1 if the copy is empty */
     int (*consume)(void *ud, int pipe, struct error *err);
     void *ud;
@@ -74,8 +75,8 @@ static int send_changes(void *ud, const char *path, struct error *err)
     json_t *answer = NULL;
     if ((source->last && check_unused(source, path, err) != STATUS_OK) ||
         worker__start(&sender, source->host, "send-changes",
-                      json_pack("{s:s, s:I, s:o, s:b}", "volume", path, "size", (json_int_t)source->host->map.size,
-                                "manifest", descriptor_path(source->manifest), "last", (int)source->last),
+                      json_pack("{s:s, s:I, s:o, s:b, s:b}", "volume", path, "size", (json_int_t)source->host->map.size,
+                                "manifest", descriptor_path(source->manifest), "last", (int)source->last, "without_disk", (int)source->without_disk),
                       true, err) != STATUS_OK) {
         return (int)err->code;
     }
@@ -159,7 +160,7 @@ int passes__serve(struct host *host, struct rpc_call *call, struct error *err)
         return (int)err->code;
     }
     const FetchRequest *first = (const FetchRequest *)message;
-    struct source source = {host, first->volume, first->last, -1, forward_changes, call};
+    struct source source = {host, first->volume, first->last, first->without_disk, -1, forward_changes, call};
     const int status = first->updates ? serve_update(&source, call, err) : read_source(&source, err);
     malloc_trim(0); /* return the megabytes that gRPC's buffers occupied */
     return status;
@@ -244,9 +245,10 @@ static int fetch_changes(struct pass *pass, const char *folder, const struct id_
     }
     FetchRequest first = COVEY__INTERNAL__V1__FETCH_CHANGES_REQUEST__INIT;
     first.volume = request->source;
-    first.last = request->last;
+    first.last = request->last && !request->without_disk;
+    first.without_disk = request->without_disk;
     first.updates = pass->manifest >= 0;
-    struct source here = {pass->host, request->source, request->last, pass->manifest, apply_from_pipe, pass};
+    struct source here = {pass->host, request->source, first.last, first.without_disk, pass->manifest, apply_from_pipe, pass};
     const int status = str_empty(request->address)
                            ? read_source(&here, err)
                            : transfer__call(pass->host, request->address, "FetchChanges", &first.base, pass->call,

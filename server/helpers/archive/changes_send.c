@@ -12,6 +12,7 @@
 #include "entries.h"
 #include "server/helpers/common/confine.h"
 #include "server/helpers/common/writeback.h"
+#include "server/model/machine_files.h"
 #include <dirent.h>
 #include <errno.h>
 #include <fcntl.h>
@@ -46,6 +47,7 @@ struct sender {
     FILE *out;
     FILE *old, *next; /* the manifests; NULL in the first pass and in the last one, respectively */
     bool last;
+    bool without_disk;           /* a machine's disk is sent as a hole, and no further pass follows */
     time_t settled_before;       /* 0 if change times do not reveal every write */
     uint8_t key[HASH_KEY_BYTES]; /* of the hashes; a manifest begins with it */
     EVP_CIPHER_CTX *hasher;
@@ -236,7 +238,8 @@ static int send_regular(struct sender *sender, struct visit *visit, struct manif
     manifest__put_entry(sender->next, entry);
     put_change(sender, CHANGE_OPEN, visit->name);
     changes__put_number(sender->out, !patches);
-    if (send_pieces(sender, visit, &old, err) != STATUS_OK) {
+    const bool is_hole = sender->without_disk && str_eq(sender->path, "/rootfs/" MACHINE_DISK_NAME);
+    if (!is_hole && send_pieces(sender, visit, &old, err) != STATUS_OK) {
         return (int)err->code;
     }
     drop_pieces(sender, &old, UINT64_MAX, &none);
@@ -563,7 +566,7 @@ static int open_manifests(struct sender *sender, const json_t *in, struct error 
     if (sender->hasher == NULL || EVP_EncryptInit_ex(sender->hasher, EVP_aes_128_gcm(), NULL, key, NULL) != 1) {
         return error_set(err, STATUS_INTERNAL, "Failed to set up AES-GCM");
     }
-    if (sender->last) {
+    if (sender->last || sender->without_disk) {
         return STATUS_OK;
     }
     if (json_is_true(json_object_get(in, "only_manifest"))) {
@@ -581,14 +584,15 @@ static int open_manifests(struct sender *sender, const json_t *in, struct error 
 }
 
 /* "volume", "size" (of its ID map), "manifest" (a file; absent if the copy is empty), "last" (the volume is not in use,
- * and no manifest is needed), "only_manifest" (write the volume's manifest instead of changes), "stream" (a pipe to
- * write to). */
+ * and no manifest is needed), "without_disk", "only_manifest" (write the volume's manifest instead of changes),
+ * "stream" (a pipe to write to). */
 int helper__send_changes(const json_t *in, json_t *out, struct error *err)
 {
     static struct sender sender; /* the exit releases everything */
     static char buffer[CHANGES_BUFFER_BYTES];
     struct confined_result result = {0};
     sender.last = json_is_true(json_object_get(in, "last"));
+    sender.without_disk = json_is_true(json_object_get(in, "without_disk"));
     sender.out = fopen(helper__text(in, "stream"), "we");
     if (sender.out == NULL || setvbuf(sender.out, buffer, _IOFBF, sizeof buffer) != 0) {
         return error_errno(err, errno, "Failed to open the transfer");

@@ -11,8 +11,11 @@ enum {
     CONVERGING_PERCENT = 80, /* of the round before; a slower one shows that the writes keep up with the passes */
 };
 
-static int run_pass(struct transfer *transfer, bool last, struct error *err)
+enum pass_kind { PASS_IN_USE, PASS_LAST, PASS_WITHOUT_DISK };
+
+static int run_pass(struct transfer *transfer, enum pass_kind kind, struct error *err)
 {
+    const bool last = kind != PASS_IN_USE;
     Covey__Internal__V1__CopyPassRequest request = COVEY__INTERNAL__V1__COPY_PASS_REQUEST__INIT;
     Covey__Internal__V1__CopyPassResponse *response = NULL;
     const int64_t start_ms = time_mono_ms();
@@ -21,6 +24,7 @@ static int run_pass(struct transfer *transfer, bool last, struct error *err)
     request.target = transfer->volume.target;
     request.instance = transfer->instance;
     request.last = last;
+    request.without_disk = kind == PASS_WITHOUT_DISK;
     if (transfer__check_source_online(transfer, err) != STATUS_OK) {
         return (int)err->code;
     }
@@ -44,7 +48,7 @@ static int run_round(struct transfer *const *transfers, size_t count, struct err
     for (size_t i = 0; i < count; i++) {
         struct error why = ERROR_INIT;
         const bool first = transfers[i]->passes == PASSES_NONE;
-        const int status = transfers[i]->passes != PASSES_UNSUPPORTED ? run_pass(transfers[i], false, &why) : STATUS_OK;
+        const int status = transfers[i]->passes != PASSES_UNSUPPORTED ? run_pass(transfers[i], PASS_IN_USE, &why) : STATUS_OK;
         if (status == STATUS_UNIMPLEMENTED && first) { /* a member has an earlier version */
             log_info("transfer.whole", "volume=%s text=\"%s\"", transfers[i]->volume.source->id, why.text);
             transfers[i]->passes = PASSES_UNSUPPORTED;
@@ -78,12 +82,9 @@ int transfers_run_in_use(struct transfer *const *transfers, size_t count, struct
     return STATUS_OK;
 }
 
-int transfer_run_last_pass(struct transfer *transfer, struct error *err)
+static int run_final_pass(struct transfer *transfer, enum pass_kind kind, struct error *err)
 {
-    if (transfer->passes != PASSES_FILES) { /* an ordinary pull is a difference to the last stream */
-        return transfer_run_volume(transfer, err);
-    }
-    if (run_pass(transfer, true, err) != STATUS_OK) {
+    if (run_pass(transfer, kind, err) != STATUS_OK) {
         return (int)err->code;
     }
     if (transfer->moved == NULL || transfer->from == transfer->member) {
@@ -94,4 +95,17 @@ int transfer_run_last_pass(struct transfer *transfer, struct error *err)
     request.source = transfer->moved;
     request.address = (char *)transfer->from_address;
     return agent_pull_logs(transfer__route(transfer), &request, NULL, err);
+}
+
+int transfer_run_last_pass(struct transfer *transfer, struct error *err)
+{
+    if (transfer->passes != PASSES_FILES) { /* an ordinary pull is a difference to the last stream */
+        return transfer_run_volume(transfer, err);
+    }
+    return run_final_pass(transfer, PASS_LAST, err);
+}
+
+int transfer_run_without_disk(struct transfer *transfer, struct error *err)
+{
+    return run_final_pass(transfer, PASS_WITHOUT_DISK, err);
 }

@@ -10,5 +10,7 @@
 int transfers_run_in_use(struct transfer *const *transfers, size_t count, struct error *err);
 /* Completes the volume, which nothing uses any more. Copies all of it if a member does not support passes. */
 int transfer_run_last_pass(struct transfer *transfer, struct error *err);
+/* For a live move: creates the volume with all files, but with a disk that is one hole. QEMU fills that disk. */
+int transfer_run_without_disk(struct transfer *transfer, struct error *err);
 
 #endif

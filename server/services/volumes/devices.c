@@ -183,19 +183,27 @@ static bool is_listed(const struct volume *volumes, size_t count, int64_t id)
     return false;
 }
 
+bool volumes_may_follow(enum instance_type type, const struct settings *config)
+{
+    return str_empty(settings_get(config, VOLUMES_FOLLOW)) ? type == INSTANCE_TYPE_MACHINE
+                                                           : volume_flag(config, VOLUMES_FOLLOW);
+}
+
 int volumes_following(struct sql *sql, int64_t project, int64_t instance, uint64_t member, const struct spec *expanded,
                       struct arena *arena, struct volume **out, size_t *count, struct error *err)
 {
     *out = NULL;
     *count = 0;
-    if (!volume_flag(&expanded->config, VOLUMES_FOLLOW)) {
+    const bool all = volume_flag(&expanded->config, VOLUMES_FOLLOW);
+    if (!volumes_may_follow(INSTANCE_TYPE_MACHINE, &expanded->config)) {
         return STATUS_OK;
     }
     for (size_t i = 0; i < expanded->devices.count; i++) {
         const struct device_settings *device = &expanded->devices.items[i];
         struct volume *volume = NULL;
         bool follows = false;
-        int status = volume_of(device, arena) != NULL
+        const bool is_disk = settings_get(&device->options, "path") == NULL; /* containers have none */
+        int status = (all || is_disk) && volume_of(device, arena) != NULL
                          ? find_device_volume(sql, project, member, device, arena, &volume, err)
                          : STATUS_OK;
         if (status == STATUS_OK && volume != NULL && !volume->remote && !is_listed(*out, *count, volume->id)) {

@@ -5,6 +5,7 @@
 
 #include "covey/internal/v1/agent.pb-c.h"
 #include "server/core/base/settings.h"
+#include "server/model/instance_type.h"
 
 /* Checks that every volume exists on the member (0 = on any member) and may be attached. */
 int volumes_check_devices(struct sql *sql, int64_t project, uint64_t member, const struct device_set *devices,
@@ -18,9 +19,12 @@ int volumes_lacking(struct sql *sql, int64_t project, uint64_t member, const str
 
 struct volume;
 #define VOLUMES_FOLLOW "volumes.follow"
+/* False if no volume follows an instance with this expanded configuration. Pure. */
+bool volumes_may_follow(enum instance_type type, const struct settings *config);
 /* Lists the custom volumes that move and are replicated with an instance, each once. `expanded` is the instance's
- * expanded configuration and devices, and `member` is where it is now. The list is empty unless volumes.follow is true.
- * It has the volumes on that member that no other instance attaches, and none from a pool that all members share. */
+ * expanded configuration and devices, and `member` is where it is now. The list has the volumes on that member that no
+ * other instance attaches, and none from a pool that all members share. Without volumes.follow, it has only the disks
+ * of a virtual machine. */
 int volumes_following(struct sql *sql, int64_t project, int64_t instance, uint64_t member, const struct spec *expanded,
                       struct arena *arena, struct volume **out, size_t *count, struct error *err);
 

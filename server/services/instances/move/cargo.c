@@ -46,7 +46,7 @@ int cargo_lock(struct cargo *cargo, struct op *op, const struct instance *instan
     struct search search = {cargo, instance->id};
     *cargo = (struct cargo){.op = op, .to = to};
     if (to->abandoned || (to->more == NULL && to->project == NULL &&
-                          !volume_flag(&instance->expanded.config, VOLUMES_FOLLOW))) { /* most moves need no read */
+                          !volumes_may_follow(instance->type, &instance->expanded.config))) { /* most moves need no read */
         return STATUS_OK;
     }
     if (daemon_read(the_daemon, DB_LINEARIZABLE, read_followers, &search, NULL, err) != STATUS_OK) {
