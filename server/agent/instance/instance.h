@@ -7,6 +7,7 @@
 
 struct instance;
 struct pool;
+struct runtime_arrival;
 struct volume_content;
 
 void instances__bind(struct host *host);
@@ -31,6 +32,9 @@ int instances__give_away(struct host *host, const InstanceSpec *spec, const stru
 int instances__delete(struct host *host, const InstanceSpec *spec, struct error *err);
 int instances__start(struct host *host, const InstanceSpec *spec, struct arena *arena,
                      Covey__Internal__V1__StartInstanceResponse **out, struct error *err);
+/* The same for a virtual machine that continues from a state. `arrival` may be NULL. */
+int instances__start_from(struct host *host, const InstanceSpec *spec, const struct runtime_arrival *arrival,
+                          struct arena *arena, Covey__Internal__V1__StartInstanceResponse **out, struct error *err);
 /* Stops waiting when `call` is cancelled. `call` may be NULL. */
 int instances__stop(struct host *host, const Covey__Internal__V1__StopInstanceRequest *request, struct rpc_call *call,
                     struct error *err);

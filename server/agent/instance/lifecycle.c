@@ -10,6 +10,7 @@
 #include "server/agent/registry/exit_reason.h"
 #include "server/agent/registry/statuses.h"
 #include "server/agent/registry/registry.h"
+#include "server/agent/runtime/unsettled_move.h"
 #include "server/agent/storage/empty_root.h"
 #include "server/agent/storage/idmaps.h"
 #include "server/agent/storage/image_volumes.h"
@@ -319,6 +320,13 @@ static int await_known_state(struct host *host, const InstanceSpec *spec, struct
 
 int instances__start(struct host *host, const InstanceSpec *spec, struct arena *arena, Covey__Internal__V1__StartInstanceResponse **out, struct error *err)
 {
+    return instances__start_from(host, spec, NULL, arena, out, err);
+}
+
+int instances__start_from(struct host *host, const InstanceSpec *spec, const struct runtime_arrival *arrival, struct arena *arena,
+                          Covey__Internal__V1__StartInstanceResponse **out, struct error *err)
+{
+    const bool waits = arrival && arrival->move;
     struct instance *one = NULL;
     int rc = instances__check_spec(spec, err);
     if (!rc && !spec->pool)
@@ -365,6 +373,10 @@ int instances__start(struct host *host, const InstanceSpec *spec, struct arena *
         registry__unlock(host);
         return rc;
     }
+    if ((rc = unsettled_move__admit(host, one->key, waits ? arrival->move : NULL, err))) {
+        instances__leave(host, one);
+        return rc;
+    }
     crash_point("start:begun");
     logs__adopt(host, spec);
     struct error sized = ERROR_INIT;
@@ -372,12 +384,12 @@ int instances__start(struct host *host, const InstanceSpec *spec, struct arena *
         log_warn("volume.size", "instance=%s text=\"%s\"", one->key, sized.text);
     char *id = instances__id(spec), *run = runtime_directory(host, one->key), *logs = place(host, "logs", id);
     struct device_view view = {.host = host, .runtime = runtime, .spec = spec, .key = one->key, .arena = arena};
-    struct runtime_start start = {.view = &view, .directory = run, .logs = logs};
+    struct runtime_start start = {.view = &view, .directory = run, .logs = logs, .arrival = arrival};
     registry__lock(host);
     one->runtime = runtime;
     instances__set_status(host, one, INSTANCE_STARTING, 0);
     registry__unlock(host);
-    if (!(rc = start_files(&start, err)) && !(rc = runtime->start(&start, err)))
+    if (!(rc = start_files(&start, err)) && !(rc = runtime->start(&start, err)) && !waits)
         rc = start_devices(&view, start.pid, err);
     const int64_t pid = start.pid;
     const bool unclear = start.may_run;
@@ -400,7 +412,7 @@ int instances__start(struct host *host, const InstanceSpec *spec, struct arena *
     if (rc && unclear)
         instances__unsettle(host, one, 0);
     else
-        instances__set_status(host, one, rc || pid <= 0 ? INSTANCE_STOPPED : INSTANCE_RUNNING, rc || pid <= 0 ? 0 : pid);
+        instances__set_status(host, one, rc || pid <= 0 ? INSTANCE_STOPPED : waits ? INSTANCE_FROZEN : INSTANCE_RUNNING, rc || pid <= 0 ? 0 : pid);
     if (!rc)
         start_answer(one, arena, out);
     instances__set_volume(one, spec->volume);
@@ -566,7 +578,7 @@ int instances__freeze(struct host *host, const InstanceSpec *spec, bool unfreeze
     int before = instances__look(host, one, &pid);
     if (!instances__alive(before)) {
         rc = error_set(err, STATUS_FAILED_PRECONDITION, "The %s isn't running", one->runtime->watches_init ? "container" : "instance");
-    } else if (before != wanted) {
+    } else if (!(rc = unsettled_move__admit(host, one->key, NULL, err)) && before != wanted) {
         if (!unfreeze)
             instances__change(host, one, INSTANCE_FREEZING, pid);
         rc = unfreeze ? one->runtime->thaw(host, one->key, err) : one->runtime->freeze(host, one->key, err);

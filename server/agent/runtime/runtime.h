@@ -20,15 +20,28 @@ struct runtime_status {
     int64_t pid; /* the process to watch; 0 unless the instance is running or frozen */
 };
 
-/* One start. The caller sets the first four fields, and frees `config` after a failure too. */
+struct runtime_start;
+
+/* A start that continues a virtual machine instead of booting it. */
+struct runtime_arrival {
+    const json_t *layout; /* from machine_state__describe() */
+    bool trusted;         /* it comes from a member. Otherwise it cannot override the raw.* keys. */
+    const char *move;     /* the ID of a live move, whose end attaches the devices outside QEMU; else NULL */
+    /* Called when QEMU has its devices and waits for the state. An error fails the start. */
+    int (*load)(const struct runtime_start *start, void *ud, struct error *err);
+    void *ud;
+};
+
+/* One start. The caller sets the first five fields, and frees `config` after a failure too. */
 struct runtime_start {
     struct device_view *view;     /* the host, specification and arena; receives the parts and the volatile keys */
     const char *directory, *logs; /* the run-time directory and the log directory */
     const char *volume;           /* the directory of the root volume */
-    struct buf config;            /* from `configure` to `start` */
-    void *state;                  /* likewise; in the view's arena */
-    int64_t pid;                  /* the process to watch; 0 or less if it has already exited */
-    bool may_run;                 /* the start has failed, but the instance may be running */
+    const struct runtime_arrival *arrival; /* NULL for a boot */
+    struct buf config;                     /* from `configure` to `start` */
+    void *state;                           /* likewise; in the view's arena */
+    int64_t pid;                           /* the process to watch; 0 or less if it has already exited */
+    bool may_run;                          /* the start has failed, but the instance may be running */
 };
 
 struct runtime_shutdown {
