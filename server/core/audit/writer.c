@@ -18,7 +18,7 @@
 enum {
     QUEUE_BYTES_MAX = 4 << 20, /* about 15,000 records */
     FILES_PER_LOG = 8,         /* the oldest file is deleted as a whole */
-    PASS_GAP_MS = 50,
+    GATHER_MS = 50, /* otherwise each request would start a thread and write to the file */
     RETRY_MS = 2000,
     NUMBER_DIGITS = 10,
     DETAIL_BYTES_MAX = 256,
@@ -29,7 +29,7 @@ enum {
 
 static int64_t write_pass(void *ud);
 
-static struct background_task task = {.name = "audit", .run = write_pass, .gap_ms = PASS_GAP_MS};
+static struct background_task task = {.name = "audit", .run = write_pass, .gather_ms = GATHER_MS};
 static _Atomic int64_t size_max_bytes = INT64_MAX; /* nothing is deleted before the configuration is known */
 static atomic_bool to_journal;
 
