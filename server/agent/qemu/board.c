@@ -54,15 +54,26 @@ static void add_core(json_t *sections, const struct board *board)
     add(sections, "boot-opts", "strict=on");
 }
 
+char *board__describe_port(int number, char separator)
+{
+    /* The I/O space has room for only about ten bridges. Virtio devices on PCIe need none, but VGA modes do. */
+    char *text =
+        xasprintf("driver=pcie-root-port;bus=pcie.0;addr=%x.%d;chassis=%d%s%s", 1 + number / FUNCTIONS_PER_SLOT,
+                  number % FUNCTIONS_PER_SLOT, number, number == GPU_PORT ? "" : ";io-reserve=0",
+                  number % FUNCTIONS_PER_SLOT == 0 ? ";multifunction=on" : "");
+    for (char *c = text; *c != '\0'; c++) {
+        *c = (char)(*c == ';' ? separator : *c);
+    }
+    return text;
+}
+
 static void add_ports(json_t *sections)
 {
-    for (int i = 0; i < QEMU_PORT_COUNT; i++) {
-        char *header = xasprintf("device \"port%d\"", i);
-        /* The I/O space has room for only about ten bridges. Virtio devices on PCIe need none, but VGA modes do. */
-        add(sections, header, "driver=pcie-root-port;bus=pcie.0;addr=%x.%d;chassis=%d%s%s", 1 + i / FUNCTIONS_PER_SLOT,
-            i % FUNCTIONS_PER_SLOT, i, i == GPU_PORT ? "" : ";io-reserve=0",
-            i % FUNCTIONS_PER_SLOT == 0 ? ";multifunction=on" : "");
+    for (int i = 0; i < QEMU_FIRST_FREE_PORT; i++) {
+        char *header = xasprintf("device \"port%d\"", i), *properties = board__describe_port(i, ';');
+        add(sections, header, "%s", properties);
         free(header);
+        free(properties);
     }
 }
 
@@ -89,10 +100,10 @@ static void add_devices(json_t *sections, const struct board *board)
     add(sections, "device \"usb0\"", "driver=qemu-xhci;bus=port0;addr=0.2;p2=8;p3=8");
     add(sections, "device \"qemu_tablet\"", "driver=usb-tablet;bus=usb0.0");
     add_serial_ports(sections);
-    add(sections, "device \"scsi0\"", "driver=virtio-scsi-pci;bus=port1;addr=0.0");
+    add(sections, "device \"scsi0\"", "driver=virtio-scsi-pci;bus=port1;addr=0.0;multifunction=on");
     add(sections, "fsdev \"qemu_config\"", "fsdriver=local;security_model=none;readonly=on;path=/" QEMU_CONFIG_SHARE);
     add(sections, "device \"dev-qemu_config-drive-9p\"",
-        "driver=virtio-9p-pci;bus=port2;addr=0.0;fsdev=qemu_config;mount_tag=config");
+        "driver=virtio-9p-pci;bus=port1;addr=0.1;fsdev=qemu_config;mount_tag=config");
     add(sections, "device \"qemu_gpu\"", "driver=%s;bus=port%d;addr=0.0", board->has_virtio_vga ? "virtio-vga" : "VGA",
         GPU_PORT);
     if (board->has_spice) { /* without a listener: clients are added through QMP */

@@ -115,6 +115,15 @@ int hardware__add_fixed(struct device_view *view, json_t *part, struct error *er
 
 /* ---- the start ---- */
 
+static void add_ports(const json_t *parts, struct qemu_plan *plan)
+{
+    for (int i = QEMU_FIRST_FREE_PORT; i < hardware__count_ports(parts); i++) {
+        char *properties = board__describe_port(i, ',');
+        qemu__add_option(plan, "-device", "%s,id=port%d", properties, i);
+        free(properties);
+    }
+}
+
 static int prepare_devices(struct device_view *view, struct qemu_plan *plan, struct error *err)
 {
     const struct part_owner owner = {view->host, view->key, 0};
@@ -123,10 +132,14 @@ static int prepare_devices(struct device_view *view, struct qemu_plan *plan, str
     if (devices_check(view->devices, view->count, true, err) != STATUS_OK) {
         return err->cause != CAUSE_NO_ROOT_DISK ? error_prefix(err, "Invalid devices") : (int)err->code;
     }
-    if (devices__describe(view, err) != STATUS_OK ||
-        devices__begin(view->host, view->key, view->ids, view, err) != STATUS_OK) {
+    if (devices__describe(view, err) != STATUS_OK) {
         return (int)err->code;
     }
+    hardware__fit_ports(view->parts);
+    if (devices__begin(view->host, view->key, view->ids, view, err) != STATUS_OK) {
+        return (int)err->code;
+    }
+    add_ports(view->parts, plan);
     tpms__tidy(view);
     json_array_foreach(view->parts, i, part)
     {

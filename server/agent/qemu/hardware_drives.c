@@ -161,7 +161,8 @@ static json_t *describe_limits(const struct device *device)
 /* The guest must not lose its root disk, so its bus and cache mode change at the next start. */
 static void keep_root(const struct device_view *view, json_t *part)
 {
-    static const char *const kept[] = {"device", "bus", "cache", "readonly", "source", "directory", "port", "slot"};
+    static const char *const kept[] = {"device",    "bus",  "cache", "readonly", "source",
+                                       "directory", "port", "slot",  "ports"};
     const json_t *now = NULL;
     size_t i = 0;
     json_array_foreach(view->now, i, now)

@@ -31,7 +31,9 @@ int cloud_init_disk__write(const struct device_view *view, const char *path, str
 /* ---- hardware_slots.c: addresses, names and the boot order. Pure. ---- */
 
 enum {
-    HARDWARE_CONFIG_PORT = QEMU_PORT_COUNT - 1,
+    HARDWARE_CONFIG_PORT = 2, /* the board leaves it empty */
+    HARDWARE_PORTS_MAX = 24,
+    HARDWARE_SPARE_PORTS = 6,   /* for hot-plug; under emulation, each port lengthens a short boot by 1.5 % */
     HARDWARE_SCSI_TARGETS = 32, /* OVMF looks at this many targets, and at 8 LUNs of each */
     HARDWARE_SCSI_SLOTS = 8 * HARDWARE_SCSI_TARGETS,
     HARDWARE_ID_BYTES = 24,
@@ -42,6 +44,11 @@ enum { BOOT_ROOT = -1, BOOT_DRIVE = -2, BOOT_NIC = -3 };
 
 /* Sets the "port" of a new part. A NIC keeps its port across starts, because guests name interfaces after it. */
 int hardware__choose_port(struct device_view *view, json_t *part, bool is_nic, struct error *err);
+/* For the parts of a machine that is about to start: chooses the number of its ports, and moves the devices at the last
+ * ports down accordingly. The root drive, which every machine has, records that number as "ports". */
+void hardware__fit_ports(json_t *parts);
+/* Returns the recorded number, or HARDWARE_PORTS_MAX if `parts` is NULL or has none. */
+int64_t hardware__count_ports(const json_t *parts);
 /* Sets the "slot" of a new part on the SCSI bus. */
 int hardware__choose_slot(const struct device_view *view, json_t *part, bool is_root, struct error *err);
 int64_t hardware__priority(const struct device *device, int64_t otherwise);

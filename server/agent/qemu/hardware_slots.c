@@ -51,7 +51,7 @@ static int64_t remembered_port(const struct device_view *view, const char *devic
 {
     const char *text = config__get(view->spec, arena_printf(view->arena, "volatile.%s.bus", device));
     int64_t bus = 0;
-    return text != NULL && parse_i64(text, QEMU_FIRST_FREE_PORT + 1, HARDWARE_CONFIG_PORT, &bus) == 0 ? bus - 1 : -1;
+    return text != NULL && parse_i64(text, QEMU_FIRST_FREE_PORT + 1, HARDWARE_PORTS_MAX, &bus) == 0 ? bus - 1 : -1;
 }
 
 static bool is_reserved(const struct device_view *view, int64_t port)
@@ -65,11 +65,23 @@ static bool is_reserved(const struct device_view *view, int64_t port)
     return false;
 }
 
+int64_t hardware__count_ports(const json_t *parts)
+{
+    for (size_t i = 0; i < json_array_size(parts); i++) {
+        const int64_t count = hardware__number(json_array_get(parts, i), "ports");
+        if (count > 0) {
+            return count;
+        }
+    }
+    return HARDWARE_PORTS_MAX;
+}
+
 /* NICs fill the ports from the first one, and other devices from the last, so that those do not rename interfaces. */
 static int64_t find_free_port(const struct device_view *view, const char *device, bool is_nic)
 {
-    for (int64_t i = 0; i < HARDWARE_CONFIG_PORT - QEMU_FIRST_FREE_PORT; i++) {
-        const int64_t port = is_nic ? QEMU_FIRST_FREE_PORT + i : HARDWARE_CONFIG_PORT - 1 - i;
+    const int64_t count = hardware__count_ports(view->now);
+    for (int64_t i = 0; i < count - QEMU_FIRST_FREE_PORT; i++) {
+        const int64_t port = is_nic ? QEMU_FIRST_FREE_PORT + i : count - 1 - i;
         if (!is_taken(view, device, "port", port) && !is_reserved(view, port)) {
             return port;
         }
@@ -80,23 +92,60 @@ static int64_t find_free_port(const struct device_view *view, const char *device
 int hardware__choose_port(struct device_view *view, json_t *part, bool is_nic, struct error *err)
 {
     const char *device = part_text(part, "device");
+    const int64_t count = hardware__count_ports(view->now);
     int64_t port = current_address(view, part, "port");
     if (port < 0 && is_nic) {
         port = remembered_port(view, device);
     }
-    if (port < 0 || is_taken(view, device, "port", port)) {
+    if (port < 0 || port >= count || is_taken(view, device, "port", port)) {
         port = find_free_port(view, device, is_nic);
+    }
+    if (port < 0 && count < HARDWARE_PORTS_MAX) {
+        return error_set(err, STATUS_FAILED_PRECONDITION,
+                         "Failed to start device \"%s\": The virtual machine has no free PCI port; restart it first",
+                         device);
     }
     if (port < 0) {
         return error_set(err, STATUS_FAILED_PRECONDITION,
                          "Failed to start device \"%s\": A virtual machine can have at most %d PCI devices", device,
-                         HARDWARE_CONFIG_PORT - QEMU_FIRST_FREE_PORT);
+                         HARDWARE_PORTS_MAX - QEMU_FIRST_FREE_PORT);
     }
     json_object_set_new(part, "port", json_integer(port));
     if (is_nic) {
         devices__decide(view, device, "bus", arena_printf(view->arena, "%d", (int)port + 1));
     }
     return STATUS_OK;
+}
+
+static bool is_at_last_ports(const json_t *part)
+{
+    return hardware__number(part, "port") >= QEMU_FIRST_FREE_PORT && parts__kind(part) != &adapter_part;
+}
+
+void hardware__fit_ports(json_t *parts)
+{
+    int64_t after_nics = QEMU_FIRST_FREE_PORT, others = 0;
+    json_t *part = NULL;
+    size_t i = 0;
+    json_array_foreach(parts, i, part)
+    {
+        if (is_at_last_ports(part)) {
+            others++;
+        } else if (hardware__number(part, "port") >= after_nics) {
+            after_nics = hardware__number(part, "port") + 1;
+        }
+    }
+    const int64_t wanted = after_nics + HARDWARE_SPARE_PORTS + others;
+    const int64_t unused = wanted < HARDWARE_PORTS_MAX ? HARDWARE_PORTS_MAX - wanted : 0;
+    json_array_foreach(parts, i, part)
+    {
+        if (is_at_last_ports(part)) {
+            json_object_set_new(part, "port", json_integer(hardware__number(part, "port") - unused));
+        }
+        if (hardware__flag(part, "root")) {
+            json_object_set_new(part, "ports", json_integer(HARDWARE_PORTS_MAX - unused));
+        }
+    }
 }
 
 int hardware__choose_slot(const struct device_view *view, json_t *part, bool is_root, struct error *err)

@@ -10,8 +10,11 @@
 #define QEMU_CONFIG_SHARE "share"
 
 /* Every machine has the SCSI controller "scsi0", the USB controller "usb0", and PCIe root ports "port0", "port1" and
- * so on. The guest sees portN as bus N + 1. The ports from QEMU_FIRST_FREE_PORT on are empty. */
-enum { QEMU_FIRST_FREE_PORT = 4, QEMU_PORT_COUNT = 24 };
+ * so on. The guest sees portN as bus N + 1. The board has the ports below QEMU_FIRST_FREE_PORT, and hardware.c adds the
+ * others. */
+enum { QEMU_FIRST_FREE_PORT = 4 };
+/* board.c: returns the properties of a port as KEY=VALUE pairs with this separator. The caller frees them. */
+char *board__describe_port(int number, char separator);
 
 /* ---- plan.c: the description of a machine that is about to start ---- */
 

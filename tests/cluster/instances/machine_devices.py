@@ -12,7 +12,8 @@ from harness import Cluster, main, test, wait_until
 
 MIB = 1 << 20
 SECONDS = 90
-PCI_DEVICES_MAX = 19
+PCI_DEVICES_MAX = 20
+SPARE_PORTS = 6
 # Prints the name of the drive with the serial $1.
 FIND_DRIVE = ('drive() { for d in /sys/block/*; do cat $d/serial $d/device/serial $d/device/vpd_pg80 2>/dev/null | '
               'tr -cd "a-z0-9_-" | grep -q "$1\\$" && echo ${d##*/}; done; :; }; ')
@@ -269,6 +270,12 @@ def machine_device_limits():
     boot_media.init_empty(member, "v1")
     guest = Guest(member, "v1")
     nic = {"type": "nic", "nictype": "p2p"}
+    guest.device("add", "block", "disk", f"source={host_file('block', b'', MIB)}", "io.bus=virtio-blk")
+    member.covey("start", "v1")
+    member.rest.patch("/1.0/instances/v1", {"devices": {f"nic{number}": nic for number in range(SPARE_PORTS)}})
+    guest.refuses("no free PCI port; restart it", "add", "more", "nic", "nictype=p2p")
+    member.covey("stop", "--force", "v1")
+    guest.device("remove", "block")
     devices = {f"nic{number}": nic for number in range(PCI_DEVICES_MAX - 1)}
     for number in range(40):
         devices[f"{'long-name-' * 5}{number}"] = {"type": "disk", "source": host_file(f"a, b/{number}", b"", MIB)}
