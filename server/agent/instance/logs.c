@@ -7,6 +7,7 @@
 #include <fcntl.h>
 #include <stdlib.h>
 #include <string.h>
+#include <sys/mman.h>
 #include <sys/stat.h>
 #include <unistd.h>
 
@@ -111,6 +112,11 @@ int host_log_open(struct host *host, const InstanceSpec *spec, const char *name,
     int failed = fd < 0 ? errno : 0;
     free(dir);
     free(path);
+    if (failed == ENOENT && str_eq(name, str_eq(spec->type, "virtual-machine") ? "qemu.log" : "lxc.log")) { /* it has not run here yet */
+        *size = 0;
+        *out = memfd_create("empty", MFD_CLOEXEC);
+        return *out >= 0 ? STATUS_OK : error_errno(err, errno, "Failed to open the log file");
+    }
     if (failed)
         return failed == ENOENT ? error_set(err, STATUS_NOT_FOUND, "Log file not found") : error_errno(err, failed, "Failed to open the log file");
     if (fstat(fd, &info) < 0 || !S_ISREG(info.st_mode)) {
