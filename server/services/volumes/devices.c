@@ -107,6 +107,42 @@ int volumes_check_devices(struct sql *sql, int64_t project, uint64_t member, con
     return status;
 }
 
+/* Returns another device that attaches the same volume as `device` without a path, or NULL. */
+static const struct device_settings *find_twin(const struct device_set *all, const struct device_settings *device,
+                                               struct arena *arena)
+{
+    const char *name = volume_of(device, arena), *pool = settings_get(&device->options, "pool");
+    if (name == NULL || settings_get(&device->options, "path") != NULL) {
+        return NULL;
+    }
+    for (size_t i = 0; i < all->count; i++) {
+        const struct device_settings *other = &all->items[i];
+        if (!str_eq(other->name, device->name) && str_eq(settings_get(&other->options, "pool"), pool) &&
+            str_eq(volume_of(other, arena), name)) {
+            return other;
+        }
+    }
+    return NULL;
+}
+
+int volumes_check_twins(struct sql *sql, int64_t project, uint64_t member, const struct device_set *changed,
+                        const struct device_set *all, struct arena *arena, struct error *err)
+{
+    for (size_t i = 0; i < changed->count; i++) {
+        const struct device_settings *device = &changed->items[i], *twin = find_twin(all, device, arena);
+        struct volume *volume = NULL;
+        if (twin != NULL && find_device_volume(sql, project, member, device, arena, &volume, err) != STATUS_OK) {
+            return (int)err->code;
+        }
+        if (volume != NULL && volume->block && !volume->iso) {
+            return error_set(err, STATUS_INVALID_ARGUMENT,
+                             "Invalid devices: Devices \"%s\" and \"%s\" have the same block volume", twin->name,
+                             device->name);
+        }
+    }
+    return STATUS_OK;
+}
+
 int volumes_of_devices(struct sql *sql, int64_t project, uint64_t member, const struct device_set *devices,
                        struct arena *arena, Covey__Internal__V1__DeviceVolume ***out, size_t *count, struct error *err)
 {

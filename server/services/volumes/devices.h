@@ -7,6 +7,9 @@
 #include "server/core/base/settings.h"
 #include "server/model/instance_type.h"
 
+/* Refuses a device in `changed` whose block volume another device in `all` attaches too. */
+int volumes_check_twins(struct sql *sql, int64_t project, uint64_t member, const struct device_set *changed,
+                        const struct device_set *all, struct arena *arena, struct error *err);
 /* Checks that every volume exists on the member (0 = on any member) and may be attached. */
 int volumes_check_devices(struct sql *sql, int64_t project, uint64_t member, const struct device_set *devices,
                           struct error *err);

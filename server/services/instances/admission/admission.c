@@ -137,7 +137,10 @@ static int check_references(struct sql *sql, const struct check *check, struct e
     }
     const struct device_set attached =
         volumes_other_devices(arrives ? all : &changed, admission->followers, admission->follower_count, check->arena);
-    return volumes_check_devices(sql, next->project_id, next->member, &attached, err);
+    if (volumes_check_devices(sql, next->project_id, next->member, &attached, err) != STATUS_OK) {
+        return (int)err->code;
+    }
+    return volumes_check_twins(sql, next->project_id, next->member, &changed, all, check->arena, err);
 }
 
 /* An older member ignores the type, and would start a container. */
