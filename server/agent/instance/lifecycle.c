@@ -155,6 +155,18 @@ static int forget_run(struct host *host, const char *key, struct error *err)
     return rc;
 }
 
+/* Called when a root has been deleted. If the link still leads somewhere, that was a former root, as after a refresh. */
+static int forget_deleted_run(struct host *host, const char *key, struct error *err)
+{
+    char *run = runtime_directory(host, key), *successor = links__read_run(run);
+    const int status = forget_run(host, key, err);
+    if (successor != NULL)
+        links__set_run(run, successor);
+    free(successor);
+    free(run);
+    return status;
+}
+
 int instances__delete(struct host *host, const InstanceSpec *spec, struct error *err)
 {
     struct instance *one = NULL;
@@ -167,7 +179,7 @@ int instances__delete(struct host *host, const InstanceSpec *spec, struct error 
     crash_point("delete:begun");
     rc = spec->pool ? volumes__root_delete(host, spec, err) : STATUS_OK; /* its own, also when the name is another instance's by now */
     if (!rc && one)
-        rc = forget_run(host, one->key, err);
+        rc = forget_deleted_run(host, one->key, err);
     if (!rc && one)
         logs__adopt(host, spec);
     char *id = instances__id(spec), *logs = place(host, "logs", id);

@@ -65,16 +65,31 @@ static void restrict_access(const char *run, const char *rootfs)
     }
 }
 
+void links__set_run(const char *run, const char *rootfs)
+{
+    if (dir_make(run, 0711, ERROR_IGNORED) == STATUS_OK) {
+        char *path = xasprintf("%s/rootfs", run);
+        link_replace(path, rootfs);
+        restrict_access(run, rootfs);
+        free(path);
+    }
+}
+
+char *links__read_run(const char *run)
+{
+    char target[PATH_MAX], *path = xasprintf("%s/rootfs", run);
+    const ssize_t length = access(path, F_OK) == 0 ? readlink(path, target, sizeof target) : -1;
+    free(path);
+    return length > 0 ? xasprintf("%.*s", (int)length, target) : NULL;
+}
+
 static void set_root(const struct host *host, const struct pool *pool, const char *id, const char *name)
 {
     char *folder = xasprintf("%s/containers", pool->folder), *run = runtime_directory(host, name);
     char *target = xasprintf("%s/%s/rootfs", folder, id);
     link_index_set(host->storage->links, &(struct link_scope){folder, false}, id, name_ok(name) ? name : NULL, id);
-    if (name_ok(name) && dir_make(run, 0711, ERROR_IGNORED) == STATUS_OK) {
-        char *path = xasprintf("%s/rootfs", run);
-        link_replace(path, target);
-        restrict_access(run, target);
-        free(path);
+    if (name_ok(name)) {
+        links__set_run(run, target);
     }
     free(folder);
     free(run);

@@ -7,6 +7,10 @@
 int links__set(struct host *host, const Covey__Internal__V1__VolumeNames *names, struct error *err);
 /* Links the root of an instance that has just been created. */
 void links__set_root(struct host *host, const InstanceSpec *spec);
+/* Sets the link `rootfs` in an instance's run-time directory, and creates that directory. */
+void links__set_run(const char *run, const char *rootfs);
+/* Returns the target of that link, which the caller frees, or NULL if the link or its target is missing. */
+char *links__read_run(const char *run);
 #define LINKS_ANY_VOLUME "any"
 /* Removes the link of the volume that was at this path. With the name LINKS_ANY_VOLUME, removes all dangling links for
  * that directory. */

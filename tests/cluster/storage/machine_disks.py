@@ -9,6 +9,7 @@ import tarfile
 import disks
 import harness
 import machines
+from background import wait_for_background
 from disks import GIB, MIB, change, check_root, root_of, volume_disk
 from harness import PASSWORD, Cluster, main, test, volumes_in, wait_until
 from moving import create_pool
@@ -108,6 +109,8 @@ def check_sizes(member, image_digest):
     assert member.rest.get("/1.0/instances/blank")["devices"]["root"]["size"] == "11GiB"
     member.covey("rebuild", "tiny", "blank")
     assert (disk.stat().st_size, disks.digest(disk)) == (11 * GIB, image_digest)
+    wait_for_background(member)
+    assert os.path.samefile(f"{member.dir}/containers/blank/rootfs", disk.parent)
     member.covey("delete", "blank")
 
 
@@ -157,6 +160,8 @@ def check_copies(one, two, name, history, other_pool):
             history[None] = change(root_of(one, name))
             one.covey("copy", name, "copy", "--refresh", *storage)
             check_copy(target, "copy", history)
+            wait_for_background(one)  # which removes the former root
+            assert os.path.samefile(f"{target.dir}/containers/copy/rootfs", root_of(target, "copy"))
             one.covey("delete", "copy")
     one.covey("copy", f"{name}/s0", "copy", "--target", two.name)
     check_copy(two, "copy", {None: history["s0"]})
@@ -247,12 +252,26 @@ def check_iso_rules(member, iso):
     fails(member, "limits.disk", "storage", "volume", "import", "default", str(iso), "cd", "--project", "small")
 
 
+def check_stopped_machine(member):
+    """A machine that has never run has an empty log, and can have an ISO twice but a block volume only once."""
+    member.covey("init", "--empty", "--vm", "twins", "-d", "root,size=1MiB", stdin="")
+    for name in ("twins", "container"):
+        for client in (member.covey, member.lxc):
+            assert client("info", name, "--show-log").stdout.rstrip().endswith("Log:")
+    add = ("config", "device", "add", "twins")
+    for device, volume in (("a", "cd"), ("b", "cd"), ("c", "disk")):
+        member.covey(*add, device, "disk", "pool=default", f"source={volume}")
+    fails(member, '"c" and "d" have the same block volume', *add, "d", "disk", "pool=default", "source=disk")
+    member.covey("delete", "twins")
+
+
 def check_volumes(here, there):
     iso = scratch("installer.iso")
     iso.write_bytes(os.urandom(MIB) + bytes(MIB) + os.urandom(2048))
     here.covey("storage", "volume", "import", "default", str(iso), "cd")
     check_iso_rules(here, iso)
     here.covey("storage", "volume", "create", "default", "disk", "--type", "block", "size=8GiB")
+    check_stopped_machine(here)
     before = disks.scribble(volume_disk(here, "disk"))
     here.covey("storage", "volume", "snapshot", "default", "disk", "s0")
     after = disks.scribble(volume_disk(here, "disk"))

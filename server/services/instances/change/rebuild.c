@@ -154,6 +154,7 @@ static int rebuild_locked(struct rebuild *in, struct error *err)
     } else if (!transfer_will_resume(err)) {
         op_write(in->op, "rebuild-not", copies_write_give_up, (void *)instance_uuid(in->instance), NULL, ERROR_IGNORED);
     }
+    instance_names_follow(in->instance->id); /* the links may lead to a root that is about to be removed */
     copies_remove_later(instance_uuid(in->instance));
     return status;
 }

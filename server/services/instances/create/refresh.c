@@ -166,12 +166,12 @@ static int refresh_locked(struct refresh *in, int64_t id, struct error *err)
     const int status =
         source_is_migration(in->request->source) ? refresh_from_server(in, err) : refresh_from_cluster(in, err);
     if (status == STATUS_OK) {
-        instance_names_follow(id);
         instance_event("instance-updated", in->now, op_requestor(in->transfer.op), NULL);
     } else if (transfer_will_resume(err) ||
                transfer_write(&in->transfer, "refresh-not", write_give_up, in->now, ERROR_IGNORED) != STATUS_OK) {
         return status;
     }
+    instance_names_follow(id); /* after a failure too, because the links lead to the root that was being filled */
     copies_remove_later(instance_uuid(in->now));
     return status;
 }
