@@ -15,12 +15,15 @@ NUMBERS = itertools.count()
 class Command:
     """A running command. Its standard input stays open for type(), and its standard error is part of `text`."""
 
-    def __init__(self, member, command, env=None):
+    def __init__(self, member, command, env=None, terminal=False):
         self.member = member
+        keyboard, stdin = os.openpty() if terminal else reversed(os.pipe())
+        self.keyboard = os.fdopen(keyboard, "w")
         self.path = os.path.join(harness.CURRENT.dir, f"form-{next(NUMBERS)}-{member.name}.out")
         with open(self.path, "wb") as out:
-            self.process = subprocess.Popen(command, env=member.environment() | (env or {}), stdin=subprocess.PIPE,
-                                            stdout=out, stderr=out, text=True)
+            self.process = subprocess.Popen(command, env=member.environment() | (env or {}), stdin=stdin,
+                                            stdout=out, stderr=out)
+        os.close(stdin)
 
     @property
     def text(self):
@@ -28,8 +31,7 @@ class Command:
             return file.read()
 
     def type(self, line):
-        self.process.stdin.write(line + "\n")
-        self.process.stdin.flush()
+        print(line, file=self.keyboard, flush=True)
         return self
 
     def expect(self, text, count=1):
@@ -48,7 +50,7 @@ class Command:
             self.process.wait(SECONDS)
         except subprocess.TimeoutExpired:
             raise AssertionError(f"the command on {self.member.name} did not end:\n{self.text}") from None
-        self.process.stdin.close()
+        self.keyboard.close()
         assert self.process.returncode == code and all(text in self.text for text in texts), \
             f"{self.member.name}: expected exit {code} and {texts}, got {self.process.returncode}:\n{self.text}"
         return self
@@ -61,10 +63,10 @@ class Command:
 class Form(Command):
     """`covey cluster form` in the member's namespace. An empty `name` omits --name."""
 
-    def __init__(self, member, *arguments, name=None, env=None, prefix=()):
+    def __init__(self, member, *arguments, name=None, env=None, prefix=(), terminal=False):
         named = ["--name", name or member.name] if name != "" else []
         command = [*member.inside, *prefix, program("covey"), "cluster", "form", *named, *arguments]
-        super().__init__(member, command, env)
+        super().__init__(member, command, env, terminal)
 
 
 def write_file(name, text):

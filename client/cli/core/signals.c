@@ -12,6 +12,7 @@ static const int handled[] = {SIGINT, SIGTERM, SIGHUP, SIGQUIT, SIGWINCH, SIGUSR
 static pthread_mutex_t lock = PTHREAD_MUTEX_INITIALIZER; /* all below; held while a handler runs */
 static void (*handler)(int signal_number, void *ud);
 static void *handler_ud;
+static const char *farewell;
 static struct termios saved;
 static int saved_fd = -1;
 static struct {
@@ -51,6 +52,8 @@ static void *wait_for_signals(void *ud)
                 tcsetattr(saved_fd, TCSANOW, &saved);
             for (size_t i = 0; i < PARTIAL_FILES; i++)
                 drop_partial(i);
+            if (farewell)
+                dprintf(STDERR_FILENO, "\n%s\n", farewell);
             _exit(128 + number);
         }
         pthread_mutex_unlock(&lock);
@@ -75,6 +78,13 @@ void signals_handle(void (*fn)(int signal_number, void *ud), void *ud)
     pthread_mutex_lock(&lock);
     handler = fn;
     handler_ud = ud;
+    pthread_mutex_unlock(&lock);
+}
+
+void signals_set_farewell(const char *text)
+{
+    pthread_mutex_lock(&lock);
+    farewell = text;
     pthread_mutex_unlock(&lock);
 }
 

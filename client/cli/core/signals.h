@@ -12,6 +12,8 @@ int signals_start(struct error *err);
 /* Runs `fn` on the signal thread for each signal. NULL restores the default. The previous function is no longer running
  * when this returns. */
 void signals_handle(void (*fn)(int signal_number, void *ud), void *ud);
+/* Sets the line that is printed if a signal ends the program. The text is borrowed; NULL prints nothing. */
+void signals_set_farewell(const char *text);
 /* Records the terminal settings to restore if a signal ends the program. An fd of -1 clears them. */
 void signals_save_terminal(int fd, const struct termios *settings);
 /* Registers a file that is being written. It is deleted unless it is completed, also if a signal ends the program.

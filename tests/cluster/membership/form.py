@@ -1,6 +1,7 @@
 """`covey cluster form` on hosts with their own networks: the dialogue, adding hosts, preseeds, IPv6 and disks."""
 import os
 import re
+import signal
 import subprocess
 
 import harness
@@ -16,8 +17,10 @@ def gather(cluster):
     first = Form(cluster[1])
     words = first.passphrase()
     assert re.fullmatch(r"[a-z]{4}( [a-z]{4}){4}", words), words
-    others = [Form(cluster[2], "--join").type(words),
-              Form(cluster[3], "--join", "--address", cluster[1].host).type(f"  {words.replace(' ', '  ')} ")]
+    others = [Form(cluster[2], "--join", terminal=True),
+              Form(cluster[3], "--join", "--address", cluster[1].host).type(f"  {words.title().replace(' ', '  ')} ")]
+    for attempt, typed in enumerate(("short", words + "x", words), 1):
+        others[0].expect("Passphrase: ", attempt).type(typed)
     first.expect(" is ready", 2).type("").expect(QUESTION)
     return first, others, words
 
@@ -37,7 +40,8 @@ def check_members_do_not_join(cluster):
         first = Form(host, name="node1")
         first.passphrase()
         Form(member, "--join").ends(code, text)
-        first.kill()
+        first.process.send_signal(signal.SIGINT)
+        first.ends(128 + signal.SIGINT, "Interrupted; nothing was changed")
 
 
 def check_tunnel_to_every_member(cluster):
@@ -65,6 +69,7 @@ def form_by_dialogue():
     first, others, cancelled_words = gather(cluster)
     for member in three:
         assert re.search(rf"\| {member.name} +\| {member.address} +\| loop file +\|", first.text), first.text
+    assert "a fifth of each host's free disk space" in first.text and "IPv4 automatic" in first.text, first.text
     first.type("no").ends(1, "Cancelled; nothing was changed")
     for other in others:
         other.ends(1, "node1 stopped the set-up: Cancelled")
@@ -72,7 +77,8 @@ def form_by_dialogue():
 
     first, others, words = gather(cluster)
     assert words != cancelled_words
-    first.type("yes").ends(0, "The cluster is ready, with 3 members.")
+    first.type("yes").ends(0, "Setting up node1.", "Waiting for 2 hosts to join.", "is ready, with 3 members.")
+    assert cluster[1].rest.get("/1.0/networks/coveynet0")["config"]["ipv4.address"] in first.text, first.text
     assert first.text.count("(yes/no)") == 1, first.text
     for other in others:
         other.ends(0, "has joined the cluster")

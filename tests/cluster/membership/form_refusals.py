@@ -56,7 +56,7 @@ def check_settings(member):
                                     for hosts, fields, text in preseeds]:
         Form(member, *arguments).ends(1, text)
     first = Form(member)
-    first.process.stdin.close()
+    first.keyboard.close()
     first.ends(1, "use --expect and --yes")
 
 
@@ -190,7 +190,7 @@ def form_authenticates():
     one, two, middle = cluster.members
     before = [state(member) for member in cluster]
     path = write_preseed([{"name": "node1"}, {"name": "node2"}])
-    first = Form(one, "--preseed", path).expect("Waiting for the hosts")
+    first = Form(one, "--preseed", path).expect("Waiting for the hosts in the preseed: node2.")
     Form(one, "--preseed", path).ends(1, "is the command already running?")
     probe = check_discovery_answers(two, one)
 

@@ -70,6 +70,10 @@ static void passphrase_ignores_how_it_was_saved(void **state)
     arena_init(&arena);
     assert_string_equal(passphrase_normalize("\xef\xbb\xbf one  two\tthree four five\r\n", &arena, ERROR_IGNORED),
                         "one two three four five");
+    assert_string_equal(passphrase_normalize(" Lelu  zifo JILO fiva fina ", &arena, ERROR_IGNORED),
+                        "lelu zifo jilo fiva fina");
+    assert_string_equal(passphrase_normalize("Keep this Text very safe", &arena, ERROR_IGNORED),
+                        "Keep this Text very safe");
     arena_clear(&arena);
 }
 

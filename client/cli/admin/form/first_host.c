@@ -5,6 +5,7 @@
 #include "client/cli/core/command.h"
 #include "client/cli/core/output.h"
 #include "client/cli/core/questions.h"
+#include "client/cli/core/signals.h"
 #include "inspect.h"
 #include "lobby.h"
 #include "passphrase.h"
@@ -13,7 +14,7 @@
 #include <stdlib.h>
 #include <string.h>
 
-#define RUN_AGAIN "Every host is still usable. Run the same commands again to finish."
+#define RUN_AGAIN "Every host is still usable. " FORM_RUN_AGAIN
 
 struct formation {
     struct form *form;
@@ -57,10 +58,8 @@ static void print_invitation(struct form *form, bool generated)
     if (generated) /* also with --quiet, because the other hosts cannot join without it */
         printf("Passphrase: %s\n", form->passphrase);
     fflush(stdout);
-    if (form->preseed) {
-        cli_say(form->cli, "Waiting for the hosts in the preseed.\n");
-        return;
-    }
+    if (form->preseed)
+        return; /* the lobby names the missing hosts */
     cli_say(form->cli, "\nOn each of the other hosts, run this command and enter the passphrase:\n");
     union ip_address own;
     if (form->first_address)
@@ -174,6 +173,7 @@ static void probe_tunnel(struct formation *run)
 static int check_hosts(struct formation *run, struct error *err)
 {
     struct plan *plan = &run->plan;
+    cli_say(run->form->cli, "Checking the hosts.\n");
     if (setup_survey(run->form, plan, err) || collect_facts(run, err))
         return (int)err->code;
     plan_check(plan);
@@ -244,6 +244,9 @@ static size_t join_hosts(struct formation *run)
     for (size_t i = 0; i < run->lobby.count; i++)
         tokens[i] = send_order(run, &run->lobby.guests[i], &run->lobby.guests[i].result);
     const int64_t end = time_mono_ms() + FORM_JOIN_MS;
+    if (run->lobby.count > 0)
+        cli_say(run->form->cli, "Waiting for %zu host%s to join.\n", run->lobby.count,
+                run->lobby.count == 1 ? "" : "s");
     for (size_t i = 0; i < run->lobby.count; i++) {
         struct guest *guest = &run->lobby.guests[i];
         const char *reason = tokens[i] ? receive_result(run, guest, end) : guest->result.text;
@@ -264,6 +267,7 @@ static size_t join_hosts(struct formation *run)
 static int form_cluster(struct formation *run, size_t *failures, struct error *err)
 {
     struct form *form = run->form;
+    signals_set_farewell("Interrupted; nothing was changed.");
     if (gather_hosts(run, err) || check_hosts(run, err))
         return (int)err->code;
     if (cli_switch(form->cli, "print-preseed")) {
@@ -274,6 +278,7 @@ static int form_cluster(struct formation *run, size_t *failures, struct error *e
     if (confirm_plan(run, err))
         return (int)err->code;
     crash_point("form:confirmed");
+    signals_set_farewell("Interrupted; the cluster is partly set up. " RUN_AGAIN);
     if (setup_apply(form, &run->plan, err)) {
         const struct error cause = *err;
         return error_set(err, cause.code, "%.900s\n" RUN_AGAIN, cause.text);

@@ -10,6 +10,7 @@
 
 #define FORM_DEFAULT_POOL "local"
 #define FORM_DEFAULT_NETWORK "coveynet0"
+#define FORM_RUN_AGAIN "Run the same commands again to finish."
 
 enum {
     FORM_PROTOCOL = 1,

@@ -5,6 +5,7 @@
 
 #include "client/cli/admin/preseed.h"
 #include "client/cli/core/questions.h"
+#include "client/cli/core/signals.h"
 #include "discovery.h"
 #include "disks.h"
 #include "inspect.h"
@@ -18,6 +19,7 @@
 enum {
     RETRY_MS_MIN = 125,
     RETRY_MS_MAX = 1000,
+    TYPING_TRIES_MAX = 3,
     MEMBER_QUERIES = 3 /* by a member, for which no first host need be waiting */
 };
 
@@ -201,8 +203,7 @@ static int explain_end(struct joiner *joiner, struct error *err)
     const int status = final_status(joiner, &reason);
     if (status == STATUS_ABORTED || status == STATUS_OUT_OF_RANGE)
         return error_set(err, status, "%s stopped the set-up: %s", joiner->first_name, reason.text);
-    return error_set(err, STATUS_UNAVAILABLE,
-                     "Lost contact with %s, and this host is unchanged. Run the same commands again to finish.",
+    return error_set(err, STATUS_UNAVAILABLE, "Lost contact with %s, and this host is unchanged. " FORM_RUN_AGAIN,
                      joiner->first_name);
 }
 
@@ -218,7 +219,9 @@ static FormFacts *inspect_self(struct joiner *joiner)
         facts->name = (char *)form->name;
         facts->address = (char *)form->member_address;
         facts->problems = arena_alloc(&form->arena, sizeof *facts->problems);
-        facts->problems[facts->n_problems++] = arena_printf(&form->arena, "its daemon failed: %s", why.text);
+        facts->problems[facts->n_problems++] = why.code == STATUS_DEADLINE_EXCEEDED
+                                                   ? "its daemon does not answer; see \"journalctl -u covey\" there"
+                                                   : arena_printf(&form->arena, "its daemon failed: %s", why.text);
     }
     facts->first_address = ip_text(&joiner->first_ip, 0, &form->arena);
     return facts;
@@ -296,6 +299,8 @@ static int take_part(struct joiner *joiner, struct error *err)
     if (!order)
         return explain_end(joiner, err);
     crash_point("form:ordered");
+    signals_set_farewell("Interrupted; this host's daemon may still complete the join. " FORM_RUN_AGAIN);
+    cli_say(form->cli, "Joining the cluster.\n");
     int status = join_cluster(joiner, order, err);
     crash_point("form:joined");
     send_result(joiner, status, err);
@@ -357,9 +362,27 @@ static int ask_passphrase(struct form *form, struct error *err)
     return form->passphrase ? STATUS_OK : (int)err->code;
 }
 
+/* A user at a terminal may correct the passphrase. */
+static int authenticate(struct joiner *joiner, struct error *err)
+{
+    struct form *form = joiner->form;
+    if (form->passphrase)
+        return connect_to_first_host(joiner, err);
+    for (int tries = 1;; tries++) {
+        int status = ask_passphrase(form, err);
+        if (status == STATUS_OK)
+            status = connect_to_first_host(joiner, err);
+        const bool mistyped = !form->passphrase || status == STATUS_PERMISSION_DENIED;
+        if (!mistyped || tries == TYPING_TRIES_MAX || !cli_stdin_is_terminal(form->cli) || feof(form->cli->in))
+            return status;
+        fprintf(stderr, "%s. Try again.\n", err->text);
+    }
+}
+
 static int join_first_host(struct joiner *joiner, struct error *err)
 {
-    if ((!joiner->form->passphrase && ask_passphrase(joiner->form, err)) || connect_to_first_host(joiner, err))
+    signals_set_farewell("Interrupted; nothing was changed on this host.");
+    if (authenticate(joiner, err))
         return (int)err->code;
     *err = (struct error)ERROR_INIT; /* it may hold the reason why an earlier attempt failed */
     return take_part(joiner, err);

@@ -220,6 +220,17 @@ static int check_complete(const struct form *form, const json_t *members, const 
     return status;
 }
 
+/* Names the preseed's missing hosts whenever they differ from `named`, which it updates. */
+static void name_missing(const struct form *form, const json_t *members, const struct lobby *lobby, struct buf *named)
+{
+    struct buf missing = {0};
+    list_missing(form, members, lobby, &missing);
+    if (missing.len > 0 && !str_eq(missing.data, named->data))
+        cli_say(form->cli, "Waiting for the hosts in the preseed: %s.\n", missing.data);
+    buf_free(named);
+    *named = missing;
+}
+
 static int read_enter(struct form *form, struct error *err)
 {
     char *line;
@@ -231,7 +242,7 @@ static int read_enter(struct form *form, struct error *err)
 }
 
 static int wait_for_hosts(struct form *form, const json_t *members, struct lobby *lobby, const int *discovery,
-                          struct error *err)
+                          struct buf *named, struct error *err)
 {
     const int64_t end = time_mono_ms() + form->wait_s * 1000;
     struct pollfd inputs[] = {
@@ -245,6 +256,7 @@ static int wait_for_hosts(struct form *form, const json_t *members, struct lobby
             return error_set(err, STATUS_PERMISSION_DENIED, "Stopped after %d wrong passphrases", FORM_FAILURES_MAX);
         if (keyboard->revents)
             return read_enter(form, err);
+        name_missing(form, members, lobby, named);
         int status = check_complete(form, members, lobby, err);
         if (status == STATUS_OK || time_mono_ms() >= end)
             return status;
@@ -273,7 +285,9 @@ int lobby_gather(struct form *form, const json_t *members, struct lobby *lobby, 
     int discovery[DISCOVERY_FAMILIES] = {-1, -1};
     if (!form->first_address && !discovery_listen(discovery))
         fputs("Discovery is not available on this host; the other hosts need --address.\n", stderr);
-    int status = wait_for_hosts(form, members, lobby, discovery, err);
+    struct buf named = {0};
+    int status = wait_for_hosts(form, members, lobby, discovery, &named, err);
+    buf_free(&named);
     discovery_close(discovery);
     stop_admitting();
     return status;

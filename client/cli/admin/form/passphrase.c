@@ -12,13 +12,15 @@
 
 enum { SCRYPT_N = 1 << 15, SCRYPT_R = 8, SCRYPT_P = 1, SCRYPT_MEMORY_MAX = 64 << 20 };
 
+static const char *const letters[] = {"bdfghjklmnprstvz", "aeio", "bflnrstv", "aiou"}; /* by their place in a word */
+
 void passphrase_word(unsigned number, char out[PASSPHRASE_WORD_SIZE])
 {
     covey_assert(number < PASSPHRASE_WORD_COUNT);
-    out[0] = "bdfghjklmnprstvz"[number >> 7];
-    out[1] = "aeio"[number >> 5 & 3];
-    out[2] = "bflnrstv"[number >> 2 & 7];
-    out[3] = "aiou"[number & 3];
+    out[0] = letters[0][number >> 7];
+    out[1] = letters[1][number >> 5 & 3];
+    out[2] = letters[2][number >> 2 & 7];
+    out[3] = letters[3][number & 3];
     out[4] = '\0';
 }
 
@@ -34,6 +36,18 @@ char *passphrase_generate(struct arena *arena)
     return text;
 }
 
+/* Whether the text has the form of a generated passphrase, in any case. A user's own one keeps its capitals. */
+static bool looks_generated(const char *text, size_t length)
+{
+    bool fits = length == PASSPHRASE_WORDS * PASSPHRASE_WORD_SIZE - 1;
+    for (size_t i = 0; fits && i < length; i++) {
+        const size_t place = i % PASSPHRASE_WORD_SIZE;
+        fits = place == PASSPHRASE_WORD_SIZE - 1 ? text[i] == ' '
+                                                 : strchr(letters[place], tolower((unsigned char)text[i])) != NULL;
+    }
+    return fits;
+}
+
 char *passphrase_normalize(const char *text, struct arena *arena, struct error *err)
 {
     static const char byte_order_mark[] = "\xef\xbb\xbf"; /* some editors start a file with it */
@@ -46,6 +60,10 @@ char *passphrase_normalize(const char *text, struct arena *arena, struct error *
         if (length > 0 && isspace((unsigned char)at[-1]))
             out[length++] = ' ';
         out[length++] = *at;
+    }
+    if (looks_generated(out, length)) {
+        for (size_t i = 0; i < length; i++)
+            out[i] = (char)tolower((unsigned char)out[i]);
     }
     if (length >= PASSPHRASE_LENGTH_MIN && length <= PASSPHRASE_LENGTH_MAX)
         return out;

@@ -26,7 +26,8 @@ enum prover { PROVER_JOINER, PROVER_FIRST };
 /* Writes the pronounceable word with this number, which is below PASSPHRASE_WORD_COUNT. */
 void passphrase_word(unsigned number, char out[PASSPHRASE_WORD_SIZE]);
 char *passphrase_generate(struct arena *arena);
-/* Trims the text, reduces white space to single blanks, and checks its length. Returns NULL on error. */
+/* Trims the text, reduces white space to single blanks, and checks its length. A generated passphrase may be typed with
+ * capitals. Returns NULL on error. */
 char *passphrase_normalize(const char *text, struct arena *arena, struct error *err);
 /* Derives the key of one run with scrypt, which takes about 0.1 s and 32 MiB. */
 int passphrase_key(const char *passphrase, const char *run_id, const char *first_fingerprint,

@@ -4,6 +4,7 @@
 #include "addresses.h"
 #include "client/cli/core/output.h"
 #include "inspect.h"
+#include "preseed_file.h"
 #include "server/model/network_rules.h"
 #include <stdlib.h>
 #include <string.h>
@@ -231,15 +232,43 @@ unsigned plan_mtu(const struct plan *plan)
 
 /* ---- descriptions ---- */
 
+/* Returns one of the pool's keys for the host, or "". */
+static const char *own_pool_key(const struct plan *plan, const FormFacts *facts, const char *key)
+{
+    return json_text(json_object_get(form_preseed_host(plan->preseed, facts->name), "storage_config"), key);
+}
+
+static bool gets_loop_file(const struct plan *plan, const FormFacts *facts)
+{
+    return driver_takes_disks(plan->driver) && !facts_pool_driver(facts, plan->pool) && !*facts->disk &&
+           !*own_pool_key(plan, facts, "source");
+}
+
 static char *describe_storage(const struct plan *plan, const FormFacts *facts)
 {
+    const char *size = own_pool_key(plan, facts, "size"), *source = own_pool_key(plan, facts, "source");
     if (facts_pool_driver(facts, plan->pool))
         return xstrdup("existing pool");
     if (*facts->disk)
         return xasprintf("%s%s", facts->disk, facts->wipe ? " (WILL BE ERASED)" : "");
-    return xstrdup(driver_takes_disks(plan->driver) ? "loop file"
-                   : str_eq(plan->driver, "dir")    ? "directory"
-                                                    : plan->driver);
+    if (gets_loop_file(plan, facts))
+        return xasprintf("loop file%s%s", *size ? " of " : "", size);
+    return xstrdup(*source ? source : str_eq(plan->driver, "dir") ? "directory" : plan->driver);
+}
+
+static void describe_loop_files(const struct plan *plan, struct buf *out)
+{
+    bool automatic = false;
+    for (size_t i = 0; i < plan->host_count; i++)
+        automatic |= gets_loop_file(plan, plan->hosts[i].facts) && !*own_pool_key(plan, plan->hosts[i].facts, "size");
+    if (automatic)
+        buf_puts(out, "Loop files:      a fifth of each host's free disk space, from 5 to 30 GiB\n");
+}
+
+static const char *describe_subnet(const struct plan *plan, const char *key)
+{
+    const char *value = json_text(plan->network_config, key);
+    return !*value || str_eq(value, "auto") ? "automatic" : value;
 }
 
 static void describe_hosts(const struct plan *plan, struct buf *out)
@@ -270,9 +299,13 @@ void plan_describe(const struct plan *plan, struct buf *out)
 {
     describe_hosts(plan, out);
     buf_printf(out, "Storage pool:    %s (%s, %s)\n", plan->pool, plan->driver, plan->create_pool ? "new" : "existing");
+    describe_loop_files(plan, out);
     if (plan->network)
         buf_printf(out, "Network:         %s (%s%s)\n", plan->network, plan->overlay ? "overlay, " : "",
                    plan->create_network ? "new" : "existing");
+    if (plan->network && plan->create_network)
+        buf_printf(out, "Subnets:         IPv4 %s, IPv6 %s\n", describe_subnet(plan, "ipv4.address"),
+                   describe_subnet(plan, "ipv6.address"));
     if (plan->add_root_disk || plan->add_nic)
         buf_printf(out, "Default profile: gets %s%s%s\n", plan->add_root_disk ? "a root disk on this pool" : "",
                    plan->add_root_disk && plan->add_nic ? " and " : "", plan->add_nic ? "a NIC on this network" : "");

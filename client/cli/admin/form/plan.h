@@ -15,7 +15,8 @@ struct plan_host {
 struct plan {
     struct plan_host hosts[FORM_HOSTS_MAX]; /* the first host, then those that join */
     size_t host_count;
-    json_t *members; /* the addresses of the existing members, by name; empty for a new cluster */
+    json_t *members;       /* the addresses of the existing members, by name; empty for a new cluster */
+    const json_t *preseed; /* or NULL */
 
     const char *pool;
     const char *driver; /* NULL lets plan_check() choose */

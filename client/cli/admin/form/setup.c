@@ -67,6 +67,7 @@ static int survey_pool(struct form *form, const json_t *profile, struct plan *pl
     const char *current = device_option(form, profile, "disk", "pool");
     json_t *pool;
     form->pool = plan->pool = wanted ? wanted : current ? current : FORM_DEFAULT_POOL;
+    plan->preseed = form->preseed;
     plan->driver = json_string_value(preseed_field(form, "storage", "driver"));
     plan->add_root_disk = !current || (!is_clustered(plan) && !str_eq(current, plan->pool));
     if (get_optional(form, "StoragePools/GetStoragePool", plan->pool, &pool, err))
@@ -236,6 +237,7 @@ static int create_pool(struct form *form, const struct plan *plan, struct error 
 {
     if (!plan->create_pool)
         return STATUS_OK;
+    cli_say(form->cli, "  creating the storage pool %s\n", plan->pool);
     if (disk_wipe_if_asked(form, err))
         return (int)err->code;
     json_t *config = own_pool_config(form, plan->hosts[0].facts);
@@ -256,8 +258,16 @@ static int create_network(struct form *form, const struct plan *plan, struct err
         return STATUS_OK;
     json_t *config = json_pack("{s:s}", "bridge.mode", "overlay");
     json_object_update_missing(config, preseed_field(form, "network", "config"));
-    return create_object(form, "Networks/GetNetwork", "Networks/CreateNetwork",
-                         json_pack("{s:s,s:o}", "name", plan->network, "config", config), err);
+    json_t *created = NULL;
+    if (create_object(form, "Networks/GetNetwork", "Networks/CreateNetwork",
+                      json_pack("{s:s,s:o}", "name", plan->network, "config", config), err) ||
+        get_optional(form, "Networks/GetNetwork", plan->network, &created, err))
+        return (int)err->code;
+    config = json_object_get(created, "config");
+    cli_say(form->cli, "  created the network %s (IPv4 %s, IPv6 %s)\n", plan->network,
+            json_text(config, "ipv4.address"), json_text(config, "ipv6.address"));
+    json_decref(created);
+    return STATUS_OK;
 }
 
 /* Replaces the device that find_device() selects, or adds one under `name`. Consumes `device`. */
@@ -286,6 +296,7 @@ static int enable_clustering(struct form *form, const struct plan *plan, struct 
 {
     if (is_clustered(plan))
         return STATUS_OK;
+    cli_say(form->cli, "  creating the cluster\n");
     return cli_call_wait(form->cli, form->daemon, "Cluster/UpdateCluster",
                          json_pack("{s:s,s:b}", "server_name", form->name, "enabled", 1), NULL, err);
 }
@@ -303,6 +314,7 @@ int setup_apply(struct form *form, const struct plan *plan, struct error *err)
         {update_profile, "update the default profile", "form:profile"},
         {enable_clustering, "enable clustering", "form:enabled"},
     };
+    cli_say(form->cli, "Setting up %s.\n", form->name);
     for (size_t i = 0; i < sizeof steps / sizeof *steps; i++) {
         if (steps[i].run(form, plan, err))
             return error_prefix(err, "Failed to %s on %s", steps[i].what, form->name);
