@@ -204,6 +204,7 @@ int application__begin(struct runtime_start *start, const struct id_ranges *ids,
     const char *directory = arena_printf(view->arena, "%s/" APPLICATION_DIRECTORY, start->directory);
     json_t *image = NULL;
     *out = (struct application_start){0};
+    unlink(arena_printf(view->arena, "%s/" APPLICATION_EXIT_LOG, start->logs));
     if (dir_remove_all(directory, err) != STATUS_OK ||
         application__read_image(start->volume, &image, err) != STATUS_OK) {
         return (int)err->code;

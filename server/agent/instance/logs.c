@@ -2,6 +2,8 @@
 #include "logs.h"
 
 #include "server/agent/registry/registry.h"
+#include "server/helpers/init/plan.h"
+#include "server/model/oci_rules.h"
 #include <dirent.h>
 #include <errno.h>
 #include <fcntl.h>
@@ -22,7 +24,7 @@ static bool recorded(const char *name)
 /* Only what is meant for users; "lxc.log.old" is the previous start's. */
 bool logs__known(const char *name)
 {
-    static const char *const names[] = {"lxc.log", "lxc.log.old", "lxc.conf", "console.log", "console.log.1", "qemu.log", "qemu.log.1", "qemu.log.old", "qemu.conf"};
+    static const char *const names[] = {"lxc.log", "lxc.log.old", "lxc.conf", "console.log", "console.log.1", "qemu.log", "qemu.log.1", "qemu.log.old", "qemu.conf", APPLICATION_EXIT_LOG};
     for (size_t i = 0; i < sizeof(names) / sizeof(names[0]); i++)
         if (str_eq(name, names[i]))
             return true;
@@ -57,6 +59,22 @@ void logs__adopt(struct host *host, const InstanceSpec *spec)
         log_warn("logs.adopt", "path=%s errno=%d", former, errno);
     free(path);
     free(former);
+}
+
+void logs__add_exit_status(struct host *host, const InstanceSpec *spec, Covey__V1__InstanceState *state)
+{
+    if (state->_exit_status_case != 0 || state->status_code != INSTANCE_STOPPED || !config__bool(spec, OCI_INSTANCE_KEY))
+        return;
+    char *folder = logs__folder(host, spec), *path = xasprintf("%s/" APPLICATION_EXIT_LOG, folder);
+    struct buf text = {0};
+    if (file_read(path, sizeof "255\n", &text, ERROR_IGNORED) == STATUS_OK && text.len > 0) {
+        text.data[text.len - 1] = '\0';
+        if (parse_i64(text.data, 0, UINT8_MAX, &state->exit_status) == 0)
+            state->_exit_status_case = COVEY__V1__INSTANCE_STATE___EXIT_STATUS_EXIT_STATUS;
+    }
+    buf_free(&text);
+    free(path);
+    free(folder);
 }
 
 static int by_name(const void *a, const void *b)

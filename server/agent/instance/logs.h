@@ -10,6 +10,8 @@ bool logs__known(const char *name);
 char *logs__folder(struct host *host, const InstanceSpec *spec);
 /* Renames the log directory of a stopped container if an older version named it after the container. */
 void logs__adopt(struct host *host, const InstanceSpec *spec);
+/* Adds a stopped application's exit status if the state has none. Only the logs follow a move or a rename. */
+void logs__add_exit_status(struct host *host, const InstanceSpec *spec, Covey__V1__InstanceState *state);
 /* Returns the sorted file names, allocated in `arena`. */
 int logs__list(struct host *host, const InstanceSpec *spec, struct arena *arena, char ***names, size_t *count,
                struct error *err);

@@ -1,6 +1,7 @@
 /* What a running container uses: the helper's answer as the API's message. */
 #include "instance.h"
 #include "proto/core/proc.h"
+#include "logs.h"
 #include "server/agent/registry/registry.h"
 #include "server/agent/storage/volumes.h"
 #include "server/agent/application/application.h"
@@ -147,6 +148,7 @@ int state__get(struct host *host, const InstanceSpec *spec, struct arena *arena,
         json_decref(answer);
     }
     health__describe_state(host, spec, arena, state);
+    logs__add_exit_status(host, spec, state);
     disk(host, spec, arena, state);
     *out = state;
     return STATUS_OK;

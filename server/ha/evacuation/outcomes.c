@@ -2,6 +2,7 @@
 #include "outcomes.h"
 
 #include "server/cluster/members.h"
+#include "server/services/instances/run/halted.h"
 #include "server/services/instances/run/power.h"
 #include "server/services/placement/candidates.h"
 
@@ -67,6 +68,18 @@ int outcomes_recover(struct outcomes *outcomes, struct op *op, const char *from,
     return op_taken_up(op) ? daemon_read(the_daemon, DB_LINEARIZABLE, read_moved, &in, NULL, err) : STATUS_OK;
 }
 
+/* An application that keeps exiting is in service, even if this finds it between two runs. */
+static bool is_between_runs(const struct instance *instance, const Covey__Internal__V1__InstanceSpec *spec,
+                            struct arena *arena)
+{
+    struct power_report host = {0};
+    return instance_restarts_itself(instance) && instance->member_state == MEMBER_CREATED &&
+           str_empty(instance->power.error) &&
+           (instance->power.pending ||
+            (power_ask_host(instance->member, spec, arena, &host, ERROR_IGNORED) == STATUS_OK &&
+             (host.halted || host.alive || host.generation > instance->power.generation)));
+}
+
 /* Returns NOT_FOUND for an instance that has been deleted or renamed since its step. */
 static int refresh_entry(struct outcomes *outcomes, Outcome *entry, struct error *err)
 {
@@ -78,7 +91,8 @@ static int refresh_entry(struct outcomes *outcomes, Outcome *entry, struct error
     if (status == STATUS_OK) {
         const bool answers = attach_member_ready(instance->member);
         entry->to = arena_strdup(outcomes->arena, instance->member_name);
-        entry->running = answers && code_alive(instance_live_status(instance, spec, &arena));
+        entry->running = answers && (code_alive(instance_live_status(instance, spec, &arena)) ||
+                                     is_between_runs(instance, spec, &arena));
         if (entry->was_running && !entry->running && str_empty(entry->why)) {
             entry->why = answers ? "it did not start, or has stopped again" : "its member does not respond";
         }

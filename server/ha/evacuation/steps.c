@@ -310,7 +310,7 @@ int held_stop(struct transfer *transfer, struct held *held, bool home, bool forc
 {
     struct instance *instance = held->instance;
     int64_t code = instance_live_status(instance, held->spec, &held->arena);
-    *ran = evacuation_ran(code_alive(code), instance->power.state, &instance->own.config, transfer->name);
+    *ran = evacuation_ran(code_alive(code) || instance_restarts_itself(instance), instance->power.state, &instance->own.config, transfer->name);
     outcomes_entry(&transfer->outcomes, instance)->was_running |= *ran && !instance_stays_stopped(instance);
     struct mark mark = {.instance = instance->id, .ran = *ran && !instance->power.stored};
     mark.origin = home && settings_get(&instance->own.config, EVACUATION_ORIGIN) == NULL ? transfer->member : 0; /* the first origin stays */
@@ -358,7 +358,7 @@ int held_finish_stop(struct transfer *transfer, struct held *held, struct error 
 bool held_ran(struct transfer *transfer, struct held *held)
 {
     return !instance_stays_stopped(held->instance) &&
-           evacuation_ran(code_alive(instance_live_status(held->instance, held->spec, &held->arena)), held->instance->power.state, &held->instance->own.config, transfer->name);
+           evacuation_ran(code_alive(instance_live_status(held->instance, held->spec, &held->arena)) || instance_restarts_itself(held->instance), held->instance->power.state, &held->instance->own.config, transfer->name);
 }
 
 bool held_starts(const struct held *held, bool ran)

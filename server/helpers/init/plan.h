@@ -18,6 +18,9 @@
 #define APPLICATION_PLAN "plan"
 #define APPLICATION_LEASED_RESOLVER "resolv.dhcp" /* covey-address writes it; used if there is no resolv.conf */
 #define APPLICATION_EXIT_STATUS "exit-status"     /* a symbolic link to the number, which the monitor writes */
+#define APPLICATION_EXIT_LOG "exit-status.log"    /* the same number in the log directory, which follows moves */
+/* Followed by "hosts", "hostname" or "resolv.conf": the copy that is mounted over that file in /etc. */
+#define APPLICATION_COPY_PREFIX ".covey-"
 
 /* covey-address gives an interface this alias when its addresses and routes are set. */
 #define INTERFACE_READY "configured by covey"

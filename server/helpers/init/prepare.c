@@ -91,17 +91,19 @@ static bool is_mount_point(const char *path)
 }
 
 /* A copy in /dev is mounted over the image's file, so that it is writable and stays out of snapshots and published
- * images. A disk device at that path takes precedence. */
+ * images. A disk device at that path takes precedence, and the copy is mounted when the device is removed. */
 static void provide_file(const char *name, const char *source)
 {
     char from[PATH_MAX], copy[PATH_MAX], path[PATH_MAX];
     struct stat file;
     size_t size = 0;
     snprintf(from, sizeof from, APPLICATION_MOUNT "/%s", source);
-    snprintf(copy, sizeof copy, APPLICATION_MOUNT "-%s", name);
+    snprintf(copy, sizeof copy, "/dev/" APPLICATION_COPY_PREFIX "%s", name);
     snprintf(path, sizeof path, "/etc/%s", name);
-    char *text = is_mount_point(path) ? NULL : read_whole(from, &size);
-    if (text == NULL) {
+    char *text = read_whole(from, &size);
+    const bool copied = text != NULL && write_whole(copy, text, size);
+    if (text == NULL || is_mount_point(path)) {
+        free(text);
         return;
     }
     if (lstat(path, &file) != 0 || !S_ISREG(file.st_mode)) {
@@ -109,8 +111,7 @@ static void provide_file(const char *name, const char *source)
         unlink(path);
         write_whole(path, "", 0);
     }
-    if ((!write_whole(copy, text, size) || mount(copy, path, NULL, MS_BIND, NULL) != 0) &&
-        !write_whole(path, text, size)) {
+    if ((!copied || mount(copy, path, NULL, MS_BIND, NULL) != 0) && !write_whole(path, text, size)) {
         warn("cannot write %s", path);
     }
     free(text);

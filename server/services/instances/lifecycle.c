@@ -416,16 +416,20 @@ static int read_all(struct sql *sql, void *ud, struct error *err)
 {
     struct all *all = ud;
     struct instance_filter filter = {.project = all->change->project};
-    int status = instances_load(sql, &filter, false, op_arena(all->op), &all->items, &all->count, err);
+    int status = instances_load(sql, &filter, strcmp(all->change->action, "restart") == 0, op_arena(all->op), &all->items, &all->count, err);
     for (size_t i = 0; i < all->count && status == STATUS_OK; i++) {
         status = power_read(sql, all->items[i].id, op_arena(all->op), &all->items[i].power, err);
     }
     return status;
 }
 
-/* An instance that should run and does not can be stopped, so that it stays stopped and is no longer reported. */
+/* An instance that should run and does not can be stopped, so that it stays stopped and is no longer reported. An
+ * application can also be restarted between two of its runs. */
 static bool stops_stopped(const char *action, const struct instance *instance, int64_t code)
 {
+    if (strcmp(action, "restart") == 0) {
+        return code == CODE_STOPPED && instance_restarts_itself(instance);
+    }
     return strcmp(action, "stop") == 0 && code == CODE_STOPPED && instance->power.stored &&
            (power_should_run(instance->power.state) || instance->power.state == POWER_FAILED);
 }

@@ -5,7 +5,7 @@ import leftovers
 from background import speed_up
 from harness import main, test, wait_until
 from host_cluster import run_inside
-from oci_images import base_layer, directory, entry, layer
+from oci_images import base_layer, directory, entry, layer, shell
 from oci_registry import Registry
 from overlay_cluster import NAME, OUTSIDE, SECONDS, OverlayCluster, host
 
@@ -49,6 +49,30 @@ def check_balancer(cluster, member):
     member.rest.delete(f"/1.0/networks/{NAME}/load-balancers/{LISTEN}")
 
 
+def launch_failing(member, registry, target):
+    """`looping` is mostly between two runs, and `done` has exited for good."""
+    registry.push("failing:1", [base_layer()], shell("echo run; exit 3"))
+    member.covey("launch", "hub:failing:1", "looping", "--target", target.name, "-c", "boot.autorestart=true",
+                 "-c", "boot.autostart=false")
+    member.covey("launch", "hub:failing:1", "done", "--target", target.name)
+
+
+def evacuate(member, target):
+    """An application between two runs is moved and started, and an exit status moves with its application."""
+    def runs():
+        return member.rest.request("GET", "/1.0/instances/looping/console").body.count(b"run")
+    wait_until(lambda: runs() >= 4 and member.rest.get("/1.0/instances/looping")["status"] == "Stopped", SECONDS,
+               "a pause")
+    for arguments in ("evacuate", target.name, "--dry-run"), ("evacuate", target.name, "--force"):
+        result = member.covey("cluster", *arguments)
+        assert "left stopped" not in (result.stdout + result.stderr).lower(), result
+    assert target.name not in [location(member, name) for name in ("db", "looping", "done")]
+    moved = runs()
+    wait_until(lambda: runs() > moved, 2 * SECONDS, "a run on the new member")
+    assert member.rest.get("/1.0/instances/done/state")["exit_status"] == 3
+    member.covey("delete", "--force", "looping", "done")
+
+
 @test(400)
 def application_survives():
     speed_up()
@@ -69,13 +93,13 @@ def application_survives():
         first.covey("launch", "hub:db:1", "db", "--target", third.name, "-c", "volumes.follow=true",
                     "-d", "data,type=disk,pool=default,source=data/db,path=/data")
         first.covey("launch", "hub:web:1", "web", "--target", second.name)
+        launch_failing(first, registry, third)
         first.covey("exec", "db", "--user", "1000", "--", "sh", "-c", "echo kept >/data/row")
         addresses = cluster.leases("db")
         wait_for_service("web db1 kept")
         check_balancer(cluster, first)
 
-        first.covey("cluster", "evacuate", third.name, "--force")
-        assert location(first, "db") != third.name
+        evacuate(first, third)
         wait_for_service("web db1 kept")
         first.covey("cluster", "restore", third.name, "--force")
         first.covey("rebuild", "hub:db:2", "db", "--force")

@@ -61,12 +61,26 @@ def check_process(member, registry):
     assert "quitting" in log(member, "report") and "Exit status: 7\n" in member.covey("info", "report").stdout
     events.wait_for(lambda one: one["metadata"].get("context", {}).get("exit_status") == 7, SECONDS)
 
+    for names in ("report", "renamed"), ("renamed", "report"):
+        member.covey("rename", *names)
+        assert state(member, names[1])["exit_status"] == 7
+
+    own = os.path.join(harness.CURRENT.dir, "resolv.conf")
+    with open(own, "w", encoding="ascii") as file:
+        file.write("nameserver 192.0.2.53\n")
+    add_resolver = ("config", "device", "add", "report", "dns", "disk", f"source={own}", "path=/etc/resolv.conf")
+    member.covey(*add_resolver)
     member.covey("config", "set", "report", "oci.cmd='new argument'", "oci.uid=5", "oci.gid=6", "oci.cwd=/tmp")
     fails(member, "quote that is not closed", "config", "set", "report", "oci.cmd='")
     member.covey("start", "report")
     text = wait_for_log(member, "report", "ready", 2).partition("quitting")[2]
     for part in ("uid=5 gid=6", "\n/tmp\n", "\n<new argument>\nready", f"inet {address}/"):
         assert part in text, (part, text)
+    for _ in "since the start", "added later":
+        assert run_inside(member, "report", "cat /etc/resolv.conf") == "nameserver 192.0.2.53\n"
+        member.covey("config", "device", "remove", "report", "dns")
+        assert "nameserver 10.66.0.1\n" in run_inside(member, "report", "cat /etc/resolv.conf")
+        member.covey(*add_resolver)
     member.covey("delete", "--force", "report")
 
 
@@ -117,6 +131,12 @@ def check_restart_loop(member, registry):
     wait_until(lambda: member.covey("rename", "former", "broken", check=False).returncode == 0, SECONDS, "a pause")
     wait_for_log(member, "broken", "run", log(member, "broken").count("run") + 1)
     wait_until(is_reported, SECONDS, "the doctor to report the loop")
+    for target in "broken", "--all":
+        wait_for_state(member, "broken", status="Stopped")
+        events = member.events("lifecycle")
+        member.covey("restart", target)
+        events.wait_for(lambda one: one["metadata"]["action"] == "instance-restarted"
+                        and one["metadata"]["source"].endswith("/broken"), SECONDS)
     wait_for_state(member, "broken", status="Stopped")
     member.covey("rebuild", "hub:app:repaired", "broken", "--force")
     assert state(member, "broken")["status"] == "Running"

@@ -5,6 +5,7 @@
 #include "container.h"
 #include "mounts.h"
 #include "server/helpers/common/confine.h"
+#include "server/helpers/init/plan.h"
 #include <errno.h>
 #include <fcntl.h>
 #include <sched.h>
@@ -140,9 +141,31 @@ static void unmount_in_monitor(int monitor, const char *folder, const struct sta
     }
 }
 
+/* An application that started with a disk at /etc/NAME has only the mount point below it. Mounts the copy that
+ * covey-init has made of its own version of the file, if there is one. */
+static int provide_own_file(int etc, const char *name, struct error *err)
+{
+    struct statx target;
+    struct stat source;
+    char *copy = xasprintf(APPLICATION_COPY_PREFIX "%s", name);
+    const int dev = open("/dev", O_PATH | O_DIRECTORY | O_NOFOLLOW | O_CLOEXEC);
+    const int tree = open_tree(dev, copy, OPEN_TREE_CLONE | OPEN_TREE_CLOEXEC | AT_SYMLINK_NOFOLLOW);
+    free(copy);
+    if (tree < 0 || fstat(tree, &source) < 0 || !S_ISREG(source.st_mode) ||
+        statx(etc, name, AT_SYMLINK_NOFOLLOW, STATX_TYPE, &target) < 0 || !S_ISREG(target.stx_mode) ||
+        (target.stx_attributes & STATX_ATTR_MOUNT_ROOT) != 0) {
+        return STATUS_OK;
+    }
+    return move_mount(tree, "", etc, name, MOVE_MOUNT_F_EMPTY_PATH) == 0
+               ? STATUS_OK
+               : error_errno(err, errno, "Failed to restore /etc/%s in the container", name);
+}
+
 static int detach_disk(struct lxc_container *c, const json_t *disk, char *path, struct error *err)
 {
     const char *last = "";
+    const char *relative = path + strspn(path, "/");
+    const bool is_in_etc = str_prefix(relative, "etc/") && strchr(relative + strlen("etc/"), '/') == NULL;
     if (helper__enter_mounts(c, err) != STATUS_OK) {
         return (int)err->code;
     }
@@ -156,7 +179,7 @@ static int detach_disk(struct lxc_container *c, const json_t *disk, char *path, 
     if (str_eq(helper__text(disk, "kind"), "node")) {
         remove_mount_point(last);
     }
-    return STATUS_OK;
+    return is_in_etc ? provide_own_file(parent, last, err) : STATUS_OK;
 }
 
 int helper__disk(const json_t *in, json_t *out, struct error *err)

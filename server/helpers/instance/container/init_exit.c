@@ -7,6 +7,7 @@
 #include "server/helpers/common/exit_record.h"
 #include "server/helpers/init/plan.h"
 #include <errno.h>
+#include <fcntl.h>
 #include <signal.h>
 #include <stdio.h>
 #include <stdlib.h>
@@ -16,7 +17,7 @@
 
 static struct {
     pid_t pid; /* 0 in other processes than the monitor and its children */
-    char *record, *exit_status;
+    char *record, *exit_status, *exit_log;
 } monitor;
 
 /* NULL only removes the record. */
@@ -28,11 +29,13 @@ static void write_record(const char *text)
     }
 }
 
-void init_exit__watch(const char *lxcpath, const char *name)
+void init_exit__watch(const char *lxcpath, const char *name, const char *lxc_log)
 {
+    const char *slash = strrchr(lxc_log, '/');
     monitor.pid = getpid();
     monitor.record = xasprintf("%s/%s/" EXIT_RECORD, lxcpath, name);
     monitor.exit_status = xasprintf("%s/%s/" APPLICATION_DIRECTORY "/" APPLICATION_EXIT_STATUS, lxcpath, name);
+    monitor.exit_log = slash != NULL ? xasprintf("%.*s/" APPLICATION_EXIT_LOG, (int)(slash - lxc_log), lxc_log) : NULL;
     write_record(EXIT_UNSEEN);
 }
 
@@ -52,8 +55,13 @@ static void record_exit_status(int status)
 {
     char number[16];
     snprintf(number, sizeof number, "%d", status);
-    if (symlink(number, monitor.exit_status) < 0) {
+    if (symlink(number, monitor.exit_status) < 0 || monitor.exit_log == NULL) {
         return;
+    }
+    const int log = open(monitor.exit_log, O_WRONLY | O_CREAT | O_TRUNC | O_NOFOLLOW | O_CLOEXEC, 0600);
+    if (log >= 0) {
+        dprintf(log, "%d\n", status);
+        close(log);
     }
 }
 

@@ -28,7 +28,7 @@ static void after_fork(void)
     if (!process_identify(getpid(), &self) || !supervisor_record(&self, lxcpath, name)) {
         _exit(1);
     }
-    init_exit__watch(lxcpath, name);
+    init_exit__watch(lxcpath, name, helper__text(starting, "log"));
 }
 
 void monitor__record_at_start(const json_t *in)

@@ -128,12 +128,17 @@ static bool is_application(const struct instance *instance)
     return settings_get(&instance->own.config, OCI_INSTANCE_KEY) != NULL;
 }
 
+bool instance_restarts_itself(const struct instance *instance)
+{
+    return is_application(instance) && power_should_run(instance->power.state) &&
+           config_flag(&instance->expanded.config, "boot.autorestart", false) != 0;
+}
+
 bool instance_awaits_restart(const struct instance *instance, const Covey__Internal__V1__InstanceSpec *spec,
                              struct arena *arena)
 {
     struct power_report host = {0};
-    return is_application(instance) && power_should_run(instance->power.state) &&
-           member_online(the_daemon, instance->member) &&
+    return instance_restarts_itself(instance) && member_online(the_daemon, instance->member) &&
            power_ask_host(instance->member, spec, arena, &host, ERROR_IGNORED) == STATUS_OK &&
            power_observe(&instance->power, &host) == POWER_EXITED && restarts_automatically(instance, &host);
 }

@@ -23,6 +23,8 @@ int instance_settle_stop(struct instance *instance, const Covey__Internal__V1__I
 int instance_settle_stop_in_move(struct instance *instance, const Covey__Internal__V1__InstanceSpec *spec,
                                  struct arena *arena, struct error *err);
 
+/* Whether it is an application that should run and has boot.autorestart, so that being stopped is only a pause. */
+bool instance_restarts_itself(const struct instance *instance);
 /* Whether it is an application that has exited, and that boot.autorestart is going to start. Only its host knows of the
  * exit, so an operation that replaces its state there calls instance_restart_now() after it has left the lock. */
 bool instance_awaits_restart(const struct instance *instance, const Covey__Internal__V1__InstanceSpec *spec,
