@@ -17,3 +17,8 @@ if(COVEY_SANITIZE MATCHES address)
 endif()
 add_executable(covey_access cluster/access/access.c)
 target_link_libraries(covey_access PRIVATE covey_flags covey_rpc)
+# It runs inside emulated guests, so it is static and optimized.
+add_executable(covey_guest_checker lib/guest_checker.c)
+target_link_libraries(covey_guest_checker PRIVATE covey_flags)
+target_compile_options(covey_guest_checker PRIVATE -O2 -fPIE -fno-sanitize=all)
+target_link_options(covey_guest_checker PRIVATE -static-pie -s -fno-sanitize=all)

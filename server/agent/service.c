@@ -6,6 +6,7 @@
 #include "server/agent/devices/devices.h"
 #include "server/agent/images/images.h"
 #include "server/agent/instance/instance.h"
+#include "server/agent/instance/machine_service.h"
 #include "server/agent/network/networks.h"
 #include "server/agent/storage/pools.h"
 #include "server/agent/storage/storage.h"
@@ -49,6 +50,7 @@ void host_bind(struct host *host)
     rpc_bind("covey.internal.v1.Agent", bindings, sizeof bindings / sizeof *bindings, host);
     transfers__bind(host);
     instances__bind(host);
+    machine_service__bind(host);
     devices__bind(host);
     networks__bind(host);
     images__bind(host);

@@ -162,7 +162,8 @@ static void report_take(struct peer *peer, const Covey__Internal__V1__MemberRepo
     peer->claim = claim;
     memcpy(peer->address, moved, sizeof peer->address);
     if (report->machines != NULL) {
-        peer->machines = (struct machine_support){.memory_bytes = report->machines->memory_bytes, .emulated = report->machines->emulated};
+        peer->machines = (struct machine_support){.memory_bytes = report->machines->memory_bytes, .emulated = report->machines->emulated,
+                                                  .stamp = report->machines->stamp};
         snprintf(peer->machines.problem, sizeof peer->machines.problem, "%s", report->machines->problem);
     }
     if (report->instances_complete) {

@@ -214,6 +214,7 @@ static int send_report(struct rpc_call *call, uint64_t sequence, bool first, str
     machines.problem = support.problem;
     machines.emulated = support.emulated;
     machines.memory_bytes = support.memory_bytes;
+    machines.stamp = support.stamp;
     report.machines = &machines;
     report.stopping = daemon_phase() == DAEMON_STOPPING; /* gets no role any more */
     pthread_mutex_lock(&own.lock);

@@ -383,7 +383,9 @@ static const struct config_key rows[] = {
     {"migration.incremental.memory", &boolean, NULL, KEY_IGNORED, "Accepted but ignored (live migration)."},
     {"migration.incremental.memory.goal", &uint32, NULL, KEY_IGNORED, "Accepted but ignored (live migration)."},
     {"migration.incremental.memory.iterations", &uint32, NULL, KEY_IGNORED, "Accepted but ignored (live migration)."},
-    {"migration.stateful", &boolean, NULL, KEY_IGNORED, "Accepted but ignored (live migration)."},
+    {"migration.stateful", &boolean, "true", KEY_LIVE,
+     "Allow a virtual machine to move live and to save its state. If it is `false` at a start, the machine gets all "
+     "features of its host's CPU. Containers ignore it."},
     {"nvidia.driver.capabilities", &one_line, "compute,utility", KEY_NEXT_START,
      "Driver capabilities that `nvidia.runtime` provides.", CONTAINERS},
     {"nvidia.require.cuda", &one_line, NULL, KEY_NEXT_START, "CUDA version that `nvidia.runtime` requires.",

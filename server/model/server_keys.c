@@ -7,6 +7,7 @@
 #include "compression.h"
 #include "instance_sizes.h"
 #include "key_hints.h"
+#include "machine_cpu.h"
 #include "oidc_rules.h"
 #include "proto/core/hint.h"
 #include "proto/core/size.h"
@@ -263,6 +264,14 @@ static const struct value_type acme_mac_key = {VALUE_STRING, "Value must be URL-
                                                acme_token_valid};
 static const struct value_type audit_size = {VALUE_STRING, "Value must be 0 or a size of at least 1MiB", is_audit_size};
 
+static bool are_cpu_flags(const char *value)
+{
+    return machine_list_valid(value) && strchr(value, '=') == NULL;
+}
+
+static const struct value_type cpu_flags = {VALUE_STRING, "Value must be CPU flags such as avx2, separated by commas",
+                                            are_cpu_flags};
+
 static const struct config_key server_rows[] = {
     {"acme.agree_tos", &server_boolean, "false", KEY_LIVE, "Agree to the ACME authority's terms of service.",
      .later = true},
@@ -449,6 +458,10 @@ static const struct config_key server_rows[] = {
     {"storage.images_volume", &any_string, NULL, KEY_LIVE,
      "Custom volume that holds the member's image files, as POOL/VOLUME.", .local = true},
     USER_KEYS,
+    {"vm.cpu.hidden_flags", &cpu_flags, NULL, KEY_NEXT_START,
+     "Comma-separated CPU flags that this member treats as missing, so that machines can later move live to hosts "
+     "without them.",
+     .local = true},
     {"vm.emulation", &server_boolean, "false", KEY_NEXT_START,
      "Run this member's virtual machines under software emulation instead of KVM. It is many times slower, and QEMU "
      "does not promise to isolate an emulated guest.",

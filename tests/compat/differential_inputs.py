@@ -119,6 +119,7 @@ SERVER = {
     **each(("not valid!",), "acme.ca_cert acme.ca_url acme.challenge acme.domain acme.eab.hmac acme.email "
                             "acme.http.port acme.provider.environment acme.provider.resolvers oidc.ca_cert "
                             "oidc.issuer oidc.tokens"),
+    "vm.cpu.hidden_flags": ("avx2", "a b"),
     "oidc.scopes": ("openid", "a\nb"),
     "nonesuch": ("1",),
 }

@@ -299,6 +299,8 @@ static void print_instance(const json_t *instance, const json_t *state)
         printf("Last check: %s\n", json_text(state, "health_detail"));
     if (json_is_integer(json_object_get(state, "exit_status")))
         printf("Exit status: %lld\n", (long long)json_integer_value(json_object_get(state, "exit_status")));
+    if (*json_text(state, "live_migration_obstacle"))
+        printf("Live migration: not possible, because %s\n", json_text(state, "live_migration_obstacle"));
     if (*json_text(instance, "location") && strcmp(json_text(instance, "location"), "none") != 0)
         printf("Location: %s\n", json_text(instance, "location"));
     if (json_integer_value(json_object_get(state, "pid")) > 0)

@@ -5,6 +5,8 @@
 #include "server/agent/registry/registry.h"
 #include "server/agent/storage/volumes.h"
 #include "server/agent/application/application.h"
+#include "server/agent/qemu/mobility.h"
+#include "server/model/instance_type.h"
 #include <string.h>
 #include <time.h>
 #include <unistd.h>
@@ -149,6 +151,8 @@ int state__get(struct host *host, const InstanceSpec *spec, struct arena *arena,
     }
     health__describe_state(host, spec, arena, state);
     logs__add_exit_status(host, spec, state);
+    const char *obstacle = instance_type_is_machine(spec->type) ? machine_obstacle(spec, MOBILITY_MOVE, arena) : NULL;
+    state->live_migration_obstacle = (char *)(obstacle != NULL ? obstacle : "");
     disk(host, spec, arena, state);
     *out = state;
     return STATUS_OK;

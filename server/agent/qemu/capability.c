@@ -1,6 +1,7 @@
 /* See capability.h. */
 #include "capability.h"
 
+#include "cpu_model.h"
 #include "machine.h"
 #include "server/agent/system/acceleration.h"
 #include <limits.h>
@@ -36,5 +37,7 @@ void qemu_find_support(struct machine_support *out)
     if (machine__find_qemu(&err) == NULL || acceleration_choose(&out->emulated, &err) != STATUS_OK ||
         check_firmware(&err) != STATUS_OK) {
         snprintf(out->problem, sizeof out->problem, "%.*s", MACHINE_PROBLEM_BYTES - 1, err.text);
+    } else {
+        out->stamp = machine_cpu_stamp();
     }
 }

@@ -1,6 +1,7 @@
 /* Directories that a virtual machine shares with the host, over virtiofs. Each has a virtiofsd, which sees only that
  * directory and exits with QEMU. The guest agent mounts the share. */
 #include "hardware_parts.h"
+#include "server/helpers/machine/config_share.h"
 #include <stdlib.h>
 #include <string.h>
 #include <sys/socket.h>
@@ -130,6 +131,11 @@ static void explain_failure(const struct part_owner *owner, const json_t *part, 
     free(path);
 }
 
+static json_t *describe_device(const json_t *part, const char *id)
+{
+    return json_pack("{s:s, s:s, s:s}", "driver", "vhost-user-fs-pci", "chardev", id, "tag", part_text(part, "tag"));
+}
+
 static int plug_share(const struct part_owner *owner, const json_t *part, struct error *err)
 {
     char id[HARDWARE_ID_BYTES];
@@ -145,10 +151,7 @@ static int plug_share(const struct part_owner *owner, const json_t *part, struct
         remove_back_end(owner, part, id); /* of an interrupted attempt */
     }
     if (start_server(owner, part, err) != STATUS_OK || connect_server(owner, part, id, err) != STATUS_OK ||
-        hardware__add_device(
-            owner, part,
-            json_pack("{s:s, s:s, s:s}", "driver", "vhost-user-fs-pci", "chardev", id, "tag", part_text(part, "tag")),
-            err) != STATUS_OK) {
+        hardware__add_device(owner, part, describe_device(part, id), err) != STATUS_OK) {
         explain_failure(owner, part, err);
         remove_back_end(owner, part, id);
         return (int)err->code;
@@ -191,6 +194,29 @@ static int detach_share(const struct part_owner *owner, const json_t *part, stru
     return STATUS_OK;
 }
 
+/* A machine that continues from a state has no such device until its supervisor adds one (config_share.h). */
+static int plug_config_share(const struct part_owner *owner, const json_t *part, struct error *err)
+{
+    char id[HARDWARE_ID_BYTES];
+    json_t *state = NULL;
+    hardware__id(part, id);
+    if (qemu__qmp(owner->host, owner->key, "query-status", NULL, -1, &state, err) != STATUS_OK) {
+        return (int)err->code;
+    }
+    const bool boots = !str_eq(part_text(state, "status"), "inmigrate");
+    json_decref(state);
+    if (boots ? plug_share(owner, part, err) != STATUS_OK
+              : start_server(owner, part, err) != STATUS_OK || connect_server(owner, part, id, err) != STATUS_OK) {
+        return (int)err->code;
+    }
+    json_t *device = describe_device(part, id);
+    json_object_update_new(device, json_pack("{s:s, s:o, s:s}", "id", id, "bus",
+                                             json_sprintf("port%d", HARDWARE_CONFIG_PORT), "addr", "00.0"));
+    json_t *request =
+        json_pack("{s:s, s:o, s:b}", "command", CONFIG_SHARE_COMMAND_MANAGE, "device", device, "plugged", boots);
+    return qemu__call(owner->host, owner->key, request, -1, QEMU_CALL_MS_MAX, NULL, err);
+}
+
 const struct part_kind share_part = {.name = "share",
                                      .by_start = true,
                                      .attach = attach_share,
@@ -198,5 +224,8 @@ const struct part_kind share_part = {.name = "share",
                                      .ended = hardware__stop_server,
                                      .find_fault = hardware__find_server_fault};
 
-const struct part_kind config_share_part = {
-    .name = "config", .by_start = true, .attach = plug_share, .detach = unplug_share, .ended = hardware__stop_server};
+const struct part_kind config_share_part = {.name = "config",
+                                            .by_start = true,
+                                            .attach = plug_config_share,
+                                            .detach = unplug_share,
+                                            .ended = hardware__stop_server};

@@ -3,6 +3,7 @@
 #include "guest.h"
 
 #include "description.h"
+#include "parts.h"
 #include <sys/socket.h>
 #include <unistd.h>
 
@@ -28,6 +29,7 @@ int guest__open(const char *service, const int *sockets, size_t count, struct er
 static void on_session(void *ud, bool up)
 {
     guest_setup__follow_session(up);
+    config_share__follow_agent(up);
 }
 
 /* The gateway recognizes the machine by this process, and applies security.devlxd to every request. */

@@ -71,10 +71,17 @@ static void remove_command(struct command *command)
     free(command);
 }
 
+void monitor__run_with(const char *execute, json_t *arguments,
+                       void (*done)(struct supervisor *supervisor, const json_t *result))
+{
+    enqueue(execute, arguments)->done = done;
+    json_decref(arguments);
+    send_first();
+}
+
 void monitor__run(const char *execute, void (*done)(struct supervisor *supervisor, const json_t *result))
 {
-    enqueue(execute, NULL)->done = done;
-    send_first();
+    monitor__run_with(execute, NULL, done);
 }
 
 static void finish_first(const json_t *message)

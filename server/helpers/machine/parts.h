@@ -21,6 +21,13 @@ extern const struct supervisor_module requests_module;
 extern const struct supervisor_module monitor_module;
 /* Queues a command of the supervisor itself. `done` may be NULL; it borrows the result, which is NULL on failure. */
 void monitor__run(const char *execute, void (*done)(struct supervisor *supervisor, const json_t *result));
+/* The same with arguments, which it takes. */
+void monitor__run_with(const char *execute, json_t *arguments,
+                       void (*done)(struct supervisor *supervisor, const json_t *result));
+
+/* ---- config_share.c ---- */
+extern const struct supervisor_module config_share_module;
+void config_share__follow_agent(bool connected);
 
 /* ---- power.c: follows the machine's run state ---- */
 extern const struct supervisor_module power_module;

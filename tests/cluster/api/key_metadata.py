@@ -33,7 +33,7 @@ def check_content(configs):
     expect("instance", "security", "security.privileged", type="bool", liveupdate="no", applies="start",
            longdesc="Use it only for fully trusted workloads.")
     expect("instance", "raw", "raw.qemu", type="blob")
-    expect("instance", "migration", "migration.stateful", applies="never")
+    expect("instance", "migration", "migration.incremental.memory", applies="never")
     expect("devices", "nic", "ipv4.host_address", variants=["routed"], default="169.254.0.1")
     expect("devices", "proxy", "listen", required="yes")
     expect("network_macvlan", "common", "parent", scope="local")

@@ -11,6 +11,7 @@
 #include "server/core/base/view.h"
 #include "server/core/warnings/warnings.h"
 #include "server/services/instances/admission/nics.h"
+#include "server/services/instances/machines/mobility.h"
 #include "server/services/instances/move/shared_root.h"
 #include "server/services/volumes/remote.h"
 #include <inttypes.h>
@@ -191,7 +192,8 @@ int instance_start_accepted(struct op *op, const struct instance *instance, Cove
     struct start_record in = {.instance = instance, .by_operation = op != NULL};
     struct remote_volumes volumes;
     if (disk_size_check_start(instance, spec, arena, err) != STATUS_OK ||
-        instance_nics_prepare_start(instance, err) != STATUS_OK) {
+        instance_nics_prepare_start(instance, err) != STATUS_OK ||
+        machine_prepare_start(instance, spec, arena, err) != STATUS_OK) {
         return (int)err->code;
     }
     /* Before the start, because the new guest may declare itself ready before the start is recorded. */

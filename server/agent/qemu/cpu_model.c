@@ -1,0 +1,259 @@
+/* See cpu_model.h. */
+#include "cpu_model.h"
+
+#include "machine.h"
+#include "server/agent/devices/devices.h"
+#include "server/agent/system/acceleration.h"
+#include "server/agent/system/step.h"
+#include "server/model/key_table.h"
+#include <pthread.h>
+#include <stdio.h>
+#include <stdlib.h>
+#include <string.h>
+#include <sys/stat.h>
+
+#define VERSION_PREFIX "pc-q35-"
+
+enum { PROBE_MS_MAX = 20 * 1000, PROBE_BYTES_MAX = 1 << 20, CPUINFO_LINE_BYTES = 256, EMULATED_ADDRESS_BITS = 40 };
+
+static struct {
+    pthread_mutex_t lock; /* protects the other fields */
+    char *hidden_flags;
+    uint64_t salt; /* of this process, because a reboot can change the CPU, its microcode and KVM */
+} settings = {.lock = PTHREAD_MUTEX_INITIALIZER};
+
+static struct {
+    pthread_mutex_t lock; /* protects the other fields; held while QEMU runs */
+    uint64_t stamp;
+    char cpu[MACHINE_CPU_BYTES_MAX], versions[MACHINE_CPU_BYTES_MAX];
+} known = {.lock = PTHREAD_MUTEX_INITIALIZER};
+
+void machine_cpu_hide_flags(const char *flags)
+{
+    pthread_mutex_lock(&settings.lock);
+    free(settings.hidden_flags);
+    settings.hidden_flags = xstrdup(flags != NULL ? flags : "");
+    settings.salt = (uint64_t)time_unix_ns();
+    pthread_mutex_unlock(&settings.lock);
+}
+
+uint64_t machine_cpu_stamp(void)
+{
+    const char *qemu = machine__find_qemu(ERROR_IGNORED);
+    bool emulated = false;
+    struct stat st;
+    if (qemu == NULL || stat(qemu, &st) < 0 || acceleration_choose(&emulated, ERROR_IGNORED) != STATUS_OK) {
+        return 0;
+    }
+    pthread_mutex_lock(&settings.lock);
+    const uint64_t sum = settings.salt + st.st_ino + (uint64_t)st.st_ctime;
+    pthread_mutex_unlock(&settings.lock);
+    return sum << 2 | (emulated ? 3U : 1U);
+}
+
+/* ---- asking QEMU ---- */
+
+/* Returns the result of the command with this ID, which the caller releases, or NULL. */
+static json_t *find_result(const char *output, const char *id)
+{
+    json_t *result = NULL;
+    for (const char *line = output; line != NULL && result == NULL; line = strchr(line + 1, '\n')) {
+        json_t *message = json_loads(line, JSON_DISABLE_EOF_CHECK, NULL);
+        if (str_eq(part_text(message, "id"), id)) {
+            result = json_incref(json_object_get(message, "return"));
+        }
+        json_decref(message);
+    }
+    return result;
+}
+
+static long host_address_bits(void)
+{
+    static const char label[] = "address sizes";
+    char line[CPUINFO_LINE_BYTES];
+    long bits = 0;
+    FILE *file = fopen("/proc/cpuinfo", "re");
+    while (file != NULL && bits == 0 && fgets(line, sizeof line, file) != NULL) {
+        bits = str_prefix(line, label) ? strtol(line + strcspn(line, "0123456789"), NULL, 10) : 0;
+    }
+    if (file != NULL) {
+        (void)fclose(file);
+    }
+    return bits > 0 ? bits : EMULATED_ADDRESS_BITS;
+}
+
+static int compare_texts(const void *a, const void *b)
+{
+    return strcmp(*(const char *const *)a, *(const char *const *)b);
+}
+
+static int compare_newest_first(const void *a, const void *b)
+{
+    return strverscmp(*(const char *const *)b, *(const char *const *)a);
+}
+
+static const char *join_sorted(const char **words, size_t count, int (*compare)(const void *, const void *),
+                               struct arena *arena)
+{
+    struct buf list = {0};
+    qsort((void *)words, count, sizeof *words, compare);
+    for (size_t i = 0; i < count; i++) {
+        buf_printf(&list, "%s%s", i > 0 ? "," : "", words[i]);
+    }
+    const char *text = arena_strdup(arena, count > 0 ? list.data : "");
+    buf_free(&list);
+    return text;
+}
+
+static const char *list_flags(json_t *properties, bool emulated, struct arena *arena)
+{
+    const char **flags = (const char **)arena_alloc(arena, (json_object_size(properties) + 1) * sizeof *flags);
+    const char *name = NULL;
+    const json_t *value = NULL;
+    size_t count = 0;
+    json_object_foreach(properties, name, value)
+    {
+        /* Five-level paging makes emulation much slower. */
+        if (json_is_true(value) && !(emulated && str_eq(name, "la57"))) {
+            flags[count++] = name;
+        }
+    }
+    pthread_mutex_lock(&settings.lock);
+    const char *hidden = arena_strdup(arena, settings.hidden_flags != NULL ? settings.hidden_flags : "");
+    pthread_mutex_unlock(&settings.lock);
+    return machine_list_without(join_sorted(flags, count, compare_texts, arena), hidden, arena);
+}
+
+static const char *describe_cpu(json_t *properties, bool emulated, struct arena *arena)
+{
+    static const char *const numbers[] = {"family", "model", "stepping", "min-level", "min-xlevel"};
+    const char *vendor = part_text(properties, "vendor"), *text = emulated ? "tcg" : "kvm";
+    if (machine_list_valid(vendor)) { /* a few have spaces; QEMU then uses the host's */
+        text = arena_printf(arena, "%s,vendor=%s", text, vendor);
+    }
+    for (size_t i = 0; i < sizeof numbers / sizeof *numbers; i++) {
+        text = arena_printf(arena, "%s,%s=%lld", text, numbers[i],
+                            (long long)json_integer_value(json_object_get(properties, numbers[i])));
+    }
+    return arena_printf(arena, "%s,phys-bits=%ld,%s", text, emulated ? EMULATED_ADDRESS_BITS : host_address_bits(),
+                        list_flags(properties, emulated, arena));
+}
+
+static const char *list_versions(const json_t *machines, struct arena *arena)
+{
+    const char **names = (const char **)arena_alloc(arena, (json_array_size(machines) + 1) * sizeof *names);
+    size_t count = 0;
+    for (size_t i = 0; i < json_array_size(machines); i++) {
+        const char *name = part_text(json_array_get(machines, i), "name");
+        if (str_prefix(name, VERSION_PREFIX) && strpbrk(name + strlen(VERSION_PREFIX), "0123456789") != NULL) {
+            names[count++] = name;
+        }
+    }
+    return join_sorted(names, count, compare_newest_first, arena);
+}
+
+static int probe(struct arena *arena, struct machine_model *out, struct error *err)
+{
+    const char *qemu = machine__find_qemu(err);
+    bool emulated = false;
+    if (qemu == NULL || acceleration_choose(&emulated, err) != STATUS_OK) {
+        return (int)err->code;
+    }
+    const char *const argv[] = {
+        qemu,   "-machine", "none",  "-accel", emulated ? "tcg" : "kvm", "-nodefaults", "-no-user-config", "-display",
+        "none", "-qmp",     "stdio", NULL};
+    const char *input = arena_printf(arena,
+                                     "{'execute':'qmp_capabilities'}{'execute':'query-machines','id':'machines'}"
+                                     "{'execute':'query-cpu-model-expansion','id':'cpu',"
+                                     "'arguments':{'type':'static','model':{'name':'%s'}}}{'execute':'quit'}\n",
+                                     emulated ? "max" : "host");
+    struct process_result result = {0};
+    if (process_run(argv, NULL, input, PROBE_BYTES_MAX, (int64_t)PROBE_MS_MAX * host_patience, &result, err) !=
+        STATUS_OK) {
+        return (int)err->code;
+    }
+    json_t *machines = find_result(result.out.data, "machines"), *cpu = find_result(result.out.data, "cpu");
+    out->cpu = describe_cpu(json_object_get(json_object_get(cpu, "model"), "props"), emulated, arena);
+    out->versions = list_versions(machines, arena);
+    const int status = cpu != NULL && machine_list_valid(out->cpu) && machine_list_valid(out->versions)
+                           ? STATUS_OK
+                           : error_set(err, STATUS_FAILED_PRECONDITION, "QEMU did not describe its CPU: %.200s",
+                                       result.err.data != NULL ? result.err.data : "");
+    json_decref(cpu);
+    json_decref(machines);
+    process_result_free(&result);
+    return status;
+}
+
+int machine_cpu__describe_host(struct arena *arena, struct machine_model *out, uint64_t *stamp, struct error *err)
+{
+    int status = STATUS_OK;
+    pthread_mutex_lock(&known.lock);
+    *stamp = machine_cpu_stamp();
+    if (*stamp != 0 && *stamp == known.stamp) {
+        *out = (struct machine_model){arena_strdup(arena, known.cpu), arena_strdup(arena, known.versions)};
+    } else {
+        status = probe(arena, out, err);
+        known.stamp = status == STATUS_OK ? *stamp : 0;
+        snprintf(known.cpu, sizeof known.cpu, "%s", status == STATUS_OK ? out->cpu : "");
+        snprintf(known.versions, sizeof known.versions, "%s", status == STATUS_OK ? out->versions : "");
+    }
+    pthread_mutex_unlock(&known.lock);
+    return status;
+}
+
+/* ---- one machine ---- */
+
+static int choose_for_boot(const struct runtime_start *start, struct machine_model *out, struct error *err)
+{
+    const InstanceSpec *spec = start->view->spec;
+    struct arena *arena = start->view->arena;
+    const struct machine_model others = {config__get(spec, MACHINE_COMMON_CPU_KEY),
+                                         config__get(spec, MACHINE_COMMON_VERSIONS_KEY)};
+    uint64_t stamp = 0;
+    if (machine_cpu__describe_host(arena, out, &stamp, err) != STATUS_OK) {
+        return (int)err->code;
+    }
+    if (machine_list_valid(others.cpu) && machine_list_valid(others.versions) &&
+        machine_cpus_alike(out->cpu, others.cpu)) {
+        *out = machine_model_intersect(*out, others, arena);
+    }
+    out->versions = arena_printf(arena, "%.*s", (int)strcspn(out->versions, ","), out->versions);
+    return STATUS_OK;
+}
+
+static int take_from_layout(const struct runtime_start *start, struct machine_model *out, struct error *err)
+{
+    struct machine_model host = {"", ""};
+    uint64_t stamp = 0;
+    *out =
+        (struct machine_model){part_text(start->arrival->layout, "cpu"), part_text(start->arrival->layout, "version")};
+    if (!machine_list_valid(out->cpu) || !machine_list_valid(out->versions)) {
+        return error_set(err, STATUS_INVALID_ARGUMENT, "The machine's CPU or version is not valid");
+    }
+    if (machine_cpu__describe_host(start->view->arena, &host, &stamp, err) != STATUS_OK) {
+        return (int)err->code;
+    }
+    const char *misfit = machine_model_misfit(host, out->cpu, out->versions, start->view->arena);
+    return misfit == NULL
+               ? STATUS_OK
+               : error_set(err, STATUS_FAILED_PRECONDITION, "The machine cannot continue on this member: %s", misfit);
+}
+
+int machine_cpu__choose(const struct runtime_start *start, struct machine_cpu *out, struct error *err)
+{
+    struct machine_model model = {"", ""};
+    if ((start->arrival != NULL ? take_from_layout : choose_for_boot)(start, &model, err) != STATUS_OK) {
+        return (int)err->code;
+    }
+    *out = (struct machine_cpu){.cpu = model.cpu, .version = model.versions};
+    /* QEMU's model "base" has no flags of its own, and never changes. */
+    out->option = arena_printf(start->view->arena, "base,model-id=Virtual CPU%s", model.cpu + strcspn(model.cpu, ","));
+    if (start->arrival == NULL && str_prefix(model.cpu, "kvm") &&
+        !key_bool(&instance_keys, "migration.stateful", config__get(start->view->spec, "migration.stateful"))) {
+        *out = (struct machine_cpu){.cpu = MACHINE_CPU_HOST, .version = model.versions, .option = "host"};
+    }
+    devices__decide(start->view, "vm", "cpu", out->cpu);
+    devices__decide(start->view, "vm", "definition", out->version);
+    return STATUS_OK;
+}

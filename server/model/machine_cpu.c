@@ -1,0 +1,169 @@
+/* See machine_cpu.h. */
+#include "machine_cpu.h"
+
+#include <stdlib.h>
+#include <string.h>
+
+enum { MISSING_FLAGS_SHOWN = 8 };
+
+struct word {
+    const char *text;
+    size_t length;
+};
+
+static bool next_word(const char **list, struct word *out)
+{
+    *list += strspn(*list, ", ");
+    *out = (struct word){*list, strcspn(*list, ", ")};
+    *list += out->length;
+    return out->length > 0;
+}
+
+static bool has_word(const char *list, struct word wanted)
+{
+    for (struct word word; next_word(&list, &word);) {
+        if (word.length == wanted.length && memcmp(word.text, wanted.text, word.length) == 0) {
+            return true;
+        }
+    }
+    return false;
+}
+
+/* `prefix` ends with "=". The result is empty if the CPU has no such property. */
+static struct word find_property(const char *cpu, const char *prefix)
+{
+    for (struct word word; next_word(&cpu, &word);) {
+        if (str_prefix(word.text, prefix)) {
+            return word;
+        }
+    }
+    return (struct word){"", 0};
+}
+
+/* Whether the word is one of the properties, whose values a host need not share. */
+static bool is_identity(struct word word)
+{
+    const char *equals = memchr(word.text, '=', word.length);
+    return equals != NULL && has_word("vendor,family,model,stepping,min-level,min-xlevel,phys-bits",
+                                      (struct word){word.text, (size_t)(equals - word.text)});
+}
+
+static long address_bits(const char *cpu)
+{
+    const struct word word = find_property(cpu, "phys-bits=");
+    return word.length > 0 ? strtol(word.text + strlen("phys-bits="), NULL, 10) : 0;
+}
+
+static void add_word(struct buf *list, struct word word)
+{
+    buf_printf(list, "%s%.*s", list->len > 0 ? "," : "", (int)word.length, word.text);
+}
+
+static const char *finish(struct buf *list, struct arena *arena)
+{
+    const char *text = arena_strdup(arena, list->data != NULL ? list->data : "");
+    buf_free(list);
+    return text;
+}
+
+static const char *filter(const char *list, const char *other, bool in_other, struct arena *arena)
+{
+    struct buf kept = {0};
+    for (struct word word; next_word(&list, &word);) {
+        if (has_word(other, word) == in_other) {
+            add_word(&kept, word);
+        }
+    }
+    return finish(&kept, arena);
+}
+
+const char *machine_list_without(const char *list, const char *unwanted, struct arena *arena)
+{
+    return filter(list, unwanted, false, arena);
+}
+
+bool machine_list_valid(const char *text)
+{
+    const size_t length = text != NULL ? strlen(text) : 0;
+    return length > 0 && length < MACHINE_CPU_BYTES_MAX && strstr(text, ",,") == NULL &&
+           strspn(text, "abcdefghijklmnopqrstuvwxyzABCDEFGHIJKLMNOPQRSTUVWXYZ0123456789-_.=,") == length;
+}
+
+static bool same_accelerator(const char *a, const char *b)
+{
+    return has_word(b, (struct word){a, strcspn(a, ",")});
+}
+
+bool machine_cpus_alike(const char *a, const char *b)
+{
+    const struct word vendor = find_property(a, "vendor=");
+    return same_accelerator(a, b) &&
+           (vendor.length > 0 ? has_word(b, vendor) : find_property(b, "vendor=").length == 0);
+}
+
+static size_t count_words(const char *list)
+{
+    size_t count = 0;
+    for (struct word word; next_word(&list, &word);) {
+        count++;
+    }
+    return count;
+}
+
+/* The family and model are those of the CPU with fewer flags, which is usually the older one. */
+static const char *intersect_cpus(const char *a, const char *b, struct arena *arena)
+{
+    const bool a_is_older = count_words(a) <= count_words(b);
+    const char *older = a_is_older ? a : b, *newer = a_is_older ? b : a;
+    const struct word bits = find_property(address_bits(a) <= address_bits(b) ? a : b, "phys-bits=");
+    struct buf common = {0};
+    for (struct word word; next_word(&older, &word);) {
+        if (str_prefix(word.text, "phys-bits=") && bits.length > 0) {
+            add_word(&common, bits);
+        } else if (is_identity(word) || has_word(newer, word)) {
+            add_word(&common, word);
+        }
+    }
+    return finish(&common, arena);
+}
+
+struct machine_model machine_model_intersect(struct machine_model a, struct machine_model b, struct arena *arena)
+{
+    const char *versions = filter(a.versions, b.versions, true, arena);
+    return (struct machine_model){intersect_cpus(a.cpu, b.cpu, arena), *versions != '\0' ? versions : a.versions};
+}
+
+static const char *describe_missing_flags(const char *host, const char *cpu, struct arena *arena)
+{
+    struct buf missing = {0};
+    size_t count = 0;
+    for (struct word word; next_word(&cpu, &word);) {
+        if (!is_identity(word) && !has_word(host, word) && count++ < MISSING_FLAGS_SHOWN) {
+            add_word(&missing, word);
+        }
+    }
+    if (count > MISSING_FLAGS_SHOWN) {
+        buf_printf(&missing, " and %zu more", count - MISSING_FLAGS_SHOWN);
+    }
+    const char *flags = finish(&missing, arena);
+    return count > 0 ? arena_printf(arena, "its CPU lacks flags that the machine uses: %s", flags) : NULL;
+}
+
+const char *machine_model_misfit(struct machine_model host, const char *cpu, const char *version, struct arena *arena)
+{
+    if (!same_accelerator(host.cpu, cpu)) {
+        return str_prefix(host.cpu, "kvm") ? "it uses KVM, but the machine is emulated"
+                                           : "it emulates, but the machine uses KVM";
+    }
+    if (!machine_cpus_alike(host.cpu, cpu)) {
+        return "its CPU is from another vendor";
+    }
+    if (!has_word(host.versions, (struct word){version, strlen(version)})) {
+        return arena_printf(arena, "its QEMU lacks the machine version %.64s", version);
+    }
+    if (address_bits(host.cpu) < address_bits(cpu)) {
+        return arena_printf(arena, "its CPU has %ld address bits, but the machine uses %ld", address_bits(host.cpu),
+                            address_bits(cpu));
+    }
+    return describe_missing_flags(host.cpu, cpu, arena);
+}

@@ -1,0 +1,38 @@
+/* The CPU model and the machine version of virtual machines. A machine can continue only on a host that provides both,
+ * so members agree on those that all of them can run. Pure.
+ *
+ * A CPU is a list with commas: the accelerator, the properties NAME=VALUE, and the flags, for example
+ * "kvm,vendor=GenuineIntel,family=6,phys-bits=46,aes,avx". Versions are a list too, with the newest first. */
+#ifndef COVEY_SERVER_MODEL_MACHINE_CPU_H
+#define COVEY_SERVER_MODEL_MACHINE_CPU_H
+
+#include "proto/core/core.h"
+
+/* Volatile keys with the choices of a machine's last start. */
+#define MACHINE_CPU_KEY "volatile.vm.cpu"
+#define MACHINE_VERSION_KEY "volatile.vm.definition"
+/* Only in the specification of a start: what the other members can run. */
+#define MACHINE_COMMON_CPU_KEY "volatile.vm.common.cpu"
+#define MACHINE_COMMON_VERSIONS_KEY "volatile.vm.common.versions"
+
+/* Instead of a list: the host's own CPU, which a machine gets under KVM with migration.stateful=false. */
+#define MACHINE_CPU_HOST "host"
+
+enum { MACHINE_CPU_BYTES_MAX = 8192 }; /* of either list */
+
+struct machine_model {
+    const char *cpu, *versions;
+};
+
+/* Whether the text is a list of plain words, and so is safe in QEMU's options. */
+bool machine_list_valid(const char *text);
+/* Whether two CPUs have the same accelerator and vendor. Machines cannot move between others. */
+bool machine_cpus_alike(const char *a, const char *b);
+/* Returns what both can run. The CPUs must be alike. If no version is common, those of `a` remain. */
+struct machine_model machine_model_intersect(struct machine_model a, struct machine_model b, struct arena *arena);
+/* Returns why a machine with this CPU and version cannot run on the host, or NULL. */
+const char *machine_model_misfit(struct machine_model host, const char *cpu, const char *version, struct arena *arena);
+/* Returns the list without the words of `unwanted`. */
+const char *machine_list_without(const char *list, const char *unwanted, struct arena *arena);
+
+#endif

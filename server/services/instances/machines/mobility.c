@@ -1,0 +1,81 @@
+/* See mobility.h. */
+#include "mobility.h"
+
+#include "server/agent/qemu/mobility.h"
+#include "server/services/placement/machine_hosts.h"
+#include <stdlib.h>
+
+struct question {
+    const struct instance *instance;
+    uint64_t target;
+    struct arena *arena;
+    struct machine_model common;
+};
+
+void machine_spec_set(Covey__Internal__V1__InstanceSpec *spec, const char *key, const char *value, struct arena *arena)
+{
+    struct settings config = {0};
+    settings_from_map(&config, spec->config, spec->n_config, arena);
+    settings_set(&config, key, value, arena);
+    spec->config =
+        settings_to_map(&config, &covey__internal__v1__instance_spec__config_entry__descriptor, &spec->n_config, arena);
+}
+
+static int read_common(struct sql *sql, void *ud, struct error *err)
+{
+    struct question *in = ud;
+    return machine_hosts_common(sql, in->instance->member, in->arena, &in->common, err);
+}
+
+int machine_prepare_start(const struct instance *instance, Covey__Internal__V1__InstanceSpec *spec, struct arena *arena,
+                          struct error *err)
+{
+    struct question in = {.instance = instance, .arena = arena};
+    if (instance->type != INSTANCE_TYPE_MACHINE) {
+        return STATUS_OK;
+    }
+    if (config_flag(&instance->expanded.config, "migration.stateful", true) &&
+        (machine_hosts_refresh(arena, err) != STATUS_OK ||
+         daemon_read(the_daemon, DB_LINEARIZABLE, read_common, &in, NULL, err) != STATUS_OK)) {
+        return (int)err->code;
+    }
+    machine_spec_set(spec, MACHINE_COMMON_CPU_KEY, in.common.cpu, arena);
+    machine_spec_set(spec, MACHINE_COMMON_VERSIONS_KEY, in.common.versions, arena);
+    return STATUS_OK;
+}
+
+static int check_target(struct sql *sql, void *ud, struct error *err)
+{
+    const struct question *in = ud;
+    const char *misfit = NULL;
+    char *name = NULL;
+    const int status = machine_hosts_misfit(sql, in->target, &in->instance->own.config, in->arena, &misfit, err);
+    if (status != STATUS_OK || misfit == NULL) {
+        return status;
+    }
+    if (sql_get_text(sql, &name, err, "SELECT name FROM nodes WHERE id = ?1", "i", (int64_t)in->target) != STATUS_OK) {
+        return (int)err->code;
+    }
+    error_set(err, STATUS_FAILED_PRECONDITION, "Instance \"%s\" cannot move live to member \"%s\": %s",
+              in->instance->name, name, misfit);
+    free(name);
+    return (int)err->code;
+}
+
+int machine_check_live_move(const struct instance *instance, const Covey__Internal__V1__InstanceSpec *spec,
+                            uint64_t target, struct arena *arena, struct error *err)
+{
+    struct question in = {.instance = instance, .target = target, .arena = arena};
+    const char *obstacle = machine_obstacle(spec, MOBILITY_MOVE, arena);
+    if (obstacle != NULL) {
+        return error_set(err, STATUS_FAILED_PRECONDITION, "Instance \"%s\" cannot move live: %s", instance->name,
+                         obstacle);
+    }
+    if (target == 0 || target == instance->member) {
+        return STATUS_OK;
+    }
+    if (machine_hosts_refresh(arena, err) != STATUS_OK) {
+        return (int)err->code;
+    }
+    return daemon_read(the_daemon, DB_LINEARIZABLE, check_target, &in, NULL, err);
+}

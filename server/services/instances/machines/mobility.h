@@ -1,0 +1,18 @@
+/* Keeps virtual machines able to move live, and refuses the moves that cannot work. On the leader, outside a
+ * transaction; blocks. */
+#ifndef COVEY_SERVER_SERVICES_INSTANCES_MACHINES_MOBILITY_H
+#define COVEY_SERVER_SERVICES_INSTANCES_MACHINES_MOBILITY_H
+
+#include "server/services/instances/instance.h"
+
+/* Before a machine starts: adds the CPU flags and machine versions that the other members have to `spec`. */
+int machine_prepare_start(const struct instance *instance, Covey__Internal__V1__InstanceSpec *spec, struct arena *arena,
+                          struct error *err);
+/* FAILED_PRECONDITION if the instance cannot move live to this member. With a `target` of 0, checks only the instance.
+ */
+int machine_check_live_move(const struct instance *instance, const Covey__Internal__V1__InstanceSpec *spec,
+                            uint64_t target, struct arena *arena, struct error *err);
+/* Sets a key of the specification only. NULL removes it. */
+void machine_spec_set(Covey__Internal__V1__InstanceSpec *spec, const char *key, const char *value, struct arena *arena);
+
+#endif
