@@ -62,6 +62,25 @@ void device_record__remove(const struct host *host, const char *key)
     free(path);
 }
 
+int devices__replace_root(const struct host *host, const char *key, const char *volume, struct error *err)
+{
+    static const char *const lists[] = {"started", "now"};
+    json_t *record = device_record__read(host, key);
+    for (size_t k = 0; k < sizeof lists / sizeof *lists; k++) {
+        const json_t *parts = json_object_get(record, lists[k]);
+        for (size_t i = 0; i < json_array_size(parts); i++) {
+            json_t *part = json_array_get(parts, i);
+            if (json_is_true(json_object_get(part, "root"))) {
+                json_object_set_new(part, "directory", json_string(volume));
+                json_object_set_new(part, "source", json_sprintf("%s/rootfs", volume));
+            }
+        }
+    }
+    const int status = record != NULL ? device_record__write(host, key, record, err) : STATUS_OK;
+    json_decref(record);
+    return status;
+}
+
 json_t *devices__recorded(const struct host *host, const char *key, const char *list)
 {
     json_t *record = device_record__read(host, key), *parts = json_incref(json_object_get(record, list));

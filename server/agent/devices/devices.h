@@ -72,6 +72,7 @@ struct device_view { /* the container whose devices are being described */
     const struct id_ranges *ids; /* its ID map */
     const json_t *now;           /* its current parts; NULL if it is not running */
     bool dry_run;                /* only validate, and change nothing */
+    bool waits;                  /* for a live move; only the parts of the start may be prepared */
     struct arena *arena;
     json_t *parts;             /* receives the wanted parts */
     struct volatile_key *keys; /* receives the values that the host has chosen; the caller frees them */
@@ -121,6 +122,8 @@ const char *part_text(const json_t *part, const char *key); /* "" if absent */
 const json_t *devices__now(const struct device_view *view, const char *device, const char *kind);
 json_t *devices__recorded(const struct host *host, const char *key,
                           const char *list); /* `list` is "now" or "started"; NULL without a record */
+/* Records that the root disk of a running machine is now in the volume at this path. */
+int devices__replace_root(const struct host *host, const char *key, const char *volume, struct error *err);
 
 /* ---- the container's life cycle ---- */
 

@@ -38,6 +38,8 @@ int instances__start_from(struct host *host, const InstanceSpec *spec, const str
 /* Stops waiting when `call` is cancelled. `call` may be NULL. */
 int instances__stop(struct host *host, const Covey__Internal__V1__StopInstanceRequest *request, struct rpc_call *call,
                     struct error *err);
+/* Stops an instance by force. The caller has marked it as busy. */
+int instances__kill_busy(struct host *host, struct instance *one, struct error *err);
 int instances__freeze(struct host *host, const InstanceSpec *spec, bool unfreeze, struct error *err);
 
 /* ---- apply.c ---- */

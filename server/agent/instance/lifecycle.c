@@ -395,7 +395,7 @@ int instances__start_from(struct host *host, const InstanceSpec *spec, const str
     if (volumes__root_limit(host, spec, &sized)) /* a profile may have changed it while this member was away; nobody is kept from starting by that */
         log_warn("volume.size", "instance=%s text=\"%s\"", one->key, sized.text);
     char *id = instances__id(spec), *run = runtime_directory(host, one->key), *logs = place(host, "logs", id);
-    struct device_view view = {.host = host, .runtime = runtime, .spec = spec, .key = one->key, .arena = arena};
+    struct device_view view = {.host = host, .runtime = runtime, .spec = spec, .key = one->key, .arena = arena, .waits = waits};
     struct runtime_start start = {.view = &view, .directory = run, .logs = logs, .arrival = arrival};
     registry__lock(host);
     one->runtime = runtime;
@@ -442,8 +442,11 @@ int instances__start_from(struct host *host, const InstanceSpec *spec, const str
 
 /* ---- stop, freeze ---- */
 
-static int stop_by_force(struct host *host, struct instance *one, struct error *err)
+int instances__kill_busy(struct host *host, struct instance *one, struct error *err)
 {
+    exit_reason__record_stop(host, one->key);
+    if (instances__look(host, one, NULL) == INSTANCE_STOPPED)
+        return STATUS_OK;
     registry__lock(host);
     instances__set_status(host, one, INSTANCE_STOPPING, one->pid);
     registry__unlock(host);
@@ -457,8 +460,14 @@ static int stop_by_force(struct host *host, struct instance *one, struct error *
         instances__set_status(host, one, INSTANCE_RUNNING, one->pid);
     else if (one->status == INSTANCE_STOPPING)
         instances__unsettle(host, one, 0);
-    instances__release(host, one);
     registry__unlock(host);
+    return rc;
+}
+
+static int stop_by_force(struct host *host, struct instance *one, struct error *err)
+{
+    const int rc = instances__kill_busy(host, one, err);
+    instances__leave(host, one);
     return rc;
 }
 

@@ -37,8 +37,8 @@ static void add_core(json_t *sections, const struct board *board)
 {
     const bool smm = board->firmware->needs_smm;
     const long long memory_mib = number(board->limits, "memory") / MIB, cpus = number(board->bounds, "max_cpus");
-    add(sections, "machine", "type=q35;graphics=off;usb=off;smm=%s;memory-backend=mem0;dump-guest-core=off",
-        smm ? "on" : "off");
+    add(sections, "machine", "type=%s;graphics=off;usb=off;smm=%s;memory-backend=mem0;dump-guest-core=off",
+        board->version, smm ? "on" : "off");
     /* The machine starts with one CPU and gets the others before it runs, so that each of those can be removed. */
     add(sections, "smp-opts", "cpus=1;sockets=1;cores=%lld;threads=1;maxcpus=%lld", cpus, cpus);
     add(sections, "memory", "size=%lldM;slots=%lld;maxmem=%lldM", memory_mib, number(board->bounds, "memory_slots"),

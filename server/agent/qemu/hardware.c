@@ -2,6 +2,7 @@
 #include "hardware.h"
 
 #include "hardware_parts.h"
+#include "layout.h"
 #include "server/agent/devices/device_process.h"
 #include "server/agent/system/helper.h"
 #include "server/agent/system/host_context.h"
@@ -124,8 +125,9 @@ static void add_ports(const json_t *parts, struct qemu_plan *plan)
     }
 }
 
-static int prepare_devices(struct device_view *view, struct qemu_plan *plan, struct error *err)
+static int prepare_devices(const struct runtime_start *start, struct qemu_plan *plan, struct error *err)
 {
+    struct device_view *view = start->view;
     const struct part_owner owner = {view->host, view->key, 0};
     const json_t *part = NULL;
     size_t i = 0;
@@ -136,7 +138,8 @@ static int prepare_devices(struct device_view *view, struct qemu_plan *plan, str
         return (int)err->code;
     }
     hardware__fit_ports(view->parts);
-    if (devices__begin(view->host, view->key, view->ids, view, err) != STATUS_OK) {
+    if (layout__place_parts(start, err) != STATUS_OK ||
+        devices__begin(view->host, view->key, view->ids, view, err) != STATUS_OK) {
         return (int)err->code;
     }
     add_ports(view->parts, plan);
@@ -163,7 +166,7 @@ int hardware__configure(struct runtime_start *start, struct qemu_plan *plan, str
     view->devices = config__devices(view->spec, view->arena, &view->count);
     view->parts = json_array();
     view->ids = &ids;
-    const int status = prepare_devices(view, plan, err);
+    const int status = prepare_devices(start, plan, err);
     view->ids = NULL;
     id_ranges_free(&ids);
     return status;

@@ -1,5 +1,6 @@
 /* The disks and CDs of a virtual machine: its root disk, block and ISO volumes, files and block devices of the host,
  * and generated CDs. All are raw. The daemon opens them, and QEMU receives only descriptors. */
+#include "drives.h"
 #include "hardware_parts.h"
 #include "iso.h"
 #include "server/agent/storage/machine_volume.h"
@@ -265,7 +266,7 @@ static bool enable_direct_io(int fd, bool is_device)
     return fcntl(fd, F_SETFL, O_DIRECT) == 0;
 }
 
-static int add_back_end(const struct part_owner *owner, const json_t *part, const char *id, struct error *err)
+int drives__add_back_end(const struct part_owner *owner, const json_t *part, const char *node, struct error *err)
 {
     const bool readonly = hardware__flag(part, "readonly");
     struct stat st;
@@ -281,11 +282,11 @@ static int add_back_end(const struct part_owner *owner, const json_t *part, cons
         return (int)err->code;
     }
     /* Discarded and zeroed blocks become holes, so that the disk stays sparse. */
-    json_t *node = json_pack(
-        "{s:s, s:s, s:o, s:b, s:s, s:s, s:{s:b, s:b}}", "driver", is_device ? "host_device" : "file", "node-name", id,
+    json_t *options = json_pack(
+        "{s:s, s:s, s:o, s:b, s:s, s:s, s:{s:b, s:b}}", "driver", is_device ? "host_device" : "file", "node-name", node,
         "filename", json_sprintf("/dev/fdset/%lld", (long long)set), "read-only", readonly, "discard", "unmap",
         "detect-zeroes", "unmap", "cache", "direct", direct, "no-flush", str_eq(part_text(part, "cache"), "unsafe"));
-    const int status = hardware__run(owner, "blockdev-add", node, err);
+    const int status = hardware__run(owner, "blockdev-add", options, err);
     hardware__drop_file(owner, set);
     return status;
 }
@@ -303,6 +304,24 @@ static int has_back_end(const struct part_owner *owner, const char *id, bool *ou
     }
     json_decref(nodes);
     return STATUS_OK;
+}
+
+/* QEMU names the device of a disk by its ID, by a path that contains the ID, or by its drive. */
+int drives__find_node(const struct part_owner *owner, const char *id, char out[DRIVES_NODE_BYTES], struct error *err)
+{
+    json_t *drives = NULL;
+    if (qemu__qmp(owner->host, owner->key, "query-block", NULL, -1, &drives, err) != STATUS_OK) {
+        return (int)err->code;
+    }
+    *out = '\0';
+    for (size_t i = 0; i < json_array_size(drives); i++) {
+        const json_t *drive = json_array_get(drives, i);
+        if (str_eq(part_text(drive, "device"), id) || strstr(part_text(drive, "qdev"), id) != NULL) {
+            snprintf(out, DRIVES_NODE_BYTES, "%s", part_text(json_object_get(drive, "inserted"), "node-name"));
+        }
+    }
+    json_decref(drives);
+    return *out != '\0' ? STATUS_OK : error_set(err, STATUS_FAILED_PRECONDITION, "QEMU does not have the disk %s", id);
 }
 
 /* QEMU frees a removed device a moment later, and its disk is in use until then. */
@@ -399,7 +418,7 @@ static int attach_drive(const struct part_owner *owner, const json_t *part, stru
     }
     /* An interrupted attempt may have left the back end. */
     if ((!hardware__flag(part, "at_start") && remove_back_end(owner, id, err) != STATUS_OK) ||
-        add_back_end(owner, part, id, err) != STATUS_OK) {
+        drives__add_back_end(owner, part, id, err) != STATUS_OK) {
         return (int)err->code;
     }
     if (hardware__add_device(owner, part, describe_device(part, id), err) != STATUS_OK ||
@@ -422,7 +441,7 @@ static int change_drive(const struct part_owner *owner, const json_t *from, cons
 
 static int grow_drive(const struct part_owner *owner, const json_t *part, struct error *err)
 {
-    char id[HARDWARE_ID_BYTES];
+    char id[HARDWARE_ID_BYTES], node[DRIVES_NODE_BYTES];
     int fd = -1;
     if (hardware__flag(part, "readonly")) { /* QEMU cannot resize it */
         return STATUS_OK;
@@ -437,7 +456,10 @@ static int grow_drive(const struct part_owner *owner, const json_t *part, struct
         return error_errno(err, failure, "Failed to read the size of the disk");
     }
     hardware__id(part, id);
-    return hardware__run(owner, "block_resize", json_pack("{s:s, s:I}", "node-name", id, "size", (json_int_t)size),
+    if (drives__find_node(owner, id, node, err) != STATUS_OK) {
+        return (int)err->code;
+    }
+    return hardware__run(owner, "block_resize", json_pack("{s:s, s:I}", "node-name", node, "size", (json_int_t)size),
                          err);
 }
 

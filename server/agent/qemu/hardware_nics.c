@@ -40,7 +40,7 @@ static int64_t count_queues(const struct device_view *view)
 /* Adds what is chosen when the card is plugged in, and must not replace it later. */
 static void add_choices(const struct device_view *view, const struct device *device, const json_t *nic, json_t *part)
 {
-    static const char *const kept[] = {"hwaddr", "queues", "offload", "rom"};
+    static const char *const kept[] = {"hwaddr", "queues", "offload", "rom", "mtu"};
     const json_t *now = devices__now(view, device->name, adapter_part.name);
     if (json_equal(json_object_get(now, "nic"), json_object_get(part, "nic"))) {
         for (size_t i = 0; i < sizeof kept / sizeof *kept; i++) {
@@ -54,6 +54,10 @@ static void add_choices(const struct device_view *view, const struct device *dev
     json_object_set_new(part, "queues", json_integer(count_queues(view)));
     json_object_set_new(part, "offload", json_boolean(nic_ovn__offloads(view, device)));
     json_object_set_new(part, "rom", json_boolean(config__bool(view->spec, "security.csm"))); /* UEFI has a driver */
+    int64_t mtu = 0;
+    if (parse_i64(part_text(nic, "mtu"), 1, UINT16_MAX, &mtu) == 0) {
+        json_object_set_new(part, "mtu", json_integer(mtu));
+    }
     free(parents);
 }
 
@@ -166,15 +170,12 @@ static json_t *describe_card(const json_t *part, const char *id)
                         ? xstrdup(part_text(part, "hwaddr"))
                         : sysfs_text("", "/sys/class/net/%s/address", interface_of(part));
     json_t *card = json_pack("{s:s, s:s, s:s}", "driver", "virtio-net-pci", "netdev", id, "mac", address);
-    int64_t mtu = 0;
     free(address);
     if (queues > 1) { /* an interrupt for each direction of each queue, for the control queue, and for changes */
         json_object_set_new(card, "mq", json_true());
         json_object_set_new(card, "vectors", json_integer(2 * queues + 2));
     }
-    if (parse_i64(part_text(json_object_get(part, "nic"), "mtu"), 1, UINT16_MAX, &mtu) == 0) {
-        json_object_set_new(card, "host_mtu", json_integer(mtu));
-    }
+    json_object_set(card, "host_mtu", json_object_get(part, "mtu")); /* ignores a missing value */
     if (!hardware__flag(part, "rom")) {
         json_object_set_new(card, "romfile", json_string(""));
     }

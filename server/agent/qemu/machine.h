@@ -8,6 +8,8 @@
 int machine__validate(struct host *host, const InstanceSpec *spec, struct error *err);
 int machine__configure(struct runtime_start *start, struct error *err);
 int machine__start(struct runtime_start *start, struct error *err);
+/* Replaces the error with `failure` and the last lines that QEMU has printed into this log directory. */
+void machine__explain_exit(const char *logs, const char *failure, struct error *err);
 
 /* ---- power.c ---- */
 int machine__shutdown(struct host *host, const char *key, int64_t pid, struct runtime_shutdown *out, struct error *err);
@@ -16,7 +18,7 @@ int machine__freeze(struct host *host, const char *key, struct error *err);
 int machine__thaw(struct host *host, const char *key, struct error *err);
 int machine__list(struct host *host, json_t *keys, struct runtime_status *out, struct error *err);
 int machine__probe(struct host *host, const char *key, int64_t pid, struct runtime_status *out, struct error *err);
-/* Returns the supervisor's "pid", "state" and "machine". */
+/* Returns the supervisor's "pid", "state", "paused_ms", "booted" and "machine". */
 int machine__status(const struct host *host, const char *key, json_t **out, struct error *err);
 
 /* ---- support.c ---- */
@@ -45,11 +47,15 @@ json_t *machine__size_bounds(const json_t *limits);
 int machine__set_limits(struct host *host, const char *key, json_t *values, struct error *err);
 /* For a machine that has not run yet, and has one CPU. */
 int machine__add_cpus(const struct host *host, const char *key, const json_t *limits, struct error *err);
+/* Adds "cpus" and "modules" to a layout (layout.h), and adds those modules to a machine that has not run yet. */
+int machine__describe_size(const struct host *host, const char *key, json_t *layout, struct error *err);
+int machine__add_modules(const struct host *host, const char *key, const json_t *layout, struct error *err);
 
 /* ---- board.c ---- */
 struct board {
     const json_t *limits, *bounds; /* from size.c */
     const struct firmware *firmware;
+    const char *version; /* such as "pc-q35-7.2" */
     bool has_spice, has_virtio_vga;
 };
 /* Returns the hardware that every machine has, as sections of QEMU's configuration file (server/model/raw_qemu.h). */

@@ -1,6 +1,7 @@
 /* Stops, pauses and finds machines. A machine exists as long as its supervisor, which holds the lock CONTROL_LOCK. */
 #include "machine.h"
 #include "server/agent/devices/device_process.h"
+#include "server/agent/runtime/unsettled_move.h"
 #include "server/agent/system/limits.h"
 #include "server/agent/system/step.h"
 #include <signal.h>
@@ -92,12 +93,18 @@ int machine__kill(struct host *host, const char *key, struct error *err)
 
 int machine__freeze(struct host *host, const char *key, struct error *err)
 {
+    if (unsettled_move__admit(host, key, NULL, err) != STATUS_OK) {
+        return (int)err->code;
+    }
     return qemu__qmp(host, key, "stop", NULL, -1, NULL, err);
 }
 
 int machine__thaw(struct host *host, const char *key, struct error *err)
 {
     struct error why = ERROR_INIT;
+    if (unsettled_move__admit(host, key, NULL, err) != STATUS_OK) {
+        return (int)err->code;
+    }
     if (qemu__qmp(host, key, "cont", NULL, -1, NULL, &why) == STATUS_OK || why.cause == CAUSE_NOBODY_THERE) {
         return STATUS_OK;
     }

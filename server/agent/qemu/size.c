@@ -300,6 +300,23 @@ static int query_number(const struct machine *machine, const char *command, cons
     return status;
 }
 
+/* Takes `module`, which has any further properties of the device. A saved state names the memory by `index`. */
+static int plug_module(const struct machine *machine, size_t index, int64_t bytes, json_t *module, struct error *err)
+{
+    char id[32];
+    snprintf(id, sizeof id, "module%zu", index);
+    const bool huge = has_fact(machine, "hugepages");
+    run(machine, "object-del", json_pack("{s:s}", "id", id), NULL, ERROR_IGNORED); /* left by a failed attempt */
+    json_t *memory = json_pack("{s:s, s:s, s:I, s:b, s:b, s:b}", "qom-type", "memory-backend-memfd", "id", id, "size",
+                               (json_int_t)bytes, "share", 1, "hugetlb", huge, "prealloc", huge);
+    if (run(machine, "object-add", memory, NULL, err) != STATUS_OK) {
+        json_decref(module);
+        return (int)err->code;
+    }
+    json_object_update_new(module, json_pack("{s:s, s:s+, s:s}", "driver", "pc-dimm", "id", "dev-", id, "memdev", id));
+    return run(machine, "device_add", module, NULL, err);
+}
+
 static int plug_memory(const struct machine *machine, int64_t wanted, struct error *err)
 {
     json_t *summary = NULL, *modules = NULL;
@@ -320,18 +337,7 @@ static int plug_memory(const struct machine *machine, int64_t wanted, struct err
         return error_set(err, STATUS_FAILED_PRECONDITION,
                          "The memory has grown %d times: restart the virtual machine to add more", MEMORY_SLOTS);
     }
-    char id[32];
-    snprintf(id, sizeof id, "module%zu", count);
-    const bool huge = has_fact(machine, "hugepages");
-    run(machine, "object-del", json_pack("{s:s}", "id", id), NULL, ERROR_IGNORED); /* left by a failed attempt */
-    json_t *memory =
-        json_pack("{s:s, s:s, s:I, s:b, s:b, s:b}", "qom-type", "memory-backend-memfd", "id", id, "size",
-                  (json_int_t)round_up(missing, MODULE_STEP_BYTES), "share", 1, "hugetlb", huge, "prealloc", huge);
-    if (run(machine, "object-add", memory, NULL, err) != STATUS_OK) {
-        return (int)err->code;
-    }
-    json_t *module = json_pack("{s:s, s:s+, s:s}", "driver", "pc-dimm", "id", "dev-", id, "memdev", id);
-    return run(machine, "device_add", module, NULL, err);
+    return plug_module(machine, count, round_up(missing, MODULE_STEP_BYTES), json_object(), err);
 }
 
 static int set_balloon(const struct machine *machine, int64_t bytes, struct error *err)
@@ -421,6 +427,49 @@ int machine__add_cpus(const struct host *host, const char *key, const json_t *li
     }
     if (result == STATUS_OK && json_array_size(json_object_get(limits, "pinned")) > 0) {
         result = pin_cpus(&machine, json_object_get(limits, "pinned"), err);
+    }
+    json_decref(status);
+    return result;
+}
+
+/* ---- the layout ---- */
+
+int machine__describe_size(const struct host *host, const char *key, json_t *layout, struct error *err)
+{
+    const struct machine machine = {host, key, NULL};
+    json_t *devices = NULL;
+    int64_t cpus = 0;
+    if (count_cpus(&machine, &cpus, err) != STATUS_OK ||
+        run(&machine, "query-memory-devices", NULL, &devices, err) != STATUS_OK) {
+        return (int)err->code;
+    }
+    json_t *modules = json_array();
+    for (size_t i = 0; i < json_array_size(devices); i++) {
+        const json_t *data = json_object_get(json_array_get(devices, i), "data");
+        const char *id = json_string_value(json_object_get(data, "id"));
+        if (id != NULL && str_prefix(id, "dev-module")) { /* not from raw.qemu */
+            json_array_append_new(modules, json_pack("{s:I, s:I, s:I}", "slot", (json_int_t)number(data, "slot"),
+                                                     "addr", (json_int_t)number(data, "addr"), "size",
+                                                     (json_int_t)number(data, "size")));
+        }
+    }
+    json_decref(devices);
+    json_object_set_new(layout, "cpus", json_integer(cpus));
+    json_object_set_new(layout, "modules", modules);
+    return STATUS_OK;
+}
+
+int machine__add_modules(const struct host *host, const char *key, const json_t *layout, struct error *err)
+{
+    const json_t *modules = json_object_get(layout, "modules");
+    json_t *status = NULL;
+    int result = machine__status(host, key, &status, err);
+    for (size_t i = 0; i < json_array_size(modules) && result == STATUS_OK; i++) {
+        const json_t *module = json_array_get(modules, i);
+        json_t *place = json_pack("{s:I, s:I}", "slot", (json_int_t)number(module, "slot"), "addr",
+                                  (json_int_t)number(module, "addr"));
+        result = plug_module(&(struct machine){host, key, status}, (size_t)number(module, "slot"),
+                             number(module, "size"), place, err);
     }
     json_decref(status);
     return result;

@@ -1,7 +1,8 @@
 /* Starts a machine: describes it, lets covey-machine start QEMU paused, adds its CPUs and devices, and resumes it. */
+#include "cpu_model.h"
 #include "guest.h"
 #include "hardware.h"
-#include "machine.h"
+#include "layout.h"
 #include "proto/core/passing.h"
 #include "server/agent/devices/devices.h"
 #include "server/agent/storage/machine_volume.h"
@@ -10,6 +11,7 @@
 #include "server/agent/system/limits.h"
 #include "server/agent/system/tools.h"
 #include "server/helpers/machine/description.h"
+#include "server/model/key_table.h"
 #include "server/model/raw_qemu.h"
 #include <errno.h>
 #include <stdio.h>
@@ -17,8 +19,6 @@
 #include <string.h>
 #include <sys/stat.h>
 #include <unistd.h>
-
-#define VARIABLES_FILE "qemu.nvram"
 
 enum { LOG_BYTES_MAX = 1 << 20, QUOTED_LOG_BYTES = 600 };
 
@@ -53,8 +53,6 @@ static void add_basics(const struct runtime_start *start, struct qemu_plan *plan
     qemu__add_option(plan, "-display", "none");
     qemu__add_option(plan, "-sandbox", "on,obsolete=deny,elevateprivileges=deny,spawn=deny,resourcecontrol=deny");
     qemu__add_option(plan, "-accel", "%s", plan->emulated ? "tcg,tb-size=256" : "kvm");
-    /* Five-level paging makes emulation much slower. */
-    qemu__add_option(plan, "-cpu", "%s", plan->emulated ? "max,la57=off" : "host");
     if (!plan->emulated) {
         qemu__add_device_node(plan, "/dev/kvm");
     }
@@ -69,30 +67,33 @@ static void add_basics(const struct runtime_start *start, struct qemu_plan *plan
     qemu__add_mount(plan, path_in(start, start->directory, QEMU_CONFIG_SHARE), "/" QEMU_CONFIG_SHARE);
 }
 
-/* Without flash drives, QEMU runs its BIOS. */
-static int add_firmware(const struct runtime_start *start, struct qemu_plan *plan, struct firmware *firmware,
-                        struct error *err)
+static bool is_enabled(const struct runtime_start *start, const char *key)
 {
-    const InstanceSpec *spec = start->view->spec;
-    const char *text = config__get(spec, "security.secureboot");
-    const bool secure_boot = text == NULL || config__bool(spec, "security.secureboot");
+    return key_bool(&instance_keys, key, layout__key(start, key));
+}
+
+/* Without flash drives, QEMU runs its BIOS. *variables receives the number of a set of descriptors. */
+static int add_firmware(const struct runtime_start *start, struct qemu_plan *plan, struct firmware *firmware,
+                        int *variables, struct error *err)
+{
+    const bool secure_boot = is_enabled(start, "security.secureboot");
     *firmware = (struct firmware){0};
-    if (config__bool(spec, "security.csm")) {
+    if (is_enabled(start, "security.csm")) {
         return secure_boot ? error_set(err, STATUS_INVALID_ARGUMENT, "security.csm needs security.secureboot=false")
                            : STATUS_OK;
     }
     int fd = -1;
     if (firmware__find("", secure_boot, start->view->arena, firmware, err) != STATUS_OK ||
-        machine_volume__open_file(start->volume, VARIABLES_FILE, &fd, err) != STATUS_OK) {
+        machine_volume__open_file(start->volume, MACHINE_NVRAM_NAME, &fd, err) != STATUS_OK) {
         return (int)err->code;
     }
     const int status = firmware__prepare_variables(firmware, fd, err);
     close(fd);
     const int code = qemu__add_file(plan, firmware->code, false);
-    const int variables = qemu__add_file(plan, path_in(start, start->volume, "rootfs/" VARIABLES_FILE), true);
+    *variables = qemu__add_file(plan, path_in(start, start->volume, "rootfs/" MACHINE_NVRAM_NAME), true);
     qemu__add_option(plan, "-drive", "if=pflash,unit=0,format=raw,readonly=on,file=/dev/fdset/%d,file.locking=off",
                      code);
-    qemu__add_option(plan, "-drive", "if=pflash,unit=1,format=raw,file=/dev/fdset/%d", variables);
+    qemu__add_option(plan, "-drive", "if=pflash,unit=1,format=raw,file=/dev/fdset/%d", *variables);
     return status;
 }
 
@@ -101,7 +102,7 @@ static int write_board(const struct runtime_start *start, struct qemu_plan *plan
                        struct error *err)
 {
     json_t *sections = board__describe(board);
-    if (raw_qemu_override(sections, config__get(start->view->spec, "raw.qemu.conf"), err) != STATUS_OK) {
+    if (raw_qemu_override(sections, layout__key(start, "raw.qemu.conf"), err) != STATUS_OK) {
         json_decref(sections);
         return error_prefix(err, "Invalid raw.qemu.conf");
     }
@@ -121,28 +122,43 @@ static int write_board(const struct runtime_start *start, struct qemu_plan *plan
 static int add_board(const struct runtime_start *start, struct qemu_plan *plan, struct error *err)
 {
     struct firmware firmware;
-    if (add_firmware(start, plan, &firmware, err) != STATUS_OK) {
+    struct machine_cpu cpu;
+    int variables = 0;
+    if (machine_cpu__choose(start, &cpu, err) != STATUS_OK ||
+        add_firmware(start, plan, &firmware, &variables, err) != STATUS_OK) {
         return (int)err->code;
     }
-    json_t *limits = machine__describe_limits(start->view->host, start->view->spec, err);
-    if (limits == NULL) {
+    json_t *facts = layout__choose_board(start, &firmware, plan->emulated, err);
+    if (facts == NULL) {
         return (int)err->code;
     }
-    json_t *bounds = machine__size_bounds(limits);
-    const struct board board = {limits, bounds, &firmware, machine__has_module("ui-spice-core"),
-                                machine__has_module("hw-display-virtio-vga")};
-    const int status = write_board(start, plan, &board, err);
-    json_object_set_new(plan->description, "machine",
-                        json_pack("{s:b, s:b, s:O}", "emulated", plan->emulated, "smm", firmware.needs_smm, "hugepages",
-                                  json_object_get(limits, "hugepages")));
-    json_decref(bounds);
-    json_decref(limits);
-    return status;
+    qemu__add_option(plan, "-cpu", "%s", cpu.option);
+    json_object_update_new(
+        facts, json_pack("{s:s, s:s, s:i}", "cpu", cpu.cpu, "version", cpu.version, "variables_set", variables));
+    json_object_set_new(plan->description, "machine", facts);
+    const struct board board = {.limits = facts,
+                                .bounds = facts,
+                                .firmware = &firmware,
+                                .version = cpu.version,
+                                .has_spice = json_is_true(json_object_get(facts, "spice")),
+                                .has_virtio_vga = json_is_true(json_object_get(facts, "virtio_vga"))};
+    return write_board(start, plan, &board, err);
+}
+
+static int add_arrival(const struct runtime_start *start, struct qemu_plan *plan, struct error *err)
+{
+    if (start->arrival == NULL) {
+        return STATUS_OK;
+    }
+    qemu__add_option(plan, "-incoming", "defer");
+    json_object_set_new(plan->description, "arrival",
+                        json_pack("{s:b}", "booted", json_is_true(json_object_get(start->arrival->layout, "booted"))));
+    return layout__check(start->arrival->layout, plan->emulated, err);
 }
 
 static int add_raw_arguments(const struct runtime_start *start, struct qemu_plan *plan, struct error *err)
 {
-    json_t *words = raw_qemu_arguments(config__get(start->view->spec, "raw.qemu"), err);
+    json_t *words = raw_qemu_arguments(layout__key(start, "raw.qemu"), err);
     if (words == NULL) {
         return error_prefix(err, "Invalid raw.qemu");
     }
@@ -174,8 +190,8 @@ static int fill_plan(struct runtime_start *start, struct qemu_plan *plan, struct
     }
     qemu__add_option(plan, qemu, NULL);
     add_basics(start, plan);
-    if (add_board(start, plan, err) != STATUS_OK || machine_apparmor__load(start, plan, err) != STATUS_OK ||
-        hardware__configure(start, plan, err) != STATUS_OK) {
+    if (add_arrival(start, plan, err) != STATUS_OK || add_board(start, plan, err) != STATUS_OK ||
+        machine_apparmor__load(start, plan, err) != STATUS_OK || hardware__configure(start, plan, err) != STATUS_OK) {
         return (int)err->code;
     }
     guest_agent__configure(start, plan);
@@ -223,36 +239,54 @@ static int start_supervisor(struct runtime_start *start, struct error *err)
     return status;
 }
 
+static int add_size(const struct runtime_start *start, struct error *err)
+{
+    const struct device_view *view = start->view;
+    const json_t *layout = start->arrival != NULL ? start->arrival->layout : NULL;
+    json_t *limits = machine__describe_limits(view->host, view->spec, err);
+    if (limits == NULL) {
+        return (int)err->code;
+    }
+    json_object_set(limits, "cpus", json_object_get(layout, "cpus")); /* ignores a missing value */
+    const int status = machine__add_cpus(view->host, view->key, limits, err);
+    json_decref(limits);
+    if (status != STATUS_OK || layout == NULL) {
+        return status;
+    }
+    return machine__add_modules(view->host, view->key, layout, err);
+}
+
 /* The reset makes QEMU build the boot order and the ACPI tables again, with the CPUs and devices that were added. */
 static int complete_and_run(struct runtime_start *start, struct error *err)
 {
     struct host *host = start->view->host;
     const char *key = start->view->key;
-    json_t *limits = machine__describe_limits(host, start->view->spec, err);
-    const int status = limits != NULL ? machine__add_cpus(host, key, limits, err) : (int)err->code;
-    json_decref(limits);
-    if (status != STATUS_OK || hardware__plug(host, key, err) != STATUS_OK) {
+    if (add_size(start, err) != STATUS_OK || hardware__plug(host, key, err) != STATUS_OK) {
         return (int)err->code;
     }
     crash_point("start:machine-paused");
+    if (start->arrival != NULL) {
+        return start->arrival->load(start, start->arrival->ud, err);
+    }
     if (qemu__qmp(host, key, "system_reset", NULL, -1, NULL, err) != STATUS_OK) {
         return (int)err->code;
     }
     return qemu__qmp(host, key, "cont", NULL, -1, NULL, err);
 }
 
-/* Replaces the error with the last lines that QEMU has printed before it exited. */
-static void explain_exit(const struct runtime_start *start, struct error *err)
+void machine__explain_exit(const char *logs, const char *failure, struct error *err)
 {
     struct buf log = {0};
-    file_read(path_in(start, start->logs, DESCRIPTION_LOG), LOG_BYTES_MAX, &log, ERROR_IGNORED);
+    char *path = xasprintf("%s/" DESCRIPTION_LOG, logs);
+    file_read(path, LOG_BYTES_MAX, &log, ERROR_IGNORED);
+    free(path);
     while (log.len > 0 && log.data[log.len - 1] == '\n') {
         log.data[--log.len] = '\0';
     }
     for (size_t i = 0; i < log.len; i++) {
         log.data[i] = (char)(log.data[i] >= ' ' && log.data[i] <= '~' ? log.data[i] : ' ');
     }
-    error_set(err, STATUS_FAILED_PRECONDITION, "QEMU failed to start: %s",
+    error_set(err, STATUS_FAILED_PRECONDITION, "%s: %s", failure,
               log.len == 0 ? "it gave no reason"
                            : log.data + (log.len > QUOTED_LOG_BYTES ? log.len - QUOTED_LOG_BYTES : 0));
     buf_free(&log);
@@ -275,7 +309,7 @@ int machine__start(struct runtime_start *start, struct error *err)
     start->pid = 0;
     start->may_run = machine__kill(host, start->view->key, ERROR_IGNORED) != STATUS_OK;
     if (exited) {
-        explain_exit(start, err);
+        machine__explain_exit(start->logs, "QEMU failed to start", err);
     }
     return (int)err->code;
 }

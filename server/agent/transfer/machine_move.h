@@ -49,7 +49,8 @@ struct unsettled_machine {
     bool is_target;
     int64_t paused_ms; /* for how long it has been waiting for the decision; -1 before that, or if QEMU has exited */
 };
-/* Returns the machines that are part of a move, in `arena`. They cannot be started or thawed. Does not block. */
+/* Returns the machines that are part of a move, in `arena`. They cannot be started or thawed. Asks the supervisor of
+ * each. */
 const struct unsettled_machine *machine_move__list(struct host *host, struct arena *arena, size_t *count);
 
 /* Binds covey.internal.v1.MachineStreams. */

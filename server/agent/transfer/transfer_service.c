@@ -2,6 +2,7 @@
  * threads and may block. */
 #include "backups.h"
 #include "covey/internal/v1/agent.rpc.h"
+#include "machine_move.h"
 #include "machine_roots.h"
 #include "migrate.h"
 #include "passes.h"
@@ -222,4 +223,5 @@ void transfers__bind(struct host *host)
         RPC_METHOD(Internal_Agent, CancelMigration, cancel_migration),
     };
     rpc_bind("covey.internal.v1.Agent", bindings, sizeof bindings / sizeof *bindings, host);
+    machine_move__bind(host);
 }

@@ -13,6 +13,7 @@ void transfers__init(struct host *host)
 {
     host->transfers = xcalloc(1, sizeof *host->transfers);
     host->transfers->whole_paused = json_object();
+    host->transfers->decided_moves = json_array();
     waitable_lock_init(&host->transfers->lock);
 }
 
@@ -44,5 +45,6 @@ void transfers__free(struct host *host)
     backups__free(host);
     waitable_lock_destroy(&host->transfers->lock);
     json_decref(host->transfers->whole_paused);
+    json_decref(host->transfers->decided_moves);
     free(host->transfers);
 }

@@ -9,23 +9,24 @@
 
 enum { LOG_BYTES_MAX = 128 << 10 }; /* as for the console of a container */
 
-static int open_file(const char *path)
+static int open_file(const struct bounded_log *log)
 {
-    return open(path, O_WRONLY | O_CREAT | O_APPEND | O_CLOEXEC | O_NOFOLLOW, 0600);
+    return openat(log->directory, log->name, O_WRONLY | O_CREAT | O_APPEND | O_CLOEXEC | O_NOFOLLOW, 0600);
 }
 
 int bounded_log__open(struct bounded_log *log, const char *directory, const char *name, struct error *err)
 {
-    log->path = xasprintf("%s/%s", directory, name);
-    log->fd = open_file(log->path);
-    return log->fd >= 0 ? STATUS_OK : error_errno(err, errno, "Failed to open %s", log->path);
+    log->name = name;
+    log->directory = open(directory, O_PATH | O_DIRECTORY | O_CLOEXEC);
+    log->fd = log->directory >= 0 ? open_file(log) : -1;
+    return log->fd >= 0 ? STATUS_OK : error_errno(err, errno, "Failed to open %s/%s", directory, name);
 }
 
 static void rotate(struct bounded_log *log)
 {
-    char *older = xasprintf("%s.1", log->path);
-    if (rename(log->path, older) < 0) {
-        unlink(log->path);
+    char *older = xasprintf("%s.1", log->name);
+    if (renameat(log->directory, log->name, log->directory, older) < 0) {
+        unlinkat(log->directory, log->name, 0);
     }
     free(older);
     close(log->fd);
@@ -39,7 +40,7 @@ void bounded_log__write(struct bounded_log *log, const char *data, size_t size)
         rotate(log);
     }
     if (log->fd < 0) {
-        log->fd = open_file(log->path);
+        log->fd = open_file(log);
     }
     if (log->fd >= 0 && write(log->fd, data, size) < 0) {
         return; /* The machine must run on a full disk too. */

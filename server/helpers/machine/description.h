@@ -8,6 +8,7 @@
  *   devices           paths of device nodes that QEMU may open
  *   apparmor          the name of a loaded profile, or absent
  *   lock_memory       whether QEMU may lock any amount of memory, as VFIO requires
+ *   arrival           present if the machine continues from a state; "booted" says that it has its templates
  *   machine           facts that the daemon needs while the machine runs; the command "status" returns them
  *
  * Modules of the supervisor may have further fields. */

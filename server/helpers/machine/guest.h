@@ -40,6 +40,8 @@ void guest_setup__init(struct supervisor *supervisor);
 void guest_setup__follow_session(bool up);
 void guest_setup__follow_reset(void);
 bool guest_setup__is_done(void);
+/* Whether the templates of this boot have been written. */
+bool guest_setup__has_booted(void);
 bool guest_setup__shows_socket(void);
 void guest_setup__handle_mount(struct request *request);
 void guest_setup__handle_socket(struct request *request);

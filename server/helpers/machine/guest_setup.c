@@ -229,6 +229,11 @@ bool guest_setup__is_done(void)
     return setup.done;
 }
 
+bool guest_setup__has_booted(void)
+{
+    return setup.start_files_written;
+}
+
 bool guest_setup__shows_socket(void)
 {
     return setup.shows_socket;
@@ -240,6 +245,8 @@ void guest_setup__init(struct supervisor *supervisor)
     setup.supervisor = supervisor;
     setup.nics = json_object_get(guest, "nics");
     setup.shows_socket = json_is_true(json_object_get(guest, "socket"));
+    setup.start_files_written =
+        json_is_true(json_object_get(json_object_get(supervisor->description, "arrival"), "booted"));
     setup.shares = json_object();
     setup.faults = json_object();
     for (size_t i = 0; i < json_array_size(mount); i++) {

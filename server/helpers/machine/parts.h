@@ -56,8 +56,8 @@ int jail__enter(const json_t *description, uid_t user, struct error *err);
 
 /* ---- bounded_log.c: a log that is rotated to NAME.1 when it is full ---- */
 struct bounded_log {
-    char *path;
-    int fd;
+    const char *name;
+    int directory, fd; /* the directory is renamed when the machine moves to another pool */
 };
 int bounded_log__open(struct bounded_log *log, const char *directory, const char *name, struct error *err);
 /* Drops what the disk does not take. */

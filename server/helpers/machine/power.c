@@ -1,12 +1,16 @@
 /* Follows whether the guest's CPUs run, and why QEMU exits. QEMU pauses a guest after a fatal error. It is then killed,
- * so that the machine counts as crashed. */
+ * so that the machine counts as crashed. Nothing here lets a paused guest continue: only the daemon does. */
+#include "guest.h"
 #include "parts.h"
 #include "server/helpers/common/command.h"
 #include <stdlib.h>
 
 static struct {
     bool has_run, runs;
-    bool terminated; /* a signal has made QEMU exit, although with the status 0 */
+    uint64_t paused_at;     /* in the loop's time */
+    int64_t changes;        /* of the status of a migration or a mirror */
+    struct request *waiter; /* for the next of those */
+    bool terminated;        /* a signal has made QEMU exit, although with the status 0 */
 } power;
 
 bool supervisor_guest_runs(void)
@@ -29,19 +33,51 @@ static void handle_pause_reason(struct supervisor *supervisor, const json_t *res
     }
 }
 
+static void answer_waiter(void)
+{
+    if (power.waiter != NULL) {
+        request_answer(power.waiter, json_pack("{s:I}", "changes", (json_int_t)power.changes));
+        power.waiter = NULL;
+    }
+}
+
+static void forget_waiter(struct request *request)
+{
+    power.waiter = NULL;
+}
+
+/* {"seen"}; answers {"changes"} when their number differs from that, or when another client begins to wait. */
+static void handle_await_change(struct request *request)
+{
+    answer_waiter();
+    power.waiter = request;
+    request->cancelled = forget_waiter;
+    if (json_integer_value(json_object_get(request->in.body, "seen")) != power.changes) {
+        answer_waiter();
+    }
+}
+
 static void on_event(struct supervisor *supervisor, const char *name, const json_t *data)
 {
-    if (str_eq(name, "RESUME")) {
+    if (str_eq(name, "MIGRATION") || str_eq(name, "JOB_STATUS_CHANGE")) {
+        if (!power.has_run && str_eq(helper__text(data, "status"), "completed")) { /* it has loaded a state */
+            power.has_run = true;
+            power.paused_at = uv_now(supervisor->loop);
+        }
+        power.changes++;
+        answer_waiter();
+    } else if (str_eq(name, "RESUME")) {
         power.has_run = power.runs = true;
     } else if (str_eq(name, "STOP")) {
         power.runs = false;
+        power.paused_at = uv_now(supervisor->loop);
         monitor__run("query-status", handle_pause_reason);
     } else if (str_eq(name, "SHUTDOWN")) {
         power.terminated = str_eq(helper__text(data, "reason"), "host-signal");
     }
 }
 
-/* Answers {"pid", "state", "machine"} without asking QEMU. */
+/* Answers {"pid", "state", "paused_ms", "booted", "machine"} without asking QEMU. */
 static void handle_status(struct request *request)
 {
     const char *state = "starting";
@@ -49,10 +85,13 @@ static void handle_status(struct request *request)
         state = power.runs ? "running" : "paused";
     }
     const struct supervisor *supervisor = request->supervisor;
-    request_answer(request, json_pack("{s:i, s:s, s:O*}", "pid", supervisor->qemu_pid, "state", state, "machine",
-                                      json_object_get(supervisor->description, "machine")));
+    const uint64_t paused_ms = power.has_run && !power.runs ? uv_now(supervisor->loop) - power.paused_at : 0;
+    request_answer(request, json_pack("{s:i, s:s, s:I, s:b, s:O*}", "pid", supervisor->qemu_pid, "state", state,
+                                      "paused_ms", (json_int_t)paused_ms, "booted", guest_setup__has_booted(),
+                                      "machine", json_object_get(supervisor->description, "machine")));
 }
 
-static const struct supervisor_command commands[] = {{"status", handle_status}, {NULL, NULL}};
+static const struct supervisor_command commands[] = {
+    {"status", handle_status}, {"await-change", handle_await_change}, {NULL, NULL}};
 
 const struct supervisor_module power_module = {.commands = commands, .event = on_event};

@@ -1,0 +1,47 @@
+/* Copies the disks of a running machine while it writes to them. A write is acknowledged only when both copies have it,
+ * so a mirror that has caught up stays in sync. QEMU holds the state of the mirrors, so another daemon can end them.
+ * Any thread; blocks. */
+#ifndef COVEY_SERVER_AGENT_QEMU_MIRRORS_H
+#define COVEY_SERVER_AGENT_QEMU_MIRRORS_H
+
+#include "hardware_parts.h"
+
+/* Returns the disks that a move mirrors: the writable ones that are volumes, and the firmware's variables. Each has a
+ * "name" that is the same on every member, and the "directory" of its volume; those in the root volume have "root". The
+ * caller releases the array. */
+json_t *mirrors__list_disks(const struct part_owner *machine);
+/* Writes the data of all these disks to stable storage. */
+int mirrors__flush(const json_t *disks, struct error *err);
+
+/* ---- on the target ---- */
+
+/* Starts QEMU's NBD server with all disks. */
+int mirrors__export(const struct part_owner *machine, struct error *err);
+/* Returns a connection to that server, which the caller closes, or -1. */
+int mirrors__connect(const struct part_owner *machine, struct error *err);
+/* Ends the server and its connections. */
+int mirrors__end_exports(const struct part_owner *machine, struct error *err);
+
+/* ---- on the source ---- */
+
+/* Mirrors a disk to the NBD server at the other end of a borrowed socket. */
+int mirrors__start_remote(const struct part_owner *machine, const json_t *disk, int socket, struct error *err);
+/* Mirrors a disk to the same file in the volume at its "directory". */
+int mirrors__start_local(const struct part_owner *machine, const json_t *disk, struct error *err);
+
+struct mirror_progress {
+    int64_t done, total; /* bytes */
+    size_t count, in_sync, ended;
+};
+/* Fails if a mirror has failed. */
+int mirrors__look(const struct part_owner *machine, struct mirror_progress *out, struct error *err);
+/* For a paused machine: ends the mirrors, and fails unless the copies are complete. With `pivot`, the machine uses the
+ * copies from then on. Can be repeated. */
+int mirrors__finish(const struct part_owner *machine, bool pivot, struct error *err);
+/* Cancels all mirrors, and closes the disks that the machine does not use. QEMU closes their files only if the guest is
+ * running. */
+int mirrors__remove(const struct part_owner *machine, struct error *err);
+/* After a pivot: closes the file of the firmware's variables with which QEMU was started. */
+void mirrors__close_first_variables(const struct part_owner *machine);
+
+#endif

@@ -1,0 +1,420 @@
+/* The source of a live move: mirrors the disks, sends the memory, and leaves the machine paused. See machine_move.h. */
+#include "machine_move_private.h"
+
+#include "covey/internal/v1/machine_stream.pb-c.h"
+#include "server/agent/qemu/machine_state.h"
+#include "server/agent/qemu/mirrors.h"
+#include "server/agent/qemu/mobility.h"
+#include "server/agent/qemu/state_stream.h"
+#include "server/agent/registry/registry.h"
+#include "server/agent/runtime/unsettled_move.h"
+#include "server/agent/storage/volumes.h"
+#include "server/agent/system/step.h"
+#include "server/model/move_pace.h"
+#include "tunnel.h"
+#include <stdlib.h>
+#include <unistd.h>
+
+#define SERVICE "covey.internal.v1.MachineStreams"
+
+typedef Covey__Internal__V1__TunnelFrame Frame;
+
+enum {
+    LOOK_MS = 100,
+    REPORT_MS = 250,
+    FLUSH_MS = 1000, /* the target flushes this often during the memory's copy, so that little is left for the pause */
+    /* Without any progress. A mirror makes none while the target flushes its first copy. */
+    DISK_STALL_MS_MAX = 120 * 1000,
+    MEMORY_STALL_MS_MAX = 30 * 1000,
+    TARGET_CALL_MS_MAX = 30 * 1000,
+};
+
+struct sender {
+    struct move_work work;
+    const struct machine_sending *sending;
+    json_t *record, *disks;
+    struct rpc_channel *channel; /* NULL in a move between pools */
+    Covey__Internal__V1__ArrivingMachine arriving;
+    struct tunnel **tunnels;
+    size_t tunnel_count;
+    struct machine_progress progress;
+    int64_t seen;                       /* for state_stream__wait() */
+    int64_t mark, marked_at, report_at; /* the last progress, and its time; the time of the next report */
+};
+
+int machine_move__describe(struct host *host, const InstanceSpec *spec, struct arena *arena, const char **layout,
+                           struct error *err)
+{
+    struct instance *one = NULL;
+    json_t *object = NULL;
+    if (instances__check_spec(spec, err) != STATUS_OK || instances__enter(host, spec, false, &one, err) != STATUS_OK) {
+        return (int)err->code;
+    }
+    const int status = machine_state__describe(host, one->key, &object, err);
+    instances__leave(host, one);
+    char *text = json_dumps(object, JSON_COMPACT);
+    *layout = arena_strdup(arena, text != NULL ? text : "");
+    free(text);
+    json_decref(object);
+    return status;
+}
+
+/* ---- the target ---- */
+
+static int call_target(const struct sender *sender, const char *method, struct error *err)
+{
+    const struct rpc_options options = {.timeout_ms = (int64_t)TARGET_CALL_MS_MAX * host_patience};
+    ProtobufCMessage *response = NULL;
+    struct arena arena;
+    arena_init(&arena);
+    const int status =
+        rpc_unary(sender->channel, SERVICE, method, &sender->arriving.base, &response, &arena, &options, err);
+    arena_clear(&arena);
+    return status;
+}
+
+static int greet_target(struct sender *sender, struct rpc_call *call, bool memory, struct error *err)
+{
+    Frame first = COVEY__INTERNAL__V1__TUNNEL_FRAME__INIT;
+    ProtobufCMessage *answer = NULL;
+    struct arena arena;
+    first.machine = &sender->arriving;
+    first.memory = memory;
+    arena_init(&arena);
+    const bool accepted = rpc_send(call, &first.base, ERROR_IGNORED) == STATUS_OK &&
+                          rpc_recv(call, &answer, &arena, ERROR_IGNORED) == STATUS_OK;
+    arena_clear(&arena);
+    if (accepted) {
+        return STATUS_OK;
+    }
+    return rpc_status(call, err) != STATUS_OK ? (int)err->code
+                                              : error_set(err, STATUS_ABORTED, "The target has closed the connection");
+}
+
+/* *socket is QEMU's end, which the caller closes after a success. */
+static int open_tunnel(struct sender *sender, bool memory, int *socket, struct error *err)
+{
+    struct rpc_call *call =
+        rpc_open(sender->channel, SERVICE, "Tunnel", NULL, &(struct rpc_options){.timeout_ms = -1}, err);
+    struct tunnel *tunnel = NULL;
+    int ours = -1;
+    if (call == NULL) {
+        return (int)err->code;
+    }
+    if (greet_target(sender, call, memory, err) == STATUS_OK && tunnel__make_pair(&ours, socket, err) == STATUS_OK &&
+        (tunnel = tunnel__start(call, ours, err)) == NULL) {
+        close(*socket);
+    }
+    if (tunnel == NULL) {
+        rpc_cancel(call);
+    } else {
+        sender->tunnels[sender->tunnel_count++] = tunnel;
+    }
+    rpc_call_unref(call);
+    return tunnel != NULL ? STATUS_OK : (int)err->code;
+}
+
+/* QEMU only sees that a socket was closed. The connection or the target may know why. */
+static void explain_failure(const struct sender *sender, struct error *err)
+{
+    struct error why = ERROR_INIT;
+    if (err->code != STATUS_ABORTED && err->code != STATUS_FAILED_PRECONDITION) {
+        return;
+    }
+    for (size_t i = 0; i < sender->tunnel_count; i++) {
+        if (tunnel__check(sender->tunnels[i], err) != STATUS_OK) {
+            return;
+        }
+    }
+    if (sender->tunnel_count > 0 && tunnel__has_ended(sender->tunnels[0]) &&
+        call_target(sender, "FlushMachine", &why) == STATUS_FAILED_PRECONDITION) {
+        *err = why;
+    }
+}
+
+/* ---- progress ---- */
+
+/* `mark` is any number that changes with the progress. */
+static int follow(struct sender *sender, int64_t mark, int64_t stall_ms_max, struct error *err)
+{
+    const int64_t now = time_mono_ms();
+    if (machine_move__check_wanted(&sender->work, err) != STATUS_OK) {
+        return (int)err->code;
+    }
+    if (mark != sender->mark || sender->marked_at == 0) {
+        sender->mark = mark;
+        sender->marked_at = now;
+    } else if (now - sender->marked_at > stall_ms_max * host_patience) {
+        return error_set(err, STATUS_DEADLINE_EXCEEDED, "The live move has made no progress for %lld s",
+                         (long long)(stall_ms_max / 1000));
+    }
+    if (now >= sender->report_at) {
+        sender->report_at = now + REPORT_MS;
+        if (!sender->sending->report(sender->sending->ud, &sender->progress)) {
+            return error_set(err, STATUS_CANCELLED, "The live move was cancelled");
+        }
+    }
+    state_stream__wait(&sender->work.machine, &sender->seen, LOOK_MS);
+    return STATUS_OK;
+}
+
+/* ---- the disks ---- */
+
+static int look_at_disks(struct sender *sender, bool *in_sync, struct error *err)
+{
+    struct mirror_progress mirrors;
+    if (mirrors__look(&sender->work.machine, &mirrors, err) != STATUS_OK) {
+        return (int)err->code;
+    }
+    if (mirrors.count != json_array_size(sender->disks) || mirrors.ended > 0) {
+        return error_set(err, STATUS_ABORTED, "The copy of a disk has ended early");
+    }
+    sender->progress.disk_done = mirrors.done;
+    sender->progress.disk_total = mirrors.total;
+    *in_sync = mirrors.in_sync == mirrors.count;
+    return STATUS_OK;
+}
+
+static int start_mirror(struct sender *sender, const json_t *disk, struct error *err)
+{
+    int socket = -1;
+    if (sender->channel == NULL) {
+        return mirrors__start_local(&sender->work.machine, disk, err);
+    }
+    if (open_tunnel(sender, false, &socket, err) != STATUS_OK) {
+        return (int)err->code;
+    }
+    const int status = mirrors__start_remote(&sender->work.machine, disk, socket, err);
+    close(socket);
+    return status;
+}
+
+static int copy_disks(struct sender *sender, struct error *err)
+{
+    if (json_array_size(sender->disks) == 0) {
+        return error_set(err, STATUS_INTERNAL, "The record of the instance's devices is missing");
+    }
+    for (size_t i = 0; i < json_array_size(sender->disks); i++) {
+        if (start_mirror(sender, json_array_get(sender->disks, i), err) != STATUS_OK) {
+            return (int)err->code;
+        }
+    }
+    crash_point("machine-move:mirroring");
+    for (bool in_sync = false; look_at_disks(sender, &in_sync, err) == STATUS_OK;) {
+        if (in_sync) {
+            return STATUS_OK;
+        }
+        if (follow(sender, sender->progress.disk_done, DISK_STALL_MS_MAX, err) != STATUS_OK) {
+            break;
+        }
+    }
+    return (int)err->code;
+}
+
+/* ---- the memory ---- */
+
+static int start_memory(struct sender *sender, int64_t pause_ms, struct error *err)
+{
+    const struct part_owner *machine = &sender->work.machine;
+    int socket = -1;
+    if (machine__release_config_share(machine->host, machine->key, err) != STATUS_OK ||
+        state_stream__allow_pause(machine, pause_ms, err) != STATUS_OK ||
+        open_tunnel(sender, true, &socket, err) != STATUS_OK) {
+        return (int)err->code;
+    }
+    const int status = state_stream__send(machine, socket, true, err);
+    close(socket);
+    return status;
+}
+
+static int steer_memory(struct sender *sender, struct move_pace *pace, const struct state_progress *state,
+                        struct error *err)
+{
+    bool in_sync = false;
+    sender->progress.memory_left = state->left;
+    sender->progress.memory_total = state->total;
+    sender->progress.passes = state->passes;
+    sender->progress.throttle_percent = state->throttle_percent;
+    if (move_pace_follow(pace, state->passes, state->throttle_percent, time_mono_ms()) &&
+        state_stream__allow_pause(&sender->work.machine, pace->pause_ms, err) != STATUS_OK) {
+        return (int)err->code;
+    }
+    if (look_at_disks(sender, &in_sync, err) != STATUS_OK) {
+        return (int)err->code;
+    }
+    return follow(sender, state->sent, MEMORY_STALL_MS_MAX, err);
+}
+
+/* Returns when QEMU has paused the guest. */
+static int copy_memory(struct sender *sender, struct error *err)
+{
+    struct move_pace pace = MOVE_PACE_INIT;
+    int64_t flush_at = time_mono_ms() + FLUSH_MS, flushed = sender->progress.disk_done;
+    if (start_memory(sender, pace.pause_ms, err) != STATUS_OK) {
+        return (int)err->code;
+    }
+    crash_point("machine-move:sending");
+    for (struct state_progress state; state_stream__look(&sender->work.machine, &state, err) == STATUS_OK;) {
+        if (state.step == STATE_HALTED) {
+            return STATUS_OK;
+        }
+        if (time_mono_ms() >= flush_at && flushed != sender->progress.disk_done) {
+            flushed = sender->progress.disk_done;
+            if (call_target(sender, "FlushMachine", err) != STATUS_OK) {
+                break;
+            }
+            flush_at = time_mono_ms() + FLUSH_MS;
+        } else if (steer_memory(sender, &pace, &state, err) != STATUS_OK) {
+            break;
+        }
+    }
+    return (int)err->code;
+}
+
+/* ---- the steps ---- */
+
+static int send_to_member(struct sender *sender, struct error *err)
+{
+    const struct part_owner *machine = &sender->work.machine;
+    if (copy_disks(sender, err) != STATUS_OK || copy_memory(sender, err) != STATUS_OK) {
+        return (int)err->code;
+    }
+    crash_point("machine-move:paused");
+    if (mirrors__finish(machine, false, err) != STATUS_OK || state_stream__finish(machine, err) != STATUS_OK ||
+        call_target(sender, "ConfirmMachine", err) != STATUS_OK) {
+        return (int)err->code;
+    }
+    return state_stream__await(machine, err);
+}
+
+/* The guest's flushes reach only the disk that it uses, so it must not run between the copy's flush and the pivot. */
+static int send_to_pool(struct sender *sender, struct error *err)
+{
+    bool in_sync = false;
+    if (copy_disks(sender, err) != STATUS_OK || mirrors__flush(sender->disks, err) != STATUS_OK ||
+        hardware__run(&sender->work.machine, "stop", NULL, err) != STATUS_OK) {
+        return (int)err->code;
+    }
+    crash_point("machine-move:paused");
+    while (look_at_disks(sender, &in_sync, err) == STATUS_OK) {
+        if (sender->progress.disk_done == sender->progress.disk_total) {
+            return mirrors__flush(sender->disks, err);
+        }
+        if (follow(sender, sender->progress.disk_done, MEMORY_STALL_MS_MAX, err) != STATUS_OK) {
+            break;
+        }
+    }
+    return (int)err->code;
+}
+
+/* The entry is busy meanwhile, so that no copy of a volume has the machine paused. */
+static int write_record(const struct sender *sender, struct error *err)
+{
+    struct host *host = sender->work.machine.host;
+    struct instance *one = NULL;
+    if (instances__enter(host, sender->sending->spec, false, &one, err) != STATUS_OK) {
+        return (int)err->code;
+    }
+    const int power = instances__look(host, one, NULL);
+    json_object_set_new(sender->record, "paused", json_boolean(power == INSTANCE_FROZEN));
+    int status = power == INSTANCE_RUNNING || power == INSTANCE_FROZEN
+                     ? unsettled_move__admit(host, one->key, NULL, err)
+                     : error_set(err, STATUS_FAILED_PRECONDITION, "Instance is not running");
+    if (status == STATUS_OK) {
+        status = unsettled_move__write(host, one->key, sender->record, err);
+    }
+    instances__leave(host, one);
+    return status;
+}
+
+static int run_sender(struct sender *sender, int (*send)(struct sender *sender, struct error *err), struct error *err)
+{
+    const struct part_owner *machine = &sender->work.machine;
+    struct error why = ERROR_INIT;
+    json_object_set_new(sender->record, "move", json_string(sender->work.move));
+    if (write_record(sender, err) != STATUS_OK) {
+        return (int)err->code;
+    }
+    sender->tunnels = xcalloc(json_array_size(sender->disks) + 1, sizeof(struct tunnel *));
+    const bool sent = send(sender, err) == STATUS_OK;
+    if (!sent) {
+        explain_failure(sender, err);
+    }
+    for (size_t i = 0; i < sender->tunnel_count; i++) {
+        tunnel__destroy(sender->tunnels[i]);
+    }
+    free(sender->tunnels);
+    if (sent) {
+        crash_point("machine-move:sent");
+        return STATUS_OK;
+    }
+    if (machine_move__resume_source(machine, sender->record, &why) != STATUS_OK) { /* the decision tries again */
+        log_error("machine.resume", "instance=%s text=\"%s\"", machine->key, why.text);
+    }
+    return (int)err->code;
+}
+
+static void end_sender(struct sender *sender)
+{
+    json_decref(sender->record);
+    json_decref(sender->disks);
+    machine_move__end(&sender->work);
+}
+
+int machine_move__send(struct host *host, const struct machine_sending *sending, const char *address, struct error *err)
+{
+    struct sender sender = {.sending = sending, .arriving = COVEY__INTERNAL__V1__ARRIVING_MACHINE__INIT};
+    if (machine_move__begin(&sender.work, host, sending->spec, sending->move, err) != STATUS_OK) {
+        return (int)err->code;
+    }
+    sender.arriving.project = sending->spec->project;
+    sender.arriving.name = sending->spec->name;
+    sender.arriving.move = (char *)sending->move;
+    sender.record = json_pack("{s:s}", "role", MOVE_SOURCE);
+    sender.disks = mirrors__list_disks(&sender.work.machine);
+    sender.channel = host->config.channel != NULL ? host->config.channel(host->config.ud, address) : NULL;
+    int status = STATUS_OK;
+    if (sender.channel == NULL) {
+        status = error_set(err, STATUS_UNAVAILABLE, "Cluster member at %s cannot be reached", address);
+    } else {
+        status = run_sender(&sender, send_to_member, err);
+        rpc_channel_unref(sender.channel);
+    }
+    end_sender(&sender);
+    return status;
+}
+
+/* Returns the disks of the root volume, as they are in the new one. */
+static json_t *list_new_root(const struct part_owner *machine, const char *directory)
+{
+    json_t *all = mirrors__list_disks(machine), *disks = json_array();
+    for (size_t i = 0; i < json_array_size(all); i++) {
+        json_t *disk = json_array_get(all, i);
+        if (hardware__flag(disk, "root")) {
+            json_object_set_new(disk, "directory", json_string(directory));
+            json_array_append(disks, disk);
+        }
+    }
+    json_decref(all);
+    return disks;
+}
+
+int machine_move__mirror(struct host *host, const struct machine_sending *sending, const InstanceSpec *target,
+                         struct error *err)
+{
+    struct sender sender = {.sending = sending};
+    char *directory = NULL;
+    if (machine_move__begin(&sender.work, host, sending->spec, sending->move, err) != STATUS_OK) {
+        return (int)err->code;
+    }
+    int status = machine_tpm__refuse_pivot(&sender.work.machine, err);
+    if (status == STATUS_OK && (status = volumes__root(host, target, &directory, err)) == STATUS_OK) {
+        sender.record =
+            json_pack("{s:s, s:s, s:s}", "role", MOVE_BOTH, "volume", target->volume, "directory", directory);
+        sender.disks = list_new_root(&sender.work.machine, directory);
+        status = run_sender(&sender, send_to_pool, err);
+    }
+    free(directory);
+    end_sender(&sender);
+    return status;
+}

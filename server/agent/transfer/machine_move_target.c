@@ -1,0 +1,204 @@
+/* The target of a live move: starts the waiting QEMU, and serves covey.internal.v1.MachineStreams. See machine_move.h.
+ * The handlers run on the agent's worker threads. */
+#include "machine_move_private.h"
+
+#include "covey/internal/v1/machine_stream.rpc.h"
+#include "server/agent/instance/instance.h"
+#include "server/agent/qemu/machine.h"
+#include "server/agent/qemu/mirrors.h"
+#include "server/agent/qemu/state_stream.h"
+#include "server/agent/registry/exit_reason.h"
+#include "server/agent/registry/registry.h"
+#include "server/agent/runtime/unsettled_move.h"
+#include "tunnel.h"
+#include <stdlib.h>
+#include <unistd.h>
+
+typedef Covey__Internal__V1__ArrivingMachine ArrivingMachine;
+typedef Covey__Internal__V1__TunnelFrame Frame;
+
+/* ---- the start ---- */
+
+static int begin_waiting(const struct runtime_start *start, void *ud, struct error *err)
+{
+    const struct part_owner machine = {start->view->host, start->view->key, 0};
+    const json_t *record = ud;
+    if (unsettled_move__write(machine.host, machine.key, record, err) != STATUS_OK) {
+        return (int)err->code;
+    }
+    return mirrors__export(&machine, err);
+}
+
+static int start_waiting(const struct move_work *work, const InstanceSpec *spec, const json_t *layout,
+                         struct arena *arena, Covey__Internal__V1__StartInstanceResponse **out, struct error *err)
+{
+    json_t *record = json_pack("{s:s, s:s, s:b}", "move", work->move, "role", MOVE_TARGET, "paused",
+                               hardware__flag(layout, "paused"));
+    const struct runtime_arrival arrival = {layout, true, work->move, begin_waiting, record};
+    const int status = instances__start_from(work->machine.host, spec, &arrival, arena, out, err);
+    json_decref(record);
+    if (status == STATUS_OK) { /* if this QEMU exits, no machine has crashed */
+        exit_reason__record_stop(work->machine.host, work->machine.key);
+    }
+    return status;
+}
+
+int machine_move__receive(struct host *host, const InstanceSpec *spec, const char *move, const char *layout,
+                          struct arena *arena, Covey__Internal__V1__StartInstanceResponse **out, struct error *err)
+{
+    struct move_work work;
+    if (machine_move__begin(&work, host, spec, move, err) != STATUS_OK) {
+        return (int)err->code;
+    }
+    json_t *parsed = json_loads(layout, 0, NULL);
+    const int status = json_is_object(parsed)
+                           ? start_waiting(&work, spec, parsed, arena, out, err)
+                           : error_set(err, STATUS_INVALID_ARGUMENT, "The machine's layout is not a JSON object");
+    json_decref(parsed);
+    machine_move__end(&work);
+    return status;
+}
+
+/* ---- the source's calls ---- */
+
+/* Returns the key of the machine if it is waiting for this move, or NULL. The caller frees it. */
+static char *find_waiting(struct host *host, const ArrivingMachine *machine, struct error *err)
+{
+    InstanceSpec spec = COVEY__INTERNAL__V1__INSTANCE_SPEC__INIT;
+    if (machine == NULL) {
+        error_set(err, STATUS_INVALID_ARGUMENT, "Request has no instance");
+        return NULL;
+    }
+    spec.project = machine->project;
+    spec.name = machine->name;
+    if (instances__check_spec(&spec, err) != STATUS_OK) {
+        return NULL;
+    }
+    char *key = instances__key(spec.project, spec.name);
+    json_t *record = unsettled_move__read(host, key);
+    const bool waits =
+        str_eq(part_text(record, "role"), MOVE_TARGET) && str_eq(part_text(record, "move"), machine->move);
+    json_decref(record);
+    if (!waits) {
+        free(key);
+        error_set(err, STATUS_FAILED_PRECONDITION, "The target is not waiting for this virtual machine");
+        return NULL;
+    }
+    return key;
+}
+
+/* Takes the status of a request to the waiting QEMU, which exits if it cannot load the state. */
+static int explain(const struct part_owner *machine, int status, struct error *err)
+{
+    if (status == STATUS_OK || (status != STATUS_UNAVAILABLE && err->cause != CAUSE_NOBODY_THERE)) {
+        return status;
+    }
+    registry__lock(machine->host);
+    const struct instance *one = instances__find(machine->host, machine->key);
+    char *logs = xasprintf("%s/logs/%s", machine->host->state_dir, one != NULL ? one->volume : "");
+    registry__unlock(machine->host);
+    machine__explain_exit(logs, "QEMU has exited on the target", err);
+    free(logs);
+    return (int)err->code;
+}
+
+/* Returns a socket, or -1. */
+static int connect_memory(const struct part_owner *machine, struct error *err)
+{
+    int ours = -1, theirs = -1;
+    if (tunnel__make_pair(&ours, &theirs, err) != STATUS_OK) {
+        return -1;
+    }
+    if (state_stream__receive(machine, theirs, err) != STATUS_OK) {
+        close(ours);
+        ours = -1;
+    }
+    close(theirs);
+    return ours;
+}
+
+static int serve_tunnel(struct rpc_call *call, const Frame *unused, Frame **response, struct error *err, void *ud)
+{
+    ProtobufCMessage *message = NULL;
+    if (rpc_recv(call, &message, rpc_arena(call), err) != STATUS_OK) {
+        return (int)err->code;
+    }
+    const Frame *first = (const Frame *)message;
+    char *key = find_waiting(ud, first->machine, err);
+    if (key == NULL) {
+        return (int)err->code;
+    }
+    const struct part_owner machine = {ud, key, 0};
+    const int socket = first->memory ? connect_memory(&machine, err) : mirrors__connect(&machine, err);
+    const int status = explain(&machine, socket >= 0 ? STATUS_OK : (int)err->code, err);
+    free(key);
+    if (status != STATUS_OK) {
+        return status;
+    }
+    Frame accepted = COVEY__INTERNAL__V1__TUNNEL_FRAME__INIT;
+    rpc_send(call, &accepted.base, ERROR_IGNORED); /* the tunnel of a failed call ends at once */
+    struct tunnel *tunnel = tunnel__start(call, socket, err);
+    if (tunnel == NULL) {
+        return (int)err->code;
+    }
+    tunnel__wait(tunnel);
+    tunnel__destroy(tunnel);
+    return STATUS_OK;
+}
+
+static int flush_disks(const struct part_owner *machine, struct error *err)
+{
+    if (machine__status(machine->host, machine->key, NULL, err) != STATUS_OK) {
+        return (int)err->code;
+    }
+    json_t *disks = mirrors__list_disks(machine);
+    const int status = mirrors__flush(disks, err);
+    json_decref(disks);
+    return status;
+}
+
+/* The source has ended its mirrors, so the disks are flushed while the last of the memory arrives. */
+static int complete_arrival(const struct part_owner *machine, struct error *err)
+{
+    if (flush_disks(machine, err) != STATUS_OK || state_stream__await(machine, err) != STATUS_OK ||
+        mirrors__end_exports(machine, err) != STATUS_OK || machine_tpm__flush(machine, err) != STATUS_OK) {
+        return (int)err->code;
+    }
+    crash_point("machine-move:arrived");
+    return STATUS_OK;
+}
+
+static int serve(struct host *host, const ArrivingMachine *request,
+                 int (*act)(const struct part_owner *machine, struct error *err), struct error *err)
+{
+    char *key = find_waiting(host, request, err);
+    if (key == NULL) {
+        return (int)err->code;
+    }
+    const struct part_owner machine = {host, key, 0};
+    const int status = explain(&machine, act(&machine, err), err);
+    free(key);
+    return status;
+}
+
+static int flush_machine(struct rpc_call *call, const ArrivingMachine *request, Covey__V1__Empty **response,
+                         struct error *err, void *ud)
+{
+    return serve(ud, request, flush_disks, err);
+}
+
+static int confirm_machine(struct rpc_call *call, const ArrivingMachine *request, Covey__V1__Empty **response,
+                           struct error *err, void *ud)
+{
+    return serve(ud, request, complete_arrival, err);
+}
+
+void machine_move__bind(struct host *host)
+{
+    static const struct rpc_binding bindings[] = {
+        RPC_METHOD(Internal_MachineStreams, Tunnel, serve_tunnel),
+        RPC_METHOD(Internal_MachineStreams, FlushMachine, flush_machine),
+        RPC_METHOD(Internal_MachineStreams, ConfirmMachine, confirm_machine),
+    };
+    rpc_bind("covey.internal.v1.MachineStreams", bindings, sizeof bindings / sizeof *bindings, host);
+}
