@@ -69,7 +69,7 @@ static int add_overrides(struct cli *cli, const struct move *move, json_t *reque
     return devices != NULL ? override_devices(cli, move->from, move->name, devices, err) : STATUS_OK;
 }
 
-/* The server refuses this too, but in LXD's words, which report a stop that was never tried. */
+/* The server refuses a running container too, but in LXD's words, which report a stop that was never tried. */
 static int check_not_live(struct cli *cli, const struct move *move, struct error *err)
 {
     const char *target = cli_flag(cli, "target");
@@ -80,6 +80,7 @@ static int check_not_live(struct cli *cli, const struct move *move, struct error
         return STATUS_OK; /* the move reports a missing instance */
     }
     const bool live = str_eq(json_text(instance, "status"), "Running") &&
+                      !str_eq(json_text(instance, "type"), "virtual-machine") &&
                       (changes_storage || !str_eq(json_text(instance, "location"), target));
     json_decref(instance);
     return !live ? STATUS_OK

@@ -186,6 +186,8 @@ void dns_probe__run(struct network *network);
 void dns_probe__close(struct dns_probe *probe);
 
 /* ---- network_release.c ---- */
+/* Makes a running dnsmasq lease this IPv4 address to the MAC address, if it is free. */
+void dns__renew(const struct network *network, const char *hwaddr, const char *address);
 /* Ends the DHCP leases of this MAC address. */
 void dns__release(const struct network *network, const char *hwaddr);
 

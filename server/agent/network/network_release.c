@@ -1,5 +1,6 @@
-/* Releases the DHCP leases of a NIC that is gone by sending the messages that the NIC would have sent, because nothing
- * else may write the lease file of a running dnsmasq. If a message is lost, the lease simply expires. */
+/* Releases the DHCP leases of a NIC that is gone, or renews that of one that arrives, by sending the messages that the
+ * NIC would have sent, because nothing else may write the lease file of a running dnsmasq. If a message is lost, the
+ * lease simply expires, or the NIC renews it later. */
 #include "network_private.h"
 #include <arpa/inet.h>
 #include <errno.h>
@@ -16,6 +17,8 @@ enum {
     FIXED_BYTES = 236,
     SERVER_V4 = 67,
     SERVER_V6 = 547,
+    DHCP_REQUEST = 3,
+    DHCP_RELEASE = 7,
 };
 
 struct lease {                             /* a line of the server's file */
@@ -56,9 +59,10 @@ static void send_message(const struct network *network, int family, const void *
     }
 }
 
-static void release_v4(const struct network *network, const struct lease *lease)
+static void send_v4(const struct network *network, const struct lease *lease, uint8_t type)
 {
-    static const uint8_t start[] = {1, 1, 6}, options[] = {0x63, 0x82, 0x53, 0x63, 53, 1, 7, 54, 4}, end = 255;
+    static const uint8_t start[] = {1, 1, 6}, server_option[] = {54, 4}, end = 255;
+    const uint8_t options[] = {0x63, 0x82, 0x53, 0x63, 53, 1, type};
     uint8_t message[MESSAGE_BYTES] = {0}, id[ID_BYTES];
     size_t length = FIXED_BYTES, count = parse_bytes(lease->client, id);
     struct sockaddr_in server = {.sin_family = AF_INET, .sin_port = htons(SERVER_V4)};
@@ -77,7 +81,10 @@ static void release_v4(const struct network *network, const struct lease *lease)
     uint8_t hwaddr[ID_BYTES];
     memcpy(message + 28, hwaddr, parse_bytes(lease->hwaddr, hwaddr) == 6 ? 6 : 0);
     append_bytes(message, &length, options, sizeof options);
-    append_bytes(message, &length, &server.sin_addr, 4);
+    if (type == DHCP_RELEASE) { /* a request that names a server is not a renewal */
+        append_bytes(message, &length, server_option, sizeof server_option);
+        append_bytes(message, &length, &server.sin_addr, 4);
+    }
     if (count > 0) {
         const uint8_t head[] = {61, (uint8_t)count};
         append_bytes(message, &length, head, sizeof head);
@@ -169,7 +176,7 @@ void dns__release(const struct network *network, const char *hwaddr)
         } else if (is_ipv6(&lease)) {
             release_v6(network, &lease);
         } else {
-            release_v4(network, &lease);
+            send_v4(network, &lease, DHCP_RELEASE);
         }
     }
     if (edited && file_write_atomic(path, kept.len > 0 ? kept.data : "", kept.len, 0644, &err) != STATUS_OK) {
@@ -178,4 +185,9 @@ void dns__release(const struct network *network, const char *hwaddr)
     buf_free(&kept);
     buf_free(&text);
     free(path);
+}
+
+void dns__renew(const struct network *network, const char *hwaddr, const char *address)
+{
+    send_v4(network, &(struct lease){.hwaddr = hwaddr, .address = address, .client = ""}, DHCP_REQUEST);
 }

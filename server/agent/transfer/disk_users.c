@@ -21,13 +21,14 @@ bool disk_users__can_write(const VolumeSpec *volume)
     return volume->block && !volume->iso && volume->kind == COVEY__INTERNAL__V1__VOLUME_KIND__VOLUME_CUSTOM;
 }
 
-static bool has_attached(const struct host *host, const InstanceStatus *instance, const char *source)
+static bool can_write_to(const struct host *host, const InstanceStatus *instance, const char *source)
 {
     char *key = instances__key(instance->project, instance->name);
     json_t *parts = instances__alive((int)instance->status_code) ? devices__recorded(host, key, "now") : NULL;
     bool found = false;
     for (size_t i = 0; i < json_array_size(parts) && !found; i++) {
-        found = str_eq(part_text(json_array_get(parts, i), "source"), source);
+        const json_t *part = json_array_get(parts, i);
+        found = str_eq(part_text(part, "source"), source) && !json_is_true(json_object_get(part, "readonly"));
     }
     json_decref(parts);
     free(key);
@@ -73,7 +74,7 @@ static int use_paused(void *ud, const char *path, struct error *err)
         InstanceSpec user = COVEY__INTERNAL__V1__INSTANCE_SPEC__INIT;
         user.project = list[i]->project;
         user.name = list[i]->name;
-        if (has_attached(read->host, list[i], source)) {
+        if (can_write_to(read->host, list[i], source)) {
             status = quiesce__begin(read->host, &user, true, &paused[i], err);
         }
     }

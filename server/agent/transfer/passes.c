@@ -40,7 +40,7 @@ struct source {
     const VolumeSpec *volume;
     bool last;         /* the volume is not in use */
     bool without_disk; /* as in CopyPassRequest */
-    int manifest; /* -1 if the copy is empty */
+    int manifest;      /* -1 if the copy is empty */
     int (*consume)(void *ud, int pipe, struct error *err);
     void *ud;
 };
@@ -76,7 +76,8 @@ static int send_changes(void *ud, const char *path, struct error *err)
     if ((source->last && check_unused(source, path, err) != STATUS_OK) ||
         worker__start(&sender, source->host, "send-changes",
                       json_pack("{s:s, s:I, s:o, s:b, s:b}", "volume", path, "size", (json_int_t)source->host->map.size,
-                                "manifest", descriptor_path(source->manifest), "last", (int)source->last, "without_disk", (int)source->without_disk),
+                                "manifest", descriptor_path(source->manifest), "last", (int)source->last,
+                                "without_disk", (int)source->without_disk),
                       true, err) != STATUS_OK) {
         return (int)err->code;
     }
@@ -248,7 +249,8 @@ static int fetch_changes(struct pass *pass, const char *folder, const struct id_
     first.last = request->last && !request->without_disk;
     first.without_disk = request->without_disk;
     first.updates = pass->manifest >= 0;
-    struct source here = {pass->host, request->source, first.last, first.without_disk, pass->manifest, apply_from_pipe, pass};
+    struct source here = {pass->host,     request->source, first.last, first.without_disk,
+                          pass->manifest, apply_from_pipe, pass};
     const int status = str_empty(request->address)
                            ? read_source(&here, err)
                            : transfer__call(pass->host, request->address, "FetchChanges", &first.base, pass->call,

@@ -2,6 +2,7 @@
  * threads and may block. */
 #include "backups.h"
 #include "covey/internal/v1/agent.rpc.h"
+#include "live_service.h"
 #include "machine_move.h"
 #include "machine_roots.h"
 #include "migrate.h"
@@ -224,4 +225,5 @@ void transfers__bind(struct host *host)
     };
     rpc_bind("covey.internal.v1.Agent", bindings, sizeof bindings / sizeof *bindings, host);
     machine_move__bind(host);
+    live_service__bind(host);
 }

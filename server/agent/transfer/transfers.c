@@ -3,6 +3,7 @@
 
 #include "backups.h"
 #include "idle_volumes.h"
+#include "live_service.h"
 #include "migrate.h"
 #include "server/agent/system/threads.h"
 #include "stream_cache.h"
@@ -32,6 +33,7 @@ void transfers__tick(struct host *host)
     migrate__tick(host, false);
     stream_cache__tick(host);
     idle_volumes__tick(host);
+    live_service__tick(host);
 }
 
 void transfers__stop_all(struct host *host)
@@ -43,6 +45,7 @@ void transfers__stop_all(struct host *host)
 void transfers__free(struct host *host)
 {
     backups__free(host);
+    live_service__free(host);
     waitable_lock_destroy(&host->transfers->lock);
     json_decref(host->transfers->whole_paused);
     json_decref(host->transfers->decided_moves);

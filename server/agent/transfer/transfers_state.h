@@ -12,6 +12,7 @@ struct transfers {
     json_t *whole_paused;                 /* streams.c: monotonic times by the UUID of an instance */
     struct move_work *move_work;          /* machine_move.c */
     json_t *decided_moves;                /* machine_move.c: the latest IDs */
+    struct live_task *live_tasks;         /* live_service.c */
     struct backup_job *backups;           /* backup_make.c */
     atomic_bool unlocking;                /* the thread of idle_volumes.c is running */
     int64_t idle_before_ms;               /* its argument */

@@ -4,6 +4,7 @@
 #include "replicas.h"
 
 #include "server/core/base/keys.h"
+#include "server/services/instances/move/live_rows.h"
 #include "server/services/pools/rules.h"
 #include <pthread.h>
 #include <stdlib.h>
@@ -151,7 +152,14 @@ static int read_state(struct sql *sql, void *ud, struct error *err)
                              "SELECT count(*) FROM instances i JOIN projects p ON p.id = i.project_id"
                              " WHERE i.node_id = ?1 AND p.name = ?2 AND i.name = ?3",
                              "iss", member, one->project, one->name);
-        if (here == 0) {
+        bool arrives = false;
+        if (status == STATUS_OK && here == 0) {
+            status = live_row_arrives(sql, in->request->member, one->project, one->name, &arrives, err);
+        }
+        if (arrives) { /* it stays under the lease, however long its live move takes */
+            answer->instances =
+                add_instance(answer->instances, &answer->n_instances, one->project, one->name, in->arena);
+        } else if (here == 0) {
             answer->lost = add_instance(answer->lost, &answer->n_lost, one->project, one->name, in->arena);
         }
     }

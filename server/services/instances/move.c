@@ -3,11 +3,14 @@
  * them, and the former copies are removed. A new leader copies again, because the instance may have run in between.
  *
  * In a pool that all members share nothing is copied: one member releases the volumes, and the other takes them.
+ * A live move (move/live.h) copies there too, and both copies are paused during the switch.
  * Thread: an operation's. */
 #include "server/services/instances/move/cargo.h"
 #include "server/services/instances/admission/nics.h"
+#include "server/services/instances/move/live.h"
 #include "server/services/instances/move/root_transfer.h"
 #include "server/services/instances/move/shared_root.h"
+#include "server/services/instances/run/ready.h"
 
 #include "server/cluster/members.h"
 #include "server/services/placement/candidates.h"
@@ -19,11 +22,13 @@
 struct move {
     struct transfer transfer;
     struct cargo cargo;
+    struct live_move live;
     struct arena *arena;
     const struct instance *instance; /* as the caller knows it */
     const struct destination *to;
     bool done;                   /* by an earlier run */
     bool shared;                 /* the volumes stay in a pool that all members share */
+    bool keeps_snapshots;        /* only they stay there, in a live move */
     struct instance *now, there; /* as it is, and as it will be */
     Covey__Internal__V1__InstanceSpec *source;
 };
@@ -74,10 +79,16 @@ static int plan_transfer(struct sql *sql, struct move *move, struct error *err)
     for (size_t i = 0; i < count; i++) {
         transfer_add_snapshot(transfer, root_transfer_snapshot(&snapshots[i], move->source, move->arena));
     }
+    if (move->keeps_snapshots) {
+        transfer_keep_snapshots(transfer);
+    }
     const int status = !move->shared            ? transfer_record_retry(sql, transfer, err)
                        : move->cargo.count > 0 ? copies_give_up(sql, instance_uuid(move->now), err)
                                                : STATUS_OK;
-    return status == STATUS_OK ? cargo_record(sql, &move->cargo, move->now, &move->there, err) : status;
+    if (status != STATUS_OK || cargo_record(sql, &move->cargo, move->now, &move->there, err) != STATUS_OK) {
+        return (int)err->code;
+    }
+    return move->to->live ? live_record(sql, &move->live, move->now, &move->there, err) : STATUS_OK;
 }
 
 static int write_begin(struct sql *sql, void *ud, struct buf *result, struct error *err)
@@ -105,7 +116,9 @@ static int write_begin(struct sql *sql, void *ud, struct buf *result, struct err
         pool_is_remote(sql, there->pool_id, &remote, err) != STATUS_OK) {
         return (int)err->code;
     }
-    move->shared = remote && there->pool_id == now->pool_id && !drops_snapshots(move);
+    const bool stays = remote && there->pool_id == now->pool_id && !drops_snapshots(move);
+    move->shared = stays && !move->to->live;
+    move->keeps_snapshots = stays && move->to->live;
     if (!move->shared && move->to->abandoned) {
         return error_set(err, STATUS_UNAVAILABLE, "Cluster member %s is offline", now->member_name);
     }
@@ -173,7 +186,8 @@ static int write_switch(struct sql *sql, void *ud, struct buf *result, struct er
                  " WHERE id = ?1",
                  "iisi", now->id, (int64_t)there->member, op_uuid(transfer->op), (int64_t)PHASE_CREATED) != STATUS_OK ||
         (!move->shared && switch_volumes(sql, move, err) != STATUS_OK) ||
-        destination_store(sql, now, there, move->arena, err) != STATUS_OK) {
+        destination_store(sql, now, there, move->arena, err) != STATUS_OK ||
+        (move->to->live && live_switch(sql, &move->live, now->id, err) != STATUS_OK)) {
         return (int)err->code;
     }
     return there->member != now->member ? record_arrival(sql, move, err) : STATUS_OK;
@@ -314,13 +328,83 @@ static int run_move(struct move *move, struct error *err)
     return STATUS_OK;
 }
 
+/* ---- a live move ---- */
+
+static int switch_live(struct move *move, struct error *err)
+{
+    if (transfer_write(&move->transfer, "move", write_begin, move, err) != STATUS_OK) {
+        return (int)err->code;
+    }
+    if (move->done) {
+        return STATUS_OK;
+    }
+    crash_point("live:begun");
+    if (live_copy(&move->live, &move->there, err) != STATUS_OK ||
+        transfer_write(&move->transfer, "move-over", write_switch, move, err) != STATUS_OK) {
+        return (int)err->code;
+    }
+    crash_point("live:switched");
+    return STATUS_OK;
+}
+
+/* The machine's disks are complete, but its memory is lost. */
+static int restart_after_loss(const struct move *move, struct error *err)
+{
+    struct instance *instance = NULL;
+    Covey__Internal__V1__InstanceSpec *spec = NULL;
+    if (instance_find(move->there.project, move->there.name, move->arena, &instance, &spec, err) != STATUS_OK) {
+        return (int)err->code;
+    }
+    spec->operation = (char *)op_uuid(move->transfer.op);
+    if (instance_start(move->transfer.op, instance, spec, move->arena, err) != STATUS_OK) {
+        return error_prefix(err, "The machine has moved to %s, but its QEMU has exited there", instance->member_name);
+    }
+    instance_event("instance-started", instance, op_requestor(move->transfer.op), NULL);
+    return error_set(err, STATUS_ABORTED, "The machine has moved to %s, but its QEMU exited there, so it was restarted",
+                     instance->member_name);
+}
+
+static int run_live_move(struct move *move, struct error *err)
+{
+    const struct live_outcome *outcome = &move->live.outcome;
+    struct error unsettled = ERROR_INIT;
+    move->live = (struct live_move){.root = &move->transfer, .cargo = &move->cargo};
+    if (live_begin(&move->live, move->instance, err) != STATUS_OK) {
+        return (int)err->code;
+    }
+    const int status = switch_live(move, err);
+    live_end(&move->live, &unsettled);
+    if (status != STATUS_OK && !outcome->switched) {
+        if (!transfer_will_resume(err)) {
+            undo_move(move);
+        }
+        return status;
+    }
+    *err = (struct error)ERROR_INIT; /* of a switch that was committed late */
+    if (move->done) {
+        return STATUS_OK;
+    }
+    finish_move(move);
+    instance_nics_publish(move->instance->id);
+    if (unsettled.code != STATUS_OK) {
+        *err = unsettled;
+        return error_prefix(err, "The machine has moved to %s, and is paused until that member answers",
+                            move->there.member_name);
+    }
+    if (!code_alive(outcome->status_code)) {
+        return restart_after_loss(move, err);
+    }
+    instance_keep_ready(move->now, outcome->pid);
+    return STATUS_OK;
+}
+
 int instance_move_to(struct op *op, const struct instance *instance, const struct destination *to, struct error *err)
 {
     struct move move = {.arena = op_arena(op), .instance = instance, .to = to};
     transfer_init(&move.transfer, op);
     int status = cargo_lock(&move.cargo, op, instance, to, err);
     if (status == STATUS_OK) {
-        status = run_move(&move, err);
+        status = to->live ? run_live_move(&move, err) : run_move(&move, err);
     }
     cargo_unlock(&move.cargo);
     return status;

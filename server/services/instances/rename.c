@@ -7,6 +7,7 @@
 
 #include "server/services/instances/admission/admission.h"
 #include "server/services/instances/change/apply.h"
+#include "server/services/instances/move/live_rows.h"
 #include "server/services/instances/move/destination.h"
 #include "server/services/instances/export/migration.h"
 #include "server/services/instances/requests/move_operation.h"
@@ -156,6 +157,9 @@ int rename__run(struct op *op, int (*work)(struct rename_run *run, struct error 
         instance_enter(run.request.instance, move_request_moves(&run.request) ? "migrate" : "rename", false, err) != STATUS_OK) {
         return err->code;
     }
+    if (op_taken_up(op)) {
+        live_settle_earlier(run.request.instance);
+    }
     const bool ready = rename__find(&run, err) == STATUS_OK && instance_settle_stop(run.instance, run.spec, op_arena(op), err) == STATUS_OK;
     const bool awaited_restart = ready && instance_awaits_restart(run.instance, run.spec, op_arena(op));
     int status = ready ? work(&run, err) : (int)err->code;
@@ -257,4 +261,6 @@ void rename_register(void)
 {
     op_register(&rename_kind);
     op_register(&move_operation_kind);
+    op_register(&live_move_operation_kind);
+    live_rows_register();
 }

@@ -48,7 +48,8 @@ static int run_round(struct transfer *const *transfers, size_t count, struct err
     for (size_t i = 0; i < count; i++) {
         struct error why = ERROR_INIT;
         const bool first = transfers[i]->passes == PASSES_NONE;
-        const int status = transfers[i]->passes != PASSES_UNSUPPORTED ? run_pass(transfers[i], PASS_IN_USE, &why) : STATUS_OK;
+        const int status =
+            transfers[i]->passes != PASSES_UNSUPPORTED ? run_pass(transfers[i], PASS_IN_USE, &why) : STATUS_OK;
         if (status == STATUS_UNIMPLEMENTED && first) { /* a member has an earlier version */
             log_info("transfer.whole", "volume=%s text=\"%s\"", transfers[i]->volume.source->id, why.text);
             transfers[i]->passes = PASSES_UNSUPPORTED;

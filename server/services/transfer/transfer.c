@@ -1,6 +1,7 @@
 /* The steps that all sources share; see transfer.h. An image is also a source, and needs no file of its own. */
 #include "source.h"
 
+#include "route.h"
 #include "server/cluster/agents.h"
 #include "server/cluster/members.h"
 #include <stdlib.h>
@@ -25,6 +26,7 @@ void transfer_to_custom(struct transfer *transfer, uint64_t member, struct copy_
     transfer->volume.recorded = str_eq(volume->id, transfer->id);
     transfer->snapshots = NULL;
     transfer->snapshot_count = 0;
+    transfer->kept_count = 0;
     transfer->stale_count = 0;
 }
 
@@ -56,6 +58,14 @@ struct transfer_part *transfer_add_snapshot(struct transfer *transfer, struct tr
     transfer->snapshots = arena_grow(arena, transfer->snapshots, transfer->snapshot_count, sizeof snapshot);
     transfer->snapshots[transfer->snapshot_count] = snapshot;
     return &transfer->snapshots[transfer->snapshot_count++];
+}
+
+void transfer_keep_snapshots(struct transfer *transfer)
+{
+    transfer->kept = transfer->snapshots;
+    transfer->kept_count = transfer->snapshot_count;
+    transfer->snapshots = NULL;
+    transfer->snapshot_count = 0;
 }
 
 static int compare_names(const void *a, const void *b)
@@ -155,7 +165,8 @@ int transfer_write(const struct transfer *transfer, const char *step, db_write_f
 
 struct agent_route transfer__route(const struct transfer *transfer)
 {
-    return to_agent_as_leader(transfer->member, op_arena(transfer->op), TRANSFER_MS);
+    return transfer->may_cancel ? to_agent_until_cancelled(transfer->op, transfer->member, TRANSFER_MS)
+                                : to_agent_as_leader(transfer->member, op_arena(transfer->op), TRANSFER_MS);
 }
 
 int transfer__create_root(struct transfer *transfer, Covey__Internal__V1__CreateInstanceRequest *request,
@@ -170,6 +181,12 @@ int transfer__create_root(struct transfer *transfer, Covey__Internal__V1__Create
 
 int transfer_run_snapshots(struct transfer *transfer, struct error *err)
 {
+    for (size_t i = 0; i < transfer->kept_count; i++) {
+        if (agent_release_volume(to_agent_as_leader(transfer->from, op_arena(transfer->op), TRANSFER_MS),
+                                 transfer->kept[i].source, NULL, err) != STATUS_OK) {
+            return (int)err->code;
+        }
+    }
     if (transfer->snapshot_count == 0 || transfer->source->fetch_snapshots == NULL) {
         return STATUS_OK;
     }

@@ -43,6 +43,9 @@ struct transfer {
     struct transfer_part volume;
     struct transfer_part *snapshots; /* oldest first */
     size_t snapshot_count;
+    struct transfer_part *kept; /* see transfer_keep_snapshots() */
+    size_t kept_count;
+    bool may_cancel; /* its calls end when the operation is cancelled, or the destination goes offline */
 
     /* The destination. */
     uint64_t member;
@@ -96,6 +99,10 @@ void transfer_from_image(struct transfer *transfer, const char *fingerprint);
 /* Appends a snapshot. Without a target it gets a new volume in the destination's pool. The result is valid until the
  * next call. */
 struct transfer_part *transfer_add_snapshot(struct transfer *transfer, struct transfer_part snapshot);
+
+/* For a live move within a pool that all members share, before transfer_record(): only the volume is copied. The
+ * snapshots stay as they are, and transfer_run_snapshots() makes the source release them. */
+void transfer_keep_snapshots(struct transfer *transfer);
 
 struct transfer_present {
     int64_t row;

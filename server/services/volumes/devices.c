@@ -256,6 +256,34 @@ int volumes_following(struct sql *sql, int64_t project, int64_t instance, uint64
     return STATUS_OK;
 }
 
+int volumes_add_shared(struct sql *sql, int64_t project, int64_t instance, uint64_t member,
+                       const struct device_set *devices, struct arena *arena, struct volume **list, size_t *count,
+                       struct error *err)
+{
+    for (size_t i = 0; i < devices->count; i++) {
+        struct volume *volume = NULL;
+        bool only = false;
+        if (volume_of(&devices->items[i], arena) != NULL &&
+            find_device_volume(sql, project, member, &devices->items[i], arena, &volume, err) != STATUS_OK) {
+            return (int)err->code;
+        }
+        if (volume == NULL || !volume->remote || is_listed(*list, *count, volume->id)) {
+            continue;
+        }
+        if (attached_only_by(sql, volume, instance, arena, &only, err) != STATUS_OK) {
+            return (int)err->code;
+        }
+        if (!only) {
+            return error_set(err, STATUS_FAILED_PRECONDITION,
+                             "Storage volume \"%s\" cannot move live, because another instance attaches it too",
+                             volume->name);
+        }
+        *list = arena_grow(arena, *list, *count, sizeof **list);
+        (*list)[(*count)++] = *volume;
+    }
+    return STATUS_OK;
+}
+
 struct device_set volumes_other_devices(const struct device_set *devices, const struct volume *volumes, size_t count,
                                         struct arena *arena)
 {

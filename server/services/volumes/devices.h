@@ -31,6 +31,12 @@ bool volumes_may_follow(enum instance_type type, const struct settings *config);
 int volumes_following(struct sql *sql, int64_t project, int64_t instance, uint64_t member, const struct spec *expanded,
                       struct arena *arena, struct volume **out, size_t *count, struct error *err);
 
+/* Appends the devices' volumes in pools that all members share, each once. A live move copies them, because only one
+ * member at a time can open a volume. FAILED_PRECONDITION if another instance attaches one of them too. */
+int volumes_add_shared(struct sql *sql, int64_t project, int64_t instance, uint64_t member,
+                       const struct device_set *devices, struct arena *arena, struct volume **list, size_t *count,
+                       struct error *err);
+
 /* Returns the devices that attach none of these volumes. The result borrows from `devices`. */
 struct device_set volumes_other_devices(const struct device_set *devices, const struct volume *volumes, size_t count,
                                         struct arena *arena);

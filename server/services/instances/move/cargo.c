@@ -9,6 +9,7 @@
 struct follower {
     struct volume volume; /* as it is before the move */
     struct transfer transfer;
+    bool mirrored; /* in a live move, QEMU copies its disk */
 };
 
 /* ---- finding and locking ---- */
@@ -17,6 +18,18 @@ struct search {
     struct cargo *cargo;
     int64_t instance;
 };
+
+static int list_followers(struct sql *sql, const struct cargo *cargo, const struct instance *now,
+                          const struct instance *there, struct volume **out, size_t *count, struct error *err)
+{
+    struct arena *arena = op_arena(cargo->op);
+    const int status = destination_followers(sql, now, cargo->to, there, arena, out, count, err);
+    if (status != STATUS_OK || !cargo->to->live || there->member == now->member) {
+        return status;
+    }
+    return volumes_add_shared(sql, now->project_id, now->id, now->member, &there->expanded.devices, arena, out, count,
+                              err);
+}
 
 static int read_followers(struct sql *sql, void *ud, struct error *err)
 {
@@ -28,7 +41,7 @@ static int read_followers(struct sql *sql, void *ud, struct error *err)
     size_t count = 0;
     if (instance_load_id(sql, search->instance, arena, &now, err) != STATUS_OK ||
         destination_compose(sql, now, cargo->to, arena, &there, err) != STATUS_OK ||
-        destination_followers(sql, now, cargo->to, &there, arena, &volumes, &count, err) != STATUS_OK) {
+        list_followers(sql, cargo, now, &there, &volumes, &count, err) != STATUS_OK) {
         return (int)err->code;
     }
     cargo->followers = arena_alloc(arena, (count + 1) * sizeof *cargo->followers);
@@ -36,6 +49,7 @@ static int read_followers(struct sql *sql, void *ud, struct error *err)
     for (size_t i = 0; i < count; i++) {
         cargo->followers[i].volume = volumes[i];
         transfer_init(&cargo->followers[i].transfer, cargo->op);
+        cargo->followers[i].transfer.may_cancel = cargo->to->live;
     }
     return STATUS_OK;
 }
@@ -45,8 +59,9 @@ int cargo_lock(struct cargo *cargo, struct op *op, const struct instance *instan
 {
     struct search search = {cargo, instance->id};
     *cargo = (struct cargo){.op = op, .to = to};
-    if (to->abandoned || (to->more == NULL && to->project == NULL &&
-                          !volumes_may_follow(instance->type, &instance->expanded.config))) { /* most moves need no read */
+    if (to->abandoned ||
+        (to->more == NULL && to->project == NULL && !to->live &&
+         !volumes_may_follow(instance->type, &instance->expanded.config))) { /* most moves need no read */
         return STATUS_OK;
     }
     if (daemon_read(the_daemon, DB_LINEARIZABLE, read_followers, &search, NULL, err) != STATUS_OK) {
@@ -74,7 +89,7 @@ static int reload_followers(struct sql *sql, const struct cargo *cargo, const st
                             const struct instance *there, struct volume **out, struct error *err)
 {
     size_t count = 0;
-    if (destination_followers(sql, now, cargo->to, there, op_arena(cargo->op), out, &count, err) != STATUS_OK) {
+    if (list_followers(sql, cargo, now, there, out, &count, err) != STATUS_OK) {
         return (int)err->code;
     }
     bool same = count == cargo->count;
@@ -108,6 +123,9 @@ static int plan_follower(struct sql *sql, struct follower *follower, const struc
     if (volume_task_add_snapshots(sql, transfer, &all, err) != STATUS_OK) {
         return (int)err->code;
     }
+    if (moved.remote) {
+        transfer_keep_snapshots(transfer);
+    }
     return transfer_record(sql, transfer, err);
 }
 
@@ -124,6 +142,57 @@ int cargo_record(struct sql *sql, struct cargo *cargo, const struct instance *no
             return (int)err->code;
         }
     }
+    return STATUS_OK;
+}
+
+static struct follower *find_follower(const struct cargo *cargo, const char *volume)
+{
+    for (size_t i = 0; i < cargo->count; i++) {
+        if (str_eq(cargo->followers[i].transfer.volume.source->id, volume)) {
+            return &cargo->followers[i];
+        }
+    }
+    return NULL;
+}
+
+/* A volume that does not follow is another one on the target, with the same name. Only an ISO may be such a twin. */
+static Covey__Internal__V1__VolumeSpec *find_same_iso(const Covey__Internal__V1__DeviceVolume *disk,
+                                                      const Covey__Internal__V1__InstanceSpec *target)
+{
+    for (size_t i = 0; i < target->n_volumes && disk->volume->iso; i++) {
+        Covey__Internal__V1__VolumeSpec *other = target->volumes[i]->volume;
+        if (str_eq(target->volumes[i]->device, disk->device) && other->iso && other->size == disk->volume->size) {
+            return other;
+        }
+    }
+    return NULL;
+}
+
+int cargo_attach(struct cargo *cargo, const struct instance *now, const Covey__Internal__V1__InstanceSpec *source,
+                 Covey__Internal__V1__InstanceSpec *target, struct error *err)
+{
+    struct arena *arena = op_arena(cargo->op);
+    Covey__Internal__V1__DeviceVolume **disks = arena_alloc(arena, (source->n_volumes + 1) * sizeof(void *));
+    for (size_t i = 0; i < source->n_volumes; i++) {
+        const Covey__Internal__V1__DeviceVolume *disk = source->volumes[i];
+        const struct device_settings *device = devices_find(&now->expanded.devices, disk->device);
+        struct follower *follower = find_follower(cargo, disk->volume->id);
+        disks[i] = arena_alloc(arena, sizeof *disks[i]);
+        covey__internal__v1__device_volume__init(disks[i]);
+        disks[i]->device = disk->device;
+        disks[i]->volume = follower != NULL ? follower->transfer.volume.target : find_same_iso(disk, target);
+        if (disks[i]->volume == NULL) {
+            return error_set(err, STATUS_FAILED_PRECONDITION,
+                             "The volume of device \"%s\" cannot move live: volumes.follow is false, or another "
+                             "instance attaches it too",
+                             disk->device);
+        }
+        if (follower != NULL && !disk->volume->iso && !volume_flag(&device->options, "readonly")) {
+            follower->mirrored = true;
+        }
+    }
+    target->volumes = disks;
+    target->n_volumes = source->n_volumes;
     return STATUS_OK;
 }
 
@@ -169,6 +238,22 @@ int cargo_copy(struct cargo *cargo, struct transfer *root, struct error *err)
         }
     }
     return STATUS_OK;
+}
+
+int cargo_copy_without_disks(struct cargo *cargo, struct transfer *root, struct error *err)
+{
+    for (size_t i = 0; i < cargo->count; i++) {
+        struct follower *follower = &cargo->followers[i];
+        if (transfer_run_snapshots(&follower->transfer, err) != STATUS_OK ||
+            (follower->mirrored ? transfer_run_without_disk : transfer_run_volume)(&follower->transfer, err) !=
+                STATUS_OK) {
+            return (int)err->code;
+        }
+    }
+    if (transfer_run_snapshots(root, err) != STATUS_OK) {
+        return (int)err->code;
+    }
+    return transfer_run_without_disk(root, err);
 }
 
 struct arrival {

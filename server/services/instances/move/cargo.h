@@ -25,6 +25,10 @@ void cargo_unlock(struct cargo *cargo);
 /* Records the new volumes of the followers. What earlier attempts have recorded must have been given up. */
 int cargo_record(struct sql *sql, struct cargo *cargo, const struct instance *now, const struct instance *there,
                  struct error *err);
+/* For a live move, after cargo_record(): makes the disks of `target` name the new volumes. FAILED_PRECONDITION if a disk
+ * of `source` would not have the same content there. */
+int cargo_attach(struct cargo *cargo, const struct instance *now, const Covey__Internal__V1__InstanceSpec *source,
+                 Covey__Internal__V1__InstanceSpec *target, struct error *err);
 /* Makes the new volumes the followers' content. ABORTED if other volumes follow the instance by now. */
 int cargo_switch(struct sql *sql, const struct cargo *cargo, const struct instance *now, const struct instance *there,
                  struct error *err);
@@ -33,6 +37,8 @@ int cargo_switch(struct sql *sql, const struct cargo *cargo, const struct instan
 
 /* Copies everything. A running instance is stopped only for the last changes. `root` is NULL if it is not copied. */
 int cargo_copy(struct cargo *cargo, struct transfer *root, struct error *err);
+/* For a live move: copies everything but the content of the disks that the machine can write. */
+int cargo_copy_without_disks(struct cargo *cargo, struct transfer *root, struct error *err);
 /* After the switch, and before the former volumes are removed: describes and announces the followers. */
 void cargo_finish(const struct cargo *cargo);
 

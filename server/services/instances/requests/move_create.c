@@ -18,6 +18,7 @@ struct move_plan {
     struct relocation relocation;
     struct instance there; /* as it will be */
     bool admin;
+    bool live;
     uint64_t member; /* where it is now */
     int64_t from;    /* its present project */
 };
@@ -190,6 +191,8 @@ static int find_instance(struct move_plan *plan, const char *name, struct error 
         request->member = 0; /* it changes its pool or project there */
     }
     request->was_running = !request->keep_running && code_alive(instance_live_status(instance, spec, plan->arena));
+    plan->live = request->keep_running && instance->type == INSTANCE_TYPE_MACHINE &&
+                 code_alive(instance_live_status(instance, spec, plan->arena));
     plan->relocation.instance = instance;
     plan->relocation.arena = plan->arena;
     plan->relocation.name = request->name;
@@ -217,7 +220,7 @@ int move_create(struct rpc_call *call, const Covey__V1__RenameInstanceRequest *r
     }
     online_members(&plan.relocation.query.online, arena);
     const int checks = find_instance(&plan, request->old_name, err);
-    struct op_spec op = {.kind = &move_operation_kind,
+    struct op_spec op = {.kind = plan.live ? &live_move_operation_kind : &move_operation_kind,
                          .project = plan.request.source_project,
                          .member = plan.member,
                          .resources_json = instance_resources(arena, plan.request.source_project, request->old_name),

@@ -1,4 +1,5 @@
-/* See move_operation.h. A running instance is stopped, moved and started again. */
+/* See move_operation.h. A running instance is stopped, moved and started again, unless it is a virtual machine
+ * that is to keep running. */
 #include "move_operation.h"
 
 #include "server/cluster/members.h"
@@ -75,6 +76,17 @@ static int stop(void *ud, struct error *err)
     return status;
 }
 
+static int relocate_to(struct rename_run *run, const struct destination *to, struct error *err)
+{
+    if (instance_move_to(run->op, run->instance, to, err) != STATUS_OK ||
+        (move_request_leaves_member(&run->request) &&
+         !str_eq(settings_get(&run->instance->own.config, "volatile.cluster.group"), run->request.group) &&
+         op_write(run->op, "group", write_group, &run->request, NULL, err) != STATUS_OK)) {
+        return (int)err->code;
+    }
+    return rename__apply(run, err);
+}
+
 /* `running` is NULL if the instance is stopped. */
 static int relocate(struct rename_run *run, bool abandoned, struct departure *running, struct error *err)
 {
@@ -82,13 +94,14 @@ static int relocate(struct rename_run *run, bool abandoned, struct departure *ru
     to.abandoned = abandoned;
     to.stop = running != NULL ? stop : NULL;
     to.stop_ud = running;
-    if (instance_move_to(run->op, run->instance, &to, err) != STATUS_OK ||
-        (move_request_leaves_member(&run->request) &&
-         !str_eq(settings_get(&run->instance->own.config, "volatile.cluster.group"), run->request.group) &&
-         op_write(run->op, "group", write_group, &run->request, NULL, err) != STATUS_OK)) {
-        return (int)err->code;
-    }
-    return rename__apply(run, err);
+    return relocate_to(run, &to, err);
+}
+
+static int relocate_live(struct rename_run *run, struct error *err)
+{
+    struct destination to = move_request_destination(&run->request);
+    to.live = true;
+    return relocate_to(run, &to, err);
 }
 
 /* Starts the instance where it is now, which is its former place after a failed move. */
@@ -153,6 +166,9 @@ static int move_from_online(struct rename_run *run, struct error *err)
         return (int)err->code;
     }
     const bool runs = code_alive(instance_live_status(run->instance, run->spec, op_arena(run->op)));
+    if (runs && run->request.keep_running && run->instance->type == INSTANCE_TYPE_MACHINE) {
+        return relocate_live(run, err);
+    }
     if (runs && has_arrived(run)) {
         if (daemon_read(the_daemon, DB_LINEARIZABLE, rename__read_there, run, NULL, err) != STATUS_OK) {
             return (int)err->code;
@@ -202,3 +218,23 @@ static int run_move(struct op *op, struct error *err)
 
 const struct op_kind move_operation_kind = {
     .type = KIND_MIGRATE, .description = "Migrating instance", .class = OP_TASK, .run = run_move};
+
+/* This kind never fences a member: the machine's memory would be lost. */
+static int move_live_locked(struct rename_run *run, struct error *err)
+{
+    if (instance_reachable(run->instance, err) != STATUS_OK) {
+        return (int)err->code;
+    }
+    return move_locked(run, err);
+}
+
+static int run_live_move(struct op *op, struct error *err)
+{
+    return rename__run(op, move_live_locked, err);
+}
+
+const struct op_kind live_move_operation_kind = {.type = KIND_LIVE_MOVE,
+                                                 .description = "Live-migrating instance",
+                                                 .class = OP_TASK,
+                                                 .may_cancel = true,
+                                                 .run = run_live_move};

@@ -8,6 +8,7 @@
 /* ---- move_operation.c ---- */
 
 extern const struct op_kind move_operation_kind;
+extern const struct op_kind live_move_operation_kind; /* for a virtual machine that was running at the request */
 
 /* Whether a move from an offline member must fence it: only if the root volume stays in a pool that all members share.
  * Any other move would wait for the member's lease only to fail. `driver` is NULL without a root disk. Pure. */

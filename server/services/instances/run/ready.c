@@ -115,3 +115,8 @@ int instance_check_ready(const struct instance *instance, int64_t pid, struct er
     return instance_is_ready(instance) ? daemon_write(the_daemon, NULL, write_rebooted, &change, NULL, NULL, NULL, err)
                                        : STATUS_OK;
 }
+
+void instance_keep_ready(const struct instance *instance, int64_t pid)
+{
+    remember_init(instance->id, instance_is_ready(instance) ? pid : 0);
+}

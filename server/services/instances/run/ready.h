@@ -13,5 +13,7 @@ int instance_set_ready(struct rpc_call *call, const struct instance *instance,
 int instance_clear_ready(struct sql *sql, int64_t id, struct error *err);
 /* The instance now runs with this init process: clears the state if an earlier init had set it. Blocks. */
 int instance_check_ready(const struct instance *instance, int64_t pid, struct error *err);
+/* The same guest has another process after a live move. */
+void instance_keep_ready(const struct instance *instance, int64_t pid);
 
 #endif

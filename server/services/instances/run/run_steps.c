@@ -13,6 +13,7 @@
 #include "server/services/instances/admission/nics.h"
 #include "server/services/instances/machines/mobility.h"
 #include "server/services/instances/move/shared_root.h"
+#include "server/services/instances/move/started_keys.h"
 #include "server/services/volumes/remote.h"
 #include <inttypes.h>
 #include <string.h>
@@ -144,12 +145,8 @@ static int write_started(struct sql *sql, void *ud, struct buf *result, struct e
     if (in->started == NULL) {
         return STATUS_OK;
     }
-    for (size_t i = 0; i < in->started->n_volatile_; i++) {
-        const char *key = in->started->volatile_[i]->key, *value = in->started->volatile_[i]->value;
-        if (str_prefix(key, "volatile.") && strlen(key) <= SETTING_KEY_MAX && strlen(value) <= SETTING_VALUE_MAX &&
-            config_put(sql, id, key, value, err) != STATUS_OK) {
-            return (int)err->code;
-        }
+    if (instance_store_started_keys(sql, id, in->started, err) != STATUS_OK) {
+        return (int)err->code;
     }
     return sql_exec(sql, err, "UPDATE instances SET last_use_date = ?2 WHERE id = ?1", "ii", id, time_unix_ns());
 }

@@ -1,0 +1,210 @@
+/* See live.h. */
+#include "live.h"
+
+#include "covey/internal/v1/live_move.call.h"
+#include "server/cluster/members.h"
+#include "server/services/instances/machines/mobility.h"
+#include "server/services/networks/delivery/catch_up.h"
+#include "server/services/transfer/route.h"
+#include "started_keys.h"
+#include <inttypes.h>
+#include <stdlib.h>
+
+#define PROGRESS_KEY "live_move_progress"
+
+enum {
+    CALL_MS = 30000,     /* for a call that only asks */
+    RESUME_MS = 60000,   /* after the switch, the operation waits so long for a target that is online */
+    RESUME_RETRY_MS = 200,
+    MIB_SHIFT = 20,
+};
+
+typedef Covey__Internal__V1__InstanceSpec Spec;
+
+/* ---- refusals ---- */
+
+static int check_changes(const struct instance *instance, const struct destination *to, struct error *err)
+{
+    const Covey__Internal__V1__MoveRequest *more = to->more;
+    const char *change = NULL;
+    if (to->name != NULL && !str_eq(to->name, instance->name)) {
+        change = "name";
+    } else if (to->project != NULL && !str_eq(to->project, instance->project)) {
+        change = "project";
+    } else if (more != NULL && (more->n_config > 0 || more->n_devices > 0 || more->profiles != NULL)) {
+        change = "configuration, devices or profiles";
+    }
+    return change == NULL ? STATUS_OK
+                          : error_set(err, STATUS_FAILED_PRECONDITION, "A live move cannot change the %s", change);
+}
+
+static int check_machine(const struct live_move *live, const struct instance *instance, struct error *err)
+{
+    const struct destination *to = live->cargo->to;
+    struct arena *arena = op_arena(live->root->op);
+    struct instance *now = NULL;
+    Spec *spec = NULL;
+    if (check_changes(instance, to, err) != STATUS_OK ||
+        instance_find(instance->project, instance->name, arena, &now, &spec, err) != STATUS_OK) {
+        return (int)err->code;
+    }
+    if (to->member == 0 || to->member == now->member) { /* the machine keeps its QEMU */
+        return STATUS_OK;
+    }
+    return machine_check_live_move(now, spec, to->member, arena, err);
+}
+
+int live_begin(struct live_move *live, const struct instance *instance, struct error *err)
+{
+    live_settle_earlier(instance->id);
+    if (check_machine(live, instance, err) != STATUS_OK) {
+        return (int)err->code;
+    }
+    live->root->may_cancel = true;
+    live->attempt.id = live->root->id;
+    live_attempt_register(&live->attempt);
+    return STATUS_OK;
+}
+
+/* ---- the writes ---- */
+
+int live_record(struct sql *sql, struct live_move *live, const struct instance *now, const struct instance *there,
+                struct error *err)
+{
+    char *address = NULL;
+    if (there->member != now->member &&
+        sql_get_text(sql, &address, err, "SELECT address FROM nodes WHERE id = ?1", "i", (int64_t)there->member) !=
+            STATUS_OK) {
+        return (int)err->code;
+    }
+    live->target_address = arena_strdup(op_arena(live->root->op), address != NULL ? address : "");
+    free(address);
+    if (there->member != now->member && cargo_attach(live->cargo, now, live->root->moved, live->root->instance, err) != STATUS_OK) {
+        return (int)err->code;
+    }
+    return live_row_add(sql, live->root->id, now, live->root->moved->volume, there->member, err);
+}
+
+int live_switch(struct sql *sql, const struct live_move *live, int64_t instance, struct error *err)
+{
+    if (live_row_switch(sql, live->root->id, err) != STATUS_OK) {
+        return (int)err->code;
+    }
+    if (live->started == NULL) {
+        return STATUS_OK;
+    }
+    if (instance_forget_interfaces(sql, instance, err) != STATUS_OK) {
+        return (int)err->code;
+    }
+    return instance_store_started_keys(sql, instance, live->started, err);
+}
+
+/* ---- copying ---- */
+
+static void show_progress(const struct live_move *live, const char *text)
+{
+    op_set_metadata(live->root->op, PROGRESS_KEY, json_sprintf("%s: %s", live->root->moved->name, text));
+}
+
+static void show_figures(const struct live_move *live, const Covey__Internal__V1__SendMachineResponse *sent)
+{
+    struct buf text = {0};
+    buf_printf(&text, "Copying the %s, %" PRId64 " of %" PRId64 " MiB left", sent->memory ? "memory" : "disks",
+               sent->remaining_bytes >> MIB_SHIFT, sent->total_bytes >> MIB_SHIFT);
+    if (sent->throttle_percent > 0) {
+        buf_printf(&text, ", guest slowed down by %" PRId64 " %%", sent->throttle_percent);
+    }
+    show_progress(live, text.data);
+    buf_free(&text);
+}
+
+static Covey__Internal__V1__LiveMove side_of(const struct live_move *live, Spec *spec)
+{
+    Covey__Internal__V1__LiveMove move = COVEY__INTERNAL__V1__LIVE_MOVE__INIT;
+    move.id = live->root->id;
+    move.spec = spec;
+    return move;
+}
+
+static int start_target(struct live_move *live, const struct instance *there, struct error *err)
+{
+    const struct transfer *root = live->root;
+    const Covey__Internal__V1__LiveMove source = side_of(live, root->moved);
+    Covey__Internal__V1__LiveMove target = side_of(live, root->instance);
+    Covey__Internal__V1__AwaitMachineRequest request = COVEY__INTERNAL__V1__AWAIT_MACHINE_REQUEST__INIT;
+    request.move = &target;
+    target.spec->operation = target.id; /* a repeated call finds its own start */
+    if (networks_catch_up(there->member, there->project_id, &there->expanded.devices, err) != STATUS_OK ||
+        live_move_agent_describe_machine(to_agent_until_cancelled(root->op, root->from, CALL_MS), &source,
+                                         &request.hardware, err) != STATUS_OK) {
+        return (int)err->code;
+    }
+    if (live_move_agent_await_machine(to_agent_until_cancelled(root->op, root->member, INSTANCE_START_MS), &request,
+                                      &live->started, err) != STATUS_OK) {
+        return error_prefix(err, "Failed to prepare the machine on %s", there->member_name);
+    }
+    crash_point("live:awaiting");
+    return STATUS_OK;
+}
+
+/* This has no time limit of its own: the source reports a transfer that makes no progress. */
+static int send_machine(const struct live_move *live, struct error *err)
+{
+    const struct transfer *root = live->root;
+    Covey__Internal__V1__LiveMove source = side_of(live, root->moved);
+    Covey__Internal__V1__SendMachineRequest request = COVEY__INTERNAL__V1__SEND_MACHINE_REQUEST__INIT;
+    struct agent_route route = to_agent_until_cancelled(root->op, root->from, CALL_MS);
+    struct arena responses;
+    int status = STATUS_OK;
+    arena_init(&responses);
+    route.arena = &responses;
+    request.move = &source;
+    request.target = root->instance;
+    request.target_address = (char *)live->target_address;
+    request.first = true;
+    for (bool paused = false; status == STATUS_OK && !paused; request.first = false) {
+        Covey__Internal__V1__SendMachineResponse *sent = NULL;
+        status = live_move_agent_send_machine(route, &request, &sent, err);
+        paused = status == STATUS_OK && sent->paused;
+        if (status == STATUS_OK && !paused) {
+            show_figures(live, sent);
+            crash_point("live:sending");
+        }
+        arena_clear(&responses);
+    }
+    return status;
+}
+
+int live_copy(struct live_move *live, const struct instance *there, struct error *err)
+{
+    struct transfer *root = live->root;
+    const bool leaves = root->member != root->from;
+    show_progress(live, "Copying the snapshots");
+    if (cargo_copy_without_disks(live->cargo, root, err) != STATUS_OK) {
+        return (int)err->code;
+    }
+    crash_point("live:prepared");
+    if ((leaves && start_target(live, there, err) != STATUS_OK) || send_machine(live, err) != STATUS_OK) {
+        return (int)err->code;
+    }
+    crash_point("live:sent");
+    return STATUS_OK;
+}
+
+/* ---- the end ---- */
+
+int live_end(struct live_move *live, struct error *err)
+{
+    const int64_t until_ms = time_mono_ms() + RESUME_MS;
+    int status = live_settle(live->root->id, &live->outcome, err);
+    while (status != STATUS_OK && live->outcome.switched && !err->not_leader && time_mono_ms() < until_ms &&
+           member_online(the_daemon, live->root->member) && background_pause(RESUME_RETRY_MS)) {
+        *err = (struct error)ERROR_INIT;
+        status = live_settle(live->root->id, &live->outcome, err);
+    }
+    live_attempt_unregister(&live->attempt);
+    if (live->root->moved != NULL) {
+        op_set_metadata(live->root->op, PROGRESS_KEY, json_string(""));
+    }
+    return status;
+}
