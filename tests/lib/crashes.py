@@ -1,7 +1,8 @@
 """Makes a member's daemon exit at a crash point (`grep -rn crash_point server`)."""
 import contextlib
 import http.client
-from collections.abc import Callable
+import os
+from collections.abc import Callable, Iterator
 from typing import Any
 
 from harness import Member, wait_until
@@ -37,3 +38,20 @@ def crash_during(member: Member, point: str, action: Callable[..., object], *arg
     with contextlib.suppress(RestError, OSError, http.client.HTTPException):  # the daemon may exit before it responds
         action(*arguments, **options)
     wait_for_crash(member)
+
+
+@contextlib.contextmanager
+def waiting_at(member: Member, point: str, action: Callable[[], Any]) -> Iterator[Any]:
+    """Calls the action, and yields its result when a thread of the daemon has reached the point. That thread waits
+    there until the block ends, for two minutes at most."""
+    path = member.environment()["COVEY_TEST_CRASH_AT"].removeprefix("@")
+    with open(path, "w", encoding="ascii") as file:
+        file.write(f"wait {point}")
+    try:
+        result = action()
+        wait_until(lambda: os.path.exists(f"{path}.reached"), 2 * EXIT_SECONDS, f"{member.name} to reach {point}")
+        yield result
+    finally:
+        for name in (path, f"{path}.reached"):
+            with contextlib.suppress(FileNotFoundError):
+                os.unlink(name)

@@ -140,6 +140,12 @@ def ceph_cluster():
     with_rbd_fuse("env", "COVEY_TEST_HOST=real", sys.executable, scenarios)
 
 
+@scenario(HOUR)
+def ceph_live_move():
+    scenarios = os.path.join(ROOT, "tests", "cluster", "machines", "moving_live.py")
+    with_rbd_fuse("env", "COVEY_TEST_HOST=real", sys.executable, scenarios, "machine_moves_live_on_ceph")
+
+
 @scenario(2 * HOUR)
 def stock_debian():
     run(script("stock-debian"))
