@@ -202,6 +202,10 @@ int live_end(struct live_move *live, struct error *err)
         *err = (struct error)ERROR_INIT;
         status = live_settle(live->root->id, &live->outcome, err);
     }
+    if (live->outcome.delivered) {
+        instance_status_note(the_daemon, live->outcome.switched ? live->root->member : live->root->from,
+                             live->root->moved->project, live->root->moved->name, live->outcome.status_code);
+    }
     live_attempt_unregister(&live->attempt);
     if (live->root->moved != NULL) {
         op_set_metadata(live->root->op, PROGRESS_KEY, json_string(""));

@@ -3,9 +3,9 @@
 
 #include "covey/internal/v1/live_move.call.h"
 #include "server/agent/system/conditions.h"
-#include "server/cluster/agents.h"
 #include "server/cluster/members.h"
 #include "server/core/scheduler/scheduler.h"
+#include "server/services/networks/delivery/catch_up.h"
 #include <pthread.h>
 #include <stdatomic.h>
 
@@ -204,14 +204,13 @@ static int deliver(const struct settlement *in, struct side side, bool keep, str
     if (keep && !in->current && in->kept.member != in->obsolete.member) { /* this copy is obsolete too */
         request.switched = !request.switched;
     }
-    if (live_move_agent_settle_machine(to_agent(side.member, in->arena, SETTLE_MS), &request, &response, err) !=
+    if (live_move_agent_settle_machine(to_network_agent(side.member, in->arena, SETTLE_MS), &request, &response, err) !=
         STATUS_OK) {
         return (int)err->code;
     }
     if (keep) {
         out->status_code = response->status_code;
         out->pid = response->pid;
-        instance_status_note(the_daemon, side.member, in->project, in->name, response->status_code);
     }
     return STATUS_OK;
 }

@@ -12,6 +12,7 @@
 #include "server/core/warnings/warnings.h"
 #include "server/services/instances/admission/nics.h"
 #include "server/services/instances/machines/mobility.h"
+#include "server/services/instances/move/live_rows.h"
 #include "server/services/instances/move/shared_root.h"
 #include "server/services/instances/move/started_keys.h"
 #include "server/services/volumes/remote.h"
@@ -188,6 +189,9 @@ int instance_start_accepted(struct op *op, const struct instance *instance, Cove
 {
     struct start_record in = {.instance = instance, .by_operation = op != NULL};
     struct remote_volumes volumes;
+    if (instance->type == INSTANCE_TYPE_MACHINE) { /* its host refuses a start until it has the outcome of a move */
+        live_settle_earlier(instance->id);
+    }
     if (disk_size_check_start(instance, spec, arena, err) != STATUS_OK ||
         instance_nics_prepare_start(instance, err) != STATUS_OK ||
         machine_prepare_start(instance, spec, arena, err) != STATUS_OK) {
