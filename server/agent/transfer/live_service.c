@@ -15,10 +15,10 @@
 #include <stdlib.h>
 
 enum {
-    PROGRESS_MS = 500,         /* between two responses of SendMachine */
-    ABANDONED_MS = 10000,      /* without a call of SendMachine, after which the transfer is cancelled */
-    REMEMBERED_MS = 60000, /* the result of a task is kept so long after the last call */
-    REPORTED_PAUSE_MS = 3000,  /* a longer pause is a health condition */
+    PROGRESS_MS = 500,        /* between two responses of SendMachine */
+    ABANDONED_MS = 10000,     /* without a call of SendMachine, after which the transfer is cancelled */
+    REMEMBERED_MS = 60000,    /* the result of a task is kept so long after the last call */
+    REPORTED_PAUSE_MS = 3000, /* a longer pause is a health condition */
 };
 
 typedef Covey__Internal__V1__LiveMove LiveMove;
@@ -254,7 +254,8 @@ static int settle_machine(struct rpc_call *call, const Covey__Internal__V1__Sett
 {
     const LiveMove *move = request->move;
     bool alive = false;
-    if (check_move(move, err) != STATUS_OK || machine_move__settle(ud, move->spec, move->id, request->switched, &alive, err) != STATUS_OK) {
+    if (check_move(move, err) != STATUS_OK ||
+        machine_move__settle(ud, move->spec, move->id, request->switched, &alive, err) != STATUS_OK) {
         return (int)err->code;
     }
     *response = arena_alloc(rpc_arena(call), sizeof **response);
@@ -285,12 +286,12 @@ void live_service__tick(struct host *host)
     struct condition *conditions = arena_alloc(&arena, (count + 1) * sizeof *conditions);
     for (size_t i = 0; i < count; i++) {
         if (machines[i].paused_ms >= REPORTED_PAUSE_MS) {
-            conditions[paused++] = (struct condition){
-                .kind = WARNING_LIVE_MOVE,
-                .object = CONDITION_INSTANCE,
-                .project = machines[i].project,
-                .name = machines[i].name,
-                .cause = "It is paused here until the leader sends the outcome of its live move"};
+            conditions[paused++] =
+                (struct condition){.kind = WARNING_LIVE_MOVE,
+                                   .object = CONDITION_INSTANCE,
+                                   .project = machines[i].project,
+                                   .name = machines[i].name,
+                                   .cause = "It is paused here until the leader sends the outcome of its live move"};
         }
     }
     conditions_replace(WARNING_LIVE_MOVE, false, conditions, paused);

@@ -13,8 +13,8 @@
 #define PROGRESS_KEY "live_move_progress"
 
 enum {
-    CALL_MS = 30000,     /* for a call that only asks */
-    RESUME_MS = 60000,   /* after the switch, the operation waits so long for a target that is online */
+    CALL_MS = 30000,   /* for a call that only asks */
+    RESUME_MS = 60000, /* after the switch, the operation waits so long for a target that is online */
     RESUME_RETRY_MS = 200,
     MIB_SHIFT = 20,
 };
@@ -72,14 +72,14 @@ int live_record(struct sql *sql, struct live_move *live, const struct instance *
                 struct error *err)
 {
     char *address = NULL;
-    if (there->member != now->member &&
-        sql_get_text(sql, &address, err, "SELECT address FROM nodes WHERE id = ?1", "i", (int64_t)there->member) !=
-            STATUS_OK) {
+    if (there->member != now->member && sql_get_text(sql, &address, err, "SELECT address FROM nodes WHERE id = ?1", "i",
+                                                     (int64_t)there->member) != STATUS_OK) {
         return (int)err->code;
     }
     live->target_address = arena_strdup(op_arena(live->root->op), address != NULL ? address : "");
     free(address);
-    if (there->member != now->member && cargo_attach(live->cargo, now, live->root->moved, live->root->instance, err) != STATUS_OK) {
+    if (there->member != now->member &&
+        cargo_attach(live->cargo, now, live->root->moved, live->root->instance, err) != STATUS_OK) {
         return (int)err->code;
     }
     return live_row_add(sql, live->root->id, now, live->root->moved->volume, there->member, err);

@@ -10,7 +10,7 @@ struct live_move {
     struct transfer *root; /* `moved` describes the source, and `instance` the target */
     struct cargo *cargo;
     struct live_attempt attempt;
-    const char *target_address;                   /* "" for another pool of the same member */
+    const char *target_address;                          /* "" for another pool of the same member */
     Covey__Internal__V1__StartInstanceResponse *started; /* by the target; NULL for another pool */
     struct live_outcome outcome;
 };
