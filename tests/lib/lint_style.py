@@ -14,7 +14,8 @@ UNTYPED_CALL = re.compile(r"\b(agent_call|agent_call_leading|member_call|network
                           r"|agent_ask_each|image_ask|image_make)\(([^;{]*)")
 # These implement a struct agent_route, and pass on the method's name that a generated function gives them.
 ROUTES = {"server/cluster/agents.c", "server/services/chassis/chassis.c", "server/services/instances/run/power.c",
-          "server/services/networks/delivery/catch_up.c", "server/services/images/create.c"}
+          "server/services/networks/delivery/catch_up.c", "server/services/images/create.c",
+          "server/services/transfer/route.c"}
 THREAD = re.compile(r"\b(?:background_start|thread_group_start|pthread_detach)\(\s*(?P<first>[^,)]*)")
 DAEMON = tuple(f"server/{layer}/" for layer in ("core", "cluster", "ha", "services", "daemon"))
 # Threads that do no repeatable work on request, by the first argument of background_start().

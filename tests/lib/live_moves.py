@@ -61,10 +61,10 @@ def sql(member, query):
 
 
 class Traveller:
-    """A machine in which guest_checker verifies the memory and the given disks."""
+    """A machine in which guest_checker verifies the memory, the root disk and the disks of the given devices."""
 
-    def __init__(self, cluster, name, disks=(guest_checker.ROOT_FILE,)):
-        self.cluster, self.name, self.disks, self.url = cluster, name, disks, f"/1.0/instances/{name}"
+    def __init__(self, cluster, name, devices=()):
+        self.cluster, self.name, self.devices, self.url = cluster, name, devices, f"/1.0/instances/{name}"
         self.boot = None
         guest_checker.install(self.asked(), name)
         self.start_checker()
@@ -72,8 +72,12 @@ class Traveller:
     def asked(self):
         return self.cluster.running()[0]
 
+    def find_disk(self, device):
+        found = machines.shell(self.asked(), self.name, f"grep -l lxd_{device} /sys/block/*/device/vpd_pg80")
+        return f"/dev/{found.split('/')[3]}"
+
     def start_checker(self):
-        guest_checker.start(self.asked(), self.name, self.disks)
+        guest_checker.start(self.asked(), self.name, [guest_checker.ROOT_FILE, *map(self.find_disk, self.devices)])
         self.boot = machines.boot_id(self.asked(), self.name)
 
     def get(self):

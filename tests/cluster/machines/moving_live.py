@@ -15,7 +15,6 @@ from overlay_cluster import NAME, PORT, OverlayCluster
 from ovn_lab import OvnCluster
 
 FORWARD, BALANCER = "198.51.100.2", "198.51.100.3"
-DISKS = (guest_checker.ROOT_FILE, "/dev/sdb")
 
 
 def incus(member, *arguments):
@@ -56,7 +55,7 @@ def launch_with_volume(cluster, member, pool="default"):
     asked.covey("snapshot", "v1", "new")
     asked.covey("start", "v1")
     machines.wait_for_agent(asked, "v1")
-    return Traveller(cluster, "v1", DISKS)
+    return Traveller(cluster, "v1", ["data"])
 
 
 def publish(cluster):
@@ -73,18 +72,23 @@ def check_refusals(cluster, machine):
     asked, target = cluster[1], machine.other()
     url = f"{machine.url}?target={target.name}"
     refused(400, "cannot change the name", asked.rest.post, url, {"migration": True, "name": "v2"})
-    refused(400, "cannot change the configuration", asked.rest.post, url, {"migration": True, "config": {"user.a": "b"}})
+    refused(400, "cannot change the config", asked.rest.post, url, {"migration": True, "config": {"user.a": "b"}})
     refused(400, "container live migration", asked.rest.post, f"/1.0/instances/c1?target={cluster[3].name}",
             {"migration": True})
 
     # The target's volume of the same name is another one, and must not be overwritten.
-    asked.covey("storage", "volume", "create", "default", "data", "--type", "block", "size=32MiB", "--target", target.name)
+    asked.covey("storage", "volume", "create", "default", "data", "--type", "block", "size=32MiB",
+                "--target", target.name)
     refused(400, '"data"', machine.move, target)
     asked.covey("config", "set", "v1", "volumes.follow=false")
     refused(400, 'device "data" cannot move live', machine.move, target)
     asked.covey("config", "unset", "v1", "volumes.follow")
     asked.covey("storage", "volume", "delete", "default", "data", "--target", target.name)
-    assert not sql(asked, "SELECT id FROM live_moves") and not volumes_in(f"{target.dir}/storage-pools/default/snapshots")
+    asked.rest.patch(f"/1.0?target={target.name}", {"config": {"vm.cpu.hidden_flags": "aes"}})
+    refused(400, "aes", machine.move, target)
+    asked.covey("config", "unset", "vm.cpu.hidden_flags", "--target", target.name)
+    assert not sql(asked, "SELECT id FROM live_moves")
+    assert not volumes_in(f"{target.dir}/storage-pools/default/snapshots")
 
 
 def check_cancellation(cluster, machine):

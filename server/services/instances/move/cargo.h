@@ -25,8 +25,8 @@ void cargo_unlock(struct cargo *cargo);
 /* Records the new volumes of the followers. What earlier attempts have recorded must have been given up. */
 int cargo_record(struct sql *sql, struct cargo *cargo, const struct instance *now, const struct instance *there,
                  struct error *err);
-/* For a live move, after cargo_record(): makes the disks of `target` name the new volumes. FAILED_PRECONDITION if a disk
- * of `source` would not have the same content there. */
+/* For a live move, after cargo_record(): makes the disks of `target` name the new volumes. FAILED_PRECONDITION if a
+ * disk of `source` would not have the same content there. */
 int cargo_attach(struct cargo *cargo, const struct instance *now, const Covey__Internal__V1__InstanceSpec *source,
                  Covey__Internal__V1__InstanceSpec *target, struct error *err);
 /* Makes the new volumes the followers' content. ABORTED if other volumes follow the instance by now. */

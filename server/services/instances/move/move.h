@@ -14,8 +14,8 @@ struct destination;
  * dies, the member that the row names has the complete volume. After a success, the former copy is removed as soon as
  * its member can be reached. After a failure, the instance is unchanged and can be started on its old member. */
 int instance_move(struct op *op, const struct instance *instance, uint64_t target, struct error *err);
-/* The same for any destination (destination.h), and also for a running instance, cold or live. Moves nothing if the member and the
- * pool are already right. */
+/* The same for any destination (destination.h), and also for a running instance, cold or live. Moves nothing if
+ * the member and the pool are already right. */
 int instance_move_to(struct op *op, const struct instance *instance, const struct destination *to, struct error *err);
 /* Inside the write that puts the instance on `member`: if that is where it was evacuated from, removes that mark. */
 int instance_came_home(struct sql *sql, int64_t instance, uint64_t member, struct error *err);
