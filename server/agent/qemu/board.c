@@ -6,7 +6,7 @@
 #include <stdlib.h>
 #include <string.h>
 
-enum { MIB = 1 << 20, FUNCTIONS_PER_SLOT = 8, GPU_PORT = 3 };
+enum { KIB = 1 << 10, MIB = 1 << 20, FUNCTIONS_PER_SLOT = 8, GPU_PORT = 3 };
 
 /* `options` is "KEY=VALUE" pairs, separated by semicolons. */
 static void __attribute__((format(printf, 3, 4))) add(json_t *sections, const char *header, const char *options, ...)
@@ -33,18 +33,27 @@ static long long number(const json_t *object, const char *key)
     return json_integer_value(json_object_get(object, key));
 }
 
+/* Before version 9.0, QEMU's emulator misses writes during a migration, because it keeps the TLB entries of the pages
+ * that it has sent. It does reset them for a block of memory whose size is not a multiple of 256 KiB. */
+static long long choose_memory_kib(const struct board *board)
+{
+    enum { ODD_KIB = 8 };
+    const bool is_odd = board->emulated && !json_is_true(json_object_get(board->limits, "hugepages"));
+    return number(board->limits, "memory") / KIB + (is_odd ? ODD_KIB : 0);
+}
+
 static void add_core(json_t *sections, const struct board *board)
 {
     const bool smm = board->firmware->needs_smm;
-    const long long memory_mib = number(board->limits, "memory") / MIB, cpus = number(board->bounds, "max_cpus");
+    const long long memory_kib = choose_memory_kib(board), cpus = number(board->bounds, "max_cpus");
     add(sections, "machine", "type=%s;graphics=off;usb=off;smm=%s;memory-backend=mem0;dump-guest-core=off",
         board->version, smm ? "on" : "off");
     /* The machine starts with one CPU and gets the others before it runs, so that each of those can be removed. */
     add(sections, "smp-opts", "cpus=1;sockets=1;cores=%lld;threads=1;maxcpus=%lld", cpus, cpus);
-    add(sections, "memory", "size=%lldM;slots=%lld;maxmem=%lldM", memory_mib, number(board->bounds, "memory_slots"),
+    add(sections, "memory", "size=%lldK;slots=%lld;maxmem=%lldM", memory_kib, number(board->bounds, "memory_slots"),
         number(board->bounds, "max_memory") / MIB);
     /* virtiofsd needs shared memory. */
-    add(sections, "object \"mem0\"", "qom-type=memory-backend-memfd;size=%lldM;share=on%s", memory_mib,
+    add(sections, "object \"mem0\"", "qom-type=memory-backend-memfd;size=%lldK;share=on%s", memory_kib,
         json_is_true(json_object_get(board->limits, "hugepages")) ? ";hugetlb=on;prealloc=on" : "");
     add(sections, "global", "driver=ICH9-LPC;property=disable_s3;value=1");
     add(sections, "global", "driver=ICH9-LPC;property=disable_s4;value=1");

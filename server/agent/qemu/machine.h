@@ -56,7 +56,7 @@ struct board {
     const json_t *limits, *bounds; /* from size.c */
     const struct firmware *firmware;
     const char *version; /* such as "pc-q35-7.2" */
-    bool has_spice, has_virtio_vga;
+    bool emulated, has_spice, has_virtio_vga;
 };
 /* Returns the hardware that every machine has, as sections of QEMU's configuration file (server/model/raw_qemu.h). */
 json_t *board__describe(const struct board *board);

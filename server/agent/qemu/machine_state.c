@@ -52,10 +52,28 @@ static int begin_stream(const struct part_owner *machine, const char *command, i
     return STATUS_OK;
 }
 
+/* The emulator may miss writes to added modules and to huge pages, whose sizes cannot be odd (board.c). */
+static int pause_if_untracked(const struct part_owner *machine, struct error *err)
+{
+    json_t *layout = NULL;
+    if (layout__describe(machine->host, machine->key, &layout, err) != STATUS_OK) {
+        return (int)err->code;
+    }
+    const bool untracked =
+        hardware__flag(layout, "emulated") &&
+        (hardware__flag(layout, "hugepages") || json_array_size(json_object_get(layout, "modules")) > 0);
+    json_decref(layout);
+    if (!untracked) {
+        return STATUS_OK;
+    }
+    return hardware__run(machine, "stop", NULL, err);
+}
+
 int state_stream__send(const struct part_owner *machine, int fd, bool halts, struct error *err)
 {
     const json_int_t unlimited = (json_int_t)1 << 40; /* bytes a second; QEMU's default is 128 MiB */
-    if (set_capabilities(machine, halts, err) != STATUS_OK ||
+    if ((halts && pause_if_untracked(machine, err) != STATUS_OK) ||
+        set_capabilities(machine, halts, err) != STATUS_OK ||
         hardware__run(
             machine, "migrate-set-parameters",
             json_pack("{s:I, s:i}", "max-bandwidth", unlimited, "cpu-throttle-increment", THROTTLE_STEP_PERCENT),

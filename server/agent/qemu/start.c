@@ -140,6 +140,7 @@ static int add_board(const struct runtime_start *start, struct qemu_plan *plan, 
                                 .bounds = facts,
                                 .firmware = &firmware,
                                 .version = cpu.version,
+                                .emulated = plan->emulated,
                                 .has_spice = json_is_true(json_object_get(facts, "spice")),
                                 .has_virtio_vga = json_is_true(json_object_get(facts, "virtio_vga"))};
     return write_board(start, plan, &board, err);

@@ -10,8 +10,8 @@ struct state_progress {
     int64_t passes, throttle_percent;
 };
 
-/* Begins to write the state to the borrowed descriptor. With `halts`, QEMU waits for state_stream__finish() after it
- * has paused the guest. */
+/* Begins to write the state to the borrowed descriptor. With `halts`, the guest runs meanwhile if that is safe, and
+ * QEMU waits for state_stream__finish() before the last part. */
 int state_stream__send(const struct part_owner *machine, int fd, bool halts, struct error *err);
 /* Fails if the stream has failed. */
 int state_stream__look(const struct part_owner *machine, struct state_progress *out, struct error *err);
