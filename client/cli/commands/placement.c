@@ -56,6 +56,26 @@ int placement_dry_run(struct cli *cli, struct covey_client *client, const char *
     return status;
 }
 
+/* Explains those of the API's reasons and deciders that are unclear alone. */
+static const char *in_words(const char *value)
+{
+    static const char *const words[][2] = {
+        {"new", "creation"},
+        {"restoration", "restore of its member"},
+        {"user", "the user"},
+        {"scriptlet", "the scriptlet"},
+        {"balance", "the members' load"},
+        {"home", "its place before the evacuation"},
+        {"upload", "the member that received its backup"},
+    };
+    for (size_t i = 0; i < sizeof words / sizeof *words; i++) {
+        if (str_eq(value, words[i][0])) {
+            return words[i][1];
+        }
+    }
+    return value;
+}
+
 int placement_info(struct cli *cli, struct covey_client *client, const char *name, struct error *err)
 {
     json_t *placement = NULL;
@@ -67,7 +87,7 @@ int placement_info(struct cli *cli, struct covey_client *client, const char *nam
     }
     cli_minute_time(json_text(placement, "decided_at"), when);
     cli_say(cli, "%s is on %s (%s, decided by %s, %s)\n", name, json_text(placement, "member"),
-            json_text(placement, "reason"), json_text(placement, "decided_by"), when);
+            in_words(json_text(placement, "reason")), in_words(json_text(placement, "decided_by")), when);
     status = print_members(cli, placement, err);
     json_decref(placement);
     return status;

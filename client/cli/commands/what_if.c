@@ -25,6 +25,13 @@ static int print_forecast(struct cli *cli, const json_t *forecast, struct error 
             printf("No instances would be affected.\n");
             return STATUS_OK;
         }
+        size_t down = 0;
+        json_array_foreach(instances, index, one)
+        {
+            down += !json_is_true(json_object_get(one, "fails_over"));
+        }
+        printf("Of their instances, %zu would fail over and %zu would stay down.\n", json_array_size(instances) - down,
+               down);
     }
     struct table table;
     table_init(&table, headers, sizeof headers / sizeof *headers);

@@ -67,6 +67,7 @@ def what_if_agrees_with_a_failure():
     assert json.loads(other.covey("cluster", "what-if", "--failure-domain", "rack1", "-f", "json").stdout) == answer
     printed = other.covey("cluster", "what-if", victim.name, other.name).stdout
     assert "would lose its quorum: 1 of 3 voters" in printed and "single" in printed, printed
+    assert "0 would fail over and " in printed, printed
 
     # The instance with two replicas goes to the member with fewer instances.
     leader.rest.post(f"/1.0/instances?target={leader.name}", {"name": "filler", "source": {"type": "none"}})
