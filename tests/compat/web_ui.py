@@ -9,8 +9,7 @@ from background import speed_up
 from browser import run_script
 from harness import certificate_body, client_certificate, main, refused, test, wait_until
 from host_cluster import HostCluster
-
-OFFLINE_THRESHOLD = {"cluster.offline_threshold": "11"}
+from ovn_lab import Central
 
 
 @test(400)
@@ -25,9 +24,10 @@ def web_ui_machine_type():
 
 @test(1200)
 def web_ui_screens():
-    """The main action of every screen, with markup in users' text."""
+    """The main action of every screen, with markup in users' text, and bad input in forms."""
     speed_up(10)  # for the usage history
     cluster = HostCluster(3)
+    cluster[1].rest.patch("/1.0", {"config": {"network.ovn.northbound_connection": Central().northbound}})
     # Chromium aborts its requests whenever an address of its host changes, so it gets a host without a daemon.
     desktop = cluster.add(start=False)
     desktop.shell("sysctl", "net.ipv6.conf.all.disable_ipv6=1")
@@ -37,7 +37,7 @@ def web_ui_screens():
 @test(400)
 def web_ui_faults():
     """An open page while the leader, an instance's member and the page's own member are killed."""
-    cluster = harness.Cluster(3, config=OFFLINE_THRESHOLD)
+    cluster = harness.Cluster(3, config={"cluster.offline_threshold": "300"})
     cluster.import_image()
     run_script(cluster, "faults.js")
 

@@ -1,4 +1,5 @@
 """Runs the browser scripts of gateway/ui/test, and answers their calls."""
+import contextlib
 import json
 import os
 import re
@@ -7,6 +8,7 @@ import subprocess
 
 import harness
 from harness import ROOT, busybox_image, certificate_body, client_certificate
+from namespaces import inside
 
 
 class Host:
@@ -39,6 +41,9 @@ class Host:
         """The shutdown may kill the command, so its exit code is ignored. -n avoids syncing the host's disks."""
         self.cluster[1].covey("exec", instance, "--", "poweroff", "-n", "-f", check=False)
 
+    def add_interface(self, name, interface):
+        self.members[name].shell("ip", "link", "add", interface, "type", "veth")
+
     def certificate(self, name, projects):
         """Trusts a new certificate, and returns its path without the extension."""
         base = client_certificate(name)
@@ -55,7 +60,9 @@ class Host:
         return json.loads(result.stdout)["type"] != "error"
 
     def secret(self, name, certificate):
-        return self.members[name].tls(cert=certificate).post("/1.0/auth/logins", {})["secret"]
+        member = self.members[name]
+        with inside(member) if hasattr(member, "namespace") else contextlib.nullcontext():
+            return member.tls(cert=certificate).post("/1.0/auth/logins", {})["secret"]
 
     def incus_webui(self, name):
         member = self.members[name]

@@ -29,6 +29,8 @@ await inBrowser(async (open) => {
     await covey("profile", "create", "before");
     await host("kill", leader);
     await covey("profile", "create", "after");
+    await row(page, "stranded").getByText("Error").waitFor(); // long before the member counts as offline
+    await covey("config", "set", "cluster.offline_threshold=11");
     await sees(page, `Offline: ${leader}`);
     await row(page, "stranded").getByText("Offline").waitFor();
     await sees(page, "Instance stranded: It should run");

@@ -3,7 +3,9 @@ import assert from "node:assert/strict";
 import { Buffer } from "node:buffer";
 import { readFileSync } from "node:fs";
 
+import { forms } from "./forms.js";
 import {
+  WINDOW,
   acceptFailedRequests,
   act,
   api,
@@ -44,6 +46,7 @@ async function networks(page) {
   await follow(page, "Networks");
   await act(page, page, "Create network", { Name: "br0", Type: "bridge", "IPv4 gateway and subnet": "10.99.0.1/24" });
   await row(page, "br0").getByText("Created").waitFor();
+  assert.equal((await api("/networks/br0")).config["ipv4.nat"], "true");
   await act(page, page, "Create ACL", { Name: "web" });
   await button(row(page, "web"), "Edit").click();
   await button(page, "Add ingress rule").click();
@@ -395,4 +398,7 @@ await inBrowser(async (open) => {
     await step(page);
     assert.equal(await page.locator("main img, main b, main i").count(), 0, `markup was rendered in ${step.name}`);
   }
+  await page.setViewportSize(WINDOW);
+  await field(page, "Theme").selectOption("");
+  await forms(open, page);
 });

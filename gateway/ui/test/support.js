@@ -7,6 +7,7 @@ import { setTimeout as sleep } from "node:timers/promises";
 import axe from "axe-core";
 import { chromium } from "playwright-core";
 
+export const WINDOW = { width: 1280, height: 760 };
 const TIMEOUT_MS = 60_000;
 const RETRY_MS = 200;
 const FAILED_REQUEST = /^(Failed to load resource|WebSocket connection to)/;
@@ -119,11 +120,7 @@ export async function inBrowser(test) {
   const browser = await chromium.launch({ executablePath, args: ["--disable-gpu", "--disable-quic"] });
   const pages = [];
   const open = async (url, options = {}) => {
-    const context = await browser.newContext({
-      ignoreHTTPSErrors: true,
-      viewport: { width: 1280, height: 760 },
-      ...options,
-    });
+    const context = await browser.newContext({ ignoreHTTPSErrors: true, viewport: WINDOW, ...options });
     const page = await context.newPage();
     pages.push(page);
     page.setDefaultTimeout(TIMEOUT_MS);

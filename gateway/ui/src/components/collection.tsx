@@ -6,7 +6,11 @@ import type { Named } from "../data/types";
 import type { Column } from "./basics";
 import { AskButton, type FieldSpec } from "./dialog";
 
-export const NAME_FIELD: FieldSpec = { label: "Name", required: true, names: ["name", "already exists"] };
+export const NAME_FIELD: FieldSpec = {
+  label: "Name",
+  required: true,
+  names: ["name", "already exists", "already defined", "interface is too long"],
+};
 export const USED_BY: Column<Named> = ["Used by", (object) => object.used_by?.length ?? 0];
 
 export function nameColumn<T extends Named>(href?: (object: T) => string): Column<T> {

@@ -35,11 +35,17 @@ interface Props {
   variants: Variant[];
 }
 
+function initialConfig(variant?: Variant): Config {
+  return Object.fromEntries(
+    Object.entries(variant?.keys ?? {}).flatMap(([key, { initial }]) => (initial ? [[key, initial]] : [])),
+  );
+}
+
 function CreateDialog({ kind, path, choice, variants }: Props): JSX.Element {
   const tables = useKeyTables();
   const [name, setName] = useState("");
   const [id, setId] = useState(variants[0]?.id ?? "");
-  const [config, setConfig] = useState<Config>({});
+  const [config, setConfig] = useState(() => initialConfig(variants[0]));
   const [overrides, setOverrides] = useState<Record<string, Config>>({});
   /** The name of the object that a failed attempt has left behind. */
   const [leftover, setLeftover] = useState("");
@@ -66,21 +72,21 @@ function CreateDialog({ kind, path, choice, variants }: Props): JSX.Element {
   };
   const choose = (chosen: string): void => {
     setId(chosen);
-    setConfig({});
+    setConfig(initialConfig(variants.find((one) => one.id === chosen)));
     setOverrides({});
   };
   const override = (target: string, key: string): JSX.Element => (
     <Field
       key={key}
       label={`${variant.keys[key]?.label ?? key} on ${target}`}
-      names={[key]}
+      names={overrides[target]?.[key] ? [key] : []}
       scope={target}
       value={overrides[target]?.[key] ?? ""}
       onChange={(value) => setOverrides({ ...overrides, [target]: withValue(overrides[target] ?? {}, key, value) })}
     />
   );
   return (
-    <Dialog title={`Create a ${kind}`} button="Create" submit={create}>
+    <Dialog title={`Create a ${kind}`} button="Create" unsaved={name !== ""} submit={create}>
       <Field {...NAME_FIELD} value={name} onChange={setName} />
       <Field label={choice} choices={variants.map((one) => [one.id, one.label])} value={id} onChange={choose} />
       {Object.entries(variant.keys).map(([key, spec]) => (

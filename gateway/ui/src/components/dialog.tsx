@@ -67,8 +67,8 @@ export function Dialog(props: DialogProps): JSX.Element {
       } else {
         notify(messageOf(failure), "bad");
       }
+      setBusy(false);
     }
-    setBusy(false);
     wroteSomething();
   };
   const own = useRef(opened);
@@ -119,6 +119,8 @@ export interface FieldSpec {
   names?: string[];
   /** A word that such errors also have, if several fields have the same names. */
   scope?: string;
+  /** What the form calls the scope, if that differs. */
+  scopeLabel?: string;
   /** Offered while the user types. */
   suggestions?: string[];
   /** Pairs of value and label, or values that are their own labels. */
@@ -127,7 +129,7 @@ export interface FieldSpec {
 
 export function Field(props: FieldSpec & { value: string; onChange: (value: string) => void }): JSX.Element {
   const { label, hint, required, multiline, secret, names = [], suggestions, choices, value, onChange } = props;
-  const error = useFieldError(names, props.scope);
+  const error = useFieldError(names, props.scope, props.scopeLabel);
   const list = useId();
   const control = {
     ...error.attributes,
@@ -177,14 +179,16 @@ interface Question<K extends string> extends Pick<DialogProps, "title" | "button
 
 function QuestionDialog<K extends string>({ text, fields, command, submit, ...rest }: Question<K>): JSX.Element {
   const specs = Object.entries<FieldSpec>(fields ?? {}) as [K, FieldSpec][];
-  const [values, setValues] = useState(
+  const [initial] = useState(
     () =>
       Object.fromEntries(
         specs.map(([name, spec]) => [name, spec.initial ?? [spec.choices?.[0] ?? ""].flat()[0]]),
       ) as Record<K, string>,
   );
+  const [values, setValues] = useState(initial);
+  const typed = specs.some(([name, { choices }]) => !choices && values[name] !== initial[name]);
   return (
-    <Dialog {...rest} command={command?.(values)} submit={() => submit(values)}>
+    <Dialog {...rest} unsaved={typed} command={command?.(values)} submit={() => submit(values)}>
       {text && <p>{text}</p>}
       {specs.map(([name, spec]) => (
         <Field

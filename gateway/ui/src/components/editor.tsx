@@ -5,6 +5,7 @@ import { parse, stringify } from "yaml";
 
 import { ApiError, change, getTagged, messageOf } from "../data/api";
 import { isHidden, keyGroups, useKeyTables } from "../data/keys";
+import { isClustered, isDown, members } from "../data/session";
 import type { Config, Devices } from "../data/types";
 import { useUnsaved } from "../data/unsaved";
 import { Notice } from "./basics";
@@ -24,6 +25,10 @@ const VALUES: Record<string, ValueSpec> = {
   auto_update: { label: "Update it automatically", kind: "flag" },
   failure_domain: { label: "Failure domain" },
   groups: { label: "Groups", kind: "words", names: ["group"] },
+  members: { label: "Members", kind: "words", names: ["member"] },
+  roles: { label: "Roles", kind: "words", hint: "The cluster assigns the database roles itself.", names: ["role"] },
+  restricted: { label: "Restricted to projects", kind: "flag" },
+  projects: { label: "Projects", kind: "words", names: ["project"] },
 };
 
 export interface Document {
@@ -43,6 +48,8 @@ interface Shape {
   lists?: Record<string, ListSpec>;
   inherited?: Inherited;
   inheritedDevices?: InheritedDevices;
+  /** Whether the form has only the keys with a value on each member, or only the others. By default it has all. */
+  memberKeys?: boolean;
 }
 
 export type Editable = Shape & { url: string };
@@ -128,6 +135,11 @@ function DraftForm(props: { shape: Shape; draft: Draft; onChange: (draft: Draft)
       onChange({ ...draft, text, error: messageOf(error) });
     }
   };
+  const groups = keyGroups(tables, entity);
+  const omitted = groups
+    .flatMap(([, keys]) => keys)
+    .filter(({ scope }) => shape.memberKeys === (scope !== "local"))
+    .map(({ name }) => name);
   const formOf = (name: string): JSX.Element | undefined => {
     const [value, list, spec] = [document[name], lists[name], shape.values?.[name] ?? VALUES[name]];
     const set = (changed: unknown): void => edit({ [name]: changed });
@@ -144,7 +156,8 @@ function DraftForm(props: { shape: Shape; draft: Draft; onChange: (draft: Draft)
         {fields.includes("config") && fields.length > 1 && <h3>Keys</h3>}
         {fields.includes("config") && (
           <KeyForm
-            groups={keyGroups(tables, entity)}
+            omitted={omitted}
+            groups={groups}
             config={document.config ?? {}}
             inherited={shape.inherited}
             onChange={(config) => edit({ config })}
@@ -207,7 +220,16 @@ function useEditor({ url, ...shape }: Editable): Editor {
     return [Object.fromEntries(shape.fields.map((field) => [field, value[field]])), etag];
   };
   const load = async (): Promise<void> => setDraft(draftOf((await read())[0]));
-  useEffect(() => void load().catch((error: unknown) => setLoadError(messageOf(error))), [url]);
+  useEffect(() => {
+    let wanted = true;
+    setDraft(undefined);
+    setLoadError("");
+    read().then(
+      ([document]) => wanted && setDraft(draftOf(document)),
+      (error: unknown) => wanted && setLoadError(messageOf(error)),
+    );
+    return () => (wanted = false);
+  }, [url]);
   const save = async (): Promise<void> => {
     const conflict = new Error("Not saved: another change was made meanwhile. Reload, and edit again.");
     const edited = validDocument(draft);
@@ -258,22 +280,41 @@ export function InlineEditor(props: Editable & { title: string }): JSX.Element {
   );
 }
 
-function EditorDialog(props: Editable & { what: string }): JSX.Element {
-  const { form, unsaved, save } = useEditor(props);
+type EditProps = Editable & {
+  what: string;
+  /** For an object with keys that differ between members: its URL on one of them. */
+  memberUrl?: (member: string) => string;
+};
+
+function EditorDialog({ what, memberUrl, ...props }: EditProps): JSX.Element {
+  const [member, setMember] = useState("");
+  const perMember = memberUrl && isClustered();
+  const own = perMember && member ? { url: memberUrl(member), fields: ["config"] } : {};
+  const { form, unsaved, save } = useEditor({ ...props, ...own, memberKeys: perMember ? member !== "" : undefined });
   const writable = useWritable();
   return (
-    <Dialog
-      title={`${writable ? "Edit" : "View"} ${props.what}`}
-      wide
-      unsaved={unsaved}
-      submit={writable ? save : undefined}
-    >
+    <Dialog title={`${writable ? "Edit" : "View"} ${what}`} wide unsaved={unsaved} submit={writable ? save : undefined}>
+      {perMember && (
+        <select
+          aria-label="Values"
+          disabled={unsaved}
+          value={member}
+          onInput={(event) => setMember(event.currentTarget.value)}
+        >
+          <option value="">Values of the whole cluster</option>
+          {members.value.map((one) => (
+            <option key={one.server_name} value={one.server_name} disabled={isDown(one)}>
+              Values of {one.server_name}
+            </option>
+          ))}
+        </select>
+      )}
       {form}
     </Dialog>
   );
 }
 
-export function EditButton(props: Editable & { what: string }): JSX.Element {
+export function EditButton(props: EditProps): JSX.Element {
   const writable = useWritable();
   const dialog = (
     <Writable value={writable}>

@@ -23,14 +23,14 @@ function mentions(message: string, name: string): boolean {
   return new RegExp(`(?<![\\w.-])${pattern}(?![\\w-]|\\.\\w)`, "i").test(message);
 }
 
-/** The longest name is the most specific, and then the one with a scope. */
+/** A field with a scope is the most specific, and then the longest name. An empty name stands for the whole scope. */
 function findField(message: string, claims: Map<string, Claim>): string | undefined {
   return [...claims]
     .filter(([, { scope }]) => !scope || mentions(message, scope))
     .flatMap(([id, { names, scope }]) =>
-      names.filter((name) => mentions(message, name)).map((name) => ({ id, name, scope })),
+      names.filter((name) => !name || mentions(message, name)).map((name) => ({ id, name, scope })),
     )
-    .sort((a, b) => b.name.length - a.name.length || b.scope.length - a.scope.length)[0]?.id;
+    .sort((a, b) => Number(!a.scope) - Number(!b.scope) || b.name.length - a.name.length)[0]?.id;
 }
 
 /** Returns a function that wraps the form's fields, and the message if no field shows it. */
@@ -56,7 +56,8 @@ function reveal(notice: RefObject<HTMLElement>): void {
   notice.current?.scrollIntoView({ block: "nearest" });
 }
 
-export function useFieldError(names: string[], scope = ""): FieldError {
+/** The notice has `scopeLabel` in place of the scope, because the server counts rows from 0. */
+export function useFieldError(names: string[], scope = "", scopeLabel = scope): FieldError {
   const { message, claims, shownAt } = useContext(context);
   const id = useId();
   const notice = useRef<HTMLElement>(null);
@@ -72,7 +73,7 @@ export function useFieldError(names: string[], scope = ""): FieldError {
     attributes: { "aria-invalid": true, "aria-describedby": id },
     notice: (
       <small id={id} ref={notice} class="field-error" role="alert">
-        {message}
+        {message.replace(scope, () => scopeLabel)}
       </small>
     ),
   };

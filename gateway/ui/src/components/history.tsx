@@ -26,13 +26,21 @@ interface ChartSpec {
   title: string;
   lines: [Quantity, string][];
   format: (value: number) => string;
-  /** The smallest top of the axis. The axis doubles until the values fit. */
+  /** The top of the axis, which doubles until the values fit. */
   floor: number;
+  /** Tops that are tried before. */
+  smaller?: number[];
 }
 
 const rate = (bytes: number): string => `${formatBytes(bytes)}/s`;
 const CHARTS: ChartSpec[] = [
-  { title: "CPU", lines: [["cpu", "Of one core"]], format: (cores) => formatPercent(100 * cores), floor: 0.1 },
+  {
+    title: "CPU",
+    lines: [["cpu", "Of one core"]],
+    format: (cores) => formatPercent(100 * cores),
+    floor: 1,
+    smaller: [0.1, 0.2, 0.5],
+  },
   { title: "Memory", lines: [["memory", "In use"]], format: formatBytes, floor: 1 << 20 },
   {
     title: "Disk",
@@ -75,7 +83,8 @@ function pathOf({ start, end, step_seconds: step, samples }: History, quantity: 
 function Chart({ history, spec }: { history: History; spec: ChartSpec }): JSX.Element {
   const { start, end, samples } = history;
   const peak = Math.max(0, ...samples.flatMap((sample) => spec.lines.map(([quantity]) => sample[quantity])));
-  const top = spec.floor * 2 ** Math.ceil(Math.log2(Math.max(1, peak / spec.floor)));
+  const top =
+    spec.smaller?.find((one) => one >= peak) ?? spec.floor * 2 ** Math.ceil(Math.log2(Math.max(1, peak / spec.floor)));
   const clock = new Intl.DateTimeFormat(
     undefined,
     end - start > DAY_S ? { month: "short", day: "numeric" } : { timeStyle: "short" },

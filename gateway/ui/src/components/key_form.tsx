@@ -167,7 +167,9 @@ export function KeyForm({ omitted = [], device, groups, config, inherited = {}, 
         .sort(([, a], [, b]) => rank(a) - rank(b))
         .map(([title, keys]) => {
           const shown = keys.filter((key) => !omitted.includes(key.name) && matches(`${key.name} ${key.shortdesc}`));
-          const set = keys.filter(({ name }) => name in config || name in inherited).length;
+          const set = keys.filter(
+            ({ name }) => !omitted.includes(name) && (name in config || name in inherited),
+          ).length;
           return (
             shown.length > 0 && (
               <details key={title} open={filter !== "" || undefined}>

@@ -4,6 +4,7 @@ import { useState } from "preact/hooks";
 
 import { capitalize } from "../data/format";
 import { Field, type FieldSpec } from "./dialog";
+import { useFieldError } from "./form_errors";
 
 /** `kind` is the field's type in the API, if that is not text. */
 export type ValueSpec = FieldSpec & { kind?: "words" | "flag" | "number" };
@@ -12,8 +13,15 @@ export type Row = Record<string, unknown>;
 export interface ListSpec {
   /** The name of one row, such as "ingress rule". */
   noun: string;
+  /** What the server's errors write before a row's index. Without it, they are shown for the whole form. */
+  serverNoun?: string;
   columns: Record<string, ValueSpec>;
 }
+
+export const NO_OR_YES: [string, string][] = [
+  ["false", "No"],
+  ["true", "Yes"],
+];
 
 function parseValue(text: string, kind: ValueSpec["kind"]): unknown {
   switch (kind) {
@@ -43,7 +51,7 @@ export function ValueField(props: ValueSpec & { value: unknown; onChange: (value
   return (
     <Field
       {...spec}
-      choices={kind === "flag" ? ["false", "true"] : spec.choices}
+      choices={kind === "flag" ? NO_OR_YES : spec.choices}
       value={stands ? typed : formatValue(value)}
       onChange={(text) => {
         setTyped(text);
@@ -62,24 +70,48 @@ export function newRow({ columns }: ListSpec): Row {
   );
 }
 
+interface RowProps {
+  spec: ListSpec;
+  index: number;
+  row: Row;
+  /** Without a row, it is removed. */
+  onChange: (row?: Row) => void;
+}
+
+function RowForm({ spec: { noun, serverNoun, columns }, index, row, onChange }: RowProps): JSX.Element {
+  const label = `${noun} ${index + 1}`;
+  const scope = serverNoun && `${serverNoun} ${index}`;
+  const error = useFieldError(scope ? [""] : [], scope, label);
+  return (
+    <fieldset>
+      <legend>{capitalize(label)}</legend>
+      <div class="pair">
+        {Object.entries(columns).map(([name, column]) => (
+          <ValueField
+            key={name}
+            {...column}
+            {...(scope && { names: [name, ...(column.names ?? [])], scope, scopeLabel: label })}
+            value={row[name]}
+            onChange={(value) => onChange({ ...row, [name]: value })}
+          />
+        ))}
+      </div>
+      {error.notice}
+      <button type="button" onClick={() => onChange()}>
+        Remove {label}
+      </button>
+    </fieldset>
+  );
+}
+
 export function ListForm(props: { spec: ListSpec; rows: Row[]; onChange: (rows: Row[]) => void }): JSX.Element {
   const { spec, rows, onChange } = props;
-  const set = (index: number, name: string, value: unknown): void =>
-    onChange(rows.map((row, at) => (at === index ? { ...row, [name]: value } : row)));
+  const set = (index: number, changed?: Row): void =>
+    onChange(rows.flatMap((row, at) => (at !== index ? [row] : changed ? [changed] : [])));
   return (
     <div class="key-form">
       {rows.map((row, index) => (
-        <fieldset key={index}>
-          <legend>{`${capitalize(spec.noun)} ${index + 1}`}</legend>
-          <div class="pair">
-            {Object.entries(spec.columns).map(([name, column]) => (
-              <ValueField key={name} {...column} value={row[name]} onChange={(value) => set(index, name, value)} />
-            ))}
-          </div>
-          <button type="button" onClick={() => onChange(rows.filter((_, at) => at !== index))}>
-            Remove {spec.noun} {index + 1}
-          </button>
-        </fieldset>
+        <RowForm key={index} spec={spec} index={index} row={row} onChange={(changed) => set(index, changed)} />
       ))}
       <div class="actions">
         <button type="button" onClick={() => onChange([...rows, newRow(spec)])}>

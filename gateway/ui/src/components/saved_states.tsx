@@ -22,7 +22,9 @@ const COLUMNS: Column<SavedState>[] = [
   ["Created", (state) => formatTime(state.created_at)],
   ["Expires", (state) => formatTime(state.expires_at)],
 ];
-const NAME_FIELD = { name: { label: "Name", hint: "Leave empty for an automatic name." } };
+const NAME_FIELD = {
+  name: { label: "Name", hint: "Leave empty for an automatic name.", names: ["name", "already exists"] },
+};
 
 interface Props {
   url: OwnerUrl;

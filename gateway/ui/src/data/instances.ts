@@ -118,7 +118,8 @@ function schedule(): void {
   timer ||= setTimeout(() => void refresh(), instances.value.value ? REFRESH_DELAY_MS : 0);
 }
 
-function markStale(name?: InstanceName): void {
+/** Reloads the instance, or without one the whole list. */
+export function markStale(name?: InstanceName): void {
   if (name) {
     stale.set(instanceKey(name), name);
   } else {
@@ -149,8 +150,12 @@ function applyEvent(entry?: TimelineEntry): void {
   } else if (typeof context?.old_name === "string" && action === "instance-renamed") {
     put(instanceKey({ ...name, name: context.old_name }));
   }
-  // A response that is on its way may be older than this event.
-  if (RECORD_CHANGES.test(action) || (refreshing && (status || action === "instance-deleted"))) {
+  // A response that is on its way may be older than this event, and an application may have exited already.
+  if (
+    RECORD_CHANGES.test(action) ||
+    (status && known?.config["volatile.container.oci"]) ||
+    (refreshing && (status || action === "instance-deleted"))
+  ) {
     markStale(name);
   }
 }

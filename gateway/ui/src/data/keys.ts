@@ -46,6 +46,10 @@ export function isHidden(value: unknown): boolean {
   return value === true;
 }
 
+export function isTrue(value = ""): boolean {
+  return /^(true|1|yes|on)$/i.test(value);
+}
+
 /** An empty value unsets the key. */
 export function withValue(config: Config, name: string, value: string): Config {
   const changed = { ...config, [name]: value };

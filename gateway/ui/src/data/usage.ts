@@ -2,7 +2,7 @@
 import { useEffect, useRef } from "preact/hooks";
 
 import { forEachLimited, get } from "./api";
-import { instanceKey, instanceUrl, instances, isActive } from "./instances";
+import { instanceKey, instanceUrl, instances, isActive, markStale } from "./instances";
 import { isOffline } from "./session";
 import { Store, repeat, useStore } from "./store";
 import type { Instance, InstanceState } from "./types";
@@ -61,7 +61,8 @@ async function sample(key: string): Promise<void> {
   try {
     all.set(key, withSample(all.get(key), await get<InstanceState>(instanceUrl(instance, "/state"))));
   } catch {
-    all.delete(key); // shown as unknown; the member's status gives the reason
+    all.delete(key);
+    markStale(instance); // its member may have died, which causes no event
   }
   usages.set(all);
 }

@@ -10,6 +10,7 @@ import { apiUrl, post, segments } from "../data/api";
 import { encodeToken, formatTime, shortName } from "../data/format";
 import { useResource } from "../data/resource";
 import { viewsServer } from "../data/roles";
+import { isAdministrator } from "../data/session";
 import type { Operation } from "../data/types";
 
 interface Certificate {
@@ -64,7 +65,11 @@ function Certificates(): JSX.Element {
           submit={createToken}
           fields={{
             name: NAME_FIELD,
-            projects: { label: "Projects", hint: "Comma-separated. Empty gives full administrator access." },
+            projects: {
+              label: "Projects",
+              hint: "Comma-separated. Empty gives full administrator access.",
+              names: ["project"],
+            },
           }}
         />
       }
@@ -92,6 +97,7 @@ function Certificates(): JSX.Element {
                 what={`certificate ${name}`}
                 url={urlOf(fingerprint)}
                 entity=""
+                values={{ name: NAME_FIELD }}
                 fields={["name", "type", "restricted", "projects"]}
               />
               <DeleteButton label="Remove" what={`certificate ${name}`} url={urlOf(fingerprint)} />
@@ -103,11 +109,42 @@ function Certificates(): JSX.Element {
   );
 }
 
+/** A trust token has its request, and a join token the member's name. Other tokens serve downloads. */
+function Tokens(): JSX.Element {
+  type Token = Operation & { metadata: { request?: { name: string }; serverName?: string; expiresAt?: string } | null };
+  const url = apiUrl("/operations", { recursion: 1 });
+  const { value, error } = useResource<{ running?: Token[] }>(url, /^(certificate|cluster)-/);
+  const nameOf = ({ metadata }: Token): string | undefined => metadata?.request?.name ?? metadata?.serverName;
+  const tokens = value && (value.running ?? []).filter((one) => one.class === "token" && nameOf(one) !== undefined);
+  return (
+    <Card title="Unused tokens">
+      <ResourceTable
+        from={{ value: tokens, error }}
+        empty={["No tokens", "Tokens for new clients and members are listed until they are used."]}
+        columns={[
+          ["Name", nameOf],
+          ["For", (token) => (token.metadata?.serverName ? "a member" : "a client")],
+          ["Created", (token) => formatTime(token.created_at)],
+          ["Expires", (token) => formatTime(token.metadata?.expiresAt)],
+        ]}
+        actions={(token) => (
+          <DeleteButton
+            label="Revoke"
+            what={`the token for ${nameOf(token)}`}
+            url={apiUrl(segments`/operations/${token.id}`)}
+          />
+        )}
+      />
+    </Card>
+  );
+}
+
 export function AccessScreen(): JSX.Element {
   const logins = useResource<Login[]>(apiUrl("/auth/logins", { recursion: 1 }), /^(login|certificate)-/);
   return (
     <Page title="Access">
       {viewsServer() && <Certificates />}
+      {isAdministrator() && <Tokens />}
       <Card title="Browser logins">
         <ResourceTable
           from={logins}

@@ -21,6 +21,8 @@ import type { Operation } from "../data/types";
 import { OpenShells } from "./instance/terminal";
 
 const ENTRIES_PER_PAGE = 200;
+/** Events that change nothing. */
+const READS = /-(retrieved|exec|console)$/;
 
 function objectOf(operation: Operation): string {
   return formatSource(
@@ -44,7 +46,7 @@ function Progress({ operation }: { operation: Operation }): JSX.Element {
 export function OperationsBar(): JSX.Element {
   // Terminals and consoles run until the user leaves them.
   const tasks = useStore(operations).filter((one) => isRunning(one) && !/^(Executing|Showing)/.test(one.description));
-  const newest = useStore(timeline).find((entry) => entry.event)?.event;
+  const newest = useStore(timeline).find(({ event }) => event && !READS.test(event.action))?.event;
   const [first] = tasks;
   return (
     <footer class="operations-bar">
@@ -76,7 +78,7 @@ function Operations(): JSX.Element {
         rows={useStore(operations)}
         empty={["No operations", "Launches, moves and backups appear here as they run."]}
         columns={[
-          ["Started", (operation) => formatTime(operation.created_at)],
+          ["Started", (operation) => <span class="nowrap">{formatTime(operation.created_at)}</span>],
           [
             "Operation",
             (operation) => (

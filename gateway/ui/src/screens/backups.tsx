@@ -5,13 +5,13 @@ import { useState } from "preact/hooks";
 import { Card, Empty, Loaded, Page, Table } from "../components/basics";
 import { AskButton, DeleteButton } from "../components/dialog";
 import { Action, notify } from "../components/feedback";
-import { apiUrl, change, segments } from "../data/api";
+import { apiUrl, change, get, segments } from "../data/api";
 import { formatBytes, formatTime } from "../data/format";
 import { useResource } from "../data/resource";
 import type { Config } from "../data/types";
 
 const ROWS_PER_PAGE = 100;
-const TARGET_URL = /^backups\.target\.([^.]+)\.url$/;
+const TARGET_URL = /^backups\.target\.(.+)\.url$/;
 
 interface StoredBackup {
   key: string;
@@ -21,6 +21,17 @@ interface StoredBackup {
   created_at: string;
   size: number;
   encrypted: boolean;
+}
+
+async function addTarget({ name = "", ...options }: Config): Promise<void> {
+  // Other keys would make the target's existing backups unreadable.
+  if (`backups.target.${name}.url` in (await get<{ config: Config }>(apiUrl(""))).config) {
+    throw new Error(`A target with the name ${name} exists. Change it in Settings.`);
+  }
+  const given = Object.entries(options).filter(([, value]) => value);
+  await change("PATCH", apiUrl(""), {
+    config: Object.fromEntries(given.map(([option, value]) => [`backups.target.${name}.${option}`, value])),
+  });
 }
 
 function AddTarget(): JSX.Element {
@@ -41,15 +52,7 @@ function AddTarget(): JSX.Element {
         encryption_key: { label: "Encryption key", hint: "Empty means no encryption.", secret: true },
         ca_cert: { label: "Private certificate authority", hint: "In PEM. Usually empty.", multiline: true },
       }}
-      submit={({ name, ...options }) =>
-        change("PATCH", apiUrl(""), {
-          config: Object.fromEntries(
-            Object.entries(options)
-              .filter(([, value]) => value)
-              .map(([option, value]) => [`backups.target.${name}.${option}`, value]),
-          ),
-        })
-      }
+      submit={addTarget}
     />
   );
 }

@@ -56,6 +56,7 @@ interface RowProps {
 
 function Row({ instance, usage, selected, toggle }: RowProps): JSX.Element {
   const cpu = usage?.cpu.at(-1);
+  const [address, ...others] = usage ? addressesOf(usage.state) : [];
   return (
     <tr class={selected ? "selected" : ""}>
       <td>
@@ -71,7 +72,7 @@ function Row({ instance, usage, selected, toggle }: RowProps): JSX.Element {
       <td class="optional">{instance.project}</td>
       {isClustered() && <td class="optional">{instance.location}</td>}
       <td class="optional mono" title={usage && addressesOf(usage.state).join("\n")}>
-        {usage && addressesOf(usage.state).join(", ")}
+        {address} {others.length > 0 && <span class="tag">+{others.length}</span>}
       </td>
       <td class="optional">
         {usage && cpu !== undefined && (

@@ -8,6 +8,7 @@ import { DeleteButton } from "../components/dialog";
 import { EditButton } from "../components/editor";
 import { apiUrl, segments } from "../data/api";
 import { formatBytes } from "../data/format";
+import { isTrue } from "../data/keys";
 import { useResource } from "../data/resource";
 import { viewsServer } from "../data/roles";
 import { selectedProject } from "../data/session";
@@ -45,7 +46,7 @@ export function ProjectsScreen(): JSX.Element {
           empty={["No projects", "Ask an administrator for access to a project."]}
           columns={[
             nameColumn(),
-            ["Restricted", (project) => (/^(true|1|yes|on)$/i.test(project.config.restricted ?? "") ? "yes" : "no")],
+            ["Restricted", (project) => (isTrue(project.config.restricted) ? "yes" : "no")],
             ["Limits", (project) => (hasLimits(project) ? <Limits project={project.name} /> : "none")],
             USED_BY,
           ]}

@@ -9,6 +9,7 @@ import { notify } from "../components/feedback";
 import { Writable } from "../components/writable";
 import { apiUrl, change, get, segments, update } from "../data/api";
 import { command, plural, shortName } from "../data/format";
+import { isTrue } from "../data/keys";
 import { type Resource, useResource } from "../data/resource";
 import { type Permission, administers, permission, projectOf, viewsServer } from "../data/roles";
 import { isAdministrator } from "../data/session";
@@ -85,7 +86,7 @@ async function grant(url: string, project: string, role: string): Promise<void> 
   await change("PATCH", url, { permissions: [permission(project, role)] });
   if (project && role !== "viewer") {
     const { config } = await get<Named>(apiUrl(segments`/projects/${project}`));
-    if (!/^(true|1|yes|on)$/i.test(config.restricted ?? "")) {
+    if (!isTrue(config.restricted)) {
       notify(`Project ${project} is not restricted, so its operators can become root on the hosts.`, "bad");
     }
   }

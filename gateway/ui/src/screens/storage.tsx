@@ -6,6 +6,7 @@ import { Meter } from "../components/charts";
 import { NAME_FIELD, USED_BY, nameColumn } from "../components/collection";
 import { AskButton, DeleteButton } from "../components/dialog";
 import { EditButton } from "../components/editor";
+import { UploadButton } from "../components/feedback";
 import { CreateOnMembers, type Variant } from "../components/create_on_members";
 import { type OwnerUrl, SavedStates } from "../components/saved_states";
 import { Writable } from "../components/writable";
@@ -56,7 +57,7 @@ function Pools(): JSX.Element {
     .filter((member) => !isDown(member))
     .map((member) => member.server_name);
   const drivers = server.value?.environment.storage_supported_drivers.map(({ Name }) => Name) ?? [];
-  const urlOf = (name: string): string => apiUrl(segments`/storage-pools/${name}`);
+  const urlOf = (name: string, target = ""): string => apiUrl(segments`/storage-pools/${name}`, { target });
   return (
     <Page
       title="Storage"
@@ -88,6 +89,7 @@ function Pools(): JSX.Element {
                 <EditButton
                   what={`pool ${name}`}
                   url={urlOf(name)}
+                  memberUrl={(member) => urlOf(name, member)}
                   entity={`storage_${driver}`}
                   fields={["description", "config"]}
                 />
@@ -115,25 +117,39 @@ function Volumes({ pool }: { pool: string }): JSX.Element {
   const all = useResource<Volume[]>(apiUrl(path, { project, recursion: 1 }), /^storage-volume-/);
   const volumes = { ...all, value: all.value?.filter(({ name }) => !name.includes("/")) };
   const targets = useStore(members).map((member) => member.server_name);
+  const uploadIso = (file: File): Promise<unknown> => {
+    const name = file.name.replace(/\.iso$/i, "").replace(/[^\w.-]+/g, "-");
+    return change("POST", apiUrl(path, { project }), file, { "X-LXD-name": name, "X-LXD-type": "iso" });
+  };
   return (
     <Page
       title={pool}
       parent={["Storage", link("storage")]}
       actions={
-        <AskButton
-          label="Create volume"
-          title="Create a custom volume"
-          button="Create"
-          primary
-          fields={{
-            name: NAME_FIELD,
-            size: { label: "Size", hint: "For example, 10GiB. Empty means the pool's default." },
-            target: { label: "Member", choices: [["", "Automatic"], ...targets] },
-          }}
-          submit={({ name, size, target }) =>
-            change("POST", apiUrl(path, { project, target }), { name, config: size ? { size } : {} })
-          }
-        />
+        <>
+          <UploadButton label="Upload ISO image" upload={(files) => Promise.all(files.map(uploadIso))} />
+          <AskButton
+            label="Create volume"
+            title="Create a custom volume"
+            button="Create"
+            primary
+            fields={{
+              name: NAME_FIELD,
+              size: { label: "Size", hint: "For example, 10GiB. Empty means the pool's default." },
+              content_type: {
+                label: "Type",
+                choices: [
+                  ["filesystem", "File system"],
+                  ["block", "Disk of a virtual machine"],
+                ],
+              },
+              target: { label: "Member", choices: [["", "Automatic"], ...targets] },
+            }}
+            submit={({ size, target, ...volume }) =>
+              change("POST", apiUrl(path, { project, target }), { ...volume, config: size ? { size } : {} })
+            }
+          />
+        </>
       }
     >
       <Card title={`Custom volumes of project ${project}`}>

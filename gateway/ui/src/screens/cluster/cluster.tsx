@@ -1,18 +1,21 @@
 /** The cluster: members, join tokens, and the tabs for planning. */
 import type { JSX } from "preact";
 
-import { Card, Empty, Page, Status, Table, Tabs } from "../../components/basics";
+import { Card, Empty, Page, ResourceTable, Status, Table, Tabs, Tags } from "../../components/basics";
 import { AmountMeter } from "../../components/charts";
-import { AskButton, showToken } from "../../components/dialog";
-import { apiUrl, post } from "../../data/api";
+import { CreateButton, nameColumn } from "../../components/collection";
+import { AskButton, DeleteButton, showToken } from "../../components/dialog";
+import { EditButton } from "../../components/editor";
+import { apiUrl, post, segments } from "../../data/api";
 import { useCapacities } from "../../data/capacity";
 import { command, encodeToken } from "../../data/format";
 import { instances } from "../../data/instances";
+import { useResource } from "../../data/resource";
 import { viewsServer } from "../../data/roles";
 import { link } from "../../data/route";
 import { isAdministrator, isClustered, members } from "../../data/session";
 import { useStore } from "../../data/store";
-import type { Operation } from "../../data/types";
+import type { Named, Operation } from "../../data/types";
 import { MemberActions, MemberScreen, Roles } from "./member";
 import { Rebalance } from "./rebalance";
 import { WhatIf } from "./what_if";
@@ -86,6 +89,26 @@ function Members(): JSX.Element {
   );
 }
 
+function Groups(): JSX.Element {
+  const url = apiUrl("/cluster/groups", { recursion: 1 });
+  const urlOf = (name: string): string => apiUrl(segments`/cluster/groups/${name}`);
+  return (
+    <Card title="Cluster groups" actions={<CreateButton kind="group" url={apiUrl("/cluster/groups")} />}>
+      <ResourceTable
+        from={useResource<(Named & { members: string[] | null })[]>(url, /^cluster-/)}
+        empty={["No groups", "Instances can be placed by group."]}
+        columns={[nameColumn(), ["Members", (group) => <Tags names={group.members ?? []} />]]}
+        actions={({ name }) => (
+          <>
+            <EditButton what={`group ${name}`} url={urlOf(name)} entity="" fields={["description", "members"]} />
+            {name !== "default" && <DeleteButton what={`group ${name}`} url={urlOf(name)} />}
+          </>
+        )}
+      />
+    </Card>
+  );
+}
+
 export function ClusterScreen({ tab, member }: { tab: string; member?: string }): JSX.Element {
   if (tab === "members" && member) {
     return <MemberScreen key={member} name={member} />;
@@ -103,7 +126,10 @@ export function ClusterScreen({ tab, member }: { tab: string; member?: string })
     <Page title="Cluster">
       {planning && <Tabs base={["cluster"]} names={["Members", "What if", "Rebalance"]} current="members" />}
       {isClustered() ? (
-        <Members />
+        <>
+          <Members />
+          {viewsServer() && <Groups />}
+        </>
       ) : (
         <div class="card">
           <Empty title="This server is not clustered">Run “covey cluster form” on it to add more hosts.</Empty>

@@ -1,5 +1,6 @@
 /** One instance: its header, its tabs, and the summary. */
 import type { JSX } from "preact";
+import { useEffect } from "preact/hooks";
 
 import { Card, Empty, Facts, Loaded, Notice, Page, Status, Table, Tabs, Tags } from "../../components/basics";
 import { InlineEditor } from "../../components/editor";
@@ -9,7 +10,7 @@ import { Verdicts } from "../../components/verdicts";
 import { Writable } from "../../components/writable";
 import { apiUrl } from "../../data/api";
 import { formatBytes, formatTime, typeName } from "../../data/format";
-import { instanceKey, instanceUrl, instances, isActive } from "../../data/instances";
+import { instanceKey, instanceUrl, instances, isActive, markStale } from "../../data/instances";
 import { useResource } from "../../data/resource";
 import { operates } from "../../data/roles";
 import { link, navigate } from "../../data/route";
@@ -32,12 +33,13 @@ const STATE_POLL_MS = 3000;
 
 function Details({ instance }: { instance: Instance }): JSX.Element {
   const url = isOffline(instance.location) ? "" : instanceUrl(instance, "/state");
-  const state = useResource<InstanceState>(
+  const { value: state, error } = useResource<InstanceState>(
     url,
     /^instance-(?!deleted|renamed)/,
     isActive(instance) ? STATE_POLL_MS : 0,
-  ).value;
-  const live = isActive(instance) ? state : undefined;
+  );
+  useEffect(() => void (error && markStale(instance)), [error]); // its member may have died, which causes no event
+  const live = isActive(instance) && !error ? state : undefined;
   const limits = Object.entries(instance.expanded_config).filter(([key]) => key.startsWith("limits."));
   const diskBytes = Object.values(state?.disk ?? {}).reduce((total, { usage }) => total + Math.max(0, usage), 0);
   const application: [string, JSX.Element | string][] = [];
@@ -191,6 +193,11 @@ export function InstanceScreen(props: { project: string; name: string; path: str
       >
         {offline && (
           <Notice>Its member {instance.location} is offline, so the state of this instance is unknown.</Notice>
+        )}
+        {!offline && instance.status === "Error" && (
+          <Notice>
+            Its state is unknown{isClustered() && `: its member ${instance.location} may be unreachable`}.
+          </Notice>
         )}
         <Tabs base={["instances", project, name]} names={tabs} current={tab} />
         <TabContent key={instanceKey(instance)} instance={instance} tab={tab} path={path} />

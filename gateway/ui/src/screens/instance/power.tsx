@@ -6,6 +6,7 @@ import { Action } from "../../components/feedback";
 import { change, forEachLimited, get, messageOf } from "../../data/api";
 import { plural } from "../../data/format";
 import { instanceUrl, isActive } from "../../data/instances";
+import { isTrue } from "../../data/keys";
 import type { Instance } from "../../data/types";
 
 const STOP_TIMEOUT_S = 60;
@@ -30,7 +31,7 @@ async function forAll(targets: Instance[], work: (instance: Instance) => Promise
 async function stopAndDelete(listed: Instance): Promise<void> {
   // The server checks the protection only after the stop, which already deletes an ephemeral instance.
   const instance = await get<Instance>(instanceUrl(listed));
-  if (/^(true|1|yes|on)$/i.test(instance.expanded_config["security.protection.delete"] ?? "")) {
+  if (isTrue(instance.expanded_config["security.protection.delete"])) {
     throw new Error("It is protected by security.protection.delete");
   }
   if (isActive(instance) || instance.status === "Frozen") {
@@ -42,10 +43,19 @@ async function stopAndDelete(listed: Instance): Promise<void> {
   await change("DELETE", instanceUrl(instance));
 }
 
+/** An application that has exited, and that boot.autorestart will start again. */
+function isBetweenRuns({ status, expanded_config: config }: Instance): boolean {
+  return (
+    status === "Stopped" &&
+    config["volatile.last_state.power"] === "RUNNING" &&
+    ["volatile.container.oci", "boot.autorestart"].every((key) => isTrue(config[key]))
+  );
+}
+
 export function PowerActions({ targets, deleted }: { targets: Instance[]; deleted?: () => void }): JSX.Element {
   const startable = targets.filter(({ status }) => status === "Stopped" || status === "Frozen");
-  const running = targets.filter(isActive);
-  const stoppable = targets.filter((instance) => isActive(instance) || instance.status === "Frozen");
+  const running = targets.filter((instance) => isActive(instance) || isBetweenRuns(instance));
+  const stoppable = [...running, ...targets.filter(({ status }) => status === "Frozen")];
   const describe = (list: Instance[]): string =>
     (list.length === 1 && list[0]?.name) || plural(list.length, "instance");
   return (

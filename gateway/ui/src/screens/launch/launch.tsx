@@ -158,7 +158,7 @@ export function LaunchScreen(): JSX.Element {
       form.size && command`-d ${`root,size=${form.size}`}`,
       form.network && command`-n ${form.network}`,
       command`--project ${project}`,
-      ...profiles.map((name) => command`-p ${name}`),
+      ...(profiles.length > 0 ? profiles.map((name) => command`-p ${name}`) : ["--no-profiles"]),
       ...Object.entries(config).map((pair) => command`-c ${pair.join("=")}`),
     ].map((text) => text.replace(/^covey /, "")),
   ];

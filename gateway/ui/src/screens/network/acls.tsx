@@ -26,7 +26,10 @@ const RULE: ListSpec["columns"] = {
 const FIELDS = ["description", "ingress", "egress"];
 const SHAPE = {
   entity: "network_acl",
-  lists: { ingress: { noun: "ingress rule", columns: RULE }, egress: { noun: "egress rule", columns: RULE } },
+  lists: {
+    ingress: { noun: "ingress rule", serverNoun: "ingress rule", columns: RULE },
+    egress: { noun: "egress rule", serverNoun: "egress rule", columns: RULE },
+  },
 };
 
 function describe({ action, protocol, source, destination, destination_port: port, state }: Config): string {

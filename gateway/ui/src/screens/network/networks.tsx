@@ -6,12 +6,15 @@ import { USED_BY, nameColumn } from "../../components/collection";
 import { CreateOnMembers, type Variant } from "../../components/create_on_members";
 import { DeleteButton } from "../../components/dialog";
 import { EditButton } from "../../components/editor";
+import { NO_OR_YES } from "../../components/list_form";
+import { Writable } from "../../components/writable";
 import { apiUrl, segments } from "../../data/api";
+import { isTrue } from "../../data/keys";
 import { useResource } from "../../data/resource";
-import { viewsServer } from "../../data/roles";
+import { operates, viewsServer } from "../../data/roles";
 import { link } from "../../data/route";
-import { isClustered, useProject } from "../../data/session";
-import type { Network } from "../../data/types";
+import { isAdministrator, isClustered, useProject } from "../../data/session";
+import type { Named, Network } from "../../data/types";
 import { Acls } from "./acls";
 import { Forwards, LoadBalancers, Peers } from "./published";
 import { ZoneScreen, Zones } from "./zones";
@@ -21,7 +24,9 @@ const OVERLAY = "overlay";
 const OVN = "ovn";
 const SUBNETS: Variant["keys"] = {
   "ipv4.address": { label: "IPv4 gateway and subnet", hint: "For example, 10.1.0.1/24, or none. Empty chooses one." },
+  "ipv4.nat": { label: "IPv4 NAT", choices: NO_OR_YES, initial: "true", names: ["ipv4.nat", "in its routes"] },
   "ipv6.address": { label: "IPv6 gateway and subnet", hint: "For example, fd42::1/64, or none. Empty chooses one." },
+  "ipv6.nat": { label: "IPv6 NAT", choices: NO_OR_YES, initial: "true" },
 };
 const PARENT: Variant["keys"] = {
   parent: { label: "Host interface" },
@@ -50,20 +55,24 @@ function variantsIn(project: string): Variant[] {
   });
   const overlay = { id: OVERLAY, label: "overlay across all members", config: { "bridge.mode": OVERLAY }, direct: {} };
   const uplink = { network: { label: "Uplink network", names: ["uplink"] } };
+  const ovn = { ...plain(OVN, { ...uplink, ...SUBNETS }), direct: { project } };
+  if (!isAdministrator()) {
+    return [ovn]; // the only type that a project can own
+  }
   return [
     ...(isClustered() ? [{ ...plain("bridge", SUBNETS), ...overlay }] : []),
     plain("bridge", SUBNETS),
     plain("macvlan", PARENT),
-    { ...plain(OVN, { ...uplink, ...SUBNETS }), direct: { project } }, // the only type that a project can own
+    ovn,
     plain("physical", PARENT),
   ];
 }
 
-function Networks(): JSX.Element {
+function Networks({ changesZones }: { changesZones: boolean }): JSX.Element {
   const project = useProject();
   const all = useResource<Network[]>(apiUrl("/networks", { project, recursion: 1 }), /^network-/);
   const managed = { ...all, value: all.value?.filter((network) => network.managed) };
-  const urlOf = (name: string): string => apiUrl(segments`/networks/${name}`, { project });
+  const urlOf = (name: string, target = ""): string => apiUrl(segments`/networks/${name}`, { project, target });
   return (
     <Page
       title="Networks"
@@ -81,23 +90,24 @@ function Networks(): JSX.Element {
             ["Status", (network) => <Status text={network.status} />],
             USED_BY,
           ]}
-          actions={({ name, type }) =>
-            viewsServer() && (
-              <>
-                <EditButton
-                  what={`network ${name}`}
-                  url={urlOf(name)}
-                  entity={`network_${type}`}
-                  fields={["description", "config"]}
-                />
-                <DeleteButton what={`network ${name}`} url={urlOf(name)} />
-              </>
-            )
-          }
+          actions={({ name, type }) => (
+            <>
+              <EditButton
+                what={`network ${name}`}
+                url={urlOf(name)}
+                memberUrl={type !== OVN && viewsServer() ? (member) => urlOf(name, member) : undefined}
+                entity={`network_${type}`}
+                fields={["description", "config"]}
+              />
+              <DeleteButton what={`network ${name}`} url={urlOf(name)} />
+            </>
+          )}
         />
       </Card>
-      {viewsServer() && <Acls networks={managed.value?.filter(isRouted).map(({ name }) => name) ?? []} />}
-      {viewsServer() && <Zones />}
+      <Acls networks={managed.value?.filter(isRouted).map(({ name }) => name) ?? []} />
+      <Writable value={changesZones}>
+        <Zones />
+      </Writable>
     </Page>
   );
 }
@@ -117,9 +127,9 @@ function NetworkDetails({ network, project }: { network: Network; project: strin
   const place = { network: name, project };
   return (
     <>
-      {isRouted(network) && viewsServer() && <Forwards {...place} perMember={type !== OVN} />}
-      {spansMembers && viewsServer() && <LoadBalancers {...place} />}
-      {type === OVN && viewsServer() && <Peers {...place} />}
+      {isRouted(network) && <Forwards {...place} perMember={type !== OVN} />}
+      {spansMembers && <LoadBalancers {...place} />}
+      {type === OVN && <Peers {...place} />}
       <Card title="Leases">
         <Loaded from={isRouted(network) ? leases : { value: [], error: "" }}>
           {(rows) => (
@@ -153,8 +163,14 @@ function NetworkScreen({ name }: { name: string }): JSX.Element {
 
 /** A zone's route is "zones/NAME", and a network's has one segment. */
 export function NetworksScreen({ path: [name, zone] }: { path: string[] }): JSX.Element {
-  if (zone) {
-    return <ZoneScreen name={zone} />;
-  }
-  return name ? <NetworkScreen name={name} /> : <Networks />;
+  const project = useProject();
+  const { config = {} } = useResource<Named>(apiUrl(segments`/projects/${project}`), /^project-/).value ?? {};
+  // Operators change only what their project owns. The networks of `default` belong to the hosts.
+  const ownsNetworks = project !== "default" && isTrue(config["features.networks"]);
+  const ownsZones = project === "default" || ownsNetworks || isTrue(config["features.networks.zones"]);
+  const changes = (owned: boolean): boolean => isAdministrator() || (owned && operates(project));
+  const screen = name ? <NetworkScreen name={name} /> : <Networks changesZones={changes(ownsZones)} />;
+  return (
+    <Writable value={changes(zone ? ownsZones : ownsNetworks)}>{zone ? <ZoneScreen name={zone} /> : screen}</Writable>
+  );
 }

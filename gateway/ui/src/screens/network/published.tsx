@@ -21,9 +21,14 @@ const TARGET: Record<"target_address" | "target_port", FieldSpec> = {
   target_address: { label: "Target", hint: "An address. On an overlay or OVN, also an instance.", required: true },
   target_port: { label: "Target ports", hint: "Empty means the listen ports." },
 };
-const BACKENDS: ListSpec = { noun: "backend", columns: { name: { label: "Backend name", required: true }, ...TARGET } };
+const BACKENDS: ListSpec = {
+  noun: "backend",
+  serverNoun: "backend specification",
+  columns: { name: { label: "Backend name", required: true }, ...TARGET },
+};
 const BALANCED_PORTS: ListSpec = {
   noun: "port",
+  serverNoun: "port specification",
   columns: { ...LISTEN_PORTS, target_backend: { label: "Backends", hint: "Their names.", kind: "words" } },
 };
 const BALANCER = { entity: "network_load_balancer", lists: { backends: BACKENDS, ports: BALANCED_PORTS } };
@@ -105,7 +110,9 @@ export function Forwards({ network, project, perMember }: Place & { perMember: b
               url={urlOf(forward)}
               entity="network_forward"
               fields={["description", "ports", "config"]}
-              lists={{ ports: { noun: "port", columns: { ...LISTEN_PORTS, ...TARGET } } }}
+              lists={{
+                ports: { noun: "port", serverNoun: "port specification", columns: { ...LISTEN_PORTS, ...TARGET } },
+              }}
             />
             <DeleteButton what={`forward ${forward.listen_address}`} url={urlOf(forward)} />
           </>
