@@ -241,13 +241,6 @@ static bool is_idmap_size(const char *value)
     return str_eq(value, "auto") || parse_i64(value, 0, UINT32_MAX, &count) == 0;
 }
 
-static int check_not_stateful(const char *value, struct error *err)
-{
-    if (str_eq(value, "stateful-stop"))
-        return error_set(err, STATUS_INVALID_ARGUMENT, "Stateful stops are not supported: use stop or force-stop");
-    return STATUS_OK;
-}
-
 static int check_replica_schedule(const char *value, struct error *err)
 {
     return schedule_check(value, err) == STATUS_OK && schedule_at_start(value)
@@ -275,9 +268,8 @@ static const struct value_type memory_limit = {VALUE_STRING, INVALID, is_memory_
 static const struct value_type idmap_size = {VALUE_STRING, INVALID_INTEGER, is_idmap_size};
 static const struct value_type enforcement = {VALUE_STRING, INVALID, .choices = "hard soft"};
 static const struct value_type evacuation_mode = {VALUE_STRING, INVALID,
-                                                  .choices = "auto migrate live-migrate stop force-stop"};
-static const struct value_type shutdown_action = {VALUE_STRING, INVALID, .check = check_not_stateful,
-                                                  .choices = "stop force-stop"};
+                                                  .choices = "auto migrate live-migrate stop force-stop stateful-stop"};
+static const struct value_type shutdown_action = {VALUE_STRING, INVALID, .choices = "stop force-stop stateful-stop"};
 static const struct value_type spread_scope = {VALUE_STRING, INVALID, .choices = "member failure-domain"};
 static const struct value_type cpu_limit = {VALUE_STRING, .check = check_cpus};
 static const struct value_type cpu_time = {VALUE_STRING, .check = check_allowance};
@@ -323,7 +315,8 @@ static const struct config_key rows[] = {
     {"boot.autostart.delay", &integer, "0", KEY_LIVE, "Seconds to wait before the next instance is started."},
     {"boot.autostart.priority", &integer, "0", KEY_LIVE, "Instances with a higher value start first."},
     {"boot.host_shutdown_action", &shutdown_action, "stop", KEY_LIVE,
-     "How the instance is stopped when its member shuts down: `stop` or `force-stop`."},
+     "How the instance is stopped when its member shuts down: `stop`, `force-stop` or, for a virtual machine, "
+     "`stateful-stop`."},
     {"boot.host_shutdown_timeout", &integer, "30", KEY_LIVE,
      "Seconds to wait for a clean stop when its member shuts down; -1 waits for the maximum of one hour."},
     {"boot.stop.priority", &integer, "0", KEY_LIVE, "Instances with a higher value stop first."},
@@ -331,7 +324,8 @@ static const struct config_key rows[] = {
     {"cloud-init.user-data", &any_lines, NULL, KEY_NEXT_START, "User data for cloud-init."},
     {"cloud-init.vendor-data", &any_lines, NULL, KEY_NEXT_START, "Vendor data for cloud-init; user data overrides it."},
     {"cluster.evacuate", &evacuation_mode, "auto", KEY_LIVE,
-     "What an evacuation does with the instance: `auto`, `migrate`, `live-migrate`, `stop` or `force-stop`."},
+     "What an evacuation does with the instance: `auto`, `migrate`, `live-migrate`, `stop`, `force-stop` or "
+     "`stateful-stop`."},
     {"environment.*", &one_line, NULL, KEY_LIVE,
      "Environment variables for `exec`, and from the next start for the init process. Values cannot contain line "
      "breaks."},

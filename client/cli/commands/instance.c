@@ -12,10 +12,11 @@
 /* ---- state ---- */
 
 /* When the work has failed, not the request, the log says more. */
-int cli_change_and_wait(struct cli *cli, struct covey_client *client, const char *name, const char *action, int64_t timeout, bool force, struct error *err)
+static int change_and_wait(struct cli *cli, struct covey_client *client, const char *name, const char *action, int64_t timeout, bool force,
+                           bool stateful, struct error *err)
 {
     json_t *operation, *request = json_pack("{s:s,s:s,s:I,s:b,s:b}", "name", name, "action", action, "timeout", (json_int_t)timeout, "force", force,
-                                            "stateful", cli_switch(cli, "stateful"));
+                                            "stateful", stateful);
     int status = cli_call(cli, client, "Instances/UpdateInstanceState", request, &operation, err);
     if (status)
         return status;
@@ -25,6 +26,11 @@ int cli_change_and_wait(struct cli *cli, struct covey_client *client, const char
         return status;
     struct error said = *err;
     return error_set(err, said.code, "%s\nTry `%s info --show-log %s` for more info", said.text, cli->program, name);
+}
+
+int cli_change_and_wait(struct cli *cli, struct covey_client *client, const char *name, const char *action, int64_t timeout, bool force, struct error *err)
+{
+    return change_and_wait(cli, client, name, action, timeout, force, false, err);
 }
 
 static int set_ephemeral(struct cli *cli, struct covey_client *client, const char *name, bool value, struct error *err)
@@ -108,16 +114,19 @@ static int change_one(struct cli *cli, const char *arg, const char *action, int6
     if (!status && !*name)
         status = error_set(err, STATUS_INVALID_ARGUMENT, "Must supply instance name for: \"%s\"", arg);
     json_t *instance = NULL;
+    bool stateful = cli_switch(cli, "stateful");
     if (!status && strcmp(action, "start") == 0) { /* a frozen one is woken up, as lxc does */
         status = cli_call(cli, client, "Instances/GetInstance", json_pack("{s:s}", "name", name), &instance, err);
         if (!status && json_integer_value(json_object_get(instance, "status_code")) == 110)
             action = "unfreeze";
+        else
+            stateful = json_is_true(json_object_get(instance, "stateful")) && !cli_switch(cli, "stateless-start");
         json_decref(instance);
     }
     const bool watch_stop = strcmp(action, "stop") == 0 && cli_switch(cli, "console");
     if (!status)
         status = watch_stop ? stop_with_console(cli, client, name, timeout, err)
-                            : cli_change_and_wait(cli, client, name, action, timeout, cli_switch(cli, "force"), err);
+                            : change_and_wait(cli, client, name, action, timeout, cli_switch(cli, "force"), stateful, err);
     if (!status && !watch_stop && cli_switch(cli, "console"))
         status = cli_console(cli, client, name, NULL, NULL, err);
     free(name);

@@ -44,7 +44,7 @@ int outcomes_print(struct cli *cli, const json_t *outcomes, struct error *err)
         const char *stopped = is_left_stopped(one) ? "LEFT STOPPED" : "STOPPED";
         table_add(&table, json_text(one, "name"), json_text(one, "project"), json_text(one, "from"),
                   outcome_moves(one) ? json_text(one, "to") : "(stays)", is_set(one, "running") ? "RUNNING" : stopped,
-                  json_text(one, "why"));
+                  is_set(one, "live") ? "live move" : json_text(one, "why"));
     }
     const int status = cli_print(cli, &table, outcomes, err);
     table_free(&table);

@@ -4,6 +4,7 @@
 #include "exec.h"
 #include "instance.h"
 #include "logs.h"
+#include "saved_state.h"
 #include "server/agent/application/application.h"
 #include "server/agent/storage/idmaps.h"
 #include "status_streams.h"
@@ -25,13 +26,14 @@ static int forget_instance(struct rpc_call *call, const InstanceSpec *request, C
 static int start_instance(struct rpc_call *call, const InstanceSpec *request,
                           Covey__Internal__V1__StartInstanceResponse **response, struct error *err, void *ud)
 {
-    return instances__start(ud, request, rpc_arena(call), response, err);
+    return saved_state__start(ud, request, rpc_arena(call), response, err);
 }
 
 static int stop_instance(struct rpc_call *call, const Covey__Internal__V1__StopInstanceRequest *request,
                          Covey__V1__Empty **response, struct error *err, void *ud)
 {
-    return instances__stop(ud, request, call, err);
+    return str_empty(request->save_as_run) ? instances__stop(ud, request, call, err)
+                                           : saved_state__stop(ud, request, err);
 }
 
 static int freeze_instance(struct rpc_call *call, const Covey__Internal__V1__FreezeInstanceRequest *request,

@@ -4,6 +4,7 @@
 #include "server/agent/runtime/unsettled_move.h"
 #include "server/agent/system/limits.h"
 #include "server/agent/system/step.h"
+#include "state_file.h"
 #include <signal.h>
 #include <stdlib.h>
 #include <sys/pidfd.h>
@@ -128,7 +129,7 @@ static int find_status(struct host *host, const char *key, struct runtime_status
         if (status != STATUS_DEADLINE_EXCEEDED && exits_within(supervisor, STATUS_MS_MAX)) {
             status = STATUS_OK; /* it was about to exit */
         }
-    } else if (str_eq(state, "starting")) {
+    } else if (str_eq(state, "starting") || state_file__is_loading(host, key)) {
         status = machine__kill(host, key, err);
     } else {
         *out = (struct runtime_status){str_eq(state, "paused") ? RUNTIME_FROZEN : RUNTIME_RUNNING,

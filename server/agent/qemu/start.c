@@ -13,6 +13,7 @@
 #include "server/helpers/machine/description.h"
 #include "server/model/key_table.h"
 #include "server/model/raw_qemu.h"
+#include "state_file.h"
 #include <errno.h>
 #include <stdio.h>
 #include <stdlib.h>
@@ -262,7 +263,8 @@ static int complete_and_run(struct runtime_start *start, struct error *err)
 {
     struct host *host = start->view->host;
     const char *key = start->view->key;
-    if (add_size(start, err) != STATUS_OK || hardware__plug(host, key, err) != STATUS_OK) {
+    if (add_size(start, err) != STATUS_OK || hardware__plug(host, key, err) != STATUS_OK ||
+        state_file__begin_run(start, err) != STATUS_OK) {
         return (int)err->code;
     }
     crash_point("start:machine-paused");

@@ -157,6 +157,15 @@ int machine_volume__grow(const struct pool *pool, const char *volume, int64_t si
     return wanted > current ? disk__resize(volume, wanted, err) : STATUS_OK;
 }
 
+int machine_volume__make_space(const struct pool *pool, const char *volume, int64_t bytes, struct error *err)
+{
+    int64_t disk_bytes = 0;
+    if (read_size(volume, &disk_bytes, err) != STATUS_OK) {
+        return (int)err->code;
+    }
+    return grow_file_system(pool, volume, disk_bytes + bytes, err);
+}
+
 int machine_volume__size_new(const struct pool *pool, const char *volume, int64_t size, struct error *err)
 {
     int64_t current = 0;

@@ -96,6 +96,12 @@ static int snapshot_volume(struct rpc_call *call, const Covey__Internal__V1__Sna
     return volumes__snapshot(ud, request, err);
 }
 
+static int snapshot_machine(struct rpc_call *call, const Covey__Internal__V1__SnapshotMachineRequest *request,
+                            Covey__V1__Empty **response, struct error *err, void *ud)
+{
+    return volumes__snapshot_machine(ud, request, err);
+}
+
 static int restore_volume(struct rpc_call *call, const Covey__Internal__V1__RestoreVolumeRequest *request,
                           Covey__V1__Empty **response, struct error *err, void *ud)
 {
@@ -207,6 +213,7 @@ void transfers__bind(struct host *host)
         RPC_METHOD(Internal_Agent, ReleaseVolume, release_volume),
         RPC_METHOD(Internal_Agent, GetVolumeUsage, get_volume_usage),
         RPC_METHOD(Internal_Agent, SnapshotVolume, snapshot_volume),
+        RPC_METHOD(Internal_Agent, SnapshotMachine, snapshot_machine),
         RPC_METHOD(Internal_Agent, RestoreVolume, restore_volume),
         RPC_METHOD(Internal_Agent, CopyVolume, copy_volume),
         RPC_METHOD(Internal_Agent, FetchVolume, fetch_volume),

@@ -5,6 +5,7 @@
 #include "rsync.h"
 #include "server/agent/devices/devices.h"
 #include "server/agent/instance/instance.h"
+#include "server/agent/instance/saved_state.h"
 #include "server/agent/registry/registry.h"
 #include "server/agent/storage/disk.h"
 #include "server/agent/storage/idmaps.h"
@@ -271,6 +272,20 @@ int volumes__snapshot(struct host *host, const SnapshotRequest *request, struct 
     }
     volume__close(&root);
     return status;
+}
+
+static int snapshot_paused(struct host *host, const void *request, struct error *err)
+{
+    return take_snapshot(host, request, COPY_SNAPSHOT_OF_FROZEN, err);
+}
+
+int volumes__snapshot_machine(struct host *host, const Covey__Internal__V1__SnapshotMachineRequest *request,
+                              struct error *err)
+{
+    if (request->snapshot == NULL) {
+        return error_set(err, STATUS_INVALID_ARGUMENT, "The request names no snapshot");
+    }
+    return saved_state__snapshot(host, request->spec, request->run, snapshot_paused, request->snapshot, err);
 }
 
 int volumes__copy(struct host *host, const Covey__Internal__V1__CopyVolumeRequest *request, struct error *err)

@@ -6,6 +6,8 @@
 #include "server/agent/system/specs.h"
 
 int volumes__snapshot(struct host *host, const Covey__Internal__V1__SnapshotVolumeRequest *request, struct error *err);
+int volumes__snapshot_machine(struct host *host, const Covey__Internal__V1__SnapshotMachineRequest *request,
+                              struct error *err);
 int volumes__restore(struct host *host, const Covey__Internal__V1__RestoreVolumeRequest *request, struct error *err);
 int volumes__copy(struct host *host, const Covey__Internal__V1__CopyVolumeRequest *request, struct error *err);
 /* Creates an instance whose root is a copy of a root or a snapshot. `like` is the root that it replaces, or NULL for a

@@ -204,6 +204,22 @@ static int sum_limits(struct sql *sql, int64_t project, const char *query, enum 
     return sql_done(s, err);
 }
 
+static int add_saved_states(struct sql *sql, int64_t project, int64_t *used, struct error *err)
+{
+    enum { SAVED_STATES_STEP = 33 }; /* storage/schema/033_machine_state.sql */
+    bool known = false;
+    int64_t bytes = 0;
+    if (db_schema_has(sql, SAVED_STATES_STEP, &known, err) != STATUS_OK ||
+        (known && sql_get_int(sql, &bytes, err,
+                              "SELECT coalesce(sum(s.bytes), 0) FROM saved_states s JOIN instances i"
+                              " ON i.id = s.instance_id WHERE i.project_id = ?1 AND " COUNTS,
+                              "i", project) != STATUS_OK)) {
+        return (int)err->code;
+    }
+    *used = add_saturated(*used, bytes);
+    return STATUS_OK;
+}
+
 static int total_of(struct sql *sql, int64_t project, enum quota quota, enum required required, int64_t *used,
                     struct error *err)
 {
@@ -214,7 +230,8 @@ static int total_of(struct sql *sql, int64_t project, enum quota quota, enum req
     if (quota != QUOTA_DISK) {
         return sum_limits(sql, project, settings_query, quota, required, used, err);
     }
-    if (sum_limits(sql, project, volumes_query, quota, required, used, err) != STATUS_OK) {
+    if (sum_limits(sql, project, volumes_query, quota, required, used, err) != STATUS_OK ||
+        add_saved_states(sql, project, used, err) != STATUS_OK) {
         return (int)err->code;
     }
     return sum_limits(sql, project, root_disks_query, quota, required, used, err);
@@ -429,6 +446,17 @@ int quota_admit(struct sql *sql, int64_t project, const struct quota_claim *clai
         return (int)err->code;
     }
     return each_limit(sql, project, check_claims, &all, change, err);
+}
+
+static int check_state(struct sql *sql, int64_t project, const struct limit *limit, const void *bytes,
+                       struct error *err)
+{
+    return limit->quota == QUOTA_DISK ? check_total(sql, project, limit, *(const int64_t *)bytes, err) : STATUS_OK;
+}
+
+int quota_admit_state(struct sql *sql, int64_t project, int64_t bytes, struct error *err)
+{
+    return each_limit(sql, project, check_state, &bytes, "saving the machine's state", err);
 }
 
 static int check_instance_limit(struct sql *sql, int64_t project, const struct limit *limit, const void *ud,

@@ -14,7 +14,7 @@ enum quota {
     QUOTA_CPU,    /* this and the following ones are sums of the instances' limits */
     QUOTA_MEMORY, /* bytes */
     QUOTA_PROCESSES,
-    QUOTA_DISK, /* bytes, including custom volumes */
+    QUOTA_DISK, /* bytes, including custom volumes and saved state */
     QUOTAS,
 };
 enum { QUOTA_NONE = -1 }; /* no limit */
@@ -51,6 +51,8 @@ int quota_admit(struct sql *sql, int64_t project, const struct quota_claim *clai
 /* The same for one custom volume, also before its rows change. Sizes are NULL when they are not set. */
 int quota_check_volume(struct sql *sql, int64_t project, const char *name, bool is_new, const char *size_before,
                        const char *size_after, struct error *err);
+/* The same for the saved state of a virtual machine. */
+int quota_admit_state(struct sql *sql, int64_t project, int64_t bytes, struct error *err);
 /* Checks that every total of the project is within its limit. Runs after a change, in its transaction. */
 int quota_check(struct sql *sql, int64_t project, const char *change, struct error *err);
 /* INVALID_ARGUMENT when the instance lacks a limit that its project requires. Totals are not compared. */

@@ -1,11 +1,13 @@
 /* Evacuating a member: its instances leave in order of project and name, or are stopped where they are. */
 #include "sharing.h"
 
+#include "machines.h"
 #include "parallel.h"
 #include "server/cluster/cluster.h"
 #include "server/core/base/keys.h"
 #include "server/services/instances/move/relocate.h"
 #include "server/services/networks/addresses/failover_addresses.h"
+#include "server/services/placement/machine_hosts.h"
 #include "server/services/volumes/remote.h"
 #include "stop_order.h"
 #include <stdlib.h>
@@ -50,6 +52,22 @@ static int choose(struct transfer *transfer, struct relocation *relocation, stru
     return status;
 }
 
+/* A machine that is running or has saved state goes to a member on which it can continue, if there is one. */
+static int choose_for_state(struct transfer *transfer, struct relocation *relocation, struct error *err)
+{
+    const struct instance *instance = relocation->instance;
+    relocation->continues = instance->stateful || (transfer_prefers_live(transfer, instance) &&
+                                                   code_alive(instance_status(the_daemon, instance->member, instance->project, instance->name, NULL)));
+    if (relocation->continues && (machine_hosts_refresh(relocation->arena, err) != STATUS_OK || choose(transfer, relocation, err) != STATUS_OK)) {
+        return (int)err->code;
+    }
+    if (relocation->continues && relocation->query.member != 0) {
+        return STATUS_OK;
+    }
+    relocation->continues = false;
+    return choose(transfer, relocation, err);
+}
+
 /* Leaves those that talk to this leader at the moment: who has just died counts as online for a while. The number of those that do not. */
 static size_t keep_ready(struct online_members *online)
 {
@@ -73,7 +91,7 @@ int held_find_target(struct transfer *transfer, struct relocation *relocation, s
     for (;;) {
         online_members(&query->online, relocation->arena);
         size_t away = keep_ready(&query->online);
-        if (choose(transfer, relocation, err) != STATUS_OK) {
+        if (choose_for_state(transfer, relocation, err) != STATUS_OK) {
             return (int)err->code;
         }
         if (query->member != 0 || away == 0 || time_mono_ms() >= until) {
@@ -140,7 +158,7 @@ static int move_away(struct transfer *transfer, struct held *held, struct error 
     if (status == STATUS_OK && !moved) {
         return held->stop_due ? stop_in_place(transfer, held, false, err) : STATUS_OK;
     }
-    if (status != STATUS_OK || !held_starts(held, held->ran)) {
+    if (status != STATUS_OK || held->kept_running || !held_starts(held, held->ran)) {
         return status;
     }
     if (held->instance->member_state == MEMBER_EVACUATED) { /* since the choice: it starts when that member is restored, or this one */
@@ -180,11 +198,12 @@ static int evacuate_one(struct transfer *transfer, const struct instance_name *n
     if (status == STATUS_OK && held.instance->member == transfer->member && !later) {
         enum evacuation_way way = EVACUATION_STOP;
         status = held_way(transfer, &held, &way, err);
+        held.saves_state = way == EVACUATION_STATEFUL_STOP;
         if (status == STATUS_OK) {
             status = way == EVACUATION_MIGRATE ? move_away(transfer, &held, err) : stop_in_place(transfer, &held, way == EVACUATION_FORCE_STOP, err);
         }
         const char *why = outcomes_entry(&transfer->outcomes, held.instance)->why;
-        if (status == STATUS_OK && !str_empty(why)) {
+        if (status == STATUS_OK && !str_empty(why) && held.instance->member == transfer->member) {
             log_warn("evacuation.stays", "instance=%s project=%s why=\"%s\"", name->name, name->project, why);
         }
     }

@@ -1,6 +1,7 @@
 /* See plan.h. */
 #include "plan.h"
 
+#include "machines.h"
 #include "server/services/instances/move/relocate.h"
 #include "server/services/placement/turn.h"
 
@@ -39,6 +40,7 @@ static int plan_departure(struct planning *planning, struct held *held, struct e
     const uint64_t target = relocation.query.member;
     if (target != 0) {
         assume_move(planning, held->instance, target, placement_member_of(&relocation.query, target)->name);
+        held_predict_live(transfer, held, target);
         entry->running = held_starts(held, entry->was_running);
     }
     return STATUS_OK;
@@ -83,6 +85,7 @@ static int plan_return(struct planning *planning, struct held *held, struct erro
         return STATUS_OK;
     }
     assume_move(planning, held->instance, transfer->member, transfer->name);
+    held_predict_live(transfer, held, transfer->member);
     entry->running = entry->was_running;
     return instance_reachable(held->instance, err);
 }

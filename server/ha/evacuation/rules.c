@@ -2,16 +2,16 @@
 #include "rules.h"
 #include "proto/core/hint.h"
 #include "server/model/device_rules.h"
+#include "server/model/key_table.h"
 
 #include <string.h>
 
 static const struct {
     const char *name;
     enum evacuation_way way;
-    bool built; /* for containers: a run-time state that is kept is not */
 } modes[] = {
-    {"migrate", EVACUATION_MIGRATE, true}, {"live-migrate", EVACUATION_MIGRATE, false}, {"stop", EVACUATION_STOP, true},
-    {"force-stop", EVACUATION_FORCE_STOP, true}, {"stateful-stop", EVACUATION_STOP, false},
+    {"migrate", EVACUATION_MIGRATE}, {"live-migrate", EVACUATION_MIGRATE}, {"stop", EVACUATION_STOP},
+    {"force-stop", EVACUATION_FORCE_STOP}, {"stateful-stop", EVACUATION_STATEFUL_STOP},
 };
 enum { MODE_COUNT = sizeof modes / sizeof *modes };
 
@@ -32,9 +32,9 @@ int evacuation_mode_check(const char *mode, bool alone, struct error *err)
         if (alone && modes[i].way == EVACUATION_MIGRATE) {
             return error_set(err, STATUS_INVALID_ARGUMENT, "Can't perform \"%s\" evacuation on a single node cluster", mode);
         }
-        return modes[i].built ? STATUS_OK : error_set(err, STATUS_UNIMPLEMENTED, "not implemented: evacuation mode \"%s\"", mode);
+        return STATUS_OK;
     }
-    return error_choice(err, "auto migrate stop force-stop", "Invalid evacuation mode: \"%.64s\"", mode);
+    return error_choice(err, "auto migrate live-migrate stop force-stop stateful-stop", "Invalid evacuation mode: \"%.64s\"", mode);
 }
 
 int restoration_mode_check(const char *mode, struct error *err)
@@ -80,6 +80,12 @@ enum evacuation_way evacuation_decide(const char *mode, bool alone, const struct
         }
     }
     return alone && way == EVACUATION_MIGRATE ? EVACUATION_STOP : way;
+}
+
+bool evacuation_allows_live(const char *mode, const struct settings *config)
+{
+    const char *wanted = decides_itself(mode) ? settings_get(config, "cluster.evacuate") : mode;
+    return !str_eq(wanted, "migrate") && key_bool(&instance_keys, "migration.stateful", settings_get(config, "migration.stateful"));
 }
 
 const char *evacuation_stay_reason(const char *mode, bool alone, const struct spec *expanded, const char *blocking, struct arena *arena)

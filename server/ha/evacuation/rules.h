@@ -9,12 +9,13 @@
 #define EVACUATION_ORIGIN "volatile.evacuate.origin" /* name of the member that an instance was first moved away from */
 
 enum evacuation_way {
-    EVACUATION_MIGRATE,   /* clean stop, move, start there */
-    EVACUATION_STOP,      /* clean stop, stays */
-    EVACUATION_FORCE_STOP /* stopped at once, stays */
+    EVACUATION_MIGRATE,      /* a live move; or a clean stop, a move, and a start there */
+    EVACUATION_STOP,         /* clean stop, stays */
+    EVACUATION_FORCE_STOP,   /* stopped at once, stays */
+    EVACUATION_STATEFUL_STOP /* stays; a virtual machine saves its state, and a container stops cleanly */
 };
 
-/* The `mode` of a request. alone: the cluster has one member only. INVALID_ARGUMENT, or UNIMPLEMENTED for modes that need saved run-time state. */
+/* The `mode` of a request. alone: the cluster has one member only. Fails with INVALID_ARGUMENT. */
 int evacuation_mode_check(const char *mode, bool alone, struct error *err);
 int restoration_mode_check(const char *mode, struct error *err);
 
@@ -22,6 +23,8 @@ int restoration_mode_check(const char *mode, struct error *err);
 bool device_movable(const struct device_settings *device, const char *remote);
 /* How an instance leaves: by the request's mode, its own cluster.evacuate, or its devices. *blocking: the device that keeps it, else NULL. */
 enum evacuation_way evacuation_decide(const char *mode, bool alone, const struct spec *expanded, const char *remote, const char **blocking);
+/* Whether a virtual machine that moves may do so live. The mode "migrate" asks for a cold move, as in LXD. */
+bool evacuation_allows_live(const char *mode, const struct settings *config);
 /* For users: why evacuation_decide() does not move the instance. */
 const char *evacuation_stay_reason(const char *mode, bool alone, const struct spec *expanded, const char *blocking, struct arena *arena);
 

@@ -2,6 +2,7 @@
  * state (metadata) and how it failed (err); in the instance's, where it belongs and whether it should run. */
 #include "steps.h"
 
+#include "machines.h"
 #include "parallel.h"
 #include "server/cluster/healed.h"
 #include "server/cluster/members.h"
@@ -273,6 +274,11 @@ int held_take(struct transfer *transfer, const struct instance_name *name, struc
     return status == STATUS_OK ? instance_settle_stop(out->instance, out->spec, &out->arena, err) : status;
 }
 
+int held_reload(struct transfer *transfer, struct held *held, struct error *err)
+{
+    return find(transfer, &(struct instance_name){held->instance->project, held->instance->name}, held, err);
+}
+
 void held_release(struct held *held)
 {
     stop_order_leave(held);
@@ -320,10 +326,14 @@ int held_stop(struct transfer *transfer, struct held *held, bool home, bool forc
     }
     transfer_decided(transfer);
     transfer_progress(transfer, "Stopping", instance, NULL, NULL);
-    status = instance_shut_down(instance->member, held->spec, force || code == CODE_FROZEN ? 0 : instance_shutdown_s(&instance->expanded.config), true, err);
+    bool saved = false;
+    status = held->saves_state ? held_stop_with_state(transfer, held, &saved, err) : STATUS_OK;
+    if (status == STATUS_OK && !saved) {
+        status = instance_shut_down(instance->member, held->spec, force || code == CODE_FROZEN ? 0 : instance_shutdown_s(&instance->expanded.config), true, err);
+    }
     if (status == STATUS_OK) {
         instance_status_note(the_daemon, instance->member, instance->project, instance->name, CODE_STOPPED);
-        instance_event(force ? "instance-stopped" : "instance-shutdown", instance, op_requestor(transfer->op), NULL);
+        instance_event(force || saved ? "instance-stopped" : "instance-shutdown", instance, op_requestor(transfer->op), NULL);
         op_tell(transfer->op);
         crash_point("transfer:stopped");
     }
@@ -409,7 +419,11 @@ int held_move(struct transfer *transfer, struct held *held, uint64_t target, str
     if (op_taken_up(transfer->op) && held->spec->pool != NULL && !pool_driver_remote(held->spec->pool->driver)) {
         held_undo_stop(transfer, held); /* of an earlier leader, whose copy begins again */
     }
-    const struct instance_name name = {held->instance->project, held->instance->name};
+    bool moved = false;
+    const int live = held_move_live(transfer, held, target, &moved, err);
+    if (live != STATUS_OK || moved) {
+        return live;
+    }
     const struct destination to = {.member = target,
                                    .abandoned = transfer->abandoned && held->instance->member == transfer->member,
                                    .restored = target == transfer->member,
@@ -422,7 +436,7 @@ int held_move(struct transfer *transfer, struct held *held, uint64_t target, str
     } else {
         outcomes_explain(&transfer->outcomes, held->instance, arena_printf(&held->arena, "the move failed: %s", err->text));
     }
-    return status == STATUS_OK ? find(transfer, &name, held, err) : status;
+    return status == STATUS_OK ? held_reload(transfer, held, err) : status;
 }
 
 int held_start(struct transfer *transfer, struct held *held, struct error *err)

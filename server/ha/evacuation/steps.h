@@ -57,10 +57,13 @@ struct held { /* an instance that nobody else works on meanwhile */
     Covey__Internal__V1__InstanceSpec *spec;
     int64_t id; /* 0 = not held */
     bool stop_due, stop_home, ran; /* see held_plan_stop() */
+    bool saves_state;              /* a stop tries to keep the state of a virtual machine */
+    bool kept_running;             /* it has moved live, and needs no start */
     struct stop_ticket *ticket;    /* see stop_order.h */
 };
 /* Waits for other operations on it. NOT_FOUND when it is gone. held_release in any case. */
 int held_take(struct transfer *transfer, const struct instance_name *name, struct held *out, struct error *err);
+int held_reload(struct transfer *transfer, struct held *held, struct error *err);
 void held_release(struct held *held);
 /* Writes down that it runs, and with `home` that it belongs where it is, before it is stopped: a later run must know, and this member, should it die and start
  * again. *ran: whether it is to run again. */

@@ -5,6 +5,8 @@
 #include "server/services/instances/run/automatic_start.h"
 #include "server/services/instances/run/halted.h"
 #include "server/services/instances/admission/nics.h"
+#include "server/services/instances/machines/mobility.h"
+#include "server/services/instances/machines/saved_state.h"
 #include "server/services/instances/run/power.h"
 #include "server/services/instances/run/selection.h"
 #include "server/services/instances/read/snapshots.h"
@@ -36,6 +38,8 @@ struct change { /* one state change; stored as a StoredStateChange */
     int64_t id;        /* of the instance; 0 = unknown */
     bool ephemeral;    /* when the request came */
     bool accepted;     /* the desired power state was written with the operation */
+    bool stateful;     /* a stop saves the state; a start needs it */
+    bool discards_state; /* a start boots a machine that has saved state */
     bool of_all;       /* part of a request for all instances; not stored */
 };
 
@@ -75,7 +79,7 @@ static int wait_patiently(struct op *op, const struct instance *instance, int64_
 
 static bool is_patient(const struct change *change)
 {
-    return !change->force && change->timeout_s < 0 &&
+    return !change->force && !change->stateful && change->timeout_s < 0 &&
            (strcmp(change->action, "stop") == 0 || strcmp(change->action, "restart") == 0);
 }
 
@@ -93,7 +97,8 @@ static int do_stop(struct op *op, const struct change *change, const struct inst
     request.timeout_ms = is_patient(change) ? INSTANCE_PATIENT_MS : change->timeout_s * 1000;
     int64_t wait_ms = request.force ? INSTANCE_STOP_SLACK_MS : request.timeout_ms + INSTANCE_STOP_SLACK_MS, pid = 0;
     instance_status(the_daemon, instance->member, instance->project, instance->name, &pid);
-    int status = power_call(instance->member, "StopInstance", &request.base, spec, &answer, arena, wait_ms, err);
+    int status = change->stateful ? saved_state_stop(instance, request, power_route(instance->member, spec, arena, SAVED_STATE_MS), err)
+                                  : power_call(instance->member, "StopInstance", &request.base, spec, &answer, arena, wait_ms, err);
     if (status == STATUS_DEADLINE_EXCEEDED && is_patient(change)) {
         *err = (struct error)ERROR_INIT;
         status = wait_patiently(op, instance, pid, request, err);
@@ -148,7 +153,7 @@ static int stop_and_tell(struct op *op, const struct change *change, const struc
     if (instance_record_stop(op, instance, &done, instance->ephemeral, err) != STATUS_OK) {
         return (int)err->code;
     }
-    instance_event(change->force || change->timeout_s == 0 ? "instance-stopped" : "instance-shutdown", instance,
+    instance_event(change->force || change->stateful || change->timeout_s == 0 ? "instance-stopped" : "instance-shutdown", instance,
                    op_requestor(op), instance_stop_context(instance, spec, arena));
     const int status = instance->ephemeral ? instance_remove_ephemeral(op, instance, spec, err) : STATUS_OK;
     crash_point("stop:done");
@@ -195,6 +200,9 @@ static int apply(struct op *op, const struct change *change, const struct instan
     const char *event = NULL;
     int status = STATUS_OK;
     if (strcmp(change->action, "start") == 0) {
+        if (change->stateful || change->discards_state) {
+            machine_spec_set(spec, change->stateful ? MACHINE_NEEDS_STATE_KEY : MACHINE_RUN_KEY, change->stateful ? "true" : NULL, arena);
+        }
         status = count_left(op, instance, err);
         status = status == STATUS_OK ? instance_start_accepted(op, instance, spec, arena, err) : status;
         if (status != STATUS_OK) {
@@ -277,7 +285,7 @@ static int change_run(struct op *op, const struct change *change, struct arena *
     Covey__Internal__V1__InstanceSpec *spec = NULL;
     int status = instance_find(change->project, change->name, arena, &instance, &spec, err);
     if (status != STATUS_OK || (status = instance_enter(instance->id, change->action,
-                                                        change->force || change->timeout_s == 0, err)) != STATUS_OK) {
+                                                        !change->stateful && (change->force || change->timeout_s == 0), err)) != STATUS_OK) {
         return status;
     }
     int64_t id = instance->id;
@@ -359,6 +367,8 @@ static Covey__Internal__V1__StoredStateChange *change_pack(const struct change *
     out->instance = change->id;
     out->ephemeral = change->ephemeral;
     out->accepted = change->accepted;
+    out->stateful = change->stateful;
+    out->discards_state = change->discards_state;
     out->values = arena_alloc(arena, ARG_COUNT * sizeof *out->values);
     out->n_values = ARG_COUNT;
     out->values[ARG_PROJECT] = (char *)change->project;
@@ -391,6 +401,8 @@ static int change_unpack(struct op *op, struct change *out, struct error *err)
     out->id = list->instance;
     out->ephemeral = list->ephemeral;
     out->accepted = list->accepted;
+    out->stateful = list->stateful;
+    out->discards_state = list->discards_state;
     return STATUS_OK;
 }
 
@@ -579,9 +591,10 @@ static int change_read(const Covey__V1__UpdateInstanceStateRequest *request, str
     if (*action == ACTION_COUNT) {
         return error_choice(err, "start stop restart freeze unfreeze", "Unknown action: '%.64s'", request->action);
     }
-    if (request->stateful) {
-        return error_set(err, STATUS_UNIMPLEMENTED, "not implemented: stateful");
+    if (request->stateful && !str_eq(request->action, "start") && !str_eq(request->action, "stop")) {
+        return error_set(err, STATUS_INVALID_ARGUMENT, "Only the actions start and stop can be stateful");
     }
+    out->stateful = request->stateful;
     bool given = request->_timeout_case != COVEY__V1__UPDATE_INSTANCE_STATE_REQUEST___TIMEOUT__NOT_SET;
     out->action = actions[*action];
     out->force = request->force;
@@ -609,6 +622,17 @@ static int refuse_in_vain(const struct change *change, struct error *err)
         reason = "The container is already frozen";
     }
     return reason == NULL ? STATUS_OK : error_set(err, STATUS_FAILED_PRECONDITION, "%s", reason);
+}
+
+/* A user's start without `stateful` discards the state, as in LXD. Automatic starts use it if they can. */
+static int check_state(struct change *change, const struct instance *instance, const Covey__Internal__V1__InstanceSpec *spec,
+                       struct arena *arena, struct error *err)
+{
+    if (!str_eq(change->action, "start")) {
+        return change->stateful ? saved_state_check(instance, spec, false, arena, err) : STATUS_OK;
+    }
+    change->discards_state = instance->stateful && !change->stateful && change->condition.member == 0;
+    return change->stateful && !instance->stateful ? error_set(err, STATUS_FAILED_PRECONDITION, "Instance has no existing state to restore") : STATUS_OK;
 }
 
 static int accept_change(struct sql *sql, void *ud, const char *uuid, struct error *err)
@@ -645,6 +669,7 @@ int update_instance_state(struct rpc_call *call, const Covey__V1__UpdateInstance
         change.was = stops_stopped(change.action, instance, change.was) ? 0 : change.was;
         checks = refuse_in_vain(&change, err);
     }
+    checks = checks == STATUS_OK ? check_state(&change, instance, spec, arena, err) : checks;
     if (checks == STATUS_OK) {
         change.id = instance->id;
         change.ephemeral = instance->ephemeral;
@@ -672,6 +697,7 @@ int update_instances_state(struct rpc_call *call, const Covey__V1__UpdateInstanc
     }
     int status = change_read(request->state, &change, &action, err);
     if (status == STATUS_OK) {
+        change.stateful = change.stateful && str_eq(change.action, "stop"); /* each machine that has state continues */
         struct op_spec op = {.kind = kind_of(&change, action, true),
                              .project = change.project,
                              .request = &change_pack(&change, arena)->base};

@@ -138,8 +138,9 @@ static int create_volume(struct creation *in, struct error *err)
     Covey__Internal__V1__SnapshotVolumeRequest request = COVEY__INTERNAL__V1__SNAPSHOT_VOLUME_REQUEST__INIT;
     request.volume = target->volume;
     request.snapshot = target->snapshot_volume;
-    const int status = agent_snapshot_volume(
-        to_agent_as_leader(target->object.member, target->arena, in->owner->copy_ms), &request, NULL, err);
+    const struct agent_route route = to_agent_as_leader(target->object.member, target->arena, in->owner->copy_ms);
+    const int status = in->owner->take != NULL ? in->owner->take(target, route, &request, err)
+                                               : agent_snapshot_volume(route, &request, NULL, err);
     crash_point("snapshot:made");
     if (status != STATUS_OK || write_step(in->op, "taken", target->object.id, write_complete, in, err) != STATUS_OK) {
         return (int)err->code;

@@ -4,6 +4,7 @@
 #define COVEY_SERVER_SNAPSHOTS_SNAPSHOTS_H
 
 #include "covey/internal/v1/volume.pb-c.h"
+#include "proto/rpc/agent_route.h"
 #include "rows.h"
 #include "server/core/base/settings.h"
 #include "server/core/operations/busy.h"
@@ -20,6 +21,8 @@ struct snapshot_request {
     const char *if_match;
     const Google__Protobuf__Timestamp *expires_at; /* NULL: snapshots.expiry for a new one, never in an update */
     bool keeps_expiry;                             /* an update ignores expires_at */
+    bool stateful;                                 /* instances only: a new snapshot includes the running state */
+    int64_t state_bytes;                           /* the space that this state counts as */
 };
 
 /* An instance or a custom volume. */
@@ -77,6 +80,9 @@ struct snapshot_owner {
 
     /* ---- outside a transaction; these may block ---- */
     int (*check_mounted)(uint64_t member, const Covey__Internal__V1__VolumeSpec *volume, struct error *err);
+    /* Optional: replaces the plain call to the member that takes a snapshot. */
+    int (*take)(const struct snapshot_target *target, struct agent_route route,
+                const Covey__Internal__V1__SnapshotVolumeRequest *request, struct error *err);
     void (*link)(const struct snapshot_target *target); /* optional: the host links the volume by its new name */
 };
 

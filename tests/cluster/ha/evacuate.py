@@ -42,7 +42,6 @@ def evacuate_in_place():
     refused(400, 'Unknown action "fly"', change, other, source, "fly")
     refused(400, 'Invalid evacuation mode: "fly"', change, other, source, "evacuate", "fly")
     refused(400, 'Invalid restore mode "stop"', change, other, source, "restore", "stop")
-    refused(501, "not implemented", change, other, source, "evacuate", "live-migrate")
     refused(404, "Cluster member not found", other.rest.post, "/1.0/cluster/members/nobody/state", {"action": "evacuate"})
     refused(400, "Cluster member is already restored", change, other, source, "restore")
     assert where(other) == before

@@ -91,8 +91,8 @@ static void modes_of_requests(void **state)
     } cases[] = {
         {"", STATUS_OK, STATUS_OK, ""}, {"auto", STATUS_OK, STATUS_OK, ""}, {"stop", STATUS_OK, STATUS_OK, ""}, {"force-stop", STATUS_OK, STATUS_OK, ""},
         {"migrate", STATUS_OK, STATUS_INVALID_ARGUMENT, "Can't perform \"migrate\" evacuation on a single node cluster"},
-        {"live-migrate", STATUS_UNIMPLEMENTED, STATUS_INVALID_ARGUMENT, "Can't perform \"live-migrate\" evacuation on a single node cluster"},
-        {"stateful-stop", STATUS_UNIMPLEMENTED, STATUS_UNIMPLEMENTED, "not implemented: evacuation mode \"stateful-stop\""},
+        {"live-migrate", STATUS_OK, STATUS_INVALID_ARGUMENT, "Can't perform \"live-migrate\" evacuation on a single node cluster"},
+        {"stateful-stop", STATUS_OK, STATUS_OK, ""},
         {"fly", STATUS_INVALID_ARGUMENT, STATUS_INVALID_ARGUMENT, "Invalid evacuation mode: \"fly\""},
         {"Stop", STATUS_INVALID_ARGUMENT, STATUS_INVALID_ARGUMENT, "Invalid evacuation mode: \"Stop\""},
     };

@@ -5,6 +5,7 @@
 #include "server/services/instances/admission/admission.h"
 #include "server/services/instances/create/create.h"
 #include "server/services/instances/handlers.h"
+#include "server/services/instances/machines/saved_state.h"
 #include "server/services/instances/move/root_transfer.h"
 #include "server/services/instances/run/halted.h"
 
@@ -101,7 +102,7 @@ static int write_switch(struct sql *sql, void *ud, struct buf *result, struct er
     if (sql_changes(sql) != 1) {
         return error_set(err, STATUS_NOT_FOUND, "Instance not found");
     }
-    if (store_image(sql, in, err) != STATUS_OK ||
+    if (store_image(sql, in, err) != STATUS_OK || saved_state_forget(sql, in->instance, err) != STATUS_OK ||
         config_put(sql, id, "volatile.apply_template", *in->image != '\0' ? "create" : NULL, err) != STATUS_OK) {
         return (int)err->code;
     }

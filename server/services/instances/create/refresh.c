@@ -10,6 +10,7 @@
 #include "copy_source.h"
 #include "server/cluster/members.h"
 #include "server/core/base/project.h"
+#include "server/services/instances/machines/saved_state.h"
 #include "server/services/instances/move/root_transfer.h"
 #include "server/services/transfer/migration.h"
 #include "source_table.h"
@@ -70,7 +71,8 @@ static int write_switch(struct sql *sql, void *ud, struct buf *result, struct er
         return error_set(err, STATUS_ABORTED, "The instance was changed meanwhile");
     }
     if (copy_add(sql, instance_owner(now), VOLUME_ROOT, now->member, in->spec->volume, "", err) != STATUS_OK ||
-        root_transfer_store(sql, &in->transfer, now->id, err) != STATUS_OK) {
+        root_transfer_store(sql, &in->transfer, now->id, err) != STATUS_OK ||
+        saved_state_forget(sql, now, err) != STATUS_OK) {
         return (int)err->code;
     }
     return in->from.instance != NULL ? copy_source_volume_settings(sql, &in->from, now->id, err) : STATUS_OK;

@@ -4,6 +4,7 @@
 #include "server/core/base/project.h"
 #include "server/services/instances/admission/nics.h"
 #include "server/services/instances/handlers.h"
+#include "server/services/placement/machine_hosts.h"
 
 static void fill_query(struct relocation *relocation)
 {
@@ -28,6 +29,14 @@ static int read_members(struct sql *sql, void *ud, struct error *err)
     if (placement_load(sql, &relocation->query, relocation->arena, err) != STATUS_OK ||
         instance_avoid_namesakes(sql, &who, &relocation->query, relocation->arena, err) != STATUS_OK) {
         return (int)err->code;
+    }
+    for (size_t i = 0; relocation->continues && i < relocation->query.count; i++) {
+        struct placement_member *member = &relocation->query.members[i];
+        if (member->machines.problem == NULL &&
+            machine_hosts_misfit(sql, member->id, &who.own.config, relocation->arena, &member->machines.problem, err) !=
+                STATUS_OK) {
+            return (int)err->code;
+        }
     }
     placement_decide(&relocation->query);
     return STATUS_OK;

@@ -11,6 +11,7 @@ struct relocation {
     struct arena *arena;
     const char *name;             /* that the instance will have; NULL if it keeps its name */
     struct placement_query query; /* the caller sets the reason, the group or target, and the online members */
+    bool continues;               /* only members count on which the state of the virtual machine can continue */
     bool unsuitable;              /* the member that the scriptlet chose has become unsuitable: try again */
 };
 

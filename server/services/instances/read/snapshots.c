@@ -3,6 +3,7 @@
 
 #include "server/core/base/etag.h"
 #include "server/core/base/timestamp.h"
+#include "server/model/machine_state_keys.h"
 #include "server/model/sql_values.h"
 #include <stdlib.h>
 
@@ -61,6 +62,28 @@ int snapshots_ready(struct sql *sql, struct error *err)
     return snapshot_table_ready(sql, &instance_snapshot_table, err);
 }
 
+/* Copies and imports keep the description of a snapshot, but not its state. Before the schema has the table, the query
+ * fails and no snapshot has state. */
+static void check_stateful(struct sql *sql, const struct snapshot *snapshot)
+{
+    int64_t rows = 0;
+    if (snapshot->was->stateful) {
+        sql_get_int(sql, &rows, ERROR_IGNORED, "SELECT count(*) FROM saved_states WHERE snapshot_id = ?1", "i",
+                    snapshot->id);
+        snapshot->was->stateful = rows > 0;
+    }
+}
+
+const char *snapshot_run(const struct snapshot *snapshot)
+{
+    for (size_t i = 0; snapshot->was->stateful && i < snapshot->was->n_config; i++) {
+        if (str_eq(snapshot->was->config[i]->key, MACHINE_RUN_KEY)) {
+            return snapshot->was->config[i]->value;
+        }
+    }
+    return NULL;
+}
+
 int snapshots_load(struct sql *sql, const struct snapshot_filter *filter, struct arena *arena, struct snapshot **out,
                    size_t *count, struct error *err)
 {
@@ -68,6 +91,9 @@ int snapshots_load(struct sql *sql, const struct snapshot_filter *filter, struct
     const int status =
         snapshot_rows_load(sql, &instance_snapshot_table, selection_of(filter), arena, &list, count, err);
     *out = list;
+    for (size_t i = 0; status == STATUS_OK && i < *count; i++) {
+        check_stateful(sql, &(*out)[i]);
+    }
     return status;
 }
 

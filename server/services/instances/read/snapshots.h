@@ -37,6 +37,8 @@ int snapshots_drop(struct sql *sql, const struct snapshot_filter *filter, int64_
 int snapshots_ready(struct sql *sql, struct error *err);
 
 /* ---- snapshots.c: messages ---- */
+/* Returns the run under which the state of a stateful snapshot was saved, or NULL. */
+const char *snapshot_run(const struct snapshot *snapshot);
 Covey__V1__InstanceSnapshot *snapshot_show(const struct snapshot *snapshot, struct arena *arena);
 char *snapshot_etag(const struct snapshot *snapshot, struct arena *arena);
 char *snapshot_url(const char *project, const char *instance, const char *name, struct arena *arena);

@@ -12,6 +12,7 @@
 #include "server/core/warnings/warnings.h"
 #include "server/services/instances/admission/nics.h"
 #include "server/services/instances/machines/mobility.h"
+#include "server/services/instances/machines/saved_state.h"
 #include "server/services/instances/move/live_rows.h"
 #include "server/services/instances/move/shared_root.h"
 #include "server/services/instances/move/started_keys.h"
@@ -140,7 +141,8 @@ static int write_started(struct sql *sql, void *ud, struct buf *result, struct e
     struct power_change change = {
         .instance = id, .event = POWER_STARTED, .generation = in->generation, .by_holder = in->by_operation};
     if (power_apply(sql, &change, err) != STATUS_OK || config_put(sql, id, POWER_KEY, "RUNNING", err) != STATUS_OK ||
-        resolve_autostart_warning(sql, in->instance, err) != STATUS_OK) {
+        resolve_autostart_warning(sql, in->instance, err) != STATUS_OK ||
+        saved_state_forget(sql, in->instance, err) != STATUS_OK) {
         return (int)err->code;
     }
     if (in->started == NULL) {
@@ -167,11 +169,12 @@ static int write_not_ready(struct sql *sql, void *ud, struct buf *result, struct
 static int call_start(struct op *op, uint64_t member, Covey__Internal__V1__InstanceSpec *spec, struct arena *arena,
                       const Covey__Internal__V1__StartInstanceResponse **out, struct error *err)
 {
+    const int64_t timeout_ms = instance_type_is_machine(spec->type) ? SAVED_STATE_MS : INSTANCE_START_MS;
     for (bool shows_progress = false;; shows_progress = true) {
         Covey__Internal__V1__StartInstanceResponse *answer = NULL;
         int status = leads_still(err);
         if (status == STATUS_OK) {
-            status = agent_start_instance(power_route(member, spec, arena, INSTANCE_START_MS), spec, &answer, err);
+            status = agent_start_instance(power_route(member, spec, arena, timeout_ms), spec, &answer, err);
         }
         *out = answer;
         const bool again = status == STATUS_OK && *out != NULL && !str_empty((*out)->progress);

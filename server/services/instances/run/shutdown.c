@@ -6,9 +6,12 @@
 
 #include "server/agent/network/backends.h"
 #include "server/agent/network/failover.h"
+#include "server/agent/qemu/capability.h"
 #include "server/agent/registry/statuses.h"
 #include "server/cluster/cluster.h"
+#include "server/core/base/quota.h"
 #include "server/model/key_table.h"
+#include "server/services/instances/machines/saved_state.h"
 #include "server/services/networks/addresses/backends.h"
 #include "server/services/networks/addresses/ovn_drain.h"
 #include "server/services/networks/delivery/drain.h"
@@ -67,6 +70,7 @@ int instance_shut_down(uint64_t member, Covey__Internal__V1__InstanceSpec *spec,
 struct stop {
     const Covey__Internal__V1__InstanceStatus *status;
     int64_t timeout_s, priority;
+    const char *save_as_run; /* NULL unless the state is to be saved */
 };
 
 struct shutdown {
@@ -83,9 +87,28 @@ static void plan_stop(struct stop *stop, const struct settings *config)
 {
     const char *priority = settings_get(config, "boot.stop.priority");
     const bool force = str_eq(settings_get(config, "boot.host_shutdown_action"), "force-stop");
+    const bool saves = str_eq(settings_get(config, "boot.host_shutdown_action"), "stateful-stop") &&
+                       config_flag(config, "migration.stateful", true);
+    stop->save_as_run = saves ? settings_get(config, MACHINE_RUN_KEY) : NULL;
     stop->timeout_s = force || stop->status->status_code == CODE_FROZEN ? 0 : instance_shutdown_s(config);
     if (priority == NULL || parse_i64(priority, INT64_MIN, INT64_MAX, &stop->priority) != 0) {
         stop->priority = 0;
+    }
+}
+
+/* The space cannot be reserved, because the cluster may have no leader. */
+static void check_saving(struct sql *sql, struct stop *stop, const struct instance *instance)
+{
+    struct error why = ERROR_INIT;
+    struct machine_support host;
+    if (stop->save_as_run == NULL) {
+        return;
+    }
+    qemu_find_support(&host);
+    if (quota_admit_state(sql, instance->project_id, saved_state_bytes(instance, host.memory_bytes), &why) !=
+        STATUS_OK) {
+        log_warn("instances.stop", "instance=%s project=%s error=\"%s\"", instance->name, instance->project, why.text);
+        stop->save_as_run = NULL;
     }
 }
 
@@ -98,6 +121,7 @@ static int plan_from_database(struct sql *sql, void *ud, struct error *err)
         if (instance_load(sql, in->stops[i].status->project, in->stops[i].status->name, &in->arena, &instance, &why) ==
             STATUS_OK) {
             plan_stop(&in->stops[i], &instance->expanded.config);
+            check_saving(sql, &in->stops[i], instance);
         } else if (why.code != STATUS_NOT_FOUND) {
             *err = why;
             return (int)why.code;
@@ -176,6 +200,21 @@ static void plan_shutdown(struct shutdown *in)
     qsort(in->stops, in->count, sizeof *in->stops, by_priority);
 }
 
+static bool stop_with_state(uint64_t member, Covey__Internal__V1__InstanceSpec *spec, const char *run)
+{
+    Covey__Internal__V1__StopInstanceRequest request = COVEY__INTERNAL__V1__STOP_INSTANCE_REQUEST__INIT;
+    struct error err = ERROR_INIT;
+    struct arena arena;
+    request.spec = spec;
+    request.save_as_run = (char *)run;
+    arena_init(&arena);
+    if (agent_stop_instance(to_agent(member, &arena, SAVED_STATE_MS), &request, NULL, &err) != STATUS_OK) {
+        log_warn("instances.stop", "instance=%s project=%s error=\"%s\"", spec->name, spec->project, err.text);
+    }
+    arena_clear(&arena);
+    return err.code == STATUS_OK;
+}
+
 static void *stop_worker(void *ud)
 {
     struct shutdown *in = ud;
@@ -190,6 +229,9 @@ static void *stop_worker(void *ud)
         Covey__Internal__V1__InstanceSpec spec = COVEY__INTERNAL__V1__INSTANCE_SPEC__INIT;
         spec.project = stop->status->project;
         spec.name = stop->status->name;
+        if (stop->save_as_run != NULL && stop_with_state(daemon_id(in->daemon), &spec, stop->save_as_run)) {
+            continue;
+        }
         if (instance_shut_down(daemon_id(in->daemon), &spec, stop->timeout_s, false, &err) != STATUS_OK) {
             log_error("instances.stop", "instance=%s project=%s error=\"%s\"", spec.name, spec.project, err.text);
         }

@@ -1,9 +1,11 @@
 /* Instances as owners of snapshots (server/services/snapshots): the hooks, and the handlers that change snapshots. */
 #include "server/services/instances/export/migration.h"
+#include "server/services/instances/machines/saved_state.h"
 #include "server/services/instances/read/scheduled.h"
 #include "server/services/instances/read/snapshots.h"
 
 #include "proto/rpc/omitted.h"
+#include "server/cluster/agents.h"
 #include "server/cluster/members.h"
 #include "server/core/base/etag.h"
 #include "server/core/base/restrictions.h"
@@ -111,6 +113,29 @@ static Covey__V1__InstanceSnapshot *describe_instance(const struct instance *ins
     return out;
 }
 
+/* The snapshot gets a run of its own, so that the machine never takes the snapshot's state for that of a stop. */
+static void mark_stateful(Covey__V1__InstanceSnapshot *was, struct arena *arena)
+{
+    struct settings config = {0};
+    char run[37];
+    uuid_new(run);
+    settings_from_map(&config, was->config, was->n_config, arena);
+    settings_set(&config, MACHINE_RUN_KEY, arena_strdup(arena, run), arena);
+    was->config =
+        settings_to_map(&config, &covey__v1__instance_snapshot__config_entry__descriptor, &was->n_config, arena);
+    was->stateful = true;
+}
+
+static int reserve_state(struct sql *sql, const struct snapshot_target *target, int64_t bytes, struct error *err)
+{
+    int64_t id = 0;
+    if (sql_get_int(sql, &id, err, "SELECT id FROM instances_snapshots WHERE volume = ?1", "s", target->row.volume) !=
+        STATUS_OK) {
+        return (int)err->code;
+    }
+    return saved_state_reserve(sql, instance_of(&target->object), id, bytes, err);
+}
+
 static int insert_snapshot(struct sql *sql, const struct snapshot_request *request,
                            const struct snapshot_target *target, const char *operation, struct error *err)
 {
@@ -120,7 +145,11 @@ static int insert_snapshot(struct sql *sql, const struct snapshot_request *reque
                                       .created_ns = target->row.created_ns,
                                       .expires_ns = target->row.expires_ns,
                                       .was = describe_instance(instance_of(&target->object), target->arena)};
-    if (snapshot_insert(sql, &snapshot, operation, err) != STATUS_OK) {
+    if (request->stateful) {
+        mark_stateful(snapshot.was, target->arena);
+    }
+    if (snapshot_insert(sql, &snapshot, operation, err) != STATUS_OK ||
+        (request->stateful && reserve_state(sql, target, request->state_bytes, err) != STATUS_OK)) {
         return (int)err->code;
     }
     if (volume_snapshots_ready(sql, ERROR_IGNORED) != STATUS_OK) {
@@ -169,6 +198,45 @@ static char *url_of(const struct snapshot_target *target)
 {
     const struct instance *instance = instance_of(&target->object);
     return snapshot_url(instance->project, instance->name, target->row.name, target->arena);
+}
+
+struct taking {
+    const struct snapshot_target *target;
+    const char *run; /* NULL unless the snapshot is stateful */
+};
+
+static int read_run(struct sql *sql, void *ud, struct error *err)
+{
+    struct taking *in = ud;
+    struct snapshot *found = NULL;
+    size_t count = 0;
+    const int status = snapshots_load(sql, &(struct snapshot_filter){.id = in->target->row.id}, in->target->arena,
+                                      &found, &count, err);
+    in->run = status == STATUS_OK && count == 1 ? snapshot_run(found) : NULL;
+    return status;
+}
+
+static int take_snapshot(const struct snapshot_target *target, struct agent_route route,
+                         const Covey__Internal__V1__SnapshotVolumeRequest *volumes, struct error *err)
+{
+    const struct snapshot_instance *record = target->object.record;
+    Covey__Internal__V1__SnapshotMachineRequest request = COVEY__INTERNAL__V1__SNAPSHOT_MACHINE_REQUEST__INIT;
+    struct taking in = {.target = target};
+    if (record->instance->type == INSTANCE_TYPE_MACHINE &&
+        daemon_read(the_daemon, DB_LINEARIZABLE, read_run, &in, NULL, err) != STATUS_OK) {
+        return (int)err->code;
+    }
+    if (in.run == NULL) {
+        return agent_snapshot_volume(route, volumes, NULL, err);
+    }
+    if (saved_state_check(record->instance, record->spec, true, target->arena, err) != STATUS_OK) {
+        return (int)err->code;
+    }
+    request.spec = record->spec;
+    request.run = (char *)in.run;
+    request.snapshot = (Covey__Internal__V1__SnapshotVolumeRequest *)volumes;
+    route.timeout_ms += SAVED_STATE_MS;
+    return agent_snapshot_machine(route, &request, NULL, err);
 }
 
 static void link_snapshot(const struct snapshot_target *target)
@@ -265,20 +333,39 @@ const struct snapshot_owner instance_snapshot_owner = {
     .resource_key = "instances_snapshots",
     .url = url_of,
     .check_mounted = volume_check_pool_mounted,
+    .take = take_snapshot,
     .link = link_snapshot,
 };
 
 /* ---- handlers ---- */
 
+static int prepare_stateful(struct snapshot_request *change, struct arena *arena, struct error *err)
+{
+    struct instance *instance = NULL;
+    Covey__Internal__V1__InstanceSpec *spec = NULL;
+    if (instance_find(change->project, change->object, arena, &instance, &spec, err) != STATUS_OK ||
+        saved_state_check(instance, spec, true, arena, err) != STATUS_OK ||
+        instance_reachable(instance, err) != STATUS_OK) {
+        return (int)err->code;
+    }
+    if (!code_alive(instance_live_status(instance, spec, arena))) {
+        return error_set(err, STATUS_FAILED_PRECONDITION,
+                         "Unable to create a stateful snapshot. The instance isn't running");
+    }
+    change->stateful = true;
+    change->state_bytes = saved_state_bytes(instance, saved_state_host_memory(instance->member));
+    return STATUS_OK;
+}
+
 static int create_snapshot(struct rpc_call *call, const Covey__V1__CreateInstanceSnapshotRequest *request,
                            Covey__V1__Operation **response, struct error *err, void *ud)
 {
-    const struct snapshot_request change = {.project = project_or_default(request->project),
-                                            .object = request->instance,
-                                            .name = request->name,
-                                            .expires_at = request->expires_at};
-    if (request->stateful) {
-        return error_set(err, STATUS_FAILED_PRECONDITION, "Unable to create a stateful snapshot. CRIU isn't installed");
+    struct snapshot_request change = {.project = project_or_default(request->project),
+                                      .object = request->instance,
+                                      .name = request->name,
+                                      .expires_at = request->expires_at};
+    if (request->stateful && prepare_stateful(&change, rpc_arena(call), err) != STATUS_OK) {
+        return (int)err->code;
     }
     return snapshot_create(&instance_snapshot_owner, call, &change, response, err);
 }

@@ -3,8 +3,11 @@
 #include "server/services/instances/admission/admission.h"
 #include "server/services/instances/admission/nics.h"
 #include "server/services/instances/change/apply_order.h"
+#include "server/services/instances/machines/mobility.h"
+#include "server/services/instances/machines/saved_state.h"
 #include "server/services/instances/move/destination.h"
 #include "server/services/instances/read/snapshots.h"
+#include "server/services/instances/run/lifecycle.h"
 
 #include "server/cluster/members.h"
 #include "server/core/base/project.h"
@@ -14,6 +17,7 @@
 #include <string.h>
 
 enum { ARG_INSTANCE, ARG_SNAPSHOT, ARG_RAN, ARG_COUNT };
+#define RUNS_FROM_STATE "state" /* as ARG_RAN, instead of 0 or 1 */
 
 struct restored { /* the instance after the restore */
     struct spec own, expanded;
@@ -80,6 +84,7 @@ static int compose_restored(struct sql *sql, const struct instance *now, const C
     out->own = then.own;
     out->expanded = then.expanded;
     settings_set(config, owners, former, arena);
+    settings_set(config, MACHINE_RUN_KEY, NULL, arena); /* only a stateful restore uses state that the snapshot has */
     return STATUS_OK;
 }
 
@@ -87,6 +92,7 @@ struct restoring {
     struct op *op;
     int64_t instance_id, snapshot_id;
     bool ran; /* when the request arrived; a later run may find the instance stopped */
+    bool stateful;
     struct snapshot_target target;
     struct instance *instance; /* these two are from the target's record */
     Covey__Internal__V1__InstanceSpec *spec;
@@ -129,7 +135,8 @@ static int write_restored(struct sql *sql, void *ud, struct buf *result, struct 
         spec_store(sql, "instance", now->id, &next.own, arena, err) != STATUS_OK ||
         instance_store_profiles(sql, now, next.profiles, next.profile_count, err) != STATUS_OK ||
         instance_nics_hook(sql, NIC_COPY, now->id, err) != STATUS_OK ||
-        volume_settings_restore(sql, now->id, in->snapshot_id, err) != STATUS_OK) {
+        volume_settings_restore(sql, now->id, in->snapshot_id, err) != STATUS_OK ||
+        saved_state_forget(sql, now, err) != STATUS_OK) {
         return err->code;
     }
     return sql_exec(sql, err, "UPDATE instances SET ephemeral = ?2, architecture = ?3 WHERE id = ?1", "iii", now->id,
@@ -175,6 +182,18 @@ static int restore_root(struct restoring *in, struct error *err)
     return status;
 }
 
+static int start_from_state(struct restoring *in, struct error *err)
+{
+    struct arena *arena = op_arena(in->op);
+    if (daemon_read(the_daemon, DB_LINEARIZABLE, read_restoring, in, NULL, err) != STATUS_OK) {
+        return (int)err->code;
+    }
+    in->spec->operation = (char *)op_uuid(in->op);
+    machine_spec_set(in->spec, MACHINE_RUN_KEY, snapshot_run(in->snapshot), arena);
+    machine_spec_set(in->spec, MACHINE_NEEDS_STATE_KEY, "true", arena);
+    return instance_request_start(in->op, POWER_START, in->instance, in->spec, arena, err);
+}
+
 /* An instance that was running is started again even if the restore fails. */
 static int restore_locked(struct restoring *in, struct error *err)
 {
@@ -183,6 +202,9 @@ static int restore_locked(struct restoring *in, struct error *err)
         return err->code;
     }
     int status = restore_root(in, err);
+    if (status == STATUS_OK && in->stateful) {
+        return start_from_state(in, err);
+    }
     if (!in->ran || status == STATUS_UNKNOWN || (status != STATUS_OK && err->not_leader)) {
         return status; /* after an unknown result or a leader change, the next run continues */
     }
@@ -212,6 +234,7 @@ static int restore_run(struct op *op, struct error *err)
         return error_set(err, STATUS_INTERNAL, "The stored request of a snapshot restore is invalid");
     }
     in.ran = strcmp(args->values[ARG_RAN], "1") == 0;
+    in.stateful = strcmp(args->values[ARG_RAN], RUNS_FROM_STATE) == 0;
     if (instance_enter(in.instance_id, "restore", false, err) != STATUS_OK) {
         return err->code;
     }
@@ -232,7 +255,7 @@ const struct op_kind snapshot_restore_kind = {
 struct restore_request {
     struct arena *arena;
     const char *project, *instance, *snapshot;
-    bool admin;
+    bool admin, stateful;
     struct instance *found;
     Covey__Internal__V1__InstanceSpec *spec;
     struct snapshot *found_snapshot;
@@ -246,6 +269,13 @@ static int check_request(struct sql *sql, void *ud, struct error *err)
         instance_agent_spec(sql, in->found, in->arena, &in->spec, err) != STATUS_OK ||
         snapshot_load(sql, in->found->id, in->snapshot, in->arena, &in->found_snapshot, err) != STATUS_OK) {
         return err->code;
+    }
+    if (in->stateful && snapshot_run(in->found_snapshot) == NULL) {
+        return error_set(err, STATUS_FAILED_PRECONDITION,
+                         "Snapshot \"%s\" is not stateful: restore it without \"stateful\"", in->snapshot);
+    }
+    if (in->stateful && in->found->member_state == MEMBER_EVACUATED) {
+        return error_set(err, STATUS_PERMISSION_DENIED, "Cluster member is evacuated");
     }
     if (compose_restored(sql, in->found, in->found_snapshot->was, in->admin, in->arena, &next, err) != STATUS_OK) {
         return err->code;
@@ -261,16 +291,14 @@ int instance_restore(struct rpc_call *call, const Covey__V1__UpdateInstanceReque
         .arena = rpc_arena(call), .project = project_or_default(request->project), .instance = request->name};
     in.admin = !rpc_caller(call)->restricted;
     in.snapshot = slash != NULL ? slash + 1 : request->restore;
-    if (request->stateful) {
-        return error_set(err, STATUS_FAILED_PRECONDITION,
-                         "Snapshot \"%s\" is not stateful: restore it without \"stateful\"", in.snapshot);
-    }
+    in.stateful = request->stateful;
     const int checks = daemon_read(the_daemon, DB_LINEARIZABLE, check_request, &in, NULL, err);
     char *values[ARG_COUNT] = {"", "", "0"};
     if (checks == STATUS_OK) {
         values[ARG_INSTANCE] = arena_printf(in.arena, "%" PRId64, in.found->id);
         values[ARG_SNAPSHOT] = arena_printf(in.arena, "%" PRId64, in.found_snapshot->id);
         values[ARG_RAN] = code_alive(instance_live_status(in.found, in.spec, in.arena)) ? "1" : "0";
+        values[ARG_RAN] = in.stateful ? RUNS_FROM_STATE : values[ARG_RAN];
     }
     Covey__V1__StringList args = COVEY__V1__STRING_LIST__INIT;
     args.values = values;

@@ -1,0 +1,194 @@
+/* See saved_state.h, and docs/design/saved-state.md for the order of the steps. */
+#include "saved_state.h"
+
+#include "instance.h"
+#include "proto/core/hint.h"
+#include "server/agent/qemu/machine_state.h"
+#include "server/agent/qemu/mobility.h"
+#include "server/agent/qemu/state_file.h"
+#include "server/agent/registry/exit_reason.h"
+#include "server/agent/registry/registry.h"
+#include "server/agent/runtime/unsettled_move.h"
+#include "server/agent/storage/quiesce.h"
+#include "server/agent/storage/volumes.h"
+#include "server/model/instance_type.h"
+#include "server/model/machine_state_keys.h"
+#include <stdlib.h>
+
+/* ---- starting ---- */
+
+/* *record is NULL if there is none. */
+static int find_state(struct host *host, const InstanceSpec *spec, const char *run, json_t **record, struct error *err)
+{
+    char *volume = NULL;
+    const int status = spec->pool != NULL ? volumes__root(host, spec, &volume, err) : STATUS_OK;
+    *record = status == STATUS_OK && volume != NULL ? state_file__find(volume, run) : NULL;
+    free(volume);
+    return status;
+}
+
+static int refuse_start(struct error *err)
+{
+    error_prefix(err, "Failed to continue from the saved state");
+    return error_hint(err, "a start with --stateless discards the state and boots the machine");
+}
+
+int saved_state__start(struct host *host, const InstanceSpec *spec, struct arena *arena,
+                       Covey__Internal__V1__StartInstanceResponse **out, struct error *err)
+{
+    const bool needs_state = config__bool(spec, MACHINE_NEEDS_STATE_KEY);
+    json_t *record = NULL;
+    if (!instance_type_is_machine(spec->type) || instances__check_spec(spec, ERROR_IGNORED) != STATUS_OK ||
+        instances__status(host, spec, NULL) != INSTANCE_STOPPED) {
+        return instances__start(host, spec, arena, out, err);
+    }
+    if (find_state(host, spec, config__get(spec, MACHINE_RUN_KEY), &record, err) != STATUS_OK) {
+        return (int)err->code;
+    }
+    if (record == NULL && needs_state) {
+        error_set(err, STATUS_FAILED_PRECONDITION, "The root volume does not have it");
+        return refuse_start(err);
+    }
+    if (record != NULL) {
+        const struct runtime_arrival arrival = {
+            .layout = json_object_get(record, "layout"), .load = state_file__load, .ud = record};
+        struct error why = ERROR_INIT;
+        const int status = instances__start_from(host, spec, &arrival, arena, out, &why);
+        json_decref(record);
+        if (status == STATUS_OK) {
+            return STATUS_OK;
+        }
+        if (needs_state) {
+            *err = why;
+            return refuse_start(err);
+        }
+        log_warn("machine.state", "instance=%s project=%s text=\"trying a boot instead: %s\"", spec->name,
+                 spec->project, why.text);
+    }
+    return instances__start(host, spec, arena, out, err);
+}
+
+/* ---- saving ---- */
+
+struct saving {
+    struct host *host;
+    struct arena arena;
+    struct quiesce quiesce;
+    const char *volume; /* NULL until the machine's state is being written */
+    bool outdated;      /* the host has seen a later start or stop */
+};
+
+/* The guest must run to release the config share. If this daemon dies, the next one thaws the machine. */
+static int save(struct saving *saving, const InstanceSpec *spec, const char *run, struct error *err)
+{
+    struct host *host = saving->host;
+    char *own_key = instances__key(spec->project, spec->name);
+    const char *key = arena_strdup(&saving->arena, own_key);
+    free(own_key);
+    if (!instances__alive(instances__status(host, spec, NULL))) {
+        return error_set(err, STATUS_FAILED_PRECONDITION, "The instance isn't running");
+    }
+    if (unsettled_move__admit(host, key, NULL, err) != STATUS_OK ||
+        machine__release_config_share(host, key, err) != STATUS_OK ||
+        quiesce__begin(host, spec, true, &saving->quiesce, err) != STATUS_OK) {
+        return (int)err->code;
+    }
+    saving->outdated = exit_reason__admit_generation(host, key, spec->generation, err) != STATUS_OK;
+    if (saving->outdated || machine__release_config_share(host, key, err) != STATUS_OK ||
+        state_file__write(host, key, run, &saving->arena, &saving->volume, err) != STATUS_OK) {
+        return (int)err->code;
+    }
+    crash_point("state:written");
+    return STATUS_OK;
+}
+
+/* Deletes the state, and leaves the machine as it was. */
+static void continue_machine(struct saving *saving)
+{
+    struct error err = ERROR_INIT;
+    if (saving->volume == NULL) {
+        return;
+    }
+    const char *key = saving->quiesce.one->key;
+    if (state_file__discard(saving->volume, &err) != STATUS_OK) { /* no start will have its run */
+        log_warn("machine.state", "instance=%s text=\"%s\"", key, err.text);
+    }
+    if (machine_state__resume(saving->host, key, saving->quiesce.mark == NULL, &err) != STATUS_OK) {
+        log_error("machine.state", "instance=%s text=\"%s\"", key, err.text);
+    }
+}
+
+static void end_saving(struct saving *saving)
+{
+    quiesce__end(&saving->quiesce);
+    arena_clear(&saving->arena);
+}
+
+static int refuse_saving(struct error *err)
+{
+    err->code = STATUS_FAILED_PRECONDITION;
+    return error_prefix(err, "Failed to save the machine's state");
+}
+
+/* The state becomes valid only when the guest can no longer change its disk. */
+static int kill_and_commit(struct saving *saving, bool final_stop, struct error *err)
+{
+    const struct instance *one = saving->quiesce.one;
+    if (final_stop) {
+        exit_reason__record_final_stop(saving->host, one->key);
+    }
+    exit_reason__record_stop(saving->host, one->key);
+    if (one->runtime->kill(saving->host, one->key, err) != STATUS_OK) {
+        return (int)err->code;
+    }
+    return state_file__commit(saving->volume, err);
+}
+
+static bool has_stopped_with_state(struct host *host, const InstanceSpec *spec, const char *run)
+{
+    json_t *record = NULL;
+    const bool found = instances__status(host, spec, NULL) == INSTANCE_STOPPED &&
+                       find_state(host, spec, run, &record, ERROR_IGNORED) == STATUS_OK && record != NULL;
+    json_decref(record);
+    return found;
+}
+
+int saved_state__stop(struct host *host, const Covey__Internal__V1__StopInstanceRequest *request, struct error *err)
+{
+    Covey__Internal__V1__StopInstanceRequest forced = *request;
+    struct saving saving = {.host = host};
+    forced.force = true;
+    if (instances__check_spec(request->spec, err) != STATUS_OK) {
+        return (int)err->code;
+    }
+    arena_init(&saving.arena);
+    int status = save(&saving, request->spec, request->save_as_run, err);
+    if (status == STATUS_OK) {
+        status = kill_and_commit(&saving, request->final_stop, err);
+    } else {
+        continue_machine(&saving);
+    }
+    end_saving(&saving);
+    if (status != STATUS_OK && !has_stopped_with_state(host, request->spec, request->save_as_run)) {
+        return saving.outdated ? status : refuse_saving(err);
+    }
+    *err = (struct error)ERROR_INIT; /* an earlier call may have saved it */
+    return instances__stop(host, &forced, NULL, err);
+}
+
+int saved_state__snapshot(struct host *host, const InstanceSpec *spec, const char *run,
+                          int (*take)(struct host *host, const void *ud, struct error *err), const void *ud,
+                          struct error *err)
+{
+    struct saving saving = {.host = host};
+    if (instances__check_spec(spec, err) != STATUS_OK) {
+        return (int)err->code;
+    }
+    arena_init(&saving.arena);
+    const bool saved =
+        save(&saving, spec, run, err) == STATUS_OK && state_file__commit(saving.volume, err) == STATUS_OK;
+    const int status = saved ? take(host, ud, err) : refuse_saving(err);
+    continue_machine(&saving);
+    end_saving(&saving);
+    return status;
+}

@@ -1,0 +1,17 @@
+/* Stateful stops, starts and snapshots of virtual machines. They run on the calling thread and block. */
+#ifndef COVEY_SERVER_AGENT_INSTANCE_SAVED_STATE_H
+#define COVEY_SERVER_AGENT_INSTANCE_SAVED_STATE_H
+
+#include "server/agent/system/specs.h"
+
+/* Like instances__start(), but a machine with saved state continues. */
+int saved_state__start(struct host *host, const InstanceSpec *spec, struct arena *arena,
+                       Covey__Internal__V1__StartInstanceResponse **out, struct error *err);
+/* For a request with `save_as_run`. FAILED_PRECONDITION means that the machine is as it was. */
+int saved_state__stop(struct host *host, const Covey__Internal__V1__StopInstanceRequest *request, struct error *err);
+/* Saves the state, calls `take` while the machine is paused, and lets the machine continue. */
+int saved_state__snapshot(struct host *host, const InstanceSpec *spec, const char *run,
+                          int (*take)(struct host *host, const void *ud, struct error *err), const void *ud,
+                          struct error *err);
+
+#endif

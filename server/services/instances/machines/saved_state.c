@@ -1,0 +1,114 @@
+/* See saved_state.h. */
+#include "saved_state.h"
+
+#include "server/agent/qemu/mobility.h"
+#include "server/cluster/agents.h"
+#include "server/cluster/cluster.h"
+#include "server/core/base/quota.h"
+#include "server/model/key_rules.h"
+#include "server/model/machine_support.h"
+
+int saved_state_check(const struct instance *instance, const Covey__Internal__V1__InstanceSpec *spec, bool snapshot,
+                      struct arena *arena, struct error *err)
+{
+    const char *obstacle = machine_obstacle(spec, snapshot ? MOBILITY_SNAPSHOT : MOBILITY_SAVE, arena);
+    if (obstacle == NULL && !snapshot && instance->ephemeral) {
+        obstacle = "it is ephemeral";
+    }
+    if (obstacle == NULL) {
+        return STATUS_OK;
+    }
+    return error_set(err, STATUS_FAILED_PRECONDITION, "Unable to %s of instance \"%s\": %s%s",
+                     snapshot ? "create a stateful snapshot" : "save the state", instance->name, obstacle,
+                     instance->type == INSTANCE_TYPE_MACHINE ? "" : ", and only virtual machines can save their state");
+}
+
+int64_t saved_state_host_memory(uint64_t member)
+{
+    struct machine_support host;
+    attach_machine_support(member, &host);
+    return host.memory_bytes;
+}
+
+int64_t saved_state_bytes(const struct instance *instance, int64_t host_memory)
+{
+    const char *limit = settings_get(&instance->expanded.config, "limits.memory");
+    int64_t bytes = 0;
+    return !str_empty(limit) && memory_limit_parse(limit, host_memory, &bytes) == 0 ? bytes
+                                                                                    : MACHINE_DEFAULT_MEMORY_BYTES;
+}
+
+int saved_state_reserve(struct sql *sql, const struct instance *instance, int64_t snapshot, int64_t bytes,
+                        struct error *err)
+{
+    if (sql_exec(sql, err, "DELETE FROM saved_states WHERE instance_id = ?1 AND coalesce(snapshot_id, 0) = ?2", "ii",
+                 instance->id, snapshot) != STATUS_OK ||
+        quota_admit_state(sql, instance->project_id, bytes, err) != STATUS_OK) {
+        return (int)err->code;
+    }
+    return sql_exec(sql, err,
+                    "INSERT INTO saved_states (instance_id, snapshot_id, bytes) VALUES (?1, nullif(?2, 0), ?3)", "iii",
+                    instance->id, snapshot, bytes);
+}
+
+int saved_state_forget(struct sql *sql, const struct instance *instance, struct error *err)
+{
+    if (instance->type != INSTANCE_TYPE_MACHINE) {
+        return STATUS_OK;
+    }
+    if (sql_exec(sql, err, "DELETE FROM saved_states WHERE instance_id = ?1 AND snapshot_id IS NULL", "i",
+                 instance->id) != STATUS_OK) {
+        return (int)err->code;
+    }
+    return sql_exec(sql, err, "UPDATE instances SET stateful = 0 WHERE id = ?1 AND stateful", "i", instance->id);
+}
+
+struct stop {
+    const struct instance *instance;
+    int64_t bytes;
+};
+
+static int write_reserved(struct sql *sql, void *ud, struct buf *result, struct error *err)
+{
+    const struct stop *stop = ud;
+    return saved_state_reserve(sql, stop->instance, 0, stop->bytes, err);
+}
+
+static int write_saved(struct sql *sql, void *ud, struct buf *result, struct error *err)
+{
+    const struct stop *stop = ud;
+    return sql_exec(sql, err, "UPDATE instances SET stateful = 1 WHERE id = ?1", "i", stop->instance->id);
+}
+
+static int write_refused(struct sql *sql, void *ud, struct buf *result, struct error *err)
+{
+    const struct stop *stop = ud;
+    return saved_state_forget(sql, stop->instance, err);
+}
+
+int saved_state_stop(const struct instance *instance, Covey__Internal__V1__StopInstanceRequest request,
+                     struct agent_route route, struct error *err)
+{
+    struct stop stop = {instance, saved_state_bytes(instance, saved_state_host_memory(instance->member))};
+    request.save_as_run = (char *)settings_get(&instance->own.config, MACHINE_RUN_KEY);
+    request.force = false;
+    if (saved_state_check(instance, request.spec, false, route.arena, err) != STATUS_OK) {
+        return (int)err->code;
+    }
+    if (str_empty(request.save_as_run)) {
+        return error_set(err, STATUS_FAILED_PRECONDITION,
+                         "Unable to save the state of instance \"%s\": its start was not recorded", instance->name);
+    }
+    if (daemon_write(the_daemon, NULL, write_reserved, &stop, NULL, NULL, NULL, err) != STATUS_OK) {
+        return (int)err->code;
+    }
+    const int status = agent_stop_instance(route, &request, NULL, err);
+    if (status == STATUS_FAILED_PRECONDITION) { /* otherwise the next start releases the space */
+        daemon_write(the_daemon, NULL, write_refused, &stop, NULL, NULL, NULL, ERROR_IGNORED);
+    }
+    if (status != STATUS_OK) {
+        return status;
+    }
+    crash_point("state:stopped");
+    return daemon_write(the_daemon, NULL, write_saved, &stop, NULL, NULL, NULL, err);
+}
