@@ -80,7 +80,8 @@ class Case:
         if self.machine.get()["status"] == "Stopped":
             asked.covey("start", name)
         machines.wait_for_agent(asked, name)
-        assert guest_checker.last_on_disk(asked, name) >= acknowledged > 0
+        stored = guest_checker.last_on_disk(asked, name)
+        assert stored >= acknowledged > 0, (stored, acknowledged)
         self.machine.start_checker()
 
     def run(self):
@@ -88,7 +89,8 @@ class Case:
         with never_twice(self.cluster, machine.name):
             with waiting_at(self.leader, f"live:{self.step}",
                             lambda: machine.move(self.target, self.leader, wait=False)) as operation:
-                acknowledged = guest_checker.acknowledged(machines.console_log(self.leader, machine.name))
+                this_boot = machines.console_log(self.leader, machine.name).rpartition(machines.BOOTED)[2]
+                acknowledged = guest_checker.acknowledged(this_boot)
                 self.inject()
             self.wait_for_end(operation)
             self.repair()

@@ -11,6 +11,7 @@ from harness import Skip, certificate_body, client_certificate, main, refused, t
 from host_cluster import HostCluster
 from live_moves import SECONDS, Traveller, never_twice, qemu_pid, sql
 from moving import create_pool
+from namespaces import inside
 from overlay_cluster import NAME, PORT, OverlayCluster
 from ovn_lab import OvnCluster
 
@@ -181,7 +182,7 @@ def check_replica_follows(cluster, machine):
     leader.covey("config", "set", "v1", "replica.members=1", "replica.schedule=0 0 1 1 *")
 
     def replicas():
-        return [one["member"] for one in leader.rest.get(f"{machine.url}/replicas")]
+        return [one["location"] for one in leader.rest.get(f"{machine.url}/replicas")]
     holder = wait_until(replicas, SECONDS, "the first replica")[0]
     target = next(one for one in cluster if one.name == holder)
     (member,), = sql(leader, f"SELECT id FROM nodes WHERE name = '{holder}'")
@@ -210,10 +211,12 @@ def check_restricted_project(cluster):
         "devices": {"root": {"type": "disk", "path": "/", "pool": "default", "size": "64MiB"}}})
     asked.covey("start", "t1", "--project", "tenant")
     tenant, url = asked.tls(cert=certificate), f"/1.0/instances/t1?project=tenant&target={cluster[3].name}"
-    refused(403, "target", tenant.post, url, {"migration": True})
+    with inside(asked):
+        refused(403, "target", tenant.post, url, {"migration": True})
     asked.covey("project", "set", "tenant", "restricted.cluster.target=allow")
-    assert tenant.post(url, {"migration": True}, timeout=SECONDS)["description"] == "Live-migrating instance"
-    moved = tenant.get("/1.0/instances/t1?project=tenant")
+    with inside(asked):
+        assert tenant.post(url, {"migration": True}, timeout=SECONDS)["description"] == "Live-migrating instance"
+        moved = tenant.get("/1.0/instances/t1?project=tenant")
     assert (moved["location"], moved["status"]) == (cluster[3].name, "Running")
     asked.covey("delete", "t1", "--force", "--project", "tenant")
 

@@ -2,6 +2,7 @@
 #include "live.h"
 
 #include "covey/internal/v1/live_move.call.h"
+#include "server/cluster/agents.h"
 #include "server/cluster/members.h"
 #include "server/services/instances/machines/mobility.h"
 #include "server/services/networks/delivery/catch_up.h"
@@ -16,6 +17,8 @@ enum {
     CALL_MS = 30000,   /* for a call that only asks */
     RESUME_MS = 60000, /* after the switch, the operation waits so long for a target that is online */
     RESUME_RETRY_MS = 200,
+    AGENT_MS = 10000, /* for the guest's agent to answer on the target */
+    AGENT_RETRY_MS = 50,
     MIB_SHIFT = 20,
 };
 
@@ -126,6 +129,14 @@ static Covey__Internal__V1__LiveMove side_of(const struct live_move *live, Spec 
     return move;
 }
 
+static bool agent_answers(uint64_t member, const Spec *spec, struct arena *arena)
+{
+    Covey__V1__InstanceState *state = NULL;
+    return agent_get_instance_state(to_agent(member, arena, INSTANCE_STATE_WAIT_MS), spec, &state, ERROR_IGNORED) ==
+               STATUS_OK &&
+           state->status_code == CODE_RUNNING && state->processes > 0;
+}
+
 static int start_target(struct live_move *live, const struct instance *there, struct error *err)
 {
     const struct transfer *root = live->root;
@@ -134,6 +145,7 @@ static int start_target(struct live_move *live, const struct instance *there, st
     Covey__Internal__V1__AwaitMachineRequest request = COVEY__INTERNAL__V1__AWAIT_MACHINE_REQUEST__INIT;
     request.move = &target;
     target.spec->operation = target.id; /* a repeated call finds its own start */
+    live->had_agent = agent_answers(root->from, root->moved, op_arena(root->op));
     if (networks_catch_up(there->member, there->project_id, &there->expanded.devices, err) != STATUS_OK ||
         live_move_agent_describe_machine(to_agent_until_cancelled(root->op, root->from, CALL_MS), &source,
                                          &request.hardware, err) != STATUS_OK) {
@@ -193,6 +205,15 @@ int live_copy(struct live_move *live, const struct instance *there, struct error
 
 /* ---- the end ---- */
 
+/* The agent reconnects a moment after the guest continues. A command that follows the move must not fail for that. */
+static void wait_for_agent(const struct transfer *root)
+{
+    const int64_t until_ms = time_mono_ms() + AGENT_MS;
+    while (!agent_answers(root->member, root->instance, op_arena(root->op)) && time_mono_ms() < until_ms &&
+           background_pause(AGENT_RETRY_MS)) {
+    }
+}
+
 int live_end(struct live_move *live, struct error *err)
 {
     const int64_t until_ms = time_mono_ms() + RESUME_MS;
@@ -207,6 +228,9 @@ int live_end(struct live_move *live, struct error *err)
                              live->root->moved->project, live->root->moved->name, live->outcome.status_code);
     }
     live_attempt_unregister(&live->attempt);
+    if (live->had_agent && live->outcome.switched && live->outcome.status_code == CODE_RUNNING) {
+        wait_for_agent(live->root);
+    }
     if (live->root->moved != NULL) {
         op_set_metadata(live->root->op, PROGRESS_KEY, json_string(""));
     }
