@@ -12,7 +12,7 @@ struct live_move {
     struct live_attempt attempt;
     const char *target_address;                          /* "" for another pool of the same member */
     Covey__Internal__V1__StartInstanceResponse *started; /* by the target; NULL for another pool */
-    bool had_agent; /* the guest's agent answered on the source */
+    bool had_agent;                                      /* the guest's agent answered on the source */
     struct live_outcome outcome;
 };
 
