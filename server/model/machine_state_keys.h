@@ -1,6 +1,9 @@
-/* The volatile keys that tie a virtual machine to its saved state. See docs/design/saved-state.md. */
+/* The saved state of a virtual machine, and the keys that tie it to a run. See docs/design/saved-state.md. */
 #ifndef COVEY_SERVER_MODEL_MACHINE_STATE_KEYS_H
 #define COVEY_SERVER_MODEL_MACHINE_STATE_KEYS_H
+
+/* The prefix of its files, beside the disk (machine_files.h). */
+#define MACHINE_STATE_NAME "qemu.state"
 
 /* A UUID that every start replaces. A start uses only state that was saved under the current value. */
 #define MACHINE_RUN_KEY "volatile.vm.run"

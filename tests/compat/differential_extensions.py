@@ -9,8 +9,8 @@ NOT_ANNOUNCED = {
         instance_console_screenshot instance_debug_memory instance_smbios11 security_iommu network_io_bus
         disk_io_bus_usb shared_custom_block_volumes""",
     "live migration": """
-        container_snapshot_stateful_migration migration_pre_copy migration_stateful clustering_evacuation_live
-        migration_vm_live container_migration_stateful storage_live_migration clustering_evacuation_stop_options""",
+        container_snapshot_stateful_migration migration_pre_copy
+        migration_vm_live container_migration_stateful storage_live_migration""",
     "later features of OVN networks": """
         ovn_nic_acceleration ovn_nic_nesting network_ovn_l3only ovn_nic_acceleration_vdpa network_state_ovn_lr
         network_integrations network_acl_stateless network_ovn_isolated network_integrations_peer_name

@@ -15,9 +15,9 @@
 #include <sys/stat.h>
 #include <unistd.h>
 
-#define STREAM_NAME "qemu.state"
-#define RECORD_NAME "qemu.state.json"
-#define NEW_RECORD_NAME "qemu.state.json.new"
+#define STREAM_NAME MACHINE_STATE_NAME
+#define RECORD_NAME MACHINE_STATE_NAME ".json"
+#define NEW_RECORD_NAME MACHINE_STATE_NAME ".json.new"
 #define DRIVER_FILE "root-driver" /* in the run-time directory, because a host that shuts down has no specification */
 #define LOADING_FILE "loading-state" /* in the run-time directory, until the loaded state has been deleted */
 

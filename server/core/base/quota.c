@@ -456,7 +456,7 @@ static int check_state(struct sql *sql, int64_t project, const struct limit *lim
 
 int quota_admit_state(struct sql *sql, int64_t project, int64_t bytes, struct error *err)
 {
-    return each_limit(sql, project, check_state, &bytes, "saving the machine's state", err);
+    return each_limit(sql, project, check_state, &bytes, "saved state", err);
 }
 
 static int check_instance_limit(struct sql *sql, int64_t project, const struct limit *limit, const void *ud,

@@ -192,6 +192,7 @@ static void merge_outcome(struct outcomes *outcomes, const Outcome *outcome)
     Outcome *entry = outcomes_entry(outcomes, &instance);
     entry->was_running |= outcome->was_running;
     entry->why = outcome->why;
+    entry->live = outcome->live;
 }
 
 int transfer_each(struct transfer *transfer, const struct instance_name *list, size_t count, transfer_step *step,

@@ -3,6 +3,7 @@
 #include "backup_format.h"
 #include "entries.h"
 #include "server/model/machine_files.h"
+#include "server/model/machine_state_keys.h"
 #include <endian.h>
 #include <stdlib.h>
 #include <string.h>
@@ -83,7 +84,8 @@ void helper__adopt_lists(struct archive_entry *entry, const struct id_ranges *ow
 bool helper__place_entry(struct archive_entry *entry, const struct backup_place *place)
 {
     const char *path = archive_entry_pathname(entry) + 1; /* without the "." */
-    if (place->machine && (str_eq(path, "/rootfs") || str_eq(path, "/rootfs/" MACHINE_DISK_NAME))) {
+    if (place->machine && (str_eq(path, "/rootfs") || str_eq(path, "/rootfs/" MACHINE_DISK_NAME) ||
+        str_prefix(path, "/rootfs/" MACHINE_STATE_NAME))) { /* no import would use the guest's memory */
         return false;
     }
     const char *stored = place->machine && str_prefix(path, "/rootfs/") ? path + strlen("/rootfs") : path;

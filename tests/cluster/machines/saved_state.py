@@ -1,6 +1,7 @@
 """Machines keep a CPU that all members have, and continue from saved state."""
 import glob
 import signal
+import tarfile
 
 import crashes
 import guest_checker
@@ -136,9 +137,23 @@ def survives_maintenance(one, boot):
     continues(one, boot)
 
 
+def state_is_not_copied(one):
+    """v1 has saved state."""
+    backup = f"{one.dir}.tar"
+    one.covey("export", "v1", backup, "--compression", "none")
+    with tarfile.open(backup) as archive:
+        assert not [name for name in archive.getnames() if "qemu.state" in name]
+    one.lxc("copy", "v1", "v2", "--target", one.name)
+    assert not instance(one, "v2")["stateful"] and "volatile.vm.run" not in instance(one, "v2")["config"]
+    one.covey("delete", "v2")
+    one.covey("project", "create", "small", "-c", "features.profiles=false", "-c", "limits.disk=300MiB")
+    fails(one, "limits.disk", "move", "v1", "--target-project", "small")
+
+
 def state_moves(one, two, boot):
     one.covey("delete", "v1/warm")
     one.covey("stop", "v1", "--stateful")
+    state_is_not_copied(one)
     one.covey("move", "v1", "--target", two.name)
     two.rest.patch("/1.0", {"config": {"vm.cpu.hidden_flags": "aes,avx2"}})
     fails(one, "its CPU lacks flags that the machine uses: avx2", "start", "v1")
@@ -149,7 +164,7 @@ def state_moves(one, two, boot):
 
 
 def state_is_discarded(one, two):
-    """Neither the state of a stop nor that in a snapshot outlives a boot. Only a boot shows the firmware."""
+    """Neither the state of a stop nor that in a snapshot outlives a boot. Only a boot shows the boot loader."""
     one.covey("stop", "v1", "--stateful")
     one.covey("snapshot", "v1", "cold")
     one.covey("start", "v1", "--stateless")

@@ -134,8 +134,10 @@ static int check_request(const Covey__V1__CreateInstanceRequest *request, struct
     if (!instance_type_valid(request->type)) {
         return error_choice(err, INSTANCE_TYPE_NAMES, "Invalid instance type");
     }
-    if (request->stateful) {
-        return error_set(err, STATUS_UNIMPLEMENTED, "not implemented: stateful");
+    /* Clients repeat the field of the instance that they copy. The copy boots. */
+    const char *source = request->source != NULL ? request->source->type : "";
+    if (request->stateful && !str_eq(source, "copy") && !str_eq(source, "migration")) {
+        return error_set(err, STATUS_INVALID_ARGUMENT, "A new instance has no saved state, so it cannot be stateful");
     }
     if (!str_empty(request->architecture) && architecture_id(request->architecture) == 0) {
         error_set(err, STATUS_INVALID_ARGUMENT, "Architecture isn't supported: \"%.64s\"", request->architecture);

@@ -23,6 +23,8 @@ int64_t saved_state_host_memory(uint64_t member);
 /* Counts the state of a snapshot, or with 0 that of a stop. Fails if it exceeds the project's limit. */
 int saved_state_reserve(struct sql *sql, const struct instance *instance, int64_t snapshot, int64_t bytes,
                         struct error *err);
+/* After the machine has entered another project: fails if its saved state exceeds the limit there. */
+int saved_state_check_quota(struct sql *sql, const struct instance *instance, struct error *err);
 /* Records that the machine has no state of a stop, or no longer. Does nothing for a container. */
 int saved_state_forget(struct sql *sql, const struct instance *instance, struct error *err);
 

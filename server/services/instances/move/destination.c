@@ -7,6 +7,7 @@
 #include "server/services/instances/admission/admission.h"
 #include "server/services/instances/admission/nics.h"
 #include "server/services/instances/guest/guest_changes.h"
+#include "server/services/instances/machines/saved_state.h"
 #include "server/services/instances/read/snapshots.h"
 #include "server/services/volumes/devices.h"
 #include <stdlib.h>
@@ -189,6 +190,9 @@ int destination_store(struct sql *sql, const struct instance *now, const struct 
             instance_store_profiles(sql, now, there->profile_ids, there->profile_count, err) != STATUS_OK) {
             return (int)err->code;
         }
+    }
+    if (there->project_id != now->project_id && saved_state_check_quota(sql, there, err) != STATUS_OK) {
+        return (int)err->code;
     }
     const bool renamed = strcmp(there->name, now->name) != 0 || there->project_id != now->project_id;
     const enum nic_event event = renamed ? NIC_RENAME : there->profile_ids != now->profile_ids ? NIC_CHANGE : NIC_MOVE;
