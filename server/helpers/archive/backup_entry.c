@@ -84,8 +84,9 @@ void helper__adopt_lists(struct archive_entry *entry, const struct id_ranges *ow
 bool helper__place_entry(struct archive_entry *entry, const struct backup_place *place)
 {
     const char *path = archive_entry_pathname(entry) + 1; /* without the "." */
-    if (place->machine && (str_eq(path, "/rootfs") || str_eq(path, "/rootfs/" MACHINE_DISK_NAME) ||
-        str_prefix(path, "/rootfs/" MACHINE_STATE_NAME))) { /* no import would use the guest's memory */
+    if (place->machine &&
+        (str_eq(path, "/rootfs") || str_eq(path, "/rootfs/" MACHINE_DISK_NAME) ||
+         str_prefix(path, "/rootfs/" MACHINE_STATE_NAME))) { /* no import would use the guest's memory */
         return false;
     }
     const char *stored = place->machine && str_prefix(path, "/rootfs/") ? path + strlen("/rootfs") : path;

@@ -55,7 +55,8 @@ int saved_state_check_quota(struct sql *sql, const struct instance *instance, st
 {
     int64_t count = 0;
     if (instance->type == INSTANCE_TYPE_MACHINE &&
-        sql_get_int(sql, &count, err, "SELECT count(*) FROM saved_states WHERE instance_id = ?1", "i", instance->id) != STATUS_OK) {
+        sql_get_int(sql, &count, err, "SELECT count(*) FROM saved_states WHERE instance_id = ?1", "i", instance->id) !=
+            STATUS_OK) {
         return (int)err->code;
     }
     return count > 0 ? quota_admit_state(sql, instance->project_id, 0, err) : STATUS_OK;
