@@ -12,8 +12,9 @@
 #include <stdlib.h>
 #include <unistd.h>
 
-/* The overhead that a file system needs around a disk image: a share of its size, and a constant. */
-enum { DISK_OVERHEAD_DIVISOR = 32, DISK_OVERHEAD_BYTES = 64 << 20 };
+/* The overhead that a file system needs around a disk image: a share of its size, and a constant. An ext4 that was
+ * created small spends 1/16 on inodes, however much it has grown since. */
+enum { DISK_OVERHEAD_DIVISOR = 12, DISK_OVERHEAD_BYTES = 64 << 20 };
 
 bool volume__is_root(const VolumeSpec *spec)
 {

@@ -2,6 +2,7 @@
 #include "tools.h"
 
 #include "step.h"
+#include <ctype.h>
 #include <errno.h>
 #include <fcntl.h>
 #include <net/if.h>
@@ -27,6 +28,16 @@ bool host__has_tool(const char *name)
     return found;
 }
 
+/* The programs of e2fsprogs begin with a line such as "resize2fs 1.47.0 (5-Feb-2023)". */
+static const char *skip_version(const char *program, const char *text)
+{
+    const size_t length = strlen(program);
+    const char *end = strchr(text, '\n');
+    const bool is_version =
+        str_prefix(text, program) && text[length] == ' ' && isdigit((unsigned char)text[length + 1]);
+    return is_version && end != NULL && end[1] != '\0' ? end + 1 : text;
+}
+
 int tool__run_for(const char *const argv[], const char *input, struct buf *out, int64_t ms, struct error *err)
 {
     static const char *const env[] = {HOST_TOOLS_ENV, "LC_ALL=C", NULL};
@@ -38,9 +49,10 @@ int tool__run_for(const char *const argv[], const char *input, struct buf *out, 
         struct buf command = {0};
         for (size_t i = 0; argv[i] && command.len < TOOL_TEXT_MAX; i++)
             buf_printf(&command, "%s%s", i ? " " : "", argv[i]);
-        size_t len = strcspn(result.err.data, "\n");
+        const char *reason = skip_version(argv[0], result.err.data);
+        size_t len = strcspn(reason, "\n");
         rc = error_set(err, STATUS_FAILED_PRECONDITION, "Failed to run: %s: %.*s", command.data,
-                       (int)(len < TOOL_TEXT_MAX ? len : TOOL_TEXT_MAX), result.err.data);
+                       (int)(len < TOOL_TEXT_MAX ? len : TOOL_TEXT_MAX), reason);
         buf_free(&command);
     }
     if (!rc && out)

@@ -205,6 +205,12 @@ static void test_raw_disk(void **state)
     close(fd);
     assert_int_equal(disk__usage(pool, opened.path).total, BYTES);
 
+    struct statvfs fs; /* a guest can fill the disk after it has grown */
+    one->size = pool->driver->sized ? 3LL << 30 : 2 * BYTES;
+    OK(world_call("ResizeVolume", &one->base, NULL));
+    assert_int_equal(statvfs(arena_printf(&w.arena, "%s/" VOLUME_DISK, opened.path), &fs), 0);
+    assert_in_range(fs.f_bavail * fs.f_frsize, one->size, INT64_MAX);
+
     const char *image = arena_printf(&w.arena, "%s/" VOLUME_DISK, opened.path);
     assert_int_equal(unlink(image), 0);
     assert_int_equal(mkfifo(image, 0600), 0);
@@ -718,6 +724,11 @@ int __wrap_tool__run_for(const char *const argv[], const char *input, struct buf
     return __real_tool__run_for(argv, input, out, ms, err);
 }
 
+static void test_reason_of_tool(void **state)
+{
+    FAILS(STATUS_FAILED_PRECONDITION, "No such file", RUN(NULL, &w.err, "resize2fs", "/dev/absent"));
+}
+
 static int do_nothing(void *ud, const char *path, struct error *err)
 {
     return STATUS_OK;
@@ -1186,6 +1197,7 @@ int main(int argc, char **argv)
         ON(test_release, 4, "ceph"),
         ON(test_full, 1, "btrfs"),
         ON(test_full, 3, "zfs"),
+        cmocka_unit_test(test_reason_of_tool),
         cmocka_unit_test(test_places),
         cmocka_unit_test(test_zfs_places),
         ON(test_leave, 4, "ceph"),
