@@ -182,4 +182,5 @@ def disk_volumes_from_incus():
         assert volume_disk(member, name).read_bytes() == iso.read_bytes()
 
 
-main()
+if __name__ == "__main__":
+    main()

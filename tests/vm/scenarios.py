@@ -2,6 +2,7 @@
 
 Those whose names begin with ci_ run in every CI run, and `tests/run --vm` runs all. See README.md.
 """
+import contextlib
 import os
 import re
 import subprocess
@@ -57,6 +58,17 @@ def beside_ceph(machine, *command):
 def with_rbd_fuse(*command):
     """Runs the command on this host beside a new Ceph cluster. Each member has its own devices, as on its own host."""
     run(script("with-ceph"), script("with-rbd-fuse"), *command)
+
+
+@contextlib.contextmanager
+def new_image(tool):
+    """Builds an image inside this tree, because the machine sees nothing else."""
+    image = os.path.join(BUILD, f"vm-image-{os.getpid()}.tar.gz")
+    run(os.path.join(ROOT, "deploy", tool), image)
+    try:
+        yield image
+    finally:
+        os.unlink(image)
 
 
 def driver_suite(start, machine, driver):
@@ -190,12 +202,33 @@ def ci_machine_confinement():
 
 @scenario(2 * HOUR)
 def machine_kvm():
-    image = os.path.join(BUILD, "vm-machine.tar.gz")  # the machine sees only this tree
-    run(os.path.join(ROOT, "deploy", "make-vm-image"), image)
-    try:
+    with new_image("make-vm-image") as image:
         in_machine(QEMU, script("machines"), "kvm", image)
-    finally:
-        os.unlink(image)
+
+
+@scenario(HOUR)
+def lvm_machine():
+    with new_image("make-vm-image") as image:
+        in_machine(USER_MODE, script("machine_pools.py"), "lvm", image)
+
+
+@scenario(2 * HOUR)
+def zfs_machine():
+    run(script("add-zfs"))
+    with new_image("make-vm-image") as image:
+        in_machine(QEMU, script("machine_pools.py"), "zfs", image)
+
+
+@scenario(HOUR)
+def ceph_machine():
+    with new_image("make-vm-image") as image:
+        with_rbd_fuse(script("machine_pools.py"), "ceph", image)
+
+
+@scenario(HOUR)
+def machine_from_lxd():
+    with new_image("make-vm-image") as image:
+        in_machine(USER_MODE, script("machine_from_lxd.py"), image)
 
 
 @scenario(HOUR)
@@ -213,12 +246,8 @@ def nesting():
 
 @scenario(HOUR)
 def debian_container():
-    image = os.path.join(BUILD, "vm-debian.tar.gz")  # the machine sees only this tree
-    run(os.path.join(ROOT, "deploy", "make-debian-image"), image)
-    try:
+    with new_image("make-debian-image") as image:
         in_machine(USER_MODE, script("systems"), image)
-    finally:
-        os.unlink(image)
 
 
 @scenario(HOUR)

@@ -1,0 +1,195 @@
+#!/usr/bin/python3
+"""A virtual machine with a block volume on a pool of LVM, ZFS or Ceph: growth, snapshots, moves, backups and failover.
+
+    machine_pools.py lvm|zfs IMAGE      for tests/vm/run
+    machine_pools.py ceph IMAGE         for tests/vm/with-rbd-fuse
+
+IMAGE is from deploy/make-vm-image. The guest runs under KVM if the machine of tests/vm/run offers AMD-V.
+"""
+import json
+import os
+import pathlib
+import shutil
+import subprocess
+import sys
+import time
+
+sys.path.append(str(pathlib.Path(__file__).resolve().parents[1] / "lib"))
+sys.dont_write_bytecode = True
+import harness  # noqa: E402
+import leftovers  # noqa: E402
+import machines  # noqa: E402
+from harness import wait_until  # noqa: E402
+
+MIB = 1 << 20
+SECONDS = 1800
+ROOT_MIB, VOLUME_MIB, GROWN_MIB = 720, 720, 512
+SPARSE_BYTES_MAX = 700 * MIB  # with the image, the snapshots and the file systems; one disk without holes exceeds it
+NAME_KEYS = {"lvm": "lvm.vg_name", "zfs": "zfs.pool_name"}
+# Sets $root and $data to the names of the guest's drives.
+DRIVES = ("for d in /sys/block/sd*; do case $(tr -cd a-z_ <$d/device/vpd_pg80) in *lxd_root) root=${d##*/};; "
+          "*lxd_data) data=${d##*/};; esac; done; ")
+
+
+def output(*command):
+    return subprocess.run(command, check=True, stdout=subprocess.PIPE, text=True, timeout=SECONDS).stdout
+
+
+class Check:
+    def __init__(self, driver):
+        self.driver = driver
+        self.cluster = harness.Cluster(3 if driver == "ceph" else 2)
+        self.first, self.second = self.cluster[1], self.cluster[2]
+
+    def covey(self, *arguments):
+        print(f"[{time.monotonic():.0f}] covey", *arguments, flush=True)
+        return self.first.covey(*arguments, stdin="", seconds=SECONDS)
+
+    def guest(self, script, name="v1"):
+        machines.wait_for_agent(self.first, name, SECONDS)
+        return machines.shell(self.first, name, f"set -e; {DRIVES}{script}", seconds=SECONDS)
+
+    def location(self):
+        return self.first.rest.get("/1.0/instances/v1")["location"]
+
+    def write(self, text):
+        self.guest(f"echo {text} >/root/text; sync; printf %-16s {text} | "
+                   f"dd of=/dev/$data bs=1M seek={VOLUME_MIB - 1} conv=fsync")
+
+    def expect(self, text):
+        found = self.guest(f"cat /root/text; dd if=/dev/$data bs=1M skip={VOLUME_MIB - 1} count=1 | head -c 16")
+        assert found.split() == [text, text], found
+
+    def used_bytes(self, member):
+        """What the pool has allocated, as the storage system reports it."""
+        if self.driver == "ceph":
+            return json.loads(output("rbd", "du", "--pool", "own", "--format", "json"))["total_used_size"]
+        if self.driver == "zfs":
+            output("zpool", "sync")
+            return int(output("zfs", "get", "-Hpo", "value", "used", f"own-{member.name}"))
+        size, percent = output("lvs", "--noheadings", "--units=b", "--nosuffix", "--options=lv_size,data_percent",
+                               "--select=segtype=thin-pool", f"own-{member.name}").split()
+        return int(int(size) * float(percent) / 100)
+
+    def expect_sparse(self, member):
+        used = self.used_bytes(member)
+        print(f"{self.driver}: {member.name} uses {used // MIB} MiB", flush=True)
+        assert 10 * MIB < used < SPARSE_BYTES_MAX, used
+
+    def create(self, image):
+        if "svm" in pathlib.Path("/proc/cpuinfo").read_text(encoding="ascii").split() and self.driver != "ceph":
+            output("modprobe", "kvm_amd")
+        else:
+            machines.allow_emulation(*self.cluster)
+        for member in self.cluster:
+            local = ["size=1400MiB", f"{NAME_KEYS[self.driver]}=own-{member.name}"] if self.driver in NAME_KEYS else []
+            self.covey("storage", "create", "own", self.driver, *local, "--target", member.name)
+        self.covey("storage", "create", "own", self.driver)
+        self.covey("image", "import", image, "--alias", "machine")
+        self.covey("storage", "volume", "create", "own", "data", "--type=block", f"size={VOLUME_MIB}MiB", "--target",
+                   self.first.name)
+        settings = machines.SMALL | machines.BIOS | {"volumes.follow": "true"}
+        self.covey("init", "machine", "v1", "--vm", "--storage=own", f"--device=root,size={ROOT_MIB}MiB", "--target",
+                   self.first.name, *(f"--config={key}={value}" for key, value in settings.items()))
+        self.covey("storage", "volume", "attach", "own", "data", "v1")
+        self.covey("start", "v1")
+
+    def snapshot(self):
+        self.write("first")
+        self.covey("snapshot", "v1", "s0")
+        self.covey("storage", "volume", "snapshot", "own", "data", "s0")
+        self.write("second")
+
+    def grow(self):
+        self.covey("config", "device", "set", "v1", "root", f"size={ROOT_MIB + GROWN_MIB}MiB")
+        self.covey("storage", "volume", "set", "own", "data", f"size={VOLUME_MIB + GROWN_MIB}MiB")
+        sizes = [str((size + GROWN_MIB) * MIB // 512) for size in (ROOT_MIB, VOLUME_MIB)]
+        wait_until(lambda: self.guest("cat /sys/block/$root/size /sys/block/$data/size").split() == sizes, SECONDS,
+                   "the new sizes", every=1)
+
+    def discard(self):
+        """The pool gets back what the guest has discarded."""
+        self.guest("yes | dd of=/dev/$data bs=1M seek=64 count=64 iflag=fullblock conv=fsync")
+        written = self.used_bytes(self.first)
+        self.guest(f"blkdiscard -o {64 * MIB} -l {64 * MIB} /dev/$data; sync")
+        os.sync()
+        wait_until(lambda: self.used_bytes(self.first) < written - 48 * MIB, 300, "the discarded space", every=3)
+
+    def move_live(self):
+        """There and back, so that the first member receives a volume that it has had before."""
+        boot = machines.boot_id(self.first, "v1")
+        for target in (self.second, self.first):
+            self.write(f"to-{target.name}")
+            self.covey("move", "v1", "--target", target.name)
+            assert self.location() == target.name
+            self.guest("echo 3 >/proc/sys/vm/drop_caches")
+            self.expect(f"to-{target.name}")
+            assert machines.boot_id(self.first, "v1") == boot
+
+    def move_cold(self):
+        self.write("cold")
+        self.covey("move", "v1", "--target", self.second.name, "--stateless")
+        assert self.location() == self.second.name
+        self.expect("cold")
+        self.expect_sparse(self.second)
+
+    def fail_over(self):
+        """The daemon dies. Its watchdog kills QEMU before another member opens the disks."""
+        self.covey("config", "set", "cluster.offline_threshold=20", "cluster.healing_threshold=21")
+        forecast = f"/1.0/cluster/what-if?members={self.second.name}"
+        wait_until(lambda: self.first.rest.get(forecast)["instances"][0]["target"], SECONDS, "a forecast", every=1)
+        qemu = self.first.rest.get("/1.0/instances/v1/state")["pid"]
+        self.write("acknowledged")
+        self.second.kill()
+        wait_until(lambda: self.location() != self.second.name, SECONDS, "the failover", every=1)
+        assert not os.path.exists(f"/proc/{qemu}/exe"), "the machine could run twice"
+        self.expect("acknowledged")
+        self.second.start()
+        self.cluster.wait_online(SECONDS)
+
+    def restore_from_backup(self):
+        backup = os.path.join(harness.CURRENT.dir, "backup.tar")
+        self.covey("export", "v1", backup, "--compression=none")
+        assert os.path.getsize(backup) < SPARSE_BYTES_MAX
+        place = self.location()
+        self.covey("delete", "--force", "v1")
+        self.first = next(member for member in self.cluster if member.name == place)  # which has the block volume
+        self.covey("import", backup)
+        self.covey("restore", "v1", "s0")
+        self.covey("storage", "volume", "restore", "own", "data", "s0")
+        self.covey("start", "v1")
+        self.expect("first")
+
+    def delete(self):
+        self.covey("delete", "--force", "v1")
+        self.covey("storage", "volume", "delete", "own", "data")
+        self.covey("image", "delete", "machine")
+        self.covey("storage", "delete", "own")
+
+
+def main(driver, image):
+    harness.CURRENT = harness.Test(f"machine-{driver}")
+    try:
+        check = Check(driver)
+        check.create(image)
+        check.snapshot()
+        if driver != "ceph":  # which runs on the test host, whose root may be forbidden to grow a mounted ext4
+            check.grow()
+        check.expect_sparse(check.first)
+        check.discard()
+        check.move_live()
+        check.move_cold()
+        if driver == "ceph":
+            check.fail_over()
+        check.restore_from_backup()
+        check.delete()
+    except BaseException:
+        for member in harness.CURRENT.members:
+            print(member.name, member.log_tail(), flush=True)
+        raise
+    leftovers.clean(harness.CURRENT.id, harness.CURRENT.record_path())
+    shutil.rmtree(harness.CURRENT.dir)
+
+
+if __name__ == "__main__":
+    main(*sys.argv[1:])
