@@ -32,7 +32,9 @@ DRIVES = ("for d in /sys/block/sd*; do case $(tr -cd a-z_ <$d/device/vpd_pg80) i
 
 
 def output(*command):
-    return subprocess.run(command, check=True, stdout=subprocess.PIPE, text=True, timeout=SECONDS).stdout
+    result = subprocess.run(command, check=False, capture_output=True, text=True, timeout=SECONDS)
+    assert result.returncode == 0, result
+    return result.stdout
 
 
 class Check:
@@ -173,10 +175,10 @@ def main(driver, image):
         check = Check(driver)
         check.create(image)
         check.snapshot()
-        if driver != "ceph":  # which runs on the test host, whose root may be forbidden to grow a mounted ext4
+        if driver != "ceph":  # rbd-fuse cannot discard, and the test host's root may be forbidden to grow an ext4
             check.grow()
+            check.discard()
         check.expect_sparse(check.first)
-        check.discard()
         check.move_live()
         check.move_cold()
         if driver == "ceph":
