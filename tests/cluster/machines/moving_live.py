@@ -273,15 +273,10 @@ def machine_moves_live_on_ceph():
     asked.covey("storage", "create", "remote", "ceph", "ceph.osd.pg_num=8")
     machines.prepare(cluster)
     machine = launch_with_volume(cluster, cluster[2], "remote")
-
-    def images():
-        return len(subprocess.run(["rbd", "ls", osd], check=True, capture_output=True, timeout=60).stdout.split())
-    before = images()
     with never_twice(cluster, "v1"):
         machine.move(asked)
         machine.expect(asked)
-    wait_until(lambda: not sql(asked, "SELECT id FROM volume_copies") and images() == before, SECONDS,
-               "the removal of the former volumes", every=1)
+    wait_until(lambda: not sql(asked, "SELECT id FROM volume_copies"), SECONDS, "the removal of the former volumes")
     asked.covey("stop", "v1", "--force")
     assert asked.rest.get("/1.0/storage-pools/remote/volumes/custom/data/snapshots")
     asked.covey("storage", "volume", "restore", "remote", "data", "empty")
@@ -292,6 +287,8 @@ def machine_moves_live_on_ceph():
     asked.covey("delete", "v1", "--force")
     asked.covey("storage", "volume", "delete", "remote", "data")
     asked.covey("image", "delete", "machine")
+    wait_until(lambda: subprocess.check_output(["rbd", "ls", osd], timeout=60).split() == [b"covey-volumes"], SECONDS,
+               "the removal of all RBD images", every=1)
     asked.covey("storage", "delete", "remote")
 
 
