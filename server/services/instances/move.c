@@ -357,6 +357,7 @@ static int restart_after_loss(const struct move *move, struct error *err)
     }
     spec->operation = (char *)op_uuid(move->transfer.op);
     if (instance_start(move->transfer.op, instance, spec, move->arena, err) != STATUS_OK) {
+        err->code = err->code == STATUS_FAILED_PRECONDITION ? STATUS_ABORTED : err->code; /* it is not a refusal */
         return error_prefix(err, "The machine has moved to %s, but its QEMU has exited there", instance->member_name);
     }
     instance_event("instance-started", instance, op_requestor(move->transfer.op), NULL);

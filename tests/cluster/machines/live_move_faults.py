@@ -119,6 +119,33 @@ def live_move_survives_faults():
     run_cases(SAMPLE)
 
 
+@test(900)
+def live_move_ends_in_a_failover():
+    """The source is cut off until its lease has expired. The replica is on the member that was waiting for it."""
+    speed_up()
+    cluster = HostCluster(3, config={"cluster.offline_threshold": "10", "cluster.healing_threshold": "10"})
+    machines.prepare(cluster)
+    leader = cluster.leader()
+    source, target = (one for one in cluster if one is not leader)
+    leader.covey("cluster", "set", leader.name, "scheduler.instance=manual")
+    machines.launch(leader, "v1", "--target", source.name, "-d", "root,size=256MiB")
+    machine = Traveller(cluster, "v1")
+    leader.covey("config", "set", "v1", "replica.members=1", "replica.schedule=0 0 1 1 *")
+    wait_until(lambda: leader.rest.get(f"{machine.url}/replicas"), SECONDS, "the first replica")
+    with never_twice(cluster, "v1"):
+        with waiting_at(leader, "live:sending", lambda: machine.move(target, leader, wait=False)):
+            cluster.cut(source)
+        wait_until(lambda: leader.rest.get(machine.url)["location"] == target.name, SECONDS, "the failover")
+        assert not qemu_pid(source, "v1")
+        machines.wait_for_agent(leader, "v1")
+        assert machines.boot_id(leader, "v1") != machine.boot
+        boot = machines.boot_id(leader, "v1")
+        cluster.heal()
+        wait_until(lambda: not sql(leader, "SELECT id FROM live_moves"), SECONDS, "the end of the live move")
+    assert not qemu_pid(source, "v1") and machines.boot_id(leader, "v1") == boot
+    assert leader.rest.get("/1.0/instances/v1-lost")["status"] == "Stopped"
+
+
 @test(4 * 3600)
 def live_move_with_every_fault():
     chosen = os.environ.get("COVEY_LIVE_FAULTS")

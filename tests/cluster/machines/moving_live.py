@@ -72,7 +72,7 @@ def publish(cluster):
 def check_refusals(cluster, machine):
     asked, target = cluster[1], machine.other()
     url = f"{machine.url}?target={target.name}"
-    refused(400, "cannot change the name", asked.rest.post, url, {"migration": True, "name": "v2"})
+    refused(400, "cannot change the name; --stateless", asked.rest.post, url, {"migration": True, "name": "v2"})
     refused(400, "cannot change the config", asked.rest.post, url, {"migration": True, "config": {"user.a": "b"}})
     refused(400, "container live migration", asked.rest.post, f"/1.0/instances/c1?target={cluster[3].name}",
             {"migration": True})
@@ -138,7 +138,7 @@ def machine_moves_live():
             wait_for_service(cluster.outside, BALANCER)
 
         qemu = qemu_pid(cluster[1], "v1")
-        cluster[1].covey("move", "v1", "--storage", "second", seconds=SECONDS)
+        cluster[1].lxc("move", "v1", "--storage", "second", seconds=SECONDS)
         machine.expect(cluster[1])
         assert qemu_pid(cluster[1], "v1") == qemu
 

@@ -2,6 +2,7 @@
  * that is to keep running. */
 #include "move_operation.h"
 
+#include "proto/core/hint.h"
 #include "server/cluster/members.h"
 #include "server/services/instances/move/move.h"
 #include "server/services/instances/move/relocate.h"
@@ -101,7 +102,8 @@ static int relocate_live(struct rename_run *run, struct error *err)
 {
     struct destination to = move_request_destination(&run->request);
     to.live = true;
-    return relocate_to(run, &to, err);
+    const int status = relocate_to(run, &to, err);
+    return status == STATUS_FAILED_PRECONDITION ? error_hint(err, "--stateless moves it with a restart") : status;
 }
 
 /* Starts the instance where it is now, which is its former place after a failed move. */
