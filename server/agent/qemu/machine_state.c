@@ -83,6 +83,31 @@ int state_stream__send(const struct part_owner *machine, int fd, bool halts, str
     return begin_stream(machine, "migrate", fd, err);
 }
 
+/* Takes `path`. */
+static int allocate(const struct part_owner *machine, json_t *path, int64_t bytes, struct error *err)
+{
+    enum { BYTES_PER_MS_MIN = 50 << 10 };
+    json_t *request = json_pack("{s:s, s:s, s:{s:o, s:s, s:b}}", "command", "qmp", "execute", "qom-set", "arguments",
+                                "path", path, "property", "prealloc", "value", true);
+    if (qemu__call(machine->host, machine->key, request, -1, QEMU_CALL_MS_MAX + bytes / BYTES_PER_MS_MIN, NULL, err) !=
+        STATUS_OK) {
+        return error_prefix(err, "Failed to allocate the machine's memory");
+    }
+    return STATUS_OK;
+}
+
+int state_stream__prepare(const struct part_owner *machine, const json_t *layout, struct error *err)
+{
+    const json_t *modules = json_object_get(layout, "modules");
+    int status = allocate(machine, json_string("/objects/mem0"), hardware__number(layout, "memory"), err);
+    for (size_t i = 0; i < json_array_size(modules) && status == STATUS_OK; i++) {
+        const json_t *module = json_array_get(modules, i);
+        status = allocate(machine, json_sprintf("/objects/module%d", (int)hardware__number(module, "slot")),
+                          hardware__number(module, "size"), err);
+    }
+    return status;
+}
+
 int state_stream__receive(const struct part_owner *machine, int fd, struct error *err)
 {
     if (set_capabilities(machine, false, err) != STATUS_OK) {

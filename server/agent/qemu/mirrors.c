@@ -10,17 +10,15 @@
 #include <fcntl.h>
 #include <stdio.h>
 #include <stdlib.h>
-#include <sys/socket.h>
 #include <unistd.h>
 
-#define NBD_SOCKET "nbd.sock"
 #define COPY_PREFIX "copy-"
 
 enum {
     LOOK_MS = 100,
     END_MS_MAX = 30 * 1000,
-    /* QEMU reads, and skips holes, in steps of at most this size. */
-    BUFFER_BYTES = 32 << 20,
+    /* A local mirror skips holes in steps of its buffer's size, and uses only as much of it as the disk has data. */
+    BUFFER_BYTES = 128 << 20,
     /* The unit of the dirty bitmap. A large one makes the walk over holes fast. */
     GRANULE_BYTES = 1 << 20,
 };
@@ -79,18 +77,18 @@ json_t *mirrors__list_disks(const struct part_owner *machine)
     return disks;
 }
 
-static int open_disk(const json_t *disk, int *fd, struct error *err)
+int mirrors__open_disk(const json_t *disk, bool writable, int *fd, struct error *err)
 {
     const char *volume = part_text(disk, "directory");
     return is_variables(disk) ? machine_volume__open_file(volume, MACHINE_NVRAM_NAME, fd, err)
-                              : machine_volume__open_disk(volume, false, fd, err);
+                              : machine_volume__open_disk(volume, writable, fd, err);
 }
 
 int mirrors__flush(const json_t *disks, struct error *err)
 {
     for (size_t i = 0; i < json_array_size(disks); i++) {
         int fd = -1;
-        if (open_disk(json_array_get(disks, i), &fd, err) != STATUS_OK) {
+        if (mirrors__open_disk(json_array_get(disks, i), false, &fd, err) != STATUS_OK) {
             return (int)err->code;
         }
         const int reason = fdatasync(fd) < 0 ? errno : 0;
@@ -102,60 +100,7 @@ int mirrors__flush(const json_t *disks, struct error *err)
     return STATUS_OK;
 }
 
-/* ---- the target ---- */
-
-static int start_server(const struct part_owner *machine, struct error *err)
-{
-    char *directory = runtime_directory(machine->host, machine->key);
-    const int listener = control_listen(directory, NBD_SOCKET, SOCK_STREAM, err);
-    free(directory);
-    if (listener < 0 || hardware__pass_named(machine, "nbd", listener, err) != STATUS_OK) {
-        return (int)err->code;
-    }
-    return hardware__run(machine, "nbd-server-start",
-                         json_pack("{s:{s:s, s:{s:s}}}", "addr", "type", "fd", "data", "str", "nbd"), err);
-}
-
-static int export_disk(const struct part_owner *machine, const char *name, struct error *err)
-{
-    char node[DRIVES_NODE_BYTES];
-    if (drives__find_node(machine, name, node, err) != STATUS_OK) {
-        return (int)err->code;
-    }
-    return hardware__run(machine, "block-export-add",
-                         json_pack("{s:s, s:s, s:s, s:s, s:b}", "type", "nbd", "id", name, "node-name", node, "name",
-                                   name, "writable", true),
-                         err);
-}
-
-int mirrors__export(const struct part_owner *machine, struct error *err)
-{
-    json_t *disks = mirrors__list_disks(machine);
-    int status = start_server(machine, err);
-    for (size_t i = 0; i < json_array_size(disks) && status == STATUS_OK; i++) {
-        status = export_disk(machine, part_text(json_array_get(disks, i), "name"), err);
-    }
-    json_decref(disks);
-    return status;
-}
-
-int mirrors__connect(const struct part_owner *machine, struct error *err)
-{
-    char *directory = runtime_directory(machine->host, machine->key);
-    const int fd = control_connect(directory, NBD_SOCKET, SOCK_STREAM, err);
-    free(directory);
-    return fd;
-}
-
-int mirrors__end_exports(const struct part_owner *machine, struct error *err)
-{
-    char *path = runtime_file(machine->host, machine->key, NBD_SOCKET);
-    unlink(path);
-    free(path);
-    return hardware__run(machine, "nbd-server-stop", NULL, err);
-}
-
-/* ---- the source ---- */
+/* ---- the jobs ---- */
 
 /* A copy keeps its name when the machine pivots to it, so each needs a new one. */
 static void name_copy(char out[DRIVES_NODE_BYTES])
@@ -166,17 +111,18 @@ static void name_copy(char out[DRIVES_NODE_BYTES])
     snprintf(out, DRIVES_NODE_BYTES, COPY_PREFIX "%s", hex);
 }
 
-static int start_job(const struct part_owner *machine, const json_t *disk, const char *copy, struct error *err)
+/* Takes `options`. */
+static int start_job(const struct part_owner *machine, const json_t *disk, const char *copy, json_t *options,
+                     struct error *err)
 {
     char node[DRIVES_NODE_BYTES];
     if (drives__find_node(machine, part_text(disk, "name"), node, err) != STATUS_OK) {
+        json_decref(options);
         return (int)err->code;
     }
-    return hardware__run(machine, "blockdev-mirror",
-                         json_pack("{s:s, s:s, s:s, s:s, s:s, s:i, s:i, s:b}", "job-id", copy, "device", node, "target",
-                                   copy, "sync", "full", "copy-mode", "write-blocking", "buf-size", BUFFER_BYTES,
-                                   "granularity", GRANULE_BYTES, "auto-dismiss", false),
-                         err);
+    json_object_update_new(options, json_pack("{s:s, s:s, s:s, s:s, s:b}", "job-id", copy, "device", node, "target",
+                                              copy, "copy-mode", "write-blocking", "auto-dismiss", false));
+    return hardware__run(machine, "blockdev-mirror", options, err);
 }
 
 int mirrors__start_remote(const struct part_owner *machine, const json_t *disk, int socket, struct error *err)
@@ -186,19 +132,20 @@ int mirrors__start_remote(const struct part_owner *machine, const json_t *disk, 
     if (qemu__qmp(machine->host, machine->key, "getfd", json_pack("{s:s}", "fdname", "copy"), socket, NULL, err) !=
             STATUS_OK ||
         hardware__run(machine, "blockdev-add",
-                      json_pack("{s:s, s:s, s:s, s:s, s:{s:s, s:s}}", "driver", "nbd", "node-name", copy, "export",
-                                part_text(disk, "name"), "discard", "unmap", "server", "type", "fd", "str", "copy"),
+                      json_pack("{s:s, s:s, s:s, s:{s:s, s:s}}", "driver", "nbd", "node-name", copy, "discard", "unmap",
+                                "server", "type", "fd", "str", "copy"),
                       err) != STATUS_OK) {
         return (int)err->code;
     }
-    return start_job(machine, disk, copy, err);
+    return start_job(machine, disk, copy, json_pack("{s:s}", "sync", "none"), err);
 }
 
 static int add_variables(const struct part_owner *machine, const json_t *disk, const char *node, struct error *err)
 {
     int64_t set = 0;
     int fd = -1;
-    if (open_disk(disk, &fd, err) != STATUS_OK || hardware__pass_file(machine, fd, &set, err) != STATUS_OK) {
+    if (mirrors__open_disk(disk, true, &fd, err) != STATUS_OK ||
+        hardware__pass_file(machine, fd, &set, err) != STATUS_OK) {
         return (int)err->code;
     }
     const int status = hardware__run(machine, "blockdev-add",
@@ -217,7 +164,9 @@ int mirrors__start_local(const struct part_owner *machine, const json_t *disk, s
                             : drives__add_back_end(machine, disk, copy, err)) != STATUS_OK) {
         return (int)err->code;
     }
-    return start_job(machine, disk, copy, err);
+    return start_job(
+        machine, disk, copy,
+        json_pack("{s:s, s:i, s:i}", "sync", "full", "buf-size", BUFFER_BYTES, "granularity", GRANULE_BYTES), err);
 }
 
 static bool has_ended(const json_t *job)

@@ -1,6 +1,5 @@
-/* Copies the disks of a running machine while it writes to them. A write is acknowledged only when both copies have it,
- * so a mirror that has caught up stays in sync. QEMU holds the state of the mirrors, so another daemon can end them.
- * Any thread; blocks. */
+/* QEMU's mirrors, which repeat each write of the guest on a copy before they acknowledge it. QEMU holds their state, so
+ * another daemon can end them. Any thread; blocks. */
 #ifndef COVEY_SERVER_AGENT_QEMU_MIRRORS_H
 #define COVEY_SERVER_AGENT_QEMU_MIRRORS_H
 
@@ -13,20 +12,12 @@ json_t *mirrors__list_disks(const struct part_owner *machine);
 /* Writes the data of all these disks to stable storage. */
 int mirrors__flush(const json_t *disks, struct error *err);
 
-/* ---- on the target ---- */
+/* The caller closes *fd. */
+int mirrors__open_disk(const json_t *disk, bool writable, int *fd, struct error *err);
 
-/* Starts QEMU's NBD server with all disks. */
-int mirrors__export(const struct part_owner *machine, struct error *err);
-/* Returns a connection to that server, which the caller closes, or -1. */
-int mirrors__connect(const struct part_owner *machine, struct error *err);
-/* Ends the server and its connections. */
-int mirrors__end_exports(const struct part_owner *machine, struct error *err);
-
-/* ---- on the source ---- */
-
-/* Mirrors a disk to the NBD server at the other end of a borrowed socket. */
+/* Passes the further writes to a disk to the NBD server at the other end of a borrowed socket. */
 int mirrors__start_remote(const struct part_owner *machine, const json_t *disk, int socket, struct error *err);
-/* Mirrors a disk to the same file in the volume at its "directory". */
+/* Mirrors a whole disk to the same file in the volume at its "directory". */
 int mirrors__start_local(const struct part_owner *machine, const json_t *disk, struct error *err);
 
 struct mirror_progress {

@@ -22,6 +22,9 @@ int state_stream__finish(const struct part_owner *machine, struct error *err);
 int state_stream__await(const struct part_owner *machine, struct error *err);
 /* Returns when no stream is being written. */
 int state_stream__cancel(const struct part_owner *machine, struct error *err);
+/* For a machine that waits with this layout: allocates its memory. The load would do that page by page, and fall behind
+ * the source, which the guest would then wait for in its pause. */
+int state_stream__prepare(const struct part_owner *machine, const json_t *layout, struct error *err);
 /* Begins to load the state from the borrowed descriptor. QEMU exits if that fails. */
 int state_stream__receive(const struct part_owner *machine, int fd, struct error *err);
 

@@ -7,7 +7,7 @@
 #include "server/agent/system/specs.h"
 
 struct machine_progress {
-    int64_t disk_done, disk_total;     /* bytes, including holes */
+    int64_t disk_done, disk_total;     /* bytes; a move between pools counts holes too */
     int64_t memory_left, memory_total; /* bytes; both are 0 until the disks are in sync */
     int64_t passes;                    /* over the memory */
     int64_t throttle_percent;          /* by how much the guest is slowed down */

@@ -1,7 +1,7 @@
 /* The source of a live move: mirrors the disks, sends the memory, and leaves the machine paused. See machine_move.h. */
 #include "machine_move_private.h"
 
-#include "covey/internal/v1/machine_stream.pb-c.h"
+#include "disk_relay.h"
 #include "server/agent/qemu/machine_state.h"
 #include "server/agent/qemu/mirrors.h"
 #include "server/agent/qemu/mobility.h"
@@ -23,9 +23,7 @@ enum {
     LOOK_MS = 100,
     REPORT_MS = 250,
     FLUSH_MS = 1000, /* the target flushes this often during the memory's copy, so that little is left for the pause */
-    /* Without any progress. A mirror makes none while the target flushes its first copy. */
-    DISK_STALL_MS_MAX = 120 * 1000,
-    MEMORY_STALL_MS_MAX = 30 * 1000,
+    STALL_MS_MAX = 30 * 1000, /* without any progress; the guest's writes may wait that long */
     TARGET_CALL_MS_MAX = 30 * 1000,
 };
 
@@ -35,8 +33,10 @@ struct sender {
     json_t *record, *disks;
     struct rpc_channel *channel; /* NULL in a move between pools */
     Covey__Internal__V1__ArrivingMachine arriving;
-    struct tunnel **tunnels;
-    size_t tunnel_count;
+    struct disk_relay **relays;
+    size_t relay_count;
+    struct tunnel *tunnel;
+    int64_t written; /* by the guest, in bytes */
     struct machine_progress progress;
     int64_t seen;                       /* for state_stream__wait() */
     int64_t mark, marked_at, report_at; /* the last progress, and its time; the time of the next report */
@@ -73,13 +73,12 @@ static int call_target(const struct sender *sender, const char *method, struct e
     return status;
 }
 
-static int greet_target(struct sender *sender, struct rpc_call *call, bool memory, struct error *err)
+static int greet_target(struct sender *sender, struct rpc_call *call, struct error *err)
 {
     Frame first = COVEY__INTERNAL__V1__TUNNEL_FRAME__INIT;
     ProtobufCMessage *answer = NULL;
     struct arena arena;
     first.machine = &sender->arriving;
-    first.memory = memory;
     arena_init(&arena);
     const bool accepted = rpc_send(call, &first.base, ERROR_IGNORED) == STATUS_OK &&
                           rpc_recv(call, &answer, &arena, ERROR_IGNORED) == STATUS_OK;
@@ -92,7 +91,7 @@ static int greet_target(struct sender *sender, struct rpc_call *call, bool memor
 }
 
 /* *socket is QEMU's end, which the caller closes after a success. */
-static int open_tunnel(struct sender *sender, bool memory, int *socket, struct error *err)
+static int open_tunnel(struct sender *sender, int *socket, struct error *err)
 {
     struct rpc_call *call =
         rpc_open(sender->channel, SERVICE, "Tunnel", NULL, &(struct rpc_options){.timeout_ms = -1}, err);
@@ -101,15 +100,14 @@ static int open_tunnel(struct sender *sender, bool memory, int *socket, struct e
     if (call == NULL) {
         return (int)err->code;
     }
-    if (greet_target(sender, call, memory, err) == STATUS_OK && tunnel__make_pair(&ours, socket, err) == STATUS_OK &&
+    if (greet_target(sender, call, err) == STATUS_OK && tunnel__make_pair(&ours, socket, err) == STATUS_OK &&
         (tunnel = tunnel__start(call, ours, err)) == NULL) {
         close(*socket);
     }
     if (tunnel == NULL) {
         rpc_cancel(call);
-    } else {
-        sender->tunnels[sender->tunnel_count++] = tunnel;
     }
+    sender->tunnel = tunnel;
     rpc_call_unref(call);
     return tunnel != NULL ? STATUS_OK : (int)err->code;
 }
@@ -121,13 +119,8 @@ static void explain_failure(const struct sender *sender, struct error *err)
     if (err->code != STATUS_ABORTED && err->code != STATUS_FAILED_PRECONDITION) {
         return;
     }
-    for (size_t i = 0; i < sender->tunnel_count; i++) {
-        if (tunnel__check(sender->tunnels[i], err) != STATUS_OK) {
-            return;
-        }
-    }
-    if (sender->tunnel_count > 0 && tunnel__has_ended(sender->tunnels[0]) &&
-        call_target(sender, "FlushMachine", &why) == STATUS_FAILED_PRECONDITION) {
+    if (sender->tunnel != NULL && tunnel__check(sender->tunnel, err) == STATUS_OK &&
+        tunnel__has_ended(sender->tunnel) && call_target(sender, "FlushMachine", &why) == STATUS_FAILED_PRECONDITION) {
         *err = why;
     }
 }
@@ -135,7 +128,7 @@ static void explain_failure(const struct sender *sender, struct error *err)
 /* ---- progress ---- */
 
 /* `mark` is any number that changes with the progress. */
-static int follow(struct sender *sender, int64_t mark, int64_t stall_ms_max, struct error *err)
+static int follow(struct sender *sender, int64_t mark, struct error *err)
 {
     const int64_t now = time_mono_ms();
     if (machine_move__check_wanted(&sender->work, err) != STATUS_OK) {
@@ -144,9 +137,9 @@ static int follow(struct sender *sender, int64_t mark, int64_t stall_ms_max, str
     if (mark != sender->mark || sender->marked_at == 0) {
         sender->mark = mark;
         sender->marked_at = now;
-    } else if (now - sender->marked_at > stall_ms_max * host_patience) {
-        return error_set(err, STATUS_DEADLINE_EXCEEDED, "The live move has made no progress for %lld s",
-                         (long long)(stall_ms_max / 1000));
+    } else if (now - sender->marked_at > (int64_t)STALL_MS_MAX * host_patience) {
+        return error_set(err, STATUS_DEADLINE_EXCEEDED, "The live move has made no progress for %d s",
+                         STALL_MS_MAX / 1000);
     }
     if (now >= sender->report_at) {
         sender->report_at = now + REPORT_MS;
@@ -160,33 +153,51 @@ static int follow(struct sender *sender, int64_t mark, int64_t stall_ms_max, str
 
 /* ---- the disks ---- */
 
+/* A relay's failure explains that of its mirror, so it comes first. */
 static int look_at_disks(struct sender *sender, bool *in_sync, struct error *err)
 {
+    struct relay_progress relays = {.copied = true};
     struct mirror_progress mirrors;
+    for (size_t i = 0; i < sender->relay_count; i++) {
+        if (disk_relay__look(sender->relays[i], &relays, err) != STATUS_OK) {
+            return (int)err->code;
+        }
+    }
     if (mirrors__look(&sender->work.machine, &mirrors, err) != STATUS_OK) {
         return (int)err->code;
     }
     if (mirrors.count != json_array_size(sender->disks) || mirrors.ended > 0) {
         return error_set(err, STATUS_ABORTED, "The copy of a disk has ended early");
     }
-    sender->progress.disk_done = mirrors.done;
-    sender->progress.disk_total = mirrors.total;
-    *in_sync = mirrors.in_sync == mirrors.count;
+    sender->progress.disk_done = sender->channel != NULL ? relays.sent : mirrors.done;
+    sender->progress.disk_total = sender->channel != NULL ? relays.total : mirrors.total;
+    sender->written = relays.written;
+    *in_sync = mirrors.in_sync == mirrors.count && relays.copied;
     return STATUS_OK;
 }
 
 static int start_mirror(struct sender *sender, const json_t *disk, struct error *err)
 {
-    int socket = -1;
+    Covey__Internal__V1__DiskFrame first = COVEY__INTERNAL__V1__DISK_FRAME__INIT;
+    int file = -1, socket = -1;
     if (sender->channel == NULL) {
         return mirrors__start_local(&sender->work.machine, disk, err);
     }
-    if (open_tunnel(sender, false, &socket, err) != STATUS_OK) {
+    first.machine = &sender->arriving;
+    first.disk = (char *)part_text(disk, "name");
+    struct disk_relay *relay = mirrors__open_disk(disk, false, &file, err) == STATUS_OK
+                                   ? disk_relay__open(sender->channel, &first, file, &socket, err)
+                                   : NULL;
+    if (relay == NULL) {
         return (int)err->code;
     }
+    sender->relays[sender->relay_count++] = relay;
     const int status = mirrors__start_remote(&sender->work.machine, disk, socket, err);
     close(socket);
-    return status;
+    if (status != STATUS_OK) {
+        return status;
+    }
+    return disk_relay__start(relay, err);
 }
 
 static int copy_disks(struct sender *sender, struct error *err)
@@ -204,7 +215,7 @@ static int copy_disks(struct sender *sender, struct error *err)
         if (in_sync) {
             return STATUS_OK;
         }
-        if (follow(sender, sender->progress.disk_done, DISK_STALL_MS_MAX, err) != STATUS_OK) {
+        if (follow(sender, sender->progress.disk_done, err) != STATUS_OK) {
             break;
         }
     }
@@ -219,7 +230,7 @@ static int start_memory(struct sender *sender, int64_t pause_ms, struct error *e
     int socket = -1;
     if (machine__release_config_share(machine->host, machine->key, err) != STATUS_OK ||
         state_stream__allow_pause(machine, pause_ms, err) != STATUS_OK ||
-        open_tunnel(sender, true, &socket, err) != STATUS_OK) {
+        open_tunnel(sender, &socket, err) != STATUS_OK) {
         return (int)err->code;
     }
     const int status = state_stream__send(machine, socket, true, err);
@@ -242,14 +253,14 @@ static int steer_memory(struct sender *sender, struct move_pace *pace, const str
     if (look_at_disks(sender, &in_sync, err) != STATUS_OK) {
         return (int)err->code;
     }
-    return follow(sender, state->sent, MEMORY_STALL_MS_MAX, err);
+    return follow(sender, state->sent, err);
 }
 
 /* Returns when QEMU has paused the guest. */
 static int copy_memory(struct sender *sender, struct error *err)
 {
     struct move_pace pace = MOVE_PACE_INIT;
-    int64_t flush_at = time_mono_ms() + FLUSH_MS, flushed = sender->progress.disk_done;
+    int64_t flush_at = 0, flushed = -1;
     if (start_memory(sender, pace.pause_ms, err) != STATUS_OK) {
         return (int)err->code;
     }
@@ -258,8 +269,8 @@ static int copy_memory(struct sender *sender, struct error *err)
         if (state.step == STATE_HALTED) {
             return STATUS_OK;
         }
-        if (time_mono_ms() >= flush_at && flushed != sender->progress.disk_done) {
-            flushed = sender->progress.disk_done;
+        if (time_mono_ms() >= flush_at && flushed != sender->written) {
+            flushed = sender->written;
             if (call_target(sender, "FlushMachine", err) != STATUS_OK) {
                 break;
             }
@@ -280,9 +291,19 @@ static int send_to_member(struct sender *sender, struct error *err)
         return (int)err->code;
     }
     crash_point("machine-move:paused");
-    if (mirrors__finish(machine, false, err) != STATUS_OK || state_stream__finish(machine, err) != STATUS_OK ||
-        call_target(sender, "ConfirmMachine", err) != STATUS_OK) {
+    if (mirrors__finish(machine, false, err) != STATUS_OK) {
         return (int)err->code;
+    }
+    for (size_t i = 0; i < sender->relay_count; i++) { /* the target flushes while the last of the memory arrives */
+        disk_relay__finish(sender->relays[i]);
+    }
+    if (state_stream__finish(machine, err) != STATUS_OK || call_target(sender, "ConfirmMachine", err) != STATUS_OK) {
+        return (int)err->code;
+    }
+    for (size_t i = 0; i < sender->relay_count; i++) {
+        if (disk_relay__await(sender->relays[i], (int64_t)TARGET_CALL_MS_MAX * host_patience, err) != STATUS_OK) {
+            return (int)err->code;
+        }
     }
     return state_stream__await(machine, err);
 }
@@ -300,7 +321,7 @@ static int send_to_pool(struct sender *sender, struct error *err)
         if (sender->progress.disk_done == sender->progress.disk_total) {
             return mirrors__flush(sender->disks, err);
         }
-        if (follow(sender, sender->progress.disk_done, MEMORY_STALL_MS_MAX, err) != STATUS_OK) {
+        if (follow(sender, sender->progress.disk_done, err) != STATUS_OK) {
             break;
         }
     }
@@ -335,15 +356,16 @@ static int run_sender(struct sender *sender, int (*send)(struct sender *sender, 
     if (write_record(sender, err) != STATUS_OK) {
         return (int)err->code;
     }
-    sender->tunnels = xcalloc(json_array_size(sender->disks) + 1, sizeof(struct tunnel *));
+    sender->relays = xcalloc(json_array_size(sender->disks) + 1, sizeof(struct disk_relay *));
     const bool sent = send(sender, err) == STATUS_OK;
     if (!sent) {
         explain_failure(sender, err);
     }
-    for (size_t i = 0; i < sender->tunnel_count; i++) {
-        tunnel__destroy(sender->tunnels[i]);
+    for (size_t i = 0; i < sender->relay_count; i++) {
+        disk_relay__destroy(sender->relays[i]);
     }
-    free(sender->tunnels);
+    free(sender->relays);
+    tunnel__destroy(sender->tunnel);
     if (sent) {
         crash_point("machine-move:sent");
         return STATUS_OK;

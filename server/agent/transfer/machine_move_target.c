@@ -3,6 +3,7 @@
 #include "machine_move_private.h"
 
 #include "covey/internal/v1/machine_stream.rpc.h"
+#include "disk_relay.h"
 #include "server/agent/instance/instance.h"
 #include "server/agent/qemu/machine.h"
 #include "server/agent/qemu/mirrors.h"
@@ -22,11 +23,10 @@ typedef Covey__Internal__V1__TunnelFrame Frame;
 static int begin_waiting(const struct runtime_start *start, void *ud, struct error *err)
 {
     const struct part_owner machine = {start->view->host, start->view->key, 0};
-    const json_t *record = ud;
-    if (unsettled_move__write(machine.host, machine.key, record, err) != STATUS_OK) {
+    if (state_stream__prepare(&machine, start->arrival->layout, err) != STATUS_OK) {
         return (int)err->code;
     }
-    return mirrors__export(&machine, err);
+    return unsettled_move__write(machine.host, machine.key, ud, err);
 }
 
 static int start_waiting(const struct move_work *work, const InstanceSpec *spec, const json_t *layout,
@@ -129,7 +129,7 @@ static int serve_tunnel(struct rpc_call *call, const Frame *unused, Frame **resp
         return (int)err->code;
     }
     const struct part_owner machine = {ud, key, 0};
-    const int socket = first->memory ? connect_memory(&machine, err) : mirrors__connect(&machine, err);
+    const int socket = connect_memory(&machine, err);
     const int status = explain(&machine, socket >= 0 ? STATUS_OK : (int)err->code, err);
     free(key);
     if (status != STATUS_OK) {
@@ -146,6 +146,42 @@ static int serve_tunnel(struct rpc_call *call, const Frame *unused, Frame **resp
     return STATUS_OK;
 }
 
+static int open_disk(const struct part_owner *machine, const char *name, int *file, struct error *err)
+{
+    json_t *disks = mirrors__list_disks(machine);
+    size_t i = 0;
+    while (i < json_array_size(disks) && !str_eq(part_text(json_array_get(disks, i), "name"), name)) {
+        i++;
+    }
+    const int status = i < json_array_size(disks)
+                           ? mirrors__open_disk(json_array_get(disks, i), true, file, err)
+                           : error_set(err, STATUS_FAILED_PRECONDITION, "The target does not have this disk");
+    json_decref(disks);
+    return status;
+}
+
+static int copy_disk(struct rpc_call *call, const Covey__Internal__V1__DiskFrame *unused, Covey__V1__Empty **response,
+                     struct error *err, void *ud)
+{
+    ProtobufCMessage *message = NULL;
+    int file = -1;
+    if (rpc_recv(call, &message, rpc_arena(call), err) != STATUS_OK) {
+        return (int)err->code;
+    }
+    const Covey__Internal__V1__DiskFrame *first = (const Covey__Internal__V1__DiskFrame *)message;
+    char *key = find_waiting(ud, first->machine, err);
+    if (key == NULL) {
+        return (int)err->code;
+    }
+    int status = open_disk(&(struct part_owner){ud, key, 0}, first->disk, &file, err);
+    free(key);
+    if (status == STATUS_OK) {
+        status = disk_relay__receive(call, file, first->size, err);
+        close(file);
+    }
+    return status;
+}
+
 static int flush_disks(const struct part_owner *machine, struct error *err)
 {
     if (machine__status(machine->host, machine->key, NULL, err) != STATUS_OK) {
@@ -157,11 +193,9 @@ static int flush_disks(const struct part_owner *machine, struct error *err)
     return status;
 }
 
-/* The source has ended its mirrors, so the disks are flushed while the last of the memory arrives. */
 static int complete_arrival(const struct part_owner *machine, struct error *err)
 {
-    if (flush_disks(machine, err) != STATUS_OK || state_stream__await(machine, err) != STATUS_OK ||
-        mirrors__end_exports(machine, err) != STATUS_OK || machine_tpm__flush(machine, err) != STATUS_OK) {
+    if (state_stream__await(machine, err) != STATUS_OK || machine_tpm__flush(machine, err) != STATUS_OK) {
         return (int)err->code;
     }
     crash_point("machine-move:arrived");
@@ -196,6 +230,7 @@ static int confirm_machine(struct rpc_call *call, const ArrivingMachine *request
 void machine_move__bind(struct host *host)
 {
     static const struct rpc_binding bindings[] = {
+        RPC_METHOD(Internal_MachineStreams, CopyDisk, copy_disk),
         RPC_METHOD(Internal_MachineStreams, Tunnel, serve_tunnel),
         RPC_METHOD(Internal_MachineStreams, FlushMachine, flush_machine),
         RPC_METHOD(Internal_MachineStreams, ConfirmMachine, confirm_machine),

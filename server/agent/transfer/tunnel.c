@@ -1,5 +1,5 @@
 /* See tunnel.h. One thread serves each direction. QEMU takes what it has written as sent, so the data in gRPC's queues
- * would lengthen the guest's pause and each of its writes. A window therefore limits the data in flight. */
+ * would lengthen the guest's pause. A window therefore limits the data in flight. */
 #include "tunnel.h"
 
 #include "covey/internal/v1/machine_stream.pb-c.h"

@@ -1,0 +1,376 @@
+/* See disk_relay.h. The NBD server is the least that QEMU's client accepts: the old handshake, and requests that write.
+ * A guest may have taken over QEMU, so each request is checked against the disk's size. */
+#include "disk_relay.h"
+
+#include "proto/rpc/bytes.h"
+#include "server/agent/system/threads.h"
+#include "server/agent/system/worker.h"
+#include "tunnel.h"
+#include <endian.h>
+#include <errno.h>
+#include <fcntl.h>
+#include <linux/nbd.h>
+#include <poll.h>
+#include <stdlib.h>
+#include <string.h>
+#include <sys/socket.h>
+#include <sys/stat.h>
+#include <unistd.h>
+
+typedef Covey__Internal__V1__DiskFrame Frame;
+
+enum {
+    CHUNK_BYTES = RPC_BYTES_MAX,
+    WRITEBACK_BYTES = 16 << 20, /* the target has at most twice this much in its cache, so its last flush is short */
+    ZEROS_BYTES = 64 << 10,
+    COMMAND_WRITE_ZEROES = 6,
+    FLAG_SEND_WRITE_ZEROES = 1 << 6,
+};
+
+struct disk_relay {
+    struct rpc_call *call;
+    int file, socket;
+    int64_t size;
+    int64_t position, data_end; /* of the copy, and of the extent that it is in */
+    int64_t next_offset;        /* where the target writes the next data */
+    pthread_t thread;
+    bool has_thread;
+    struct waitable_lock lock; /* protects the rest */
+    struct relay_progress progress;
+    bool finishing, ended;
+    struct error result;
+};
+
+/* ---- the source's thread ---- */
+
+/* Sends the next bytes of `fd`, which belong at this offset. */
+static int send_data(struct disk_relay *relay, int fd, int64_t offset, int64_t length, struct error *err)
+{
+    Frame frame = COVEY__INTERNAL__V1__DISK_FRAME__INIT;
+    frame.offset = offset;
+    if (offset != relay->next_offset && rpc_send(relay->call, &frame.base, err) != STATUS_OK) {
+        return (int)err->code;
+    }
+    relay->next_offset = offset + length;
+    for (size_t sent = 0; length > 0; length -= (int64_t)sent) {
+        const size_t wanted = length < CHUNK_BYTES ? (size_t)length : CHUNK_BYTES;
+        if (rpc_send_from(relay->call, fd, wanted, &sent, err) != STATUS_OK) {
+            return (int)err->code;
+        }
+        if (sent < wanted) {
+            return error_set(err, STATUS_ABORTED, "The data of a disk has ended early");
+        }
+    }
+    return STATUS_OK;
+}
+
+static void count(struct disk_relay *relay, int64_t sent, int64_t written)
+{
+    pthread_mutex_lock(&relay->lock.mutex);
+    relay->progress.sent += sent;
+    relay->progress.written += written;
+    relay->progress.copied = relay->position >= relay->size;
+    pthread_mutex_unlock(&relay->lock.mutex);
+}
+
+/* A hole that the guest fills later arrives as a write. */
+static int find_data(struct disk_relay *relay, struct error *err)
+{
+    const off_t data = lseek(relay->file, relay->position, SEEK_DATA);
+    const off_t hole = data >= 0 ? lseek(relay->file, data, SEEK_HOLE) : -1;
+    if (hole < 0 && errno != ENXIO) {
+        return error_errno(err, errno, "Failed to find the data of a disk");
+    }
+    relay->position = hole >= 0 && data < relay->size ? data : relay->size;
+    relay->data_end = hole >= 0 && hole < relay->size ? hole : relay->size;
+    return STATUS_OK;
+}
+
+static int copy_chunk(struct disk_relay *relay, struct error *err)
+{
+    if (relay->position >= relay->data_end && find_data(relay, err) != STATUS_OK) {
+        return (int)err->code;
+    }
+    const int64_t left = relay->data_end - relay->position, length = left < CHUNK_BYTES ? left : CHUNK_BYTES;
+    if (lseek(relay->file, relay->position, SEEK_SET) < 0) {
+        return error_errno(err, errno, "Failed to read a disk");
+    }
+    if (length > 0 && send_data(relay, relay->file, relay->position, length, err) != STATUS_OK) {
+        return (int)err->code;
+    }
+    relay->position += length;
+    count(relay, length, 0);
+    return STATUS_OK;
+}
+
+/* Fails with OUT_OF_RANGE when the socket has ended. Adds the request's weight to *bytes. */
+static int forward_write(struct disk_relay *relay, int64_t *bytes, struct error *err)
+{
+    struct nbd_request request;
+    if (recv(relay->socket, &request, sizeof request, MSG_WAITALL) != (ssize_t)sizeof request) {
+        return error_set(err, STATUS_OUT_OF_RANGE, "QEMU has closed the mirror of a disk");
+    }
+    const uint64_t offset = be64toh(request.from), length = be32toh(request.len);
+    const uint16_t command = (uint16_t)be32toh(request.type); /* the upper half has flags */
+    if (be32toh(request.magic) != NBD_REQUEST_MAGIC || offset > (uint64_t)relay->size ||
+        length > (uint64_t)relay->size - offset ||
+        (command != NBD_CMD_WRITE && command != NBD_CMD_TRIM && command != COMMAND_WRITE_ZEROES)) {
+        return error_set(err, STATUS_ABORTED, "QEMU has ended the mirror of a disk, or has sent an invalid request");
+    }
+    Frame zeros = COVEY__INTERNAL__V1__DISK_FRAME__INIT;
+    zeros.offset = (int64_t)offset;
+    zeros.zeros = (int64_t)length;
+    if (command != NBD_CMD_WRITE) {
+        relay->next_offset = zeros.offset;
+    }
+    if ((command == NBD_CMD_WRITE ? send_data(relay, relay->socket, (int64_t)offset, (int64_t)length, err)
+                                  : rpc_send(relay->call, &zeros.base, err)) != STATUS_OK) {
+        return (int)err->code;
+    }
+    struct nbd_reply reply = {.magic = htobe32(NBD_REPLY_MAGIC)};
+    memcpy(reply.handle, request.handle, sizeof reply.handle);
+    send(relay->socket, &reply, sizeof reply, MSG_NOSIGNAL); /* the next read finds a closed socket */
+    const int64_t weight = (int64_t)(sizeof request + (command == NBD_CMD_WRITE ? length : 0));
+    *bytes += weight;
+    count(relay, 0, weight);
+    return STATUS_OK;
+}
+
+/* The guest and the copy get equal shares of the link, so neither can starve the other. */
+static int take_turns(struct disk_relay *relay, struct error *err)
+{
+    for (int64_t guest_bytes = 0;;) {
+        struct pollfd request = {relay->socket, POLLIN, 0};
+        if (relay->position >= relay->size || (guest_bytes < CHUNK_BYTES && poll(&request, 1, 0) > 0)) {
+            if (forward_write(relay, &guest_bytes, err) != STATUS_OK) {
+                return (int)err->code;
+            }
+        } else if (copy_chunk(relay, err) == STATUS_OK) {
+            guest_bytes = guest_bytes > CHUNK_BYTES ? guest_bytes - CHUNK_BYTES : 0;
+        } else {
+            return (int)err->code;
+        }
+    }
+}
+
+static void *run_relay(void *ud)
+{
+    struct disk_relay *relay = ud;
+    struct error result = ERROR_INIT, remote = ERROR_INIT;
+    const int status = take_turns(relay, &result);
+    shutdown(relay->socket, SHUT_RDWR);
+    pthread_mutex_lock(&relay->lock.mutex);
+    const bool complete = status == STATUS_OUT_OF_RANGE && relay->finishing && relay->progress.copied;
+    pthread_mutex_unlock(&relay->lock.mutex);
+    if (complete) {
+        rpc_half_close(relay->call);
+    } else {
+        rpc_cancel(relay->call);
+    }
+    const int remote_status = rpc_status(relay->call, &remote);
+    pthread_mutex_lock(&relay->lock.mutex);
+    relay->result = complete || (remote_status != STATUS_OK && remote_status != STATUS_CANCELLED) ? remote : result;
+    relay->ended = true;
+    pthread_cond_broadcast(&relay->lock.changed);
+    pthread_mutex_unlock(&relay->lock.mutex);
+    return NULL;
+}
+
+/* ---- the source ---- */
+
+/* Without the flag for flushes, QEMU sends none. */
+static int greet_qemu(const struct disk_relay *relay, struct error *err)
+{
+    const struct {
+        char password[8];
+        uint64_t magic, size;
+        uint32_t flags;
+        char reserved[124];
+    } greeting = {{'N', 'B', 'D', 'M', 'A', 'G', 'I', 'C'},
+                  htobe64(0x00420281861253),
+                  htobe64((uint64_t)relay->size),
+                  htobe32(NBD_FLAG_HAS_FLAGS | NBD_FLAG_SEND_TRIM | FLAG_SEND_WRITE_ZEROES),
+                  {0}};
+    return worker__write(relay->socket, &greeting, sizeof greeting) < 0
+               ? error_errno(err, errno, "Failed to greet QEMU")
+               : STATUS_OK;
+}
+
+static int connect_relay(struct disk_relay *relay, struct rpc_channel *channel, Frame *first, int *socket,
+                         struct error *err)
+{
+    struct stat st;
+    if (fstat(relay->file, &st) < 0) {
+        return error_errno(err, errno, "Failed to read the size of a disk");
+    }
+    first->size = relay->size = st.st_size;
+    relay->progress.total = st.st_blocks * S_BLKSIZE;
+    relay->call = rpc_open(channel, "covey.internal.v1.MachineStreams", "CopyDisk", NULL,
+                           &(struct rpc_options){.timeout_ms = -1}, err);
+    if (relay->call == NULL || rpc_send(relay->call, &first->base, err) != STATUS_OK ||
+        tunnel__make_pair(&relay->socket, socket, err) != STATUS_OK) {
+        return (int)err->code;
+    }
+    if (greet_qemu(relay, err) != STATUS_OK) {
+        close(*socket);
+        return (int)err->code;
+    }
+    return STATUS_OK;
+}
+
+struct disk_relay *disk_relay__open(struct rpc_channel *channel, Frame *first, int file, int *socket, struct error *err)
+{
+    struct disk_relay *relay = xcalloc(1, sizeof *relay);
+    relay->file = file;
+    relay->socket = -1;
+    waitable_lock_init(&relay->lock);
+    if (connect_relay(relay, channel, first, socket, err) != STATUS_OK) {
+        disk_relay__destroy(relay);
+        return NULL;
+    }
+    return relay;
+}
+
+int disk_relay__start(struct disk_relay *relay, struct error *err)
+{
+    const int reason = pthread_create(&relay->thread, NULL, run_relay, relay);
+    relay->has_thread = reason == 0;
+    return reason == 0 ? STATUS_OK
+                       : error_set(err, STATUS_RESOURCE_EXHAUSTED, "Failed to start a thread: %s", strerror(reason));
+}
+
+static int report_failure(const struct error *result, struct error *err)
+{
+    const bool lost = result->code == STATUS_UNAVAILABLE;
+    return error_set(err, lost ? STATUS_UNAVAILABLE : STATUS_ABORTED, "%s: %s",
+                     lost ? "The connection to the target was lost" : "Failed to copy a disk", result->text);
+}
+
+int disk_relay__look(struct disk_relay *relay, struct relay_progress *sum, struct error *err)
+{
+    pthread_mutex_lock(&relay->lock.mutex);
+    const struct relay_progress *own = &relay->progress;
+    sum->sent += own->sent;
+    sum->total += own->copied || own->sent > own->total ? own->sent : own->total;
+    sum->written += own->written;
+    sum->copied = sum->copied && own->copied;
+    const int status = relay->result.code != STATUS_OK ? report_failure(&relay->result, err) : STATUS_OK;
+    pthread_mutex_unlock(&relay->lock.mutex);
+    return status;
+}
+
+void disk_relay__finish(struct disk_relay *relay)
+{
+    pthread_mutex_lock(&relay->lock.mutex);
+    relay->finishing = true;
+    pthread_mutex_unlock(&relay->lock.mutex);
+    shutdown(relay->socket, SHUT_RD);
+}
+
+int disk_relay__await(struct disk_relay *relay, int64_t timeout_ms, struct error *err)
+{
+    const int64_t until = time_mono_ms() + timeout_ms;
+    int status = STATUS_OK;
+    pthread_mutex_lock(&relay->lock.mutex);
+    while (!relay->ended && time_mono_ms() < until) {
+        waitable_lock_wait(&relay->lock, until - time_mono_ms());
+    }
+    if (!relay->ended) {
+        status = error_set(err, STATUS_DEADLINE_EXCEEDED, "The target did not flush a disk within %lld s",
+                           (long long)(timeout_ms / 1000));
+    } else if (relay->result.code != STATUS_OK) {
+        status = report_failure(&relay->result, err);
+    }
+    pthread_mutex_unlock(&relay->lock.mutex);
+    return status;
+}
+
+void disk_relay__destroy(struct disk_relay *relay)
+{
+    if (relay->socket >= 0) {
+        shutdown(relay->socket, SHUT_RDWR);
+    }
+    if (relay->call != NULL) {
+        rpc_cancel(relay->call);
+    }
+    if (relay->has_thread) {
+        pthread_join(relay->thread, NULL);
+    }
+    if (relay->call != NULL) {
+        rpc_call_unref(relay->call);
+    }
+    if (relay->socket >= 0) {
+        close(relay->socket);
+    }
+    close(relay->file);
+    waitable_lock_destroy(&relay->lock);
+    free(relay);
+}
+
+/* ---- the target ---- */
+
+/* Leaves the file's position at `offset`. Returns -1 and sets errno on failure. */
+static int write_zeros(int file, int64_t offset, int64_t length)
+{
+    static const char zeros[ZEROS_BYTES];
+    if (length > 0 && fallocate(file, FALLOC_FL_PUNCH_HOLE | FALLOC_FL_KEEP_SIZE, offset, length) < 0) {
+        if (errno != EOPNOTSUPP || lseek(file, offset, SEEK_SET) < 0) {
+            return -1;
+        }
+        for (; length > 0; length -= ZEROS_BYTES) {
+            if (worker__write(file, zeros, length < ZEROS_BYTES ? (size_t)length : ZEROS_BYTES) < 0) {
+                return -1;
+            }
+        }
+    }
+    return lseek(file, offset, SEEK_SET) < 0 ? -1 : 0;
+}
+
+/* Adds the bytes that it has written to *cached. */
+static int apply_frame(struct rpc_call *call, int file, struct arena *arena, int64_t *cached, struct error *err)
+{
+    ProtobufCMessage *message = NULL;
+    ssize_t written = 0;
+    if (rpc_recv_to(call, file, &message, &written, arena, err) != STATUS_OK) {
+        return (int)err->code;
+    }
+    const Frame *frame = (const Frame *)message;
+    if (frame != NULL && frame->data.len > 0) {
+        written = worker__write(file, frame->data.data, frame->data.len) < 0 ? -1 : (ssize_t)frame->data.len;
+    } else if (frame != NULL) {
+        written = write_zeros(file, frame->offset, frame->zeros);
+    }
+    *cached += written;
+    return written < 0 ? error_errno(err, errno, "The target failed to write to it") : STATUS_OK;
+}
+
+int disk_relay__receive(struct rpc_call *call, int file, int64_t size, struct error *err)
+{
+    struct stat st;
+    struct error why = ERROR_INIT;
+    struct arena arena;
+    if (fstat(file, &st) < 0 || st.st_size != size) {
+        return error_set(err, STATUS_FAILED_PRECONDITION, "It has %lld bytes, but the target's has another size",
+                         (long long)size);
+    }
+    if (st.st_blocks > 0 && (ftruncate(file, 0) < 0 || ftruncate(file, size) < 0)) { /* the source skips its holes */
+        return error_errno(err, errno, "The target failed to clear it");
+    }
+    arena_init(&arena);
+    for (int64_t cached = 0; apply_frame(call, file, &arena, &cached, &why) == STATUS_OK; arena_clear(&arena)) {
+        if (cached >= WRITEBACK_BYTES) {
+            cached = 0;
+            /* This consumes an error of an earlier write, which the flush would then miss. */
+            if (sync_file_range(file, 0, 0, SYNC_FILE_RANGE_WAIT_BEFORE | SYNC_FILE_RANGE_WRITE) < 0) {
+                error_errno(&why, errno, "The target failed to write to it");
+                break;
+            }
+        }
+    }
+    arena_clear(&arena);
+    if (why.code != STATUS_OUT_OF_RANGE) {
+        *err = why;
+        return (int)err->code;
+    }
+    return fdatasync(file) < 0 ? error_errno(err, errno, "The target failed to flush it") : STATUS_OK;
+}

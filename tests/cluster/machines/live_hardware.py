@@ -1,0 +1,157 @@
+"""A live move keeps all of a machine's hardware, whatever was changed since its boot, and slows down a busy guest."""
+import contextlib
+import glob
+import os
+import pathlib
+import subprocess
+
+import guest_checker
+import machines
+from harness import Cluster, main, refused, test, wait_until
+from live_moves import SECONDS, Traveller, qemu_pid
+from moving import create_pool
+
+VARIABLES, VENDOR = "/sys/firmware/efi/efivars", "12345678-1234-1234-1234-123456789abc"
+HARDWARE = ("cat /sys/class/tpm/tpm0/pcr-sha256/0 /sys/devices/system/cpu/online /sys/block/*/size; "
+            "grep MemTotal /proc/meminfo; ls /sys/bus/pci/devices | grep -v ^0000:03:")  # that bus has the config share
+
+
+def shell(machine, script):
+    return machines.shell(machine.asked(), machine.name, script)
+
+
+def write_variable(machine, name):
+    """The variable is persistent, and contains its name."""
+    shell(machine, f"grep -q efivarfs /proc/mounts || mount -t efivarfs none {VARIABLES}\n"
+                   f"printf '\\007\\0\\0\\0{name}' >/run/variable; cat /run/variable >{VARIABLES}/{name}-{VENDOR}")
+
+
+def root_file(member, name, pool="default", instance="v1"):
+    return pathlib.Path(f"{member.dir}/storage-pools/{pool}/containers/{instance}/rootfs/{name}")
+
+
+def open_files(pid):
+    names = []
+    for path in glob.glob(f"/proc/{pid}/fd/*"):
+        with contextlib.suppress(OSError):
+            names.append(os.readlink(path))
+    return names
+
+
+def change_hardware(member):
+    """Afterwards, a start would give the machine other addresses, another board and another firmware."""
+    device = ("config", "device", "add", "v1")
+    machines.shell(member, "v1", "modprobe -a virtio_blk sr_mod")
+    for name in ("first", "second"):
+        member.covey("storage", "volume", "create", "default", name, "--type", "block", "size=16MiB",
+                     "--target", member.name)
+    member.covey(*device, "z", "disk", "pool=default", "source=first", "limits.write=50MB")
+    member.covey(*device, "a", "disk", "pool=default", "source=second", "io.bus=virtio-blk")
+    member.covey(*device, "eth1", "nic", "nictype=p2p", "mtu=1400")
+    member.covey(*device, "seed", "disk", "source=cloud-init:config")
+    member.covey("config", "set", "v1", "limits.cpu=2", "security.csm=true")
+    wait_until(lambda: {"0-1", "vda", "sdb", "sr0"} <= set(
+        machines.shell(member, "v1", "cat /sys/devices/system/cpu/online; ls /sys/block").split()), SECONDS,
+        "the new CPU and drives")
+
+
+def add_memory(machine):
+    """The guest gets a module of 256 MiB, and the balloon takes back 64 MiB."""
+    def total_kib():
+        return int(shell(machine, "grep MemTotal /proc/meminfo").split()[1])
+    wanted = total_kib() + (192 << 10)
+    machine.asked().covey("config", "set", "v1", "limits.memory=448MiB")
+    wait_until(lambda: abs(total_kib() - wanted) < 64, SECONDS, "the new memory")
+
+
+def check_move_to_member(machine, target):
+    variable = f"To{target.name}"
+    write_variable(machine, variable)
+    hardware = shell(machine, HARDWARE)
+    assert hardware.split()[0].strip("0"), "the firmware has not measured itself"
+    guest_checker.dirty_fast(machine.asked(), "v1")
+    machine.move(target)
+    guest_checker.verify(machine.asked(), "v1", passes=1)
+    guest_checker.dirty_fast(machine.asked(), "v1", on=False)
+    machine.expect(target)
+    assert shell(machine, HARDWARE) == hardware
+    assert variable.encode() in root_file(target, "qemu.nvram").read_bytes()
+    assert root_file(target, "tpm.chip/tpm2-00.permall").stat().st_size > 0
+
+
+def check_removal_after_move(machine):
+    machine.asked().covey("config", "device", "remove", "v1", "a", "eth1")
+    assert shell(machine, "ls /sys/block | grep -c ^vd; ls /sys/class/net | grep -c eth1; :") == "0\n0"
+
+
+def check_move_to_pool(cluster):
+    """A machine without a system is enough, because QEMU only changes its files."""
+    member = cluster[1]
+    member.covey("init", "--empty", "v2", "--vm", "--target", member.name, "-d", "root,size=64GiB",
+                 "-c", "limits.memory=128MiB", "-c", "security.secureboot=false", stdin="")
+    with open(root_file(member, "root.img", "default", "v2"), "r+b") as disk:
+        os.pwrite(disk.fileno(), b"far", 1 << 35)
+    member.covey("start", "v2")
+    qemu = qemu_pid(member, "v2")
+    for pool, former, size in (("second", "default", 65), ("default", "second", 66)):
+        member.covey("move", "v2", "--storage", pool, seconds=SECONDS)
+        member.covey("config", "device", "set", "v2", "root", f"size={size}GiB")
+        with open(root_file(member, "root.img", pool, "v2"), "rb") as disk:
+            assert os.pread(disk.fileno(), 3, 1 << 35) == b"far"
+            assert os.fstat(disk.fileno()).st_size == size << 30 and os.fstat(disk.fileno()).st_blocks * 512 < 8 << 20
+        files = [name for name in open_files(qemu) if "/storage-pools/" in name]
+        assert {os.path.basename(name) for name in files} == {"root.img", "qemu.nvram"}, files
+        assert not [name for name in files if f"/storage-pools/{former}/" in name], files
+    machines.wait_for_console(member, "v2", "BdsDxe")
+    member.covey("move", "v2", "--target", cluster[2].name, seconds=SECONDS)
+    assert root_file(cluster[2], "root.img", "default", "v2").stat().st_blocks * 512 < 8 << 20
+    member.covey("delete", "v2", "--force")
+
+
+@test(600)
+def machine_keeps_hardware_in_live_moves():
+    cluster = Cluster(2)
+    one, two = cluster[1], cluster[2]
+    machines.prepare(cluster)
+    create_pool(cluster, "second", "dir")
+    machines.init(one, "v1", "--target", one.name, "-d", "root,size=256MiB", config=machines.UEFI)
+    one.covey("config", "device", "add", "v1", "chip", "tpm")
+    one.covey("start", "v1")
+    machines.wait_for_agent(one, "v1")
+    change_hardware(one)
+    machine = Traveller(cluster, "v1", ("z",))
+    check_move_to_member(machine, two)
+    check_removal_after_move(machine)
+    add_memory(machine)
+    check_move_to_member(machine, one)
+    refused(400, 'With the TPM "chip"', one.rest.post, machine.url, {"migration": True, "pool": "second"})
+    machine.expect(one)
+    one.covey("delete", "v1", "--force")
+    check_move_to_pool(cluster)
+
+
+@test(900)
+def live_move_slows_down_a_busy_guest():
+    """The guest rewrites 64 MiB many times a second, and the link carries 40 MB in a second."""
+    cluster = Cluster(2)
+    one, two = cluster[1], cluster[2]
+    machines.prepare(cluster)
+    machines.launch(one, "v1", "--target", one.name, "-d", "root,size=256MiB")
+    guest_checker.install(one, "v1")
+    guest_checker.start(one, "v1", mib=64)
+    guest_checker.dirty_fast(one, "v1")
+    boot, reports = machines.boot_id(one, "v1"), set()
+    subprocess.run("tc qdisc add dev lo root tbf rate 320mbit burst 1mb latency 20ms".split(), check=True)
+    operation = one.rest.post(f"/1.0/instances/v1?target={two.name}", {"migration": True}, wait=False)
+
+    def has_ended():
+        now = one.rest.get(f"/1.0/operations/{operation['id']}")
+        reports.add((now["metadata"] or {}).get("live_move_progress", ""))
+        return now if now["status_code"] >= 200 else None
+    assert wait_until(has_ended, 600, "the end of the move", every=0.2)["status"] == "Success"
+    assert any("slowed" in report for report in reports), reports
+    guest_checker.verify(one, "v1", passes=2)
+    assert one.rest.get("/1.0/instances/v1")["location"] == two.name and machines.boot_id(one, "v1") == boot
+
+
+main()
