@@ -44,6 +44,7 @@ await inBrowser(async (open) => {
     await follow(page, "Warnings");
     await sees(row(page, "Offline cluster member"), `covey cluster restore ${leader}`);
     await screenshot(page, "warnings");
+    assert.equal(await row(page, "backup.yaml").count(), 0, "a dead member is blamed on its disk");
     await follow(page, "Cluster");
     await row(page, leader).getByText("Evacuated").waitFor();
     await sees(page, `Offline: ${leader}`);

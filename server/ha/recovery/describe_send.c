@@ -65,6 +65,7 @@ static struct failed_object *add_object(const struct addressed_description *to, 
 static void record_result(const struct addressed_description *to, const char *error)
 {
     const int64_t key = to->pool != NULL ? -to->id : to->id;
+    const bool reachable = attach_member_ready(to->member); /* otherwise the member is reported, with its own fix */
     struct failed_object *object = NULL;
     pthread_mutex_lock(&failed.lock);
     HASH_FIND(hh, failed.objects, &key, sizeof key, object);
@@ -79,7 +80,7 @@ static void record_result(const struct addressed_description *to, const char *er
         object->failed_ms = time_mono_ms();
         log_info("volume.describe", "name=%s error=\"%s\"", to->name, error);
     }
-    if (object != NULL && repeated) {
+    if (object != NULL && repeated && reachable) {
         struct condition condition = object->condition;
         char *cause = xasprintf("Its recovery description (backup.yaml) is outdated: %s", error);
         condition.cause = cause;
