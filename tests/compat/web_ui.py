@@ -2,6 +2,8 @@
 
 COVEY_SCREENSHOTS=DIRECTORY saves a picture of each screen.
 """
+import os
+
 import boot_media
 import harness
 import machines
@@ -52,7 +54,8 @@ def web_ui_access():
 
 @test(400)
 def web_ui_machine():
-    """The screen and keyboard of a virtual machine on another member."""
+    """The screen and keyboard of a virtual machine on another member, its saved state, and a live move."""
+    os.environ["COVEY_TEST_CRASH_AT"] = f"@{harness.CURRENT.dir}/crash"
     cluster = harness.Cluster(2)
     machines.allow_emulation(*cluster)
     boot_media.init_empty(cluster[1], "v1", "--target", cluster[2].name)

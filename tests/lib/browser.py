@@ -2,6 +2,7 @@
 import contextlib
 import json
 import os
+import pathlib
 import re
 import shutil
 import subprocess
@@ -17,7 +18,7 @@ class Host:
     def __init__(self, cluster):
         self.cluster = cluster
         self.members = {member.name: member for member in cluster}
-        self.proxy = None
+        self.proxy = self.held = None
 
     def covey(self, name, *arguments):
         return self.members[name].covey(*arguments).stdout
@@ -36,6 +37,15 @@ class Host:
 
     def start(self, name):
         self.members[name].start()
+
+    def hold(self, point):
+        """Makes the leader's next thread that reaches this crash point wait there until release()."""
+        self.held = pathlib.Path(self.cluster.leader().environment()["COVEY_TEST_CRASH_AT"].removeprefix("@"))
+        self.held.write_text(f"wait {point}", encoding="ascii")
+
+    def release(self):
+        for path in (self.held, pathlib.Path(f"{self.held}.reached")):
+            path.unlink(missing_ok=True)
 
     def power_off(self, instance):
         """The shutdown may kill the command, so its exit code is ignored. -n avoids syncing the host's disks."""

@@ -1,11 +1,20 @@
-/** The screen of a virtual machine that shows green, and writes every key to its serial console. */
+/** The screen, moves and saved state of a virtual machine that shows green, and writes every key to its console. */
+import assert from "node:assert/strict";
+
 import {
+  acceptFailedRequests,
+  act,
+  api,
   button,
   covey,
   expectingFailedRequests,
+  field,
+  fillDialog,
   follow,
+  host,
   inBrowser,
   loginLink,
+  row,
   screenshot,
   sees,
   until,
@@ -18,6 +27,67 @@ async function seesGreen(page) {
   const pixel = () => canvas.evaluate((element) => element.getContext("2d").getImageData(300, 200, 1, 1).data.join());
   await until(async () => (await pixel()) === "0,168,0,255");
   return canvas;
+}
+
+/** The guest writes this once for each boot. */
+const boots = async () => (await covey("console", "v1", "--show-log")).split("ready").length - 1;
+const hasStatus = (page, status) => page.locator(".page-header").getByText(status, { exact: true }).waitFor();
+
+/** A running guest is given 20 s to release its configuration share, which this one cannot do. */
+async function freeze(page) {
+  await covey("pause", "v1");
+  await hasStatus(page, "Frozen");
+}
+
+async function savedState(page) {
+  const before = await boots();
+  await freeze(page);
+  await follow(page, "Snapshots");
+  await act(page, page, "Take snapshot", { Name: "warm", Contents: "memory" });
+  await act(page, row(page, "warm with memory"), "Restore", { Contents: "memory" });
+  await freeze(page);
+  await act(page, page, "Stop", { Method: "stateful" });
+  await sees(page, "Its memory is saved");
+  await screenshot(page, "saved-memory");
+  await button(page, "Start").click();
+  await hasStatus(page, "Running");
+  await follow(page, "Screen");
+  await seesGreen(page);
+  assert((await boots()) <= before, "the guest has booted");
+}
+
+async function liveMove(page) {
+  const dialog = page.locator("dialog");
+  await follow(page, "Summary");
+  await button(page, "Move").click();
+  await sees(dialog, 'cannot move live, because device "cd"');
+  await button(dialog, "Cancel").click();
+  await covey("config", "device", "remove", "v1", "cd");
+
+  const before = await boots();
+  await host("hold", "live:sending");
+  await button(page, "Move").click();
+  assert.equal(await field(page, "Method").inputValue(), "live");
+  await fillDialog(page);
+  await sees(dialog, "Copying the disks");
+  await screenshot(page, "live-move");
+  await Promise.all([
+    page.waitForResponse((response) => response.request().method() === "DELETE"),
+    button(dialog, "Cancel the move").click(),
+  ]);
+  await host("release");
+  await dialog
+    .getByRole("alert")
+    .getByText(/cancel/i)
+    .waitFor();
+  assert.equal((await api("/instances/v1")).location, "node2");
+
+  await fillDialog(page);
+  await dialog.waitFor({ state: "detached" });
+  await page.getByRole("region", { name: "Details" }).getByRole("link", { name: "node1" }).waitFor();
+  await follow(page, "Screen");
+  await seesGreen(page); // without its CD, the guest could not have booted
+  assert((await boots()) <= before, "the guest has booted");
 }
 
 await inBrowser(async (open) => {
@@ -49,7 +119,11 @@ await inBrowser(async (open) => {
   await follow(other, "Overview");
   await button(page, "Reconnect").click();
   await seesGreen(page);
+  await other.close();
 
+  acceptFailedRequests(/\/instances\/v1\/|\/wait\?/); // polls overlap the stops, and the cancelled move fails
+  await savedState(page);
+  await liveMove(page);
   await covey("stop", "--force", "v1");
   await sees(page, "The machine is not running");
 });

@@ -210,6 +210,7 @@ async function findFault(page) {
   await screenshot(page, "overview-fault");
   await problem.getByRole("link").click();
   await sees(page, "Exit status");
+  await act(page, page, "Stop"); // the remedy for an instance that is to stay stopped
   await button(page, "Start").click();
   await until(() => answers(80));
   await host("stop_bucket");

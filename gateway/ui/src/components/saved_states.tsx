@@ -4,9 +4,9 @@ import type { JSX } from "preact";
 import { change, request, segments } from "../data/api";
 import { formatTime } from "../data/format";
 import { useResource } from "../data/resource";
-import type { SavedState } from "../data/types";
+import type { Config, SavedState } from "../data/types";
 import { Card, type Column, ResourceTable } from "./basics";
-import { AskButton, DeleteButton } from "./dialog";
+import { AskButton, DeleteButton, type FieldSpec } from "./dialog";
 import { useWritable } from "./writable";
 
 /** Returns the URL of the owner, followed by an encoded suffix. */
@@ -18,21 +18,46 @@ function nameOf(state: SavedState): string {
 }
 
 const COLUMNS: Column<SavedState>[] = [
-  ["Name", nameOf],
+  [
+    "Name",
+    (state) => (
+      <>
+        {nameOf(state)} {state.stateful && <span class="tag">with memory</span>}
+      </>
+    ),
+  ],
   ["Created", (state) => formatTime(state.created_at)],
   ["Expires", (state) => formatTime(state.expires_at)],
 ];
 const NAME_FIELD = {
   name: { label: "Name", hint: "Leave empty for an automatic name.", names: ["name", "already exists"] },
 };
+const MEMORY_FIELD: FieldSpec = {
+  label: "Contents",
+  choices: [
+    ["", "Disks only"],
+    ["memory", "Disks and memory"],
+  ],
+};
+
+function memoryField(offered?: boolean): Record<string, FieldSpec> {
+  return offered ? { memory: MEMORY_FIELD } : {};
+}
+
+/** The requests for volumes have no such field. */
+function statefulIf(memory?: string): object {
+  return memory ? { stateful: true } : {};
+}
 
 interface Props {
+  /** The owner is a running machine, whose snapshots can include its memory. */
+  hasMemory?: boolean;
   url: OwnerUrl;
   /** Creates a new instance or volume from a backup's file. */
   restoreBackup: (archive: Blob, name: string) => Promise<unknown>;
 }
 
-export function SavedStates({ url, restoreBackup }: Props): JSX.Element {
+export function SavedStates({ url, restoreBackup, hasMemory }: Props): JSX.Element {
   const snapshots = useResource<SavedState[]>(url("/snapshots", { recursion: "1" }), /-snapshot-/);
   const backups = useResource<SavedState[]>(url("/backups", { recursion: "1" }), /-backup-/);
   const writable = useWritable();
@@ -45,8 +70,8 @@ export function SavedStates({ url, restoreBackup }: Props): JSX.Element {
             label="Take snapshot"
             title="Take a snapshot"
             primary
-            fields={NAME_FIELD}
-            submit={({ name }) => change("POST", url("/snapshots"), { name })}
+            fields={{ ...NAME_FIELD, ...memoryField(hasMemory) }}
+            submit={({ name, memory }: Config) => change("POST", url("/snapshots"), { name, ...statefulIf(memory) })}
           />
         }
       >
@@ -61,7 +86,8 @@ export function SavedStates({ url, restoreBackup }: Props): JSX.Element {
                 title={`Restore ${nameOf(snapshot)}?`}
                 danger
                 text="All changes since the snapshot are lost."
-                submit={() => change("PUT", url(""), { restore: nameOf(snapshot) })}
+                fields={memoryField(snapshot.stateful)}
+                submit={({ memory }) => change("PUT", url(""), { restore: nameOf(snapshot), ...statefulIf(memory) })}
               />
               <DeleteButton what={`snapshot ${nameOf(snapshot)}`} url={url(segments`/snapshots/${nameOf(snapshot)}`)} />
             </>

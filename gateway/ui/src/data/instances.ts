@@ -1,6 +1,7 @@
 /** The instances of all projects. The list is loaded once, and then follows the events. */
 import { ApiError, apiUrl, forEachLimited, get, messageOf, segments } from "./api";
 import { type TimelineEntry, type TrackedOperation, lastEvent, lastFinished, streamEpoch } from "./events";
+import { MACHINE } from "./format";
 import type { Resource } from "./resource";
 import { identity, isDown, isOffline, members, outage } from "./session";
 import { Store } from "./store";
@@ -21,6 +22,7 @@ const STATUS_AFTER: Record<string, string> = {
 };
 const RECORD_CHANGES = /^instance-(created|updated|renamed|restored|rebuilt|ready)$/;
 const LIST_CHANGES = /^(project-renamed|profile-(updated|renamed)|cluster-member-(renamed|evacuated|restored|healed))$/;
+const MOVES = /^(Migrating|Live-migrating|Moving)/;
 
 type InstanceName = Pick<Instance, "project" | "name">;
 
@@ -133,6 +135,12 @@ function nameIn(url: string, project: string): InstanceName | undefined {
   return name ? { name: decodeURIComponent(name), project: project || "default" } : undefined;
 }
 
+export function isMoveOf({ description, resources, project }: TrackedOperation, instance: InstanceName): boolean {
+  const url = resources?.instances?.[0] ?? "";
+  const moved = nameIn(url, new URL(url, location.origin).searchParams.get("project") ?? project);
+  return MOVES.test(description) && moved !== undefined && instanceKey(moved) === instanceKey(instance);
+}
+
 function applyEvent(entry?: TimelineEntry): void {
   const { action = "", source = "", context } = entry?.event ?? {};
   const name = nameIn(source, entry?.project ?? "");
@@ -150,19 +158,17 @@ function applyEvent(entry?: TimelineEntry): void {
   } else if (typeof context?.old_name === "string" && action === "instance-renamed") {
     put(instanceKey({ ...name, name: context.old_name }));
   }
-  // A response that is on its way may be older than this event, and an application may have exited already.
-  if (
-    RECORD_CHANGES.test(action) ||
-    (status && known?.config["volatile.container.oci"]) ||
-    (refreshing && (status || action === "instance-deleted"))
-  ) {
+  // The event says neither whether a machine has saved its state, nor whether an application will be restarted.
+  const isIncomplete = status && (known?.type === MACHINE || known?.config["volatile.container.oci"]);
+  // A response that is on its way may be older than this event.
+  if (RECORD_CHANGES.test(action) || isIncomplete || (refreshing && (status || action === "instance-deleted"))) {
     markStale(name);
   }
 }
 
 /** A move to another member or project changes an instance without a lifecycle event of its own. */
 function applyOperation(operation?: TrackedOperation): void {
-  if (operation && /^(Migrating|Moving|Rebalancing)/.test(operation.description)) {
+  if (operation && (MOVES.test(operation.description) || operation.description.startsWith("Rebalancing"))) {
     markStale();
   }
 }

@@ -1,5 +1,6 @@
 /** Who is logged in, which project is selected, and the state of the cluster as this member reports it. */
 import { ApiError, apiUrl, get, messageOf, post } from "./api";
+import { lastEvent } from "./events";
 import { operates, permissions, readPermissions, viewsServer } from "./roles";
 import { Store, repeat, useStore } from "./store";
 import type { Identity, Member, Server } from "./types";
@@ -157,7 +158,11 @@ async function pollMembers(): Promise<void> {
 
 /** Members going offline cause no event, so the member list is polled. Returns the stop function. */
 export function watchCluster(): () => void {
-  return repeat(pollMembers, MEMBER_POLL_MS);
+  const stops = [
+    repeat(pollMembers, MEMBER_POLL_MS),
+    lastEvent.subscribe((entry) => entry?.event?.action.startsWith("cluster-member-") && void pollMembers()),
+  ];
+  return () => stops.forEach((stop) => stop());
 }
 
 async function pollPermissions(): Promise<void> {

@@ -38,6 +38,8 @@ export interface Instance {
   location: string;
   architecture: string;
   ephemeral: boolean;
+  /** A stopped machine has saved state. */
+  stateful: boolean;
   created_at: string;
   profiles: string[];
   config: Config;
@@ -60,6 +62,7 @@ export interface InstanceState {
   health?: string;
   health_detail?: string;
   exit_status?: number;
+  live_migration_obstacle?: string;
 }
 
 export interface Member {
@@ -122,4 +125,6 @@ export interface SavedState {
   name: string;
   created_at: string;
   expires_at: string | null;
+  /** A snapshot has the memory of a machine. */
+  stateful?: boolean;
 }

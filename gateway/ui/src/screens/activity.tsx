@@ -3,8 +3,7 @@ import type { JSX } from "preact";
 import { useState } from "preact/hooks";
 
 import { Card, Empty, Page, Status, Table, Tabs } from "../components/basics";
-import { Action } from "../components/feedback";
-import { apiUrl, change, segments } from "../data/api";
+import { CancelButton, Progress } from "../components/progress";
 import {
   FINISHED_OPERATIONS_MAX,
   TIMELINE_MAX,
@@ -14,7 +13,6 @@ import {
   timeline,
 } from "../data/events";
 import { formatAction, formatSource, formatTime, plural, shortName } from "../data/format";
-import { operates } from "../data/roles";
 import { link } from "../data/route";
 import { useStore } from "../data/store";
 import type { Operation } from "../data/types";
@@ -29,17 +27,6 @@ function objectOf(operation: Operation): string {
     Object.values(operation.resources ?? {})
       .flat()
       .at(-1) ?? "",
-  );
-}
-
-function Progress({ operation }: { operation: Operation }): JSX.Element {
-  const text = String(Object.entries(operation.metadata ?? {}).find(([key]) => key.endsWith("_progress"))?.[1] ?? "");
-  const percent = /(\d+)%/.exec(text)?.[1];
-  return (
-    <span class="meter">
-      {percent ? <progress max={100} value={percent} /> : <progress />}
-      {text}
-    </span>
   );
 }
 
@@ -64,7 +51,7 @@ export function OperationsBar(): JSX.Element {
       )}
       {!first && newest && (
         <span class="muted">
-          {formatAction(newest.action)}: {formatSource(newest.source)}
+          {[formatAction(newest.action), formatSource(newest.source)].filter(Boolean).join(": ")}
         </span>
       )}
     </footer>
@@ -93,13 +80,7 @@ function Operations(): JSX.Element {
           ["Requestor", (operation) => shortName(operation.requestor?.username ?? "")],
           ["Status", (one) => (isRunning(one) ? <Progress operation={one} /> : <Status text={one.status} />)],
         ]}
-        actions={(operation) =>
-          isRunning(operation) &&
-          operation.may_cancel &&
-          operates(operation.project) && (
-            <Action run={() => change("DELETE", apiUrl(segments`/operations/${operation.id}`))}>Cancel</Action>
-          )
-        }
+        actions={(operation) => <CancelButton operation={operation} label="Cancel" />}
       />
     </Card>
   );

@@ -6,13 +6,16 @@ import { Action } from "../components/feedback";
 import { apiUrl, change, segments } from "../data/api";
 import { formatSource, formatTime } from "../data/format";
 import { type Resource, useResource } from "../data/resource";
-import { link } from "../data/route";
+import { viewsServer } from "../data/roles";
+import { link, linkToObject } from "../data/route";
 import { outage } from "../data/session";
 import { useStore } from "../data/store";
+import type { Instance } from "../data/types";
 
 const POLL_MS = 5000;
 const BANNER_WARNINGS_MAX = 3;
 const SEVERITIES = ["high", "moderate", "low"];
+const OPEN_WARNINGS = apiUrl("/warnings", { recursion: 1, details: "true", filter: "status ne resolved" });
 
 interface Warning {
   uuid: string;
@@ -34,9 +37,16 @@ export function bySeverity<T extends { severity: string }>(list: T[]): T[] {
 
 /** The warnings that are not resolved, the most severe first. */
 function useWarnings(): Resource<Warning[]> {
-  const url = apiUrl("/warnings", { recursion: 1, details: "true", filter: "status ne resolved" });
-  const { value, error } = useResource<Warning[]>(url, /^warning-/, POLL_MS);
+  const { value, error } = useResource<Warning[]>(OPEN_WARNINGS, /^warning-/, POLL_MS);
   return { value: value && bySeverity(value), error };
+}
+
+/** Whether the instance is reported because it should run. A stop then ends the report. */
+export function useShouldRun(instance?: Instance): boolean {
+  const wanted = instance?.status === "Stopped" && viewsServer();
+  const { value = [] } = useResource<Warning[]>(wanted ? OPEN_WARNINGS : "", /^(warning|instance)-/, POLL_MS);
+  const own = instance && link("instances", instance.project, instance.name);
+  return value.some(({ type, entity_url: url }) => type.includes("should run") && linkToObject(url) === own);
 }
 
 /** A fix names its commands in quotation marks. */

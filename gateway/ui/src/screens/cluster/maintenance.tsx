@@ -14,8 +14,10 @@ import type { Member, Operation } from "../../data/types";
 const MODES: Record<string, [string, string][]> = {
   evacuate: [
     ["", "As each one's cluster.evacuate says"],
-    ["migrate", "Move all"],
+    ["live-migrate", "Move all, and virtual machines live"],
+    ["migrate", "Move all, with a restart"],
     ["stop", "Stop all"],
+    ["stateful-stop", "Stop all, and save the memory of virtual machines"],
   ],
   restore: [
     ["", "Bring them back"],
@@ -31,10 +33,18 @@ interface Outcome {
   was_running: boolean;
   running: boolean;
   why: string;
+  live?: boolean;
 }
 
 function isLeftStopped({ was_running: wasRunning, running }: Outcome): boolean {
   return wasRunning && !running;
+}
+
+function fateOf({ running, from, to }: Outcome): string {
+  if (!running) {
+    return "is stopped";
+  }
+  return from === to ? "stays" : "was restarted";
 }
 
 /** Reports the result of an evacuation, a restore or a rebalance. What it left undone stays on the screen. */
@@ -45,7 +55,7 @@ export function reportOutcomes(operation: Operation): void {
   }
   const undone = outcomes
     .filter((one) => one.why && (one.was_running || one.running))
-    .map((one) => `${one.name} ${one.running ? "stays" : "is stopped"} on ${one.to}: ${one.why}.`);
+    .map((one) => `${one.name} ${fateOf(one)} on ${one.to}: ${one.why}.`);
   const moved = plural(outcomes.filter(({ from, to }) => from !== to).length, "instance");
   notify([`Moved ${moved}.`, ...undone].join(" "), undone.length > 0 ? "bad" : "good");
 }
@@ -63,7 +73,10 @@ function PlanTable({ outcomes }: { outcomes: Outcome[] }): JSX.Element {
         columns={[
           ["Instance", (one) => one.name],
           ["Project", (one) => one.project],
-          ["Member", ({ from, to }) => (from === to ? `Stays on ${from}` : `${from} → ${to}`)],
+          [
+            "Member",
+            ({ from, to, live }) => (from === to ? `Stays on ${from}` : `${from} → ${to}${live ? ", live" : ""}`),
+          ],
           ["Afterwards", state],
           ["Reason", (one) => one.why],
         ]}
@@ -85,7 +98,7 @@ function MaintenanceDialog({ name, label }: { name: string; label: string }): JS
       command={command`cluster ${action} ${name}` + (mode && ` --action ${mode}`)}
       submit={() => change("POST", apiUrl(path), { action, mode }).then(reportOutcomes)}
     >
-      <p>A running instance is stopped for its move, and started again.</p>
+      <p>Unless it moves live, a running instance is stopped for its move and started again.</p>
       <Field label="Instances" choices={MODES[action]} value={mode} onChange={setMode} />
       <Loaded from={plan}>{({ instances }) => <PlanTable outcomes={instances} />}</Loaded>
     </Dialog>

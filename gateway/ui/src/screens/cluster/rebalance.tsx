@@ -46,7 +46,7 @@ function PlanCards({ plan }: { plan: Plan }): JSX.Element {
             primary
             disabled={plan.moves.length === 0}
             command={() => command`cluster rebalance`}
-            text="Running instances are stopped for their move and started again. The plan is computed again first."
+            text="Running instances that cannot move live are restarted. The plan is computed again first."
             submit={() => change("POST", apiUrl("/cluster/rebalance"), {}).then(reportOutcomes)}
           />
         }

@@ -18,10 +18,12 @@ import { isClustered, isOffline, members } from "../../data/session";
 import { useStore } from "../../data/store";
 import type { Instance, InstanceState, Placement, Profile } from "../../data/types";
 import { addressesOf } from "../../data/usage";
+import { useShouldRun } from "../warnings";
 import { Files } from "./files";
 import { Logs } from "./logs";
 import { ManageActions } from "./manage";
-import { PowerActions } from "./power";
+import { MoveProgress } from "./move";
+import { PowerActions, SavedMemory } from "./power";
 import { Protection } from "./protection";
 import { MachineScreen } from "./screen";
 import { Console, Shell } from "./terminal";
@@ -165,6 +167,7 @@ export function InstanceScreen(props: { project: string; name: string; path: str
   const all = useStore(instances);
   useStore(members);
   const instance = all.value?.get(instanceKey({ project, name }));
+  const shouldRun = useShouldRun(instance);
   const parent: [string, string] = ["Instances", link("instances")];
   if (!instance) {
     return (
@@ -189,7 +192,7 @@ export function InstanceScreen(props: { project: string; name: string; path: str
         title={name}
         parent={parent}
         badge={<Status text={offline ? "Offline" : instance.status} />}
-        actions={<PowerActions targets={[instance]} deleted={() => navigate("instances")} />}
+        actions={<PowerActions targets={[instance]} shouldRun={shouldRun} deleted={() => navigate("instances")} />}
       >
         {offline && (
           <Notice>Its member {instance.location} is offline, so the state of this instance is unknown.</Notice>
@@ -199,6 +202,8 @@ export function InstanceScreen(props: { project: string; name: string; path: str
             Its state is unknown{isClustered() && `: its member ${instance.location} may be unreachable`}.
           </Notice>
         )}
+        <MoveProgress instance={instance} />
+        <SavedMemory instance={instance} />
         <Tabs base={["instances", project, name]} names={tabs} current={tab} />
         <TabContent key={instanceKey(instance)} instance={instance} tab={tab} path={path} />
       </Page>

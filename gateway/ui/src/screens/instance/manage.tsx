@@ -8,10 +8,9 @@ import { command } from "../../data/format";
 import { instanceUrl, isActive } from "../../data/instances";
 import { useResource } from "../../data/resource";
 import { navigate } from "../../data/route";
-import { isClustered, members } from "../../data/session";
-import { useStore } from "../../data/store";
-import type { Config, Image, Instance, Pool } from "../../data/types";
+import type { Config, Image, Instance } from "../../data/types";
 import { imageChoices } from "../images";
+import { MoveButton } from "./move";
 import { setState } from "./power";
 
 const EXPORT_KEPT_MS = 24 * 3600 * 1000;
@@ -25,34 +24,6 @@ interface Props {
 
 function isStopped({ status }: Instance): boolean {
   return status === "Stopped";
-}
-
-function MoveButton({ instance }: Props): JSX.Element {
-  const { name, project, location } = instance;
-  const others = useStore(members).filter((one) => one.status === "Online" && one.server_name !== location);
-  const pools = useResource<Pool[]>(apiUrl("/storage-pools", { recursion: 1 }), /^storage-pool-/).value ?? [];
-  return (
-    <AskButton
-      label="Move"
-      title={`Move ${name}`}
-      text={isStopped(instance) ? "" : "The instance is stopped for the last part of the move, and started again."}
-      fields={{
-        target: { label: "Member", choices: [...others.map((one) => one.server_name), ["", "Unchanged"]] },
-        pool: { label: "Pool", choices: [["", "Unchanged"], ...pools.map((pool) => pool.name)] },
-      }}
-      command={({ target, pool }) =>
-        command`move ${name} --project ${project} --stateless` +
-        (target && ` --target ${target}`) +
-        (pool && ` --storage ${pool}`)
-      }
-      submit={async ({ target, pool }) => {
-        if (!target && !pool) {
-          throw new Error(`Choose another ${isClustered() ? "member or " : ""}pool.`);
-        }
-        await change("POST", instanceUrl(instance, "", { target }), { name, migration: true, live: false, pool });
-      }}
-    />
-  );
 }
 
 function CopyButton({ instance }: Props): JSX.Element {

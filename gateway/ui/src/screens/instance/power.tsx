@@ -1,19 +1,46 @@
 /** Starting, stopping and deleting one instance or many. */
 import type { JSX } from "preact";
 
+import { Notice } from "../../components/basics";
 import { AskButton } from "../../components/dialog";
 import { Action } from "../../components/feedback";
 import { change, forEachLimited, get, messageOf } from "../../data/api";
-import { plural } from "../../data/format";
+import { MACHINE, plural } from "../../data/format";
 import { instanceUrl, isActive } from "../../data/instances";
 import { isTrue } from "../../data/keys";
 import type { Instance } from "../../data/types";
 
 const STOP_TIMEOUT_S = 60;
 const FAILURES_NAMED = 3;
+const STATEFUL_STOP: [string, string] = ["stateful", "Save the memory, to continue at the next start"];
 
-export function setState(instance: Instance, action: string, force = false): Promise<unknown> {
-  return change("PUT", instanceUrl(instance, "/state"), { action, force, timeout: STOP_TIMEOUT_S });
+export function setState(
+  instance: Instance,
+  action: string,
+  { force = false, stateful = false } = {},
+): Promise<unknown> {
+  return change("PUT", instanceUrl(instance, "/state"), { action, force, stateful, timeout: STOP_TIMEOUT_S });
+}
+
+/** A start without `stateful` would discard a machine's saved state, which the list may not show yet. */
+async function start(instance: Instance): Promise<unknown> {
+  const stateful = instance.type === MACHINE && (await get<Instance>(instanceUrl(instance))).stateful;
+  return setState(instance, "start", { stateful });
+}
+
+export function SavedMemory({ instance }: { instance: Instance }): JSX.Element | null {
+  return instance.stateful && instance.status === "Stopped" ? (
+    <Notice tone="good">
+      <span>Its memory is saved, so Start continues where it stopped.</span>
+      <AskButton
+        label="Boot instead"
+        title={`Boot ${instance.name}?`}
+        text="Its saved memory is discarded, as in a power failure."
+        danger
+        submit={() => setState(instance, "start")}
+      />
+    </Notice>
+  ) : null;
 }
 
 /** A failure does not stop the others. */
@@ -35,7 +62,7 @@ async function stopAndDelete(listed: Instance): Promise<void> {
     throw new Error("It is protected by security.protection.delete");
   }
   if (isActive(instance) || instance.status === "Frozen") {
-    await setState(instance, "stop", true);
+    await setState(instance, "stop", { force: true });
     if (instance.ephemeral) {
       return;
     }
@@ -52,17 +79,24 @@ function isBetweenRuns({ status, expanded_config: config }: Instance): boolean {
   );
 }
 
-export function PowerActions({ targets, deleted }: { targets: Instance[]; deleted?: () => void }): JSX.Element {
+interface Props {
+  targets: Instance[];
+  /** They have failed, and a stop records that they are to stay stopped. */
+  shouldRun?: boolean;
+  deleted?: () => void;
+}
+
+export function PowerActions({ targets, shouldRun, deleted }: Props): JSX.Element {
   const startable = targets.filter(({ status }) => status === "Stopped" || status === "Frozen");
   const running = targets.filter((instance) => isActive(instance) || isBetweenRuns(instance));
-  const stoppable = [...running, ...targets.filter(({ status }) => status === "Frozen")];
+  const stoppable = shouldRun ? targets : [...running, ...targets.filter(({ status }) => status === "Frozen")];
   const describe = (list: Instance[]): string =>
     (list.length === 1 && list[0]?.name) || plural(list.length, "instance");
   return (
     <>
       <Action
         disabled={startable.length === 0}
-        run={() => forAll(startable, (one) => setState(one, one.status === "Frozen" ? "unfreeze" : "start"))}
+        run={() => forAll(startable, (one) => (one.status === "Frozen" ? setState(one, "unfreeze") : start(one)))}
       >
         {startable.length > 0 && startable.every(({ status }) => status === "Frozen") ? "Resume" : "Start"}
       </Action>
@@ -82,10 +116,13 @@ export function PowerActions({ targets, deleted }: { targets: Instance[]; delete
             choices: [
               ["", "Shut down cleanly"],
               ["force", "Kill immediately"],
+              ...(stoppable.every(({ type }) => type === MACHINE) ? [STATEFUL_STOP] : []),
             ],
           },
         }}
-        submit={({ how }) => forAll(stoppable, (one) => setState(one, "stop", how === "force"))}
+        submit={({ how }) =>
+          forAll(stoppable, (one) => setState(one, "stop", { force: how === "force", stateful: how === "stateful" }))
+        }
       />
       <AskButton
         label="Delete"

@@ -6,7 +6,7 @@ import { AskButton, type FieldSpec } from "../../components/dialog";
 import { Action } from "../../components/feedback";
 import { SavedStates } from "../../components/saved_states";
 import { change, update } from "../../data/api";
-import { formatDuration, formatTime } from "../../data/format";
+import { MACHINE, formatDuration, formatTime } from "../../data/format";
 import { instanceUrl } from "../../data/instances";
 import { withValue } from "../../data/keys";
 import { useResource } from "../../data/resource";
@@ -88,6 +88,7 @@ export function Protection({ instance }: { instance: Instance }): JSX.Element {
   return (
     <>
       <SavedStates
+        hasMemory={instance.type === MACHINE && instance.status !== "Stopped"}
         url={(suffix, query) => instanceUrl(instance, suffix, query)}
         restoreBackup={(archive, name) => importInstance(instance.project, archive, { name })}
       />

@@ -84,8 +84,8 @@ function InstanceCount(): JSX.Element {
   const running = reachable.filter(isActive).length;
   const unknown = (all?.size ?? 0) - reachable.length;
   return (
-    <Figure title="Running instances" href={link("instances")} value={all ? `${running} of ${all.size}` : "–"}>
-      {unknown > 0 ? `${unknown} on offline members` : ""}
+    <Figure title="Instances" href={link("instances")} value={all ? `${running} of ${all.size}` : "–"}>
+      {unknown > 0 ? `running; ${unknown} on offline members` : "running"}
     </Figure>
   );
 }
