@@ -111,7 +111,7 @@ def debian_guest_cloud_kernel():
     member = boot("cloud", cd=True)
     before = machines.boot_id(member, "v1")
     shell(member, "v1", "rm /lib/udev/rules.d/99-*-agent.rules; touch /etc/cloud/cloud-init.disabled; "
-                        "mount -t virtiofs config /mnt && /mnt/install.sh", seconds=900)
+                        "mount -o ro /dev/disk/by-id/*incus_agent /mnt && sh /mnt/install.sh", seconds=900)
     member.covey("exec", "v1", "--", "reboot", stdin="", check=False)
     wait_for_other(member, "cat /proc/sys/kernel/random/boot_id", before)
     assert shell(member, "v1", "systemctl is-active covey-agent lxd-agent || true") == "active\ninactive"

@@ -99,6 +99,11 @@ def lvm_life_cycle():
 
 
 @scenario(HOUR)
+def lvm_saved_state():
+    in_machine(USER_MODE, script("saved-state"), "lvm", "size=8GiB")
+
+
+@scenario(HOUR)
 def lvm_existing_groups():
     in_machine(USER_MODE, script("lvm-groups"))
 

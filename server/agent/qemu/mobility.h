@@ -13,7 +13,7 @@ enum mobility {
 /* Returns the reason why the configuration rules this out, or NULL. Pure. */
 const char *machine_obstacle(const InstanceSpec *spec, enum mobility use, struct arena *arena);
 /* Call this just before QEMU saves or sends the state, and if possible before pausing the guest. Removes the virtiofs
- * device of the share `config`, which a machine has only while its agent is not connected. Blocks. */
+ * device of the share `config`, if the machine still has it. Blocks. */
 int machine__release_config_share(const struct host *host, const char *key, struct error *err);
 
 #endif

@@ -8,7 +8,8 @@
 enum {
     RETRY_MS_FIRST = 1000,
     RETRY_MS_MAX = 30 * 1000,
-    HOLD_MS = 5 * 1000, /* from a release until the migration begins, and for an arrived guest's agent to connect */
+    HOLD_MS = 5 * 1000,    /* from a release until the migration begins, and for an arrived guest's agent to connect */
+    LINGER_MS = 60 * 1000, /* after an agent has connected, because an image may have a second loader */
 };
 
 static struct {
@@ -17,7 +18,7 @@ static struct {
     bool agent_connected;
     bool arriving; /* the guest has not run here yet */
     uint64_t retry_ms;
-    uv_timer_t retry, hold;
+    uv_timer_t retry, hold, linger;
 } share = {.retry_ms = RETRY_MS_FIRST};
 
 static void reconcile(void);
@@ -35,7 +36,8 @@ static void on_added(struct supervisor *supervisor, const json_t *result)
 
 static void reconcile(void)
 {
-    const bool wanted = !share.agent_connected && !uv_is_active((uv_handle_t *)&share.hold);
+    const bool lingers = share.plugged && uv_is_active((uv_handle_t *)&share.linger);
+    const bool wanted = (!share.agent_connected || lingers) && !uv_is_active((uv_handle_t *)&share.hold);
     if (share.device == NULL || (wanted == share.plugged && !share.adding) || !supervisor_guest_runs()) {
         share.retry_ms = RETRY_MS_FIRST;
         return;
@@ -53,6 +55,7 @@ static void reconcile(void)
 void config_share__follow_agent(bool connected)
 {
     share.agent_connected = connected;
+    uv_timer_start(&share.linger, on_timer, LINGER_MS, 0);
     share.retry_ms = RETRY_MS_FIRST;
     reconcile();
 }
@@ -99,6 +102,7 @@ static int start(struct supervisor *supervisor, struct error *err)
 {
     uv_timer_init(supervisor->loop, &share.retry);
     uv_timer_init(supervisor->loop, &share.hold);
+    uv_timer_init(supervisor->loop, &share.linger);
     return STATUS_OK;
 }
 

@@ -1,5 +1,5 @@
 /* The supervisor's commands for the virtiofs device of the share `config`. QEMU cannot save a machine that has such a
- * device, so the device is plugged in only while no agent is connected and the guest may want to load one. */
+ * device, so the device is plugged in only while the guest may want to load an agent from it. */
 #ifndef COVEY_SERVER_HELPERS_MACHINE_CONFIG_SHARE_H
 #define COVEY_SERVER_HELPERS_MACHINE_CONFIG_SHARE_H
 

@@ -56,10 +56,11 @@ def members_agree_on_a_cpu(one):
 
 def agent_returns_without_9p(one):
     """The guest's kernel can load the agent only over virtiofs, which QEMU cannot save."""
-    wait_until(lambda: not has_config_share(one), 60, "the removal of the config share")
+    assert not has_config_share(one)  # since the stateful stop
     one.covey("exec", "v1", "--", "sh", "-c", "rm /run/lxd_agent/*; killall lxd-agent", stdin="", check=False)
     wait_until(lambda: one.covey("exec", "v1", "--", "test", "-e", "/run/lxd_agent/lxd-agent", stdin="",
                                  check=False).returncode == 0, 120, "an agent that was loaded again", every=0.5)
+    assert has_config_share(one)
 
 
 def refuses_clearly(one):
