@@ -14,8 +14,9 @@
 #define PROGRESS_KEY "live_move_progress"
 
 enum {
-    CALL_MS = 30000,   /* for a call that only asks */
-    RESUME_MS = 60000, /* after the switch, the operation waits so long for a target that is online */
+    CALL_MS = 30000,    /* for a call that only asks */
+    AWAIT_MS = 3600000, /* the target allocates the guest's memory, which takes about a second for each GiB */
+    RESUME_MS = 60000,  /* after the switch, the operation waits so long for a target that is online */
     RESUME_RETRY_MS = 200,
     AGENT_MS = 10000, /* for the guest's agent to answer on the target */
     AGENT_RETRY_MS = 50,
@@ -57,6 +58,21 @@ static int check_machine(const struct live_move *live, const struct instance *in
     return machine_check_live_move(now, spec, to->member, arena, err);
 }
 
+/* The process of a TPM keeps its state directory open, and cannot change to another. */
+static int check_pool_change(const struct instance *instance, struct error *err)
+{
+    const struct device_set *devices = &instance->expanded.devices;
+    for (size_t i = 0; i < devices->count; i++) {
+        if (str_eq(settings_get(&devices->items[i].options, "type"), "tpm")) {
+            return error_set(err, STATUS_FAILED_PRECONDITION,
+                             "Device \"%s\" is a TPM, so the running machine can change its pool only together with "
+                             "its member",
+                             devices->items[i].name);
+        }
+    }
+    return STATUS_OK;
+}
+
 int live_begin(struct live_move *live, const struct instance *instance, struct error *err)
 {
     live_settle_earlier(instance->id);
@@ -71,18 +87,24 @@ int live_begin(struct live_move *live, const struct instance *instance, struct e
 
 /* ---- the writes ---- */
 
+static int plan_arrival(struct sql *sql, struct live_move *live, const struct instance *now, struct error *err)
+{
+    const struct transfer *root = live->root;
+    char *address = NULL;
+    if (sql_get_text(sql, &address, err, "SELECT address FROM nodes WHERE id = ?1", "i", (int64_t)root->member) !=
+        STATUS_OK) {
+        return (int)err->code;
+    }
+    live->target_address = arena_strdup(op_arena(root->op), address);
+    free(address);
+    return cargo_attach(live->cargo, now, root->moved, root->instance, err);
+}
+
 int live_record(struct sql *sql, struct live_move *live, const struct instance *now, const struct instance *there,
                 struct error *err)
 {
-    char *address = NULL;
-    if (there->member != now->member && sql_get_text(sql, &address, err, "SELECT address FROM nodes WHERE id = ?1", "i",
-                                                     (int64_t)there->member) != STATUS_OK) {
-        return (int)err->code;
-    }
-    live->target_address = arena_strdup(op_arena(live->root->op), address != NULL ? address : "");
-    free(address);
-    if (there->member != now->member &&
-        cargo_attach(live->cargo, now, live->root->moved, live->root->instance, err) != STATUS_OK) {
+    live->target_address = "";
+    if ((there->member == now->member ? check_pool_change(now, err) : plan_arrival(sql, live, now, err)) != STATUS_OK) {
         return (int)err->code;
     }
     return live_row_add(sql, live->root->id, now, live->root->moved->volume, there->member, err);
@@ -151,7 +173,7 @@ static int start_target(struct live_move *live, const struct instance *there, st
                                          &request.hardware, err) != STATUS_OK) {
         return (int)err->code;
     }
-    if (live_move_agent_await_machine(to_agent_until_cancelled(root->op, root->member, INSTANCE_START_MS), &request,
+    if (live_move_agent_await_machine(to_agent_until_cancelled(root->op, root->member, AWAIT_MS), &request,
                                       &live->started, err) != STATUS_OK) {
         return error_prefix(err, "Failed to prepare the machine on %s", there->member_name);
     }
