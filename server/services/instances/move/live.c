@@ -65,8 +65,8 @@ static int check_pool_change(const struct instance *instance, struct error *err)
     for (size_t i = 0; i < devices->count; i++) {
         if (str_eq(settings_get(&devices->items[i].options, "type"), "tpm")) {
             return error_set(err, STATUS_FAILED_PRECONDITION,
-                             "Device \"%s\" is a TPM, so the running machine can change its pool only together with "
-                             "its member",
+                             "With the TPM \"%s\", a running virtual machine can change its pool only "
+                             "when it also moves to another member",
                              devices->items[i].name);
         }
     }
