@@ -1,7 +1,8 @@
 """The part `live-moves` of tests/bench/run: the pause of a live move, the rate of its disks, and the cost of holes.
 
 QEMU's own trace gives the times at which the source stops the guest and the target lets it run. The peer is a migration
-between two plain QEMUs with the same guest and default settings, over TCP. Like a live move, it mirrors the disk."""
+between two plain QEMUs with the same guest and default settings, over TCP. Like a live move, it mirrors the disk. It
+runs once with the same virtual hardware, and once with only a disk, because each device takes time to load."""
 import argparse
 import contextlib
 import json
@@ -22,7 +23,8 @@ from background import wait_for_background
 from loads import FAILURES, begin_test, end_test
 
 TRACE = ("-msg", "timestamp=on", "-trace", "vm_state_notify")
-MEMORY = "262152K"  # as covey's: with a round size, the emulator can corrupt the guest
+# With a round size of memory, the emulator can corrupt the guest.
+BARE = ["-machine", "q35,graphics=off", "-m", "262152K", "-device", "virtio-scsi-pci"]
 PAUSE_RATIO_MAX = 1.5
 RATE_PERCENT_MIN = 70
 HOLES_GIB = 1024
@@ -48,15 +50,32 @@ def free_port() -> dict[str, str]:
         return {"host": "127.0.0.1", "port": str(probe.getsockname()[1])}
 
 
+def log_path(member: harness.Member, name: str) -> str:
+    volume = os.path.basename(os.path.realpath(f"{member.dir}/storage-pools/default/containers/v1"))
+    return f"{member.dir}/logs/{volume}/{name}"
+
+
+def copy_hardware(member: harness.Member) -> list[str]:
+    """Returns QEMU's options for the board of v1, without the back ends that the supervisor provides."""
+    with open(log_path(member, "qemu.conf"), encoding="utf-8") as file:
+        board = re.sub(r'backend = "socket"\s+fd = "\d+"', 'backend = "null"', file.read())
+    path = os.path.join(harness.CURRENT.dir, "plain.conf")
+    with open(path, "w", encoding="utf-8") as file:
+        file.write(board.replace('"/share"', f'"{harness.CURRENT.dir}"'))
+    with open(f"/proc/{member.rest.get('/1.0/instances/v1/state')['pid']}/cmdline", encoding="utf-8") as file:
+        ports = [word for word in file.read().split("\0") if "pcie-root-port" in word]
+    return ["-nodefaults", "-readconfig", path, *(word for port in ports for word in ("-device", port))]
+
+
 class PlainQemu:
-    def __init__(self, boots: bool) -> None:
+    def __init__(self, hardware: list[str], boots: bool) -> None:
         self.log = os.path.join(harness.CURRENT.dir, f"plain-{time.monotonic_ns()}")
         shutil.copy(machines.image_file("disk.raw"), f"{self.log}.raw")
         ours, theirs = socket.socketpair()
-        command = ["timeout", str(SECONDS), "qemu-system-x86_64", "-machine", "q35,graphics=off", "-m", MEMORY, *TRACE,
+        command = ["timeout", str(SECONDS), "qemu-system-x86_64", *hardware, *TRACE,
                    "-accel", "tcg", "-cpu", "max,la57=off", "-nic", "none", "-display", "none",
-                   "-serial", f"file:{self.log}.console", "-device", "virtio-scsi-pci",
-                   "-blockdev", f"file,filename={self.log}.raw,node-name=root", "-device", "scsi-hd,drive=root",
+                   "-serial", f"file:{self.log}.console",
+                   "-blockdev", f"file,filename={self.log}.raw,node-name=root", "-device", "scsi-hd,drive=root,bootindex=0",
                    "-chardev", f"socket,id=qmp,fd={theirs.fileno()}", "-mon", "chardev=qmp,mode=control",
                    *(() if boots else ("-S", "-incoming", "defer"))]
         with ours, theirs, open(self.log, "wb") as log:
@@ -119,13 +138,13 @@ def migrate_by_hand(source: PlainQemu, target: PlainQemu) -> float:
     return last_change(target.read(), True) - last_change(source.read(), False)
 
 
-def plain_pauses() -> Generator[float, None, None]:
+def plain_pauses(hardware: list[str]) -> Generator[float, None, None]:
     """Yields the seconds of one migration after another."""
-    qemus = [PlainQemu(boots=True)]
+    qemus = [PlainQemu(hardware, boots=True)]
     try:
         harness.wait_until(lambda: machines.BOOTED in qemus[0].read(".console"), machines.BOOT_SECONDS, "plain QEMU")
         while True:
-            qemus.append(PlainQemu(boots=False))
+            qemus.append(PlainQemu(hardware, boots=False))
             pause = migrate_by_hand(*qemus)
             qemus.pop(0).close()
             yield pause
@@ -136,11 +155,6 @@ def plain_pauses() -> Generator[float, None, None]:
 
 # ---- covey ----
 
-def open_trace(member: harness.Member) -> Any:
-    volume = os.path.basename(os.path.realpath(f"{member.dir}/storage-pools/default/containers/v1"))
-    return open(f"{member.dir}/logs/{volume}/qemu.log", encoding="utf-8")
-
-
 def move(cluster: harness.Cluster) -> tuple[float, float]:
     """Moves v1 between the two members that do not lead. Returns the seconds of the pause and of the whole move."""
     leader = cluster.leader()
@@ -150,11 +164,11 @@ def move(cluster: harness.Cluster) -> tuple[float, float]:
     for member in cluster:
         wait_for_background(member)
     os.sync()
-    with open_trace(source) as before:
+    with open(log_path(source, "qemu.log"), encoding="utf-8") as before:
         began = time.monotonic()
         leader.rest.post(f"/1.0/instances/v1?target={target.name}", {"migration": True}, timeout=SECONDS)
         seconds = time.monotonic() - began
-        with open_trace(target) as after:
+        with open(log_path(target, "qemu.log"), encoding="utf-8") as after:
             pause = last_change(after.read(), True) - last_change(before.read(), False)
     machines.wait_for_agent(leader, "v1")
     return pause, seconds
@@ -184,8 +198,9 @@ def measure(options: argparse.Namespace) -> Rows:
     first = next(one for one in cluster if one is not cluster.leader())
     machines.launch(cluster[1], "v1", "--target", first.name, "-d", "root,size=256MiB",
                     config={"raw.qemu": " ".join(TRACE)})
-    with contextlib.closing(plain_pauses()) as plain:  # the two alternate, because the host's speed varies
-        pause, seconds, plain_pause = medians([(*move(cluster), next(plain)) for _ in rounds])
+    with contextlib.closing(plain_pauses(copy_hardware(first))) as plain, contextlib.closing(plain_pauses(BARE)) as bare:
+        # They alternate, because the host's speed varies.
+        plain_pause, bare_pause, pause, seconds = medians([(next(plain), next(bare), *move(cluster)) for _ in rounds])
 
     data, certificate = os.path.join(harness.CURRENT.dir, "data"), harness.client_certificate("plain")
     with open(data, "wb") as file:
@@ -205,6 +220,7 @@ def measure(options: argparse.Namespace) -> Rows:
     if 100 * flushed / disk_seconds < RATE_PERCENT_MIN:
         FAILURES.append(f"the disk travels at {100 * flushed / disk_seconds:.0f} % of a flushed TLS stream's rate")
     return {"pause of plain QEMU": (1000 * plain_pause, "ms", False),
+            "the same with only a disk": (1000 * bare_pause, "ms", False),
             "pause of a live move": (1000 * pause, "ms", False),
             "the same, relative to plain QEMU": (pause / plain_pause, "times that", False),
             f"the same with {options.live_megabytes} MiB more data": (full_pause / plain_pause, "times that", False),
