@@ -75,7 +75,8 @@ class PlainQemu:
         command = ["timeout", str(SECONDS), "qemu-system-x86_64", *hardware, *TRACE,
                    "-accel", "tcg", "-cpu", "max,la57=off", "-nic", "none", "-display", "none",
                    "-serial", f"file:{self.log}.console",
-                   "-blockdev", f"file,filename={self.log}.raw,node-name=root", "-device", "scsi-hd,drive=root,bootindex=0",
+                   "-blockdev", f"file,filename={self.log}.raw,node-name=root",
+                   "-device", "scsi-hd,drive=root,bootindex=0",
                    "-chardev", f"socket,id=qmp,fd={theirs.fileno()}", "-mon", "chardev=qmp,mode=control",
                    *(() if boots else ("-S", "-incoming", "defer"))]
         with ours, theirs, open(self.log, "wb") as log:
@@ -198,7 +199,8 @@ def measure(options: argparse.Namespace) -> Rows:
     first = next(one for one in cluster if one is not cluster.leader())
     machines.launch(cluster[1], "v1", "--target", first.name, "-d", "root,size=256MiB",
                     config={"raw.qemu": " ".join(TRACE)})
-    with contextlib.closing(plain_pauses(copy_hardware(first))) as plain, contextlib.closing(plain_pauses(BARE)) as bare:
+    hardware = copy_hardware(first)
+    with contextlib.closing(plain_pauses(hardware)) as plain, contextlib.closing(plain_pauses(BARE)) as bare:
         # They alternate, because the host's speed varies.
         plain_pause, bare_pause, pause, seconds = medians([(next(plain), next(bare), *move(cluster)) for _ in rounds])
 

@@ -260,8 +260,9 @@ static int steer_memory(struct sender *sender, struct move_pace *pace, const str
 static int copy_memory(struct sender *sender, struct error *err)
 {
     struct move_pace pace = MOVE_PACE_INIT;
-    int64_t flush_at = 0, flushed = -1;
-    if (start_memory(sender, pace.pause_ms, err) != STATUS_OK) {
+    int64_t flush_at = time_mono_ms() + FLUSH_MS, flushed = sender->written;
+    if (call_target(sender, "FlushMachine", err) != STATUS_OK ||
+        start_memory(sender, pace.pause_ms, err) != STATUS_OK) {
         return (int)err->code;
     }
     crash_point("machine-move:sending");

@@ -11,6 +11,7 @@
 #include "server/agent/registry/exit_reason.h"
 #include "server/agent/registry/registry.h"
 #include "server/agent/runtime/unsettled_move.h"
+#include "server/agent/system/threads.h"
 #include "tunnel.h"
 #include <stdlib.h>
 #include <unistd.h>
@@ -160,11 +161,26 @@ static int open_disk(const struct part_owner *machine, const char *name, int *fi
     return status;
 }
 
+struct arriving_disk {
+    struct rpc_call *call;
+    int file;
+    int64_t size;
+};
+
+static void receive_disk(struct host *host, void *arg)
+{
+    const struct arriving_disk *disk = arg; /* in the call's arena */
+    struct error err = ERROR_INIT;
+    const int status = disk_relay__receive(disk->call, disk->file, disk->size, &err);
+    close(disk->file);
+    rpc_settle(disk->call, NULL, status, &err);
+}
+
+/* All disks of a machine arrive until its move ends, and would leave no worker for that end. Each gets a thread. */
 static int copy_disk(struct rpc_call *call, const Covey__Internal__V1__DiskFrame *unused, Covey__V1__Empty **response,
                      struct error *err, void *ud)
 {
     ProtobufCMessage *message = NULL;
-    int file = -1;
     if (rpc_recv(call, &message, rpc_arena(call), err) != STATUS_OK) {
         return (int)err->code;
     }
@@ -173,13 +189,18 @@ static int copy_disk(struct rpc_call *call, const Covey__Internal__V1__DiskFrame
     if (key == NULL) {
         return (int)err->code;
     }
-    int status = open_disk(&(struct part_owner){ud, key, 0}, first->disk, &file, err);
+    struct arriving_disk *disk = arena_alloc(rpc_arena(call), sizeof *disk);
+    *disk = (struct arriving_disk){.call = call, .size = first->size};
+    const int status = open_disk(&(struct part_owner){ud, key, 0}, first->disk, &disk->file, err);
     free(key);
-    if (status == STATUS_OK) {
-        status = disk_relay__receive(call, file, first->size, err);
-        close(file);
+    if (status != STATUS_OK) {
+        return status;
     }
-    return status;
+    if (host__thread(ud, receive_disk, disk, err) != STATUS_OK) {
+        close(disk->file);
+        return (int)err->code;
+    }
+    return RPC_LATER;
 }
 
 static int flush_disks(const struct part_owner *machine, struct error *err)

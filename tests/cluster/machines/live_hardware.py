@@ -1,12 +1,15 @@
 """A live move keeps all of a machine's hardware, whatever was changed since its boot, and slows down a busy guest."""
 import contextlib
+import filecmp
 import glob
 import os
 import pathlib
 import subprocess
 
 import guest_checker
+import harness
 import machines
+from crashes import waiting_at
 from harness import Cluster, main, refused, test, wait_until
 from live_moves import SECONDS, Traveller, qemu_pid
 from moving import create_pool
@@ -14,6 +17,13 @@ from moving import create_pool
 VARIABLES, VENDOR = "/sys/firmware/efi/efivars", "12345678-1234-1234-1234-123456789abc"
 HARDWARE = ("cat /sys/class/tpm/tpm0/pcr-sha256/0 /sys/devices/system/cpu/online /sys/block/*/size; "
             "grep MemTotal /proc/meminfo; ls /sys/bus/pci/devices | grep -v ^0000:03:")  # that bus has the config share
+
+
+def form_cluster():
+    os.environ["COVEY_TEST_CRASH_AT"] = f"@{harness.CURRENT.dir}/point"  # for waiting_at
+    cluster = Cluster(2)
+    machines.prepare(cluster)
+    return cluster
 
 
 def shell(machine, script):
@@ -38,12 +48,42 @@ def open_files(pid):
     return names
 
 
+def scribble(machine, disk):
+    """Keeps overwriting and discarding parts of the disk's first 16 MiB, with sizes from 512 bytes to 1.5 MiB."""
+    shell(machine, f"""setsid sh -c 'while [ ! -e /run/enough ]; do
+        dd if=/bin/busybox of={disk} bs=$((RANDOM % 3000 + 1))b count=1 seek=$((RANDOM % 9)) oflag=direct
+        dd if=/dev/urandom of={disk} bs=512 count=9 seek=$((RANDOM % 32000)) oflag=direct
+        blkdiscard -o $((RANDOM % 250))K -l 64K {disk}; echo >>/run/rounds
+        done' </dev/null >/dev/null 2>&1 &""")
+    wait_until(lambda: int(shell(machine, "cat /run/rounds | wc -l")) > 2, SECONDS, "writes to the disk")
+
+
+def move_and_compare(machine, target, volume, meanwhile=lambda url: None):
+    """While both sides are paused, their disks are equal."""
+    leader, source = machine.cluster.leader(), machine.member()
+
+    def begin():
+        url = f"/1.0/operations/{machine.move(target, wait=False)['id']}"
+        meanwhile(url)
+        return url
+
+    def disks(member):
+        """The target's volumes have no names yet."""
+        paths = {name for name in open_files(qemu_pid(member, "v1")) if "/storage-pools/" in name}
+        return sorted(paths, key=lambda path: (os.path.getsize(path), path))
+    with waiting_at(leader, "live:sent", begin) as url:
+        assert os.path.realpath(f"{source.dir}/storage-pools/default/custom/default_{volume}/root.img") in disks(source)
+        for ours, theirs in zip(disks(source), disks(target), strict=True):
+            assert filecmp.cmp(ours, theirs, shallow=False), ours
+    leader.rest.wait(url, SECONDS)
+
+
 def change_hardware(member):
     """Afterwards, a start would give the machine other addresses, another board and another firmware."""
     device = ("config", "device", "add", "v1")
     machines.shell(member, "v1", "modprobe -a virtio_blk sr_mod")
-    for name in ("first", "second"):
-        member.covey("storage", "volume", "create", "default", name, "--type", "block", "size=16MiB",
+    for name, size in (("first", 8), ("second", 16)):
+        member.covey("storage", "volume", "create", "default", name, "--type", "block", f"size={size}MiB",
                      "--target", member.name)
     member.covey(*device, "z", "disk", "pool=default", "source=first", "limits.write=50MB")
     member.covey(*device, "a", "disk", "pool=default", "source=second", "io.bus=virtio-blk")
@@ -69,10 +109,9 @@ def check_move_to_member(machine, target):
     write_variable(machine, variable)
     hardware = shell(machine, HARDWARE)
     assert hardware.split()[0].strip("0"), "the firmware has not measured itself"
-    guest_checker.dirty_fast(machine.asked(), "v1")
-    machine.move(target)
-    guest_checker.verify(machine.asked(), "v1", passes=1)
-    guest_checker.dirty_fast(machine.asked(), "v1", on=False)
+    move_and_compare(machine, target, "first")
+    machines.wait_for_agent(machine.asked(), "v1")
+    shell(machine, "touch /run/enough")
     machine.expect(target)
     assert shell(machine, HARDWARE) == hardware
     assert variable.encode() in root_file(target, "qemu.nvram").read_bytes()
@@ -110,9 +149,8 @@ def check_move_to_pool(cluster):
 
 @test(600)
 def machine_keeps_hardware_in_live_moves():
-    cluster = Cluster(2)
+    cluster = form_cluster()
     one, two = cluster[1], cluster[2]
-    machines.prepare(cluster)
     create_pool(cluster, "second", "dir")
     machines.init(one, "v1", "--target", one.name, "-d", "root,size=256MiB", config=machines.UEFI)
     one.covey("config", "device", "add", "v1", "chip", "tpm")
@@ -120,38 +158,44 @@ def machine_keeps_hardware_in_live_moves():
     machines.wait_for_agent(one, "v1")
     change_hardware(one)
     machine = Traveller(cluster, "v1", ("z",))
+    scribble(machine, "/dev/vda")
     check_move_to_member(machine, two)
     check_removal_after_move(machine)
     add_memory(machine)
     check_move_to_member(machine, one)
     refused(400, 'With the TPM "chip"', one.rest.post, machine.url, {"migration": True, "pool": "second"})
     machine.expect(one)
+    guest_checker.verify_all_memory(one, "v1")
     one.covey("delete", "v1", "--force")
     check_move_to_pool(cluster)
 
 
 @test(900)
 def live_move_slows_down_a_busy_guest():
-    """The guest rewrites 64 MiB many times a second, and the link carries 40 MB in a second."""
-    cluster = Cluster(2)
+    """The guest rewrites 64 MiB many times a second, and the link carries 12 MB in a second."""
+    cluster = form_cluster()
     one, two = cluster[1], cluster[2]
-    machines.prepare(cluster)
     machines.launch(one, "v1", "--target", one.name, "-d", "root,size=256MiB")
-    guest_checker.install(one, "v1")
+    one.covey("storage", "volume", "create", "default", "data", "--type", "block", "size=64MiB", "--target", one.name)
+    with open(f"{one.dir}/storage-pools/default/custom/default_data/root.img", "r+b") as disk:
+        disk.write(os.urandom(48 << 20))
+    one.covey("config", "device", "add", "v1", "data", "disk", "pool=default", "source=data", "io.bus=virtio-blk")
+    machines.shell(one, "v1", "modprobe virtio_blk; until [ -e /dev/vda ]; do sleep 0.1; done")
+    machine, reports = Traveller(cluster, "v1"), set()
+    shell(machine, "killall checker")
     guest_checker.start(one, "v1", mib=64)
     guest_checker.dirty_fast(one, "v1")
-    boot, reports = machines.boot_id(one, "v1"), set()
-    subprocess.run("tc qdisc add dev lo root tbf rate 320mbit burst 1mb latency 20ms".split(), check=True)
-    operation = one.rest.post(f"/1.0/instances/v1?target={two.name}", {"migration": True}, wait=False)
+    scribble(machine, "/dev/vda")
+    subprocess.run("tc qdisc add dev lo root tbf rate 96mbit burst 1mb latency 20ms".split(), check=True)
 
-    def has_ended():
-        now = one.rest.get(f"/1.0/operations/{operation['id']}")
-        reports.add((now["metadata"] or {}).get("live_move_progress", ""))
-        return now if now["status_code"] >= 200 else None
-    assert wait_until(has_ended, 600, "the end of the move", every=0.2)["status"] == "Success"
-    assert any("slowed" in report for report in reports), reports
+    def is_slowed(url):
+        operation = one.rest.get(url)
+        reports.add((operation["metadata"] or {}).get("live_move_progress", ""))
+        assert operation["status_code"] < 200, (operation, reports)
+        return any("slowed" in report for report in reports)
+    move_and_compare(machine, two, "data", lambda url: wait_until(lambda: is_slowed(url), SECONDS, "the slowdown"))
     guest_checker.verify(one, "v1", passes=2)
-    assert one.rest.get("/1.0/instances/v1")["location"] == two.name and machines.boot_id(one, "v1") == boot
+    machine.expect(two)
 
 
 main()
