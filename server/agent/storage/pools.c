@@ -232,7 +232,7 @@ int pools__create(struct host *host, const PoolSpec *spec, struct arena *arena, 
 /* Removes covey's files from the directory. The marker goes last, so that a repeated call still recognizes the pool. */
 static int clear_directory(const struct pool *pool, struct error *err)
 {
-    if (volumes__check_unlocked(pool, err) != STATUS_OK ||
+    if (volumes__check_shared(pool, err) != STATUS_OK ||
         volumes__remove_folders(pool->host, pool->folder, pool->spec->name, err) != STATUS_OK) {
         return (int)err->code;
     }

@@ -484,20 +484,20 @@ int volumes__remove_folders(struct host *host, const char *pool, const char *nam
     return status;
 }
 
-static int find_if_unlocked(void *ud, const char *folder, const char *name, struct error *err)
+static int find_if_finished(void *ud, const char *folder, const char *name, struct error *err)
 {
     char *path = xasprintf("%s/%s", folder, name);
-    const int status = driver__is_unlocked(path) ? volumes__find(ud, path, VOLUME_DIRECTORY, err) : STATUS_OK;
+    const int status = *name != '.' ? volumes__find(ud, path, VOLUME_DIRECTORY, err) : STATUS_OK;
     free(path);
     return status;
 }
 
-int volumes__check_unlocked(const struct pool *pool, struct error *err)
+int volumes__check_shared(const struct pool *pool, struct error *err)
 {
     int status = STATUS_OK;
     for (size_t i = 0; i < VOLUME_FOLDERS && !status && pool->driver->shared; i++) {
         char *path = xasprintf("%s/%s", pool->folder, volumes__folder(i));
-        status = visit_volumes(path, find_if_unlocked, (void *)pool, err);
+        status = volumes__folder_counts(i) ? visit_volumes(path, find_if_finished, (void *)pool, err) : STATUS_OK;
         free(path);
     }
     return status;

@@ -69,8 +69,9 @@ void volumes__read_end(struct volume_reading *reading);
 /* Waits briefly for the volume's readers to finish. */
 void volumes__read_wait(const char *path);
 
-/* In a shared pool, removes the directories of unlocked volumes that other members have deleted since. */
-int volumes__check_unlocked(const struct pool *pool, struct error *err);
+/* In a shared pool, removes the directories of volumes that other members have deleted since this one unlocked them or
+ * was fenced. */
+int volumes__check_shared(const struct pool *pool, struct error *err);
 /* Removes the volume directories of a pool. FAILED_PRECONDITION if they contain volumes. */
 int volumes__remove_folders(struct host *host, const char *pool, const char *name, struct error *err);
 /* Removes volumes whose creation or removal was interrupted. Nothing else may be using the pool. */
