@@ -37,19 +37,43 @@ def output(*command):
     return result.stdout
 
 
+class SlowMember(harness.Member):
+    """A member in an emulated machine needs many times as long for everything."""
+
+    def wait_ready(self, seconds=SECONDS):
+        return super().wait_ready(seconds)
+
+    def run(self, command, stdin=None, check=True, env=None, seconds=SECONDS):
+        return super().run(command, stdin, check, env, seconds)
+
+    @property
+    def rest(self):
+        client = super().rest
+        client.timeout = SECONDS
+        return client
+
+
+class SlowCluster(harness.Cluster):
+    def member(self, index, host, core_host):
+        return SlowMember(index, host, core_host=core_host)
+
+    def wait_online(self, seconds=SECONDS, names=None):
+        super().wait_online(seconds, names)
+
+
 class Check:
     def __init__(self, driver):
         self.driver = driver
-        self.cluster = harness.Cluster(3 if driver == "ceph" else 2)
+        self.cluster = SlowCluster(3 if driver == "ceph" else 2, config={"cluster.offline_threshold": "120"})
         self.first, self.second = self.cluster[1], self.cluster[2]
 
     def covey(self, *arguments):
         print(f"[{time.monotonic():.0f}] covey", *arguments, flush=True)
-        return self.first.covey(*arguments, stdin="", seconds=SECONDS)
+        return self.first.covey(*arguments, stdin="")
 
     def guest(self, script, name="v1"):
         machines.wait_for_agent(self.first, name, SECONDS)
-        return machines.shell(self.first, name, f"set -e; {DRIVES}{script}", seconds=SECONDS)
+        return machines.shell(self.first, name, f"set -e; {DRIVES}{script}")
 
     def location(self):
         return self.first.rest.get("/1.0/instances/v1")["location"]
@@ -147,7 +171,7 @@ class Check:
         assert not os.path.exists(f"/proc/{qemu}/exe"), "the machine could run twice"
         self.expect("acknowledged")
         self.second.start()
-        self.cluster.wait_online(SECONDS)
+        self.cluster.wait_online()
 
     def restore_from_backup(self):
         backup = os.path.join(harness.CURRENT.dir, "backup.tar")
