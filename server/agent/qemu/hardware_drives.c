@@ -310,10 +310,10 @@ static int has_back_end(const struct part_owner *owner, const char *id, bool *ou
 int drives__find_node(const struct part_owner *owner, const char *id, char out[DRIVES_NODE_BYTES], struct error *err)
 {
     json_t *drives = NULL;
+    *out = '\0';
     if (qemu__qmp(owner->host, owner->key, "query-block", NULL, -1, &drives, err) != STATUS_OK) {
         return (int)err->code;
     }
-    *out = '\0';
     for (size_t i = 0; i < json_array_size(drives); i++) {
         const json_t *drive = json_array_get(drives, i);
         if (str_eq(part_text(drive, "device"), id) || strstr(part_text(drive, "qdev"), id) != NULL) {

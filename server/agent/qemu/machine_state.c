@@ -140,6 +140,7 @@ static bool has_failed(const char *status)
 int state_stream__look(const struct part_owner *machine, struct state_progress *out, struct error *err)
 {
     json_t *info = NULL;
+    *out = (struct state_progress){0};
     if (query(machine, &info, err) != STATUS_OK) {
         return (int)err->code;
     }

@@ -193,6 +193,7 @@ static int sum_jobs(const json_t *jobs, struct mirror_progress *out, struct erro
 int mirrors__look(const struct part_owner *machine, struct mirror_progress *out, struct error *err)
 {
     json_t *jobs = NULL;
+    *out = (struct mirror_progress){0};
     if (query(machine, "query-block-jobs", NULL, &jobs, err) != STATUS_OK) {
         return (int)err->code;
     }
