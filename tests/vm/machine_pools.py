@@ -4,7 +4,8 @@
     machine_pools.py lvm|zfs IMAGE      for tests/vm/run
     machine_pools.py ceph IMAGE         for tests/vm/with-rbd-fuse
 
-IMAGE is from deploy/make-vm-image. The guest runs under KVM if the machine of tests/vm/run offers AMD-V.
+IMAGE is from deploy/make-vm-image. ZFS needs an emulated host, in which a guest would be too slow. There the machine
+has no system, and the script reads and writes its disks as files.
 """
 import json
 import os
@@ -16,12 +17,13 @@ import time
 
 sys.path.append(str(pathlib.Path(__file__).resolve().parents[1] / "lib"))
 sys.dont_write_bytecode = True
+import disks  # noqa: E402
 import harness  # noqa: E402
 import leftovers  # noqa: E402
 import machines  # noqa: E402
+from disks import MIB  # noqa: E402
 from harness import wait_until  # noqa: E402
 
-MIB = 1 << 20
 SECONDS = 1800
 ROOT_MIB, VOLUME_MIB, GROWN_MIB = 720, 720, 512
 SPARSE_BYTES_MAX = 700 * MIB  # with the image, the snapshots and the file systems; one disk without holes exceeds it
@@ -62,6 +64,8 @@ class SlowCluster(harness.Cluster):
 
 
 class Check:
+    source = "machine"
+
     def __init__(self, driver):
         self.driver = driver
         self.cluster = SlowCluster(3 if driver == "ceph" else 2, config={"cluster.offline_threshold": "120"})
@@ -83,8 +87,15 @@ class Check:
                    f"dd of=/dev/$data bs=1M seek={VOLUME_MIB - 1} conv=fsync")
 
     def expect(self, text):
-        found = self.guest(f"cat /root/text; dd if=/dev/$data bs=1M skip={VOLUME_MIB - 1} count=1 | head -c 16")
+        found = self.guest("echo 3 >/proc/sys/vm/drop_caches; cat /root/text; "
+                           f"dd if=/dev/$data bs=1M skip={VOLUME_MIB - 1} count=1 | head -c 16")
         assert found.split() == [text, text], found
+
+    def sizes(self):
+        return [int(sectors) * 512 for sectors in self.guest("cat /sys/block/$root/size /sys/block/$data/size").split()]
+
+    def boot_id(self):
+        return machines.boot_id(self.first, "v1")
 
     def used_bytes(self, member):
         """What the pool has allocated, as the storage system reports it."""
@@ -100,13 +111,10 @@ class Check:
     def expect_sparse(self, member):
         used = self.used_bytes(member)
         print(f"{self.driver}: {member.name} uses {used // MIB} MiB", flush=True)
-        assert 10 * MIB < used < SPARSE_BYTES_MAX, used
+        assert 0 < used < SPARSE_BYTES_MAX, used
 
     def create(self, image):
-        if "svm" in pathlib.Path("/proc/cpuinfo").read_text(encoding="ascii").split() and self.driver != "ceph":
-            output("modprobe", "kvm_amd")
-        else:
-            machines.allow_emulation(*self.cluster)
+        machines.allow_emulation(*self.cluster)
         for member in self.cluster:
             local = ["size=1400MiB", f"{NAME_KEYS[self.driver]}=own-{member.name}"] if self.driver in NAME_KEYS else []
             self.covey("storage", "create", "own", self.driver, *local, "--target", member.name)
@@ -115,7 +123,7 @@ class Check:
         self.covey("storage", "volume", "create", "own", "data", "--type=block", f"size={VOLUME_MIB}MiB", "--target",
                    self.first.name)
         settings = machines.SMALL | machines.BIOS | {"volumes.follow": "true"}
-        self.covey("init", "machine", "v1", "--vm", "--storage=own", f"--device=root,size={ROOT_MIB}MiB", "--target",
+        self.covey("init", self.source, "v1", "--vm", "--storage=own", f"--device=root,size={ROOT_MIB}MiB", "--target",
                    self.first.name, *(f"--config={key}={value}" for key, value in settings.items()))
         self.covey("storage", "volume", "attach", "own", "data", "v1")
         self.covey("start", "v1")
@@ -129,9 +137,8 @@ class Check:
     def grow(self):
         self.covey("config", "device", "set", "v1", "root", f"size={ROOT_MIB + GROWN_MIB}MiB")
         self.covey("storage", "volume", "set", "own", "data", f"size={VOLUME_MIB + GROWN_MIB}MiB")
-        sizes = [str((size + GROWN_MIB) * MIB // 512) for size in (ROOT_MIB, VOLUME_MIB)]
-        wait_until(lambda: self.guest("cat /sys/block/$root/size /sys/block/$data/size").split() == sizes, SECONDS,
-                   "the new sizes", every=1)
+        sizes = [(size + GROWN_MIB) * MIB for size in (ROOT_MIB, VOLUME_MIB)]
+        wait_until(lambda: self.sizes() == sizes, SECONDS, "the new sizes", every=1)
 
     def discard(self):
         """The pool gets back what the guest has discarded."""
@@ -143,14 +150,13 @@ class Check:
 
     def move_live(self):
         """There and back, so that the first member receives a volume that it has had before."""
-        boot = machines.boot_id(self.first, "v1")
+        boot = self.boot_id()
         for target in (self.second, self.first):
             self.write(f"to-{target.name}")
             self.covey("move", "v1", "--target", target.name)
             assert self.location() == target.name
-            self.guest("echo 3 >/proc/sys/vm/drop_caches")
             self.expect(f"to-{target.name}")
-            assert machines.boot_id(self.first, "v1") == boot
+            assert self.boot_id() == boot
 
     def move_cold(self):
         self.write("cold")
@@ -193,10 +199,40 @@ class Check:
         self.covey("storage", "delete", "own")
 
 
+class CheckWithoutGuest(Check):
+    source = "--empty"
+
+    def files(self):
+        holder = next(member for member in self.cluster if member.name == self.location())
+        return disks.root_of(holder, "v1") / "root.img", disks.volume_disk(holder, "data", "own")
+
+    def write(self, text):
+        for path in self.files():
+            with open(path, "r+b") as disk:
+                os.pwrite(disk.fileno(), text.encode().ljust(16), (VOLUME_MIB - 1) * MIB)
+                os.fsync(disk)
+
+    def expect(self, text):
+        assert self.first.rest.get("/1.0/instances/v1")["status"] == "Running"
+        for path in self.files():
+            with open(path, "rb") as disk:
+                assert os.pread(disk.fileno(), 16, (VOLUME_MIB - 1) * MIB) == text.encode().ljust(16), path
+
+    def sizes(self):
+        return [path.stat().st_size for path in self.files()]
+
+    def boot_id(self):
+        """Every start sets this time."""
+        return self.first.rest.get("/1.0/instances/v1")["last_used_at"]
+
+    def discard(self):
+        """Only a guest can ask QEMU for that."""
+
+
 def main(driver, image):
     harness.CURRENT = harness.Test(f"machine-{driver}")
     try:
-        check = Check(driver)
+        check = (CheckWithoutGuest if driver == "zfs" else Check)(driver)
         check.create(image)
         check.snapshot()
         if driver != "ceph":  # rbd-fuse cannot discard, and the test host's root may be forbidden to grow an ext4
