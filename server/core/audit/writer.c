@@ -18,7 +18,7 @@
 enum {
     QUEUE_BYTES_MAX = 4 << 20, /* about 15,000 records */
     FILES_PER_LOG = 8,         /* the oldest file is deleted as a whole */
-    GATHER_MS = 50, /* otherwise each request would start a thread and write to the file */
+    GATHER_MS = 50,            /* otherwise each request would start a thread and write to the file */
     RETRY_MS = 2000,
     NUMBER_DIGITS = 10,
     DETAIL_BYTES_MAX = 256,
