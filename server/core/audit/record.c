@@ -24,11 +24,23 @@ static struct {
 
 void audit_time(int64_t unix_ns, char out[AUDIT_TIME_SIZE])
 {
+    static _Thread_local struct {
+        time_t seconds;
+        size_t length;
+        char text[AUDIT_TIME_SIZE];
+    } last; /* gmtime_r() takes a global lock */
     const time_t seconds = unix_ns > 0 ? unix_ns / NS_PER_S : 0;
-    const unsigned micros = unix_ns > 0 ? (unsigned)(unix_ns % NS_PER_S / 1000) : 0;
-    struct tm parts;
-    const size_t length = strftime(out, AUDIT_TIME_SIZE, "%Y-%m-%dT%H:%M:%S", gmtime_r(&seconds, &parts));
-    snprintf(out + length, AUDIT_TIME_SIZE - length, ".%06uZ", micros);
+    unsigned micros = unix_ns > 0 ? (unsigned)(unix_ns % NS_PER_S / 1000) : 0;
+    if (last.length == 0 || last.seconds != seconds) {
+        struct tm parts;
+        last.length = strftime(last.text, sizeof last.text, "%Y-%m-%dT%H:%M:%S.000000Z", gmtime_r(&seconds, &parts));
+        last.seconds = seconds;
+        covey_assert(last.length > 0);
+    }
+    memcpy(out, last.text, sizeof last.text);
+    for (size_t digit = last.length - 2; micros > 0; micros /= 10) {
+        out[digit--] = (char)('0' + micros % 10);
+    }
 }
 
 void audit__add_text(struct buf *line, const char *name, const char *value)

@@ -50,10 +50,11 @@ static bool wants_response(const struct method *method)
 
 static const char *public_text(const ProtobufCMessage *request, const char *name)
 {
-    const struct message_info *info = registry_message(request->descriptor);
     const ProtobufCFieldDescriptor *field = protobuf_c_message_descriptor_get_field_by_name(request->descriptor, name);
-    return field == NULL || info->fields[field - request->descriptor->fields].secret ? ""
-                                                                                     : codec_get_string(request, name);
+    if (field == NULL || registry_message(request->descriptor)->fields[field - request->descriptor->fields].secret) {
+        return "";
+    }
+    return codec_get_string(request, name);
 }
 
 static bool creates_object(const struct method *method)
@@ -81,8 +82,8 @@ static void add_object(struct buf *out, const struct method *method, const Proto
             at += name_length + 2;
         }
     }
-    const char *name = public_text(request, "name");
-    if (*name != '\0' && creates_object(method) && strstr(path, "{name}") == NULL) {
+    const char *name = creates_object(method) ? public_text(request, "name") : "";
+    if (*name != '\0' && strstr(path, "{name}") == NULL) {
         buf_printf(&object, "/%s", name);
     }
     audit__add_text(out, "object", object.data);

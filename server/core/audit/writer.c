@@ -294,11 +294,13 @@ static int64_t write_pass(void *ud)
     struct condition failing = {.kind = WARNING_AUDIT};
     struct error err = ERROR_INIT;
     pthread_mutex_lock(&store.lock);
+    const int64_t size_before = store.size;
     const int status = store.stopped ? STATUS_OK : flush(&err);
+    const bool is_busy = store.size != size_before;
     pthread_mutex_unlock(&store.lock);
     if (status == STATUS_OK) {
         condition_clear(&failing);
-        return audit__refusals_due_ms();
+        return is_busy ? GATHER_MS : audit__refusals_due_ms(); /* a busy log keeps its thread */
     }
     pthread_mutex_lock(&queue.lock);
     const bool loses = queue.lost > 0;
