@@ -6,6 +6,7 @@
 #include "proto/core/passing.h"
 #include "server/agent/storage/machine_volume.h"
 #include "server/model/machine_state_keys.h"
+#include "state_volumes.h"
 #include <errno.h>
 #include <fcntl.h>
 #include <pthread.h>
@@ -179,6 +180,7 @@ int state_file__write(struct host *host, const char *key, const char *run, struc
     const bool written = make_space(host, key, *volume, largest_stream(layout), err) == STATUS_OK &&
                          machine_volume__open_file(*volume, STREAM_NAME, &file, err) == STATUS_OK &&
                          write_stream(host, key, file, largest_stream(layout), err) == STATUS_OK &&
+                         state_volumes__record(host, key, record, err) == STATUS_OK &&
                          write_record(*volume, record, err) == STATUS_OK;
     if (file >= 0) {
         close(file);
@@ -265,7 +267,8 @@ int state_file__load(const struct runtime_start *start, void *ud, struct error *
     if (!same_size) {
         return error_set(err, STATUS_FAILED_PRECONDITION, "limits.cpu or limits.memory has changed");
     }
-    if (mark_loading(start, true, err) != STATUS_OK ||
+    if (state_volumes__check(host, start->view->key, ud, err) != STATUS_OK ||
+        mark_loading(start, true, err) != STATUS_OK ||
         machine_volume__open_file(start->volume, STREAM_NAME, &file, err) != STATUS_OK) {
         return (int)err->code;
     }

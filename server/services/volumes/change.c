@@ -80,6 +80,10 @@ static int plan_update(struct sql *sql, void *ud, struct error *err)
     if (volume_admit(sql, &admission, err) != STATUS_OK) {
         return (int)err->code;
     }
+    if (volume_size(&in->volume->config) != volume_size(&in->next) &&
+        volume_check_no_saved_state(sql, in->volume, in->arena, err) != STATUS_OK) {
+        return (int)err->code;
+    }
     return concerns_host(in) ? check_content_stays(sql, in, err) : STATUS_OK;
 }
 

@@ -80,6 +80,47 @@ int volume_hold(const struct volume *volume, const char *action, struct error *e
     return status;
 }
 
+int volume_check_no_saved_state(struct sql *sql, const struct volume *volume, struct arena *arena, struct error *err)
+{
+    struct volume_user *users = NULL;
+    size_t count = 0;
+    int status = volume_users(sql, volume, arena, &users, &count, err);
+    for (size_t i = 0; i < count && status == STATUS_OK; i++) {
+        struct sql_stmt *s = sql_query(sql, "SELECT name FROM instances WHERE id = ?1 AND stateful", "i", users[i].instance);
+        const char *name = sql_next(s) ? arena_strdup(arena, sql_text(s, 0)) : NULL;
+        status = sql_done(s, err);
+        if (status == STATUS_OK && name != NULL) {
+            return error_set(err, STATUS_FAILED_PRECONDITION,
+                             "Storage volume \"%s\" is used by the saved state of instance \"%s\": start that "
+                             "instance, and stop it without --stateful",
+                             volume->name, name);
+        }
+    }
+    return status;
+}
+
+static int read_saved_state(struct sql *sql, void *ud, struct error *err)
+{
+    const struct holding *in = ud;
+    return volume_check_no_saved_state(sql, in->volume, in->arena, err);
+}
+
+int volume_hold_for_change(const struct volume *volume, const char *action, struct error *err)
+{
+    struct arena arena;
+    struct holding in = {.arena = &arena, .volume = volume};
+    if (volume_hold(volume, action, err) != STATUS_OK) {
+        return (int)err->code;
+    }
+    arena_init(&arena);
+    const int status = daemon_read(the_daemon, DB_LINEARIZABLE, read_saved_state, &in, NULL, err);
+    arena_clear(&arena);
+    if (status != STATUS_OK) {
+        volume_release(volume);
+    }
+    return status;
+}
+
 int volume_check_pool_mounted(uint64_t member, const Covey__Internal__V1__VolumeSpec *volume, struct error *err)
 {
     if (pool_driver_remote(volume->pool->driver) || !member_online(the_daemon, member)) {

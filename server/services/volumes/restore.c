@@ -61,7 +61,7 @@ int volume_restore(struct rpc_call *call, const struct volume_filter *filter, co
         return (int)err->code;
     }
     if (daemon_read(the_daemon, DB_LINEARIZABLE, read_target, &in, NULL, err) != STATUS_OK ||
-        volume_hold(in.target.object.record, "restore", err) != STATUS_OK) {
+        volume_hold_for_change(in.target.object.record, "restore", err) != STATUS_OK) {
         return (int)err->code;
     }
     const struct volume *held = in.target.object.record;

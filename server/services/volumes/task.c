@@ -223,7 +223,8 @@ static int transfer_and_store(struct volume_task *task, struct error *err)
 static int run_with_content_locked(struct volume_task *task, struct error *err)
 {
     const struct volume *locked = task->steps->moves ? task->source : task->refreshed;
-    if (locked != NULL && volume_hold(locked, task->steps->moves ? "move" : "refresh", err) != STATUS_OK) {
+    if (locked != NULL && (task->steps->moves ? volume_hold(locked, "move", err)
+                                              : volume_hold_for_change(locked, "refresh", err)) != STATUS_OK) {
         return (int)err->code;
     }
     const int status = transfer_and_store(task, err);

@@ -89,6 +89,10 @@ int volume_hold(const struct volume *volume, const char *action, struct error *e
 /* The same without that check, for a caller that has locked the only instance that attaches the volume. */
 int volume_lock(const struct volume *volume, const char *action, struct error *err);
 void volume_release(const struct volume *volume);
+/* Like volume_hold(), but also refuses as volume_check_no_saved_state() does. */
+int volume_hold_for_change(const struct volume *volume, const char *action, struct error *err);
+/* FAILED_PRECONDITION if a stopped machine needs the volume's content to continue from its saved state. */
+int volume_check_no_saved_state(struct sql *sql, const struct volume *volume, struct arena *arena, struct error *err);
 
 /* Before a deletion: FAILED_PRECONDITION when the member reports that the disk of the volume's pool is not mounted. A
  * member that cannot be asked does not prevent it: the files are removed when it is back. Blocks. */

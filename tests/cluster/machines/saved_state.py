@@ -177,6 +177,36 @@ def state_is_discarded(one, two):
     assert not state_files(two) and disk_used(one) == 256 * MIB
 
 
+def state_needs_its_volumes(one, two):
+    """Machines without a system are enough. The test writes to the disk in place of another machine."""
+    volume, where = ("storage", "volume"), ("--target", one.name)
+    one.covey("init", "--empty", "v3", "--vm", *where, "-d", "root,size=16MiB", "-c", "limits.memory=128MiB",
+              "-c", "security.csm=true", "-c", "security.secureboot=false", stdin="")
+    for name in ("data", "other"):
+        one.covey(*volume, "create", "default", name, "--type", "block", "size=8MiB", *where)
+    one.covey(*volume, "snapshot", "default", "data", "empty")
+    one.covey("config", "device", "add", "v3", "data", "disk", "pool=default", "source=data")
+
+    def start_and_save():
+        one.covey("start", "v3")
+        one.covey("pause", "v3")  # a running guest would get 20 s to release the config share
+        one.covey("stop", "v3", "--stateful")
+    start_and_save()
+    for command in (("restore", "default", "data", "empty"), ("set", "default", "data", "size=16MiB"),
+                    ("copy", "default/other", "default/data", "--refresh", *where, "--destination-target", one.name)):
+        fails(one, 'saved state of instance "v3"', *volume, *command)
+    one.covey("config", "device", "set", "v3", "data", "source=other")
+    fails(one, 'volume of device "data" was changed or replaced', "start", "v3")
+    one.covey("config", "device", "set", "v3", "data", "source=data")
+    one.covey("move", "v3", "--target", two.name)
+    start_and_save()
+    with open(f"{two.dir}/storage-pools/default/custom/default_data/root.img", "r+b") as disk:
+        disk.write(b"changed")
+    fails(one, 'volume of device "data" was changed or replaced', "start", "v3")
+    one.covey("delete", "v3")
+    one.covey(*volume, "restore", "default", "data", "empty")
+
+
 @test(900)
 def machine_saved_state():
     cluster = Cluster(2, formed=False)
@@ -199,6 +229,8 @@ def machine_saved_state():
     survives_maintenance(one, boot)
     state_moves(one, two, boot)
     state_is_discarded(one, two)
+    one.covey("delete", "v1", "--force")
+    state_needs_its_volumes(one, two)
 
 
 main()
