@@ -20,6 +20,7 @@
 
 enum {
     ZFS_MAGIC = 0x2fc12fc1,
+    DIRECT_IO_BYTES = 4096, /* QEMU may refuse direct writes to a file whose size is not a multiple of this */
     PCI_SERIAL_BYTES = 21, /* of virtio-blk and NVMe */
     RELEASE_MS_MAX = 5000, /* for QEMU to let go of a removed device's disk */
     RELEASE_POLL_MS = 20,
@@ -233,13 +234,30 @@ static int open_beneath(const json_t *part, int flags)
     return fd;
 }
 
+/* A volume may have any size, such as 9MB, but QEMU writes only to a disk of whole blocks. */
+static int open_volume(const json_t *part, bool writable, int *fd, struct error *err)
+{
+    struct stat st;
+    const int status = machine_volume__open_disk(part_text(part, "directory"), writable, fd, err);
+    if (status != STATUS_OK || !writable || hardware__flag(part, "root")) {
+        return status;
+    }
+    if (fstat(*fd, &st) == 0 && (machine_volume__round(st.st_size) == st.st_size ||
+                                 ftruncate(*fd, machine_volume__round(st.st_size)) == 0)) {
+        return STATUS_OK;
+    }
+    const int failure = errno;
+    close(*fd);
+    return error_errno(err, failure, "Failed to extend the volume to whole blocks");
+}
+
 static int open_disk(const json_t *part, bool writable, int *fd, struct error *err)
 {
     const char *source = part_text(part, "source");
     const int flags = (writable ? O_RDWR : O_RDONLY) | O_CLOEXEC | O_NOCTTY | O_NONBLOCK;
     struct stat st;
     if (json_object_get(part, "directory") != NULL) {
-        return machine_volume__open_disk(part_text(part, "directory"), writable, fd, err);
+        return open_volume(part, writable, fd, err);
     }
     *fd = json_object_get(part, "beneath") != NULL ? open_beneath(part, flags) : open(source, flags);
     if (*fd < 0 && errno == EXDEV) {
@@ -276,8 +294,8 @@ int drives__add_back_end(const struct part_owner *owner, const json_t *part, con
         return (int)err->code;
     }
     const bool is_device = fstat(fd, &st) == 0 && S_ISBLK(st.st_mode);
-    const bool direct =
-        str_eq(part_text(part, "cache"), "none") && !hardware__flag(part, "cdrom") && enable_direct_io(fd, is_device);
+    const bool direct = str_eq(part_text(part, "cache"), "none") && !hardware__flag(part, "cdrom") &&
+                        (is_device || lseek(fd, 0, SEEK_END) % DIRECT_IO_BYTES == 0) && enable_direct_io(fd, is_device);
     if (hardware__pass_file(owner, fd, &set, err) != STATUS_OK) {
         return (int)err->code;
     }
@@ -446,7 +464,7 @@ static int grow_drive(const struct part_owner *owner, const json_t *part, struct
     if (hardware__flag(part, "readonly")) { /* QEMU cannot resize it */
         return STATUS_OK;
     }
-    if (open_disk(part, false, &fd, err) != STATUS_OK) {
+    if (open_disk(part, true, &fd, err) != STATUS_OK) {
         return (int)err->code;
     }
     const off_t size = lseek(fd, 0, SEEK_END);

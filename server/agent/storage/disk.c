@@ -1,6 +1,7 @@
 /* See disk.h. The disk image is a sparse file, which is copied, sent and counted like any other file of a volume. */
 #include "disk.h"
 
+#include "machine_volume.h"
 #include "proto/core/core.h"
 #include <errno.h>
 #include <fcntl.h>
@@ -23,11 +24,11 @@ int disk__resize(const char *folder, int64_t bytes, struct error *err)
         status = error_set(err, STATUS_INVALID_ARGUMENT, "The size of a block volume must be at least %d bytes",
                            SECTOR_BYTES);
     }
-    if (status == STATUS_OK && bytes < st.st_size) {
+    if (status == STATUS_OK && machine_volume__round(bytes) < st.st_size) {
         status = error_set(err, STATUS_FAILED_PRECONDITION, "The disk has %lld bytes and cannot be made smaller",
                            (long long)st.st_size);
     }
-    if (status == STATUS_OK && ftruncate(fd, bytes) < 0) {
+    if (status == STATUS_OK && bytes >= st.st_size && ftruncate(fd, bytes) < 0) {
         status = error_errno(err, errno, "This storage pool cannot hold a disk of %lld bytes", (long long)bytes);
     }
     if (fd >= 0) {

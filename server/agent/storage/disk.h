@@ -4,7 +4,7 @@
 
 #include "server/agent/storage/drivers/drivers.h"
 
-/* Creates or grows the disk image in a volume's directory. */
+/* Creates or grows the disk image in a volume's directory. One that a machine has extended to whole blocks stays so. */
 int disk__resize(const char *folder, int64_t bytes, struct error *err);
 /* Returns the apparent size of the image in a volume that is being created, or -1 if unknown. */
 int64_t disk__size(const char *folder);

@@ -86,7 +86,8 @@ int volume_check_no_saved_state(struct sql *sql, const struct volume *volume, st
     size_t count = 0;
     int status = volume_users(sql, volume, arena, &users, &count, err);
     for (size_t i = 0; i < count && status == STATUS_OK; i++) {
-        struct sql_stmt *s = sql_query(sql, "SELECT name FROM instances WHERE id = ?1 AND stateful", "i", users[i].instance);
+        struct sql_stmt *s =
+            sql_query(sql, "SELECT name FROM instances WHERE id = ?1 AND stateful", "i", users[i].instance);
         const char *name = sql_next(s) ? arena_strdup(arena, sql_text(s, 0)) : NULL;
         status = sql_done(s, err);
         if (status == STATUS_OK && name != NULL) {

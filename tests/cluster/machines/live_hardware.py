@@ -82,11 +82,13 @@ def change_hardware(member):
     """Afterwards, a start would give the machine other addresses, another board and another firmware."""
     device = ("config", "device", "add", "v1")
     machines.shell(member, "v1", "modprobe -a virtio_blk sr_mod")
-    for name, size in (("first", 8), ("second", 16)):
-        member.covey("storage", "volume", "create", "default", name, "--type", "block", f"size={size}MiB",
+    for name, size in (("first", "8MiB"), ("second", "17MB")):  # the second is not a number of whole sectors
+        member.covey("storage", "volume", "create", "default", name, "--type", "block", f"size={size}",
                      "--target", member.name)
     member.covey(*device, "z", "disk", "pool=default", "source=first", "limits.write=50MB")
     member.covey(*device, "a", "disk", "pool=default", "source=second", "io.bus=virtio-blk")
+    member.covey("storage", "volume", "snapshot", "default", "second", "attached")
+    member.covey("storage", "volume", "set", "default", "second", "size=19MB")
     member.covey(*device, "eth1", "nic", "nictype=p2p", "mtu=1400")
     member.covey(*device, "seed", "disk", "source=cloud-init:config")
     member.covey("config", "set", "v1", "limits.cpu=2", "security.csm=true")
@@ -121,6 +123,9 @@ def check_move_to_member(machine, target):
 def check_removal_after_move(machine):
     machine.asked().covey("config", "device", "remove", "v1", "a", "eth1")
     assert shell(machine, "ls /sys/block | grep -c ^vd; ls /sys/class/net | grep -c eth1; :") == "0\n0"
+    machine.asked().covey("storage", "volume", "snapshot", "default", "second", "grown")
+    for snapshot in ("grown", "attached"):
+        machine.asked().covey("storage", "volume", "restore", "default", "second", snapshot)
 
 
 def check_move_to_pool(cluster):
