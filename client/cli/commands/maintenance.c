@@ -42,9 +42,10 @@ int outcomes_print(struct cli *cli, const json_t *outcomes, struct error *err)
     for (size_t i = 0; i < json_array_size(outcomes); i++) {
         const json_t *one = json_array_get(outcomes, i);
         const char *stopped = is_left_stopped(one) ? "LEFT STOPPED" : "STOPPED";
+        const char *why = json_text(one, "why");
         table_add(&table, json_text(one, "name"), json_text(one, "project"), json_text(one, "from"),
                   outcome_moves(one) ? json_text(one, "to") : "(stays)", is_set(one, "running") ? "RUNNING" : stopped,
-                  is_set(one, "live") ? "live move" : json_text(one, "why"));
+                  is_set(one, "live") && str_empty(why) ? "live move" : why);
     }
     const int status = cli_print(cli, &table, outcomes, err);
     table_free(&table);

@@ -91,8 +91,11 @@ static int refresh_entry(struct outcomes *outcomes, Outcome *entry, struct error
     if (status == STATUS_OK) {
         const bool answers = attach_member_ready(instance->member);
         entry->to = arena_strdup(outcomes->arena, instance->member_name);
-        entry->running = answers && (code_alive(instance_live_status(instance, spec, &arena)) ||
-                                     is_between_runs(instance, spec, &arena));
+        const int64_t code = answers ? instance_live_status(instance, spec, &arena) : CODE_ERROR;
+        entry->running = answers && (code_alive(code) || is_between_runs(instance, spec, &arena));
+        if (entry->live && code == CODE_FROZEN) {
+            entry->why = "live move; it is still paused";
+        }
         if (entry->was_running && !entry->running && str_empty(entry->why)) {
             entry->why = answers ? "it did not start, or has stopped again" : "its member does not respond";
         }

@@ -147,7 +147,9 @@ def check_move_to_pool(cluster):
         assert {os.path.basename(name) for name in files} == {"root.img", "qemu.nvram"}, files
         assert not [name for name in files if f"/storage-pools/{former}/" in name], files
     machines.wait_for_console(member, "v2", "BdsDxe")
-    member.covey("move", "v2", "--target", cluster[2].name, seconds=SECONDS)
+    member.covey("pause", "v2")
+    assert "live move; it is still paused" in member.covey("cluster", "evacuate", member.name, "--force",
+                                                           seconds=SECONDS).stdout
     assert root_file(cluster[2], "root.img", "default", "v2").stat().st_blocks * 512 < 8 << 20
     member.covey("delete", "v2", "--force")
 
