@@ -21,8 +21,8 @@
 enum {
     ZFS_MAGIC = 0x2fc12fc1,
     DIRECT_IO_BYTES = 4096, /* QEMU may refuse direct writes to a file whose size is not a multiple of this */
-    PCI_SERIAL_BYTES = 21, /* of virtio-blk and NVMe */
-    RELEASE_MS_MAX = 5000, /* for QEMU to let go of a removed device's disk */
+    PCI_SERIAL_BYTES = 21,  /* of virtio-blk and NVMe */
+    RELEASE_MS_MAX = 5000,  /* for QEMU to let go of a removed device's disk */
     RELEASE_POLL_MS = 20,
 };
 
@@ -242,8 +242,8 @@ static int open_volume(const json_t *part, bool writable, int *fd, struct error 
     if (status != STATUS_OK || !writable || hardware__flag(part, "root")) {
         return status;
     }
-    if (fstat(*fd, &st) == 0 && (machine_volume__round(st.st_size) == st.st_size ||
-                                 ftruncate(*fd, machine_volume__round(st.st_size)) == 0)) {
+    if (fstat(*fd, &st) == 0 &&
+        (machine_volume__round(st.st_size) == st.st_size || ftruncate(*fd, machine_volume__round(st.st_size)) == 0)) {
         return STATUS_OK;
     }
     const int failure = errno;

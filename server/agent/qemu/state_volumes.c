@@ -12,7 +12,7 @@
 /* The flush makes the time survive a power failure. */
 static int add_stamp(json_t *stamps, const json_t *part, struct error *err)
 {
-    struct stat st;
+    struct stat st = {0};
     int disk = -1;
     if (machine_volume__open_disk(part_text(part, "directory"), false, &disk, err) != STATUS_OK) {
         return (int)err->code;
