@@ -213,7 +213,10 @@ interface Editor {
 }
 
 function useEditor({ url, ...shape }: Editable): Editor {
-  const [draft, setDraft] = useState<Draft>();
+  // The effect runs only after a frame, in which the draft of the former URL must not accept edits.
+  const [kept, setKept] = useState<{ url: string; draft?: Draft }>();
+  const draft = kept?.url === url ? kept.draft : undefined;
+  const setDraft = (next?: Draft): void => setKept({ url, draft: next });
   const [loadError, setLoadError] = useState("");
   const read = async (): Promise<[Document, string]> => {
     const { value, etag } = await getTagged<Document>(url);
