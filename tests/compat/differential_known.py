@@ -96,6 +96,7 @@ DIFFERENCES = {
     "Soft memory limit": (OTHER_RESULT, []),
     "Ephemeral instances": (OTHER_RESULT, []),
     "Stopped instances": (OTHER_RESULT, []),
+    "Live moves and saved state": (OTHER_RESULT, []),
     "Ready state": (OTHER_RESULT, []),
     "Volume refresh": (OTHER_RESULT, []),
     "DNS through ACLs": (OTHER_RESULT, []),
