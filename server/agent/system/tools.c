@@ -42,6 +42,8 @@ int tool__run_for(const char *const argv[], const char *input, struct buf *out, 
 {
     static const char *const env[] = {HOST_TOOLS_ENV, "LC_ALL=C", NULL};
     struct process_result result = {0};
+    const char *program = argv[0];
+    covey_assert(program != NULL);
     int rc = host__step(err);
     if (!rc)
         rc = process_run(argv, env, input, TOOL_BYTES_MAX, ms * host_patience, &result, err);
@@ -49,7 +51,7 @@ int tool__run_for(const char *const argv[], const char *input, struct buf *out, 
         struct buf command = {0};
         for (size_t i = 0; argv[i] && command.len < TOOL_TEXT_MAX; i++)
             buf_printf(&command, "%s%s", i ? " " : "", argv[i]);
-        const char *reason = skip_version(argv[0], result.err.data);
+        const char *reason = skip_version(program, result.err.data);
         size_t len = strcspn(reason, "\n");
         rc = error_set(err, STATUS_FAILED_PRECONDITION, "Failed to run: %s: %.*s", command.data,
                        (int)(len < TOOL_TEXT_MAX ? len : TOOL_TEXT_MAX), reason);

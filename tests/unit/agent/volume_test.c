@@ -206,7 +206,7 @@ static void test_raw_disk(void **state)
     assert_int_equal(disk__usage(pool, opened.path).total, BYTES);
 
     struct statvfs fs; /* a guest can fill the disk after it has grown */
-    one->size = pool->driver->sized ? 3LL << 30 : 2 * BYTES;
+    one->size = pool->driver->sized ? 3LL << 30 : 2LL * BYTES;
     OK(world_call("ResizeVolume", &one->base, NULL));
     assert_int_equal(statvfs(arena_printf(&w.arena, "%s/" VOLUME_DISK, opened.path), &fs), 0);
     assert_in_range(fs.f_bavail * fs.f_frsize, one->size, INT64_MAX);
