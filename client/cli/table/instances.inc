@@ -108,8 +108,8 @@
  "allow-inconsistent,device,target,stateless,storage,target-project,instance-only,config,profile,no-profiles,"
  "image-mode",
  "Move an instance to another member, pool, project or server", run_move,
- .description = "There is no live migration: with --stateless, a running instance is stopped, moved and started "
-                "again. With only a new name, the instance or snapshot is renamed.",
+ .description = "A running virtual machine moves live. With --stateless, a running instance is stopped, moved and "
+                "started again. With only a new name, the instance or snapshot is renamed.",
  .examples = "covey move web --target node2 --stateless\n"
              "covey move web --storage fast\n"
              "covey move web other:web"},
