@@ -12,7 +12,7 @@ SCRIPT = os.path.join(harness.ROOT, "gateway", "ui", "test", "bench.js")
 
 
 def measure(kind, _options):
-    if kind != "covey":
+    if kind == "lxd":
         return {}
     begin_test(kind, "ui")
     try:

@@ -1,7 +1,7 @@
 /** For tests/bench/ui.py. Arguments: a login link, and the number of instances. Prints the results as JSON. */
 import { follow, inBrowser, sees } from "./support.js";
 
-const LOADS = 5;
+const LOADS = 15;
 const FRAMES = 120;
 
 await inBrowser(async (open) => {
