@@ -58,6 +58,7 @@ char *xasprintf(const char *fmt, ...)
 /* ---- arenas ---- */
 
 enum {
+    ARENA_FIRST_BYTES = 1024, /* most arenas need no more, and malloc serves this size from its per-thread cache */
     ARENA_BLOCK_BYTES = 8192,
     ARENA_OWN_BYTES = 2048, /* from here an allocation gets its own block, so that little of a shared block is wasted */
     ARENA_ALIGN = 16,
@@ -84,7 +85,8 @@ static void *arena_take(struct arena *arena, size_t size)
         return p;
     }
     bool own = size >= ARENA_OWN_BYTES;
-    size_t capacity = own ? size : ARENA_BLOCK_BYTES - sizeof(struct arena_block);
+    bool small = !head && size <= ARENA_FIRST_BYTES - sizeof(struct arena_block);
+    size_t capacity = own ? size : (small ? ARENA_FIRST_BYTES : ARENA_BLOCK_BYTES) - sizeof(struct arena_block);
     struct arena_block *block = xmalloc(sizeof(*block) + capacity);
     block->size = capacity;
     block->used = size;

@@ -1,6 +1,7 @@
 /* Random bytes from the kernel, UUIDs. Thread: any. Lack of randomness ends the process: nothing could go on safely. */
 #include "core.h"
 #include <errno.h>
+#include <pthread.h>
 #include <string.h>
 #include <sys/random.h>
 
@@ -36,11 +37,31 @@ void random_hex(char *out, size_t bytes)
     *out = 0;
 }
 
+/* Every write needs a UUID, so a thread fetches the bytes of many with one system call. */
+static _Thread_local struct {
+    uint8_t bytes[32][16];
+    size_t left;
+} uuids;
+
+static void forget_uuids(void)
+{
+    uuids.left = 0;
+}
+
+static void __attribute__((constructor)) forget_uuids_in_children(void)
+{
+    covey_assert(pthread_atfork(NULL, NULL, forget_uuids) == 0);
+}
+
 void uuid_new(char out[37])
 {
     uint8_t b[16];
     char hex[33];
-    random_bytes(b, sizeof(b));
+    if (uuids.left == 0) {
+        random_bytes(uuids.bytes, sizeof(uuids.bytes));
+        uuids.left = sizeof(uuids.bytes) / sizeof(b);
+    }
+    memcpy(b, uuids.bytes[--uuids.left], sizeof(b));
     b[6] = (uint8_t)((b[6] & 0x0f) | 0x40);
     b[8] = (uint8_t)((b[8] & 0x3f) | 0x80);
     hex_encode(b, sizeof(b), hex);

@@ -6,12 +6,16 @@
 #include <stdlib.h>
 #include <string.h>
 
+static bool is_named(const char *candidate, const char *name, size_t len)
+{
+    return candidate[0] == name[0] && strncmp(candidate, name, len) == 0 && !candidate[len];
+}
+
 static const struct field_info *field_find(const struct message_info *info, const char *name, size_t len)
 {
     for (unsigned i = 0; i < info->descriptor->n_fields; i++) {
         const struct field_info *field = &info->fields[i];
-        if ((strncmp(field->field->name, name, len) == 0 && !field->field->name[len]) ||
-            (strncmp(field->json_name, name, len) == 0 && !field->json_name[len]))
+        if (is_named(field->field->name, name, len) || is_named(field->json_name, name, len))
             return field;
     }
     return NULL;

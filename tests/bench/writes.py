@@ -12,7 +12,8 @@ import loads
 
 OUTSTANDING = [1, 64, 256]
 REST_CLIENTS = [8, 64]  # operations that etcd does not have
-ROUNDS = 10
+ROUNDS = 10  # at least
+SLICE_SECONDS = 0.4  # at most
 
 
 class Covey:
@@ -124,7 +125,8 @@ def write(method, clients, them, seconds):
 def measure(kinds, seconds, beside, profile):
     """Rows for each kind."""
     rows, writes = {kind: {} for kind in kinds}, {kind: 0 for kind in kinds}
-    rounds = 1 if profile else ROUNDS  # each slice begins with TLS handshakes, which would distort a profile
+    # Each slice begins with TLS handshakes, which would distort a profile.
+    rounds = 1 if profile else max(ROUNDS, round(seconds / SLICE_SECONDS))
     with running(kinds, beside, "writes") as contestants:
         before = {kind: them.database_bytes() for kind, them in contestants.items()}
         for what, method, numbers in (("gRPC writes, {} outstanding", "grpc", OUTSTANDING),

@@ -14,6 +14,7 @@ enum {
     REFUSALS_PER_PERIOD_MAX = 30,
     NS_PER_S = 1000000000,
     NAME_BYTES_MAX = 256,
+    USUAL_LINE_BYTES = 1024,
 };
 
 static struct {
@@ -53,9 +54,7 @@ void audit__add_text(struct buf *line, const char *name, const char *value)
         snprintf(shortened, sizeof shortened, "%.*s…", (int)AUDIT_TEXT_BYTES_MAX, value);
         value = shortened;
     }
-    buf_puts(line, ",\"");
-    buf_puts(line, name);
-    buf_puts(line, "\":");
+    stpcpy(stpcpy(stpcpy(buf_grow(line, strlen(name) + strlen(",\"\":")), ",\""), name), "\":");
     buf_json_string(line, value);
 }
 
@@ -140,7 +139,7 @@ void audit__record(const struct audit_event *event, const char *fields, bool is_
     if (!audit__is_on() || (is_limited && caller->class == CALLER_NONE && !admit_anonymous(caller))) {
         return;
     }
-    struct buf line = {0};
+    struct buf line = {.data = xmalloc(USUAL_LINE_BYTES), .cap = USUAL_LINE_BYTES};
     begin_line(&line, event->method);
     add_caller(&line, caller);
     audit__add_text(&line, "project", event->project);

@@ -12,7 +12,6 @@ enum {
     KEYS_MAX = 64, /* a last entry counts the others */
     KEY_BYTES_MAX = 128,
     FIELD_NAME_BYTES_MAX = 64,
-    METHOD_BYTES_MAX = 128,
 };
 
 /* Reads that hand out the contents of files, logs, images, backups or the database. */
@@ -77,7 +76,8 @@ static void add_object(struct buf *out, const struct method *method, const Proto
         if (*at == '{') {
             char field[FIELD_NAME_BYTES_MAX];
             const size_t name_length = strcspn(at + 1, "}");
-            snprintf(field, sizeof field, "%.*s", (int)name_length, at + 1);
+            covey_assert(name_length < sizeof field);
+            *(char *)mempcpy(field, at + 1, name_length) = '\0';
             buf_puts(&object, public_text(request, field));
             at += name_length + 2;
         }
@@ -182,7 +182,8 @@ static void add_map_keys(struct buf *out, const ProtobufCMessage *message, const
         if (*key == '\0' || str_prefix(key, "volatile.") || str_prefix(key, "image.") || ++*total > KEYS_MAX) {
             continue;
         }
-        snprintf(name, sizeof name, "%s%s", prefix, key);
+        char *end = stpcpy(name, prefix);
+        *(char *)mempcpy(end, key, strnlen(key, sizeof name - 1 - (size_t)(end - name))) = '\0';
         buf_puts(out, *total == 1 ? ",\"keys\":[" : ",");
         buf_json_string(out, name);
     }
@@ -229,9 +230,8 @@ static const char *operation_of(const ProtobufCMessage *response)
 static void report(const struct rpc_call *call, int status, const char *description, const ProtobufCMessage *response)
 {
     const struct method *method = rpc_call_method(call);
-    const char *operation = operation_of(response);
-    char name[METHOD_BYTES_MAX], result[FIELD_NAME_BYTES_MAX];
-    snprintf(name, sizeof name, "%s/%s", strrchr(method->service, '.') + 1, method->name);
+    const char *name = strrchr(method->path, '.') + 1, *operation = operation_of(response);
+    char result[FIELD_NAME_BYTES_MAX];
     snprintf(result, sizeof result, "%s",
              status == CALL_OPENED ? "opened"
              : *operation != '\0'  ? "accepted"

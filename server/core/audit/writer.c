@@ -252,10 +252,14 @@ static void add_gap(struct buf *lines)
 
 static void take_queue(void)
 {
-    buf_free(&store.lines);
+    struct buf written = store.lines;
     pthread_mutex_lock(&queue.lock);
     store.lines = queue.lines;
-    queue.lines = (struct buf){0};
+    if (store.lines.len == 0) { /* only a busy log keeps its buffers */
+        buf_free(&written);
+        buf_free(&store.lines);
+    }
+    queue.lines = written;
     add_gap(&store.lines);
     queue.lost = 0;
     pthread_mutex_unlock(&queue.lock);

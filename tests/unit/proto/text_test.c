@@ -5,6 +5,8 @@
 #include <stddef.h>
 #include <stdlib.h>
 #include <string.h>
+#include <sys/wait.h>
+#include <unistd.h>
 #include <cmocka.h>
 
 static void test_hex(void **state)
@@ -96,6 +98,25 @@ static void test_numbers(void **state)
     assert_int_equal(parse_bool(NULL, &b), -1);
 }
 
+static void test_uuids_differ_after_a_fork(void **state)
+{
+    char own[37], childs[37];
+    int ends[2];
+    assert_int_equal(pipe(ends), 0);
+    for (int i = 0; i < 100; i++) {
+        const pid_t child = fork();
+        uuid_new(own);
+        if (child == 0) {
+            _exit(write(ends[1], own, sizeof own) != sizeof own);
+        }
+        assert_int_equal(read(ends[0], childs, sizeof childs), sizeof childs);
+        assert_int_equal(waitpid(child, NULL, 0), child);
+        assert_string_not_equal(own, childs);
+    }
+    close(ends[0]);
+    close(ends[1]);
+}
+
 static void test_ids(void **state)
 {
     char a[37], b[37], sum[65];
@@ -115,6 +136,7 @@ int main(void)
     const struct CMUnitTest tests[] = {
         cmocka_unit_test(test_hex),  cmocka_unit_test(test_base64),  cmocka_unit_test(test_utf8), cmocka_unit_test(test_json_string),
         cmocka_unit_test(test_numbers), cmocka_unit_test(test_ids),
+        cmocka_unit_test(test_uuids_differ_after_a_fork),
     };
     return cmocka_run_group_tests(tests, NULL, NULL);
 }

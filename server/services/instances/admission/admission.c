@@ -383,6 +383,20 @@ static int check_profile_users(struct sql *sql, const struct profile_admission *
     return check_user_quotas(sql, before, after, count, arena, err);
 }
 
+static int check_profile_networks(struct sql *sql, int64_t project, const struct device_set *before,
+                                  const struct device_set *changed, struct error *err)
+{
+    if (changed->count == 0) {
+        return STATUS_OK;
+    }
+    /* A project without its own profiles changes those of the default project. */
+    const int64_t owner = project_of_feature(sql, project, "features.profiles");
+    if (networks_check_foreign(sql, owner, changed, err) != STATUS_OK) {
+        return (int)err->code;
+    }
+    return networks_check_devices(sql, owner, before, changed, err);
+}
+
 int admission_check_profile(struct sql *sql, const struct profile_admission *profile, struct arena *arena,
                             struct error *err)
 {
@@ -402,10 +416,7 @@ int admission_check_profile(struct sql *sql, const struct profile_admission *pro
         project_id(sql, profile->project, &project, err) != STATUS_OK) {
         return (int)err->code;
     }
-    /* A project without its own profiles changes those of the default project. */
-    const int64_t owner = project_of_feature(sql, project, "features.profiles");
-    if (networks_check_foreign(sql, owner, &changed, err) != STATUS_OK ||
-        networks_check_devices(sql, owner, &now->devices, &changed, err) != STATUS_OK ||
+    if (check_profile_networks(sql, project, &now->devices, &changed, err) != STATUS_OK ||
         restrictions_load(sql, project, &rules, arena, err) != STATUS_OK ||
         restricted_check(&subject, now, next, err) != STATUS_OK ||
         restricted_check_new(&subject, &rules, now, next, err) != STATUS_OK ||
