@@ -10,6 +10,7 @@
 #include "server/core/operations/tokens.h"
 #include "server/core/base/keys.h"
 #include "server/core/base/state.h"
+#include "server/core/base/view_roles.h"
 #include "server/core/events/events.h"
 #include "server/core/operations/operations.h"
 #include "server/core/scheduler/scheduler.h"
@@ -33,6 +34,8 @@ static struct {
     bool serving; /* leads and may do more than keep the cluster together: is not blocked (docs/design/upgrade.md) */
     uint64_t led_term; /* term in which this member took over, 0 = not leading */
     uint64_t revision; /* of the last view made here */
+    uint64_t roles_term; /* of that view, 0 = none */
+    int64_t roles_position; /* at which its principals were read */
     _Atomic int64_t store_after_ms; /* when the view is to be stored, if it has pending joins that are not; else 0. Written with `refresh`. */
     pthread_mutex_t membership;
     pthread_mutex_t refresh;
@@ -70,21 +73,34 @@ void controller_yield(void)
 struct build {
     struct daemon *daemon;
     struct arena arena;
+    const struct view *base; /* the current view; `view` borrows from it */
     Covey__Internal__V1__View *view;
+    int64_t roles_position;
 };
 
+/* With `refresh`. */
 static int build_view(struct sql *sql, void *ud, struct error *err)
 {
     struct build *build = ud;
-    return view_build(sql, build->daemon, &build->arena, &build->view, err);
+    if (view_build(sql, build->daemon, &build->arena, &build->view, err) != STATUS_OK) {
+        return (int)err->code;
+    }
+    const Covey__Internal__V1__View *last = build->base->message, *next = build->view;
+    const bool continues = last->epoch == next->epoch && last->term == next->term && last->term == controller.roles_term &&
+                           last->revision == controller.revision && last->schema_applied == next->schema_applied;
+    const struct view_roles_base base = {last, continues ? controller.roles_position : VIEW_ROLES_NO_POSITION};
+    return view_roles_read(sql, &base, &build->arena, build->view, &build->roles_position, err);
 }
 
 /* With `refresh`. */
-static bool is_current(Covey__Internal__V1__View *built)
+static bool is_current(struct build *build)
 {
     const struct view *view = view_get();
-    built->revision = controller.revision;
-    bool same = codec_equal(&view->message->base, &built->base);
+    Covey__Internal__V1__View current = *view->message, built = *build->view;
+    built.revision = controller.revision;
+    view_roles_difference(&current, build->view, &built, &build->arena);
+    current.n_principals = 0;
+    bool same = codec_equal(&current.base, &built.base);
     view_unref(view);
     return same;
 }
@@ -116,19 +132,23 @@ static void store_view(struct daemon *daemon, bool may_wait)
 /* With `refresh`. */
 static uint64_t refresh_view(struct daemon *daemon)
 {
-    struct build build = {.daemon = daemon};
+    struct build build = {.daemon = daemon, .base = view_get()};
     arena_init(&build.arena);
     struct error err = ERROR_INIT;
     uint64_t made = 0;
     bool built = daemon_leads(daemon) && daemon_read(daemon, DB_LOCAL, build_view, &build, NULL, &err) == STATUS_OK;
-    if (built && is_current(build.view)) { /* all members would take it in for nothing */
+    if (built) {
+        controller.roles_term = build.view->term;
+        controller.roles_position = build.roles_position;
+    }
+    if (built && is_current(&build)) { /* all members would take it in for nothing */
         made = controller.revision;
         store_view(daemon, controller.store_after_ms != 0); /* Raft's servers are written with it, and may have changed alone */
     } else if (built) {
         build.view->revision = made = ++controller.revision;
         log_debug("view.made", "revision=%" PRIu64 " members=%zu certificates=%zu", made, build.view->n_members, build.view->n_certificates);
         bool pending = adds_only_pending(build.view);
-        view_install(daemon, build.view);
+        view_install_after(daemon, build.base, build.view);
         certificate_lead(daemon); /* before the others: they may ask this member for it */
         attach_view_changed();
         store_view(daemon, pending);
@@ -139,6 +159,7 @@ static uint64_t refresh_view(struct daemon *daemon)
         pthread_mutex_unlock(&controller.lock);
     }
     arena_clear(&build.arena);
+    view_unref(build.base);
     return made;
 }
 

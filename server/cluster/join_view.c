@@ -18,7 +18,7 @@ static bool has_certificate(const Covey__Internal__V1__View *view, const char *f
     return false;
 }
 
-/* The view without the fields that a join changes. */
+/* The view without its revisions, and without the lists that a difference holds only in part. */
 static Covey__Internal__V1__View without_members(const Covey__Internal__V1__View *view)
 {
     Covey__Internal__V1__View rest = *view;
@@ -26,12 +26,13 @@ static Covey__Internal__V1__View without_members(const Covey__Internal__V1__View
     rest.base_revision = 0;
     rest.n_members = 0;
     rest.n_certificates = 0;
+    rest.n_principals = 0;
     return rest;
 }
 
 bool join_view_is_only_joins(const Covey__Internal__V1__View *base, const Covey__Internal__V1__View *change)
 {
-    if (change->base_revision == 0) {
+    if (change->base_revision == 0 || change->n_principals > 0) {
         return false;
     }
     const struct view former = {(Covey__Internal__V1__View *)base};

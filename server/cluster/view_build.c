@@ -1,9 +1,8 @@
-/* The leader makes the view from the database. On the controller thread, inside a read. */
+/* The leader makes the view from the database, except for its principals (view_roles.h). On the controller thread, inside a read. */
 #include "cluster.h"
 
 #include "server/core/base/keys.h"
 #include "server/core/base/state.h"
-#include "server/core/base/view_roles.h"
 #include <string.h>
 
 #define APPEND(arena, array, count, capacity, value)                                                        \
@@ -165,9 +164,6 @@ int view_build(struct sql *sql, struct daemon *daemon, struct arena *arena, Cove
     }
     if (status == STATUS_OK) {
         status = view_logins_build(sql, arena, view, err);
-    }
-    if (status == STATUS_OK) {
-        status = view_roles_build(sql, arena, view, err);
     }
     if (status == STATUS_OK) {
         status = build_config(sql, arena, view, err);

@@ -15,6 +15,8 @@ CREATE TABLE IF NOT EXISTS certificates (
   name TEXT NOT NULL,
   certificate TEXT NOT NULL                         -- PEM
 );
+-- The groups and identities of the view in `state`; each is a packed ViewPrincipal.
+CREATE TABLE IF NOT EXISTS view_principals (key TEXT NOT NULL PRIMARY KEY, packed BLOB NOT NULL) WITHOUT ROWID;
 -- Ours: member_id, cluster_id, epoch and the like.
 CREATE TABLE IF NOT EXISTS state (key TEXT NOT NULL PRIMARY KEY, value TEXT NOT NULL);
 INSERT OR IGNORE INTO schema (version, updated_at) VALUES (1, strftime('%s', 'now'));

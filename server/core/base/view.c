@@ -10,6 +10,7 @@
 #include "channels.h"
 #include "identity.h"
 #include "state.h"
+#include "view_roles.h"
 #include <pthread.h>
 #include <stdatomic.h>
 #include <stdlib.h>
@@ -30,7 +31,7 @@ struct view_full {
     struct view pub; /* first: view_get hands out its address */
     atomic_uint references;
     struct arena arena;
-    struct view_full *base; /* the view whose unchanged members and certificates this one borrows, or NULL */
+    struct view_full *base; /* the view whose unchanged members, certificates and principals this one borrows, or NULL */
     unsigned depth;         /* the length of the chain of bases */
     struct trusted *by_fingerprint;
     struct trusted *entries;
@@ -40,6 +41,7 @@ static struct {
     pthread_mutex_t lock;
     struct view_full *current;
     struct buf persisted, certificates; /* what the local database holds, to write changes only */
+    const struct view *stored;          /* whose principals it holds, or NULL if that is unknown */
 } views = {.lock = PTHREAD_MUTEX_INITIALIZER};
 
 enum { HOOKS_MAX = 4 };
@@ -84,13 +86,22 @@ static struct view_full *view_make(const Covey__Internal__V1__View *message)
     return view;
 }
 
+typedef Covey__Internal__V1__View *merge_fn(const Covey__Internal__V1__View *base, const Covey__Internal__V1__View *change, struct arena *arena);
+
+static Covey__Internal__V1__View *merge_principals(const Covey__Internal__V1__View *base, const Covey__Internal__V1__View *change, struct arena *arena)
+{
+    Covey__Internal__V1__View *out = arena_memdup(arena, change, sizeof *change);
+    view_roles_merge(base, change, out, arena);
+    return out;
+}
+
 /* Like view_make(), for a change to `base`; NULL if it belongs to another view. Every member does this for every change, so it usually copies only the change. */
-static struct view_full *view_make_changed(const struct view *base, const Covey__Internal__V1__View *change)
+static struct view_full *view_make_changed(const struct view *base, const Covey__Internal__V1__View *change, merge_fn *merge)
 {
     struct view_full *view = view_make(change);
     view->base = (struct view_full *)view_ref(base);
     view->depth = view->base->depth + 1;
-    view->pub.message = view_merge(base->message, view->pub.message, &view->arena);
+    view->pub.message = merge(base->message, view->pub.message, &view->arena);
     if (view->pub.message != NULL && view->depth <= BORROWING_VIEWS_MAX) {
         return view;
     }
@@ -265,6 +276,20 @@ void view_install(struct daemon *daemon, const Covey__Internal__V1__View *messag
     view_unref(install(daemon, view_make(message)));
 }
 
+void view_install_after(struct daemon *daemon, const struct view *base, const Covey__Internal__V1__View *message)
+{
+    if (message->n_principals <= message->n_members + message->n_certificates) { /* not worth keeping `base` in memory */
+        view_install(daemon, message);
+        return;
+    }
+    Covey__Internal__V1__View change = *message;
+    struct arena arena;
+    arena_init(&arena);
+    view_roles_difference(base->message, message, &change, &arena);
+    view_unref(install(daemon, view_make_changed(base, &change, merge_principals)));
+    arena_clear(&arena);
+}
+
 bool view_follow(struct daemon *daemon, const struct view **last, const Covey__Internal__V1__View *message, bool *growth)
 {
     /* A stream belongs to one term. A leader of an older version may label its last view with its successor's term. */
@@ -276,7 +301,7 @@ bool view_follow(struct daemon *daemon, const struct view **last, const Covey__I
     if (message->base_revision == 0) {
         made = view_make(message);
     } else if (*last != NULL) {
-        made = view_make_changed(*last, message);
+        made = view_make_changed(*last, message, view_merge);
     }
     if (made == NULL) {
         return false;
@@ -309,6 +334,7 @@ struct record {
     struct local_certificate *certificates; /* of members */
     size_t node_count, certificate_count;
     bool certificates_changed;
+    const Covey__Internal__V1__View *principals; /* a difference to views.stored, if there is one */
     const char *name, *text; /* of this member, NULL = as before; the view */
 };
 
@@ -318,6 +344,9 @@ static int write_record(struct sql *sql, void *ud, struct error *err)
     int status = local_raft_nodes_put(sql, record->nodes, record->node_count, err);
     if (status == STATUS_OK && record->certificates_changed) {
         status = local_certificates_put(sql, record->certificates, record->certificate_count, err);
+    }
+    if (status == STATUS_OK) {
+        status = view_roles_save(sql, record->principals, views.stored == NULL, err);
     }
     if (status == STATUS_OK && record->name != NULL) {
         status = local_state_put(sql, "name", record->name, err);
@@ -382,10 +411,11 @@ static bool differs(struct buf *kept, struct buf *now)
     return !equal;
 }
 
-static void write_view(struct daemon *daemon, const struct view *view, const struct raft_node_server *servers, size_t server_count, const char *text)
+static void write_view(struct daemon *daemon, const struct view *view, const struct raft_node_server *servers, size_t server_count, const char *text,
+                       const Covey__Internal__V1__View *principals)
 {
     const Covey__Internal__V1__ViewMember *self = daemon_clustered(daemon) ? view_member_by_id(view, daemon_id(daemon)) : NULL;
-    struct record record = {.text = text, .name = self != NULL && self->state != 1 ? self->name : NULL}; /* renamed, perhaps while it was away */
+    struct record record = {.text = text, .principals = principals, .name = self != NULL && self->state != 1 ? self->name : NULL}; /* renamed, perhaps while it was away */
     Covey__Internal__V1__View certificates = COVEY__INTERNAL__V1__VIEW__INIT;
     struct local_raft_node *before = NULL;
     size_t before_count = 0;
@@ -398,7 +428,10 @@ static void write_view(struct daemon *daemon, const struct view *view, const str
     local_raft_nodes_get(daemon->local, &before, &before_count, ERROR_IGNORED);
     collect_nodes(daemon, view->message, servers, server_count, before, before_count, &record);
     collect_certificates(view->message, &record);
-    if (local_db_transaction(daemon->local, write_record, &record, &err) != STATUS_OK) {
+    const int status = local_db_transaction(daemon->local, write_record, &record, &err);
+    view_unref(views.stored);
+    views.stored = status == STATUS_OK ? view_ref(view) : NULL;
+    if (status != STATUS_OK) {
         log_error("view.persist", "error=\"%s\"", err.text);
         buf_free(&views.persisted); /* the next view is written whole */
         buf_free(&views.certificates);
@@ -417,6 +450,13 @@ void view_persist(struct daemon *daemon)
     stable.revision = 0; /* not worth a disk write on their own */
     stable.leader_id = 0;
     stable.term = 0;
+    stable.n_principals = 0; /* they have a table of their own */
+    Covey__Internal__V1__View principals = *view->message;
+    struct arena arena;
+    arena_init(&arena);
+    if (views.stored != NULL) {
+        view_roles_difference(views.stored->message, view->message, &principals, &arena);
+    }
     struct raft_node_server servers[STALE_SERVERS_MAX];
     struct buf packed = {0};
     pack(&packed, &stable.base);
@@ -425,13 +465,28 @@ void view_persist(struct daemon *daemon)
     for (size_t i = 0; i < server_count; i++) { /* and lists servers without a row, too */
         buf_add(&packed, &servers[i].id, sizeof servers[i].id);
     }
-    if (differs(&views.persisted, &packed)) {
+    if (differs(&views.persisted, &packed) || principals.n_principals > 0 || principals.n_removed_principals > 0) {
         char *text = base64_encode(views.persisted.data, view_len);
-        write_view(daemon, view, servers, server_count, text);
+        write_view(daemon, view, servers, server_count, text, &principals);
         free(text);
+    } else if (views.stored != NULL) { /* releases the older view */
+        view_unref(views.stored);
+        views.stored = view_ref(view);
     }
+    arena_clear(&arena);
     view_unref(view);
     pthread_mutex_unlock(&writing);
+}
+
+struct loading {
+    struct arena *arena;
+    Covey__Internal__V1__View *view;
+};
+
+static int load_principals(struct sql *sql, void *ud, struct error *err)
+{
+    const struct loading *loading = ud;
+    return view_roles_load(sql, loading->arena, loading->view, err);
 }
 
 void view_load(struct daemon *daemon)
@@ -444,8 +499,9 @@ void view_load(struct daemon *daemon)
         arena_init(&arena);
         struct error err = ERROR_INIT;
         ProtobufCMessage *message = codec_unpack_answer(&covey__internal__v1__view__descriptor, bytes, len, &arena, &err);
-        if (message != NULL) {
-            view_install(daemon, (Covey__Internal__V1__View *)message);
+        struct loading loading = {&arena, (Covey__Internal__V1__View *)message};
+        if (message != NULL && local_db_with(daemon->local, load_principals, &loading, &err) == STATUS_OK) {
+            view_install(daemon, loading.view);
         } else {
             log_warn("view.load", "error=\"%s\"", err.text); /* the leader sends a fresh one */
         }

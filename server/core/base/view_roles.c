@@ -6,83 +6,6 @@
 #include <stdlib.h>
 #include <string.h>
 
-/* ---- building ---- */
-
-int view_roles_stored(struct sql *sql, bool *present, struct error *err)
-{
-    int64_t count = 0;
-    int status = sql_get_int(sql, &count, err, "SELECT count(*) FROM sqlite_master WHERE name = 'auth_groups'", "");
-    *present = count > 0;
-    return status;
-}
-
-/* Each query returns these columns, with the rows of one principal next to each other and in a stable order. */
-enum { COLUMN_KEY, COLUMN_GROUP, COLUMN_PROJECT, COLUMN_ROLE, COLUMN_BLOCKED, COLUMN_LABEL, COLUMN_LABELLED_AT };
-static const char *const queries[] = {
-    "SELECT 'g' || g.name, NULL, p.name, role, 0, '', 0 FROM auth_groups g"
-    " LEFT JOIN auth_groups_permissions m ON auth_group_id = g.id LEFT JOIN projects p ON p.id = project_id"
-    " ORDER BY g.id, m.id",
-    "SELECT 'p' || p.name, g.name, NULL, NULL, 0, '', 0 FROM identity_provider_groups p"
-    " JOIN auth_groups_identity_provider_groups ON identity_provider_group_id = p.id"
-    " JOIN auth_groups g ON g.id = auth_group_id ORDER BY p.id, g.id",
-    "SELECT coalesce('t' || fingerprint, 'o' || subject || char(10) || issuer), g.name, NULL, NULL, blocked, label,"
-    " labelled_at FROM identities i LEFT JOIN certificates c ON c.id = certificate_id"
-    " LEFT JOIN identities_auth_groups m ON identity_id = i.id LEFT JOIN auth_groups g ON g.id = auth_group_id"
-    " WHERE certificate_id IS NULL OR blocked OR g.id IS NOT NULL ORDER BY i.id, m.auth_group_id",
-};
-
-static void add_row(struct sql_stmt *row, struct arena *arena, Covey__Internal__V1__View *view)
-{
-    view_principal *principal = view->n_principals > 0 ? view->principals[view->n_principals - 1] : NULL;
-    if (principal == NULL || strcmp(principal->key, sql_text(row, COLUMN_KEY)) != 0) {
-        view->principals = arena_grow(arena, view->principals, view->n_principals, sizeof(view_principal *));
-        principal = view->principals[view->n_principals++] = arena_alloc(arena, sizeof *principal);
-        covey__internal__v1__view_principal__init(principal);
-        principal->key = arena_strdup(arena, sql_text(row, COLUMN_KEY));
-        principal->blocked = sql_int(row, COLUMN_BLOCKED) != 0;
-        principal->label = arena_strdup(arena, sql_text(row, COLUMN_LABEL));
-        principal->labelled_at = sql_int(row, COLUMN_LABELLED_AT);
-    }
-    if (!sql_null(row, COLUMN_GROUP)) {
-        principal->groups = arena_grow(arena, principal->groups, principal->n_groups, sizeof(char *));
-        principal->groups[principal->n_groups++] = arena_strdup(arena, sql_text(row, COLUMN_GROUP));
-    }
-    if (!sql_null(row, COLUMN_ROLE)) {
-        Covey__Internal__V1__ViewGrant *grant = arena_alloc(arena, sizeof *grant);
-        covey__internal__v1__view_grant__init(grant);
-        grant->project = arena_strdup(arena, sql_text(row, COLUMN_PROJECT));
-        grant->role = (Covey__V1__Role)sql_int(row, COLUMN_ROLE);
-        principal->grants = arena_grow(arena, principal->grants, principal->n_grants, sizeof(void *));
-        principal->grants[principal->n_grants++] = grant;
-    }
-}
-
-static int compare_principals(const void *a, const void *b)
-{
-    return strcmp((*(view_principal *const *)a)->key, (*(view_principal *const *)b)->key);
-}
-
-int view_roles_build(struct sql *sql, struct arena *arena, Covey__Internal__V1__View *view, struct error *err)
-{
-    bool present = false;
-    if (view_roles_stored(sql, &present, err) != STATUS_OK) {
-        return (int)err->code;
-    }
-    for (size_t i = 0; present && i < sizeof queries / sizeof *queries; i++) {
-        struct sql_stmt *row = sql_query(sql, queries[i], "");
-        while (sql_next(row)) {
-            add_row(row, arena, view);
-        }
-        if (sql_done(row, err) != STATUS_OK) {
-            return (int)err->code;
-        }
-    }
-    if (view->n_principals > 0) {
-        qsort(view->principals, view->n_principals, sizeof(view_principal *), compare_principals);
-    }
-    return STATUS_OK;
-}
-
 /* ---- finding ---- */
 
 struct wanted {
@@ -128,11 +51,15 @@ static int compare_next(const Covey__Internal__V1__View *one, size_t i, const Co
     if (i == one->n_principals || k == other->n_principals) {
         return i == one->n_principals ? 1 : -1;
     }
-    return strcmp(one->principals[i]->key, other->principals[k]->key);
+    const view_principal *first = one->principals[i], *second = other->principals[k];
+    return first == second ? 0 : strcmp(first->key, second->key); /* consecutive views share most principals */
 }
 
 static bool principals_equal(const view_principal *one, const view_principal *other)
 {
+    if (one == other) {
+        return true;
+    }
     bool equal = one->blocked == other->blocked && one->labelled_at == other->labelled_at &&
                  strcmp(one->label, other->label) == 0 && one->n_groups == other->n_groups &&
                  one->n_grants == other->n_grants;

@@ -1,4 +1,5 @@
 """Groups and roles as administrators and their users meet them. role_matrix.py checks each method's role."""
+import contextlib
 import json
 import pathlib
 
@@ -295,6 +296,20 @@ def check_absent_member(cluster, viewer):
     wait_until(lambda: client.get(CURRENT)["effective_permissions"] == permissions({"other": "viewer"}), SECONDS)
 
 
+def check_start_without_leader(cluster, viewer):
+    """A member knows the roles from its last run."""
+    viewer.set_state("block")
+    for member in cluster:
+        member.kill()
+    cluster[1].start(wait=False)
+
+    def is_blocked():
+        with contextlib.suppress(OSError):
+            refused(403, "has blocked", viewer.client(cluster[1]).get, "/1.0")
+            return True
+    wait_until(is_blocked, SECONDS, "the refusal")
+
+
 @test(300)
 def groups_and_roles():
     needs_covey("LXD 5.0 has no roles")
@@ -319,6 +334,7 @@ def groups_and_roles():
     check_users(cluster, provider)
     provider.close()
     check_absent_member(cluster, viewer)
+    check_start_without_leader(cluster, viewer)
 
 
 @test(120)

@@ -97,6 +97,23 @@ static void other_changes_of_trust_do_not_count(void **state)
     assert_false(is_only_joins(&now));
 }
 
+static void only_changed_roles_matter(void **state)
+{
+    Covey__Internal__V1__ViewPrincipal group = COVEY__INTERNAL__V1__VIEW_PRINCIPAL__INIT, *list = &group;
+    struct sample base, now;
+    group.key = "gteam";
+    sample_init(&base, 1);
+    sample_init(&now, 2);
+    now.view.n_members++;
+    now.view.principals = base.view.principals = &list;
+    now.view.n_principals = 1;
+    assert_false(join_view_is_only_pending(&base.view, &now.view));
+    base.view.n_principals = 1;
+    assert_true(join_view_is_only_pending(&base.view, &now.view));
+    now.view.n_principals = 0;
+    assert_false(join_view_is_only_pending(&base.view, &now.view));
+}
+
 static void the_last_step_is_not_pending(void **state)
 {
     struct sample base, now;
@@ -125,7 +142,7 @@ int main(void)
     const struct CMUnitTest tests[] = {
         cmocka_unit_test(the_steps_of_a_join_count),           cmocka_unit_test(other_changes_of_members_do_not_count),
         cmocka_unit_test(other_changes_of_trust_do_not_count), cmocka_unit_test(the_last_step_is_not_pending),
-        cmocka_unit_test(a_whole_view_does_not_count),
+        cmocka_unit_test(a_whole_view_does_not_count),         cmocka_unit_test(only_changed_roles_matter),
     };
     registry_init();
     return cmocka_run_group_tests(tests, NULL, NULL);
