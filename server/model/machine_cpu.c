@@ -48,7 +48,7 @@ static bool is_identity(struct word word)
                                       (struct word){word.text, (size_t)(equals - word.text)});
 }
 
-static long address_bits(const char *cpu)
+long machine_cpu_address_bits(const char *cpu)
 {
     const struct word word = find_property(cpu, "phys-bits=");
     return word.length > 0 ? strtol(word.text + strlen("phys-bits="), NULL, 10) : 0;
@@ -115,7 +115,8 @@ static const char *intersect_cpus(const char *a, const char *b, struct arena *ar
 {
     const bool a_is_older = count_words(a) <= count_words(b);
     const char *older = a_is_older ? a : b, *newer = a_is_older ? b : a;
-    const struct word bits = find_property(address_bits(a) <= address_bits(b) ? a : b, "phys-bits=");
+    const struct word bits =
+        find_property(machine_cpu_address_bits(a) <= machine_cpu_address_bits(b) ? a : b, "phys-bits=");
     struct buf common = {0};
     for (struct word word; next_word(&older, &word);) {
         if (str_prefix(word.text, "phys-bits=") && bits.length > 0) {
@@ -161,9 +162,9 @@ const char *machine_model_misfit(struct machine_model host, const char *cpu, con
     if (!has_word(host.versions, (struct word){version, strlen(version)})) {
         return arena_printf(arena, "its QEMU lacks the machine version %.64s", version);
     }
-    if (address_bits(host.cpu) < address_bits(cpu)) {
-        return arena_printf(arena, "its CPU has %ld address bits, but the machine uses %ld", address_bits(host.cpu),
-                            address_bits(cpu));
+    if (machine_cpu_address_bits(host.cpu) < machine_cpu_address_bits(cpu)) {
+        return arena_printf(arena, "its CPU has %ld address bits, but the machine uses %ld",
+                            machine_cpu_address_bits(host.cpu), machine_cpu_address_bits(cpu));
     }
     return describe_missing_flags(host.cpu, cpu, arena);
 }

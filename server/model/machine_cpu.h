@@ -28,6 +28,8 @@ struct machine_model {
 bool machine_list_valid(const char *text);
 /* Whether two CPUs have the same accelerator and vendor. Machines cannot move between others. */
 bool machine_cpus_alike(const char *a, const char *b);
+/* Returns the width of the CPU's physical addresses, or 0 if the list has none. */
+long machine_cpu_address_bits(const char *cpu);
 /* Returns what both can run. The CPUs must be alike. If no version is common, those of `a` remain. */
 struct machine_model machine_model_intersect(struct machine_model a, struct machine_model b, struct arena *arena);
 /* Returns why a machine with this CPU and version cannot run on the host, or NULL. */

@@ -42,19 +42,31 @@ static long long choose_memory_kib(const struct board *board)
     return number(board->limits, "memory") / KIB + (is_odd ? ODD_KIB : 0);
 }
 
+/* virtiofsd needs shared memory. */
+static void add_memory(json_t *sections, const struct board *board)
+{
+    const long long kib = choose_memory_kib(board), slots = number(board->bounds, "memory_slots");
+    add(sections, "memory", "size=%lldK;slots=%lld;maxmem=%lldK", kib, slots,
+        slots > 0 ? number(board->bounds, "max_memory") / KIB : kib);
+    if (json_is_true(json_object_get(board->limits, "hugepages"))) {
+        add(sections, "object \"mem0\"", "qom-type=memory-backend-memfd;size=%lldK;share=on;hugetlb=on;prealloc=on",
+            kib);
+    } else {
+        add(sections, "object \"mem0\"",
+            "qom-type=memory-backend-file;size=%lldK;share=on;mem-path=" DESCRIPTION_MEMORY_PATH ";align=%d", kib,
+            DESCRIPTION_MEMORY_ALIGN_BYTES);
+    }
+}
+
 static void add_core(json_t *sections, const struct board *board)
 {
     const bool smm = board->firmware->needs_smm;
-    const long long memory_kib = choose_memory_kib(board), cpus = number(board->bounds, "max_cpus");
+    const long long cpus = number(board->bounds, "max_cpus");
     add(sections, "machine", "type=%s;graphics=off;usb=off;smm=%s;memory-backend=mem0;dump-guest-core=off",
         board->version, smm ? "on" : "off");
     /* The machine starts with one CPU and gets the others before it runs, so that each of those can be removed. */
     add(sections, "smp-opts", "cpus=1;sockets=1;cores=%lld;threads=1;maxcpus=%lld", cpus, cpus);
-    add(sections, "memory", "size=%lldK;slots=%lld;maxmem=%lldM", memory_kib, number(board->bounds, "memory_slots"),
-        number(board->bounds, "max_memory") / MIB);
-    /* virtiofsd needs shared memory. */
-    add(sections, "object \"mem0\"", "qom-type=memory-backend-memfd;size=%lldK;share=on%s", memory_kib,
-        json_is_true(json_object_get(board->limits, "hugepages")) ? ";hugetlb=on;prealloc=on" : "");
+    add_memory(sections, board);
     add(sections, "global", "driver=ICH9-LPC;property=disable_s3;value=1");
     add(sections, "global", "driver=ICH9-LPC;property=disable_s4;value=1");
     if (smm) {

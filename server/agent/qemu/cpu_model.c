@@ -105,6 +105,13 @@ static const char *join_sorted(const char **words, size_t count, int (*compare)(
     return text;
 }
 
+/* Five-level paging is expensive. With fast string instructions, guests copy and clear memory by bytes, which QEMU
+ * emulates one at a time. */
+static bool slows_emulation(const char *flag)
+{
+    return str_eq(flag, "la57") || str_eq(flag, "erms") || str_eq(flag, "fsrm");
+}
+
 static const char *list_flags(json_t *properties, bool emulated, struct arena *arena)
 {
     const char **flags = (const char **)arena_alloc(arena, (json_object_size(properties) + 1) * sizeof *flags);
@@ -113,8 +120,7 @@ static const char *list_flags(json_t *properties, bool emulated, struct arena *a
     size_t count = 0;
     json_object_foreach(properties, name, value)
     {
-        /* Five-level paging makes emulation much slower. */
-        if (json_is_true(value) && !(emulated && str_eq(name, "la57"))) {
+        if (json_is_true(value) && !(emulated && slows_emulation(name))) {
             flags[count++] = name;
         }
     }
@@ -253,6 +259,7 @@ int machine_cpu__choose(const struct runtime_start *start, struct machine_cpu *o
         !key_bool(&instance_keys, "migration.stateful", config__get(start->view->spec, "migration.stateful"))) {
         *out = (struct machine_cpu){.cpu = MACHINE_CPU_HOST, .version = model.versions, .option = "host"};
     }
+    out->address_bits = machine_cpu_address_bits(model.cpu);
     devices__decide(start->view, "vm", "cpu", out->cpu);
     devices__decide(start->view, "vm", "definition", out->version);
     return STATUS_OK;

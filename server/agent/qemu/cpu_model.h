@@ -16,6 +16,7 @@ int machine_cpu__describe_host(struct arena *arena, struct machine_model *out, u
 struct machine_cpu {
     const char *cpu, *version; /* for the machine's layout */
     const char *option;        /* the value of QEMU's -cpu */
+    long address_bits;         /* the guest has at least so many */
 };
 /* A machine that boots gets the most that this host and the other members have. One that continues gets what it had,
  * or an error. The choice is added to the start's volatile keys, and lives in the view's arena. */

@@ -160,13 +160,17 @@ const char *layout__key(const struct runtime_start *start, const char *key)
     return json_string_value(json_object_get(json_object_get(arrival->layout, "config"), key));
 }
 
-static json_t *choose_new_board(const struct runtime_start *start, bool emulated, struct error *err)
+static json_t *choose_new_board(const struct runtime_start *start, bool emulated, bool smm, long address_bits,
+                                struct error *err)
 {
     json_t *limits = machine__describe_limits(start->view->host, start->view->spec, err);
     if (limits == NULL) {
         return NULL;
     }
-    json_t *facts = machine__size_bounds(limits);
+    json_t *facts = machine__size_bounds(limits, address_bits);
+    if (emulated && smm) { /* it cannot get more CPUs (size.c), and empty sockets lengthen the boot */
+        json_object_set(facts, "max_cpus", json_object_get(limits, "cpus"));
+    }
     copy_field(facts, limits, "memory");
     copy_field(facts, limits, "hugepages");
     json_object_update_new(facts, json_pack("{s:b, s:b, s:b}", "emulated", emulated, "spice",
@@ -192,13 +196,13 @@ static json_t *repeat_board(const json_t *layout, bool smm, int64_t firmware_byt
 }
 
 json_t *layout__choose_board(const struct runtime_start *start, const struct firmware *firmware, bool emulated,
-                             struct error *err)
+                             long address_bits, struct error *err)
 {
     struct stat st;
     const int64_t firmware_bytes = firmware->code != NULL && stat(firmware->code, &st) == 0 ? st.st_size : 0;
     json_t *facts = start->arrival != NULL
                         ? repeat_board(start->arrival->layout, firmware->needs_smm, firmware_bytes, err)
-                        : choose_new_board(start, emulated, err);
+                        : choose_new_board(start, emulated, firmware->needs_smm, address_bits, err);
     if (facts == NULL) {
         return NULL;
     }

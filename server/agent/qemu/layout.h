@@ -27,7 +27,7 @@ int layout__check(const json_t *layout, bool emulated, struct error *err);
 const char *layout__key(const struct runtime_start *start, const char *key);
 /* Returns the facts about the board, which the caller releases, or NULL with an error. */
 json_t *layout__choose_board(const struct runtime_start *start, const struct firmware *firmware, bool emulated,
-                             struct error *err);
+                             long address_bits, struct error *err);
 /* Gives the view's parts the layout's addresses. Fails unless both have the same devices. */
 int layout__place_parts(const struct runtime_start *start, struct error *err);
 

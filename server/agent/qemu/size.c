@@ -4,6 +4,7 @@
 #include "proto/core/proc.h"
 #include "server/agent/system/host_context.h"
 #include "server/agent/system/step.h"
+#include "server/helpers/machine/description.h"
 #include "server/model/device_rules.h"
 #include "server/model/instance_type.h"
 #include "server/model/key_rules.h"
@@ -25,6 +26,10 @@ enum {
     HUGE_PAGE_BYTES = 2 * MIB,
     MODULE_STEP_BYTES = 128 * MIB, /* Linux adds memory in blocks of this size */
     MEMORY_SLOTS = 16,
+    /* The addresses that QEMU reserves besides the memory: all below 4 GiB, 32 GiB for PCI, and the alignment of each
+     * slot and of the last two regions. */
+    RESERVED_ADDRESS_GIB = 4 + 32 + MEMORY_SLOTS + 2,
+    GIB_BITS = 30,
     GUEST_MS_MAX = 20 * 1000, /* for the guest to give up a CPU, or any further memory */
     GUEST_POLL_MS = 100,
 };
@@ -118,15 +123,20 @@ static int64_t round_up(int64_t value, int64_t step)
     return (value + step - 1) / step * step;
 }
 
-json_t *machine__size_bounds(const json_t *limits)
+json_t *machine__size_bounds(const json_t *limits, long address_bits)
 {
     int64_t cpus = get_nprocs();
     cpus = cpus < SPARE_CPUS_MIN ? SPARE_CPUS_MIN : cpus;
     cpus = cpus > SPARE_CPUS_MAX ? SPARE_CPUS_MAX : cpus;
     cpus = cpus < number(limits, "cpus") ? number(limits, "cpus") : cpus;
-    const int64_t memory = round_up(host_memory(), MODULE_STEP_BYTES) + MODULE_STEP_BYTES;
-    return json_pack("{s:I, s:I, s:i}", "max_cpus", (json_int_t)cpus, "max_memory", (json_int_t)memory, "memory_slots",
-                     MEMORY_SLOTS);
+    /* QEMU refuses to start if the memory that could be added has no addresses. */
+    const int64_t addressable = ((int64_t)1 << address_bits) - ((int64_t)RESERVED_ADDRESS_GIB << GIB_BITS);
+    const int64_t available = round_up(host_memory(), MODULE_STEP_BYTES) + MODULE_STEP_BYTES;
+    const int64_t memory = available < addressable ? available : addressable;
+    const bool can_grow = memory >= number(limits, "memory") + MODULE_STEP_BYTES;
+    return json_pack("{s:I, s:I, s:i}", "max_cpus", (json_int_t)cpus, "max_memory",
+                     (json_int_t)(can_grow ? memory : number(limits, "memory")), "memory_slots",
+                     can_grow ? MEMORY_SLOTS : 0);
 }
 
 /* ---- a running machine ---- */
@@ -300,15 +310,24 @@ static int query_number(const struct machine *machine, const char *command, cons
     return status;
 }
 
+/* The same kind as the board's memory. */
+static json_t *describe_back_end(const struct machine *machine)
+{
+    if (has_fact(machine, "hugepages")) {
+        return json_pack("{s:s, s:b, s:b}", "qom-type", "memory-backend-memfd", "hugetlb", true, "prealloc", true);
+    }
+    return json_pack("{s:s, s:s, s:i}", "qom-type", "memory-backend-file", "mem-path", DESCRIPTION_MEMORY_PATH, "align",
+                     DESCRIPTION_MEMORY_ALIGN_BYTES);
+}
+
 /* Takes `module`, which has any further properties of the device. A saved state names the memory by `index`. */
 static int plug_module(const struct machine *machine, size_t index, int64_t bytes, json_t *module, struct error *err)
 {
     char id[32];
     snprintf(id, sizeof id, "module%zu", index);
-    const bool huge = has_fact(machine, "hugepages");
     run(machine, "object-del", json_pack("{s:s}", "id", id), NULL, ERROR_IGNORED); /* left by a failed attempt */
-    json_t *memory = json_pack("{s:s, s:s, s:I, s:b, s:b, s:b}", "qom-type", "memory-backend-memfd", "id", id, "size",
-                               (json_int_t)bytes, "share", 1, "hugetlb", huge, "prealloc", huge);
+    json_t *memory = describe_back_end(machine);
+    json_object_update_new(memory, json_pack("{s:s, s:I, s:b}", "id", id, "size", (json_int_t)bytes, "share", true));
     if (run(machine, "object-add", memory, NULL, err) != STATUS_OK) {
         json_decref(module);
         return (int)err->code;
@@ -323,10 +342,17 @@ static int plug_memory(const struct machine *machine, int64_t wanted, struct err
     if (run(machine, "query-memory-size-summary", NULL, &summary, err) != STATUS_OK) {
         return (int)err->code;
     }
-    const int64_t missing = wanted - number(summary, "base-memory") - number(summary, "plugged-memory");
+    const int64_t present = number(summary, "base-memory") + number(summary, "plugged-memory");
+    const int64_t missing = wanted - present, bound = number(json_object_get(machine->status, "machine"), "max_memory");
     json_decref(summary);
     if (missing <= 0) {
         return STATUS_OK;
+    }
+    if (present + round_up(missing, MODULE_STEP_BYTES) > bound) {
+        const int64_t spare = bound > present ? (bound - present) / MODULE_STEP_BYTES * MODULE_STEP_BYTES : 0;
+        return error_set(err, STATUS_FAILED_PRECONDITION,
+                         "Until its next start, the virtual machine can have at most %lld MiB of memory",
+                         (long long)((present + spare) / MIB));
     }
     if (run(machine, "query-memory-devices", NULL, &modules, err) != STATUS_OK) {
         return (int)err->code;

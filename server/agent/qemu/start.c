@@ -129,7 +129,7 @@ static int add_board(const struct runtime_start *start, struct qemu_plan *plan, 
         add_firmware(start, plan, &firmware, &variables, err) != STATUS_OK) {
         return (int)err->code;
     }
-    json_t *facts = layout__choose_board(start, &firmware, plan->emulated, err);
+    json_t *facts = layout__choose_board(start, &firmware, plan->emulated, cpu.address_bits, err);
     if (facts == NULL) {
         return (int)err->code;
     }

@@ -24,6 +24,11 @@ enum {
     DESCRIPTION_FILES_MAX = 64,
 };
 
+/* In QEMU's root directory: a file system for the guest's memory, with transparent huge pages if the host has them.
+ * A mapping gets those only at a multiple of their size. */
+#define DESCRIPTION_MEMORY_PATH "/memory"
+enum { DESCRIPTION_MEMORY_ALIGN_BYTES = 2 << 20 };
+
 /* In the log directory: what QEMU and its supervisor print. */
 #define DESCRIPTION_LOG "qemu.log"
 

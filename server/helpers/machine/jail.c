@@ -1,5 +1,6 @@
 /* Confines QEMU. Its root directory is an empty file system with the host's programs and libraries, a few device nodes,
- * and the mounts of the description. Runs in the child that becomes QEMU. */
+ * the guest's memory and the mounts of the description. Runs in the child that becomes QEMU. */
+#include "description.h"
 #include "parts.h"
 #include "server/helpers/common/command.h"
 #include "server/helpers/common/confine.h"
@@ -17,7 +18,7 @@
 #include <sys/statvfs.h>
 #include <unistd.h>
 
-enum { NOBODY = 65534, OPEN_FILES_MAX = 16384 };
+enum { NOBODY = 65534, OPEN_FILES_MAX = 16384, SETTING_BYTES_MAX = 256 };
 
 /* Creates the directory that will contain `target`, a relative path. */
 static int make_parent(const char *target, struct error *err)
@@ -108,10 +109,35 @@ static int add_nodes(const json_t *description, uid_t user, struct error *err)
     return STATUS_OK;
 }
 
+static bool has_transparent_huge_pages(void)
+{
+    struct buf setting = {0};
+    file_read("/sys/kernel/mm/transparent_hugepage/enabled", SETTING_BYTES_MAX, &setting, ERROR_IGNORED);
+    const bool enabled = setting.len > 0 && strstr(setting.data, "[never]") == NULL;
+    buf_free(&setting);
+    return enabled;
+}
+
+/* The memory must be shared with virtiofsd. A memfd would have small pages, unless the host has changed its default for
+ * all shared memory. Like a memfd, this file system has no size limit. */
+static int add_memory(uid_t user, struct error *err)
+{
+    const char *inside = DESCRIPTION_MEMORY_PATH + 1;
+    char *options = xasprintf("size=0,nr_inodes=1024,mode=700,uid=%u,gid=%u%s", user, user,
+                              has_transparent_huge_pages() ? ",huge=advise" : "");
+    const int status =
+        mkdir(inside, 0755) == 0 && mount("memory", inside, "tmpfs", MS_NOSUID | MS_NODEV | MS_NOEXEC, options) == 0
+            ? STATUS_OK
+            : error_errno(err, errno, "Failed to mount " DESCRIPTION_MEMORY_PATH " for QEMU");
+    free(options);
+    return status;
+}
+
 static int build_root(const json_t *description, uid_t user, struct error *err)
 {
     if (helper__make_root(MS_NOSUID | MS_NOEXEC, "size=64k,nr_inodes=1024,mode=755", err) != STATUS_OK ||
-        add_system(err) != STATUS_OK || add_nodes(description, user, err) != STATUS_OK) {
+        add_system(err) != STATUS_OK || add_nodes(description, user, err) != STATUS_OK ||
+        add_memory(user, err) != STATUS_OK) {
         return (int)err->code;
     }
     const json_t *mounts = json_object_get(description, "mounts");

@@ -2,6 +2,7 @@
 import glob
 import os
 import pathlib
+import re
 import signal
 import subprocess
 
@@ -213,6 +214,16 @@ def check_confinement(member):
     assert "/covey.machine.v1-" in pathlib.Path(f"/proc/{pid}/cgroup").read_text(encoding="utf-8")
 
 
+def check_huge_pages(member):
+    """The guest's memory gets transparent huge pages, although it is shared."""
+    settings = [pathlib.Path("/sys/kernel/mm/transparent_hugepage", name) for name in ("enabled", "shmem_enabled")]
+    if not all(path.exists() and off not in path.read_text() for path, off in zip(settings, ("[never]", "[deny]"))):
+        return
+    maps = pathlib.Path(f"/proc/{state(member, 'v1')['pid']}/smaps").read_text(encoding="utf-8")
+    start_address, eligible = re.search(r"^(\w+)-[^\n]* /memory/.*?THPeligible: +(\d)", maps, re.M | re.S).groups()
+    assert int(start_address, 16) % (2 * MIB) == 0 and eligible == "1"
+
+
 def check_pinning(member):
     def affinities():
         threads = pathlib.Path(f"/proc/{state(member, 'v1')['pid']}/task").iterdir()
@@ -292,6 +303,7 @@ def machine_supervision():
     member.covey("init", "--empty", "--vm", "v1", *settings, stdin="")
     start(member, "v1")
     check_confinement(member)
+    check_huge_pages(member)
     check_pinning(member)
     check_killed_processes(member)
     check_interrupted_start(member)

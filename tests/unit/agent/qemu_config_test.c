@@ -121,9 +121,60 @@ static void test_variables(void **state)
     arena_clear(&arena);
 }
 
+/* Returns whether QEMU accepts the memory that a machine gets on a CPU with such addresses. */
+static bool qemu_accepts_bounds(json_int_t gib, long address_bits, json_int_t slots)
+{
+    struct error err = ERROR_INIT;
+    struct process_result result = {0};
+    json_t *limits = json_pack("{s:i, s:I}", "cpus", 1, "memory", gib << 30);
+    json_t *bounds = machine__size_bounds(limits, address_bits);
+    assert_int_equal(json_integer_value(json_object_get(bounds, "memory_slots")), slots);
+    char *cpu = xasprintf("qemu64,phys-bits=%ld", address_bits);
+    char *back_end = xasprintf("memory-backend-memfd,id=memory,size=%lldG", gib);
+    char *memory = xasprintf("%lldG,slots=%lld,maxmem=%lldB", gib, slots,
+                             json_integer_value(json_object_get(bounds, "max_memory")));
+    const char *const argv[] = {machine__find_qemu(&err),
+                                "-S",
+                                "-nodefaults",
+                                "-display",
+                                "none",
+                                "-accel",
+                                "tcg",
+                                "-machine",
+                                "q35,memory-backend=memory",
+                                "-object",
+                                back_end,
+                                "-cpu",
+                                cpu,
+                                "-m",
+                                memory,
+                                "-qmp",
+                                "stdio",
+                                NULL};
+    assert_int_equal(process_run(argv, NULL, "{'execute':'qmp_capabilities'}{'execute':'quit'}\n", 1 << 16, 60 * 1000,
+                                 &result, &err),
+                     STATUS_OK);
+    const bool accepted = result.exit_code == 0;
+    process_result_free(&result);
+    free(memory);
+    free(back_end);
+    free(cpu);
+    json_decref(bounds);
+    json_decref(limits);
+    return accepted;
+}
+
+/* Some Celerons and Atoms have 36 bits. */
+static void test_short_addresses(void **state)
+{
+    assert_true(qemu_accepts_bounds(1, 36, 16));
+    assert_true(qemu_accepts_bounds(12, 36, 0));
+}
+
 int main(void)
 {
     const struct CMUnitTest tests[] = {cmocka_unit_test(test_arguments), cmocka_unit_test(test_overrides),
-                                       cmocka_unit_test(test_missing_firmware), cmocka_unit_test(test_variables)};
+                                       cmocka_unit_test(test_missing_firmware), cmocka_unit_test(test_variables),
+                                       cmocka_unit_test(test_short_addresses)};
     return cmocka_run_group_tests(tests, NULL, NULL);
 }
