@@ -128,8 +128,9 @@ int rpc_send_from(struct rpc_call *call, int fd, size_t max, size_t *sent, struc
 /* ---- receiving ---- */
 
 /* Writes all parts in order, changing `parts`. */
-static bool write_parts(int fd, struct iovec *parts, size_t count)
+static bool write_parts(void *ud, struct iovec *parts, size_t count)
 {
+    const int fd = *(const int *)ud;
     while (count > 0) {
         ssize_t n = writev(fd, parts, (int)count);
         if (n < 0 && errno != EINTR) {
@@ -140,7 +141,8 @@ static bool write_parts(int fd, struct iovec *parts, size_t count)
     return true;
 }
 
-static bool write_slices(int fd, const grpc_slice_buffer *slices, size_t head)
+static bool pass_slices(bool (*sink)(void *ud, struct iovec *parts, size_t count), void *ud,
+                        const grpc_slice_buffer *slices, size_t head)
 {
     struct iovec parts[WRITE_PIECES_MAX];
     size_t count = 0;
@@ -149,7 +151,7 @@ static bool write_slices(int fd, const grpc_slice_buffer *slices, size_t head)
         const size_t skip = i == 0 ? head : 0;
         parts[count++] =
             (struct iovec){(uint8_t *)(uintptr_t)GRPC_SLICE_START_PTR(*slice) + skip, GRPC_SLICE_LENGTH(*slice) - skip};
-        if ((count == WRITE_PIECES_MAX || i + 1 == slices->count) && !write_parts(fd, parts, count)) {
+        if ((count == WRITE_PIECES_MAX || i + 1 == slices->count) && !sink(ud, parts, count)) {
             return false;
         }
         count = count == WRITE_PIECES_MAX ? 0 : count;
@@ -159,6 +161,12 @@ static bool write_slices(int fd, const grpc_slice_buffer *slices, size_t head)
 
 int rpc_recv_to(struct rpc_call *call, int fd, ProtobufCMessage **message, ssize_t *written, struct arena *arena,
                 struct error *err)
+{
+    return rpc_recv_with(call, write_parts, &fd, message, written, arena, err);
+}
+
+int rpc_recv_with(struct rpc_call *call, bool (*sink)(void *ud, struct iovec *parts, size_t count), void *ud,
+                  ProtobufCMessage **message, ssize_t *written, struct arena *arena, struct error *err)
 {
     grpc_byte_buffer *buffer = NULL;
     size_t head = 0;
@@ -179,7 +187,7 @@ int rpc_recv_to(struct rpc_call *call, int fd, ProtobufCMessage **message, ssize
         return call__open(call, buffer, message, arena, err);
     }
     call__read_ahead(call);
-    bool all = write_slices(fd, slices, head);
+    bool all = pass_slices(sink, ud, slices, head);
     int why = errno;
     grpc_byte_buffer_destroy(buffer);
     *written = all ? (ssize_t)(len - head) : -1;

@@ -5,6 +5,7 @@
 
 #include "rpc.h"
 #include <sys/types.h>
+#include <sys/uio.h>
 
 enum { RPC_BYTES_MAX = 512 << 10 }; /* per message */
 
@@ -17,6 +18,10 @@ int rpc_send_from(struct rpc_call *call, int fd, size_t max, size_t *sent, struc
  * `*written` is the byte count, or -1 with errno set if the write was incomplete. */
 int rpc_recv_to(struct rpc_call *call, int fd, ProtobufCMessage **message, ssize_t *written, struct arena *arena,
                 struct error *err);
+
+/* The same, but passes the bytes to `sink` in one or more calls. It may change `parts`, and returns false to fail. */
+int rpc_recv_with(struct rpc_call *call, bool (*sink)(void *ud, struct iovec *parts, size_t count), void *ud,
+                  ProtobufCMessage **message, ssize_t *written, struct arena *arena, struct error *err);
 
 /* For policy.route() of a forwarded client stream: sends the contents of `fd` after the first message, as messages of
  * the same type. Takes ownership of `fd`. The forwarded stream ends when both `fd` and the client's messages have

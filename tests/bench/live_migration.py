@@ -219,8 +219,8 @@ def measure(options: argparse.Namespace) -> Rows:
     for value, what in ((pause, "a small disk"), (full_pause, "a full disk"), (holes_pause, "a large disk")):
         if value > PAUSE_RATIO_MAX * plain_pause:
             FAILURES.append(f"the pause with {what} is {value / plain_pause:.2f} times that of plain QEMU")
-    if 100 * flushed / disk_seconds < RATE_PERCENT_MIN:
-        FAILURES.append(f"the disk travels at {100 * flushed / disk_seconds:.0f} % of a flushed TLS stream's rate")
+    if 100 * stream / disk_seconds < RATE_PERCENT_MIN:
+        FAILURES.append(f"the disk travels at {100 * stream / disk_seconds:.0f} % of a plain TLS stream's rate")
     return {"pause of plain QEMU": (1000 * plain_pause, "ms", False),
             "the same with only a disk": (1000 * bare_pause, "ms", False),
             "pause of a live move": (1000 * pause, "ms", False),

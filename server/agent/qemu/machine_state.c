@@ -188,11 +188,6 @@ static int await_stream(const struct part_owner *machine, int fd, struct error *
     }
 }
 
-int state_stream__await(const struct part_owner *machine, struct error *err)
-{
-    return await_stream(machine, -1, err);
-}
-
 int state_stream__cancel(const struct part_owner *machine, struct error *err)
 {
     const int64_t until = time_mono_ms() + (int64_t)CANCEL_MS_MAX * host_patience;
@@ -304,6 +299,10 @@ int machine_state__resume(const struct host *host, const char *key, bool paused,
 {
     const struct part_owner machine = {(struct host *)host, key, 0};
     bool has_left = false;
+    if (!paused && hardware__run(&machine, "cont", NULL, ERROR_IGNORED) == STATUS_OK) { /* else it is tried again */
+        announce(&machine);
+        return STATUS_OK;
+    }
     if (await_run_state(&machine, err) != STATUS_OK ||
         (paused && read_run_state(&machine, "postmigrate", &has_left, err) != STATUS_OK)) {
         return (int)err->code;

@@ -18,8 +18,6 @@ int state_stream__look(const struct part_owner *machine, struct state_progress *
 /* QEMU pauses the guest when it expects to send the rest within this time. */
 int state_stream__allow_pause(const struct part_owner *machine, int64_t pause_ms, struct error *err);
 int state_stream__finish(const struct part_owner *machine, struct error *err);
-/* Waits until the whole state is written or loaded. Fails if the stream stalls. */
-int state_stream__await(const struct part_owner *machine, struct error *err);
 /* Returns when no stream is being written. */
 int state_stream__cancel(const struct part_owner *machine, struct error *err);
 /* For a machine that waits with this layout: allocates its memory. The load would do that page by page, and fall behind

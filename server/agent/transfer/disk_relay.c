@@ -2,6 +2,8 @@
  * A guest may have taken over QEMU, so each request is checked against the disk's size. */
 #include "disk_relay.h"
 
+#include "direct_io.h"
+#include "disk_writer.h"
 #include "proto/rpc/bytes.h"
 #include "server/agent/system/threads.h"
 #include "server/agent/system/worker.h"
@@ -21,8 +23,7 @@ typedef Covey__Internal__V1__DiskFrame Frame;
 
 enum {
     CHUNK_BYTES = RPC_BYTES_MAX,
-    WRITEBACK_BYTES = 16 << 20, /* the target has at most twice this much in its cache, so its last flush is short */
-    ZEROS_BYTES = 64 << 10,
+    READ_BYTES = 4 << 20, /* the kernel splits this into requests that the device serves at the same time */
     COMMAND_WRITE_ZEROES = 6,
     FLAG_SEND_WRITE_ZEROES = 1 << 6,
 };
@@ -33,6 +34,8 @@ struct disk_relay {
     int64_t size;
     int64_t position, data_end; /* of the copy, and of the extent that it is in */
     int64_t next_offset;        /* where the target writes the next data */
+    uint8_t *ahead;             /* the file's data from ahead_start, which is valid up to ahead_end */
+    int64_t ahead_start, ahead_end;
     pthread_t thread;
     bool has_thread;
     struct waitable_lock lock; /* protects the rest */
@@ -43,18 +46,25 @@ struct disk_relay {
 
 /* ---- the source's thread ---- */
 
-/* Sends the next bytes of `fd`, which belong at this offset. */
-static int send_data(struct disk_relay *relay, int fd, int64_t offset, int64_t length, struct error *err)
+/* Announces that the next data belongs in this range. */
+static int seek_target(struct disk_relay *relay, int64_t offset, int64_t length, struct error *err)
 {
     Frame frame = COVEY__INTERNAL__V1__DISK_FRAME__INIT;
+    const bool follows = offset == relay->next_offset;
     frame.offset = offset;
-    if (offset != relay->next_offset && rpc_send(relay->call, &frame.base, err) != STATUS_OK) {
+    relay->next_offset = offset + length;
+    return follows ? STATUS_OK : rpc_send(relay->call, &frame.base, err);
+}
+
+/* Sends the data of QEMU's request. */
+static int send_write(struct disk_relay *relay, int64_t offset, int64_t length, struct error *err)
+{
+    if (seek_target(relay, offset, length, err) != STATUS_OK) {
         return (int)err->code;
     }
-    relay->next_offset = offset + length;
     for (size_t sent = 0; length > 0; length -= (int64_t)sent) {
         const size_t wanted = length < CHUNK_BYTES ? (size_t)length : CHUNK_BYTES;
-        if (rpc_send_from(relay->call, fd, wanted, &sent, err) != STATUS_OK) {
+        if (rpc_send_from(relay->call, relay->socket, wanted, &sent, err) != STATUS_OK) {
             return (int)err->code;
         }
         if (sent < wanted) {
@@ -64,11 +74,10 @@ static int send_data(struct disk_relay *relay, int fd, int64_t offset, int64_t l
     return STATUS_OK;
 }
 
-static void count(struct disk_relay *relay, int64_t sent, int64_t written)
+static void count(struct disk_relay *relay, int64_t sent)
 {
     pthread_mutex_lock(&relay->lock.mutex);
     relay->progress.sent += sent;
-    relay->progress.written += written;
     relay->progress.copied = relay->position >= relay->size;
     pthread_mutex_unlock(&relay->lock.mutex);
 }
@@ -86,20 +95,33 @@ static int find_data(struct disk_relay *relay, struct error *err)
     return STATUS_OK;
 }
 
-static int copy_chunk(struct disk_relay *relay, struct error *err)
+static int read_ahead(struct disk_relay *relay, struct error *err)
 {
     if (relay->position >= relay->data_end && find_data(relay, err) != STATUS_OK) {
         return (int)err->code;
     }
-    const int64_t left = relay->data_end - relay->position, length = left < CHUNK_BYTES ? left : CHUNK_BYTES;
-    if (lseek(relay->file, relay->position, SEEK_SET) < 0) {
-        return error_errno(err, errno, "Failed to read a disk");
+    const int64_t left = relay->data_end - relay->position, length = left < READ_BYTES ? left : READ_BYTES;
+    relay->ahead_start = relay->position;
+    relay->ahead_end = relay->position + length;
+    return direct_io__read(relay->file, relay->ahead, (size_t)length, relay->position)
+               ? STATUS_OK
+               : error_errno(err, errno, "Failed to read a disk");
+}
+
+static int copy_chunk(struct disk_relay *relay, struct error *err)
+{
+    Frame frame = COVEY__INTERNAL__V1__DISK_FRAME__INIT;
+    if (relay->position >= relay->ahead_end && read_ahead(relay, err) != STATUS_OK) {
+        return (int)err->code;
     }
-    if (length > 0 && send_data(relay, relay->file, relay->position, length, err) != STATUS_OK) {
+    const int64_t left = relay->ahead_end - relay->position, length = left < CHUNK_BYTES ? left : CHUNK_BYTES;
+    frame.data = (ProtobufCBinaryData){(size_t)length, relay->ahead + (relay->position - relay->ahead_start)};
+    if (length > 0 && (seek_target(relay, relay->position, length, err) != STATUS_OK ||
+                       rpc_send(relay->call, &frame.base, err) != STATUS_OK)) {
         return (int)err->code;
     }
     relay->position += length;
-    count(relay, length, 0);
+    count(relay, length);
     return STATUS_OK;
 }
 
@@ -117,22 +139,23 @@ static int forward_write(struct disk_relay *relay, int64_t *bytes, struct error 
         (command != NBD_CMD_WRITE && command != NBD_CMD_TRIM && command != COMMAND_WRITE_ZEROES)) {
         return error_set(err, STATUS_ABORTED, "QEMU has ended the mirror of a disk, or has sent an invalid request");
     }
+    if ((int64_t)offset < relay->ahead_end && (int64_t)(offset + length) > relay->position) {
+        relay->ahead_end = relay->position; /* what was read ahead may be older than this write */
+    }
     Frame zeros = COVEY__INTERNAL__V1__DISK_FRAME__INIT;
     zeros.offset = (int64_t)offset;
     zeros.zeros = (int64_t)length;
     if (command != NBD_CMD_WRITE) {
         relay->next_offset = zeros.offset;
     }
-    if ((command == NBD_CMD_WRITE ? send_data(relay, relay->socket, (int64_t)offset, (int64_t)length, err)
+    if ((command == NBD_CMD_WRITE ? send_write(relay, (int64_t)offset, (int64_t)length, err)
                                   : rpc_send(relay->call, &zeros.base, err)) != STATUS_OK) {
         return (int)err->code;
     }
     struct nbd_reply reply = {.magic = htobe32(NBD_REPLY_MAGIC)};
     memcpy(reply.handle, request.handle, sizeof reply.handle);
     send(relay->socket, &reply, sizeof reply, MSG_NOSIGNAL); /* the next read finds a closed socket */
-    const int64_t weight = (int64_t)(sizeof request + (command == NBD_CMD_WRITE ? length : 0));
-    *bytes += weight;
-    count(relay, 0, weight);
+    *bytes += (int64_t)(sizeof request + (command == NBD_CMD_WRITE ? length : 0));
     return STATUS_OK;
 }
 
@@ -223,6 +246,7 @@ struct disk_relay *disk_relay__open(struct rpc_channel *channel, Frame *first, i
     struct disk_relay *relay = xcalloc(1, sizeof *relay);
     relay->file = file;
     relay->socket = -1;
+    relay->ahead = direct_io__allocate(READ_BYTES);
     waitable_lock_init(&relay->lock);
     if (connect_relay(relay, channel, first, socket, err) != STATUS_OK) {
         disk_relay__destroy(relay);
@@ -252,7 +276,6 @@ int disk_relay__look(struct disk_relay *relay, struct relay_progress *sum, struc
     const struct relay_progress *own = &relay->progress;
     sum->sent += own->sent;
     sum->total += own->copied || own->sent > own->total ? own->sent : own->total;
-    sum->written += own->written;
     sum->copied = sum->copied && own->copied;
     const int status = relay->result.code != STATUS_OK ? report_failure(&relay->result, err) : STATUS_OK;
     pthread_mutex_unlock(&relay->lock.mutex);
@@ -303,52 +326,82 @@ void disk_relay__destroy(struct disk_relay *relay)
         close(relay->socket);
     }
     close(relay->file);
+    direct_io__free(relay->ahead, READ_BYTES);
     waitable_lock_destroy(&relay->lock);
     free(relay);
 }
 
 /* ---- the target ---- */
 
-/* Leaves the file's position at `offset`. Returns -1 and sets errno on failure. */
-static int write_zeros(int file, int64_t offset, int64_t length)
+struct receiver {
+    struct disk_writer *writer;
+    int64_t position, size;
+    struct error *err;
+};
+
+static bool lies_within(const struct receiver *receiver, int64_t length)
 {
-    static const char zeros[ZEROS_BYTES];
-    if (length > 0 && fallocate(file, FALLOC_FL_PUNCH_HOLE | FALLOC_FL_KEEP_SIZE, offset, length) < 0) {
-        if (errno != EOPNOTSUPP || lseek(file, offset, SEEK_SET) < 0) {
-            return -1;
-        }
-        for (; length > 0; length -= ZEROS_BYTES) {
-            if (worker__write(file, zeros, length < ZEROS_BYTES ? (size_t)length : ZEROS_BYTES) < 0) {
-                return -1;
-            }
-        }
+    if (receiver->position >= 0 && length >= 0 && length <= receiver->size - receiver->position) {
+        return true;
     }
-    return lseek(file, offset, SEEK_SET) < 0 ? -1 : 0;
+    error_set(receiver->err, STATUS_INVALID_ARGUMENT, "The source has sent a range that lies outside of it");
+    return false;
 }
 
-/* Adds the bytes that it has written to *cached. */
-static int apply_frame(struct rpc_call *call, int file, struct arena *arena, int64_t *cached, struct error *err)
+static bool queue_data(void *ud, struct iovec *parts, size_t count)
+{
+    struct receiver *receiver = ud;
+    for (const struct iovec *part = parts; part < parts + count; part++) {
+        if (!lies_within(receiver, (int64_t)part->iov_len) ||
+            disk_writer__write(receiver->writer, receiver->position, part->iov_base, part->iov_len, receiver->err) !=
+                STATUS_OK) {
+            return false;
+        }
+        receiver->position += (int64_t)part->iov_len;
+    }
+    return true;
+}
+
+/* Returns false with the receiver's error, which is OUT_OF_RANGE at the end of the stream. */
+static bool apply_frame(struct rpc_call *call, struct receiver *receiver, struct arena *arena)
 {
     ProtobufCMessage *message = NULL;
-    ssize_t written = 0;
-    if (rpc_recv_to(call, file, &message, &written, arena, err) != STATUS_OK) {
-        return (int)err->code;
+    ssize_t queued = 0;
+    if (rpc_recv_with(call, queue_data, receiver, &message, &queued, arena, receiver->err) != STATUS_OK) {
+        return false;
     }
     const Frame *frame = (const Frame *)message;
-    if (frame != NULL && frame->data.len > 0) {
-        written = worker__write(file, frame->data.data, frame->data.len) < 0 ? -1 : (ssize_t)frame->data.len;
-    } else if (frame != NULL) {
-        written = write_zeros(file, frame->offset, frame->zeros);
+    if (frame == NULL) {
+        return queued >= 0;
     }
-    *cached += written;
-    return written < 0 ? error_errno(err, errno, "The target failed to write to it") : STATUS_OK;
+    if (frame->data.len > 0) {
+        return queue_data(receiver, &(struct iovec){frame->data.data, frame->data.len}, 1);
+    }
+    receiver->position = frame->offset;
+    return lies_within(receiver, frame->zeros) &&
+           disk_writer__zero(receiver->writer, frame->offset, frame->zeros, receiver->err) == STATUS_OK;
+}
+
+static int receive_frames(struct rpc_call *call, struct disk_writer *writer, int64_t size, struct error *err)
+{
+    struct error why = ERROR_INIT;
+    struct receiver receiver = {writer, 0, size, &why};
+    struct arena arena;
+    arena_init(&arena);
+    while (apply_frame(call, &receiver, &arena)) {
+        arena_clear(&arena);
+    }
+    arena_clear(&arena);
+    if (why.code != STATUS_OUT_OF_RANGE) {
+        *err = why;
+        return (int)err->code;
+    }
+    return disk_writer__finish(writer, err);
 }
 
 int disk_relay__receive(struct rpc_call *call, int file, int64_t size, struct error *err)
 {
     struct stat st;
-    struct error why = ERROR_INIT;
-    struct arena arena;
     if (fstat(file, &st) < 0 || st.st_size != size) {
         return error_set(err, STATUS_FAILED_PRECONDITION, "It has %lld bytes, but the target's has another size",
                          (long long)size);
@@ -356,21 +409,11 @@ int disk_relay__receive(struct rpc_call *call, int file, int64_t size, struct er
     if (st.st_blocks > 0 && (ftruncate(file, 0) < 0 || ftruncate(file, size) < 0)) { /* the source skips its holes */
         return error_errno(err, errno, "The target failed to clear it");
     }
-    arena_init(&arena);
-    for (int64_t cached = 0; apply_frame(call, file, &arena, &cached, &why) == STATUS_OK; arena_clear(&arena)) {
-        if (cached >= WRITEBACK_BYTES) {
-            cached = 0;
-            /* This consumes an error of an earlier write, which the flush would then miss. */
-            if (sync_file_range(file, 0, 0, SYNC_FILE_RANGE_WAIT_BEFORE | SYNC_FILE_RANGE_WRITE) < 0) {
-                error_errno(&why, errno, "The target failed to write to it");
-                break;
-            }
-        }
-    }
-    arena_clear(&arena);
-    if (why.code != STATUS_OUT_OF_RANGE) {
-        *err = why;
+    struct disk_writer *writer = disk_writer__create(file, err);
+    if (writer == NULL) {
         return (int)err->code;
     }
-    return fdatasync(file) < 0 ? error_errno(err, errno, "The target failed to flush it") : STATUS_OK;
+    const int status = receive_frames(call, writer, size, err);
+    disk_writer__destroy(writer);
+    return status;
 }

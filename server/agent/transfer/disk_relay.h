@@ -19,7 +19,6 @@ int disk_relay__start(struct disk_relay *relay, struct error *err);
 
 struct relay_progress {
     int64_t sent, total; /* bytes of the file's data; the total is an estimate */
-    int64_t written;     /* bytes from the guest */
     bool copied;         /* only the guest's writes remain */
 };
 /* Adds to the numbers in *sum, and clears its flag unless this disk is copied. Fails if the relay has failed. */

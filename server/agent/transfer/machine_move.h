@@ -16,7 +16,7 @@ struct machine_progress {
 struct machine_sending {
     const InstanceSpec *spec; /* of the running machine */
     const char *move;
-    /* Called a few times a second, but not during the pause. Returns false to cancel. */
+    /* Called a few times a second. Returns false to cancel. */
     bool (*report)(void *ud, const struct machine_progress *progress);
     void *ud;
 };

@@ -22,7 +22,6 @@ typedef Covey__Internal__V1__TunnelFrame Frame;
 enum {
     LOOK_MS = 100,
     REPORT_MS = 250,
-    FLUSH_MS = 1000, /* the target flushes this often during the memory's copy, so that little is left for the pause */
     STALL_MS_MAX = 30 * 1000, /* without any progress; the guest's writes may wait that long */
     TARGET_CALL_MS_MAX = 30 * 1000,
 };
@@ -36,7 +35,6 @@ struct sender {
     struct disk_relay **relays;
     size_t relay_count;
     struct tunnel *tunnel;
-    int64_t written; /* by the guest, in bytes */
     struct machine_progress progress;
     int64_t seen;                       /* for state_stream__wait() */
     int64_t mark, marked_at, report_at; /* the last progress, and its time; the time of the next report */
@@ -171,7 +169,6 @@ static int look_at_disks(struct sender *sender, bool *in_sync, struct error *err
     }
     sender->progress.disk_done = sender->channel != NULL ? relays.sent : mirrors.done;
     sender->progress.disk_total = sender->channel != NULL ? relays.total : mirrors.total;
-    sender->written = relays.written;
     *in_sync = mirrors.in_sync == mirrors.count && relays.copied;
     return STATUS_OK;
 }
@@ -260,7 +257,6 @@ static int steer_memory(struct sender *sender, struct move_pace *pace, const str
 static int copy_memory(struct sender *sender, struct error *err)
 {
     struct move_pace pace = MOVE_PACE_INIT;
-    int64_t flush_at = time_mono_ms() + FLUSH_MS, flushed = sender->written;
     if (call_target(sender, "FlushMachine", err) != STATUS_OK ||
         start_memory(sender, pace.pause_ms, err) != STATUS_OK) {
         return (int)err->code;
@@ -270,13 +266,24 @@ static int copy_memory(struct sender *sender, struct error *err)
         if (state.step == STATE_HALTED) {
             return STATUS_OK;
         }
-        if (time_mono_ms() >= flush_at && flushed != sender->written) {
-            flushed = sender->written;
-            if (call_target(sender, "FlushMachine", err) != STATUS_OK) {
-                break;
-            }
-            flush_at = time_mono_ms() + FLUSH_MS;
-        } else if (steer_memory(sender, &pace, &state, err) != STATUS_OK) {
+        if (steer_memory(sender, &pace, &state, err) != STATUS_OK) {
+            break;
+        }
+    }
+    return (int)err->code;
+}
+
+/* QEMU lets the guest continue if it fails to write even the last byte, so the target's word does not suffice. */
+static int send_rest(struct sender *sender, struct error *err)
+{
+    if (state_stream__finish(&sender->work.machine, err) != STATUS_OK) {
+        return (int)err->code;
+    }
+    for (struct state_progress state; state_stream__look(&sender->work.machine, &state, err) == STATUS_OK;) {
+        if (state.step == STATE_COMPLETE) {
+            return STATUS_OK;
+        }
+        if (follow(sender, state.sent, err) != STATUS_OK) {
             break;
         }
     }
@@ -298,7 +305,7 @@ static int send_to_member(struct sender *sender, struct error *err)
     for (size_t i = 0; i < sender->relay_count; i++) { /* the target flushes while the last of the memory arrives */
         disk_relay__finish(sender->relays[i]);
     }
-    if (state_stream__finish(machine, err) != STATUS_OK || call_target(sender, "ConfirmMachine", err) != STATUS_OK) {
+    if (send_rest(sender, err) != STATUS_OK || call_target(sender, "ConfirmMachine", err) != STATUS_OK) {
         return (int)err->code;
     }
     for (size_t i = 0; i < sender->relay_count; i++) {
@@ -306,7 +313,7 @@ static int send_to_member(struct sender *sender, struct error *err)
             return (int)err->code;
         }
     }
-    return state_stream__await(machine, err);
+    return STATUS_OK;
 }
 
 /* The guest's flushes reach only the disk that it uses, so it must not run between the copy's flush and the pivot. */

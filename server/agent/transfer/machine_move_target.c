@@ -11,6 +11,7 @@
 #include "server/agent/registry/exit_reason.h"
 #include "server/agent/registry/registry.h"
 #include "server/agent/runtime/unsettled_move.h"
+#include "server/agent/system/step.h"
 #include "server/agent/system/threads.h"
 #include "tunnel.h"
 #include <stdlib.h>
@@ -18,6 +19,8 @@
 
 typedef Covey__Internal__V1__ArrivingMachine ArrivingMachine;
 typedef Covey__Internal__V1__TunnelFrame Frame;
+
+enum { LOOK_MS = 200, LOAD_MS_MAX = 25 * 1000 /* below the source's limit for the call */ };
 
 /* ---- the start ---- */
 
@@ -214,9 +217,27 @@ static int flush_disks(const struct part_owner *machine, struct error *err)
     return status;
 }
 
+/* This asks the supervisor, because QEMU is busy for a few milliseconds after the load. It exits if that fails. */
+static int await_load(const struct part_owner *machine, struct error *err)
+{
+    const int64_t until = time_mono_ms() + (int64_t)LOAD_MS_MAX * host_patience;
+    for (int64_t seen = 0; time_mono_ms() < until; state_stream__wait(machine, &seen, LOOK_MS)) {
+        json_t *status = NULL;
+        if (machine__status(machine->host, machine->key, &status, err) != STATUS_OK) {
+            return (int)err->code;
+        }
+        const bool loaded = str_eq(part_text(status, "state"), "paused");
+        json_decref(status);
+        if (loaded) {
+            return STATUS_OK;
+        }
+    }
+    return error_set(err, STATUS_DEADLINE_EXCEEDED, "QEMU did not load the machine's state within %d s", LOAD_MS_MAX / 1000);
+}
+
 static int complete_arrival(const struct part_owner *machine, struct error *err)
 {
-    if (state_stream__await(machine, err) != STATUS_OK || machine_tpm__flush(machine, err) != STATUS_OK) {
+    if (await_load(machine, err) != STATUS_OK || machine_tpm__flush(machine, err) != STATUS_OK) {
         return (int)err->code;
     }
     crash_point("machine-move:arrived");
