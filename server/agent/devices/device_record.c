@@ -73,6 +73,9 @@ int devices__replace_root(const struct host *host, const char *key, const char *
             if (json_is_true(json_object_get(part, "root"))) {
                 json_object_set_new(part, "directory", json_string(volume));
                 json_object_set_new(part, "source", json_sprintf("%s/rootfs", volume));
+            } else if (json_is_string(json_object_get(part, "state"))) { /* of the TPM */
+                const char *name = basename(part_text(part, "state"));
+                json_object_set_new(part, "state", json_sprintf("%s/rootfs/%s", volume, name));
             }
         }
     }

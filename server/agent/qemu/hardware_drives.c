@@ -136,6 +136,7 @@ static int add_host_file(const struct device_view *view, const struct device *de
                          device->name);
     }
     json_object_set_new(part, "cdrom", json_boolean(length > 4 && strcasecmp(source + length - 4, ".iso") == 0));
+    json_object_set_new(part, "of_host", json_true());
     return disks__restrict_source(view, device, part, err);
 }
 
@@ -251,7 +252,7 @@ static int open_volume(const json_t *part, bool writable, int *fd, struct error 
     return error_errno(err, failure, "Failed to extend the volume to whole blocks");
 }
 
-static int open_disk(const json_t *part, bool writable, int *fd, struct error *err)
+int drives__open(const json_t *part, bool writable, int *fd, struct error *err)
 {
     const char *source = part_text(part, "source");
     const int flags = (writable ? O_RDWR : O_RDONLY) | O_CLOEXEC | O_NOCTTY | O_NONBLOCK;
@@ -290,7 +291,7 @@ int drives__add_back_end(const struct part_owner *owner, const json_t *part, con
     struct stat st;
     int64_t set = 0;
     int fd = -1;
-    if (open_disk(part, !readonly, &fd, err) != STATUS_OK) {
+    if (drives__open(part, !readonly, &fd, err) != STATUS_OK) {
         return (int)err->code;
     }
     const bool is_device = fstat(fd, &st) == 0 && S_ISBLK(st.st_mode);
@@ -464,7 +465,11 @@ static int grow_drive(const struct part_owner *owner, const json_t *part, struct
     if (hardware__flag(part, "readonly")) { /* QEMU cannot resize it */
         return STATUS_OK;
     }
-    if (open_disk(part, true, &fd, err) != STATUS_OK) {
+    if (str_eq(part_text(part, "bus"), "nvme")) {
+        return error_set(err, STATUS_FAILED_PRECONDITION,
+                         "QEMU cannot resize a disk with io.bus=nvme; the guest sees the size at its next start");
+    }
+    if (drives__open(part, true, &fd, err) != STATUS_OK) {
         return (int)err->code;
     }
     const off_t size = lseek(fd, 0, SEEK_END);

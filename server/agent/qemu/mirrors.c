@@ -156,12 +156,21 @@ static int add_variables(const struct part_owner *machine, const json_t *disk, c
     return status;
 }
 
+/* The mirror must write to it. A read-only device stays so, because QEMU has given it no permission to write. */
+static int add_drive(const struct part_owner *machine, const json_t *disk, const char *node, struct error *err)
+{
+    json_t *writable = json_copy((json_t *)disk);
+    json_object_del(writable, "readonly");
+    const int status = drives__add_back_end(machine, writable, node, err);
+    json_decref(writable);
+    return status;
+}
+
 int mirrors__start_local(const struct part_owner *machine, const json_t *disk, struct error *err)
 {
     char copy[DRIVES_NODE_BYTES];
     name_copy(copy);
-    if ((is_variables(disk) ? add_variables(machine, disk, copy, err)
-                            : drives__add_back_end(machine, disk, copy, err)) != STATUS_OK) {
+    if ((is_variables(disk) ? add_variables : add_drive)(machine, disk, copy, err) != STATUS_OK) {
         return (int)err->code;
     }
     return start_job(

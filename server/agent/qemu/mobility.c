@@ -44,13 +44,12 @@ static const char *host_disk_obstacle(const struct device *device, enum mobility
     if (device_get(device, "path") != NULL) {
         return "is a shared directory";
     }
-    if (use == MOBILITY_MOVE) {
-        return "is a file or block device of the host";
-    }
     const bool is_cd = length > 4 && strcasecmp(source + length - 4, ".iso") == 0;
-    return use == MOBILITY_SNAPSHOT && !is_cd && !devices__flag(device, "readonly", false)
-               ? "is a writable disk that the snapshot would not contain"
-               : NULL;
+    if (use == MOBILITY_SAVE || is_cd || devices__flag(device, "readonly", false)) {
+        return NULL;
+    }
+    return use == MOBILITY_MOVE ? "is a writable file or block device of the host"
+                                : "is a writable disk that the snapshot would not contain";
 }
 
 static const char *device_obstacle(const InstanceSpec *spec, const struct device *device, enum mobility use)

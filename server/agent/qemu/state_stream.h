@@ -26,11 +26,6 @@ int state_stream__prepare(const struct part_owner *machine, const json_t *layout
 /* Begins to load the state from the borrowed descriptor. QEMU exits if that fails. */
 int state_stream__receive(const struct part_owner *machine, int fd, struct error *err);
 
-/* hardware_tpm.c: after a state was loaded, writes that of the TPM to stable storage, if the machine has one. */
-int machine_tpm__flush(const struct part_owner *machine, struct error *err);
-/* Fails if the machine has a TPM, whose process keeps the root volume in use. */
-int machine_tpm__refuse_pivot(const struct part_owner *machine, struct error *err);
-
 /* Waits until a stream or a mirror changes its status, but at most `ms`. *seen starts at 0, and counts the changes that
  * the caller knows of. The first call may return at once. */
 void state_stream__wait(const struct part_owner *machine, int64_t *seen, int64_t ms);

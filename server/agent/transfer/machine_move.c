@@ -6,6 +6,7 @@
 #include "server/agent/qemu/machine_state.h"
 #include "server/agent/qemu/mirrors.h"
 #include "server/agent/qemu/state_stream.h"
+#include "server/agent/qemu/tpm_state.h"
 #include "server/agent/registry/registry.h"
 #include "server/agent/runtime/unsettled_move.h"
 #include "server/agent/system/step.h"
@@ -212,7 +213,8 @@ static int pivot(const struct part_owner *machine, const json_t *record, struct 
         return status;
     }
     crash_point("machine-move:pivoted");
-    if (machine_state__resume(machine->host, machine->key, false, err) != STATUS_OK ||
+    if (tpm_state__pivot(machine, part_text(record, "directory"), err) != STATUS_OK ||
+        machine_state__resume(machine->host, machine->key, false, err) != STATUS_OK ||
         mirrors__remove(machine, err) != STATUS_OK) {
         return (int)err->code;
     }

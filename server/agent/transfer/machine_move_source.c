@@ -2,10 +2,12 @@
 #include "machine_move_private.h"
 
 #include "disk_relay.h"
+#include "server/agent/qemu/host_disks.h"
 #include "server/agent/qemu/machine_state.h"
 #include "server/agent/qemu/mirrors.h"
 #include "server/agent/qemu/mobility.h"
 #include "server/agent/qemu/state_stream.h"
+#include "server/agent/qemu/tpm_state.h"
 #include "server/agent/registry/registry.h"
 #include "server/agent/runtime/unsettled_move.h"
 #include "server/agent/storage/volumes.h"
@@ -126,7 +128,7 @@ static void explain_failure(const struct sender *sender, struct error *err)
 /* ---- progress ---- */
 
 /* `mark` is any number that changes with the progress. */
-static int follow(struct sender *sender, int64_t mark, struct error *err)
+static int note_progress(struct sender *sender, int64_t mark, struct error *err)
 {
     const int64_t now = time_mono_ms();
     if (machine_move__check_wanted(&sender->work, err) != STATUS_OK) {
@@ -145,8 +147,73 @@ static int follow(struct sender *sender, int64_t mark, struct error *err)
             return error_set(err, STATUS_CANCELLED, "The live move was cancelled");
         }
     }
+    return STATUS_OK;
+}
+
+/* The same, and waits a moment for more. */
+static int follow(struct sender *sender, int64_t mark, struct error *err)
+{
+    if (note_progress(sender, mark, err) != STATUS_OK) {
+        return (int)err->code;
+    }
     state_stream__wait(&sender->work.machine, &sender->seen, LOOK_MS);
     return STATUS_OK;
+}
+
+/* ---- disks of the host ---- */
+
+static int compare_piece(const struct sender *sender, const json_t *disk, int64_t offset, int64_t *size,
+                         struct error *err)
+{
+    const struct rpc_options options = {.timeout_ms = (int64_t)TARGET_CALL_MS_MAX * host_patience};
+    Covey__Internal__V1__HostDiskPiece request = COVEY__INTERNAL__V1__HOST_DISK_PIECE__INIT;
+    ProtobufCMessage *response = NULL;
+    struct host_disk_piece ours;
+    struct arena arena;
+    request.machine = (Covey__Internal__V1__ArrivingMachine *)&sender->arriving;
+    request.device = (char *)part_text(disk, "device");
+    request.offset = offset;
+    if (host_disks__digest(&sender->work.machine, request.device, offset, &ours, err) != STATUS_OK) {
+        return (int)err->code;
+    }
+    *size = ours.disk_size;
+    arena_init(&arena);
+    int status = rpc_unary(sender->channel, SERVICE, "DigestHostDisk", &request.base, &response, &arena, &options, err);
+    const Covey__Internal__V1__HostDiskDigest *theirs = (const Covey__Internal__V1__HostDiskDigest *)response;
+    if (status == STATUS_OK && (theirs->disk_size != ours.disk_size || !str_eq(theirs->sha256, ours.sha256))) {
+        status = error_set(err, STATUS_FAILED_PRECONDITION,
+                           "Device \"%s\" cannot move live: %s has other contents on the target", request.device,
+                           part_text(disk, "source"));
+    }
+    arena_clear(&arena);
+    return status;
+}
+
+static int compare_disk(struct sender *sender, const json_t *disk, struct error *err)
+{
+    for (int64_t offset = 0, size = 1; offset < size; offset += HOST_DISK_PIECE_BYTES) {
+        if (compare_piece(sender, disk, offset, &size, err) != STATUS_OK) {
+            return (int)err->code;
+        }
+        sender->progress.disk_done = offset;
+        sender->progress.disk_total = size;
+        if (note_progress(sender, sender->mark + 1, err) != STATUS_OK) {
+            return (int)err->code;
+        }
+    }
+    return STATUS_OK;
+}
+
+/* The guest has cached parts of them, so it must find the same contents on the target. */
+static int compare_host_disks(struct sender *sender, struct error *err)
+{
+    json_t *disks = host_disks__list(&sender->work.machine);
+    int status = STATUS_OK;
+    for (size_t i = 0; i < json_array_size(disks) && status == STATUS_OK; i++) {
+        status = compare_disk(sender, json_array_get(disks, i), err);
+    }
+    json_decref(disks);
+    return status;
 }
 
 /* ---- the disks ---- */
@@ -295,7 +362,8 @@ static int send_rest(struct sender *sender, struct error *err)
 static int send_to_member(struct sender *sender, struct error *err)
 {
     const struct part_owner *machine = &sender->work.machine;
-    if (copy_disks(sender, err) != STATUS_OK || copy_memory(sender, err) != STATUS_OK) {
+    if (compare_host_disks(sender, err) != STATUS_OK || copy_disks(sender, err) != STATUS_OK ||
+        copy_memory(sender, err) != STATUS_OK) {
         return (int)err->code;
     }
     crash_point("machine-move:paused");
@@ -325,6 +393,9 @@ static int send_to_pool(struct sender *sender, struct error *err)
         return (int)err->code;
     }
     crash_point("machine-move:paused");
+    if (tpm_state__copy(&sender->work.machine, part_text(sender->record, "directory"), err) != STATUS_OK) {
+        return (int)err->code;
+    }
     while (look_at_disks(sender, &in_sync, err) == STATUS_OK) {
         if (sender->progress.disk_done == sender->progress.disk_total) {
             return mirrors__flush(sender->disks, err);
@@ -437,8 +508,8 @@ int machine_move__mirror(struct host *host, const struct machine_sending *sendin
     if (machine_move__begin(&sender.work, host, sending->spec, sending->move, err) != STATUS_OK) {
         return (int)err->code;
     }
-    int status = machine_tpm__refuse_pivot(&sender.work.machine, err);
-    if (status == STATUS_OK && (status = volumes__root(host, target, &directory, err)) == STATUS_OK) {
+    int status = volumes__root(host, target, &directory, err);
+    if (status == STATUS_OK) {
         sender.record =
             json_pack("{s:s, s:s, s:s}", "role", MOVE_BOTH, "volume", target->volume, "directory", directory);
         sender.disks = list_new_root(&sender.work.machine, directory);

@@ -5,9 +5,11 @@
 #include "covey/internal/v1/machine_stream.rpc.h"
 #include "disk_relay.h"
 #include "server/agent/instance/instance.h"
+#include "server/agent/qemu/host_disks.h"
 #include "server/agent/qemu/machine.h"
 #include "server/agent/qemu/mirrors.h"
 #include "server/agent/qemu/state_stream.h"
+#include "server/agent/qemu/tpm_state.h"
 #include "server/agent/registry/exit_reason.h"
 #include "server/agent/registry/registry.h"
 #include "server/agent/runtime/unsettled_move.h"
@@ -206,6 +208,27 @@ static int copy_disk(struct rpc_call *call, const Covey__Internal__V1__DiskFrame
     return RPC_LATER;
 }
 
+static int digest_host_disk(struct rpc_call *call, const Covey__Internal__V1__HostDiskPiece *request,
+                            Covey__Internal__V1__HostDiskDigest **response, struct error *err, void *ud)
+{
+    struct host_disk_piece piece;
+    char *key = find_waiting(ud, request->machine, err);
+    if (key == NULL) {
+        return (int)err->code;
+    }
+    const int status =
+        host_disks__digest(&(struct part_owner){ud, key, 0}, request->device, request->offset, &piece, err);
+    free(key);
+    if (status != STATUS_OK) {
+        return status;
+    }
+    *response = arena_alloc(rpc_arena(call), sizeof **response);
+    covey__internal__v1__host_disk_digest__init(*response);
+    (*response)->disk_size = piece.disk_size;
+    (*response)->sha256 = arena_strdup(rpc_arena(call), piece.sha256);
+    return STATUS_OK;
+}
+
 static int flush_disks(const struct part_owner *machine, struct error *err)
 {
     if (machine__status(machine->host, machine->key, NULL, err) != STATUS_OK) {
@@ -232,12 +255,13 @@ static int await_load(const struct part_owner *machine, struct error *err)
             return STATUS_OK;
         }
     }
-    return error_set(err, STATUS_DEADLINE_EXCEEDED, "QEMU did not load the machine's state within %d s", LOAD_MS_MAX / 1000);
+    return error_set(err, STATUS_DEADLINE_EXCEEDED, "QEMU did not load the machine's state within %d s",
+                     LOAD_MS_MAX / 1000);
 }
 
 static int complete_arrival(const struct part_owner *machine, struct error *err)
 {
-    if (await_load(machine, err) != STATUS_OK || machine_tpm__flush(machine, err) != STATUS_OK) {
+    if (await_load(machine, err) != STATUS_OK || tpm_state__flush(machine, err) != STATUS_OK) {
         return (int)err->code;
     }
     crash_point("machine-move:arrived");
@@ -272,6 +296,7 @@ static int confirm_machine(struct rpc_call *call, const ArrivingMachine *request
 void machine_move__bind(struct host *host)
 {
     static const struct rpc_binding bindings[] = {
+        RPC_METHOD(Internal_MachineStreams, DigestHostDisk, digest_host_disk),
         RPC_METHOD(Internal_MachineStreams, CopyDisk, copy_disk),
         RPC_METHOD(Internal_MachineStreams, Tunnel, serve_tunnel),
         RPC_METHOD(Internal_MachineStreams, FlushMachine, flush_machine),

@@ -3,6 +3,7 @@
 #include "server/helpers/common/rsync.h"
 #include "server/helpers/instance/container/commands.h"
 #include "server/helpers/instance/container/machine_servers.h"
+#include "server/helpers/instance/container/machine_tpm.h"
 #include "server/helpers/instance/container/monitor.h"
 #include "server/helpers/instance/files/commands.h"
 #include "server/helpers/instance/syscalls/interception.h"
@@ -45,6 +46,7 @@ static const struct helper_entry commands[] = {
     {"tpm", helper__tpm, false},
     {"serve-share", helper__serve_share, false},
     {"serve-tpm", helper__serve_tpm, false},
+    {"redirect-tpm", helper__redirect_tpm, false},
     {"rsync", helper__rsync, true},
     {"remove-tree", helper__remove_tree, true},
     {"version", version, true},

@@ -4,6 +4,7 @@
 #include "parts.h"
 #include "server/helpers/common/command.h"
 #include "server/helpers/common/confine.h"
+#include "server/helpers/common/system_root.h"
 #include <errno.h>
 #include <fcntl.h>
 #include <grp.h>
@@ -15,59 +16,9 @@
 #include <sys/prctl.h>
 #include <sys/resource.h>
 #include <sys/stat.h>
-#include <sys/statvfs.h>
 #include <unistd.h>
 
 enum { NOBODY = 65534, OPEN_FILES_MAX = 16384, SETTING_BYTES_MAX = 256 };
-
-/* Creates the directory that will contain `target`, a relative path. */
-static int make_parent(const char *target, struct error *err)
-{
-    const char *slash = strrchr(target, '/');
-    if (slash == NULL) {
-        return STATUS_OK;
-    }
-    char *parent = xasprintf("%.*s", (int)(slash - target), target);
-    const int status = dir_make(parent, 0755, err);
-    free(parent);
-    return status;
-}
-
-/* `target` is absolute, and means a path below the working directory. */
-static int bind_read_only(const char *source, const char *target, struct error *err)
-{
-    struct stat st;
-    struct statvfs fs;
-    const char *inside = target + 1;
-    if (stat(source, &st) < 0 || statvfs(source, &fs) < 0) {
-        return error_errno(err, errno, "Failed to find %s", source);
-    }
-    if (make_parent(inside, err) != STATUS_OK) {
-        return (int)err->code;
-    }
-    const unsigned long flags = MS_RDONLY | MS_NOSUID | MS_NODEV | ((fs.f_flag & ST_NOEXEC) != 0 ? MS_NOEXEC : 0);
-    if ((S_ISDIR(st.st_mode) ? mkdir(inside, 0755) : mknod(inside, S_IFREG | 0644, 0)) < 0 ||
-        mount(source, inside, NULL, MS_BIND | MS_REC, NULL) < 0 ||
-        mount(NULL, inside, NULL, MS_BIND | MS_REMOUNT | flags, NULL) < 0) {
-        return error_errno(err, errno, "Failed to mount %s for QEMU", source);
-    }
-    return STATUS_OK;
-}
-
-static int add_system(struct error *err)
-{
-    static const char *const paths[] = {"/usr", "/bin", "/lib", "/lib64", "/etc/ld.so.cache", "/etc/alternatives",
-                                        "/sys"};
-    for (size_t i = 0; i < sizeof paths / sizeof *paths; i++) {
-        if (access(paths[i], F_OK) == 0 && bind_read_only(paths[i], paths[i], err) != STATUS_OK) {
-            return (int)err->code;
-        }
-    }
-    if (mkdir("proc", 0755) < 0 || mount("proc", "proc", "proc", MS_NOSUID | MS_NODEV | MS_NOEXEC, NULL) < 0) {
-        return error_errno(err, errno, "Failed to mount /proc for QEMU");
-    }
-    return STATUS_OK;
-}
 
 /* A host that is itself a container cannot create nodes, so its own node is mounted instead. */
 static int add_node(const char *path, uid_t user, struct error *err)
@@ -77,7 +28,7 @@ static int add_node(const char *path, uid_t user, struct error *err)
     if (stat(path, &st) < 0) {
         return error_errno(err, errno, "Failed to find %s", path);
     }
-    if (make_parent(inside, err) != STATUS_OK) {
+    if (helper__make_parent(inside, err) != STATUS_OK) {
         return (int)err->code;
     }
     bool added = false;
@@ -136,14 +87,14 @@ static int add_memory(uid_t user, struct error *err)
 static int build_root(const json_t *description, uid_t user, struct error *err)
 {
     if (helper__make_root(MS_NOSUID | MS_NOEXEC, "size=64k,nr_inodes=1024,mode=755", err) != STATUS_OK ||
-        add_system(err) != STATUS_OK || add_nodes(description, user, err) != STATUS_OK ||
+        helper__add_system(err) != STATUS_OK || add_nodes(description, user, err) != STATUS_OK ||
         add_memory(user, err) != STATUS_OK) {
         return (int)err->code;
     }
     const json_t *mounts = json_object_get(description, "mounts");
     for (size_t i = 0; i < json_array_size(mounts); i++) {
         const json_t *one = json_array_get(mounts, i);
-        if (bind_read_only(helper__text(one, "source"), helper__text(one, "target"), err) != STATUS_OK) {
+        if (helper__bind_read_only(helper__text(one, "source"), helper__text(one, "target"), err) != STATUS_OK) {
             return (int)err->code;
         }
     }

@@ -4,6 +4,7 @@ import filecmp
 import glob
 import os
 import pathlib
+import struct
 import subprocess
 
 import guest_checker
@@ -11,6 +12,8 @@ import harness
 import machines
 from crashes import waiting_at
 from harness import Cluster, main, refused, test, wait_until
+from hidden_files import hidden
+from host_cluster import HostCluster
 from live_moves import SECONDS, Traveller, qemu_pid
 from moving import create_pool
 
@@ -36,8 +39,22 @@ def write_variable(machine, name):
                    f"printf '\\007\\0\\0\\0{name}' >/run/variable; cat /run/variable >{VARIABLES}/{name}-{VENDOR}")
 
 
+def store_in_tpm(machine, index, secret):
+    """Sends TPM2_NV_DefineSpace. The secret is the password of the new index, which swtpm stores as it is."""
+    body = (struct.pack(">IIIIHBHH", 0x12a, 0x40000001, 9, 0x40000009, 0, 0, 0, len(secret)) + secret +
+            struct.pack(">HIHIHH", 14, 0x1500000 + index, 0xb, 0x40004, 0, 8))
+    command = "".join(f"\\{byte:03o}" for byte in struct.pack(">HI", 0x8002, 6 + len(body)) + body)
+    answer = shell(machine, f"printf '{command}' >/run/command; exec 3<>/dev/tpm0; cat /run/command >&3\n"
+                            "dd bs=4096 count=1 <&3 2>/dev/null | od -An -tx1")
+    assert answer.split()[6:10] == ["00"] * 4, answer
+
+
 def root_file(member, name, pool="default", instance="v1"):
     return pathlib.Path(f"{member.dir}/storage-pools/{pool}/containers/{instance}/rootfs/{name}")
+
+
+def host_file(name):
+    return pathlib.Path(harness.CURRENT.dir, name)
 
 
 def open_files(pid):
@@ -91,8 +108,10 @@ def change_hardware(member):
     member.covey("storage", "volume", "set", "default", "second", "size=19MB")
     member.covey(*device, "eth1", "nic", "nictype=p2p", "mtu=1400")
     member.covey(*device, "seed", "disk", "source=cloud-init:config")
+    host_file("manual").write_bytes(bytes(16 << 20) + b"last page".ljust(512))
+    member.covey(*device, "manual", "disk", f"source={host_file('manual')}", "readonly=true")
     member.covey("config", "set", "v1", "limits.cpu=2", "security.csm=true")
-    wait_until(lambda: {"0-1", "vda", "sdb", "sr0"} <= set(
+    wait_until(lambda: {"0-1", "vda", "sdb", "sdc", "sr0"} <= set(
         machines.shell(member, "v1", "cat /sys/devices/system/cpu/online; ls /sys/block").split()), SECONDS,
         "the new CPU and drives")
 
@@ -120,12 +139,58 @@ def check_move_to_member(machine, target):
     assert root_file(target, "tpm.chip/tpm2-00.permall").stat().st_size > 0
 
 
+def check_disk_of_host(machine, target):
+    """The target's file differs only after the first piece that is compared."""
+    path, other = host_file("manual"), host_file("other")
+    disk = machine.find_disk("manual")
+    assert shell(machine, f"dd if={disk} skip=32768 iflag=direct 2>/dev/null").strip() == "last page"
+    assert not machine.asked().rest.get(f"{machine.url}/state").get("live_migration_obstacle")
+    other.write_bytes(path.read_bytes().replace(b"last", b"lost"))
+    with hidden(target, path, source=other):
+        refused(400, f"{path} has other contents on the target", machine.move, target)
+    other.replace(path)
+    refused(400, "was replaced after the machine had opened it", machine.move, target)
+    machine.asked().covey("config", "device", "remove", "v1", "manual")
+
+
+def check_tpm_in_other_pool(machine):
+    """The second secret is written after the move has copied the root volume's files."""
+    member, permanent = machine.member(), "tpm.chip/tpm2-00.permall"
+    hardware, secrets = shell(machine, HARDWARE), [b"before the move", b"during the move", b"after the move"]
+    store_in_tpm(machine, 0, secrets[0])
+    with waiting_at(machine.cluster.leader(), "live:prepared", lambda: member.rest.post(
+            machine.url, {"migration": True, "pool": "second"}, wait=False)) as operation:
+        store_in_tpm(machine, 1, secrets[1])
+    member.rest.wait(f"/1.0/operations/{operation['id']}", SECONDS)
+    assert secrets[1] in root_file(member, permanent, "second").read_bytes()
+    machine.expect(member)
+    assert shell(machine, HARDWARE) == hardware
+    store_in_tpm(machine, 2, secrets[2])
+    assert all(secret in root_file(member, permanent, "second").read_bytes() for secret in secrets)
+    member.covey("config", "device", "remove", "v1", "seed")  # the TPM must not count as changed
+    machine.expect_nothing_left("second")
+
+
 def check_removal_after_move(machine):
     machine.asked().covey("config", "device", "remove", "v1", "a", "eth1")
     assert shell(machine, "ls /sys/block | grep -c ^vd; ls /sys/class/net | grep -c eth1; :") == "0\n0"
     machine.asked().covey("storage", "volume", "snapshot", "default", "second", "grown")
     for snapshot in ("grown", "attached"):
         machine.asked().covey("storage", "volume", "restore", "default", "second", snapshot)
+
+
+def check_unusual_roots(member, away):
+    """Neither these nor a writable disk of the host prevent a change of pool."""
+    for option, obstacle in (("io.bus=nvme", "io.bus=nvme, whose state QEMU cannot save"),
+                             ("readonly=true", '"scratch" is a writable file')):
+        member.covey("stop", "v2", "--force")
+        member.covey("config", "device", "set", "v2", "root", "io.bus=virtio-scsi")
+        member.covey("config", "device", "set", "v2", "root", option)
+        member.covey("start", "v2")
+        refused(400, obstacle, member.rest.post, away, {"migration": True})
+        for pool in ("second", "default"):
+            member.covey("move", "v2", "--storage", pool, seconds=SECONDS)
+    member.covey("config", "device", "remove", "v2", "scratch")
 
 
 def check_move_to_pool(cluster):
@@ -135,6 +200,9 @@ def check_move_to_pool(cluster):
                  "-c", "limits.memory=128MiB", "-c", "security.secureboot=false", stdin="")
     with open(root_file(member, "root.img", "default", "v2"), "r+b") as disk:
         os.pwrite(disk.fileno(), b"far", 1 << 35)
+    host_file("scratch").write_bytes(bytes(1 << 20))
+    member.covey("config", "device", "add", "v2", "scratch", "disk", f"source={host_file('scratch')}")
+    member.covey("config", "device", "add", "v2", "chip", "tpm")
     member.covey("start", "v2")
     qemu = qemu_pid(member, "v2")
     for pool, former, size in (("second", "default", 65), ("default", "second", 66)):
@@ -143,10 +211,12 @@ def check_move_to_pool(cluster):
         with open(root_file(member, "root.img", pool, "v2"), "rb") as disk:
             assert os.pread(disk.fileno(), 3, 1 << 35) == b"far"
             assert os.fstat(disk.fileno()).st_size == size << 30 and os.fstat(disk.fileno()).st_blocks * 512 < 8 << 20
+        assert root_file(member, "tpm.chip/tpm2-00.permall", pool, "v2").stat().st_size > 0
         files = [name for name in open_files(qemu) if "/storage-pools/" in name]
         assert {os.path.basename(name) for name in files} == {"root.img", "qemu.nvram"}, files
         assert not [name for name in files if f"/storage-pools/{former}/" in name], files
     machines.wait_for_console(member, "v2", "BdsDxe")
+    check_unusual_roots(member, f"/1.0/instances/v2?target={cluster[2].name}")
     member.covey("pause", "v2")
     assert "live move; it is still paused" in member.covey("cluster", "evacuate", member.name, "--force",
                                                            seconds=SECONDS).stdout
@@ -154,9 +224,10 @@ def check_move_to_pool(cluster):
     member.covey("delete", "v2", "--force")
 
 
-@test(600)
+@test(900)
 def machine_keeps_hardware_in_live_moves():
-    cluster = form_cluster()
+    cluster = HostCluster(2)
+    machines.prepare(cluster)
     one, two = cluster[1], cluster[2]
     create_pool(cluster, "second", "dir")
     machines.init(one, "v1", "--target", one.name, "-d", "root,size=256MiB", config=machines.UEFI)
@@ -167,11 +238,11 @@ def machine_keeps_hardware_in_live_moves():
     machine = Traveller(cluster, "v1", ("z",))
     scribble(machine, "/dev/vda")
     check_move_to_member(machine, two)
+    check_disk_of_host(machine, one)
     check_removal_after_move(machine)
     add_memory(machine)
     check_move_to_member(machine, one)
-    refused(400, 'With the TPM "chip"', one.rest.post, machine.url, {"migration": True, "pool": "second"})
-    machine.expect(one)
+    check_tpm_in_other_pool(machine)
     guest_checker.verify_all_memory(one, "v1")
     one.covey("delete", "v1", "--force")
     check_move_to_pool(cluster)

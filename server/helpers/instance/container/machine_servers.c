@@ -4,6 +4,7 @@
 #include "machine_servers.h"
 
 #include "background.h"
+#include "machine_tpm.h"
 #include "mounts.h"
 #include "server/helpers/common/confine.h"
 #include <errno.h>
@@ -14,7 +15,6 @@
 #include <stdlib.h>
 #include <string.h>
 #include <sys/mount.h>
-#include <sys/prctl.h>
 #include <sys/resource.h>
 #include <sys/socket.h>
 #include <sys/stat.h>
@@ -74,11 +74,6 @@ static int start_server(const json_t *in, void (*become)(const json_t *in, int l
     return STATUS_OK;
 }
 
-static bool become_user(uid_t uid, gid_t gid)
-{
-    return setgroups(0, NULL) == 0 && setresgid(gid, gid, gid) == 0 && setresuid(uid, uid, uid) == 0;
-}
-
 /* ---- shares ---- */
 
 /* Without the privilege, the hard limit stays. */
@@ -108,7 +103,8 @@ static void become_virtiofsd(const json_t *in, int listener, struct error *err)
         return;
     }
     raise_file_limit();
-    if (users >= 0 && (setns(users, CLONE_NEWUSER) < 0 || !become_user(0, 0))) {
+    if (users >= 0 && (setns(users, CLONE_NEWUSER) < 0 || setgroups(0, NULL) < 0 || setresgid(0, 0, 0) < 0 ||
+                       setresuid(0, 0, 0) < 0)) {
         error_errno(err, errno, "Failed to enter the user namespace of the share");
         return;
     }
@@ -125,35 +121,7 @@ int helper__serve_share(const json_t *in, json_t *out, struct error *err)
 
 /* ---- the TPM ---- */
 
-/* The state must belong to the owner of the volume's files, as whom the volume is copied. */
-static int open_state(const char *path, struct stat *owner, struct error *err)
-{
-    const int fd = mkdir(path, 0700) == 0 || errno == EEXIST ? open(path, O_RDONLY | O_DIRECTORY | O_NOFOLLOW) : -1;
-    if (fd < 0 || fstatat(fd, "..", owner, 0) < 0 || fchown(fd, owner->st_uid, owner->st_gid) < 0) {
-        error_errno(err, errno, "Failed to open %s", path);
-        return -1;
-    }
-    return fd;
-}
-
-static void become_swtpm(const json_t *in, int listener, struct error *err)
-{
-    struct stat owner;
-    char control[48], state[48];
-    const int directory = open_state(helper__text(in, "state"), &owner, err);
-    if (directory < 0) {
-        return;
-    }
-    snprintf(control, sizeof control, "type=unixio,fd=%d", listener);
-    snprintf(state, sizeof state, "dir=/proc/self/fd/%d", directory);
-    if (become_user(owner.st_uid, owner.st_gid) && prctl(PR_SET_NO_NEW_PRIVS, 1, 0, 0, 0) == 0) {
-        execlp("swtpm", "swtpm", "socket", "--tpm2", "--terminate", "--ctrl", control, "--tpmstate", state,
-               (char *)NULL);
-    }
-    error_errno(err, errno, "Failed to run swtpm");
-}
-
 int helper__serve_tpm(const json_t *in, json_t *out, struct error *err)
 {
-    return start_server(in, become_swtpm, err);
+    return start_server(in, helper__become_swtpm, err);
 }

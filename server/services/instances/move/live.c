@@ -58,21 +58,6 @@ static int check_machine(const struct live_move *live, const struct instance *in
     return machine_check_live_move(now, spec, to->member, arena, err);
 }
 
-/* The process of a TPM keeps its state directory open, and cannot change to another. */
-static int check_pool_change(const struct instance *instance, struct error *err)
-{
-    const struct device_set *devices = &instance->expanded.devices;
-    for (size_t i = 0; i < devices->count; i++) {
-        if (str_eq(settings_get(&devices->items[i].options, "type"), "tpm")) {
-            return error_set(err, STATUS_FAILED_PRECONDITION,
-                             "With the TPM \"%s\", a running virtual machine can change its pool only "
-                             "when it also moves to another member",
-                             devices->items[i].name);
-        }
-    }
-    return STATUS_OK;
-}
-
 int live_begin(struct live_move *live, const struct instance *instance, struct error *err)
 {
     live_settle_earlier(instance->id);
@@ -104,7 +89,7 @@ int live_record(struct sql *sql, struct live_move *live, const struct instance *
                 struct error *err)
 {
     live->target_address = "";
-    if ((there->member == now->member ? check_pool_change(now, err) : plan_arrival(sql, live, now, err)) != STATUS_OK) {
+    if (there->member != now->member && plan_arrival(sql, live, now, err) != STATUS_OK) {
         return (int)err->code;
     }
     return live_row_add(sql, live->root->id, now, live->root->moved->volume, there->member, err);
