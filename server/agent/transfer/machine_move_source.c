@@ -3,6 +3,7 @@
 
 #include "disk_relay.h"
 #include "server/agent/qemu/host_disks.h"
+#include "server/agent/qemu/machine.h"
 #include "server/agent/qemu/machine_state.h"
 #include "server/agent/qemu/mirrors.h"
 #include "server/agent/qemu/mobility.h"
@@ -451,6 +452,8 @@ static int run_sender(struct sender *sender, int (*send)(struct sender *sender, 
     }
     if (machine_move__resume_source(machine, sender->record, &why) != STATUS_OK) { /* the decision tries again */
         log_error("machine.resume", "instance=%s text=\"%s\"", machine->key, why.text);
+    } else if (machine__status(machine->host, machine->key, NULL, &why) != STATUS_OK && (why.code == STATUS_UNAVAILABLE || why.cause == CAUSE_NOBODY_THERE)) {
+        return error_set(err, STATUS_ABORTED, "The virtual machine has powered off or crashed during the move");
     }
     return (int)err->code;
 }

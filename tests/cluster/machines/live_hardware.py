@@ -171,6 +171,17 @@ def check_tpm_in_other_pool(machine):
     machine.expect_nothing_left("second")
 
 
+def check_power_off_in_move(machine, target):
+    source = machine.member()
+    with waiting_at(source, "machine-move:mirroring", lambda: machine.move(target, wait=False)) as operation:
+        shell(machine, "setsid sh -c 'sleep 1; poweroff -f' </dev/null >/dev/null 2>&1 &")
+        wait_until(lambda: not qemu_pid(source, "v1"), SECONDS, "the exit of QEMU")
+    ended = source.rest.get(f"/1.0/operations/{operation['id']}/wait?timeout={SECONDS}", timeout=SECONDS)
+    assert "has powered off or crashed during the move" in ended["err"], ended
+    machine.expect_nothing_left("second")
+    wait_until(lambda: machine.get()["config"]["volatile.last_state.power"] == "STOPPED", SECONDS, "the recorded stop")
+
+
 def check_removal_after_move(machine):
     machine.asked().covey("config", "device", "remove", "v1", "a", "eth1")
     assert shell(machine, "ls /sys/block | grep -c ^vd; ls /sys/class/net | grep -c eth1; :") == "0\n0"
@@ -244,7 +255,8 @@ def machine_keeps_hardware_in_live_moves():
     check_move_to_member(machine, one)
     check_tpm_in_other_pool(machine)
     guest_checker.verify_all_memory(one, "v1")
-    one.covey("delete", "v1", "--force")
+    check_power_off_in_move(machine, two)
+    one.covey("delete", "v1")
     check_move_to_pool(cluster)
 
 
