@@ -169,15 +169,12 @@ static int put_parsed(const struct dns_name *owner, const ldns_rr *parsed, uint3
     return fits ? STATUS_OK : error_set(err, STATUS_INVALID_ARGUMENT, "the data exceeds %d bytes", DATA_BYTES_MAX);
 }
 
-static int encode_entry(const struct dns_name *owner, const Entry *entry, struct buf *wire, struct error *err)
+static int encode_value(const struct dns_name *owner, uint16_t type, const Entry *entry, struct buf *wire,
+                        struct error *err)
 {
-    uint16_t type = 0;
-    if (parse_type(entry->type, &type, err) != STATUS_OK || check_text(type, entry->value, err) != STATUS_OK ||
+    if (check_text(type, entry->value, err) != STATUS_OK ||
         guard_entry_text(type, skip_spaces(entry->value), err) != STATUS_OK) {
         return (int)err->code;
-    }
-    if (entry->ttl > INT32_MAX) {
-        return error_set(err, STATUS_INVALID_ARGUMENT, "the ttl must be at most %d", INT32_MAX);
     }
     ldns_rr *parsed = NULL;
     struct buf line = {0};
@@ -199,6 +196,22 @@ static int encode_entry(const struct dns_name *owner, const Entry *entry, struct
     return status;
 }
 
+/* The error names the field of the entry that is wrong. */
+static int encode_entry(const struct dns_name *owner, const Entry *entry, struct buf *wire, struct error *err)
+{
+    uint16_t type = 0;
+    if (parse_type(entry->type, &type, err) != STATUS_OK || guard_entry_type(type, err) != STATUS_OK) {
+        return error_prefix(err, "Invalid type \"%.20s\"", entry->type);
+    }
+    if (entry->ttl > INT32_MAX) {
+        return error_set(err, STATUS_INVALID_ARGUMENT, "The ttl must be at most %d", INT32_MAX);
+    }
+    if (encode_value(owner, type, entry, wire, err) != STATUS_OK) {
+        return error_prefix(err, "Invalid value \"%.100s\" for type \"%.20s\"", entry->value, entry->type);
+    }
+    return STATUS_OK;
+}
+
 /* Checks the entry that starts at `start` against those before it. */
 static int check_beside(const Covey__V1__NetworkZoneRecord *record, const Entry *entry, const struct buf *wire,
                         size_t start, struct error *err)
@@ -215,7 +228,7 @@ static int check_beside(const Covey__V1__NetworkZoneRecord *record, const Entry 
     }
     if (added.type == LDNS_RR_TYPE_CNAME && (record->n_entries > 1 || str_eq(record->name, "@"))) {
         return error_set(err, STATUS_INVALID_ARGUMENT,
-                         "Bad zone record entry: a CNAME must be the only entry of its name, and cannot be at \"@\"");
+                         "Invalid type: a CNAME must be the only entry of its name, and cannot be at \"@\"");
     }
     if (wire->len > WIRE_BYTES_MAX) {
         return error_set(err, STATUS_INVALID_ARGUMENT, "The entries of a record may take at most %d bytes",
@@ -255,12 +268,9 @@ int zone_record_encode(const char *zone, const Covey__V1__NetworkZoneRecord *rec
     for (size_t i = 0; i < record->n_entries; i++) {
         const Entry *entry = record->entries[i];
         const size_t start = wire->len;
-        if (encode_entry(&owner, entry, wire, err) != STATUS_OK) {
-            return error_prefix(err, "Bad zone record entry of type \"%.20s\" and value \"%.100s\"", entry->type,
-                                entry->value);
-        }
-        if (check_beside(record, entry, wire, start, err) != STATUS_OK) {
-            return (int)err->code;
+        if (encode_entry(&owner, entry, wire, err) != STATUS_OK ||
+            check_beside(record, entry, wire, start, err) != STATUS_OK) {
+            return error_prefix(err, "Bad zone record entry %zu", i);
         }
     }
     return check_selected(zone, wire, err);

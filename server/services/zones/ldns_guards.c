@@ -45,11 +45,13 @@ static bool has_overlong_address(const char *value)
     return false;
 }
 
+int guard_entry_type(uint16_t type, struct error *err)
+{
+    return has_unsafe_parser(type) ? error_set(err, STATUS_INVALID_ARGUMENT, "the type is not supported") : STATUS_OK;
+}
+
 int guard_entry_text(uint16_t type, const char *value, struct error *err)
 {
-    if (has_unsafe_parser(type)) {
-        return error_set(err, STATUS_INVALID_ARGUMENT, "the type is not supported");
-    }
     if (has_field(type, LDNS_RDF_TYPE_CERT_ALG) && !has_certificate_type(value)) {
         return error_set(err, STATUS_INVALID_ARGUMENT, "the certificate type must be a name or a number from 1 to %d",
                          UINT16_MAX);

@@ -4,6 +4,9 @@
 
 #include "server/services/nameserver/wire.h"
 
+/* Refuses a type whose values must not reach ldns's parser. */
+int guard_entry_type(uint16_t type, struct error *err);
+
 /* Refuses a value that must not reach ldns's parser. `value` has no leading spaces. */
 int guard_entry_text(uint16_t type, const char *value, struct error *err);
 
