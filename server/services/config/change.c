@@ -1,6 +1,7 @@
 /* What a PUT or PATCH of /1.0 asks for: sorts keys into global and local, checks all before anything happens. Pure. */
 #include "server/core/base/keys.h"
 #include "server.h"
+#include "server/model/bucket_rules.h"
 #include "server/model/server_keys.h"
 
 #include <stdlib.h>
@@ -34,6 +35,30 @@ bool server__sets_again(const char *stored, const char *value, bool replace)
     return !replace || !str_eq(stored, value);
 }
 
+/* The row of a backup target's key has "*" in place of the name, which instances must be able to refer to. */
+static int check_target_name(const char *name, struct error *err)
+{
+    const char *start = name + strlen("backups.target.");
+    char *target = xasprintf("%.*s", (int)(strrchr(name, '.') - start), start);
+    const int status = bucket_name_check(target, err);
+    free(target);
+    return status == STATUS_OK ? STATUS_OK : error_prefix(err, "Invalid target name");
+}
+
+/* The error has the key's name as the request has it. */
+static int check_setting(const struct config_key *key, const char *name, const char *text, struct error *err)
+{
+    struct error reason = ERROR_INIT;
+    const bool sets_target = str_prefix(key->name, "backups.target.*.") && !str_empty(text);
+    if ((!sets_target || check_target_name(name, &reason) == STATUS_OK) && config_key_check(key, text, &reason) == STATUS_OK) {
+        return STATUS_OK;
+    }
+    struct config_key named = *key;
+    named.name = name;
+    named.hidden = key->hidden || server_key_is_secret(key->name);
+    return config_key_refuse(&named, text, reason.text, err);
+}
+
 /* One key; the whole refusal in err. */
 static int read_key(const char *name, const value_t *value, const json_t *now, struct config_change *out, struct error *err)
 {
@@ -58,8 +83,8 @@ static int read_key(const char *name, const value_t *value, const json_t *now, s
     struct error reason = ERROR_INIT;
     const char *present = json_string_value(json_object_get(now, name));
     const bool activates = server_key_was_ignored(name) && server__sets_again(present, text, out->replace);
-    if ((present == NULL || strcmp(present, text) != 0 || activates) && config_key_check(key, text, &reason) != STATUS_OK) {
-        return config_key_refuse(key, text, reason.text, err);
+    if ((present == NULL || strcmp(present, text) != 0 || activates) && check_setting(key, name, text, err) != STATUS_OK) {
+        return (int)err->code;
     }
     char canonical[300];
     bool flag = false;
