@@ -207,7 +207,8 @@ def migrate_from_incus():
         assert migrate(member, env={"COVEY_TEST_CRASH_AT": f"migrate-from:{point}"}, check=False).returncode == -9
     migrate(member, "--project", "team")
     assert member.rest.get("/1.0/instances") == [] and instance(source, "web")["status"] == "Running"
-    migrate(member)
+    steps = [(int(step), int(total)) for step, total in re.findall(r"^\[(\d+)/(\d+)\]", migrate(member).stdout, re.M)]
+    assert steps == sorted(steps) and steps[0][0] > 1 and steps[-1][0] == steps[0][1], steps  # the count continues
     holder = instance(member, "web")["location"]
     assert member.rest.get("/1.0/storage-pools/default/volumes/custom/data")["location"] == holder
     check_objects(source, member)
@@ -277,19 +278,39 @@ def check_original_runs(source, name):
     assert original["status"] == "Running" and "boot.autostart" not in original["config"], original
 
 
-def check_rollbacks(source, member, flags):
-    """An original that does not shut down, an interrupt, and a copy that does not start."""
+def start_migration(member, flags):
+    command = [*member.launcher, program("covey"), "admin", "migrate-from", "old", "--yes", *flags]
+    return subprocess.Popen(command, env=member.environment(), text=True, stdout=subprocess.PIPE,
+                            stderr=subprocess.STDOUT)
+
+
+def wait_for_operation(server, description):
+    wait_until(lambda: [one for one in server.rest.get("/1.0/operations?recursion=1").get("running", [])
+                        if one["description"] == description], 60, description)
+
+
+def check_interrupted_copy(source_host, member, flags):
+    """An interrupt does not wait for the copy of a running container."""
+    source_host.shell(*"tc qdisc add dev eth0 root tbf rate 400kbit burst 256k latency 100ms".split())
+    with start_migration(member, flags) as process:
+        assert any("stuck: copying" in line for line in process.stdout)
+        wait_for_operation(member, "Creating instance")
+        process.send_signal(signal.SIGINT)
+        assert "Interrupted; the transfer may continue" in process.stdout.read()
+    source_host.shell(*"tc qdisc del dev eth0 root".split())
+
+
+def check_rollbacks(source, source_host, member, flags):
+    """Interrupts, an original that does not shut down, and a copy that does not start."""
     launch(source, "stuck", "-c", "raw.lxc=lxc.signal.halt=SIGCONT")
+    check_interrupted_copy(source_host, member, flags)
     result = migrate(member, *flags, "--timeout", "1", check=False)
     assert "did not shut down" in result.stderr, result
     check_original_runs(source, "stuck")
 
-    command = [*member.launcher, program("covey"), "admin", "migrate-from", "old", "--yes", *flags]
-    with subprocess.Popen(command, env=member.environment(), text=True, stdout=subprocess.PIPE,
-                          stderr=subprocess.STDOUT) as process:
+    with start_migration(member, flags) as process:
         assert any("stuck: stopping" in line for line in process.stdout)
-        wait_until(lambda: [one for one in source.rest.get("/1.0/operations?recursion=1").get("running", [])
-                            if one["description"] == "Stopping instance"], 60, "the request to stop")
+        wait_for_operation(source, "Stopping instance")
         process.send_signal(signal.SIGINT)
         assert any("Stopping after the current step" in line for line in process.stdout)
         os.kill(source.rest.get("/1.0/instances/stuck/state")["pid"], signal.SIGUSR2)  # now it does shut down
@@ -311,7 +332,7 @@ def check_rollbacks(source, member, flags):
 @test(500)
 def migrate_from_resumes():
     """Refusals, a kill at every step of a cutover, and failures that return the original to service."""
-    source, (member,), _ = start_servers("lxd", 1)
+    source, (member,), hosts = start_servers("lxd", 1)
     add_remote(source, member)
     launch_writer(source, "web", "data")
     flags = check_refusals(source, member)
@@ -335,7 +356,7 @@ def migrate_from_resumes():
     check_moved(source, member, "web", "Running")
     check_writer(source, member, "web", "data")
     shell(member.covey, "web", "test -e /data/new")
-    check_rollbacks(source, member, flags)
+    check_rollbacks(source, hosts[2], member, flags)
 
 
 @test(300)

@@ -170,20 +170,14 @@ static int make_plan(struct migration *run, struct error *err)
     return STATUS_OK;
 }
 
-/* Numbers the objects, including those that an earlier run has finished. Returns whether any is left. */
-static bool number_steps(struct migration *run)
+/* Counts the objects, including those that an earlier run has finished. Returns whether any is left. */
+static bool count_steps(struct migration *run)
 {
-    bool left = false;
-    for (enum write_phase phase = 0; phase < PHASES; phase++) {
-        for (size_t i = 0; i < run->source.count; i++) {
-            struct item *item = run->source.items[i];
-            if (item->action >= ACTION_KEEP && item_phase(item) == phase) {
-                item->step = ++run->steps;
-                left |= item_is_written(item);
-            }
-        }
+    for (size_t i = 0; i < run->source.count; i++) {
+        run->steps += run->source.items[i]->action >= ACTION_KEEP;
+        run->steps_done += run->source.items[i]->action == ACTION_KEEP;
     }
-    return left;
+    return run->steps_done < run->steps;
 }
 
 /* Runs on the signal thread. */
@@ -210,6 +204,7 @@ static int carry_out(struct migration *run, struct error *err)
             if (object_write(run, item, err) != STATUS_OK || verify_object(run, item, err) != STATUS_OK) {
                 return error_prefix(err, "%s", item->label);
             }
+            run->steps_done++;
             crash_point("migrate-from:object-written");
         }
     }
@@ -248,7 +243,7 @@ static int migrate(struct migration *run, struct error *err)
     if (make_plan(run, err) != STATUS_OK) {
         return (int)err->code;
     }
-    const bool left = number_steps(run);
+    const bool left = count_steps(run);
     const size_t earlier = left ? 0 : verify_print(run);
     if (earlier > 0) {
         return refuse_differences(earlier, err);

@@ -416,6 +416,7 @@ static int start_copies(struct group *group, struct error *err)
             return (int)err->code;
         }
         migrate_progress(run, item, "done");
+        run->steps_done++;
     }
     return STATUS_OK;
 }

@@ -87,7 +87,6 @@ struct item {
     size_t need_count;
     const char *rejection;        /* the destination's error in the rehearsal, or NULL */
     const char *rehearsed_member; /* of a leader without `member`: where the rehearsal has placed its group */
-    size_t step;                  /* its number in the progress, which is the same in every run */
 
     /* The progress of an instance or a volume: the values of the MARK_ keys. */
     enum copy_state state;
@@ -127,6 +126,7 @@ struct migration {
     json_t *address_holders;            /* how many NICs of the source have each IPv4 address */
     int64_t stop_timeout_s;
     size_t steps;           /* the objects of the plan */
+    size_t steps_done;      /* those that the destination has, also from earlier runs */
     bool abandons_transfer; /* nothing has to wait for the current transfer after an interrupt */
     atomic_int interrupts;  /* written by the signal thread */
     bool ignores_interrupt; /* the run must first end the downtime of a group */
@@ -159,7 +159,7 @@ int migrate_wait_for_tasks(struct migration *run, struct server *server, const c
 bool migrate_is_interrupted(struct migration *run); /* any thread */
 /* Returns the name of the destination's member on which this command runs. */
 const char *migrate_own_member(const struct migration *run);
-/* Prints "[STEP/STEPS] LABEL: TEXT". */
+/* Prints "[STEP/STEPS] LABEL: TEXT". STEP is one more than the number of finished objects. */
 void migrate_progress(const struct migration *run, const struct item *item, const char *text);
 
 /* ---- inventory.c ---- */

@@ -230,5 +230,5 @@ const char *migrate_own_member(const struct migration *run)
 
 void migrate_progress(const struct migration *run, const struct item *item, const char *text)
 {
-    cli_say(run->cli, "[%zu/%zu] %s: %s\n", item->step, run->steps, item->label, text);
+    cli_say(run->cli, "[%zu/%zu] %s: %s\n", run->steps_done + 1, run->steps, item->label, text);
 }
