@@ -14,6 +14,7 @@ def check_relay(near, far):
     """`near` does not listen on the network, so `far` cannot connect to it."""
     near.covey("exec", "c1", "--", "sh", "-c", "head -c 9000000 /dev/urandom >/root/big")
     digest = near.covey("exec", "c1", "--", "md5sum", "/root/big").stdout
+    assert near.covey("shell", "c1", "--env", "A=1", "echo").stdout == "su -l\n"
     near.covey("snapshot", "c1", "s0")
     assert "not listening" in near.covey("copy", "c1", "far:c1", check=False).stderr
     assert "pull, push or relay" in near.covey("copy", "c1", "far:c1", "--mode", "mail", check=False).stderr

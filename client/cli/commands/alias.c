@@ -118,9 +118,6 @@ static int expand_alias(struct words *out, const char *value, char **args, int c
 
 int alias_expand(struct cli *cli, int *argc, char ***argv, struct error *err)
 {
-    static const struct {
-        const char *name, *value;
-    } built_in[] = {{"shell", "exec @ARGS@ -- su -l"}};
     int first = 0, taken = 0;
     while (first < *argc && (*argv)[first][0] == '-') {
         first++;
@@ -129,10 +126,6 @@ int alias_expand(struct cli *cli, int *argc, char ***argv, struct error *err)
         return STATUS_OK;
     }
     const char *value = find_alias(remote_aliases(cli), *argv + first, *argc - first, &taken);
-    for (size_t i = 0; value == NULL && i < sizeof(built_in) / sizeof(*built_in); i++) {
-        taken = match_alias(built_in[i].name, *argv + first, *argc - first);
-        value = taken > 0 ? built_in[i].value : NULL;
-    }
     if (value == NULL) {
         return STATUS_OK;
     }

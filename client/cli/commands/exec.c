@@ -351,6 +351,21 @@ int run_exec(struct cli *cli, struct error *err)
     return status;
 }
 
+int run_shell(struct cli *cli, struct error *err)
+{
+    char **typed = cli->argv;
+    const int count = cli->argc;
+    cli->argv = xcalloc((size_t)count + 3, sizeof(char *));
+    memcpy(cli->argv, typed, (size_t)count * sizeof(char *));
+    cli->argv[cli->argc++] = "su";
+    cli->argv[cli->argc++] = "-l";
+    const int status = run_exec(cli, err);
+    free(cli->argv);
+    cli->argv = typed;
+    cli->argc = count;
+    return status;
+}
+
 /* ---- the console ---- */
 
 static int print_console(struct cli *cli, struct covey_client *client, const char *name, struct error *err)

@@ -1,6 +1,7 @@
 /* `covey cluster what-if`: the forecast for the loss of members. */
 #include "client/cli/commands/commands.h"
 #include "client/cli/core/call.h"
+#include "client/cli/core/columns.h"
 #include "client/cli/core/output.h"
 #include "client/cli/core/remote.h"
 
@@ -11,9 +12,55 @@ static long long json_number(const json_t *object, const char *key)
     return json_integer_value(json_object_get(object, key));
 }
 
-static int print_forecast(struct cli *cli, const json_t *forecast, struct error *err)
+static bool fails_over(const json_t *instance)
 {
-    static const char *const headers[] = {"PROJECT", "NAME", "LOCATION", "FAILS OVER TO", "DATA LOSS", "REASON"};
+    return json_is_true(json_object_get(instance, "fails_over"));
+}
+
+static char *column_project(const json_t *instance)
+{
+    return xstrdup(json_text(instance, "project"));
+}
+
+static char *column_name(const json_t *instance)
+{
+    return xstrdup(json_text(instance, "name"));
+}
+
+static char *column_location(const json_t *instance)
+{
+    return xstrdup(json_text(instance, "location"));
+}
+
+static char *column_target(const json_t *instance)
+{
+    return xstrdup(json_text(instance, "target"));
+}
+
+static char *column_reason(const json_t *instance)
+{
+    return xstrdup(json_text(instance, "reason"));
+}
+
+static char *column_outcome(const json_t *instance)
+{
+    return xstrdup(fails_over(instance) ? "FAILS OVER" : "STAYS DOWN");
+}
+
+static char *column_loss(const json_t *instance)
+{
+    return fails_over(instance) ? xasprintf("%lld s", json_number(instance, "data_loss_seconds")) : xstrdup("");
+}
+
+static const struct column all_columns[] = {
+    {'e', "PROJECT", column_project},      {'n', "NAME", column_name},
+    {'L', "LOCATION", column_location},    {'o', "OUTCOME", column_outcome},
+    {'t', "FAILS OVER TO", column_target}, {'d', "DATA LOSS", column_loss},
+    {'r', "REASON", column_reason},
+};
+
+static int print_forecast(struct cli *cli, const struct columns *columns, const json_t *forecast, struct error *err)
+{
     const json_t *instances = json_object_get(forecast, "instances"), *one = NULL;
     const char *format = cli_flag(cli, "format");
     size_t index = 0;
@@ -28,21 +75,20 @@ static int print_forecast(struct cli *cli, const json_t *forecast, struct error 
         size_t down = 0;
         json_array_foreach(instances, index, one)
         {
-            down += !json_is_true(json_object_get(one, "fails_over"));
+            down += !fails_over(one);
         }
         printf("Of their instances, %zu would fail over and %zu would stay down.\n", json_array_size(instances) - down,
                down);
     }
+    const char *headers[COLUMNS_MAX];
     struct table table;
-    table_init(&table, headers, sizeof headers / sizeof *headers);
+    for (size_t i = 0; i < columns->count; i++) {
+        headers[i] = columns->chosen[i]->header;
+    }
+    table_init(&table, headers, columns->count);
     json_array_foreach(instances, index, one)
     {
-        char loss[32] = "";
-        if (json_is_true(json_object_get(one, "fails_over"))) {
-            snprintf(loss, sizeof loss, "%lld s", json_number(one, "data_loss_seconds"));
-        }
-        table_add(&table, json_text(one, "project"), json_text(one, "name"), json_text(one, "location"),
-                  json_text(one, "target"), loss, json_text(one, "reason"));
+        columns_add_row(&table, columns, one);
     }
     const int status = cli_print(cli, &table, forecast, err);
     table_free(&table);
@@ -53,8 +99,12 @@ int run_cluster_what_if(struct cli *cli, struct error *err)
 {
     struct covey_client *client = NULL;
     struct buf members = {0};
+    struct columns columns;
+    const char *letters = cli_flag(cli, "columns");
     char *first = NULL;
     if (cli_check_format(cli, err) != STATUS_OK ||
+        columns_choose(all_columns, sizeof all_columns / sizeof *all_columns, letters != NULL ? letters : "enLtdr",
+                       &columns, err) != STATUS_OK ||
         cli_resolve(cli, cli->argc > 0 ? cli->argv[0] : NULL, &client, &first, err) != STATUS_OK) {
         return (int)err->code;
     }
@@ -69,7 +119,7 @@ int run_cluster_what_if(struct cli *cli, struct error *err)
     if (cli_call(cli, client, "Forecasts/GetFailureForecast", request, &forecast, err) != STATUS_OK) {
         return (int)err->code;
     }
-    const int status = print_forecast(cli, forecast, err);
+    const int status = print_forecast(cli, &columns, forecast, err);
     json_decref(forecast);
     return status;
 }

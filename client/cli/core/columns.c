@@ -64,10 +64,19 @@ int columns_choose_with_keys(const struct column *all, size_t all_count, const c
     return out->count ? STATUS_OK : error_set(err, STATUS_INVALID_ARGUMENT, "no columns");
 }
 
+void columns_add_row(struct table *table, const struct columns *columns, const json_t *item)
+{
+    char *cells[COLUMNS_MAX];
+    for (size_t i = 0; i < columns->count; i++)
+        cells[i] = columns->chosen[i] ? columns->chosen[i]->text(item) : key_column_text(&columns->keys[i], item);
+    table_add_row(table, (const char *const *)cells);
+    for (size_t i = 0; i < columns->count; i++)
+        free(cells[i]);
+}
+
 int columns_print(struct cli *cli, const struct columns *columns, const json_t *items, struct error *err)
 {
     char *headers[COLUMNS_MAX];
-    char *cells[COLUMNS_MAX];
     struct table table;
     size_t index;
     const json_t *item;
@@ -76,11 +85,7 @@ int columns_print(struct cli *cli, const struct columns *columns, const json_t *
     table_init(&table, (const char *const *)headers, columns->count);
     json_array_foreach(items, index, item)
     {
-        for (size_t i = 0; i < columns->count; i++)
-            cells[i] = columns->chosen[i] ? columns->chosen[i]->text(item) : key_column_text(&columns->keys[i], item);
-        table_add_row(&table, (const char *const *)cells);
-        for (size_t i = 0; i < columns->count; i++)
-            free(cells[i]);
+        columns_add_row(&table, columns, item);
     }
     const int status = cli_list_end(cli, &table, items, err);
     for (size_t i = 0; i < columns->count; i++)

@@ -4,6 +4,7 @@
 
 #include "cli.h"
 #include "key_column.h"
+#include "output.h"
 
 enum { COLUMNS_MAX = 64 };
 
@@ -24,6 +25,7 @@ struct columns {
 int columns_choose(const struct column *all, size_t all_count, const char *letters, struct columns *out, struct error *err);
 /* For instances: an entry of the comma-separated list that contains a dot names a key (key_column.h). `out` borrows `list`. */
 int columns_choose_with_keys(const struct column *all, size_t all_count, const char *list, struct columns *out, struct error *err);
+void columns_add_row(struct table *table, const struct columns *columns, const json_t *item);
 /* One row for each item, sorted by the first column; json and yaml show the items themselves. */
 int columns_print(struct cli *cli, const struct columns *columns, const json_t *items, struct error *err);
 

@@ -85,11 +85,14 @@
 {"cluster rebalance", "", "[<remote>:]", 0, 1, "format,dry-run",
  "Move instances to balance the load of the members", run_cluster_rebalance,
  .examples = "covey cluster rebalance --dry-run"},
-{"cluster what-if", "", "[<remote>:][<member>...]", 0, -1, "format,failure-domain",
+{"cluster what-if", "", "[<remote>:][<member>...]", 0, -1, "format,columns,failure-domain",
  "Show what would happen if members died now", run_cluster_what_if,
  .description = "Tells whether the cluster would keep its quorum, which instances would fail over, and how much recent "
-                "data they would lose. Nothing is changed.",
+                "data they would lose. Nothing is changed.\n"
+                "Column letters: e project, n name, L location, o outcome, t member that takes over, d data loss, "
+                "r reason.",
  .examples = "covey cluster what-if node2 node3\n"
+             "covey cluster what-if node2 -c nor -f compact\n"
              "covey cluster what-if --failure-domain rack1"},
 {"cluster evacuate", "evac", "[<remote>:]<member>", 1, 1, "force-yes,evacuate-action,dry-run,format",
  "Move or stop all instances of a member", run_cluster_evacuate,

@@ -42,6 +42,10 @@
                 "a command that has flags of its own.",
  .examples = "covey exec web -- bash\n"
              "covey exec web --env LANG=C -- sh -c \"df -h /\""},
+{"shell", "", "[<remote>:]<instance> [<prefix>...]", 1, -1, "tty,no-tty,mode,env,user,group,cwd,disable-stdin",
+ "Open a login shell in an instance", run_shell,
+ .description = "Runs \"su -l\" as \"covey exec\" does. A prefix, such as \"nice\", is put before that command.",
+ .examples = "covey shell web"},
 {"console", "", "[<remote>:]<instance>", 1, 1, "force,console-log,console-follow,console-type",
  "Attach to the console of an instance", run_console,
  .description = "Press Ctrl+a and then q to detach. With --force, an existing console session is taken over.",

@@ -38,6 +38,7 @@ def incus_verbs():
 
     assert "load_averages:" in output(f"cluster info {member.name}")
     assert output("cluster list -c sng -f csv") == f"ONLINE,{member.name},default\n"
+    assert output("__complete -- she") == "shell\n" and output("__complete -- shell w") == "web\n"
     assert "--format or -f" in error("list -o json")
     assert output("__complete -- config device add web d unix-c") == "unix-char\n"
 

@@ -68,6 +68,8 @@ def what_if_agrees_with_a_failure():
     printed = other.covey("cluster", "what-if", victim.name, other.name).stdout
     assert "would lose its quorum: 1 of 3 voters" in printed and "single" in printed, printed
     assert "0 would fail over and " in printed, printed
+    outcomes = other.covey("cluster", "what-if", victim.name, "-c", "no", "-f", "csv").stdout
+    assert outcomes.startswith("both,FAILS OVER\nlocal,STAYS DOWN\n"), outcomes
 
     # The instance with two replicas goes to the member with fewer instances.
     leader.rest.post(f"/1.0/instances?target={leader.name}", {"name": "filler", "source": {"type": "none"}})

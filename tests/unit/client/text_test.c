@@ -104,7 +104,6 @@ static void aliases_expand(void **state)
         {"in c1 ls /", "exec|c1|--|ls|/"},
         {"in", "This alias needs 1 arguments"},
         {"list", "list|-f|csv"}, /* once */
-        {"shell c1", "exec|c1|--|su|-l"},
         {"info c1", "info|c1"},
     };
     for (size_t i = 0; i < sizeof(cases) / sizeof(*cases); i++) {
