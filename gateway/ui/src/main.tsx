@@ -1,6 +1,6 @@
 /** The entry point: login, the frame around all screens, and routing. */
 import { type JSX, render } from "preact";
-import { useEffect, useState } from "preact/hooks";
+import { useEffect, useLayoutEffect, useState } from "preact/hooks";
 
 import { Empty, Notice, Page } from "./components/basics";
 import { DialogHost, ask } from "./components/dialog";
@@ -193,7 +193,8 @@ function ClusterProblems(): JSX.Element | null {
 
 function Frame({ user }: { user: Identity }): JSX.Element {
   const [first, ...path] = useStore(route);
-  useEffect(() => {
+  // The instances are loaded once the event stream is open, so that must not wait for the first paint.
+  useLayoutEffect(() => {
     const stops = [followInstances(), followEvents(), watchCluster()];
     return () => stops.forEach((stop) => stop());
   }, []);
