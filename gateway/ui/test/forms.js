@@ -47,8 +47,54 @@ async function errorsInLists(page) {
   await discard(page);
 }
 
+/** The server's text for these also names another field. */
+async function ambiguousErrors(page) {
+  await follow(page, "br0");
+  await button(page, "Create forward").click();
+  await refusedAt(page, { "Listen address": "192.0.2.81", "Listen ports": "80", Target: "a b" }, "Target", "family");
+  await discard(page);
+  await follow(page, "Instances");
+  await follow(page, "web1");
+  await follow(page, "Snapshots");
+  await button(page, "Set schedules").click();
+  await refusedAt(page, { "Number of backups to keep": "x" }, "Number of backups to keep", "whole number");
+  await discard(page);
+  await follow(page, "Networks");
+}
+
+async function errorsInZones(page) {
+  await button(page, "Create zone").click();
+  await refusedAt(page, { Name: "typo.test", "Secondary server": "x" }, "Secondary server", "IP address");
+  await refusedAt(page, { "Secondary server": "", "Its TSIG key": "!" }, "Its TSIG key", "base64");
+  await discard(page);
+  await follow(page, "lab.test");
+  await button(page, "Create record").click();
+  await fill(page, { Name: "www", Type: "A", Value: "192.0.2.1" });
+  await button(page, "Add entry").click();
+  const second = page.getByRole("group", { name: "Entry 2" });
+  for (const [values, label, text] of [
+    [{ Type: "AA", Value: "x" }, "Type", "not a DNS record type"],
+    [{ Type: "CNAME" }, "Type", "only entry"],
+    [{ Type: "A" }, "Value", 'entry 2: Invalid value "x"'],
+    [{ Value: "192.0.2.1" }, "Value", "Duplicate"],
+    [{ Value: "192.0.2.2", TTL: "9999999999" }, "TTL", "at most"],
+  ]) {
+    await fill(second, values);
+    await refusedAt(page, {}, label, text, second);
+  }
+  await screenshot(page, "record-error");
+  await fill(second, { TTL: "1h" });
+  await fillDialog(page);
+  await second.locator("[aria-label=TTL]:invalid:focus").waitFor();
+  await fill(second, { TTL: "" });
+  await refusedAt(page, { Name: "mail" }, "Name", "already exists");
+  await discard(page);
+  await follow(page, "Networks");
+}
+
 async function memberValues(page) {
   await button(page, "Create network").click();
+  await refusedAt(page, { Name: "a b" }, "Name", "invalid characters");
   await refusedAt(page, { Name: "up", Type: "physical" }, "Host interface", "is required");
   await fillDialog(page, { "Host interface": "eth0" });
   await page.locator("dialog").waitFor({ state: "detached" });
@@ -87,6 +133,8 @@ async function smallForms(page) {
   await button(page, "Add target").click();
   const target = { "URL of the S3 server": "https://127.0.0.1:2", Bucket: "b", "Access key": "a", "Secret key": "s" };
   await refusedAt(page, { Name: "off.site", ...target }, "Name", "exists");
+  await refusedAt(page, { Name: "a b" }, "Name", "Invalid target name");
+  await refusedAt(page, { Name: "new", Region: "a b" }, "Region", "backups.target.new.region");
   await discard(page);
 }
 
@@ -120,7 +168,7 @@ async function tenantPeers(open, origin) {
 }
 
 export async function forms(open, page) {
-  for (const step of [errorsInLists, memberValues, smallForms]) {
+  for (const step of [errorsInLists, ambiguousErrors, errorsInZones, memberValues, smallForms]) {
     await step(page);
   }
   const { origin } = new URL(page.url());

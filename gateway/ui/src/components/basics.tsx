@@ -82,6 +82,24 @@ export function Tags({ names }: { names: string[] }): JSX.Element {
   );
 }
 
+export function Search(props: {
+  label: string;
+  placeholder?: string;
+  value: string;
+  onChange: (value: string) => void;
+}): JSX.Element {
+  const { label, placeholder = "Search", value, onChange } = props;
+  return (
+    <input
+      type="search"
+      aria-label={label}
+      placeholder={placeholder}
+      value={value}
+      onInput={(event) => onChange(event.currentTarget.value)}
+    />
+  );
+}
+
 export function Notice(props: { tone?: "good" | "warn" | "bad"; children: ComponentChildren }): JSX.Element {
   const { tone = "bad", children } = props;
   return (

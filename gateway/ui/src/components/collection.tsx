@@ -6,11 +6,18 @@ import type { Named } from "../data/types";
 import type { Column } from "./basics";
 import { AskButton, type FieldSpec } from "./dialog";
 
-export const NAME_FIELD: FieldSpec = {
-  label: "Name",
-  required: true,
-  names: ["name", "already exists", "already defined", "interface is too long"],
-};
+/** The words of the server's errors about an object's name. */
+export const NAME_WORDS = [
+  "name",
+  "names",
+  "already exists",
+  "already defined",
+  "already created",
+  "interface is too long",
+  "interface is too short",
+  "interface contains",
+];
+export const NAME_FIELD: FieldSpec = { label: "Name", required: true, names: NAME_WORDS };
 export const USED_BY: Column<Named> = ["Used by", (object) => object.used_by?.length ?? 0];
 
 export function nameColumn<T extends Named>(href?: (object: T) => string): Column<T> {

@@ -115,6 +115,8 @@ export interface FieldSpec {
   required?: boolean;
   multiline?: boolean;
   secret?: boolean;
+  /** The browser refuses anything but a whole number that JSON can hold exactly. */
+  digits?: boolean;
   /** The words by which the server's errors refer to this field. */
   names?: string[];
   /** A word that such errors also have, if several fields have the same names. */
@@ -126,6 +128,8 @@ export interface FieldSpec {
   /** Pairs of value and label, or values that are their own labels. */
   choices?: (string | [string, string])[];
 }
+
+const DIGITS = { inputMode: "numeric", pattern: "\\d{0,15}", title: "A whole number" };
 
 export function Field(props: FieldSpec & { value: string; onChange: (value: string) => void }): JSX.Element {
   const { label, hint, required, multiline, secret, names = [], suggestions, choices, value, onChange } = props;
@@ -155,7 +159,13 @@ export function Field(props: FieldSpec & { value: string; onChange: (value: stri
         (multiline ? (
           <textarea {...control} rows={5} spellcheck={false} />
         ) : (
-          <input {...control} type={secret ? "password" : "text"} autocomplete="off" list={suggestions && list} />
+          <input
+            {...control}
+            type={secret ? "password" : "text"}
+            autocomplete="off"
+            list={suggestions && list}
+            {...(props.digits && DIGITS)}
+          />
         ))}
       {suggestions && (
         <datalist id={list}>

@@ -17,26 +17,31 @@ interface FormError {
 
 const context = createContext<FormError>({ message: "", claims: new Map() });
 
-/** "listen_address" also matches "Listen address", but not "user.listen_address". */
-function mentions(message: string, name: string): boolean {
+/**
+ * Where the message mentions the name, or -1. "listen_address" also matches "Listen address", but not
+ * "user.listen_address". A name that begins with a dot matches the end of a key.
+ */
+function findMention(message: string, name: string): number {
   const pattern = name.replace(/[^\w ]/g, "\\$&").replace(/_/g, "[_ ]");
-  return new RegExp(`(?<![\\w.-])${pattern}(?![\\w-]|\\.\\w)`, "i").test(message);
+  return message.search(new RegExp(`${name.startsWith(".") ? "" : "(?<![\\w.-])"}${pattern}(?![\\w-]|\\.\\w)`, "i"));
 }
 
-/** A field with a scope is the most specific, and then the longest name. An empty name stands for the whole scope. */
+/** A field with a scope wins, then the longest name, then the first. An empty name stands for the whole scope. */
 function findField(message: string, claims: Map<string, Claim>): string | undefined {
   return [...claims]
-    .filter(([, { scope }]) => !scope || mentions(message, scope))
+    .filter(([, { scope }]) => !scope || findMention(message, scope) >= 0)
     .flatMap(([id, { names, scope }]) =>
-      names.filter((name) => !name || mentions(message, name)).map((name) => ({ id, name, scope })),
+      names.map((name) => ({ id, name, scope, at: name ? findMention(message, name) : 0 })),
     )
-    .sort((a, b) => Number(!a.scope) - Number(!b.scope) || b.name.length - a.name.length)[0]?.id;
+    .filter(({ at }) => at >= 0)
+    .sort((a, b) => Number(!a.scope) - Number(!b.scope) || b.name.length - a.name.length || a.at - b.at)[0]?.id;
 }
 
 /** Returns a function that wraps the form's fields, and the message if no field shows it. */
 export function useFormError(message: string): [(fields: ComponentChildren) => JSX.Element, string] {
   const [claims] = useState(() => new Map<string, Claim>());
-  const shownAt = message ? findField(message, claims) : undefined;
+  const withoutHint = message.replace(/; .*/s, ""); // a hint can name other fields
+  const shownAt = message ? (findField(withoutHint, claims) ?? findField(message, claims)) : undefined;
   return [
     (fields) => <context.Provider value={{ message, claims, shownAt }}>{fields}</context.Provider>,
     shownAt ? "" : message,

@@ -4,6 +4,7 @@ import { useState } from "preact/hooks";
 
 import { type KeyGroups, type KeyInfo, type KeyTables, isHidden, keyGroups, withValue } from "../data/keys";
 import type { Config, Devices } from "../data/types";
+import { Search } from "./basics";
 import { useFieldError } from "./form_errors";
 
 /** Values that apply where the object sets none, with the name of the profile that provides each. */
@@ -156,13 +157,7 @@ export function KeyForm({ omitted = [], device, groups, config, inherited = {}, 
   );
   return (
     <div class="key-form">
-      <input
-        type="search"
-        aria-label="Find a key"
-        placeholder="Find a key"
-        value={filter}
-        onInput={(event) => setFilter(event.currentTarget.value)}
-      />
+      <Search label="Find a key" placeholder="Find a key" value={filter} onChange={setFilter} />
       {[...groups]
         .sort(([, a], [, b]) => rank(a) - rank(b))
         .map(([title, keys]) => {

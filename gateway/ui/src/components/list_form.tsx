@@ -13,8 +13,8 @@ export type Row = Record<string, unknown>;
 export interface ListSpec {
   /** The name of one row, such as "ingress rule". */
   noun: string;
-  /** What the server's errors write before a row's index. Without it, they are shown for the whole form. */
-  serverNoun?: string;
+  /** What the server's errors write before a row's index. */
+  serverNoun: string;
   columns: Record<string, ValueSpec>;
 }
 
@@ -30,7 +30,7 @@ function parseValue(text: string, kind: ValueSpec["kind"]): unknown {
     case "flag":
       return text === "true";
     case "number":
-      return /^\d*$/.test(text) ? Number(text) : text; // the server explains what is wrong with other text
+      return /^\d*$/.test(text) ? Number(text) : text;
     default:
       return text;
   }
@@ -52,6 +52,7 @@ export function ValueField(props: ValueSpec & { value: unknown; onChange: (value
     <Field
       {...spec}
       choices={kind === "flag" ? NO_OR_YES : spec.choices}
+      digits={kind === "number"}
       value={stands ? typed : formatValue(value)}
       onChange={(text) => {
         setTyped(text);
@@ -80,8 +81,8 @@ interface RowProps {
 
 function RowForm({ spec: { noun, serverNoun, columns }, index, row, onChange }: RowProps): JSX.Element {
   const label = `${noun} ${index + 1}`;
-  const scope = serverNoun && `${serverNoun} ${index}`;
-  const error = useFieldError(scope ? [""] : [], scope, label);
+  const scope = `${serverNoun} ${index}`;
+  const error = useFieldError([""], scope, label);
   return (
     <fieldset>
       <legend>{capitalize(label)}</legend>
@@ -90,7 +91,9 @@ function RowForm({ spec: { noun, serverNoun, columns }, index, row, onChange }: 
           <ValueField
             key={name}
             {...column}
-            {...(scope && { names: [name, ...(column.names ?? [])], scope, scopeLabel: label })}
+            names={[name, ...(column.names ?? [])]}
+            scope={scope}
+            scopeLabel={label}
             value={row[name]}
             onChange={(value) => onChange({ ...row, [name]: value })}
           />

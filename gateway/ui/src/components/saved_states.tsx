@@ -6,6 +6,7 @@ import { formatTime } from "../data/format";
 import { useResource } from "../data/resource";
 import type { Config, SavedState } from "../data/types";
 import { Card, type Column, ResourceTable } from "./basics";
+import { NAME_FIELD, NAME_WORDS } from "./collection";
 import { AskButton, DeleteButton, type FieldSpec } from "./dialog";
 import { useWritable } from "./writable";
 
@@ -29,9 +30,7 @@ const COLUMNS: Column<SavedState>[] = [
   ["Created", (state) => formatTime(state.created_at)],
   ["Expires", (state) => formatTime(state.expires_at)],
 ];
-const NAME_FIELD = {
-  name: { label: "Name", hint: "Leave empty for an automatic name.", names: ["name", "already exists"] },
-};
+const OPTIONAL_NAME = { name: { label: "Name", hint: "Leave empty for an automatic name.", names: NAME_WORDS } };
 const MEMORY_FIELD: FieldSpec = {
   label: "Contents",
   choices: [
@@ -70,7 +69,7 @@ export function SavedStates({ url, restoreBackup, hasMemory }: Props): JSX.Eleme
             label="Take snapshot"
             title="Take a snapshot"
             primary
-            fields={{ ...NAME_FIELD, ...memoryField(hasMemory) }}
+            fields={{ ...OPTIONAL_NAME, ...memoryField(hasMemory) }}
             submit={({ name, memory }: Config) => change("POST", url("/snapshots"), { name, ...statefulIf(memory) })}
           />
         }
@@ -100,7 +99,7 @@ export function SavedStates({ url, restoreBackup, hasMemory }: Props): JSX.Eleme
           <AskButton
             label="Create backup"
             title="Create a backup"
-            fields={NAME_FIELD}
+            fields={OPTIONAL_NAME}
             submit={({ name }) => change("POST", url("/backups"), { name })}
           />
         }
@@ -115,7 +114,7 @@ export function SavedStates({ url, restoreBackup, hasMemory }: Props): JSX.Eleme
                 label="Restore"
                 title={`Restore ${nameOf(backup)} under a new name`}
                 text="The backup passes through this browser, so keep the page open."
-                fields={{ name: { label: "New name", required: true, names: ["name", "already exists"] } }}
+                fields={{ name: { ...NAME_FIELD, label: "New name" } }}
                 submit={async ({ name }) =>
                   restoreBackup(await (await request(url(segments`/backups/${nameOf(backup)}/export`))).blob(), name)
                 }

@@ -2,7 +2,7 @@
 import type { JSX } from "preact";
 import { useState } from "preact/hooks";
 
-import { Card, Empty, Page, Status, Table, Tabs } from "../components/basics";
+import { Card, Empty, Page, Search, Status, Table, Tabs } from "../components/basics";
 import { CancelButton, Progress } from "../components/progress";
 import {
   FINISHED_OPERATIONS_MAX,
@@ -119,15 +119,7 @@ function Timeline(): JSX.Element {
   return (
     <Card
       title="Events"
-      actions={
-        <input
-          type="search"
-          aria-label="Filter events"
-          placeholder="Filter"
-          value={filter}
-          onInput={(event) => setFilter(event.currentTarget.value)}
-        />
-      }
+      actions={<Search label="Filter events" placeholder="Filter" value={filter} onChange={setFilter} />}
     >
       {entries.length === 0 && (
         <Empty title="No events yet">

@@ -2,8 +2,9 @@
 import type { JSX } from "preact";
 import { useState } from "preact/hooks";
 
-import { Card, Empty, Loaded, Page, Table } from "../components/basics";
-import { AskButton, DeleteButton } from "../components/dialog";
+import { Card, Empty, Loaded, Page, Search, Table } from "../components/basics";
+import { NAME_FIELD } from "../components/collection";
+import { AskButton, DeleteButton, type FieldSpec } from "../components/dialog";
 import { Action, notify } from "../components/feedback";
 import { apiUrl, change, get, segments } from "../data/api";
 import { formatBytes, formatTime } from "../data/format";
@@ -12,6 +13,16 @@ import type { Config } from "../data/types";
 
 const ROWS_PER_PAGE = 100;
 const TARGET_URL = /^backups\.target\.(.+)\.url$/;
+
+const TARGET_OPTIONS: Record<string, FieldSpec> = {
+  url: { label: "URL of the S3 server", required: true },
+  bucket: { label: "Bucket", required: true },
+  region: { label: "Region", hint: "Empty means us-east-1." },
+  access_key: { label: "Access key", required: true },
+  secret_key: { label: "Secret key", required: true, secret: true },
+  encryption_key: { label: "Encryption key", hint: "Empty means no encryption.", secret: true },
+  ca_cert: { label: "Private certificate authority", hint: "In PEM. Usually empty.", multiline: true },
+};
 
 interface StoredBackup {
   key: string;
@@ -43,14 +54,10 @@ function AddTarget(): JSX.Element {
       primary
       text="Create the bucket first. A restore needs these keys, so keep them outside the cluster too."
       fields={{
-        name: { label: "Name", required: true },
-        url: { label: "URL of the S3 server", required: true },
-        bucket: { label: "Bucket", required: true },
-        region: { label: "Region", hint: "Empty means us-east-1." },
-        access_key: { label: "Access key", required: true },
-        secret_key: { label: "Secret key", required: true, secret: true },
-        encryption_key: { label: "Encryption key", hint: "Empty means no encryption.", secret: true },
-        ca_cert: { label: "Private certificate authority", hint: "In PEM. Usually empty.", multiline: true },
+        name: { ...NAME_FIELD, names: ["invalid target name", "a target with the name"] },
+        ...Object.fromEntries(
+          Object.entries(TARGET_OPTIONS).map(([option, spec]) => [option, { ...spec, names: [`.${option}`] }]),
+        ),
       }}
       submit={addTarget}
     />
@@ -66,7 +73,7 @@ function BackupActions({ path, backup }: { path: string; backup: StoredBackup })
           label="Restore"
           title={`Restore ${backup.name} as a new ${kind}`}
           fields={{
-            name: { label: "Name", initial: backup.name, required: true, names: ["name", "already exists"] },
+            name: { ...NAME_FIELD, initial: backup.name },
             pool: { label: "Pool", hint: "Empty means the pool in the backup." },
           }}
           submit={(options) =>
@@ -94,13 +101,7 @@ function Target({ name }: { name: string }): JSX.Element {
       title={name}
       actions={
         <>
-          <input
-            type="search"
-            aria-label={`Search ${name}`}
-            placeholder="Search"
-            value={filter}
-            onInput={(event) => setFilter(event.currentTarget.value)}
-          />
+          <Search label={`Search ${name}`} value={filter} onChange={setFilter} />
           <Action run={() => change("POST", apiUrl(`${path}/database`), {})}>Back up the database</Action>
         </>
       }

@@ -32,7 +32,7 @@ function ImageActions({ image: { fingerprint }, project }: { image: Image; proje
       <AskButton
         label="Add alias"
         title={`Add an alias to ${what}`}
-        fields={{ name: { label: "Alias", required: true } }}
+        fields={{ name: { label: "Alias", required: true, names: ["alias", "name"] } }}
         command={({ name }) => command`image alias create ${name} ${shortName(fingerprint)} --project ${project}`}
         submit={({ name }) => change("POST", apiUrl("/images/aliases", { project }), { name, target: fingerprint })}
       />

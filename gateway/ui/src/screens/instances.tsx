@@ -2,7 +2,7 @@
 import type { JSX } from "preact";
 import { useLayoutEffect, useMemo, useRef, useState } from "preact/hooks";
 
-import { Empty, Loaded, Page, Status } from "../components/basics";
+import { Empty, Loaded, Page, Search, Status } from "../components/basics";
 import { Graph } from "../components/charts";
 import { apiUrl } from "../data/api";
 import { formatBytes, formatPercent, plural, MACHINE, typeName } from "../data/format";
@@ -171,7 +171,7 @@ export function InstancesScreen(): JSX.Element {
       .filter(
         (instance) =>
           (!project || instance.project === project) &&
-          matches(instance, addresses.value?.get(instanceKey(instance)) ?? "", words),
+          (!search || matches(instance, addresses.value?.get(instanceKey(instance)) ?? "", words)),
       )
       .sort((a, b) => order.sign * (collator.compare(a[field], b[field]) || collator.compare(a.name, b.name)));
   }, [all, project, search, order, addresses]);
@@ -209,13 +209,7 @@ export function InstancesScreen(): JSX.Element {
       }
     >
       <div class="toolbar">
-        <input
-          type="search"
-          aria-label="Search instances"
-          placeholder="Search"
-          value={search}
-          onInput={(event) => setSearch(event.currentTarget.value)}
-        />
+        <Search label="Search instances" value={search} onChange={setSearch} />
         <span class="muted">
           {selected.length > 0 && `${selected.length} of `}
           {plural(rows.length, "instance")}

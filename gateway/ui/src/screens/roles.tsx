@@ -2,7 +2,7 @@
 import type { JSX } from "preact";
 import { useState } from "preact/hooks";
 
-import { Card, Notice, Page, ResourceTable, Status, Tabs, Tags } from "../components/basics";
+import { Card, Notice, Page, ResourceTable, Search, Status, Tabs, Tags } from "../components/basics";
 import { CreateButton, NAME_FIELD } from "../components/collection";
 import { AskButton, DeleteButton } from "../components/dialog";
 import { notify } from "../components/feedback";
@@ -61,13 +61,7 @@ function SearchCard<T>(props: {
       title={title}
       actions={
         <>
-          <input
-            type="search"
-            aria-label={`Search ${title.toLowerCase()}`}
-            placeholder="Search"
-            value={search}
-            onInput={(event) => setSearch(event.currentTarget.value)}
-          />
+          <Search label={`Search ${title.toLowerCase()}`} value={search} onChange={setSearch} />
           {create}
         </>
       }

@@ -2,6 +2,7 @@
 import type { JSX } from "preact";
 import { useState } from "preact/hooks";
 
+import { NAME_WORDS } from "../../components/collection";
 import { Dialog, Field, openDialog } from "../../components/dialog";
 import { apiUrl, change, createdInstance } from "../../data/api";
 import { useResource } from "../../data/resource";
@@ -41,7 +42,7 @@ function ImportDialog(): JSX.Element {
       <Field
         label="Name"
         hint="Empty means the name in the backup."
-        names={["name", "already exists"]}
+        names={NAME_WORDS}
         value={options.name}
         onChange={(name) => setOptions({ ...options, name })}
       />

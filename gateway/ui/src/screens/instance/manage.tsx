@@ -1,6 +1,7 @@
 /** Changes to a whole instance, other than starting and stopping it. */
 import type { JSX } from "preact";
 
+import { NAME_WORDS } from "../../components/collection";
 import { AskButton } from "../../components/dialog";
 import { Action, notify } from "../../components/feedback";
 import { apiUrl, change, segments } from "../../data/api";
@@ -16,7 +17,7 @@ import { setState } from "./power";
 const EXPORT_KEPT_MS = 24 * 3600 * 1000;
 /** The keys that describe an instance's files, and so stay true for a copy. */
 const COPIED_VOLATILE_KEYS = ["volatile.base_image", "volatile.last_state.idmap"];
-const NEW_NAME = { label: "New name", required: true, names: ["name", "already exists", "already in use"] };
+const NEW_NAME = { label: "New name", required: true, names: [...NAME_WORDS, "already in use"] };
 
 interface Props {
   instance: Instance;

@@ -19,7 +19,7 @@ const LISTEN_PORTS: Record<"protocol" | "listen_port", FieldSpec> = {
 };
 const TARGET: Record<"target_address" | "target_port", FieldSpec> = {
   target_address: { label: "Target", hint: "An address. On an overlay or OVN, also an instance.", required: true },
-  target_port: { label: "Target ports", hint: "Empty means the listen ports." },
+  target_port: { label: "Target ports", hint: "Empty means the listen ports.", names: ["target_port", "target_ports"] },
 };
 const BACKENDS: ListSpec = {
   noun: "backend",

@@ -2,8 +2,8 @@
 import type { JSX } from "preact";
 
 import { Card, Page, ResourceTable, Tags } from "../../components/basics";
-import { NAME_FIELD, USED_BY, nameColumn } from "../../components/collection";
-import { AskButton, DeleteButton } from "../../components/dialog";
+import { NAME_FIELD, NAME_WORDS, USED_BY, nameColumn } from "../../components/collection";
+import { AskButton, DeleteButton, type FieldSpec } from "../../components/dialog";
 import { EditButton, NewButton } from "../../components/editor";
 import { type ListSpec, newRow } from "../../components/list_form";
 import { apiUrl, change, segments } from "../../data/api";
@@ -16,11 +16,22 @@ type ZoneRecord = Named & { entries: { type: string; value: string }[] };
 
 const ENTRIES: ListSpec = {
   noun: "entry",
+  serverNoun: "entry",
   columns: {
-    type: { label: "Type", required: true, suggestions: ["A", "AAAA", "CNAME", "MX", "SRV", "TXT"] },
-    value: { label: "Value", required: true },
+    type: {
+      label: "Type",
+      required: true,
+      names: ["invalid type"],
+      suggestions: ["A", "AAAA", "CNAME", "MX", "SRV", "TXT"],
+    },
+    value: { label: "Value", required: true, names: ["invalid value"] },
     ttl: { label: "TTL", hint: "In seconds. Empty means 300.", kind: "number" },
   },
+};
+const RECORD_NAME: FieldSpec = {
+  ...NAME_FIELD,
+  hint: "Without the zone. Use @ for the zone itself.",
+  names: [...NAME_WORDS, "wildcard", "would be below", '"@"'],
 };
 const RECORD = { entity: "", lists: { entries: ENTRIES } };
 
@@ -39,8 +50,12 @@ export function Zones(): JSX.Element {
           text="To publish a network's instances, name the zone in the network's key dns.zone.forward."
           fields={{
             name: { ...NAME_FIELD, hint: "For example, lab.example.net." },
-            address: { label: "Secondary server", hint: "The address of a DNS server that may transfer the zone." },
-            key: { label: "Its TSIG key", hint: "In Base64. Optional.", secret: true },
+            address: {
+              label: "Secondary server",
+              hint: "The address of a DNS server that may transfer the zone.",
+              names: [".address"],
+            },
+            key: { label: "Its TSIG key", hint: "In Base64. Optional.", secret: true, names: [".key"] },
           }}
           submit={({ name, address, key }) =>
             change("POST", apiUrl("/network-zones", { project }), {
@@ -87,7 +102,7 @@ export function ZoneScreen({ name }: { name: string }): JSX.Element {
           kind="record"
           {...RECORD}
           fields={["name", "entries"]}
-          values={{ name: NAME_FIELD }}
+          values={{ name: RECORD_NAME }}
           initial={{ name: "", entries: [newRow(ENTRIES)] }}
           create={(record) => change("POST", apiUrl(path, { project }), record)}
         />
