@@ -182,7 +182,7 @@ int disk_writer__zero(struct disk_writer *writer, int64_t offset, int64_t length
 
 static void free_writer(struct disk_writer *writer)
 {
-    direct_io__free(writer->batches[0].data, 2 * BATCH_BYTES);
+    direct_io__free(writer->batches[0].data, (size_t)2 * BATCH_BYTES);
     waitable_lock_destroy(&writer->lock);
     free(writer);
 }
@@ -191,7 +191,7 @@ struct disk_writer *disk_writer__create(int file, struct error *err)
 {
     struct disk_writer *writer = xcalloc(1, sizeof *writer);
     writer->file = file;
-    writer->batches[0].data = direct_io__allocate(2 * BATCH_BYTES);
+    writer->batches[0].data = direct_io__allocate((size_t)2 * BATCH_BYTES);
     writer->batches[1].data = writer->batches[0].data + BATCH_BYTES;
     writer->filling = &writer->batches[0];
     waitable_lock_init(&writer->lock);

@@ -452,7 +452,8 @@ static int run_sender(struct sender *sender, int (*send)(struct sender *sender, 
     }
     if (machine_move__resume_source(machine, sender->record, &why) != STATUS_OK) { /* the decision tries again */
         log_error("machine.resume", "instance=%s text=\"%s\"", machine->key, why.text);
-    } else if (machine__status(machine->host, machine->key, NULL, &why) != STATUS_OK && (why.code == STATUS_UNAVAILABLE || why.cause == CAUSE_NOBODY_THERE)) {
+    } else if (machine__status(machine->host, machine->key, NULL, &why) != STATUS_OK &&
+               (why.code == STATUS_UNAVAILABLE || why.cause == CAUSE_NOBODY_THERE)) {
         return error_set(err, STATUS_ABORTED, "The virtual machine has powered off or crashed during the move");
     }
     return (int)err->code;
