@@ -27,6 +27,7 @@ for word; do
 done
 exec %s "${@/#host*/max,la57=off}"
 """
+SCRIPT_RULES = "/** rwmix,"  # LXD's profile allows only QEMU itself
 # The guest writes /root/last when it is shut down, which is after the first copy.
 RC_LOCAL = """#!/bin/sh
 grep -q /root/last /etc/acpi/PWRF/00000080 || sed -i '1a echo shut down >/root/last' /etc/acpi/PWRF/00000080
@@ -41,8 +42,9 @@ def write_program(path, text):
 
 
 def emulate_for_lxd(directory):
-    """LXD insists on KVM and vsock, which the user-mode kernel lacks."""
+    """LXD insists on KVM and vhost-vsock, which the user-mode kernel lacks."""
     pathlib.Path("/dev/kvm").touch()
+    subprocess.run(["modprobe", "vsock_loopback"], check=True)
     qemu = "qemu-system-x86_64"
     write_program(directory / "emulation" / qemu, EMULATING_QEMU % shutil.which(qemu))
     return f"{directory}/emulation:{os.environ['PATH']}"
@@ -51,9 +53,11 @@ def emulate_for_lxd(directory):
 def start_original(peer, image, directory):
     peer.client("image", "import", image, "--alias", "machine", seconds=SECONDS)
     peer.client("init", "machine", "v1", "--vm", "-s", "default", "-c", "limits.memory=256MiB", "-c",
-                "security.secureboot=false", "-d", "root,size=136MiB", seconds=SECONDS)
+                "security.secureboot=false", "-c", f"raw.apparmor={SCRIPT_RULES}", "-d", "root,size=136MiB",
+                seconds=SECONDS)
     subprocess.run(["debugfs", "-w", "-R", f"write {write_program(directory / 'rc.local', RC_LOCAL)} /etc/rc.local",
                     f"{peer_root(peer, 'v1')}/root.img?offset={ROOT_OFFSET}"], check=True)
+    peer.client("snapshot", "v1", "s0", seconds=SECONDS)
     peer.client("start", "v1", seconds=SECONDS)
     with socket.socket(socket.AF_UNIX) as console:
         console.settimeout(SECONDS)
@@ -63,6 +67,7 @@ def start_original(peer, image, directory):
 
 def check(image):
     directory = pathlib.Path(harness.CURRENT.dir)
+    socket.sethostname("host")  # lxc connects only to servers whose certificates have a name
     subprocess.run(["modprobe", "-a", "bridge", "veth", "tun"], check=False)  # some are part of the kernel
     member = NetworkCluster(1)[1]
     machines.allow_emulation(member)
@@ -71,7 +76,10 @@ def check(image):
     connect(peer, member)
     start_original(peer, image, directory)
     print(member.admin("migrate-from", "old", "--yes", "--timeout=600", seconds=SECONDS).stdout, flush=True)
-    assert peer.rest.get("/1.0/instances/v1")["status"] == "Stopped"
+    original, copy = (server.rest.get("/1.0/instances/v1") for server in (peer, member))
+    assert original["status"] == "Stopped" and copy["created_at"][:19] == original["created_at"][:19]
+    assert copy["config"]["volatile.uuid"] == original["config"]["volatile.uuid"]
+    assert member.rest.get("/1.0/instances/v1/snapshots") == ["/1.0/instances/v1/snapshots/s0"]
     machines.wait_for_agent(member, "v1", SECONDS)
     assert machines.shell(member, "v1", "cat /root/last", seconds=SECONDS) == "shut down"
 

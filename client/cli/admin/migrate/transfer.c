@@ -105,12 +105,50 @@ static int remember_snapshots(struct migration *run, struct item *item, struct e
     return copied != NULL ? STATUS_OK : (int)err->code;
 }
 
+/* LXD 5.0 refuses to send a machine that is running. The versions that can move one live do not. */
+static bool must_stop_first(const struct migration *run, const struct item *item)
+{
+    if (item->kind != ITEM_INSTANCE || !str_eq(json_text(item->record, "type"), "virtual-machine") ||
+        str_eq(json_text(item->record, "status"), "Stopped")) {
+        return false;
+    }
+    for (size_t i = 0; i < json_array_size(run->source.extensions); i++) {
+        if (str_eq(json_string_value(json_array_get(run->source.extensions, i)), "migration_vm_live")) {
+            return false;
+        }
+    }
+    return true;
+}
+
+/* The copy must exist before the original stops, because it holds the marks. The final pass brings its data. */
+static int create_empty_copy(struct migration *run, struct item *item, struct error *err)
+{
+    migrate_progress(run, item, "the source sends this machine only after it has stopped");
+    if (item->state != COPY_NONE) {
+        return STATUS_OK;
+    }
+    json_t *request = transfer_request(run, item, NULL), *source = json_object_get(request, "source");
+    json_object_set_new(request, "source",
+                        json_pack("{s:s, s:b, s:O*, s:O*}", "type", "none", "keep_identity", 1, "created_at",
+                                  json_object_get(source, "created_at"), "last_used_at",
+                                  json_object_get(source, "last_used_at")));
+    const char *path = item_path(run, &run->destination, item, NULL, item->member);
+    if (migrate_send(run, &run->destination, "POST", path, request, err) != STATUS_OK) {
+        return error_prefix(err, "%s", item->label);
+    }
+    item->state = COPY_STARTED;
+    return STATUS_OK;
+}
+
 int transfer_item(struct migration *run, struct item *item, enum transfer_pass pass, struct error *err)
 {
     /* A volume's UID/GID map may have changed. The caller reads instances. */
     if ((item->kind == ITEM_VOLUME && inventory_reload(run, item, err) != STATUS_OK) ||
         inventory_read_snapshots(run, item, err) != STATUS_OK) {
         return error_prefix(err, "%s", item->label);
+    }
+    if (pass == PASS_LIVE && must_stop_first(run, item)) {
+        return create_empty_copy(run, item, err);
     }
     /* LXD and Incus offer the snapshots of a volume without dates, so each transfer has all of them again. */
     const bool new_snapshots =

@@ -147,3 +147,16 @@ const struct instance_source source_migration = {.has_original = true,
                                                  .insert = store_identity,
                                                  .fill = receive_volumes,
                                                  .resume_created = confirm_to_sender};
+
+static int fill_later(struct transfer *transfer, const struct instance *instance,
+                      const Covey__V1__InstanceSource *source, struct error *err)
+{
+    return source_none.fill(transfer, instance, source, err);
+}
+
+const struct instance_source source_placeholder = {.has_original = true,
+                                                   .trigger = "copy",
+                                                   .adjust = drop_sender_state,
+                                                   .keep_volatile = keep_sender_identity,
+                                                   .insert = store_identity,
+                                                   .fill = fill_later};

@@ -15,6 +15,9 @@ const struct instance_source *source_find(const Covey__V1__InstanceSource *sourc
         {"none", false, &source_none}, {"image", true, &source_remote_image},   {"image", false, &source_image},
         {"copy", false, &source_copy}, {"migration", false, &source_migration}, {SOURCE_BACKUP, false, &source_backup},
     };
+    if (source != NULL && source->keep_identity && strcmp(source->type, "none") == 0) {
+        return &source_placeholder;
+    }
     for (size_t i = 0; source != NULL && i < sizeof table / sizeof *table; i++) {
         if (strcmp(source->type, table[i].type) == 0 && (!table[i].needs_server || !str_empty(source->server))) {
             return table[i].source;
@@ -30,8 +33,12 @@ int source_check(const Covey__V1__InstanceSource *source, struct error *err)
         return error_choice(err, "image copy migration none", "Unknown source type %.64s",
                             source != NULL ? source->type : "");
     }
-    if (source->keep_identity && found != &source_migration) {
-        return error_set(err, STATUS_INVALID_ARGUMENT, "source.keep_identity: only a migration can set it");
+    if (source->keep_identity && found != &source_migration && found != &source_placeholder) {
+        return error_set(err, STATUS_INVALID_ARGUMENT,
+                         "source.keep_identity: only a migration or an empty instance can set it");
+    }
+    if (found == &source_placeholder && (source->n_snapshots > 0 || source->hard_links.len > 0)) {
+        return error_set(err, STATUS_INVALID_ARGUMENT, "source.snapshots and source.hard_links need a migration");
     }
     if (!source->keep_identity && (source->n_snapshots > 0 || source->hard_links.len > 0)) {
         return error_set(err, STATUS_INVALID_ARGUMENT, "source.snapshots and source.hard_links need keep_identity");

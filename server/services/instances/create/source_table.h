@@ -40,6 +40,8 @@ struct instance_source {
 
 extern const struct instance_source source_none, source_image, source_remote_image, source_copy, source_migration,
     source_backup;
+/* The type "none" with keep_identity: an empty instance in place of an original whose data a refresh will bring. */
+extern const struct instance_source source_placeholder;
 
 #define SOURCE_BACKUP "backup" /* a type that only stored requests have */
 
