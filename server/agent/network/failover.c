@@ -194,6 +194,8 @@ static void hear(const struct neighbor_message *message, int64_t now_ms)
         }
         if (message->kind == NEIGHBOR_ADVERT) {
             hear_advert(address, &message->advert, now_ms);
+        } else if (message->kind == NEIGHBOR_QUERY) {
+            election_hear_query(&address->election, message->unicast);
         } else if (!address->election.holds || !failover_link_is_own_hwaddr(runner.interfaces, message->source)) {
             /* The kernel also answers on a second interface that is on the same link. */
             memcpy(address->answerer, message->source, MAC_BYTES);

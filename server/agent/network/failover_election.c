@@ -48,6 +48,16 @@ void election_hear_answer(struct election *election)
     }
 }
 
+/* A standby that has just started asks everybody. Until it has heard an advert, it could not pass connections to this
+ * member after a takeover. */
+void election_hear_query(struct election *election, bool unicast)
+{
+    const int64_t earliest_ms = election->advert_sent_ms + REPEAT_MS;
+    if (election->holds && !unicast && earliest_ms < election->due_ms) {
+        election->due_ms = earliest_ms;
+    }
+}
+
 static void repeat_adverts(struct election *election, bool announces, int64_t now_ms)
 {
     election->repeats = REPEATS;
@@ -119,6 +129,7 @@ static unsigned step_holder(struct election *election, int64_t now_ms)
 {
     const bool announces = election->priority == PRIORITY_NORMAL || (election->repeats > 0 && election->announces);
     const unsigned actions = ELECTION_ADVERTISE | (announces ? ELECTION_ANNOUNCE : 0);
+    election->advert_sent_ms = now_ms;
     if (election->repeats > 0) {
         election->repeats--;
         election->due_ms = now_ms + REPEAT_MS;

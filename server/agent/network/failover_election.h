@@ -46,6 +46,7 @@ struct election {
     bool announces;            /* these repeats follow a claim */
     unsigned contested_rounds; /* in a row, in which another host has answered */
     bool contested;            /* in the current round */
+    int64_t advert_sent_ms;
 
     int64_t due_ms; /* of the next query or advert */
 };
@@ -54,6 +55,8 @@ struct election {
 void election_start(struct election *election, bool holds, int64_t now_ms);
 /* Another host's kernel has answered for the address. */
 void election_hear_answer(struct election *election);
+/* Another host has asked who has the address. */
+void election_hear_query(struct election *election, bool unicast);
 /* Another member has advertised that it holds the address. Afterwards this member may have ceased to hold it. */
 void election_hear_advert(struct election *election, uint64_t member, unsigned priority, int64_t now_ms);
 /* Returns the actions that are due, as a sum. */

@@ -137,6 +137,9 @@ static void parse_arp(const uint8_t *frame, size_t bytes, struct neighbor_messag
         out->kind = NEIGHBOR_ADVERT;
         out->advert = packet.advert;
         memcpy(out->target.address, packet.arp.arp_tpa, 4);
+    } else if (memcmp(packet.arp.arp_spa, nobody, 4) == 0) {
+        out->kind = NEIGHBOR_QUERY;
+        memcpy(out->target.address, packet.arp.arp_tpa, 4);
     }
 }
 
@@ -145,7 +148,14 @@ static void parse_icmp(const uint8_t *frame, size_t bytes, struct neighbor_messa
     struct advertisement packet = {0};
     memcpy(&packet, frame, bytes < sizeof packet ? bytes : sizeof packet);
     if (bytes < offsetof(struct advertisement, option) || packet.ip.ip6_nxt != IPPROTO_ICMPV6 ||
-        packet.ip.ip6_hlim != 255 || packet.message.nd_na_type != ND_NEIGHBOR_ADVERT) {
+        packet.ip.ip6_hlim != 255) {
+        return;
+    }
+    if (packet.message.nd_na_type == ND_NEIGHBOR_SOLICIT) { /* it has its target in the same place */
+        out->kind = NEIGHBOR_QUERY;
+        memcpy(out->target.address, &packet.message.nd_na_target, 16);
+    }
+    if (packet.message.nd_na_type != ND_NEIGHBOR_ADVERT) {
         return;
     }
     const bool is_advert =
@@ -176,9 +186,10 @@ int neighbor_open(int family, int index, bool with_adverts)
     const bool arp = family == AF_INET;
     struct sock_filter code[] = {
         BPF_STMT(BPF_LD | BPF_B | BPF_ABS, 6), /* the high byte of ARP's operation, or IPv6's next header */
-        BPF_JUMP(BPF_JMP | BPF_JEQ, arp ? 0 : IPPROTO_ICMPV6, 0, 3),
+        BPF_JUMP(BPF_JMP | BPF_JEQ, arp ? 0 : IPPROTO_ICMPV6, 0, 4),
         BPF_STMT(BPF_LD | BPF_B | BPF_ABS, arp ? 7 : sizeof(struct ip6_hdr)),
-        BPF_JUMP(BPF_JMP | BPF_JEQ, arp ? ARPOP_REPLY : ND_NEIGHBOR_ADVERT, 0, arp && with_adverts ? 0 : 1),
+        BPF_JUMP(BPF_JMP | BPF_JEQ, arp ? ARPOP_REPLY : ND_NEIGHBOR_ADVERT, 1, with_adverts ? 0 : 2),
+        BPF_JUMP(BPF_JMP | BPF_JEQ, arp ? ARPOP_REQUEST : ND_NEIGHBOR_SOLICIT, 0, 1),
         BPF_STMT(BPF_RET, NEIGHBOR_FRAME_BYTES_MAX),
         BPF_STMT(BPF_RET, 0),
     };
@@ -228,6 +239,7 @@ bool neighbor_receive(int fd, int family, struct neighbor_message *out)
     /* Frames of a VLAN that this host lacks arrive as those of other hosts. */
     neighbor_parse(family, frame, from.sll_pkttype != PACKET_OTHERHOST ? (size_t)bytes : 0, out);
     out->index = from.sll_ifindex;
+    out->unicast = from.sll_pkttype == PACKET_HOST;
     memcpy(out->source, from.sll_addr, ETH_ALEN);
     return true;
 }

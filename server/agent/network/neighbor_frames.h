@@ -32,17 +32,18 @@ size_t neighbor_write_advert(const struct neighbor_link *link, const struct subn
                              const struct neighbor_advert *advert, bool announces, uint8_t *frame);
 
 struct neighbor_message {
-    enum { NEIGHBOR_OTHER, NEIGHBOR_ANSWER, NEIGHBOR_ADVERT } kind;
+    enum { NEIGHBOR_OTHER, NEIGHBOR_QUERY, NEIGHBOR_ANSWER, NEIGHBOR_ADVERT } kind;
     struct subnet target; /* the address that it is about */
     struct neighbor_advert advert;
     int index; /* of the link on which it has arrived */
     uint8_t source[MAC_BYTES];
+    bool unicast;
 };
-/* Sets all but the last two fields. Pure. */
+/* Sets all but the last three fields. Pure. */
 void neighbor_parse(int family, const uint8_t *frame, size_t bytes, struct neighbor_message *out);
 
-/* Returns a non-blocking socket for one link, or with index 0 for all, or -1 and errno. It may miss adverts unless
- * `with_adverts` is set. */
+/* Returns a non-blocking socket for one link, or with index 0 for all, or -1 and errno. It gets no queries and may
+ * miss adverts, unless `with_adverts` is set. */
 int neighbor_open(int family, int index, bool with_adverts);
 /* `to` is NULL for a broadcast, or for the multicast group of an IPv6 frame. A frame that cannot be sent is lost. */
 void neighbor_send(int fd, int family, int index, const uint8_t *to, const uint8_t *frame, size_t bytes);

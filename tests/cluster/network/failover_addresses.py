@@ -153,10 +153,14 @@ def check_shutdown(cluster, holder):
 
 
 def check_dead_daemon(cluster, holder):
-    """Its kernel serves until it counts as offline, and is silenced then."""
+    """Its kernel serves until it counts as offline, and is silenced then. The standby has only just started."""
+    connections = [connect(cluster.outside, address) for address in ADDRESSES]
     with uninterrupted(cluster.outside, *ADDRESSES):
         holder.kill()
         wait_until_held_by(cluster, other(cluster, holder))
+        for connection in connections:
+            with connection:
+                assert ask(connection)
         assert f"{IPV4}/32" in holder.addresses("eth0")
         holder.start()
         wait_until(lambda: not ON_INTERFACE & set(holder.addresses("eth0")), SECONDS, "the release")

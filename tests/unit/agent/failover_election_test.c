@@ -40,6 +40,9 @@ static void deliver(struct member *from, unsigned actions)
         if ((actions & ELECTION_ADVERTISE) != 0 && !to->no_daemon) {
             election_hear_advert(&to->election, from->election.member, from->election.advertised, now_ms);
         }
+        if (queries && !to->no_daemon) {
+            election_hear_query(&to->election, (actions & ELECTION_QUERY_ALL) == 0);
+        }
         if (queries && kernel_answers(to)) {
             election_hear_answer(&from->election);
         }
@@ -193,6 +196,31 @@ static void test_dead_daemon(void **state)
     assert_false(election_hears_foreign_host(&members[1].election));
 }
 
+static void test_daemon_dies_after_a_standby_has_started(void **state)
+{
+    struct member *first = form(2);
+    struct election *standby = &members[0].election;
+    run(first->election.due_ms - now_ms + 500);
+    election_start(standby, false, now_ms);
+    run(10);
+    first->no_daemon = true;
+    for (const int64_t end_ms = now_ms + 2L * OFFLINE_MS; standby->claim_ms == 0 && now_ms < end_ms;) {
+        run(2);
+    }
+    assert_true(election_has_predecessor(standby, now_ms));
+}
+
+static void test_queries_cause_few_adverts(void **state)
+{
+    struct election *election = &form(2)->election;
+    int adverts = 0;
+    for (const int64_t end_ms = now_ms + 1000; now_ms < end_ms; now_ms++) {
+        election_hear_query(election, false);
+        adverts += election_step(election, now_ms) != 0;
+    }
+    assert_int_equal(adverts, 4);
+}
+
 static void test_foreign_host(void **state)
 {
     struct member *first = form(3);
@@ -222,7 +250,8 @@ static void test_frames(void **state)
         assert_int_equal(address_parse(texts[i], &target), 0);
         neighbor_write_query(&link, &target, false, frame);
         neighbor_parse(target.family, frame, sizeof frame, &message); /* padded, as an overlay's probe is */
-        assert_int_equal(message.kind, NEIGHBOR_OTHER);
+        assert_int_equal(message.kind, NEIGHBOR_QUERY);
+        assert_true(subnet_contains(&target, &message.target));
         const size_t bytes = neighbor_write_advert(&link, &target, &advert, false, frame);
         neighbor_parse(target.family, frame, bytes, &message);
         assert_int_equal(message.kind, NEIGHBOR_ADVERT);
@@ -237,10 +266,14 @@ static void test_frames(void **state)
 
 int main(void)
 {
-    const struct CMUnitTest tests[] = {
-        cmocka_unit_test(test_power_loss),  cmocka_unit_test(test_short_faults_move_nothing),
-        cmocka_unit_test(test_handover),    cmocka_unit_test(test_partition),
-        cmocka_unit_test(test_dead_daemon), cmocka_unit_test(test_foreign_host),
-        cmocka_unit_test(test_frames)};
+    const struct CMUnitTest tests[] = {cmocka_unit_test(test_power_loss),
+                                       cmocka_unit_test(test_short_faults_move_nothing),
+                                       cmocka_unit_test(test_handover),
+                                       cmocka_unit_test(test_partition),
+                                       cmocka_unit_test(test_dead_daemon),
+                                       cmocka_unit_test(test_foreign_host),
+                                       cmocka_unit_test(test_daemon_dies_after_a_standby_has_started),
+                                       cmocka_unit_test(test_queries_cause_few_adverts),
+                                       cmocka_unit_test(test_frames)};
     return cmocka_run_group_tests(tests, NULL, NULL);
 }
