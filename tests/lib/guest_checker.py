@@ -2,6 +2,7 @@
 
 `member` is any member that can reach the machine. Call `install` first.
 """
+import itertools
 import json
 import os
 import re
@@ -67,6 +68,13 @@ def verify_all_memory(member, name):
 def acknowledged(console_log):
     """The last write that this text of the serial console shows as acknowledged, or 0."""
     return max(map(int, re.findall(r"ack (\d+)\.", console_log)), default=0)
+
+
+def verify_console_log(member, name):
+    """The log lacks no announcement between its first and its last."""
+    numbers = [int(number) for number in re.findall(r"ack (\d+)\.", machines.console_log(member, name))]
+    gaps = [pair for pair in itertools.pairwise(numbers) if pair[1] != pair[0] + 1]
+    assert numbers and not gaps, gaps
 
 
 def last_on_disk(member, name, disk=ROOT_FILE):

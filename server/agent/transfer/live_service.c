@@ -4,6 +4,7 @@
 
 #include "covey/internal/v1/live_move.rpc.h"
 #include "machine_move.h"
+#include "moved_console.h"
 #include "proto/rpc/codec.h"
 #include "server/agent/devices/devices.h"
 #include "server/agent/network/moved_leases.h"
@@ -136,6 +137,7 @@ static int await_machine(struct rpc_call *call, const Covey__Internal__V1__Await
     if (hardware == NULL) {
         return error_set(err, STATUS_INVALID_ARGUMENT, "The request has no hardware");
     }
+    moved_console__expect(ud, request->move->spec);
     int status = machine_move__receive(ud, request->move->spec, request->move->id, hardware->description,
                                        rpc_arena(call), response, err);
     for (size_t i = 0; i < hardware->n_leases && status == STATUS_OK; i++) {
@@ -264,6 +266,12 @@ static int settle_machine(struct rpc_call *call, const Covey__Internal__V1__Sett
     return STATUS_OK;
 }
 
+static int pull_console_log(struct rpc_call *call, const Covey__Internal__V1__PullInstanceRequest *request,
+                            Covey__V1__Empty **response, struct error *err, void *ud)
+{
+    return moved_console__pull(ud, request, err);
+}
+
 void live_service__bind(struct host *host)
 {
     static const struct rpc_binding bindings[] = {
@@ -271,6 +279,7 @@ void live_service__bind(struct host *host)
         RPC_METHOD(Internal_LiveMoveAgent, AwaitMachine, await_machine),
         RPC_METHOD(Internal_LiveMoveAgent, SendMachine, send_machine),
         RPC_METHOD(Internal_LiveMoveAgent, SettleMachine, settle_machine),
+        RPC_METHOD(Internal_LiveMoveAgent, PullConsoleLog, pull_console_log),
     };
     rpc_bind("covey.internal.v1.LiveMoveAgent", bindings, sizeof bindings / sizeof *bindings, host);
 }

@@ -148,6 +148,7 @@ def machine_moves_live():
         cluster[1].covey("start", "v1")
         machine.expect(cluster[2])
         assert echoes(connection)
+    guest_checker.verify_console_log(cluster[1], "v1")
     guest_checker.verify_all_memory(cluster[1], "v1")
     machine.expect_nothing_left("second")
     cluster[1].covey("stop", "v1", "--force")

@@ -3,6 +3,7 @@
 
 #include "covey/internal/v1/live_move.call.h"
 #include "server/agent/system/conditions.h"
+#include "server/cluster/agents.h"
 #include "server/cluster/members.h"
 #include "server/core/scheduler/scheduler.h"
 #include "server/services/networks/delivery/catch_up.h"
@@ -121,6 +122,7 @@ struct settlement {
     enum live_state state;
     const char *project, *name;
     struct side kept, obsolete;
+    const char *source_address;
     bool current; /* the instance still has the kept copy: it has neither failed over nor been deleted since */
 };
 
@@ -131,7 +133,8 @@ static int read_row(struct sql *sql, void *ud, struct error *err)
     struct sql_stmt *s = sql_query(sql,
                                    "SELECT state, project, name, instance_id, source_volume,"
                                    " coalesce((SELECT id FROM nodes WHERE id = source_id), 0),"
-                                   " coalesce((SELECT id FROM nodes WHERE id = target_id), 0)"
+                                   " coalesce((SELECT id FROM nodes WHERE id = target_id), 0),"
+                                   " coalesce((SELECT address FROM nodes WHERE id = source_id), '')"
                                    " FROM live_moves WHERE id = ?1",
                                    "s", in->id);
     in->found = sql_next(s);
@@ -143,6 +146,7 @@ static int read_row(struct sql *sql, void *ud, struct error *err)
         in->name = arena_strdup(in->arena, sql_text(s, 2));
         in->kept = in->state == LIVE_SWITCHED ? target : source;
         in->obsolete = in->state == LIVE_SWITCHED ? source : target;
+        in->source_address = arena_strdup(in->arena, sql_text(s, 7));
         instance = sql_int(s, 3);
     }
     if (sql_done(s, err) != STATUS_OK ||
@@ -184,19 +188,25 @@ static int load_decision(struct settlement *in, struct error *err)
     return STATUS_OK;
 }
 
+static Covey__Internal__V1__InstanceSpec spec_of(const struct settlement *in, struct side side)
+{
+    Covey__Internal__V1__InstanceSpec spec = COVEY__INTERNAL__V1__INSTANCE_SPEC__INIT;
+    spec.project = (char *)in->project;
+    spec.name = (char *)in->name;
+    spec.volume = (char *)side.volume;
+    return spec;
+}
+
 static int deliver(const struct settlement *in, struct side side, bool keep, struct live_outcome *out,
                    struct error *err)
 {
-    Covey__Internal__V1__InstanceSpec spec = COVEY__INTERNAL__V1__INSTANCE_SPEC__INIT;
+    Covey__Internal__V1__InstanceSpec spec = spec_of(in, side);
     Covey__Internal__V1__LiveMove move = COVEY__INTERNAL__V1__LIVE_MOVE__INIT;
     Covey__Internal__V1__SettleMachineRequest request = COVEY__INTERNAL__V1__SETTLE_MACHINE_REQUEST__INIT;
     Covey__Internal__V1__SettleMachineResponse *response = NULL;
     if (side.member == 0) {
         return STATUS_OK;
     }
-    spec.project = (char *)in->project;
-    spec.name = (char *)in->name;
-    spec.volume = (char *)side.volume;
     move.id = (char *)in->id;
     move.spec = &spec;
     request.move = &move;
@@ -213,6 +223,25 @@ static int deliver(const struct settlement *in, struct side side, bool keep, str
         out->pid = response->pid;
     }
     return STATUS_OK;
+}
+
+/* The guest is running on the target meanwhile. A move must not fail for a log. */
+static void complete_console_log(const struct settlement *in)
+{
+    Covey__Internal__V1__InstanceSpec target = spec_of(in, in->kept), source = spec_of(in, in->obsolete);
+    Covey__Internal__V1__PullInstanceRequest request = COVEY__INTERNAL__V1__PULL_INSTANCE_REQUEST__INIT;
+    struct error err = ERROR_INIT;
+    if (in->state != LIVE_SWITCHED || !in->current || in->obsolete.member == 0 ||
+        in->obsolete.member == in->kept.member) {
+        return;
+    }
+    request.spec = &target;
+    request.source = &source;
+    request.address = (char *)in->source_address;
+    if (live_move_agent_pull_console_log(to_agent(in->kept.member, in->arena, SETTLE_MS), &request, NULL, &err) !=
+        STATUS_OK) {
+        log_info("instance.logs", "instance=%s error=\"%s\"", in->name, err.text);
+    }
 }
 
 static void report_undelivered(const struct settlement *in, bool delivered)
@@ -249,6 +278,9 @@ static int settle(struct settlement *in, struct live_outcome *out, struct error 
     const bool discarded =
         in->obsolete.member == in->kept.member || deliver(in, in->obsolete, false, out, &why) == STATUS_OK;
     crash_point("live:discarded");
+    if (out->delivered && discarded) {
+        complete_console_log(in);
+    }
     if (!out->delivered || !discarded ||
         daemon_write(the_daemon, NULL, write_removal, in, NULL, NULL, NULL, &why) != STATUS_OK) {
         log_debug("live.unsettled", "instance=%s move=%s error=\"%s\"", in->name, in->id,
