@@ -5,6 +5,7 @@
 #include "backups.h"
 #include "machine_import.h"
 #include "received_owners.h"
+#include "server/agent/qemu/state_file.h"
 #include "server/agent/storage/idmaps.h"
 #include "server/agent/storage/volumes.h"
 #include "server/agent/system/helper.h"
@@ -132,9 +133,12 @@ static int write_config(const char *volume, const json_t *config, struct error *
     return status;
 }
 
-/* The disk and the state join the metadata. */
+/* The disk, the firmware's variables and the TPM's state join the metadata. No import would use the guest's memory. */
 static int flatten_machine(const char *volume, struct error *err)
 {
+    if (state_file__discard(volume, err) != STATUS_OK) {
+        return (int)err->code;
+    }
     char *root = xasprintf("%s/rootfs", volume);
     int status = move_all(root, volume, NULL, err);
     if (status == STATUS_OK && rmdir(root) < 0) {

@@ -11,6 +11,7 @@
 #include "portable_files.h"
 #include "sandbox.h"
 #include "server/model/machine_files.h"
+#include "server/model/machine_state_keys.h"
 #include "writeback.h"
 #include <errno.h>
 #include <fcntl.h>
@@ -130,8 +131,9 @@ static int drop_privileges(const struct sandbox_job *job, struct error *err)
 #define REMOTE_SHELL "sh -c \"exec 5<&0; cat <&5 >&4 & exec cat <&3\""
 
 static const char exclude_disk[] = "--exclude=/" MACHINE_DISK_NAME;
+static const char exclude_state[] = "--exclude=/" MACHINE_STATE_NAME "*"; /* no other server uses the guest's memory */
 
-#define ARGUMENTS_MAX 32
+#define ARGUMENTS_MAX 33
 struct arguments {
     const char *list[ARGUMENTS_MAX + 1];
     size_t count;
@@ -164,8 +166,9 @@ static void build_arguments(const struct sandbox_job *job, struct arguments *out
                              *const receive_all[] = {"--server", "-vlHogDtpAre.iLsfx", NULL},
                              *const into[] = {".", "/volume", NULL};
     static const char *const send[] = {"-ar", NULL}, *const from[] = {"-e", REMOTE_SHELL, "/volume/", "there:/x", NULL};
-    static const char *const from_machine[] = {"--exclude=/rootfs", exclude_disk,      "-e",       REMOTE_SHELL,
-                                               "/volume/",          "/volume/rootfs/", "there:/x", NULL};
+    static const char *const from_machine[] = {
+        "--exclude=/rootfs", exclude_disk,      exclude_state, "-e", REMOTE_SHELL,
+        "/volume/",          "/volume/rootfs/", "there:/x",    NULL};
     static const char *const here[] = {"/other/", "/volume/", NULL};
     const bool local = job->open.other >= 0;
     if (job->stream) {
