@@ -13,12 +13,18 @@ static int send_plain(const struct agent_route *route, const char *service, cons
     return member_call(the_daemon, route->member, service, method, request, response, route->arena, options, err);
 }
 
+static bool leads(void)
+{
+    return daemon_leads(the_daemon);
+}
+
 static int send_as_leader(const struct agent_route *route, const char *service, const char *method,
                           const ProtobufCMessage *request, ProtobufCMessage **response, struct error *err)
 {
-    assert(str_eq(service, covey__internal__v1__agent__descriptor.name));
-    return agent_call_leading(the_daemon, route->member, method, request, response, route->arena, route->timeout_ms,
-                              err);
+    const struct rpc_options options = {.timeout_ms = route->timeout_ms, .wanted = leads};
+    const int status =
+        member_call(the_daemon, route->member, service, method, request, response, route->arena, options, err);
+    return status == STATUS_CANCELLED ? error_not_leader(err, daemon_leader_id(the_daemon)) : status;
 }
 
 /* The typed questions differ from struct agent_question only in the types that they point to. */

@@ -1,5 +1,6 @@
 /* Calls to members' agents; who is there; names to ids. Thread: any. */
 #include "members.h"
+#include "agents.h"
 
 #include "cluster.h"
 #include "proto/core/hint.h"
@@ -60,14 +61,11 @@ int agent_call(struct daemon *daemon, uint64_t member, const char *method, const
     return member_call(daemon, member, "covey.internal.v1.Agent", method, request, response, arena, options, err);
 }
 
-static bool leading(void) { return daemon_leads(the_daemon); }
-
 int agent_call_leading(struct daemon *daemon, uint64_t member, const char *method, const ProtobufCMessage *request, ProtobufCMessage **response, struct arena *arena,
                        int64_t timeout_ms, struct error *err)
 {
-    struct rpc_options options = {.timeout_ms = timeout_ms, .wanted = leading};
-    int status = member_call(daemon, member, "covey.internal.v1.Agent", method, request, response, arena, options, err);
-    return status == STATUS_CANCELLED ? error_not_leader(err, daemon_leader_id(daemon)) : status;
+    const struct agent_route route = to_agent_as_leader(member, arena, timeout_ms);
+    return route.send(&route, "covey.internal.v1.Agent", method, request, response, err);
 }
 
 int target_resolve(struct daemon *daemon, const char *target, uint64_t *member, struct error *err)

@@ -1,7 +1,9 @@
-/* The handlers of covey.internal.v1.Agent that concern only virtual machines. They run on worker threads. */
+/* The handlers of the agent that concern only virtual machines. They run on worker threads. */
 #include "machine_service.h"
 
 #include "covey/internal/v1/agent.rpc.h"
+#include "covey/internal/v1/saved_state.rpc.h"
+#include "saved_state.h"
 #include "server/agent/qemu/cpu_model.h"
 
 static int describe_host(struct rpc_call *call, const Covey__V1__Empty *request,
@@ -19,10 +21,34 @@ static int describe_host(struct rpc_call *call, const Covey__V1__Empty *request,
     return STATUS_OK;
 }
 
+static int find_saved_state(struct rpc_call *call, const Covey__Internal__V1__FindSavedStateRequest *request,
+                            Covey__Internal__V1__FindSavedStateResponse **response, struct error *err, void *ud)
+{
+    bool found = false;
+    if (saved_state__find(ud, request->spec, request->run, &found, err) != STATUS_OK) {
+        return (int)err->code;
+    }
+    *response = arena_alloc(rpc_arena(call), sizeof **response);
+    covey__internal__v1__find_saved_state_response__init(*response);
+    (*response)->found = found;
+    return STATUS_OK;
+}
+
+static int discard_saved_state(struct rpc_call *call, const VolumeSpec *request, Covey__V1__Empty **response,
+                               struct error *err, void *ud)
+{
+    return saved_state__discard(ud, request, err);
+}
+
 void machine_service__bind(struct host *host)
 {
     static const struct rpc_binding bindings[] = {
         RPC_METHOD(Internal_Agent, DescribeMachineHost, describe_host),
     };
+    static const struct rpc_binding state[] = {
+        RPC_METHOD(Internal_SavedStateAgent, FindSavedState, find_saved_state),
+        RPC_METHOD(Internal_SavedStateAgent, DiscardSavedState, discard_saved_state),
+    };
     rpc_bind("covey.internal.v1.Agent", bindings, sizeof bindings / sizeof *bindings, host);
+    rpc_bind("covey.internal.v1.SavedStateAgent", state, sizeof state / sizeof *state, host);
 }

@@ -10,12 +10,12 @@
 #include "server/agent/registry/registry.h"
 #include "server/agent/runtime/unsettled_move.h"
 #include "server/agent/storage/quiesce.h"
-#include "server/agent/storage/volumes.h"
+#include "server/agent/storage/volume_access.h"
 #include "server/model/instance_type.h"
 #include "server/model/machine_state_keys.h"
 #include <stdlib.h>
 
-/* ---- starting ---- */
+/* ---- the files ---- */
 
 /* *record is NULL if there is none. */
 static int find_state(struct host *host, const InstanceSpec *spec, const char *run, json_t **record, struct error *err)
@@ -26,6 +26,30 @@ static int find_state(struct host *host, const InstanceSpec *spec, const char *r
     free(volume);
     return status;
 }
+
+int saved_state__find(struct host *host, const InstanceSpec *spec, const char *run, bool *found, struct error *err)
+{
+    json_t *record = NULL;
+    if (instances__check_spec(spec, err) != STATUS_OK || find_state(host, spec, run, &record, err) != STATUS_OK) {
+        return (int)err->code;
+    }
+    *found = record != NULL;
+    json_decref(record);
+    return STATUS_OK;
+}
+
+int saved_state__discard(struct host *host, const VolumeSpec *spec, struct error *err)
+{
+    struct opened_volume volume;
+    int status = volume__open_existing(host, spec, VOLUME_FILES, &volume, err);
+    if (status == STATUS_OK) {
+        status = state_file__discard(volume.path, err);
+    }
+    volume__close(&volume);
+    return status;
+}
+
+/* ---- starting ---- */
 
 static int refuse_start(struct error *err)
 {
@@ -146,11 +170,9 @@ static int kill_and_commit(struct saving *saving, bool final_stop, struct error 
 
 static bool has_stopped_with_state(struct host *host, const InstanceSpec *spec, const char *run)
 {
-    json_t *record = NULL;
-    const bool found = instances__status(host, spec, NULL) == INSTANCE_STOPPED &&
-                       find_state(host, spec, run, &record, ERROR_IGNORED) == STATUS_OK && record != NULL;
-    json_decref(record);
-    return found;
+    bool found = false;
+    return instances__status(host, spec, NULL) == INSTANCE_STOPPED &&
+           saved_state__find(host, spec, run, &found, ERROR_IGNORED) == STATUS_OK && found;
 }
 
 int saved_state__stop(struct host *host, const Covey__Internal__V1__StopInstanceRequest *request, struct error *err)

@@ -4,6 +4,10 @@
 
 #include "server/agent/system/specs.h"
 
+/* Whether the root volume has valid state of this run. */
+int saved_state__find(struct host *host, const InstanceSpec *spec, const char *run, bool *found, struct error *err);
+/* Deletes any state in a snapshot, or in the root volume of a stopped machine. */
+int saved_state__discard(struct host *host, const VolumeSpec *spec, struct error *err);
 /* Like instances__start(), but a machine with saved state continues. */
 int saved_state__start(struct host *host, const InstanceSpec *spec, struct arena *arena,
                        Covey__Internal__V1__StartInstanceResponse **out, struct error *err);

@@ -8,6 +8,7 @@
 #include "server/services/instances/admission/nics.h"
 #include "server/services/instances/create/copy_source.h"
 #include "server/services/instances/guest/guest_changes.h"
+#include "server/services/instances/machines/saved_state.h"
 #include "server/services/instances/move/relocate.h"
 #include "server/services/instances/run/power.h"
 #include <stdlib.h>
@@ -98,7 +99,7 @@ static int keep_lost_copy(struct sql *sql, const struct switchover *work, struct
         sql_exec(sql, err,
                  "INSERT INTO instances (node_id, project_id, name, architecture, type, stateful, creation_date,"
                  " last_use_date, description, storage_pool_id, volume, volume_settings) SELECT node_id,"
-                 " project_id, ?2, architecture, type, stateful, creation_date, last_use_date, ?3,"
+                 " project_id, ?2, architecture, type, 0, creation_date, last_use_date, ?3,"
                  " storage_pool_id, ?4, volume_settings FROM instances WHERE id = ?1",
                  "isss", now->id, name, description, !str_empty(now->volume) ? now->volume : instance_uuid(now));
     if (status != STATUS_OK) {
@@ -139,6 +140,9 @@ static int take_snapshots(struct sql *sql, const struct switchover *work, struct
                           " volume_settings FROM instances_snapshots WHERE id = ?2",
                           "iis", work->now->id, one->snapshot, one->volume);
         if (status == STATUS_OK) {
+            status = saved_state_pass_snapshot(sql, work->now, one->snapshot, sql_last_id(sql), err);
+        }
+        if (status == STATUS_OK) {
             status = sql_exec(sql, err, "DELETE FROM instances_replicas WHERE id = ?1", "i", one->id);
         }
     }
@@ -149,7 +153,7 @@ static int switch_to_replica(struct sql *sql, struct switchover *work, struct er
 {
     const struct instance *now = work->now;
     const struct replica *chosen = work->chosen;
-    if (take_snapshots(sql, work, err) != STATUS_OK ||
+    if (take_snapshots(sql, work, err) != STATUS_OK || saved_state_fail_over(sql, now, err) != STATUS_OK ||
         sql_exec(sql, err, "UPDATE instances SET node_id = ?2, volume = ?3, operation = ?4 WHERE id = ?1", "iiss",
                  now->id, (int64_t)chosen->member, chosen->volume,
                  work->in->operation != NULL ? work->in->operation : "") != STATUS_OK ||

@@ -9,6 +9,7 @@
 #include "server/core/scheduler/self_request.h"
 #include "server/core/warnings/warnings.h"
 #include "server/model/sql_values.h"
+#include "server/services/instances/machines/state_files.h"
 #include "server/services/pools/rules.h"
 #include "server/services/volumes/remote.h"
 #include <stdlib.h>
@@ -120,6 +121,7 @@ static int take_one(struct transfer *transfer, const struct instance_name *name,
         if (status == STATUS_OK) {
             held.spec->operation = (char *)op_uuid(transfer->op);
             instance_names_follow(held.id);
+            state_files_check(held.instance, held.spec, &held.arena);
             takeover_tell(&over, held.instance, op_requestor(transfer->op));
             status = held_rests(&held) ? takeover_start(transfer, &held, err) : STATUS_OK; /* only if it was running */
         }

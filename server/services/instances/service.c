@@ -4,6 +4,7 @@
 #include "server/services/instances/access/location_leases.h"
 #include "server/services/instances/export/migration.h"
 #include "server/services/instances/create/refresh.h"
+#include "server/services/instances/machines/shutdown_state.h"
 
 #include "server/cluster/cluster.h"
 #include "server/cluster/noun.h"
@@ -116,6 +117,7 @@ static void bind(struct daemon *daemon)
     instance_snapshots_bind();
     instances_sweep_register();
     instance_holder_bind();
+    shutdown_state_bind();
     rpc_bind("covey.v1.Instances", bindings, sizeof bindings / sizeof *bindings, NULL);
 }
 

@@ -2,6 +2,7 @@
 #include "server/services/instances/run/lifecycle.h"
 #include "server/services/instances/admission/admission_audit.h"
 #include "server/services/instances/change/apply.h"
+#include "server/services/instances/machines/state_files.h"
 #include "server/services/instances/run/checks.h"
 #include "server/services/instances/run/halted.h"
 #include "server/services/volumes/volumes.h"
@@ -127,6 +128,7 @@ static void run_sweep(void)
     copies_sweep(); /* the volumes of those too */
     apply_sweep();
     instances_settle_devices();
+    state_files_sweep();
     admission_audit_sweep();
 }
 

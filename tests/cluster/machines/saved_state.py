@@ -15,8 +15,13 @@ def instance(member, name="v1"):
     return member.rest.get(f"/1.0/instances/{name}")
 
 
-def state_files(member):
-    return glob.glob(f"{member.dir}/storage-pools/default/containers/v1/rootfs/qemu.state*")
+def state_files(member, name="v1"):
+    return glob.glob(f"{member.dir}/storage-pools/default/containers/{name}/rootfs/qemu.state*")
+
+
+def snapshot_state_files(member, name):
+    """`name` is INSTANCE/SNAPSHOT."""
+    return glob.glob(f"{member.dir}/snapshots/{name}/rootfs/qemu.state*")
 
 
 def disk_used(member):
@@ -110,6 +115,7 @@ def snapshots_hold_memory(one, boot):
     one.covey("project", "unset", "default", "limits.disk")
     one.covey("copy", "v1", "v2", "--target", one.name)
     assert not one.rest.get("/1.0/instances/v2/snapshots/warm")["stateful"]
+    assert snapshot_state_files(one, "v1/warm") and not snapshot_state_files(one, "v2/warm")
     fails(one, "is not stateful", "restore", "v2", "warm", "--stateful")
     one.covey("delete", "v2")
 
@@ -146,6 +152,9 @@ def state_is_not_copied(one):
         assert not [name for name in archive.getnames() if "qemu.state" in name]
     one.lxc("copy", "v1", "v2", "--target", one.name)
     assert not instance(one, "v2")["stateful"] and "volatile.vm.run" not in instance(one, "v2")["config"]
+    assert state_files(one) and not state_files(one, "v2")
+    one.lxc("copy", "v1", "v2", "--refresh")
+    assert not state_files(one, "v2")
     one.covey("delete", "v2")
     one.covey("project", "create", "small", "-c", "features.profiles=false", "-c", "limits.disk=300MiB")
     fails(one, "limits.disk", "move", "v1", "--target-project", "small")
@@ -165,16 +174,23 @@ def state_moves(one, two, boot):
 
 
 def state_is_discarded(one, two):
-    """Neither the state of a stop nor that in a snapshot outlives a boot. Only a boot shows the boot loader."""
+    """A plain snapshot, a stateless start and a plain restore keep no state. Only a boot shows the boot loader."""
+    def boots(*flags):
+        one.rest.delete("/1.0/instances/v1/console")
+        one.covey("start", "v1", *flags)
+        machines.wait_for_console(one, "v1", "SYSLINUX")
+        assert not state_files(two)
+    one.covey("snapshot", "v1", "warm", "--stateful")
     one.covey("stop", "v1", "--stateful")
     one.covey("snapshot", "v1", "cold")
-    one.covey("start", "v1", "--stateless")
-    machines.wait_for_console(one, "v1", "SYSLINUX")
+    assert state_files(two) and snapshot_state_files(two, "v1/warm") and not snapshot_state_files(two, "v1/cold")
+    boots("--stateless")
     one.covey("stop", "v1", "--force")
-    one.covey("restore", "v1", "cold")
-    one.covey("start", "v1")
-    machines.wait_for_console(one, "v1", "SYSLINUX")
-    assert not state_files(two) and disk_used(one) == 256 * MIB
+    one.covey("restore", "v1", "warm")
+    assert not state_files(two) and snapshot_state_files(two, "v1/warm")
+    one.covey("delete", "v1/warm")
+    boots()
+    assert disk_used(one) == 256 * MIB
 
 
 def state_needs_its_volumes(one, two):

@@ -102,6 +102,7 @@ static int fill_locked(struct op *op, const Covey__V1__InstanceSource *from, con
     struct settings generated = {0}; /* stays empty: the row has its MAC addresses */
     const bool created = instance_nics_propose(NULL, instance, &generated, op_arena(op), err) == STATUS_OK &&
                          source->fill(&in.transfer, instance, from, err) == STATUS_OK &&
+                         root_transfer_discard_state(&in.transfer, instance, err) == STATUS_OK &&
                          op_write(op, "created", write_created, &in, NULL, err) == STATUS_OK;
     transfer_finish(&in.transfer, created);
     if (!created) {

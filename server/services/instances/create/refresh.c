@@ -103,7 +103,7 @@ static int transfer_and_switch(struct refresh *in, struct error *err)
         return (int)err->code;
     }
     crash_point("refresh:begun");
-    if (transfer_run(transfer, err) != STATUS_OK) {
+    if (transfer_run(transfer, err) != STATUS_OK || root_transfer_discard_state(transfer, in->now, err) != STATUS_OK) {
         return (int)err->code;
     }
     crash_point("refresh:copied");

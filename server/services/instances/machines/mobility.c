@@ -44,6 +44,17 @@ int machine_prepare_start(const struct instance *instance, Covey__Internal__V1__
     return STATUS_OK;
 }
 
+int machine_follow_devices(const struct instance *instance, struct arena *arena, struct error *err)
+{
+    if (!instance->follows || instance_follow_devices(instance->project, instance->name, arena, err) == STATUS_OK) {
+        return STATUS_OK;
+    }
+    if (!err->not_leader && err->code != STATUS_UNKNOWN && err->code != STATUS_UNAVAILABLE) {
+        err->code = STATUS_FAILED_PRECONDITION;
+    }
+    return error_prefix(err, "Failed to give instance \"%s\" the devices of its profiles", instance->name);
+}
+
 static int check_target(struct sql *sql, void *ud, struct error *err)
 {
     const struct question *in = ud;

@@ -14,5 +14,8 @@ int machine_check_live_move(const struct instance *instance, const Covey__Intern
                             uint64_t target, struct arena *arena, struct error *err);
 /* Sets a key of the specification only. NULL removes it. */
 void machine_spec_set(Covey__Internal__V1__InstanceSpec *spec, const char *key, const char *value, struct arena *arena);
+/* Before a running machine's state is saved or sent: applies the devices that a profile has changed while the machine
+ * was busy. The state could otherwise not be loaded. The caller has held `instance` since it was read. */
+int machine_follow_devices(const struct instance *instance, struct arena *arena, struct error *err);
 
 #endif

@@ -1,6 +1,7 @@
 /* See saved_state.h. */
 #include "saved_state.h"
 
+#include "mobility.h"
 #include "server/agent/qemu/mobility.h"
 #include "server/cluster/agents.h"
 #include "server/cluster/cluster.h"
@@ -51,6 +52,17 @@ int saved_state_reserve(struct sql *sql, const struct instance *instance, int64_
                     instance->id, snapshot, bytes);
 }
 
+int saved_state_record(struct sql *sql, const struct instance *instance, int64_t bytes, struct error *err)
+{
+    if (sql_exec(sql, err,
+                 "INSERT INTO saved_states (instance_id, bytes) SELECT ?1, ?2 WHERE NOT EXISTS"
+                 " (SELECT 1 FROM saved_states WHERE instance_id = ?1 AND snapshot_id IS NULL)",
+                 "ii", instance->id, bytes) != STATUS_OK) {
+        return (int)err->code;
+    }
+    return sql_exec(sql, err, "UPDATE instances SET stateful = 1 WHERE id = ?1 AND NOT stateful", "i", instance->id);
+}
+
 int saved_state_check_quota(struct sql *sql, const struct instance *instance, struct error *err)
 {
     int64_t count = 0;
@@ -74,6 +86,29 @@ int saved_state_forget(struct sql *sql, const struct instance *instance, struct 
     return sql_exec(sql, err, "UPDATE instances SET stateful = 0 WHERE id = ?1 AND stateful", "i", instance->id);
 }
 
+int saved_state_pass_snapshot(struct sql *sql, const struct instance *instance, int64_t from, int64_t to,
+                              struct error *err)
+{
+    if (instance->type != INSTANCE_TYPE_MACHINE) {
+        return STATUS_OK;
+    }
+    return sql_exec(sql, err, "UPDATE saved_states SET snapshot_id = ?2 WHERE snapshot_id = ?1", "ii", from, to);
+}
+
+int saved_state_fail_over(struct sql *sql, const struct instance *instance, struct error *err)
+{
+    if (instance->type != INSTANCE_TYPE_MACHINE) {
+        return STATUS_OK;
+    }
+    if (sql_exec(sql, err,
+                 "DELETE FROM saved_states WHERE instance_id = ?1 AND snapshot_id IS NOT NULL"
+                 " AND snapshot_id NOT IN (SELECT id FROM instances_snapshots WHERE instance_id = ?1)",
+                 "i", instance->id) != STATUS_OK) {
+        return (int)err->code;
+    }
+    return sql_exec(sql, err, "UPDATE instances SET stateful = 0 WHERE id = ?1 AND stateful", "i", instance->id);
+}
+
 struct stop {
     const struct instance *instance;
     int64_t bytes;
@@ -88,7 +123,7 @@ static int write_reserved(struct sql *sql, void *ud, struct buf *result, struct 
 static int write_saved(struct sql *sql, void *ud, struct buf *result, struct error *err)
 {
     const struct stop *stop = ud;
-    return sql_exec(sql, err, "UPDATE instances SET stateful = 1 WHERE id = ?1", "i", stop->instance->id);
+    return saved_state_record(sql, stop->instance, stop->bytes, err);
 }
 
 static int write_refused(struct sql *sql, void *ud, struct buf *result, struct error *err)
@@ -110,11 +145,12 @@ int saved_state_stop(const struct instance *instance, Covey__Internal__V1__StopI
         return error_set(err, STATUS_FAILED_PRECONDITION,
                          "Unable to save the state of instance \"%s\": its start was not recorded", instance->name);
     }
-    if (daemon_write(the_daemon, NULL, write_reserved, &stop, NULL, NULL, NULL, err) != STATUS_OK) {
+    if (machine_follow_devices(instance, route.arena, err) != STATUS_OK ||
+        daemon_write(the_daemon, NULL, write_reserved, &stop, NULL, NULL, NULL, err) != STATUS_OK) {
         return (int)err->code;
     }
     const int status = agent_stop_instance(route, &request, NULL, err);
-    if (status == STATUS_FAILED_PRECONDITION) { /* otherwise the next start releases the space */
+    if (status == STATUS_FAILED_PRECONDITION) { /* otherwise the sweep asks the member */
         daemon_write(the_daemon, NULL, write_refused, &stop, NULL, NULL, NULL, ERROR_IGNORED);
     }
     if (status != STATUS_OK) {

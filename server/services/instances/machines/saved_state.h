@@ -23,10 +23,18 @@ int64_t saved_state_host_memory(uint64_t member);
 /* Counts the state of a snapshot, or with 0 that of a stop. Fails if it exceeds the project's limit. */
 int saved_state_reserve(struct sql *sql, const struct instance *instance, int64_t snapshot, int64_t bytes,
                         struct error *err);
+/* Records that the machine has the state of a stop. State that exists counts even if it exceeds the limit. */
+int saved_state_record(struct sql *sql, const struct instance *instance, int64_t bytes, struct error *err);
 /* After the machine has entered another project: fails if its saved state exceeds the limit there. */
 int saved_state_check_quota(struct sql *sql, const struct instance *instance, struct error *err);
 /* Records that the machine has no state of a stop, or no longer. Does nothing for a container. */
 int saved_state_forget(struct sql *sql, const struct instance *instance, struct error *err);
+/* In a failover: the state of the snapshot `from` is that of its replica `to` from now on. */
+int saved_state_pass_snapshot(struct sql *sql, const struct instance *instance, int64_t from, int64_t to,
+                              struct error *err);
+/* After that: forgets the snapshots that stay on the lost member. The replica may be older than the last stop, so the
+ * machine is not stateful until state_files.h has found its state. */
+int saved_state_fail_over(struct sql *sql, const struct instance *instance, struct error *err);
 
 /* ---- outside a transaction; the caller holds the instance ---- */
 

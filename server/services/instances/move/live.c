@@ -55,7 +55,10 @@ static int check_machine(const struct live_move *live, const struct instance *in
     if (to->member == 0 || to->member == now->member) { /* the machine keeps its QEMU */
         return STATUS_OK;
     }
-    return machine_check_live_move(now, spec, to->member, arena, err);
+    if (machine_check_live_move(now, spec, to->member, arena, err) != STATUS_OK) {
+        return (int)err->code;
+    }
+    return machine_follow_devices(now, arena, err);
 }
 
 int live_begin(struct live_move *live, const struct instance *instance, struct error *err)

@@ -2,6 +2,7 @@
 #include "root_transfer.h"
 
 #include "server/services/instances/admission/admission.h"
+#include "server/services/instances/machines/state_files.h"
 #include "server/services/transfer/migration.h"
 #include "server/services/volumes/volumes.h"
 
@@ -74,6 +75,20 @@ int root_transfer_begin(struct sql *sql, const struct transfer *transfer, const 
         return (int)err->code;
     }
     return transfer_record_retry(sql, transfer, err);
+}
+
+int root_transfer_discard_state(const struct transfer *transfer, const struct instance *instance, struct error *err)
+{
+    struct arena *arena = op_arena(transfer->op);
+    if (transfer->image != NULL) {
+        return STATUS_OK;
+    }
+    for (size_t i = 0; i < transfer->snapshot_count; i++) {
+        if (state_files_discard(instance, transfer->snapshots[i].target, arena, err) != STATUS_OK) {
+            return (int)err->code;
+        }
+    }
+    return state_files_discard(instance, transfer->volume.target, arena, err);
 }
 
 /* Only user.* keys are stored: the others belong to the sender's storage. */

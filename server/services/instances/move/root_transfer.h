@@ -26,6 +26,9 @@ int root_transfer_from_server(struct transfer *transfer, uint64_t member, const 
 int root_transfer_begin(struct sql *sql, const struct transfer *transfer, const struct instance *instance,
                         struct error *err);
 
+/* Before root_transfer_store(): deletes the saved state in the new volumes, which a copy cannot use. Blocks. */
+int root_transfer_discard_state(const struct transfer *transfer, const struct instance *instance, struct error *err);
+
 /* Inside a write: claims the new volumes, replaces the stale snapshots of the instance with the new ones, and stores
  * the volume settings that another server has sent. */
 int root_transfer_store(struct sql *sql, const struct transfer *transfer, int64_t instance, struct error *err);

@@ -12,6 +12,7 @@
 #include "server/core/base/background_task.h"
 #include "server/core/base/cluster_calls.h"
 #include "server/model/oci_rules.h"
+#include "server/services/instances/machines/state_files.h"
 #include <inttypes.h>
 #include <pthread.h>
 #include <stdatomic.h>
@@ -211,6 +212,9 @@ static int settle_stop(struct instance *instance, const Covey__Internal__V1__Ins
         (!host.alive && instance_live_status(instance, spec, arena) != CODE_STOPPED)) {
         return STATUS_OK;
     }
+    if (!host.alive) {
+        state_files_check(instance, spec, arena);
+    }
     const enum power_event event = power_observe(&instance->power, &host);
     if (event == POWER_EXITED && (instance->ephemeral || restarts_automatically(instance, &host))) {
         return STATUS_OK; /* the report deletes or restarts it */
@@ -321,6 +325,7 @@ static int examine_instance(struct report *report, struct arena *arena, struct s
     if (state->status_code == CODE_STOPPED) {
         /* The report of an early exit may have arrived before the start noted the instance as running. */
         instance_status_note(the_daemon, instance->member, instance->project, instance->name, CODE_STOPPED);
+        state_files_check(instance, spec, arena); /* its host may have saved it without a leader */
         return handle_exit(report, instance, spec, arena, restart, waits, err);
     }
     if (state->pid <= 0) {

@@ -13,6 +13,7 @@
 #include "server/services/instances/admission/nics.h"
 #include "server/services/instances/machines/mobility.h"
 #include "server/services/instances/machines/saved_state.h"
+#include "server/services/instances/machines/state_files.h"
 #include "server/services/instances/move/live_rows.h"
 #include "server/services/instances/move/shared_root.h"
 #include "server/services/instances/move/started_keys.h"
@@ -263,6 +264,10 @@ void instance_record_failed_start(const struct instance *instance, const Covey__
 {
     if (!is_continued(why) && instance->power.stored) {
         record_failed_start(instance, spec, true, why, arena);
+    }
+    if (!is_continued(why) && instance->stateful) { /* a boot that fails late has deleted the state */
+        struct instance failed = *instance;
+        state_files_check(&failed, spec, arena);
     }
 }
 

@@ -6,12 +6,11 @@
 
 #include "server/agent/network/backends.h"
 #include "server/agent/network/failover.h"
-#include "server/agent/qemu/capability.h"
 #include "server/agent/registry/statuses.h"
 #include "server/cluster/cluster.h"
-#include "server/core/base/quota.h"
 #include "server/model/key_table.h"
 #include "server/services/instances/machines/saved_state.h"
+#include "server/services/instances/machines/shutdown_state.h"
 #include "server/services/networks/addresses/backends.h"
 #include "server/services/networks/addresses/ovn_drain.h"
 #include "server/services/networks/delivery/drain.h"
@@ -78,6 +77,7 @@ struct shutdown {
     struct arena arena;
     struct stop *stops;
     size_t count;
+    struct shutdown_states states;
     bool relies_on_leader; /* this member has no copy of the database, and the leader has answered instead */
     pthread_mutex_t lock;  /* protects next */
     size_t next, end;      /* the stops of one priority */
@@ -96,22 +96,6 @@ static void plan_stop(struct stop *stop, const struct settings *config)
     }
 }
 
-/* The space cannot be reserved, because the cluster may have no leader. */
-static void check_saving(struct sql *sql, struct stop *stop, const struct instance *instance)
-{
-    struct error why = ERROR_INIT;
-    struct machine_support host;
-    if (stop->save_as_run == NULL) {
-        return;
-    }
-    qemu_find_support(&host);
-    if (quota_admit_state(sql, instance->project_id, saved_state_bytes(instance, host.memory_bytes), &why) !=
-        STATUS_OK) {
-        log_warn("instances.stop", "instance=%s project=%s error=\"%s\"", instance->name, instance->project, why.text);
-        stop->save_as_run = NULL;
-    }
-}
-
 static int plan_from_database(struct sql *sql, void *ud, struct error *err)
 {
     struct shutdown *in = ud;
@@ -121,7 +105,6 @@ static int plan_from_database(struct sql *sql, void *ud, struct error *err)
         if (instance_load(sql, in->stops[i].status->project, in->stops[i].status->name, &in->arena, &instance, &why) ==
             STATUS_OK) {
             plan_stop(&in->stops[i], &instance->expanded.config);
-            check_saving(sql, &in->stops[i], instance);
         } else if (why.code != STATUS_NOT_FOUND) {
             *err = why;
             return (int)why.code;
@@ -198,9 +181,16 @@ static void plan_shutdown(struct shutdown *in)
         log_info("instances.stop", "error=\"%s\"", remote.text);
     }
     qsort(in->stops, in->count, sizeof *in->stops, by_priority);
+    in->states.arena = &in->arena;
+    for (struct stop *stop = in->stops; stop < in->stops + in->count; stop++) {
+        if (stop->save_as_run != NULL &&
+            !shutdown_state_admit(&in->states, stop->status->project, stop->status->name, stop->save_as_run)) {
+            stop->save_as_run = NULL;
+        }
+    }
 }
 
-static bool stop_with_state(uint64_t member, Covey__Internal__V1__InstanceSpec *spec, const char *run)
+static bool stop_with_state(struct shutdown *in, Covey__Internal__V1__InstanceSpec *spec, const char *run)
 {
     Covey__Internal__V1__StopInstanceRequest request = COVEY__INTERNAL__V1__STOP_INSTANCE_REQUEST__INIT;
     struct error err = ERROR_INIT;
@@ -208,10 +198,12 @@ static bool stop_with_state(uint64_t member, Covey__Internal__V1__InstanceSpec *
     request.spec = spec;
     request.save_as_run = (char *)run;
     arena_init(&arena);
-    if (agent_stop_instance(to_agent(member, &arena, SAVED_STATE_MS), &request, NULL, &err) != STATUS_OK) {
+    if (agent_stop_instance(to_agent(daemon_id(in->daemon), &arena, SAVED_STATE_MS), &request, NULL, &err) !=
+        STATUS_OK) {
         log_warn("instances.stop", "instance=%s project=%s error=\"%s\"", spec->name, spec->project, err.text);
     }
     arena_clear(&arena);
+    shutdown_state_report(&in->states, spec->project, spec->name, run, err.code == STATUS_OK);
     return err.code == STATUS_OK;
 }
 
@@ -229,7 +221,7 @@ static void *stop_worker(void *ud)
         Covey__Internal__V1__InstanceSpec spec = COVEY__INTERNAL__V1__INSTANCE_SPEC__INIT;
         spec.project = stop->status->project;
         spec.name = stop->status->name;
-        if (stop->save_as_run != NULL && stop_with_state(daemon_id(in->daemon), &spec, stop->save_as_run)) {
+        if (stop->save_as_run != NULL && stop_with_state(in, &spec, stop->save_as_run)) {
             continue;
         }
         if (instance_shut_down(daemon_id(in->daemon), &spec, stop->timeout_s, false, &err) != STATUS_OK) {

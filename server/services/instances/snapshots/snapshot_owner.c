@@ -1,6 +1,8 @@
 /* Instances as owners of snapshots (server/services/snapshots): the hooks, and the handlers that change snapshots. */
 #include "server/services/instances/export/migration.h"
+#include "server/services/instances/machines/mobility.h"
 #include "server/services/instances/machines/saved_state.h"
+#include "server/services/instances/machines/state_files.h"
 #include "server/services/instances/read/scheduled.h"
 #include "server/services/instances/read/snapshots.h"
 
@@ -227,9 +229,12 @@ static int take_snapshot(const struct snapshot_target *target, struct agent_rout
         return (int)err->code;
     }
     if (in.run == NULL) {
-        return agent_snapshot_volume(route, volumes, NULL, err);
+        return agent_snapshot_volume(route, volumes, NULL, err) == STATUS_OK
+                   ? state_files_discard(record->instance, volumes->snapshot, target->arena, err)
+                   : (int)err->code;
     }
-    if (saved_state_check(record->instance, record->spec, true, target->arena, err) != STATUS_OK) {
+    if (saved_state_check(record->instance, record->spec, true, target->arena, err) != STATUS_OK ||
+        machine_follow_devices(record->instance, target->arena, err) != STATUS_OK) {
         return (int)err->code;
     }
     request.spec = record->spec;

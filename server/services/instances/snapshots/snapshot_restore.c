@@ -5,6 +5,7 @@
 #include "server/services/instances/change/apply_order.h"
 #include "server/services/instances/machines/mobility.h"
 #include "server/services/instances/machines/saved_state.h"
+#include "server/services/instances/machines/state_files.h"
 #include "server/services/instances/move/destination.h"
 #include "server/services/instances/read/snapshots.h"
 #include "server/services/instances/run/lifecycle.h"
@@ -182,6 +183,15 @@ static int restore_root(struct restoring *in, struct error *err)
     return status;
 }
 
+/* The snapshot keeps its own. No start would use the root's, and the next boot deletes it if this fails. */
+static void discard_state(const struct restoring *in)
+{
+    struct error err = ERROR_INIT;
+    if (state_files_discard(in->instance, in->target.volume, op_arena(in->op), &err) != STATUS_OK) {
+        log_warn("machine.state", "instance=%s error=\"%s\"", in->instance->name, err.text);
+    }
+}
+
 static int start_from_state(struct restoring *in, struct error *err)
 {
     struct arena *arena = op_arena(in->op);
@@ -191,7 +201,11 @@ static int start_from_state(struct restoring *in, struct error *err)
     in->spec->operation = (char *)op_uuid(in->op);
     machine_spec_set(in->spec, MACHINE_RUN_KEY, snapshot_run(in->snapshot), arena);
     machine_spec_set(in->spec, MACHINE_NEEDS_STATE_KEY, "true", arena);
-    return instance_request_start(in->op, POWER_START, in->instance, in->spec, arena, err);
+    const int status = instance_request_start(in->op, POWER_START, in->instance, in->spec, arena, err);
+    if (status == STATUS_FAILED_PRECONDITION) {
+        discard_state(in);
+    }
+    return status;
 }
 
 /* An instance that was running is started again even if the restore fails. */
@@ -204,6 +218,9 @@ static int restore_locked(struct restoring *in, struct error *err)
     int status = restore_root(in, err);
     if (status == STATUS_OK && in->stateful) {
         return start_from_state(in, err);
+    }
+    if (status == STATUS_OK) {
+        discard_state(in);
     }
     if (!in->ran || status == STATUS_UNKNOWN || (status != STATUS_OK && err->not_leader)) {
         return status; /* after an unknown result or a leader change, the next run continues */

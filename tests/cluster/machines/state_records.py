@@ -1,0 +1,150 @@
+"""The field `stateful` and the quota follow the state that volumes have, through shutdowns and failovers. Machines
+without a system are enough, because a start with `stateful` fails unless it loads the state."""
+import signal
+
+import machines
+from background import speed_up
+from crashes import waiting_at
+from harness import Cluster, main, test, wait_until
+from host_cluster import HostCluster
+from live_moves import SECONDS, Traveller
+from moving import create_pool
+
+MIB = 1 << 20
+DISK, MEMORY = 16 * MIB, 128 * MIB
+NAMES = "v1", "v2"
+
+
+def get(member, name):
+    """Only the list shows the instances of an offline member."""
+    return next(one for one in member.rest.get("/1.0/instances?recursion=1") if one["name"] == name)
+
+
+def stateful(member):
+    return [name for name in NAMES if get(member, name)["stateful"]]
+
+
+def counted_states(member, instances=2):
+    return (member.rest.get("/1.0/projects/default/state")["resources"]["disk"]["Usage"] - instances * DISK) / MEMORY
+
+
+def start_paused(member, name):
+    """A running guest would get 20 s to release the config share."""
+    member.covey("start", name)
+    member.covey("pause", name)
+
+
+def check_shutdown_with_leader(cluster, host, other):
+    """The quota has space for one state."""
+    other.covey("project", "set", "default", f"limits.disk={2 * DISK + MEMORY}")
+    host.stop(signal.SIGPWR, SECONDS)
+    saved, = stateful(other)
+    assert counted_states(other) == 1
+    host.start()
+    cluster.wait_online()
+    for name in NAMES:
+        assert get(other, name)["stateful"] == (name == saved)
+        start_paused(other, name)
+    assert not stateful(other) and counted_states(other) == 0
+
+
+def check_shutdown_without_leader(cluster, host, other):
+    cluster.assert_equal_state()
+    for member in cluster:
+        if member is not host:
+            member.stop()
+    host.stop(signal.SIGPWR, SECONDS)
+    assert host.log_tail(10000).count('for "limits.disk"') == 2, "one refusal in each shutdown"
+    for member in cluster:
+        member.start(wait=False)
+    for member in cluster:
+        member.wait_ready()
+    cluster.wait_online()
+    wait_until(lambda: stateful(other), 60, "the record of the state")
+    assert len(stateful(other)) == 1 and counted_states(other) == 1
+    for name in NAMES:
+        start_paused(other, name)
+    other.covey("project", "set", "default", "limits.disk=1GiB")
+
+
+def check_optimized_backup(member):
+    path = f"{member.dir}.tar"
+    member.covey("export", "v1", path, "--optimized-storage", "--compression", "none")
+    with open(path, "rb") as file:
+        content = file.read()
+    assert b"btrfs-stream" in content and b"qemu.state" not in content
+
+
+def check_failover(host, other):
+    """The replica of v1 is older than its stateful stop, and that of v2 is newer."""
+    other.rest.patch("/1.0", {"config": {"cluster.offline_threshold": "10", "cluster.healing_threshold": "10"}})
+    other.covey("snapshot", "v1", "warm", "--stateful")
+    other.covey("stop", "v2", "--stateful")
+    for name in NAMES:
+        other.covey("config", "set", name, "replica.members=1", "replica.schedule=0 0 1 1 *")
+        wait_until(lambda name=name: other.rest.get(f"/1.0/instances/{name}/replicas"), SECONDS, "the first replica")
+    other.covey("snapshot", "v1", "unsent", "--stateful")
+    other.covey("stop", "v1", "--stateful")
+    assert counted_states(other) == 4
+    check_optimized_backup(other)
+    host.kill()
+    wait_until(lambda: all(get(other, name)["location"] != host.name for name in NAMES), SECONDS, "the failover")
+    wait_until(lambda: (stateful(other), counted_states(other)) == (["v2"], 2), SECONDS, "the records of v2 and warm")
+    assert not get(other, "v1-lost")["stateful"] and not get(other, "v2-lost")["stateful"]
+    for name in NAMES:
+        start_paused(other, name)
+    other.covey("restore", "v1", "warm", "--stateful")
+    assert get(other, "v1")["status"] == "Running" and counted_states(other) == 1
+
+
+@test(600)
+def saved_state_through_shutdowns_and_failover():
+    speed_up()
+    cluster = Cluster(3)
+    host, other = cluster[3], cluster[1]
+    machines.allow_emulation(*cluster)
+    config = machines.BIOS | {"limits.memory": str(MEMORY), "boot.host_shutdown_action": "stateful-stop",
+                              "boot.autostart": "false"}
+    create_pool(cluster, "fast", "btrfs")
+    for name, pool in zip(NAMES, ("fast", "default")):
+        other.rest.post(f"/1.0/instances?target={host.name}", {
+            "name": name, "type": "virtual-machine", "source": {"type": "none"}, "config": config,
+            "devices": {"root": {"type": "disk", "path": "/", "pool": pool, "size": str(DISK)}}})
+        start_paused(other, name)
+    check_shutdown_with_leader(cluster, host, other)
+    check_shutdown_without_leader(cluster, host, other)
+    check_failover(host, other)
+
+
+@test(600)
+def profile_changes_during_live_moves():
+    """The profile's request stops waiting for the machine after ten seconds, and leaves the device for later."""
+    cluster = HostCluster(2)
+    leader = cluster.leader()
+    machines.prepare(cluster)
+    machines.launch(leader, "v1", "-d", "root,size=256MiB")
+    machine = Traveller(cluster, "v1")
+
+    def change_during_move(point, *command):
+        with waiting_at(leader, point, lambda: machine.move(machine.other(), wait=False)) as operation:
+            leader.covey("profile", *command)
+        leader.rest.wait(f"/1.0/operations/{operation['id']}", SECONDS)
+
+    def wait_in_guest(script, expected):
+        wait_until(lambda: machines.shell(leader, "v1", script) == expected, SECONDS, f"{expected} from {script}")
+    change_during_move("live:prepared", "device", "add", "default", "eth1", "nic", "nictype=p2p")
+    machine.move(machine.other())
+    wait_in_guest("ls /sys/class/net | grep -c eth", str(len(machine.get()["expanded_devices"]) - 1))
+
+    change_during_move("live:prepared", "device", "add", "default", "eth2", "nic", "nictype=p2p")
+    leader.covey("stop", "v1", "--stateful")
+    leader.covey("start", "v1")
+    machine.expect(machine.member())
+
+    change_during_move("live:sent", "set", "default", "limits.cpu=2")
+    wait_in_guest("ls -d /sys/devices/system/cpu/cpu? | wc -l", "2")
+    machine.move(machine.other())
+    machine.expect(machine.member())
+
+
+main()
