@@ -1,7 +1,8 @@
 #!/usr/bin/python3
 """A virtual machine with a block volume on a pool of LVM, ZFS or Ceph: growth, snapshots, moves, backups and failover.
 
-    machine_pools.py lvm|zfs IMAGE      for tests/vm/run
+    machine_pools.py lvm IMAGE          for tests/vm/run
+    machine_pools.py zfs                the same
     machine_pools.py ceph IMAGE         for tests/vm/with-rbd-fuse
 
 IMAGE is from deploy/make-vm-image. ZFS needs an emulated host, in which a guest would be too slow. There the machine
@@ -25,9 +26,8 @@ from disks import MIB  # noqa: E402
 from harness import wait_until  # noqa: E402
 
 SECONDS = 1800
-ROOT_MIB, VOLUME_MIB, GROWN_MIB = 720, 720, 512
-SPARSE_BYTES_MAX = 700 * MIB  # with the image, the snapshots and the file systems; one disk without holes exceeds it
 NAME_KEYS = {"lvm": "lvm.vg_name", "zfs": "zfs.pool_name"}
+VIRTIOFSD_PATHS = ("/usr/libexec/virtiofsd", "/usr/lib/qemu/virtiofsd", "/usr/lib/virtiofsd")
 # Sets $root and $data to the names of the guest's drives.
 DRIVES = ("for d in /sys/block/sd*; do case $(tr -cd a-z_ <$d/device/vpd_pg80) in *lxd_root) root=${d##*/};; "
           "*lxd_data) data=${d##*/};; esac; done; ")
@@ -64,7 +64,9 @@ class SlowCluster(harness.Cluster):
 
 
 class Check:
-    source = "machine"
+    memory = "256MiB"
+    disk_mib, growth_mib = 720, 512
+    sparse_mib_max = 700  # with the image, the snapshots and the file systems; one disk without holes exceeds it
 
     def __init__(self, driver):
         self.driver = driver
@@ -84,11 +86,11 @@ class Check:
 
     def write(self, text):
         self.guest(f"echo {text} >/root/text; sync; printf %-16s {text} | "
-                   f"dd of=/dev/$data bs=1M seek={VOLUME_MIB - 1} conv=fsync")
+                   f"dd of=/dev/$data bs=1M seek={self.disk_mib - 1} conv=fsync")
 
     def expect(self, text):
         found = self.guest("echo 3 >/proc/sys/vm/drop_caches; cat /root/text; "
-                           f"dd if=/dev/$data bs=1M skip={VOLUME_MIB - 1} count=1 | head -c 16")
+                           f"dd if=/dev/$data bs=1M skip={self.disk_mib - 1} count=1 | head -c 16")
         assert found.split() == [text, text], found
 
     def sizes(self):
@@ -111,7 +113,7 @@ class Check:
     def expect_sparse(self, member):
         used = self.used_bytes(member)
         print(f"{self.driver}: {member.name} uses {used // MIB} MiB", flush=True)
-        assert 0 < used < SPARSE_BYTES_MAX, used
+        assert 0 < used < self.sparse_mib_max * MIB, used
 
     def create(self, image):
         machines.allow_emulation(*self.cluster)
@@ -119,12 +121,14 @@ class Check:
             local = ["size=1400MiB", f"{NAME_KEYS[self.driver]}=own-{member.name}"] if self.driver in NAME_KEYS else []
             self.covey("storage", "create", "own", self.driver, *local, "--target", member.name)
         self.covey("storage", "create", "own", self.driver)
-        self.covey("image", "import", image, "--alias", "machine")
-        self.covey("storage", "volume", "create", "own", "data", "--type=block", f"size={VOLUME_MIB}MiB", "--target",
-                   self.first.name)
-        settings = machines.SMALL | machines.BIOS | {"volumes.follow": "true"}
-        self.covey("init", self.source, "v1", "--vm", "--storage=own", f"--device=root,size={ROOT_MIB}MiB", "--target",
-                   self.first.name, *(f"--config={key}={value}" for key, value in settings.items()))
+        if image:
+            self.covey("image", "import", image, "--alias", "machine")
+        self.covey("storage", "volume", "create", "own", "data", "--type=block", f"size={self.disk_mib}MiB",
+                   "--target", self.first.name)
+        settings = machines.BIOS | {"limits.memory": self.memory, "volumes.follow": "true"}
+        self.covey("init", "machine" if image else "--empty", "v1", "--vm", "--storage=own", "--target",
+                   self.first.name, f"--device=root,size={self.disk_mib}MiB",
+                   *(f"--config={key}={value}" for key, value in settings.items()))
         self.covey("storage", "volume", "attach", "own", "data", "v1")
         self.covey("start", "v1")
 
@@ -135,10 +139,10 @@ class Check:
         self.write("second")
 
     def grow(self):
-        self.covey("config", "device", "set", "v1", "root", f"size={ROOT_MIB + GROWN_MIB}MiB")
-        self.covey("storage", "volume", "set", "own", "data", f"size={VOLUME_MIB + GROWN_MIB}MiB")
-        sizes = [(size + GROWN_MIB) * MIB for size in (ROOT_MIB, VOLUME_MIB)]
-        wait_until(lambda: self.sizes() == sizes, SECONDS, "the new sizes", every=1)
+        mib = self.disk_mib + self.growth_mib
+        self.covey("config", "device", "set", "v1", "root", f"size={mib}MiB")
+        self.covey("storage", "volume", "set", "own", "data", f"size={mib}MiB")
+        wait_until(lambda: self.sizes() == [mib * MIB] * 2, SECONDS, "the new sizes", every=1)
 
     def discard(self):
         """The pool gets back what the guest has discarded."""
@@ -182,7 +186,7 @@ class Check:
     def restore_from_backup(self):
         backup = os.path.join(harness.CURRENT.dir, "backup.tar")
         self.covey("export", "v1", backup, "--compression=none")
-        assert os.path.getsize(backup) < SPARSE_BYTES_MAX
+        assert os.path.getsize(backup) < self.sparse_mib_max * MIB
         place = self.location()
         self.covey("delete", "--force", "v1")
         self.first = next(member for member in self.cluster if member.name == place)  # which has the block volume
@@ -192,15 +196,25 @@ class Check:
         self.covey("start", "v1")
         self.expect("first")
 
-    def delete(self):
+    def delete(self, image):
         self.covey("delete", "--force", "v1")
         self.covey("storage", "volume", "delete", "own", "data")
-        self.covey("image", "delete", "machine")
+        if image:
+            self.covey("image", "delete", "machine")
         self.covey("storage", "delete", "own")
 
 
 class CheckWithoutGuest(Check):
-    source = "--empty"
+    memory = "64MiB"
+    disk_mib, growth_mib = 64, 16
+    sparse_mib_max = 60
+
+    def create(self, image):
+        """Without a guest, nobody releases the virtiofs device, and each live move would wait for that."""
+        for program in VIRTIOFSD_PATHS:
+            if os.path.exists(program):
+                output("mount", "--bind", "/dev/null", program)
+        super().create(image)
 
     def files(self):
         holder = next(member for member in self.cluster if member.name == self.location())
@@ -209,14 +223,14 @@ class CheckWithoutGuest(Check):
     def write(self, text):
         for path in self.files():
             with open(path, "r+b") as disk:
-                os.pwrite(disk.fileno(), text.encode().ljust(16), (VOLUME_MIB - 1) * MIB)
+                os.pwrite(disk.fileno(), text.encode().ljust(16), (self.disk_mib - 1) * MIB)
                 os.fsync(disk)
 
     def expect(self, text):
         assert self.first.rest.get("/1.0/instances/v1")["status"] == "Running"
         for path in self.files():
             with open(path, "rb") as disk:
-                assert os.pread(disk.fileno(), 16, (VOLUME_MIB - 1) * MIB) == text.encode().ljust(16), path
+                assert os.pread(disk.fileno(), 16, (self.disk_mib - 1) * MIB) == text.encode().ljust(16), path
 
     def sizes(self):
         return [path.stat().st_size for path in self.files()]
@@ -229,10 +243,10 @@ class CheckWithoutGuest(Check):
         """Only a guest can ask QEMU for that."""
 
 
-def main(driver, image):
+def main(driver, image=None):
     harness.CURRENT = harness.Test(f"machine-{driver}")
     try:
-        check = (CheckWithoutGuest if driver == "zfs" else Check)(driver)
+        check = (Check if image else CheckWithoutGuest)(driver)
         check.create(image)
         check.snapshot()
         if driver != "ceph":  # rbd-fuse cannot discard, and the test host's root may be forbidden to grow an ext4
@@ -244,7 +258,7 @@ def main(driver, image):
         if driver == "ceph":
             check.fail_over()
         check.restore_from_backup()
-        check.delete()
+        check.delete(image)
     except BaseException:
         for member in harness.CURRENT.members:
             print(member.name, member.log_tail(), flush=True)

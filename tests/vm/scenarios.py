@@ -220,8 +220,7 @@ def lvm_machine():
 @scenario(2 * HOUR)
 def zfs_machine():
     run(script("add-zfs"))
-    with new_image("make-vm-image") as image:
-        in_machine(QEMU, script("machine_pools.py"), "zfs", image)
+    in_machine(QEMU, script("machine_pools.py"), "zfs")
 
 
 @scenario(HOUR)
