@@ -124,6 +124,7 @@ static void test_variables(void **state)
 /* Returns whether QEMU accepts the memory that a machine gets on a CPU with such addresses. */
 static bool qemu_accepts_bounds(json_int_t gib, long address_bits, json_int_t slots)
 {
+    enum { OUTPUT_BYTES_MAX = 1 << 16, QEMU_MS_MAX = 60 * 1000 };
     struct error err = ERROR_INIT;
     struct process_result result = {0};
     json_t *limits = json_pack("{s:i, s:I}", "cpus", 1, "memory", gib << 30);
@@ -151,8 +152,8 @@ static bool qemu_accepts_bounds(json_int_t gib, long address_bits, json_int_t sl
                                 "-qmp",
                                 "stdio",
                                 NULL};
-    assert_int_equal(process_run(argv, NULL, "{'execute':'qmp_capabilities'}{'execute':'quit'}\n", 1 << 16, 60 * 1000,
-                                 &result, &err),
+    assert_int_equal(process_run(argv, NULL, "{'execute':'qmp_capabilities'}{'execute':'quit'}\n", OUTPUT_BYTES_MAX,
+                                 QEMU_MS_MAX, &result, &err),
                      STATUS_OK);
     const bool accepted = result.exit_code == 0;
     process_result_free(&result);
