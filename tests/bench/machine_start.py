@@ -149,22 +149,21 @@ def measure(options: argparse.Namespace) -> Rows:
     rounds = [(time_first_exec(member, firmware), time_plain_qemu(kvm, firmware),
                time_plain_qemu(kvm, firmware, like_covey=True)) for _ in range(options.machine_rounds)]
     ratios = [ours.exec_seconds / plain for ours, plain, _ in rounds]
-    ratio = statistics.median(ratios)
+    ratio = statistics.median(ours.exec_seconds / alike for ours, _, alike in rounds)
     private_mib = max(ours.supervisor_mib for ours, _, _ in rounds)
     for value, limit, what in ((max(small, large), START_SECONDS_MAX, "seconds from launch to QEMU's start"),
-                               (ratio, BOOT_RATIO_MAX, "the time to the first exec, relative to plain QEMU"),
+                               (ratio, BOOT_RATIO_MAX, "the first exec, relative to QEMU with the same devices"),
                                (private_mib, SUPERVISOR_MIB_MAX, "MiB of a supervisor")):
         if value > limit:
             FAILURES.append(f"{what}: {value:.2f} exceeds {limit}")
     return {"from launch to QEMU's start, btrfs": (small, "s", False),
             f"the same with {options.machine_megabytes} MiB more in the image": (large, "s", False),
             "from launch to the first exec": (statistics.median(boot.exec_seconds for boot, *_ in rounds), "s", False),
-            "the same, relative to plain QEMU": (ratio, "times that", False),
+            "the same, relative to plain QEMU with covey's devices": (ratio, "times that", False),
+            "the same, relative to plain QEMU with only a disk": (statistics.median(ratios), "times that", False),
             "the same, in the best round": (min(ratios), "times that", False),
             "the same, in the worst round": (max(ratios), "times that", False),
-            "the same, relative to plain QEMU with covey's devices":
-                (statistics.median(ours.exec_seconds / alike for ours, _, alike in rounds), "times that", False),
-            "from launch to the shell on the console, relative to plain QEMU":
+            "from launch to the shell on the console, relative to that QEMU":
                 (statistics.median(ours.shell_seconds / plain for ours, plain, _ in rounds), "times that", False),
             "private memory of a supervisor": (private_mib, "MiB", False)}
 

@@ -91,9 +91,10 @@ def slice_of(them, load, seconds, name):
     return result["per_second"], result["p99_ms"], used, result["cpu_us"], result["requests"]
 
 
-def turns(contestants, load, seconds, name, rounds=ROUNDS):
+def turns(contestants, load, seconds, name, rounds=None):
     """Each contender's results per slice of `load(contender, seconds)`. The order is reversed in each round."""
     found = {kind: [] for kind in contestants}
+    rounds = rounds or max(ROUNDS, round(seconds / SLICE_SECONDS))
     for number in range(rounds):
         for kind in list(found)[::1 if number % 2 == 0 else -1]:
             found[kind].append(slice_of(contestants[kind], load, seconds / rounds, name))
@@ -125,8 +126,7 @@ def write(method, clients, them, seconds):
 def measure(kinds, seconds, beside, profile):
     """Rows for each kind."""
     rows, writes = {kind: {} for kind in kinds}, {kind: 0 for kind in kinds}
-    # Each slice begins with TLS handshakes, which would distort a profile.
-    rounds = 1 if profile else max(ROUNDS, round(seconds / SLICE_SECONDS))
+    rounds = 1 if profile else None  # each slice begins with TLS handshakes, which would distort a profile
     with running(kinds, beside, "writes") as contestants:
         before = {kind: them.database_bytes() for kind, them in contestants.items()}
         for what, method, numbers in (("gRPC writes, {} outstanding", "grpc", OUTSTANDING),
