@@ -263,7 +263,7 @@ def main(driver, image=None):
         for member in harness.CURRENT.members:
             print(member.name, member.log_tail(), flush=True)
         raise
-    leftovers.clean(harness.CURRENT.id, harness.CURRENT.record_path())
+    leftovers.clean(harness.CURRENT.id, harness.CURRENT.record_path(), keep=True)
     shutil.rmtree(harness.CURRENT.dir)
 
 
