@@ -9,6 +9,7 @@
 #include "server/cluster/cluster.h"
 #include "server/cluster/join_view.h"
 #include "server/core/base/state.h"
+#include "server/core/base/view_roles.h"
 
 struct daemon *the_daemon; /* main.c is not linked */
 
@@ -29,7 +30,8 @@ static int build_next_view(Covey__Internal__V1__View **out, struct error *err)
 #define daemon_leads(daemon) true
 #define daemon_read(daemon, consistency, fn, ud, revision, err) (fn)(NULL, ud, err)
 #define view_build(sql, daemon, arena, out, err) build_next_view(out, err)
-#define view_install(daemon, view) (users_at_install = database_users)
+#define view_roles_read(sql, base, arena, view, position, err) ((void)(base), STATUS_OK)
+#define view_install_after(daemon, base, view) (users_at_install = database_users)
 #define view_persist(daemon) (stores++)
 #define join_view_is_only_pending(base, now) only_pending
 #define time_mono_ms() clock_ms
