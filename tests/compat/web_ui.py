@@ -62,6 +62,9 @@ def web_ui_machine():
     cluster[1].covey("config", "device", "add", "v1", "cd", "disk", f"source={boot_media.echo_cd('ready')}")
     cluster[1].covey("start", "v1")
     machines.wait_for_console(cluster[1], "v1", "ready")
+    os.environ["COVEY_TEST_HOST_DISK"] = f"{harness.CURRENT.dir}/scratch.raw"
+    with open(os.environ["COVEY_TEST_HOST_DISK"], "wb") as disk:
+        disk.truncate(1 << 20)
     run_script(cluster, "machine.js")
 
 

@@ -58,10 +58,13 @@ async function savedState(page) {
 
 async function liveMove(page) {
   const dialog = page.locator("dialog");
+  await covey("config", "device", "add", "v1", "scratch", "disk", `source=${process.env.COVEY_TEST_HOST_DISK}`);
   await follow(page, "Summary");
+  await sees(page, "scratch");
   await button(page, "Move").click();
-  await sees(dialog, 'cannot move live, because device "cd"');
+  await sees(dialog, 'cannot move live, because device "scratch"');
   await button(dialog, "Cancel").click();
+  await covey("config", "device", "remove", "v1", "scratch");
   await covey("config", "device", "remove", "v1", "cd");
 
   const before = await boots();
