@@ -46,12 +46,13 @@ static struct {
 
 enum { HOOKS_MAX = 4 };
 static void (*on_change[HOOKS_MAX])(void);
-static size_t on_change_count;
+static atomic_size_t on_change_count; /* rises after the hook is stored, because other threads may install views */
 
 void view_on_change(void (*fn)(void))
 {
     covey_assert(on_change_count < HOOKS_MAX);
-    on_change[on_change_count++] = fn;
+    on_change[on_change_count] = fn;
+    on_change_count++;
 }
 
 /* What the former view knows of the same certificate. */

@@ -33,7 +33,7 @@ bool view_change_is_growth(const Covey__Internal__V1__View *base, const Covey__I
 uint64_t view_refused_epoch(void);
 bool view_refuse_epoch(uint64_t epoch); /* true if it is newer than what was known */
 
-/* Called after each new view, on the thread that installed it; must not block. Set at start. */
+/* Called after each new view, on the thread that installed it; must not block. Only the main thread adds hooks. */
 void view_on_change(void (*fn)(void));
 
 /* ---- browser logins (view_logins.c) ---- */

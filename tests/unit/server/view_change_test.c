@@ -5,6 +5,8 @@
 #include <stdint.h>
 /* cmocka wants the four above first */
 #include <cmocka.h>
+#include <pthread.h>
+#include <stdatomic.h>
 #include <stdio.h>
 #include <stdlib.h>
 #include <string.h>
@@ -195,6 +197,34 @@ static void a_stream_of_changes_gives_the_leaders_views(void **state)
     arena_clear(&arena);
 }
 
+static atomic_bool hook_called;
+
+static void note_call(void)
+{
+    atomic_store(&hook_called, true);
+}
+
+static void *install_until_hook_is_called(void *ud)
+{
+    for (int64_t end_ms = time_mono_ms() + 10000; !atomic_load(&hook_called) && time_mono_ms() < end_ms;) {
+        view_install(NULL, ud);
+    }
+    return NULL;
+}
+
+/* The leader's views can arrive while the daemon still starts. ThreadSanitizer checks the access to the hooks. */
+static void a_hook_can_be_added_while_views_arrive(void **state)
+{
+    struct arena arena;
+    pthread_t thread;
+    arena_init(&arena);
+    assert_int_equal(pthread_create(&thread, NULL, install_until_hook_is_called, view(&arena, 1, 1, 0)), 0);
+    view_on_change(note_call);
+    pthread_join(thread, NULL);
+    assert_true(atomic_load(&hook_called));
+    arena_clear(&arena);
+}
+
 /* By epoch, then by term, then by revision. Also what refuses the requests of former leaders. */
 static void later_views_supersede(void **state)
 {
@@ -217,6 +247,7 @@ int main(void)
         cmocka_unit_test(a_change_to_another_view_is_refused),
         cmocka_unit_test(a_stream_cannot_change_its_term),
         cmocka_unit_test(a_stream_of_changes_gives_the_leaders_views),
+        cmocka_unit_test(a_hook_can_be_added_while_views_arrive),
         cmocka_unit_test(later_views_supersede),
     };
     registry_init();
