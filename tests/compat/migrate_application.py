@@ -68,7 +68,9 @@ class Site:
         assert wait_until(lambda: addresses(server, self.web, self.db), 60, "addresses") == self.addresses
         ipv4, ipv6 = self.addresses[self.db]
         for target in (self.db, f"{self.db}.{self.kind}", ipv4, f"[{ipv6}]"):
-            wait_until(lambda: shell(run, self.web, f"wget -qO- http://{target}/ || true") == self.db, 60, target)
+            # A connection that starts while the IPv6 address is tentative has the source ::1, and gets no answer.
+            fetch = f"timeout 3 wget -qO- http://{target}/ || true"
+            wait_until(lambda: shell(run, self.web, fetch) == self.db, 60, target)
         assert client.shell("busybox", "wget", "-Y", "off", "-qO-", f"http://{self.public}/").strip() == self.web
         root = root_of(server, self.db)
         assert [os.getxattr(f"{root}/{directory}/shared", ACL) for directory in ("srv", "data")] == [acl_in(root)] * 2
