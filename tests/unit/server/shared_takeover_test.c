@@ -1,15 +1,9 @@
 /* The instances of a removed member in a shared pool get a new member, and their overlay NICs follow them. */
 #include "server/ha/replicas/takeover.h"
 
+#include "memory_database.h"
 #include "proto/rpc/registry.h"
 #include "server/services/instances/admission/nics.h"
-#include "storage/db_private.h"
-
-#include <setjmp.h>
-#include <stdarg.h>
-#include <string.h>
-
-#include <cmocka.h>
 
 struct daemon *the_daemon;
 
@@ -30,22 +24,6 @@ static const char rows[] =
     "INSERT INTO instances_devices_config (instance_device_id, key, value)"
     " SELECT id, 'type', 'nic' FROM instances UNION ALL SELECT id, 'network', 'net0' FROM instances";
 
-static struct sql *open_database(void)
-{
-    struct sql *sql = NULL;
-    struct error err = ERROR_INIT;
-    assert_int_equal(sql_open(":memory:", SQL_CREATE, &sql, &err), STATUS_OK);
-    assert_int_equal(schema_create(sql, &err), STATUS_OK);
-    for (int version = 1; version <= db_schema_version(); version++) {
-        const struct schema_step step = schema_step(version);
-        assert_int_equal(sql_script(sql, "BEGIN", &err), STATUS_OK);
-        assert_int_equal(schema_run(sql, version, step.text, strlen(step.text), 0, &err), STATUS_OK);
-        assert_int_equal(sql_script(sql, "COMMIT", &err), STATUS_OK);
-    }
-    assert_int_equal(sql_script(sql, rows, &err), STATUS_OK);
-    return sql;
-}
-
 static void assert_location(struct sql *sql, int64_t instance, int64_t member)
 {
     static const char *const queries[] = {"SELECT node_id FROM instances WHERE id = ?1",
@@ -59,7 +37,7 @@ static void assert_location(struct sql *sql, int64_t instance, int64_t member)
 
 static void nics_follow_their_instances(void **state)
 {
-    struct sql *sql = open_database();
+    struct sql *sql = open_memory_database(rows);
     struct arena arena;
     arena_init(&arena);
     assert_int_equal(instance_nics_hook(sql, NIC_CREATE, IN_SHARED_POOL, ERROR_IGNORED), STATUS_OK);

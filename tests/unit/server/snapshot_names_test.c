@@ -1,15 +1,10 @@
 /* Generated names and expiry times of snapshots, and the cost of the queries for one snapshot. */
 #include "server/services/instances/read/snapshots.h"
 
+#include "memory_database.h"
 #include "proto/rpc/registry.h"
-#include "storage/db_private.h"
 
-#include <setjmp.h>
-#include <stdarg.h>
 #include <stdlib.h>
-#include <string.h>
-
-#include <cmocka.h>
 
 struct daemon *the_daemon; /* none: times are in UTC */
 
@@ -119,12 +114,6 @@ static void ends_are_counted_from_now(void **state)
     assert_int_equal(snapshot_expiry("2X", NOON, &ends, &err), STATUS_INVALID_ARGUMENT);
 }
 
-static int count_step(void *steps)
-{
-    ++*(int64_t *)steps;
-    return 0;
-}
-
 /* Counts SQLite's instructions for adding, finding, completing, loading and deleting one snapshot. */
 static int64_t steps_for_one_snapshot(void)
 {
@@ -134,7 +123,7 @@ static int64_t steps_for_one_snapshot(void)
     struct snapshot *loaded = NULL;
     const char *name = NULL;
     int64_t steps = 0, dropped = 0;
-    sqlite3_progress_handler(sql_handle(sql), 1, count_step, &steps);
+    count_steps_in(sql, &steps);
     assert_int_equal(new_name(4, "latest", 0, &name), STATUS_OK);
     add_snapshot(4, name, "op");
     struct snapshot_selection selection = {.operation = "op"};
@@ -146,7 +135,7 @@ static int64_t steps_for_one_snapshot(void)
     const struct snapshot_filter filter = {.instance = 4, .name = name, .operation = ""};
     assert_int_equal(snapshots_drop(sql, &filter, &dropped, &err), STATUS_OK);
     assert_int_equal(dropped, 1);
-    sqlite3_progress_handler(sql_handle(sql), 0, NULL, NULL);
+    count_steps_in(sql, NULL);
     return steps;
 }
 
@@ -162,18 +151,9 @@ static void cost_does_not_grow_with_other_snapshots(void **state)
 
 static int open_database(void **state)
 {
-    struct error err = ERROR_INIT;
     arena_init(&arena);
-    assert_int_equal(sql_open(":memory:", SQL_CREATE, &sql, &err), STATUS_OK);
-    assert_int_equal(schema_create(sql, &err), STATUS_OK);
-    for (int version = 1; version <= db_schema_version(); version++) {
-        const struct schema_step step = schema_step(version);
-        assert_int_equal(sql_script(sql, "BEGIN", &err), STATUS_OK);
-        assert_int_equal(schema_run(sql, version, step.text, strlen(step.text), 0, &err), STATUS_OK);
-        assert_int_equal(sql_script(sql, "COMMIT", &err), STATUS_OK);
-    }
-    /* The snapshots of these tests have no instances. */
-    return sql_script(sql, "PRAGMA foreign_keys = OFF", &err);
+    sql = open_memory_database("PRAGMA foreign_keys = OFF"); /* the snapshots of these tests have no instances */
+    return 0;
 }
 
 static int close_database(void **state)

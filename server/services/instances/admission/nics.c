@@ -236,12 +236,13 @@ int instance_nics_prepare_start(const struct instance *instance, struct error *e
 
 /* ---- DNS names ---- */
 
-/* Checks against the instances of the same name, in other projects, on the same member. */
+/* Checks against the instances of the same name, in other projects, on the same member. The plus sign keeps SQLite
+ * from searching by member instead of by name. */
 static int check_namesakes(struct sql *sql, const struct instance *who, const struct device_set *before,
                            const struct device_set *devices, struct arena *arena, struct error *err)
 {
     struct sql_stmt *rows = sql_query(sql,
-                                      "SELECT id FROM instances WHERE name = ?1 COLLATE NOCASE AND node_id = ?2"
+                                      "SELECT id FROM instances WHERE name = ?1 COLLATE NOCASE AND +node_id = ?2"
                                       " AND NOT (name = ?1 AND project_id = ?3) AND id <> ?4",
                                       "siii", who->name, (int64_t)who->member, who->project_id, who->id);
     int64_t *ids = NULL;
