@@ -10,9 +10,15 @@ enum { DRIVES_NODE_BYTES = 32 };
 
 /* The caller closes *fd. */
 int drives__open(const json_t *part, bool writable, int *fd, struct error *err);
-/* Opens the disk of a part as the block node with this name. */
-int drives__add_back_end(const struct part_owner *owner, const json_t *part, const char *node, struct error *err);
+/* Opens the disk of a part as the block node with this name. A `size` above 0 hides the rest of a larger disk. */
+int drives__add_back_end(const struct part_owner *owner, const json_t *part, const char *node, int64_t size,
+                         struct error *err);
+
+struct drive_node {
+    char name[DRIVES_NODE_BYTES];
+    int64_t size; /* less than its file's, if that has grown and QEMU cannot resize the device */
+};
 /* Returns the block node of the device with this ID. A move to another pool replaces it. */
-int drives__find_node(const struct part_owner *owner, const char *id, char out[DRIVES_NODE_BYTES], struct error *err);
+int drives__find_node(const struct part_owner *owner, const char *id, struct drive_node *out, struct error *err);
 
 #endif

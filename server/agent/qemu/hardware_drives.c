@@ -285,7 +285,18 @@ static bool enable_direct_io(int fd, bool is_device)
     return fcntl(fd, F_SETFL, O_DIRECT) == 0;
 }
 
-int drives__add_back_end(const struct part_owner *owner, const json_t *part, const char *node, struct error *err)
+/* Turns the options of a file into those of a node that shows only its first bytes. */
+static void limit_size(json_t *options, int64_t size)
+{
+    json_t *file = json_pack("{s:O, s:O}", "driver", json_object_get(options, "driver"), "filename",
+                             json_object_get(options, "filename"));
+    json_object_del(options, "filename");
+    json_object_update_new(options,
+                           json_pack("{s:s, s:I, s:o}", "driver", "raw", "size", (json_int_t)size, "file", file));
+}
+
+int drives__add_back_end(const struct part_owner *owner, const json_t *part, const char *node, int64_t size,
+                         struct error *err)
 {
     const bool readonly = hardware__flag(part, "readonly");
     struct stat st;
@@ -295,8 +306,9 @@ int drives__add_back_end(const struct part_owner *owner, const json_t *part, con
         return (int)err->code;
     }
     const bool is_device = fstat(fd, &st) == 0 && S_ISBLK(st.st_mode);
+    const off_t file_size = lseek(fd, 0, SEEK_END);
     const bool direct = str_eq(part_text(part, "cache"), "none") && !hardware__flag(part, "cdrom") &&
-                        (is_device || lseek(fd, 0, SEEK_END) % DIRECT_IO_BYTES == 0) && enable_direct_io(fd, is_device);
+                        (is_device || file_size % DIRECT_IO_BYTES == 0) && enable_direct_io(fd, is_device);
     if (hardware__pass_file(owner, fd, &set, err) != STATUS_OK) {
         return (int)err->code;
     }
@@ -305,6 +317,9 @@ int drives__add_back_end(const struct part_owner *owner, const json_t *part, con
         "{s:s, s:s, s:o, s:b, s:s, s:s, s:{s:b, s:b}}", "driver", is_device ? "host_device" : "file", "node-name", node,
         "filename", json_sprintf("/dev/fdset/%lld", (long long)set), "read-only", readonly, "discard", "unmap",
         "detect-zeroes", "unmap", "cache", "direct", direct, "no-flush", str_eq(part_text(part, "cache"), "unsafe"));
+    if (size > 0 && size < file_size) {
+        limit_size(options, size);
+    }
     const int status = hardware__run(owner, "blockdev-add", options, err);
     hardware__drop_file(owner, set);
     return status;
@@ -326,21 +341,24 @@ static int has_back_end(const struct part_owner *owner, const char *id, bool *ou
 }
 
 /* QEMU names the device of a disk by its ID, by a path that contains the ID, or by its drive. */
-int drives__find_node(const struct part_owner *owner, const char *id, char out[DRIVES_NODE_BYTES], struct error *err)
+int drives__find_node(const struct part_owner *owner, const char *id, struct drive_node *out, struct error *err)
 {
     json_t *drives = NULL;
-    *out = '\0';
+    *out = (struct drive_node){0};
     if (qemu__qmp(owner->host, owner->key, "query-block", NULL, -1, &drives, err) != STATUS_OK) {
         return (int)err->code;
     }
     for (size_t i = 0; i < json_array_size(drives); i++) {
         const json_t *drive = json_array_get(drives, i);
         if (str_eq(part_text(drive, "device"), id) || strstr(part_text(drive, "qdev"), id) != NULL) {
-            snprintf(out, DRIVES_NODE_BYTES, "%s", part_text(json_object_get(drive, "inserted"), "node-name"));
+            const json_t *node = json_object_get(drive, "inserted");
+            snprintf(out->name, sizeof out->name, "%s", part_text(node, "node-name"));
+            out->size = hardware__number(json_object_get(node, "image"), "virtual-size");
         }
     }
     json_decref(drives);
-    return *out != '\0' ? STATUS_OK : error_set(err, STATUS_FAILED_PRECONDITION, "QEMU does not have the disk %s", id);
+    return *out->name != '\0' ? STATUS_OK
+                              : error_set(err, STATUS_FAILED_PRECONDITION, "QEMU does not have the disk %s", id);
 }
 
 /* QEMU frees a removed device a moment later, and its disk is in use until then. */
@@ -437,7 +455,7 @@ static int attach_drive(const struct part_owner *owner, const json_t *part, stru
     }
     /* An interrupted attempt may have left the back end. */
     if ((!hardware__flag(part, "at_start") && remove_back_end(owner, id, err) != STATUS_OK) ||
-        drives__add_back_end(owner, part, id, err) != STATUS_OK) {
+        drives__add_back_end(owner, part, id, 0, err) != STATUS_OK) {
         return (int)err->code;
     }
     if (hardware__add_device(owner, part, describe_device(part, id), err) != STATUS_OK ||
@@ -460,14 +478,12 @@ static int change_drive(const struct part_owner *owner, const json_t *from, cons
 
 static int grow_drive(const struct part_owner *owner, const json_t *part, struct error *err)
 {
-    char id[HARDWARE_ID_BYTES], node[DRIVES_NODE_BYTES];
+    char id[HARDWARE_ID_BYTES];
+    struct drive_node node;
     int fd = -1;
-    if (hardware__flag(part, "readonly")) { /* QEMU cannot resize it */
+    /* QEMU cannot resize these. The file has grown, and the guest sees that at its next start. */
+    if (hardware__flag(part, "readonly") || str_eq(part_text(part, "bus"), "nvme")) {
         return STATUS_OK;
-    }
-    if (str_eq(part_text(part, "bus"), "nvme")) {
-        return error_set(err, STATUS_FAILED_PRECONDITION,
-                         "QEMU cannot resize a disk with io.bus=nvme; the guest sees the size at its next start");
     }
     if (drives__open(part, true, &fd, err) != STATUS_OK) {
         return (int)err->code;
@@ -479,11 +495,11 @@ static int grow_drive(const struct part_owner *owner, const json_t *part, struct
         return error_errno(err, failure, "Failed to read the size of the disk");
     }
     hardware__id(part, id);
-    if (drives__find_node(owner, id, node, err) != STATUS_OK) {
+    if (drives__find_node(owner, id, &node, err) != STATUS_OK) {
         return (int)err->code;
     }
-    return hardware__run(owner, "block_resize", json_pack("{s:s, s:I}", "node-name", node, "size", (json_int_t)size),
-                         err);
+    return hardware__run(owner, "block_resize",
+                         json_pack("{s:s, s:I}", "node-name", node.name, "size", (json_int_t)size), err);
 }
 
 const struct part_kind drive_part = {.name = "drive",

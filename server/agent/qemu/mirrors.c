@@ -84,6 +84,14 @@ int mirrors__open_disk(const json_t *disk, bool writable, int *fd, struct error 
                               : machine_volume__open_disk(volume, writable, fd, err);
 }
 
+int mirrors__measure_disk(const struct part_owner *machine, const json_t *disk, int64_t *size, struct error *err)
+{
+    struct drive_node node;
+    const int status = drives__find_node(machine, part_text(disk, "name"), &node, err);
+    *size = node.size;
+    return status;
+}
+
 int mirrors__flush(const json_t *disks, struct error *err)
 {
     for (size_t i = 0; i < json_array_size(disks); i++) {
@@ -115,13 +123,13 @@ static void name_copy(char out[DRIVES_NODE_BYTES])
 static int start_job(const struct part_owner *machine, const json_t *disk, const char *copy, json_t *options,
                      struct error *err)
 {
-    char node[DRIVES_NODE_BYTES];
-    if (drives__find_node(machine, part_text(disk, "name"), node, err) != STATUS_OK) {
+    struct drive_node node;
+    if (drives__find_node(machine, part_text(disk, "name"), &node, err) != STATUS_OK) {
         json_decref(options);
         return (int)err->code;
     }
-    json_object_update_new(options, json_pack("{s:s, s:s, s:s, s:s, s:b}", "job-id", copy, "device", node, "target",
-                                              copy, "copy-mode", "write-blocking", "auto-dismiss", false));
+    json_object_update_new(options, json_pack("{s:s, s:s, s:s, s:s, s:b}", "job-id", copy, "device", node.name,
+                                              "target", copy, "copy-mode", "write-blocking", "auto-dismiss", false));
     return hardware__run(machine, "blockdev-mirror", options, err);
 }
 
@@ -159,9 +167,13 @@ static int add_variables(const struct part_owner *machine, const json_t *disk, c
 /* The mirror must write to it. A read-only device stays so, because QEMU has given it no permission to write. */
 static int add_drive(const struct part_owner *machine, const json_t *disk, const char *node, struct error *err)
 {
+    int64_t size = 0;
+    if (mirrors__measure_disk(machine, disk, &size, err) != STATUS_OK) {
+        return (int)err->code;
+    }
     json_t *writable = json_copy((json_t *)disk);
     json_object_del(writable, "readonly");
-    const int status = drives__add_back_end(machine, writable, node, err);
+    const int status = drives__add_back_end(machine, writable, node, size, err);
     json_decref(writable);
     return status;
 }

@@ -15,6 +15,9 @@ int mirrors__flush(const json_t *disks, struct error *err);
 /* The caller closes *fd. */
 int mirrors__open_disk(const json_t *disk, bool writable, int *fd, struct error *err);
 
+/* The size that the guest sees, which the mirror's target must have too. The file may be larger. */
+int mirrors__measure_disk(const struct part_owner *machine, const json_t *disk, int64_t *size, struct error *err);
+
 /* Passes the further writes to a disk to the NBD server at the other end of a borrowed socket. */
 int mirrors__start_remote(const struct part_owner *machine, const json_t *disk, int socket, struct error *err);
 /* Mirrors a whole disk to the same file in the volume at its "directory". */

@@ -31,7 +31,7 @@ enum {
 struct disk_relay {
     struct rpc_call *call;
     int file, socket;
-    int64_t size;
+    int64_t size, guest_size;   /* of the file, and of the part that QEMU knows */
     int64_t position, data_end; /* of the copy, and of the extent that it is in */
     int64_t next_offset;        /* where the target writes the next data */
     uint8_t *ahead;             /* the file's data from ahead_start, which is valid up to ahead_end */
@@ -211,7 +211,7 @@ static int greet_qemu(const struct disk_relay *relay, struct error *err)
         char reserved[124];
     } greeting = {{'N', 'B', 'D', 'M', 'A', 'G', 'I', 'C'},
                   htobe64(0x00420281861253),
-                  htobe64((uint64_t)relay->size),
+                  htobe64((uint64_t)relay->guest_size),
                   htobe32(NBD_FLAG_HAS_FLAGS | NBD_FLAG_SEND_TRIM | FLAG_SEND_WRITE_ZEROES),
                   {0}};
     return worker__write(relay->socket, &greeting, sizeof greeting) < 0
@@ -241,10 +241,12 @@ static int connect_relay(struct disk_relay *relay, struct rpc_channel *channel, 
     return STATUS_OK;
 }
 
-struct disk_relay *disk_relay__open(struct rpc_channel *channel, Frame *first, int file, int *socket, struct error *err)
+struct disk_relay *disk_relay__open(struct rpc_channel *channel, Frame *first, int file, int64_t guest_size,
+                                    int *socket, struct error *err)
 {
     struct disk_relay *relay = xcalloc(1, sizeof *relay);
     relay->file = file;
+    relay->guest_size = guest_size;
     relay->socket = -1;
     relay->ahead = direct_io__allocate(READ_BYTES);
     waitable_lock_init(&relay->lock);

@@ -10,10 +10,10 @@
 
 struct disk_relay;
 
-/* `first` names the disk, and gets its size. Takes `file`, after a failure too. *socket is for QEMU's NBD client; the
- * caller closes it after a success. Returns NULL with an error. */
+/* `first` names the disk, and gets its size. Takes `file`, after a failure too. *socket is for QEMU's NBD client, which
+ * sees a disk of `guest_size` bytes; the caller closes it after a success. Returns NULL with an error. */
 struct disk_relay *disk_relay__open(struct rpc_channel *channel, Covey__Internal__V1__DiskFrame *first, int file,
-                                    int *socket, struct error *err);
+                                    int64_t guest_size, int *socket, struct error *err);
 /* Begins the copy. The mirror must exist by now. */
 int disk_relay__start(struct disk_relay *relay, struct error *err);
 

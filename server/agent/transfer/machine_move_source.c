@@ -245,13 +245,17 @@ static int start_mirror(struct sender *sender, const json_t *disk, struct error 
 {
     Covey__Internal__V1__DiskFrame first = COVEY__INTERNAL__V1__DISK_FRAME__INIT;
     int file = -1, socket = -1;
+    int64_t size = 0;
     if (sender->channel == NULL) {
         return mirrors__start_local(&sender->work.machine, disk, err);
+    }
+    if (mirrors__measure_disk(&sender->work.machine, disk, &size, err) != STATUS_OK) {
+        return (int)err->code;
     }
     first.machine = &sender->arriving;
     first.disk = (char *)part_text(disk, "name");
     struct disk_relay *relay = mirrors__open_disk(disk, false, &file, err) == STATUS_OK
-                                   ? disk_relay__open(sender->channel, &first, file, &socket, err)
+                                   ? disk_relay__open(sender->channel, &first, file, size, &socket, err)
                                    : NULL;
     if (relay == NULL) {
         return (int)err->code;

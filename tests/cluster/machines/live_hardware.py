@@ -190,17 +190,26 @@ def check_removal_after_move(machine):
         machine.asked().covey("storage", "volume", "restore", "default", "second", snapshot)
 
 
+def expect_disk(member, pool, gib):
+    with open(root_file(member, "root.img", pool, "v2"), "rb") as disk:
+        assert os.pread(disk.fileno(), 3, 1 << 35) == b"far"
+        assert os.fstat(disk.fileno()).st_size == gib << 30 and os.fstat(disk.fileno()).st_blocks * 512 < 8 << 20
+
+
 def check_unusual_roots(member, away):
-    """Neither these nor a writable disk of the host prevent a change of pool."""
-    for option, obstacle in (("io.bus=nvme", "io.bus=nvme, whose state QEMU cannot save"),
-                             ("readonly=true", '"scratch" is a writable file')):
+    """Neither these nor a writable disk of the host prevent a change of pool. QEMU cannot resize such a root, so its
+    file is then larger than the disk that is mirrored."""
+    for option, size, obstacle in (("io.bus=nvme", 67, "io.bus=nvme, whose state QEMU cannot save"),
+                                   ("readonly=true", 68, '"scratch" is a writable file')):
         member.covey("stop", "v2", "--force")
         member.covey("config", "device", "set", "v2", "root", "io.bus=virtio-scsi")
         member.covey("config", "device", "set", "v2", "root", option)
         member.covey("start", "v2")
         refused(400, obstacle, member.rest.post, away, {"migration": True})
+        member.covey("config", "device", "set", "v2", "root", f"size={size}GiB")
         for pool in ("second", "default"):
             member.covey("move", "v2", "--storage", pool, seconds=SECONDS)
+            expect_disk(member, pool, size)
     member.covey("config", "device", "remove", "v2", "scratch")
 
 
@@ -219,9 +228,7 @@ def check_move_to_pool(cluster):
     for pool, former, size in (("second", "default", 65), ("default", "second", 66)):
         member.covey("move", "v2", "--storage", pool, seconds=SECONDS)
         member.covey("config", "device", "set", "v2", "root", f"size={size}GiB")
-        with open(root_file(member, "root.img", pool, "v2"), "rb") as disk:
-            assert os.pread(disk.fileno(), 3, 1 << 35) == b"far"
-            assert os.fstat(disk.fileno()).st_size == size << 30 and os.fstat(disk.fileno()).st_blocks * 512 < 8 << 20
+        expect_disk(member, pool, size)
         assert root_file(member, "tpm.chip/tpm2-00.permall", pool, "v2").stat().st_size > 0
         files = [name for name in open_files(qemu) if "/storage-pools/" in name]
         assert {os.path.basename(name) for name in files} == {"root.img", "qemu.nvram"}, files
@@ -231,7 +238,7 @@ def check_move_to_pool(cluster):
     member.covey("pause", "v2")
     assert "live move; it is still paused" in member.covey("cluster", "evacuate", member.name, "--force",
                                                            seconds=SECONDS).stdout
-    assert root_file(cluster[2], "root.img", "default", "v2").stat().st_blocks * 512 < 8 << 20
+    expect_disk(cluster[2], "default", 68)
     member.covey("delete", "v2", "--force")
 
 

@@ -60,7 +60,7 @@ static struct disk_relay *start_relay(int file, int *socket)
     struct error err = ERROR_INIT;
     Frame first = COVEY__INTERNAL__V1__DISK_FRAME__INIT;
     char greeting[GREETING_BYTES];
-    struct disk_relay *relay = disk_relay__open(world.channel, &first, file, socket, &err);
+    struct disk_relay *relay = disk_relay__open(world.channel, &first, file, DISK_BYTES, socket, &err);
     assert_non_null(relay);
     assert_int_equal(recv(*socket, greeting, sizeof greeting, MSG_WAITALL), sizeof greeting);
     assert_int_equal(disk_relay__start(relay, &err), STATUS_OK);
