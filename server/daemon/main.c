@@ -47,6 +47,7 @@ enum {
     /* Fixed, because glibc otherwise raises both after the 16 MiB of one password check, and then keeps that much for ever. */
     MALLOC_MMAP_BYTES = 2 << 20,
     MALLOC_TRIM_BYTES = 4 << 20,
+    MALLOC_TRIM_SECONDS = 30,
     START_POLL_MS = 20,
     BLOCKED_POLL_MS = 200,
     INHERITED_LOCK_MS = 3000,
@@ -286,6 +287,18 @@ static int wait_ready(struct daemon *daemon, sigset_t *signals, struct error *er
     }
 }
 
+/* Returns the signal that ends the daemon. Meanwhile it returns the free memory that a start, a join or a burst of requests has left. */
+static int wait_for_stop(const sigset_t *signals)
+{
+    for (;;) {
+        int signal = sigtimedwait(signals, NULL, &(struct timespec){.tv_sec = MALLOC_TRIM_SECONDS});
+        if (signal > 0 && signal != SIGHUP) {
+            return signal;
+        }
+        malloc_trim(0);
+    }
+}
+
 static void *end_stop(void *ud)
 {
     int signal = (int)(intptr_t)ud;
@@ -399,11 +412,7 @@ int main(int argc, char **argv)
         daemon_set_phase(DAEMON_READY);
         log_info("daemon.ready", "id=%llu ms=%lld", (unsigned long long)daemon_id(the_daemon), (long long)(time_mono_ms() - the_daemon->started_ms));
         nouns_ready(the_daemon);
-        for (ended = SIGHUP; ended == SIGHUP;) {
-            if (sigwait(&signals, &ended) != 0) {
-                break;
-            }
-        }
+        ended = wait_for_stop(&signals);
     }
     if (ended < 0) {
         log_error("daemon.start", "error=\"%s\"", err.text);
