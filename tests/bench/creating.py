@@ -37,9 +37,8 @@ def members_cpu(cluster):
 class Creator:
     """The clients of one cluster."""
 
-    def __init__(self, cluster):
-        self.cluster, self.client, self.slices = cluster, loads.trusted_client(cluster, "bench"), itertools.count()
-        cluster[1].rest.post("/1.0/profiles", {"name": "bench"})
+    def __init__(self, cluster, client):
+        self.cluster, self.client, self.slices = cluster, client, itertools.count()
         self.created = 0
 
     def create(self, seconds):
@@ -90,7 +89,8 @@ def part_creating(kind, options):
     try:
         cluster = harness.Cluster(3)
         loads.three_voters(cluster)
-        creator = Creator(cluster)
+        cluster[1].rest.post("/1.0/profiles", {"name": "bench"})
+        creator = Creator(cluster, loads.trusted_client(cluster, "bench"))
         first = creator.compare(options.seconds)
         until = time.monotonic() + options.grow_seconds
         while creator.created < options.instances and time.monotonic() < until:
