@@ -11,6 +11,7 @@ import {
   field,
   fillDialog,
   follow,
+  hasFocus,
   host,
   inBrowser,
   loginLink,
@@ -107,6 +108,15 @@ await inBrowser(async (open) => {
   });
   await button(page, "Send Ctrl+Alt+Delete").click();
   await until(() => consoleHas("ready", 2));
+
+  // These keys come last, because the emulated keyboard drops input that a busy guest has not read.
+  await canvas.click();
+  await page.keyboard.press("Control+Alt+F1");
+  await until(() => hasFocus(canvas));
+  await until(async () => {
+    await page.keyboard.press("Control+Alt"); // a change of the video mode gives the screen the focus again
+    return hasFocus(button(page, "Send Ctrl+Alt+Delete"));
+  });
 
   // A second viewer is refused until it takes the screen over.
   const other = await open(await loginLink("node2"));

@@ -7,6 +7,8 @@ import { setTimeout as sleep } from "node:timers/promises";
 import axe from "axe-core";
 import { chromium } from "playwright-core";
 
+import { unreachableControls } from "./keyboard.js";
+
 export const WINDOW = { width: 1280, height: 760 };
 const TIMEOUT_MS = 60_000;
 const RETRY_MS = 200;
@@ -71,6 +73,9 @@ async function checkAccessibility(page, name, options) {
 /** Checks the screen with axe-core, in the light and the dark theme, and saves pictures of both if they are wanted. */
 export async function screenshot(page, name) {
   await checkAccessibility(page, name, {});
+  if (process.env.COVEY_KEYBOARD_WALK) {
+    problems.push(...(await unreachableControls(page)).map((control) => `${name}: the keyboard misses ${control}`));
+  }
   await savePicture(page, name);
   await page.emulateMedia({ colorScheme: "dark" });
   await checkAccessibility(page, `${name}, dark`, { runOnly: ["color-contrast"] });
@@ -82,6 +87,7 @@ export const button = (scope, name) => scope.getByRole("button", { name, exact: 
 export const field = (scope, name) => scope.getByLabel(name, { exact: true });
 export const row = (page, text) => page.getByRole("row").filter({ hasText: text });
 export const follow = (page, name) => page.getByRole("link", { name, exact: true }).first().click();
+export const hasFocus = (locator) => locator.evaluate((element) => element === document.activeElement);
 export const sees = (scope, text) => scope.getByText(text).first().waitFor();
 
 export async function fill(scope, values) {
@@ -138,7 +144,7 @@ export async function inBrowser(test) {
   };
   try {
     await test(open);
-    assert.equal(problems.length, 0, "errors in the browser's console, or findings of axe-core");
+    assert.equal(problems.length, 0, "errors in the browser's console, or findings about accessibility");
   } catch (error) {
     console.error(error, problems);
     for (const page of pages.filter((one) => !one.isClosed())) {

@@ -11,6 +11,7 @@ import {
   fill,
   fillDialog,
   follow,
+  hasFocus,
   host,
   inBrowser,
   loginLink,
@@ -32,7 +33,7 @@ async function createProject(page, name) {
   await page.getByRole("link", { name: "Projects", exact: true }).press("Enter");
   await page.getByRole("heading", { name: "Projects", level: 1 }).waitFor();
   const create = button(page, "Create project");
-  await until(() => page.keyboard.press("Tab").then(() => create.evaluate((one) => one === document.activeElement)));
+  await until(() => page.keyboard.press("Tab").then(() => hasFocus(create)));
   await page.keyboard.press("Enter");
   await page.locator("dialog input:focus").waitFor();
   await page.keyboard.type(`${name}\n`);

@@ -2,7 +2,7 @@
 import { SpiceMainConn } from "@spice-project/spice-html5";
 import { SpiceConn } from "@spice-project/spice-html5/src/spiceconn.js";
 import type { JSX } from "preact";
-import { useEffect, useState } from "preact/hooks";
+import { useEffect, useRef, useState } from "preact/hooks";
 
 import { Empty, Notice } from "../../components/basics";
 import { apiUrl, messageOf, openSocket, post, request, segments, socketUrl } from "../../data/api";
@@ -67,9 +67,24 @@ function sendCtrlAltDelete(): void {
   canvas?.focus();
 }
 
+/** The guest gets every key, also Tab. Returns a handler that calls `leave` when Ctrl+Alt was typed on its own. */
+function useLeavingKeys(leave: () => void): (event: KeyboardEvent) => void {
+  const armed = useRef(false);
+  return (event) => {
+    if (event.type === "keydown") {
+      armed.current = event.ctrlKey && event.altKey && ["Control", "Alt"].includes(event.key);
+    } else if (armed.current && !event.ctrlKey && !event.altKey) {
+      armed.current = false; // the guest has seen both keys go up
+      leave();
+    }
+  };
+}
+
 function Viewer({ instance }: { instance: Instance }): JSX.Element {
   const [attempt, setAttempt] = useState(0);
   const [ended, setEnded] = useState("");
+  const toolbar = useRef<HTMLDivElement>(null);
+  const onKey = useLeavingKeys(() => toolbar.current?.querySelector("button")?.focus());
   useEffect(() => {
     let left = false;
     let detach: (() => void) | undefined;
@@ -97,11 +112,12 @@ function Viewer({ instance }: { instance: Instance }): JSX.Element {
           <button onClick={() => setAttempt(attempt + 1)}>Reconnect</button>
         </Notice>
       ) : (
-        <div>
+        <div class="toolbar" ref={toolbar}>
           <button onClick={sendCtrlAltDelete}>Send Ctrl+Alt+Delete</button>
+          <span class="muted">Ctrl+Alt returns the keyboard to this page.</span>
         </div>
       )}
-      <div class="screen-frame">
+      <div class="screen-frame" onKeyDown={onKey} onKeyUp={onKey}>
         <div id={ELEMENT_ID} />
       </div>
     </>
