@@ -13,6 +13,7 @@ WARM_UP_SHARE = 0.4  # of the run; the rest is divided into the two windows
 # Request IDs are kept for ten minutes, so memory and the database grow until then.
 CACHES_FULL_SECONDS = 11 * 60
 MIB = 1 << 20
+FULL_WAL_BYTES = 4 * MIB  # SQLite reuses its write-ahead log from this size on
 
 Resource = collections.namedtuple("Resource", "unit tolerance needs_full_caches")
 RESOURCES = {
@@ -39,7 +40,8 @@ def directory_sample(top):
     for parent, directories, files in os.walk(top):
         for name in directories + files:
             try:
-                used += os.lstat(os.path.join(parent, name)).st_blocks * 512
+                size = os.lstat(os.path.join(parent, name)).st_blocks * 512
+                used += max(size, FULL_WAL_BYTES) if name.endswith("-wal") else size
                 count += 1
             except FileNotFoundError:  # deleted meanwhile
                 pass

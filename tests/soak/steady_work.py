@@ -47,6 +47,7 @@ class Work:
         self.cluster = cluster
         cluster.import_image()
         rest = cluster[1].rest
+        rest.patch("/1.0", {"config": {"audit.max_size": "1MiB"}})  # the log reaches this limit during the warm-up
         self.certificate = harness.client_certificate("soak")
         rest.post("/1.0/certificates",
                   {"type": "client", "name": "soak", "certificate": harness.certificate_body(self.certificate)})
