@@ -75,7 +75,9 @@ static int bootstrap_write(struct sql *sql, void *ud, struct buf *result, struct
     }
     if (status == STATUS_OK) {
         uuid_new(uuid);
-        status = sql_exec(sql, err, "INSERT INTO cluster (id, uuid, epoch, certificate, key) VALUES (1, ?1, 1, ?2, ?3)", "sss", uuid, in->made->cert_pem, in->made->key_pem);
+        status = sql_exec(sql, err, "INSERT INTO cluster (id, uuid, epoch, certificate, key, schema, api_extensions)"
+                          " SELECT 1, ?1, 1, ?2, ?3, schema, api_extensions FROM nodes WHERE id = 1",
+                          "sss", uuid, in->made->cert_pem, in->made->key_pem);
     }
     return status;
 }

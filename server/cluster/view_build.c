@@ -136,7 +136,11 @@ static int build_config(struct sql *sql, struct arena *arena, Covey__Internal__V
 
 static int build_levels(struct sql *sql, Covey__Internal__V1__View *view, struct error *err)
 {
-    struct sql_stmt *s = sql_query(sql, "SELECT schema, api_extensions FROM cluster WHERE id = 1", "");
+    /* A standalone server has no row in `cluster`; its own level is the common one. */
+    struct sql_stmt *s = sql_query(sql,
+                                   "SELECT schema, api_extensions FROM cluster UNION ALL"
+                                   " SELECT schema, api_extensions FROM nodes WHERE NOT EXISTS (SELECT 1 FROM cluster)",
+                                   "");
     if (sql_next(s)) {
         view->schema = sql_int(s, 0);
         view->api_extensions = sql_int(s, 1);

@@ -1,6 +1,8 @@
 /* See levels.h. */
 #include "levels.h"
 
+#include "proto/core/core.h"
+
 enum { STATE_PENDING = 1 };
 
 enum level_order level_compare(struct level a, struct level b)
@@ -28,7 +30,9 @@ enum level_verdict level_judge(const Covey__Internal__V1__View *view, uint64_t i
 {
     const struct level reached = {view->schema, view->api_extensions};
     enum level_verdict verdict = LEVEL_SERVE;
-    if (below(claim.level, reached)) {
+    /* No other member relies on a standalone server's level, so that level may fall again. */
+    const bool standalone = view->n_members == 1 && str_eq(view->members[0]->address, "0.0.0.0");
+    if (!standalone && below(claim.level, reached)) {
         return LEVEL_BEHIND;
     }
     for (size_t i = 0; i < view->n_members; i++) {

@@ -89,7 +89,7 @@ static int check_settings(const struct settings *values, struct error *err)
                                            .asks_userinfo = str_eq(settings_get(values, "oidc.tokens"), "userinfo")};
     const struct view *view = view_get();
     const bool upgraded =
-        view->message->api_extensions >= COVEY_API_IDENTITIES && view->message->schema >= SCHEMA_LOGIN_ACCOUNTS;
+        view->message->api_extensions >= COVEY_API_IDENTITIES && view->message->schema_applied >= SCHEMA_LOGIN_ACCOUNTS;
     view_unref(view);
     if (!upgraded) {
         return error_set(err, STATUS_FAILED_PRECONDITION, "OIDC is unavailable until all members are upgraded");
