@@ -15,6 +15,7 @@ WITH_SNAPSHOTS = 3  # this format and later ones have a snapshot of c1 and a cus
 WITH_BACKUPS = 4  # and these a kept backup of c1, and a snapshot of the volume
 WITH_RULES = 5  # and these an ACL, a network that uses it and has a forward, and replicas of c1
 WITH_SERVICES = 6  # and these an overlay, an OVN network, a zone, a device in MAAS and a browser's login
+WITH_ROLES = 7  # and these a group with a role
 LOGIN = {"Cookie": "__Host-covey-login=1b900334da2ee1721d6e99036aec79c8fb094df5a42f43bdbcc90e420711e231"}
 LOGIN_TIME = 1798378264  # it is valid for a day
 
@@ -81,6 +82,11 @@ def services_hold(member):
     central.kill()
 
 
+def roles_hold(member, folder):
+    if int(folder.rsplit("-", 1)[1]) >= WITH_ROLES:
+        assert [one["entitlement"] for one in member.rest.get("/1.0/auth/groups/watchers")["permissions"]] == ["viewer"]
+
+
 def state_opens(member, folder):
     subprocess.run(
         ["tar", "-C", member.dir, "--numeric-owner", "-xpf", os.path.join(folder, "state.tar.xz")],
@@ -99,6 +105,7 @@ def state_opens(member, folder):
     if has_services:
         services_hold(member)
     assert member.rest.get("/1.0")["config"]["user.colour"] == "red"
+    roles_hold(member, folder)
     web = member.rest.get("/1.0/profiles/web")
     assert web["config"] == {"limits.memory": "128MiB", "user.a": "1"} and web["description"] == "sites", web
     assert [one["name"] for one in member.rest.get("/1.0/certificates?recursion=1")] == ["laptop.crt"]
@@ -137,6 +144,7 @@ def backup_opens(member, folder):
     )
     assert "/1.0/profiles/kept" in member.rest.get("/1.0/profiles")
     member.rest.post("/1.0/profiles", {"name": "later"})
+    roles_hold(member, folder)
     if int(folder.rsplit("-", 1)[1]) >= WITH_RULES:
         rules_hold(member)
     if int(folder.rsplit("-", 1)[1]) >= WITH_SERVICES:
@@ -145,10 +153,10 @@ def backup_opens(member, folder):
         assert member.rest.get("/1.0/network-zones/kept.example.net/records/www")["entries"][0]["value"] == "192.0.2.80"
 
 
-@test(240)
-def formats():
+def formats_open(pattern):
+    """A test has one OVN database and one MAAS, so only one of the formats may have WITH_SERVICES."""
     needs_covey("its own data")
-    folders = sorted(glob.glob(os.path.join(DATA, "format-*")))
+    folders = sorted(glob.glob(os.path.join(DATA, pattern)))
     assert folders
     subprocess.run(["ip", "link", "add", "keptup", "type", "veth"], check=True, timeout=30)  # the uplink's parent
     cluster = Cluster(0, formed=False)
@@ -158,6 +166,16 @@ def formats():
             os.makedirs(member.dir, mode=0o711, exist_ok=True)
             opens(member, folder)
             member.stop()
+
+
+@test(240)
+def formats():
+    formats_open("format-[1-6]")
+
+
+@test(120)
+def formats_of_0_2():
+    formats_open("format-7")
 
 
 main()
