@@ -161,13 +161,16 @@ int exit_reason__admit_generation(const struct host *host, const char *key, int6
     return STATUS_OK;
 }
 
-/* Returns "" if the guest chose to exit. */
+/* Returns "" after a clean exit. */
 static char *describe_crash(struct host *host, const char *key, struct arena *arena)
 {
     char text[LINK_BYTES_MAX];
     int64_t signo = 0;
     if (!read_link(runtime_file(host, key, EXIT_RECORD), text)) {
         return "";
+    }
+    if (str_prefix(text, EXIT_FAILED)) {
+        return arena_printf(arena, "Its init process exited with status %s", text + strlen(EXIT_FAILED));
     }
     if (parse_i64(text, 1, SIGSYS, &signo) != 0) {
         return "Its monitor process was killed, or its reboot failed";

@@ -50,31 +50,35 @@ static bool is_init(pid_t pid)
     return found;
 }
 
-/* Only an application has the directory for it. */
-static void record_exit_status(int status)
+/* Returns whether this is an application, because only those have the directory for the status. */
+static bool record_exit_status(int status)
 {
     char number[16];
     snprintf(number, sizeof number, "%d", status);
-    if (symlink(number, monitor.exit_status) < 0 || monitor.exit_log == NULL) {
-        return;
+    if (symlink(number, monitor.exit_status) < 0) {
+        return false;
     }
-    const int log = open(monitor.exit_log, O_WRONLY | O_CREAT | O_TRUNC | O_NOFOLLOW | O_CLOEXEC, 0600);
+    const int flags = O_WRONLY | O_CREAT | O_TRUNC | O_NOFOLLOW | O_CLOEXEC;
+    const int log = monitor.exit_log != NULL ? open(monitor.exit_log, flags, 0600) : -1;
     if (log >= 0) {
         dprintf(log, "%d\n", status);
         close(log);
     }
+    return true;
 }
 
 /* The kernel reports a guest's poweroff as SIGINT and its reboot as SIGHUP. An init cannot be killed with these. */
 static void record_status(int status)
 {
-    char number[16];
+    char text[32];
     const int signo = WIFSIGNALED(status) ? WTERMSIG(status) : 0;
-    snprintf(number, sizeof number, "%d", signo);
-    if (signo != SIGHUP) {
-        record_exit_status(signo == 0 ? WEXITSTATUS(status) : signo == SIGINT ? 0 : 128 + signo);
-        write_record(signo == 0 || signo == SIGINT ? NULL : number);
+    if (signo == SIGHUP) {
+        return;
     }
+    const int code = signo == 0 ? WEXITSTATUS(status) : signo == SIGINT ? 0 : 128 + signo;
+    const bool is_application = record_exit_status(code);
+    snprintf(text, sizeof text, "%s%d", signo == 0 ? EXIT_FAILED : "", signo == 0 ? code : signo);
+    write_record(code == 0 || (signo == 0 && is_application) ? NULL : text);
 }
 
 // NOLINTNEXTLINE(readability-inconsistent-declaration-parameter-name): the C library's names are reserved
