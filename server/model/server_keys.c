@@ -250,6 +250,7 @@ static const struct value_type backup_schedule = {VALUE_STRING, .check = schedul
 static const struct value_type bucket_name = {VALUE_STRING, .check = bucket_name_check};
 static const struct value_type bucket_path = {VALUE_STRING, .check = bucket_path_check};
 static const struct value_type bucket_word = {VALUE_STRING, .check = bucket_word_check};
+static const struct value_type bucket_token = {VALUE_STRING, "Value must be one line of text", str_plain};
 static const struct value_type bucket_keys = {VALUE_STRING, .check = bucket_encryption_keys_check};
 
 static const struct value_type https_url = {VALUE_STRING, .check = check_https_url};
@@ -326,6 +327,8 @@ static const struct config_key server_rows[] = {
      .later = true},
     {"backups.target.*.region", &bucket_word, "us-east-1", KEY_LIVE, "Region of the target's bucket.", .later = true},
     {"backups.target.*.secret_key", &any_string, NULL, KEY_LIVE, "Secret key for the target's bucket.", .later = true},
+    {"backups.target.*.session_token", &bucket_token, NULL, KEY_LIVE,
+     "Session token, if the target's keys are temporary.", .later = true},
     {"backups.target.*.url", &http_url, NULL, KEY_LIVE,
      "URL of the target's S3 server, without the bucket, such as `https://s3.example.net`.", .later = true},
     {"backups.unconfirmed_restore", &any_string, NULL, KEY_LIVE,
@@ -523,7 +526,7 @@ bool server_key_is_secret(const char *name)
 {
     return str_eq(name, "acme.eab.hmac") || str_eq(name, "acme.provider.environment") || str_eq(name, "maas.api.key") ||
            str_eq(name, "network.ovn.client_key") || str_eq(name, "backups.target.*.secret_key") ||
-           str_eq(name, "backups.target.*.encryption_key");
+           str_eq(name, "backups.target.*.encryption_key") || str_eq(name, "backups.target.*.session_token");
 }
 
 bool server_key_was_ignored(const char *name)

@@ -130,6 +130,7 @@ class Front(http.server.ThreadingHTTPServer):
         super().__init__((registry.host, 0), _Handler)
         self.registry, self.credentials, self.fault, self.requests, self.blobs = registry, credentials, None, [], blobs
         self.url = f"https://{registry.host}:{self.server_port}"
+        self.downloads = []
         context = ssl.SSLContext(ssl.PROTOCOL_TLS_SERVER)
         context.load_cert_chain(registry.certificate, registry.key)
         self.socket = context.wrap_socket(self.socket, server_side=True)
@@ -155,7 +156,8 @@ class Front(http.server.ThreadingHTTPServer):
         if self.blobs and "/blobs/" in path:
             return 307, {"Location": self.blobs.url + path}, b""
         status, answered, body = self.registry.request("GET", path, headers={"Accept": headers.get("Accept", "")})
-        return (self.fault and self.fault(path, body)) or (status, {"Content-Type": answered["Content-Type"]}, body)
+        kept = {name: answered[name] for name in ("Content-Type", "Docker-Content-Digest") if name in answered}
+        return (self.fault and self.fault(path, body)) or (status, kept, body)
 
 
 class _Handler(http.server.BaseHTTPRequestHandler):
@@ -165,10 +167,14 @@ class _Handler(http.server.BaseHTTPRequestHandler):
     def do_GET(self):
         status, headers, body = self.server.answer(self.path, self.headers)
         self.send_response(status)
-        for name, value in (headers | {"Content-Length": len(body)}).items():
+        for name, value in ({"Content-Length": len(body)} | headers).items():
             self.send_header(name, value)
         self.end_headers()
-        self.wfile.write(body)
+        if self.command == "GET":
+            self.server.downloads.append((self.path, status, self.headers.get("Range")))
+            self.wfile.write(body)
+
+    do_HEAD = do_GET
 
     def log_message(self, *_):
         pass

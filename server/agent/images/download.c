@@ -15,7 +15,7 @@
 #include <string.h>
 #include <sys/utsname.h>
 
-enum { RESOLVE_MS_MAX = 5 * 60 * 1000, FRAME_BYTES_MAX = 16 << 20, ENVIRONMENT_MAX = 8 };
+enum { RESOLVE_MS_MAX = 5 * 60 * 1000, FRAME_BYTES_MAX = 16 << 20, ENVIRONMENT_MAX = 9 };
 
 typedef Covey__Internal__V1__RemoteServer Server;
 typedef Covey__Internal__V1__RemoteImage Remote;
@@ -23,10 +23,11 @@ typedef Covey__Internal__V1__RemoteFile File;
 typedef Covey__Internal__V1__ImageFacts Facts;
 typedef Covey__Internal__V1__ImageFacts__PropertiesEntry Property;
 
-/* Passes on only those variables of the daemon's environment that configure proxies and certificates. */
+/* Passes on only those variables of the daemon's environment that configure proxies, certificates and retries. */
 static int run_downloader(const char *command, json_t *in, struct process_limit limit, json_t **out, struct error *err)
 {
-    static const char *const passed[] = {"SSL_CERT_FILE", "https_proxy", "HTTPS_PROXY", "no_proxy", "NO_PROXY"};
+    static const char *const passed[] = {"SSL_CERT_FILE", "https_proxy", "HTTPS_PROXY",
+                                         "no_proxy",      "NO_PROXY",    "COVEY_TEST_SPEEDUP"};
     char *program = program_find("covey-download", err);
     if (program == NULL) {
         json_decref(in);
@@ -166,6 +167,39 @@ static json_t *list_architectures(const char *wanted)
     return list;
 }
 
+/* The latest results from registries, by the hash of the request. With one of them, the check of an unchanged tag does
+ * not count as a pull. Without, it only costs more. */
+enum { KNOWN_TAGS_MAX = 512, KNOWN_TAG_BYTES_MAX = 64 << 10 };
+static pthread_mutex_t known_tags_lock = PTHREAD_MUTEX_INITIALIZER;
+static json_t *known_tags; /* oldest first */
+
+/* Takes `in`. */
+static int resolve_in_registry(struct host *host, json_t *in, json_t **answer, struct error *err)
+{
+    json_object_del(in, "type"); /* these two mean nothing to a registry */
+    json_object_del(in, "project");
+    char key[65], *text = json_dumps(in, JSON_COMPACT);
+    sha256_hex(text != NULL ? text : "", text != NULL ? strlen(text) : 0, key);
+    free(text);
+    pthread_mutex_lock(&known_tags_lock);
+    json_object_set_new(in, "known", json_deep_copy(json_object_get(known_tags, key)));
+    pthread_mutex_unlock(&known_tags_lock);
+    const int status = host_run_downloader(host, "resolve", in, RESOLVE_MS_MAX, answer, err);
+    const json_t *image = json_object_get(*answer, "image");
+    if (status != STATUS_OK || json_dumpb(image, NULL, 0, JSON_COMPACT) > KNOWN_TAG_BYTES_MAX) {
+        return status;
+    }
+    pthread_mutex_lock(&known_tags_lock);
+    known_tags = known_tags != NULL ? known_tags : json_object();
+    json_object_del(known_tags, key);
+    if (json_object_size(known_tags) == KNOWN_TAGS_MAX) {
+        json_object_del(known_tags, json_object_iter_key(json_object_iter(known_tags)));
+    }
+    json_object_set_new(known_tags, key, json_deep_copy(image));
+    pthread_mutex_unlock(&known_tags_lock);
+    return STATUS_OK;
+}
+
 int images__resolve(struct host *host, const Covey__Internal__V1__ResolveImageRequest *request, struct arena *arena,
                     Remote **out, struct error *err)
 {
@@ -178,7 +212,9 @@ int images__resolve(struct host *host, const Covey__Internal__V1__ResolveImageRe
     json_object_set_new(more, "type", json_string(request->type));
     json_object_update(in, more);
     json_decref(more);
-    int status = host_run_downloader(host, "resolve", in, RESOLVE_MS_MAX, &answer, err);
+    const bool is_registry = str_eq(request->server->protocol, "oci");
+    int status = is_registry ? resolve_in_registry(host, in, &answer, err)
+                             : host_run_downloader(host, "resolve", in, RESOLVE_MS_MAX, &answer, err);
     if (status)
         return status;
     Remote *found = parse_remote_image(json_object_get(answer, "image"), arena);

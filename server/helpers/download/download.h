@@ -4,6 +4,7 @@
 #define COVEY_SERVER_HELPERS_DOWNLOAD_DOWNLOAD_H
 
 #include "proto/core/core.h"
+#include "retry.h"
 #include <jansson.h>
 
 enum {
@@ -25,19 +26,38 @@ struct web_answer {
     char type[256];                                         /* Content-Type */
     char image_hash[80], image_url[DOWNLOAD_URL_BYTES_MAX]; /* LXD-Image-Hash, LXD-Image-URL */
     char etag[256];
-    char challenge[DOWNLOAD_URL_BYTES_MAX], retry_after[32]; /* WWW-Authenticate, Retry-After */
-    bool redirected;                                         /* set by web_get_with() */
+    char challenge[DOWNLOAD_URL_BYTES_MAX]; /* WWW-Authenticate */
+    char range[96], digest[80], region[64]; /* Content-Range, Docker-Content-Digest, x-amz-bucket-region */
+    char location[DOWNLOAD_URL_BYTES_MAX];  /* where redirections have led, or "" */
+    int64_t retry_after_s;
+    bool transient; /* the request has failed, but may succeed later */
 };
 /* Reads the command's "proxies", "certificate" (PEM; if set, only that server is accepted) and "authorities" (PEM;
  * instead of the host's). Call it before dropping privileges. */
 int web_init(const json_t *in, struct error *err);
-/* Sends GET. Only the body of a 2xx response goes to the sink, up to `bytes_max`. Any other status is an error unless
- * `tolerant` is set. */
-int web_get(const char *url, web_sink sink, void *ud, int64_t bytes_max, bool tolerant, struct web_answer *out,
-            struct error *err);
-/* The same with `headers`, which end with NULL. Any status is a success. These requests share their connections. */
-int web_get_with(const char *url, const char *const *headers, web_sink sink, void *ud, int64_t bytes_max,
-                 struct web_answer *out, struct error *err);
+/* From now on, requests are repeated for RETRY_TRANSFER_MS instead of RETRY_LOOKUP_MS, unless the reader of `pipe`
+ * exits. `pipe` may be -1. */
+void web_be_patient(int pipe);
+/* Call the first before a request. The second waits after a transient failure, or returns false if the time is up. */
+struct retry web_retry_begin(void);
+bool web_retry_wait(struct retry *retry, const struct web_answer *answer);
+struct web_download {
+    const char *url;
+    const char *const *headers; /* end with NULL; may be NULL */
+    web_sink sink;              /* gets only the body of a 2xx response; NULL sends HEAD */
+    /* Called before a repetition; may be NULL. Returns true if the sink needs the body from its beginning again. */
+    bool (*rewind)(void *ud);
+    void *ud;
+    int64_t offset; /* the sink already has this much */
+    int64_t bytes_max;
+    bool tolerant;   /* any status is a success */
+    bool compressed; /* needs `rewind`; the limit applies to the decompressed size */
+};
+/* Sends GET, repeats it after transient faults, and continues an interrupted body. */
+int web_get(const struct web_download *download, struct web_answer *out, struct error *err);
+/* A sink and its `rewind` for a struct buf. */
+int web_collect(void *ud, const void *data, size_t len, struct error *err);
+bool web_discard(void *buffer);
 int web_head(const char *url, struct web_answer *out, struct error *err); /* sends this machine's architectures */
 /* Gets a JSON object, which the caller releases. A 404 response sets *out to NULL and is not an error. */
 int web_json(const char *url, int64_t bytes_max, json_t **out, struct error *err);
@@ -55,10 +75,10 @@ int web_post_files(const char *url, const struct web_upload *files, size_t count
 int web_request(const json_t *in, json_t *out, struct error *err);
 struct web_signed {
     const char *method, *url;
-    const char *region, *access_key, *secret_key;
-    const char *range;      /* "FIRST-LAST", or NULL */
-    const struct buf *body; /* or NULL */
-    int64_t bytes_max;      /* of the response */
+    const char *const *headers; /* from signature_headers() */
+    const char *range;          /* "FIRST-LAST", or NULL */
+    const struct buf *body;     /* or NULL */
+    int64_t bytes_max;          /* of the response */
 };
 /* Sends one request with an AWS signature for S3, over HTTP or HTTPS, without redirects. Any response is a success, and
  * its body is appended to `response`. */

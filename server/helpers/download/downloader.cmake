@@ -1,5 +1,5 @@
 # covey-download: a program of its own, so that containers start without loading what HTTPS needs.
-foreach(file http pinned_name lxd simplestreams direct multipart manifest registry s3 cipher)
+foreach(file http retry signature pinned_name lxd simplestreams direct multipart manifest registry s3 cipher)
   list(APPEND downloader_sources "${CMAKE_CURRENT_LIST_DIR}/${file}.c")
 endforeach()
 add_library(covey_downloader STATIC ${downloader_sources} ${PROJECT_SOURCE_DIR}/server/model/oci_rules.c)
@@ -10,6 +10,6 @@ set_target_properties(covey-download PROPERTIES RUNTIME_OUTPUT_DIRECTORY "${PROJ
 install(TARGETS covey-download RUNTIME DESTINATION ${CMAKE_INSTALL_LIBEXECDIR}/covey)
 add_dependencies(coveyd covey-download)
 
-foreach(test streams form cipher)
+foreach(test streams form cipher requests)
   covey_unit_test(downloader/${test} covey_downloader)
 endforeach()

@@ -3,10 +3,13 @@
  * server. Otherwise the host's certificate authorities do. */
 #include "download.h"
 #include "proto/core/image_part.h"
+#include "proto/core/speedup.h"
 #include <curl/curl.h>
+#include <inttypes.h>
 #include <openssl/evp.h>
 #include <openssl/pem.h>
 #include <openssl/x509.h>
+#include <poll.h>
 #include <stdio.h>
 #include <stdlib.h>
 #include <string.h>
@@ -29,7 +32,10 @@ static struct {
     struct buf authorities;  /* used instead of the host's */
     char *proxy, *direct;    /* NULL means that the environment decides */
     char *architectures;
-} web;
+    CURLSH *connections; /* kept open between requests */
+    bool patient;
+    int pipe;
+} web = {.pipe = -1};
 
 const char *text_of(const json_t *object, const char *key)
 {
@@ -84,6 +90,56 @@ int web_init(const json_t *in, struct error *err)
     return str_empty(file) ? STATUS_OK : file_read(file, AUTHORITIES_BYTES_MAX, &web.authorities, err);
 }
 
+/* ---- retries ---- */
+
+void web_be_patient(int pipe)
+{
+    web.patient = true;
+    web.pipe = pipe;
+}
+
+struct retry web_retry_begin(void)
+{
+    return (struct retry){.until_ms = time_mono_ms() + RETRY_LOOKUP_MS};
+}
+
+bool web_retry_wait(struct retry *retry, const struct web_answer *answer)
+{
+    struct pollfd reader = {.fd = web.pipe};
+    if (web.patient && retry->pause_ms == 0) { /* the first attempt may have taken long */
+        retry->until_ms = time_mono_ms() + speedup_shorten(RETRY_TRANSFER_MS);
+    }
+    const int64_t pause_ms =
+        retry_next_pause_ms(retry, time_mono_ms(), answer->retry_after_s, (uint32_t)time_unix_ns());
+    return pause_ms != RETRY_NEVER && poll(&reader, 1, (int)pause_ms) <= 0;
+}
+
+static bool is_transient(CURL *curl, CURLcode code)
+{
+    static const CURLcode codes[] = {CURLE_COULDNT_RESOLVE_PROXY,
+                                     CURLE_COULDNT_RESOLVE_HOST,
+                                     CURLE_COULDNT_CONNECT,
+                                     CURLE_SSL_CONNECT_ERROR,
+                                     CURLE_OPERATION_TIMEDOUT,
+                                     CURLE_SEND_ERROR,
+                                     CURLE_RECV_ERROR,
+                                     CURLE_GOT_NOTHING,
+                                     CURLE_PARTIAL_FILE,
+                                     CURLE_HTTP2,
+                                     CURLE_HTTP2_STREAM};
+    long proxy_status = 0;
+    curl_easy_getinfo(curl, CURLINFO_HTTP_CONNECTCODE, &proxy_status);
+    if (proxy_status >= 300) {
+        return retry_status_is_transient(proxy_status);
+    }
+    for (size_t i = 0; i < sizeof codes / sizeof *codes; i++) {
+        if (code == codes[i]) {
+            return true;
+        }
+    }
+    return false;
+}
+
 /* ---- one transfer ---- */
 
 struct transfer {
@@ -91,6 +147,8 @@ struct transfer {
     web_sink sink;
     void *ud;
     int64_t left;
+    int64_t delivered; /* to the sink, including earlier attempts */
+    int64_t received;  /* of this response */
     bool tolerant;
     bool is_api; /* plain HTTP is allowed, and the sink also gets the body of an error response */
     struct web_answer *answer;
@@ -118,7 +176,9 @@ static size_t on_header(char *data, size_t size, size_t count, void *ud)
     }
     keep_header(line, "Content-Type", in->answer->type, sizeof in->answer->type);
     keep_header(line, "ETag", in->answer->etag, sizeof in->answer->etag);
-    keep_header(line, "Retry-After", in->answer->retry_after, sizeof in->answer->retry_after);
+    keep_header(line, "Content-Range", in->answer->range, sizeof in->answer->range);
+    keep_header(line, "Docker-Content-Digest", in->answer->digest, sizeof in->answer->digest);
+    keep_header(line, "x-amz-bucket-region", in->answer->region, sizeof in->answer->region);
     if (strncasecmp(in->answer->challenge, "Bearer ", strlen("Bearer ")) != 0) { /* a server may offer several */
         keep_header(line, "WWW-Authenticate", in->answer->challenge, sizeof in->answer->challenge);
     }
@@ -136,18 +196,34 @@ static size_t on_data(char *data, size_t size, size_t count, void *ud)
     if ((status < 200 || status > 299) && !in->is_api) {
         return len; /* discard the body of an error response */
     }
-    if ((int64_t)len > in->left) {
+    const bool is_range = status == 206 && !in->is_api && str_prefix(in->answer->range, "bytes ");
+    const int64_t first = is_range ? strtoll(in->answer->range + strlen("bytes "), NULL, 10) : 0;
+    if (first < 0 || first > in->delivered) {
+        error_set(&in->err, STATUS_DATA_LOSS, "The image server sent another range than was requested");
+        return 0;
+    }
+    const size_t known = (size_t)(in->delivered - first - in->received); /* a server may ignore the range */
+    in->received += (int64_t)len;
+    if (known >= len) {
+        return len;
+    }
+    if ((int64_t)(len - known) > in->left) {
         error_set(&in->err, STATUS_RESOURCE_EXHAUSTED, "The %sserver sent more data than is allowed",
                   in->is_api ? "" : "image ");
         return 0;
     }
-    in->left -= (int64_t)len;
-    return in->sink(in->ud, data, len, &in->err) == STATUS_OK ? len : 0;
+    in->left -= (int64_t)(len - known);
+    in->delivered += (int64_t)(len - known);
+    return in->sink(in->ud, data + known, len - known, &in->err) == STATUS_OK ? len : 0;
 }
 
 static void set_options(struct transfer *in, const char *url)
 {
     CURL *curl = in->curl;
+    if (web.connections == NULL && (web.connections = curl_share_init()) != NULL) {
+        curl_share_setopt(web.connections, CURLSHOPT_SHARE, CURL_LOCK_DATA_CONNECT);
+    }
+    curl_easy_setopt(curl, CURLOPT_SHARE, web.connections);
     curl_easy_setopt(curl, CURLOPT_URL, url);
     curl_easy_setopt(curl, CURLOPT_PROTOCOLS_STR, in->is_api ? "http,https" : "https");
     curl_easy_setopt(curl, CURLOPT_REDIR_PROTOCOLS_STR, "https");
@@ -188,6 +264,21 @@ static char *url_for_errors(const char *url)
     return xasprintf("%.*s%.*s", (int)(authority - url), url, (int)strcspn(host, "?"), host);
 }
 
+static void complete_answer(const struct transfer *in, CURLcode code)
+{
+    struct web_answer *answer = in->answer;
+    long redirects = 0;
+    curl_off_t retry_after_s = 0;
+    char *location = NULL;
+    curl_easy_getinfo(in->curl, CURLINFO_RETRY_AFTER, &retry_after_s);
+    curl_easy_getinfo(in->curl, CURLINFO_REDIRECT_COUNT, &redirects);
+    curl_easy_getinfo(in->curl, CURLINFO_EFFECTIVE_URL, &location);
+    snprintf(answer->location, sizeof answer->location, "%s", redirects > 0 ? location : "");
+    answer->retry_after_s = retry_after_s;
+    answer->transient = in->err.code == STATUS_OK &&
+                        (code == CURLE_OK ? retry_status_is_transient(answer->status) : is_transient(in->curl, code));
+}
+
 static int perform_transfer(struct transfer *in, const char *url, struct error *err)
 {
     char why[CURL_ERROR_SIZE] = "";
@@ -197,6 +288,8 @@ static int perform_transfer(struct transfer *in, const char *url, struct error *
     const CURLcode code = curl_easy_perform(in->curl);
     curl_easy_getinfo(in->curl, CURLINFO_RESPONSE_CODE, &status);
     in->answer->status = status;
+    complete_answer(in, code);
+    curl_easy_setopt(in->curl, CURLOPT_ERRORBUFFER, NULL);
     int result = (int)in->err.code;
     if (result != STATUS_OK) {
         *err = in->err;
@@ -214,6 +307,7 @@ static int perform_transfer(struct transfer *in, const char *url, struct error *
 
 static int begin_transfer(struct transfer *in, const char *url, struct error *err)
 {
+    *in->answer = (struct web_answer){0};
     if (!in->is_api && (strncasecmp(url, "https://", 8) != 0 || strlen(url) >= DOWNLOAD_URL_BYTES_MAX)) {
         return error_set(err, STATUS_INVALID_ARGUMENT, "Only https:// URLs are supported for image servers");
     }
@@ -222,72 +316,86 @@ static int begin_transfer(struct transfer *in, const char *url, struct error *er
     if (in->curl == NULL) {
         core_oom();
     }
-    *in->answer = (struct web_answer){0};
     set_options(in, url);
     return STATUS_OK;
 }
 
-int web_get(const char *url, web_sink sink, void *ud, int64_t bytes_max, bool tolerant, struct web_answer *out,
-            struct error *err)
+static struct curl_slist *list_headers(const char *const *headers)
 {
-    struct transfer in = {.sink = sink, .ud = ud, .left = bytes_max, .tolerant = tolerant, .answer = out};
-    if (begin_transfer(&in, url, err) != STATUS_OK) {
+    struct curl_slist *list = NULL;
+    for (; headers != NULL && *headers != NULL; headers++) {
+        list = curl_slist_append(list, *headers);
+    }
+    return list;
+}
+
+/* Advances *offset by what the sink has taken. */
+static int get_once(const struct web_download *download, int64_t *offset, struct web_answer *out, struct error *err)
+{
+    char range[32];
+    struct transfer in = {.sink = download->sink,
+                          .ud = download->ud,
+                          .left = download->bytes_max - *offset,
+                          .delivered = *offset,
+                          .tolerant = download->tolerant,
+                          .answer = out};
+    if (begin_transfer(&in, download->url, err) != STATUS_OK) {
         return (int)err->code;
     }
-    const int status = perform_transfer(&in, url, err);
+    struct curl_slist *headers = list_headers(download->headers);
+    snprintf(range, sizeof range, "%" PRId64 "-", *offset - 1); /* an empty range would be refused */
+    curl_easy_setopt(in.curl, CURLOPT_RANGE, *offset > 0 ? range : NULL);
+    curl_easy_setopt(in.curl, CURLOPT_HTTPHEADER, headers);
+    curl_easy_setopt(in.curl, CURLOPT_NOBODY, (long)(download->sink == NULL));
+    curl_easy_setopt(in.curl, CURLOPT_ACCEPT_ENCODING, download->compressed ? "" : NULL);
+    const int status = perform_transfer(&in, download->url, err);
     curl_easy_cleanup(in.curl);
+    curl_slist_free_all(headers);
+    *offset = in.delivered;
     return status;
 }
 
-int web_get_with(const char *url, const char *const *headers, web_sink sink, void *ud, int64_t bytes_max,
-                 struct web_answer *out, struct error *err)
+int web_get(const struct web_download *download, struct web_answer *out, struct error *err)
 {
-    static CURLSH *connections;
-    struct transfer in = {.sink = sink, .ud = ud, .left = bytes_max, .tolerant = true, .answer = out};
-    struct curl_slist *list = NULL;
-    long redirects = 0;
-    if (begin_transfer(&in, url, err) != STATUS_OK) {
-        return (int)err->code;
+    struct retry retry = web_retry_begin();
+    covey_assert(!download->compressed || download->rewind != NULL);
+    for (int64_t offset = download->offset, furthest = offset;;) {
+        const int status = get_once(download, &offset, out, err);
+        if (offset > furthest) {
+            furthest = offset;
+            retry = web_retry_begin();
+        }
+        if (!out->transient || !web_retry_wait(&retry, out)) {
+            return status;
+        }
+        *err = (struct error)ERROR_INIT;
+        if (download->rewind != NULL && download->rewind(download->ud)) {
+            offset = 0;
+        }
     }
-    if (connections == NULL && (connections = curl_share_init()) != NULL) {
-        curl_share_setopt(connections, CURLSHOPT_SHARE, CURL_LOCK_DATA_CONNECT);
-    }
-    for (; *headers != NULL; headers++) {
-        list = curl_slist_append(list, *headers);
-    }
-    curl_easy_setopt(in.curl, CURLOPT_SHARE, connections);
-    curl_easy_setopt(in.curl, CURLOPT_HTTPHEADER, list);
-    const int status = perform_transfer(&in, url, err);
-    curl_easy_getinfo(in.curl, CURLINFO_REDIRECT_COUNT, &redirects);
-    out->redirected = redirects > 0;
-    curl_easy_cleanup(in.curl);
-    curl_slist_free_all(list);
-    return status;
 }
 
 int web_head(const char *url, struct web_answer *out, struct error *err)
 {
-    struct transfer in = {.answer = out};
-    if (begin_transfer(&in, url, err) != STATUS_OK) {
-        return (int)err->code;
-    }
     char *architectures = xasprintf("LXD-Server-Architectures: %s", web.architectures);
-    struct curl_slist *headers = curl_slist_append(curl_slist_append(NULL, architectures), "LXD-Server-Version: 5.0.2");
-    curl_easy_setopt(in.curl, CURLOPT_NOBODY, 1L);
-    curl_easy_setopt(in.curl, CURLOPT_HTTPHEADER, headers);
-    const int status = perform_transfer(&in, url, err);
-    curl_slist_free_all(headers);
-    curl_easy_cleanup(in.curl);
+    const char *const headers[] = {architectures, "LXD-Server-Version: 5.0.2", NULL};
+    const int status = web_get(&(struct web_download){.url = url, .headers = headers}, out, err);
     free(architectures);
     return status;
 }
 
 /* ---- JSON ---- */
 
-static int collect_body(void *ud, const void *data, size_t len, struct error *err)
+int web_collect(void *ud, const void *data, size_t len, struct error *err)
 {
     buf_add(ud, data, len);
     return STATUS_OK;
+}
+
+bool web_discard(void *buffer)
+{
+    buf_free(buffer);
+    return true;
 }
 
 static int parse_json_object(struct buf *text, json_t **out, struct error *err)
@@ -308,13 +416,14 @@ int web_json(const char *url, int64_t bytes_max, json_t **out, struct error *err
     struct web_answer answer;
     struct buf text = {0};
     *out = NULL;
-    struct transfer in = {.sink = collect_body, .ud = &text, .left = bytes_max, .tolerant = true, .answer = &answer};
-    if (begin_transfer(&in, url, err) != STATUS_OK) {
-        return (int)err->code;
-    }
-    curl_easy_setopt(in.curl, CURLOPT_ACCEPT_ENCODING, ""); /* the limit applies to the decompressed size */
-    int status = perform_transfer(&in, url, err);
-    curl_easy_cleanup(in.curl);
+    const struct web_download download = {.url = url,
+                                          .sink = web_collect,
+                                          .rewind = web_discard,
+                                          .ud = &text,
+                                          .bytes_max = bytes_max,
+                                          .tolerant = true,
+                                          .compressed = true};
+    int status = web_get(&download, &answer, err);
     if (status == STATUS_OK && answer.status >= 200 && answer.status <= 299) {
         status = parse_json_object(&text, out, err);
     } else if (status == STATUS_OK && answer.status != 404) {
@@ -331,7 +440,7 @@ int web_request(const json_t *in, json_t *out, struct error *err)
 {
     struct web_answer answer;
     struct buf body = {0};
-    struct transfer transfer = {.sink = collect_body,
+    struct transfer transfer = {.sink = web_collect,
                                 .ud = &body,
                                 .left = DOWNLOAD_API_BYTES_MAX,
                                 .tolerant = true,
@@ -346,6 +455,7 @@ int web_request(const json_t *in, json_t *out, struct error *err)
     CURL *curl = transfer.curl;
     curl_easy_setopt(curl, CURLOPT_HTTPHEADER, headers);
     curl_easy_setopt(curl, CURLOPT_FOLLOWLOCATION, 0L);
+    curl_easy_setopt(curl, CURLOPT_SHARE, NULL); /* libcurl would repeat the request if an old connection broke */
     if (json_object_get(in, "proxies") == NULL) {
         curl_easy_setopt(curl, CURLOPT_PROXY, "");
     }
@@ -356,12 +466,10 @@ int web_request(const json_t *in, json_t *out, struct error *err)
     }
     const int status = perform_transfer(&transfer, url, err);
     if (status == STATUS_OK) {
-        curl_off_t retry_after_s = 0;
         char *encoded = base64_encode(body.len > 0 ? body.data : "", body.len);
-        curl_easy_getinfo(curl, CURLINFO_RETRY_AFTER, &retry_after_s);
         json_object_set_new(out, "status", json_integer(answer.status));
         json_object_set_new(out, "body", json_string(encoded));
-        json_object_set_new(out, "retry_after_s", json_integer(retry_after_s));
+        json_object_set_new(out, "retry_after_s", json_integer(answer.retry_after_s));
         free(encoded);
     }
     curl_easy_cleanup(curl);
@@ -373,7 +481,7 @@ int web_request(const json_t *in, json_t *out, struct error *err)
 
 int web_send_signed(const struct web_signed *request, struct buf *response, struct web_answer *out, struct error *err)
 {
-    struct transfer transfer = {.sink = collect_body,
+    struct transfer transfer = {.sink = web_collect,
                                 .ud = response,
                                 .left = request->bytes_max,
                                 .tolerant = true,
@@ -384,13 +492,9 @@ int web_send_signed(const struct web_signed *request, struct buf *response, stru
     }
     const size_t len = request->body != NULL ? request->body->len : 0;
     const char *body = len > 0 ? request->body->data : "";
-    char digest[65];
-    sha256_hex(body, len, digest);
-    char *content = xasprintf("x-amz-content-sha256: %s", digest), *scope = xasprintf("aws:amz:%s:s3", request->region);
-    struct curl_slist *headers = curl_slist_append(NULL, content);
+    struct curl_slist *headers = list_headers(request->headers);
     CURL *curl = transfer.curl;
     if (request->body != NULL) {
-        headers = curl_slist_append(headers, "Content-Type: application/octet-stream");
         curl_easy_setopt(curl, CURLOPT_POSTFIELDSIZE_LARGE, (curl_off_t)len);
         curl_easy_setopt(curl, CURLOPT_POSTFIELDS, body);
     }
@@ -401,17 +505,12 @@ int web_send_signed(const struct web_signed *request, struct buf *response, stru
     curl_easy_setopt(curl, CURLOPT_FOLLOWLOCATION, 0L);
     curl_easy_setopt(curl, CURLOPT_CUSTOMREQUEST, request->method);
     curl_easy_setopt(curl, CURLOPT_RANGE, request->range);
-    curl_easy_setopt(curl, CURLOPT_AWS_SIGV4, scope);
-    curl_easy_setopt(curl, CURLOPT_USERNAME, request->access_key);
-    curl_easy_setopt(curl, CURLOPT_PASSWORD, request->secret_key);
     if (str_eq(request->method, "POST")) { /* a server may be silent while it joins the parts of a large object */
         curl_easy_setopt(curl, CURLOPT_LOW_SPEED_TIME, (long)(len > 0 ? JOINING_S_MAX : SILENCE_S_MAX));
     }
     const int status = perform_transfer(&transfer, request->url, err);
     curl_easy_cleanup(curl);
     curl_slist_free_all(headers);
-    free(content);
-    free(scope);
     return status;
 }
 
@@ -455,14 +554,14 @@ int web_post_files(const char *url, const struct web_upload *files, size_t count
 {
     struct web_answer answer;
     struct buf text = {0};
-    struct transfer in = {.sink = collect_body, .ud = &text, .left = DOWNLOAD_ANSWER_BYTES_MAX, .answer = &answer};
+    struct transfer in = {.sink = web_collect, .ud = &text, .left = DOWNLOAD_ANSWER_BYTES_MAX, .answer = &answer};
     *out = NULL;
     if (begin_transfer(&in, url, err) != STATUS_OK) {
         return (int)err->code;
     }
-    struct curl_slist *list = count == 1 ? curl_slist_append(NULL, "Content-Type: application/octet-stream") : NULL;
-    for (; *headers != NULL; headers++) {
-        list = curl_slist_append(list, *headers);
+    struct curl_slist *list = list_headers(headers);
+    if (count == 1) {
+        list = curl_slist_append(list, "Content-Type: application/octet-stream");
     }
     curl_mime *form = curl_mime_init(in.curl);
     add_body(in.curl, files, count, form);

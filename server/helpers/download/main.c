@@ -47,6 +47,8 @@ struct fetch_state {
     unsigned file, files;
     bool began;
     struct form *form;
+    bool is_form;
+    size_t parsed[DOWNLOAD_FILES_MAX], written[DOWNLOAD_FILES_MAX]; /* of each file in a form */
     struct web_answer answer;
 };
 
@@ -73,7 +75,28 @@ static int write_frame(const struct fetch_state *in, unsigned file, const void *
 
 static int on_part(void *ud, unsigned part, const void *data, size_t len, struct error *err)
 {
-    return write_frame(ud, part, data, len, err);
+    struct fetch_state *in = ud;
+    covey_assert(part < DOWNLOAD_FILES_MAX);
+    const size_t known = in->written[part] - in->parsed[part];
+    in->parsed[part] += len;
+    if (known >= len) {
+        return STATUS_OK;
+    }
+    in->written[part] = in->parsed[part];
+    return write_frame(in, part, (const char *)data + known, len - known, err);
+}
+
+/* Each response has another boundary, so a form is parsed again, and on_part() skips what it has written. */
+static bool rewind_form(void *ud)
+{
+    struct fetch_state *in = ud;
+    unsigned parts = 0;
+    if (in->form != NULL) {
+        form_end(in->form, &parts, ERROR_IGNORED);
+        in->form = NULL;
+        memset(in->parsed, 0, sizeof in->parsed);
+    }
+    return in->is_form;
 }
 
 static int on_body(void *ud, const void *data, size_t len, struct error *err)
@@ -82,9 +105,13 @@ static int on_body(void *ud, const void *data, size_t len, struct error *err)
     if (!in->began) {
         in->began = true;
         in->form = in->files == 1 ? form_begin(in->answer.type, on_part, in) : NULL;
+        in->is_form = in->form != NULL;
         if (write_frame(in, in->form != NULL ? 2 : in->files, "", 0, err) != STATUS_OK) {
             return (int)err->code;
         }
+    }
+    if (in->is_form && in->form == NULL && (in->form = form_begin(in->answer.type, on_part, in)) == NULL) {
+        return error_set(err, STATUS_DATA_LOSS, "The image has changed during the download");
     }
     return in->form != NULL ? form_add(in->form, data, len, err) : write_frame(in, in->file, data, len, err);
 }
@@ -98,11 +125,16 @@ static int fetch_image(const json_t *in, json_t *out, struct error *err)
     if (work.files < 1 || work.files > DOWNLOAD_FILES_MAX) {
         return error_set(err, STATUS_INVALID_ARGUMENT, "An image must have one or two files");
     }
+    web_be_patient(work.pipe);
     for (work.file = 0; work.file < work.files && status == STATUS_OK; work.file++) {
         const json_t *file = json_array_get(files, work.file);
         const int64_t size = json_integer_value(json_object_get(file, "size"));
-        status = web_get(text_of(file, "url"), on_body, &work, size >= 0 ? size : 2 * FILE_BYTES_MAX, false,
-                         &work.answer, err);
+        const struct web_download download = {.url = text_of(file, "url"),
+                                              .sink = on_body,
+                                              .rewind = rewind_form,
+                                              .ud = &work,
+                                              .bytes_max = size >= 0 ? size : 2 * FILE_BYTES_MAX};
+        status = web_get(&download, &work.answer, err);
     }
     if (work.form == NULL) {
         return status;
@@ -131,6 +163,7 @@ static int on_layer_data(void *ud, const void *data, size_t len, struct error *e
 static int fetch_layers(const json_t *in, json_t *out, struct error *err)
 {
     int pipe = (int)json_integer_value(json_object_get(in, "fd"));
+    web_be_patient(pipe);
     return registry_fetch(in, on_layer_data, &pipe, err);
 }
 
@@ -194,6 +227,7 @@ static int push_image(const json_t *in, json_t *out, struct error *err)
         }
         files[count++].size = st.st_size;
     }
+    web_be_patient(-1);
     return lxd_push(in, files, count, err);
 }
 

@@ -27,6 +27,7 @@ struct session {
     struct oci_registry registry;
     const char *credentials, *repository;
     const char *authorization; /* the whole header, or NULL */
+    const char *tag_digest;    /* of the manifest or index that the name leads to */
 };
 
 /* Counts and hashes a body on its way to another sink. */
@@ -45,18 +46,11 @@ static int session_open(const json_t *in, struct session *session, struct error 
     return oci_registry_parse(text_of(in, "server"), &session->arena, &session->registry, err);
 }
 
-static int collect(void *ud, const void *data, size_t len, struct error *err)
-{
-    buf_add(ud, data, len);
-    return STATUS_OK;
-}
-
 /* ---- requests ---- */
 
 static int check_answer(const struct session *session, const struct web_answer *answer, struct error *err)
 {
     const char *host = session->registry.host;
-    int64_t wait_s = 0;
     switch (answer->status) {
     case HTTP_UNAUTHORIZED:
     case HTTP_FORBIDDEN:
@@ -67,10 +61,10 @@ static int check_answer(const struct session *session, const struct web_answer *
     case HTTP_NOT_FOUND:
         return error_set(err, STATUS_NOT_FOUND, "The image was not found in the registry %s", host);
     case HTTP_TOO_MANY_REQUESTS:
-        if (parse_i64(answer->retry_after, 1, INT32_MAX, &wait_s) == 0) {
+        if (answer->retry_after_s > 0) {
             return error_set(err, STATUS_RESOURCE_EXHAUSTED,
                              "The rate limit of the registry %s is exceeded: try again in %lld s", host,
-                             (long long)wait_s);
+                             (long long)answer->retry_after_s);
         }
         return error_set(err, STATUS_RESOURCE_EXHAUSTED, "The rate limit of the registry %s is exceeded", host);
     default:
@@ -111,7 +105,14 @@ static int request_token(struct session *session, const json_t *challenge, struc
         buf_puts(&url, "&service=");
         url_add(&url, text_of(challenge, "service"));
     }
-    int status = web_get_with(url.data, headers, collect, &text, TOKEN_BYTES_MAX, &answer, err);
+    const struct web_download download = {.url = url.data,
+                                          .headers = headers,
+                                          .sink = web_collect,
+                                          .rewind = web_discard,
+                                          .ud = &text,
+                                          .bytes_max = TOKEN_BYTES_MAX,
+                                          .tolerant = true};
+    int status = web_get(&download, &answer, err);
     if (status != STATUS_OK) {
         status = error_prefix(err, "Failed to get a token for the registry %s", session->registry.host);
     } else if ((status = check_answer(session, &answer, err)) == STATUS_OK) {
@@ -145,27 +146,65 @@ static int take_part(void *ud, const void *data, size_t len, struct error *err)
     return body->sink(body->ud, data, len, err);
 }
 
-/* A token may expire during a pull, so every request may answer one challenge. */
+const char *registry_api_host(const char *host)
+{
+    return strcasecmp(host, "docker.io") == 0 || strcasecmp(host, "index.docker.io") == 0 ? "registry-1.docker.io"
+                                                                                          : host;
+}
+
+static const char *api_url(struct session *session, const char *path)
+{
+    return arena_printf(&session->arena, "https://%s/%s", registry_api_host(session->registry.host), path);
+}
+
+/* A host that a redirection leads to gets no credentials, and its token serves only this request. */
+static int answer_foreign_challenge(struct session *session, const char *text, const char **authorization,
+                                    struct error *err)
+{
+    const char *credentials = session->credentials, *own = session->authorization;
+    session->credentials = "";
+    const int status = answer_challenge(session, text, err);
+    *authorization = session->authorization;
+    session->credentials = credentials;
+    session->authorization = own;
+    return status;
+}
+
+/* A token may expire during a pull, so every request, and every continuation of a body, may answer one challenge of the
+ * registry and one of another host. A body without a sink gets only the digest, with HEAD. */
 static int send_request(struct session *session, const char *url, int64_t bytes_max, struct body *body,
                         struct error *err)
 {
+    const char *headers[] = {ACCEPT_MANIFESTS ", */*", session->authorization, NULL};
+    struct web_download download = {.url = url,
+                                    .headers = headers,
+                                    .sink = body->sink != NULL ? take_part : NULL,
+                                    .ud = body,
+                                    .bytes_max = bytes_max,
+                                    .tolerant = true};
     struct web_answer answer;
-    for (int attempt = 0;; attempt++) {
-        const char *headers[] = {ACCEPT_MANIFESTS ", */*", session->authorization, NULL};
-        const int status = web_get_with(url, headers, take_part, body, bytes_max, &answer, err);
-        if (status == STATUS_UNAVAILABLE) {
-            return error_prefix(err, "The registry %s is unavailable", session->registry.host);
+    for (int64_t own_offset = -1, foreign_offset = -1;;) {
+        int status = web_get(&download, &answer, err);
+        if (status != STATUS_OK) {
+            return status == STATUS_UNAVAILABLE
+                       ? error_prefix(err, "The registry %s is unavailable", session->registry.host)
+                       : status;
         }
+        const char *reached = answer.location[0] != '\0' ? answer.location : download.url;
+        const bool is_own = str_prefix(reached, api_url(session, ""));
+        int64_t *answered_offset = is_own ? &own_offset : &foreign_offset;
+        if (answer.status != HTTP_UNAUTHORIZED || *answered_offset == body->bytes) {
+            snprintf(body->digest, sizeof body->digest, "%.*s", OCI_DIGEST_BYTES, answer.digest);
+            return check_answer(session, &answer, err);
+        }
+        *answered_offset = download.offset = body->bytes;
+        download.url = is_own ? url : arena_strdup(&session->arena, reached);
+        status = is_own ? answer_challenge(session, answer.challenge, err)
+                        : answer_foreign_challenge(session, answer.challenge, &headers[1], err);
         if (status != STATUS_OK) {
             return status;
         }
-        /* The challenge of a host that a redirection leads to must not get the credentials. */
-        if (answer.status != HTTP_UNAUTHORIZED || attempt > 0 || answer.redirected) {
-            return check_answer(session, &answer, err);
-        }
-        if (answer_challenge(session, answer.challenge, err) != STATUS_OK) {
-            return (int)err->code;
-        }
+        headers[1] = is_own ? session->authorization : headers[1];
     }
 }
 
@@ -175,8 +214,7 @@ static int get_verified(struct session *session, const char *kind, const char *n
 {
     uint8_t hash[EVP_MAX_MD_SIZE];
     unsigned length = 0;
-    const char *url = arena_printf(&session->arena, "https://%s/v2/%s/%s/%s", session->registry.host,
-                                   session->repository, kind, name);
+    const char *url = api_url(session, arena_printf(&session->arena, "v2/%s/%s/%s", session->repository, kind, name));
     body->hash = EVP_MD_CTX_new();
     if (body->hash == NULL || EVP_DigestInit_ex(body->hash, EVP_sha256(), NULL) != 1) {
         core_oom();
@@ -213,12 +251,15 @@ static int find_manifest(struct session *session, const char *name, const json_t
     session->authorization = NULL;
     for (int depth = 0; depth <= INDEX_DEPTH_MAX; depth++) {
         struct buf text = {0};
-        struct body body = {.sink = collect, .ud = &text};
+        struct body body = {.sink = web_collect, .ud = &text};
         int status = get_verified(session, "manifests", name, size, &body, err);
         if (status == STATUS_OK) {
             status = manifest_parse(text.data, text.len, architectures, out, err);
         }
         buf_free(&text);
+        if (depth == 0) {
+            session->tag_digest = arena_strdup(&session->arena, body.digest);
+        }
         const json_t *next = status == STATUS_OK ? json_object_get(*out, "manifest") : NULL;
         if (next == NULL) {
             *digest = arena_strdup(&session->arena, body.digest);
@@ -237,7 +278,7 @@ static bool is_absent(int status)
     return status == STATUS_NOT_FOUND || status == STATUS_PERMISSION_DENIED;
 }
 
-/* Some registries keep their official images under "library/", which users leave out. */
+/* Some registries keep their official images under "library/", which users leave out. So do their caches. */
 static int find_repository(struct session *session, const struct oci_reference *reference, const json_t *architectures,
                            json_t **out, const char **digest, struct error *err)
 {
@@ -247,10 +288,11 @@ static int find_repository(struct session *session, const struct oci_reference *
     session->repository =
         arena_printf(&session->arena, "%s%s%s", prefix, *prefix != '\0' ? "/" : "", reference->repository);
     const int status = find_manifest(session, name, architectures, out, digest, err);
-    if (!is_absent(status) || strchr(session->repository, '/') != NULL) {
+    if (!is_absent(status) || strchr(reference->repository, '/') != NULL) {
         return status;
     }
-    session->repository = arena_printf(&session->arena, "library/%s", reference->repository);
+    session->repository =
+        arena_printf(&session->arena, "%s%slibrary/%s", prefix, *prefix != '\0' ? "/" : "", reference->repository);
     if (!is_absent(find_manifest(session, name, architectures, out, digest, &second))) {
         *err = second;
     }
@@ -261,7 +303,7 @@ static int describe_image(struct session *session, const json_t *manifest, json_
 {
     const json_t *config = json_object_get(manifest, "config");
     struct buf text = {0};
-    struct body body = {.sink = collect, .ud = &text};
+    struct body body = {.sink = web_collect, .ud = &text};
     int status = get_verified(session, "blobs", text_of(config, "digest"), size_of(config), &body, err);
     if (status == STATUS_OK) {
         status = manifest_parse_config(text.data, text.len, json_object_get(manifest, "layers"), out, err);
@@ -285,29 +327,54 @@ static json_t *build_image(const struct session *session, const char *alias, con
                         json_sprintf("%s/%s (OCI)", session->registry.host, session->repository));
     json_object_set_new(plan, "repository", json_string(session->repository));
     json_object_set(plan, "layers", layers);
-    return json_pack("{s:s, s:O, s:O, s:I, s:o, s:O}", "fingerprint", digest + strlen("sha256:"), "architecture",
+    return json_pack("{s:s, s:O, s:O, s:I, s:o, s:O, s:s}", "fingerprint", digest + strlen("sha256:"), "architecture",
                      json_object_get(plan, "architecture"), "created_at", json_object_get(plan, "created_at"), "size",
-                     size, "properties", properties, "oci", plan);
+                     size, "properties", properties, "oci", plan, "tag_digest", session->tag_digest);
+}
+
+/* Registries count each GET of a manifest against their rate limit, but not HEAD. Some do not support HEAD, so a
+ * failure is left to the GET. */
+static bool is_unchanged(struct session *session, const struct oci_reference *reference, const json_t *known)
+{
+    struct error ignored = ERROR_INIT;
+    struct body head = {0};
+    session->repository = text_of(json_object_get(known, "oci"), "repository");
+    const char *path = arena_printf(&session->arena, "v2/%s/manifests/%s", session->repository,
+                                    reference->digest[0] != '\0' ? reference->digest : reference->tag);
+    return send_request(session, api_url(session, path), 0, &head, &ignored) == STATUS_OK &&
+           str_eq(head.digest, text_of(known, "tag_digest"));
+}
+
+static int resolve_name(struct session *session, const json_t *in, json_t **image, struct error *err)
+{
+    struct oci_reference reference;
+    json_t *manifest = NULL, *plan = NULL, *known = json_object_get(in, "known");
+    const char *digest = "";
+    if (oci_reference_parse(text_of(in, "alias"), &reference, err) != STATUS_OK) {
+        return (int)err->code;
+    }
+    if (known != NULL && is_unchanged(session, &reference, known)) {
+        *image = json_incref(known);
+        return STATUS_OK;
+    }
+    const bool found = find_repository(session, &reference, json_object_get(in, "architectures"), &manifest, &digest,
+                                       err) == STATUS_OK &&
+                       describe_image(session, manifest, &plan, err) == STATUS_OK;
+    if (found) {
+        *image = build_image(session, text_of(in, "alias"), digest, json_object_get(manifest, "layers"), plan);
+    }
+    json_decref(plan);
+    json_decref(manifest);
+    return found ? STATUS_OK : (int)err->code;
 }
 
 int registry_resolve(const json_t *in, json_t **image, struct error *err)
 {
     struct session session;
-    struct oci_reference reference;
-    json_t *manifest = NULL, *plan = NULL;
-    const char *digest = "";
-    const bool found = session_open(in, &session, err) == STATUS_OK &&
-                       oci_reference_parse(text_of(in, "alias"), &reference, err) == STATUS_OK &&
-                       find_repository(&session, &reference, json_object_get(in, "architectures"), &manifest, &digest,
-                                       err) == STATUS_OK &&
-                       describe_image(&session, manifest, &plan, err) == STATUS_OK;
-    if (found) {
-        *image = build_image(&session, text_of(in, "alias"), digest, json_object_get(manifest, "layers"), plan);
-    }
-    json_decref(plan);
-    json_decref(manifest);
+    const int status =
+        session_open(in, &session, err) == STATUS_OK ? resolve_name(&session, in, image, err) : (int)err->code;
     arena_clear(&session.arena);
-    return found ? STATUS_OK : (int)err->code;
+    return status;
 }
 
 /* ---- fetching ---- */

@@ -1,18 +1,21 @@
 /* See s3.h. The bucket is addressed in the path, which all S3 servers accept. Every parameter of a query has an "=",
- * and they are sorted, because libcurl 7.88 signs the query as it is. */
+ * and they are sorted, because the query is signed as it is. */
 #include "s3.h"
 
 #include "cipher.h"
+#include "signature.h"
 #include <errno.h>
 #include <inttypes.h>
+#include <openssl/evp.h>
 #include <stdlib.h>
 #include <string.h>
 #include <sys/stat.h>
+#include <sys/statvfs.h>
 #include <unistd.h>
 
 enum {
-    ATTEMPTS_MAX = 3, /* S3 expects its clients to repeat a request after a server error */
-    RETRY_PAUSE_MS = 500,
+    BATCH_MS = 5000,                /* a command begins no further part after this time */
+    BATCH_FREE_BYTES_MIN = 1 << 30, /* with less disk space, the daemon checks it after each part */
     MIB = 1 << 20,
     PART_BYTES_MIN = 16 * MIB,
     PART_BYTES_MAX = 256 * MIB, /* a part is held in memory */
@@ -72,7 +75,7 @@ static int explain(const struct web_answer *answer, const struct buf *body, stru
         status = STATUS_NOT_FOUND;
     } else if (answer->status == 507) {
         status = STATUS_RESOURCE_EXHAUSTED;
-    } else if (answer->status >= 500 || answer->status == 429 || answer->status == 200) {
+    } else if (answer->status >= 500 || answer->transient) {
         status = STATUS_UNAVAILABLE;
     }
     error_set(err, status, "The S3 server answered with HTTP status %" PRId64 "%s%s%s%s", answer->status,
@@ -104,32 +107,79 @@ struct s3_call {
     struct buf response; /* the caller frees it, also after an error */
 };
 
-static int s3_send(const json_t *in, struct s3_call *call, struct error *err)
+static char named_region[64]; /* by the server, when it refused the command's */
+
+static const char *region_of(const json_t *in)
 {
+    return named_region[0] != '\0' ? named_region : text_of(in, "region");
+}
+
+/* Returns true if the server has refused the request and named another region, for the first time. */
+static bool adopt_region(const json_t *in, const struct s3_call *call)
+{
+    char *element = xml_text(call->response.data, "Region");
+    const char *region = call->answer.region[0] != '\0' ? call->answer.region : element;
+    const size_t length = strspn(region, "abcdefghijklmnopqrstuvwxyzABCDEFGHIJKLMNOPQRSTUVWXYZ0123456789-_");
+    const bool adopts = call->answer.status == 400 && named_region[0] == '\0' && length > 0 &&
+                        length < sizeof named_region && region[length] == '\0' && !str_eq(region, region_of(in));
+    if (adopts) {
+        memcpy(named_region, region, length + 1);
+    }
+    free(element);
+    return adopts;
+}
+
+static bool response_has(const struct s3_call *call, const char *text)
+{
+    return call->response.data != NULL && strstr(call->response.data, text) != NULL;
+}
+
+static int send_once(const json_t *in, struct s3_call *call, struct error *err)
+{
+    struct arena arena;
+    arena_init(&arena);
     char *url = make_url(in, call->object, call->query);
+    const struct signature_request signing = {.method = call->method,
+                                              .url = url,
+                                              .region = region_of(in),
+                                              .access_key = text_of(in, "access_key"),
+                                              .secret_key = text_of(in, "secret_key"),
+                                              .session_token = text_of(in, "session_token"),
+                                              .body = call->body,
+                                              .now = time(NULL)};
     const struct web_signed request = {.method = call->method,
                                        .url = url,
-                                       .region = text_of(in, "region"),
-                                       .access_key = text_of(in, "access_key"),
-                                       .secret_key = text_of(in, "secret_key"),
+                                       .headers = signature_headers(&signing, &arena),
                                        .range = call->range,
                                        .body = call->body,
                                        .bytes_max = (int64_t)RANGE_CHUNKS * CIPHER_CHUNK_BYTES};
-    int status = STATUS_UNAVAILABLE;
-    for (unsigned attempt = 0; attempt < ATTEMPTS_MAX && status == STATUS_UNAVAILABLE; attempt++) {
-        usleep(attempt * attempt * RETRY_PAUSE_MS * 1000);
+    const int status = web_send_signed(&request, &call->response, &call->answer, err);
+    free(url);
+    arena_clear(&arena);
+    const bool accepted = call->answer.status / 100 == 2;
+    /* The completion of an upload can fail after its response has begun. */
+    const bool failed_late = accepted && str_eq(call->method, "POST") && response_has(call, "<Error>");
+    if (status != STATUS_OK || (accepted && !failed_late)) {
+        return status;
+    }
+    call->answer.transient = call->answer.transient || failed_late || response_has(call, "<Code>RequestTimeout<") ||
+                             response_has(call, "<Code>IncompleteBody<");
+    return explain(&call->answer, &call->response, err);
+}
+
+static int s3_send(const json_t *in, struct s3_call *call, struct error *err)
+{
+    if (json_is_true(json_object_get(in, "patient"))) {
+        web_be_patient(-1);
+    }
+    for (struct retry retry = web_retry_begin(); send_once(in, call, err) != STATUS_OK;) {
+        if (call->answer.transient ? !web_retry_wait(&retry, &call->answer) : !adopt_region(in, call)) {
+            return (int)err->code;
+        }
         buf_free(&call->response);
         *err = (struct error)ERROR_INIT;
-        status = web_send_signed(&request, &call->response, &call->answer, err);
-        /* The completion of an upload can fail after its response has begun. */
-        const bool failed_late = str_eq(call->method, "POST") && call->response.data != NULL &&
-                                 strstr(call->response.data, "<Error>") != NULL;
-        if (status == STATUS_OK && (call->answer.status < 200 || call->answer.status > 299 || failed_late)) {
-            status = explain(&call->answer, &call->response, err);
-        }
     }
-    free(url);
-    return status;
+    return STATUS_OK;
 }
 
 static void add_parameter(struct buf *query, const char *name, const char *value)
@@ -141,7 +191,7 @@ static void add_parameter(struct buf *query, const char *name, const char *value
 /* Fails unless the response has this element. A web server that is not S3 must not pass for an empty bucket. */
 static int expect(const struct s3_call *call, const char *element, struct error *err)
 {
-    return call->response.data != NULL && strstr(call->response.data, element) != NULL
+    return response_has(call, element)
                ? STATUS_OK
                : error_set(err, STATUS_FAILED_PRECONDITION, "The server's response is not S3's: it has no %s", element);
 }
@@ -210,6 +260,7 @@ int s3_begin(const json_t *in, json_t *out, struct error *err)
     const struct buf nothing = {0};
     struct s3_call call = {.method = "POST", .object = text_of(in, "object"), .query = "uploads=", .body = &nothing};
     const int status = s3_send(in, &call, err) == STATUS_OK ? expect(&call, "<UploadId>", err) : (int)err->code;
+    json_object_set_new(out, "region", json_string(region_of(in)));
     set_text(out, "upload", xml_text(call.response.data, "UploadId"));
     buf_free(&call.response);
     return status;
@@ -226,7 +277,7 @@ static bool is_encrypted(const json_t *in)
 }
 
 /* Reads the part's bytes, and sets "bytes" and "last". All parts but the last have one size, as some servers demand. */
-static int read_part(const json_t *in, struct buf *part, json_t *out, struct error *err)
+static int read_part(const json_t *in, int64_t number, struct buf *part, json_t *out, struct error *err)
 {
     const int fd = (int)number_of(in, "fd");
     struct stat st;
@@ -239,7 +290,7 @@ static int read_part(const json_t *in, struct buf *part, json_t *out, struct err
         return error_set(err, STATUS_RESOURCE_EXHAUSTED, "A backup in a bucket can have at most %d GiB",
                          PART_BYTES_MAX / MIB * PARTS_MAX / 1024);
     }
-    const int64_t from = (number_of(in, "number") - 1) * each, len = size - from < each ? size - from : each;
+    const int64_t from = (number - 1) * each, len = size - from < each ? size - from : each;
     if (from < 0 || len < 0) {
         return error_set(err, STATUS_INVALID_ARGUMENT, "The backup has no such part");
     }
@@ -258,22 +309,72 @@ static int read_part(const json_t *in, struct buf *part, json_t *out, struct err
     return cipher_encrypt(&cipher, fd, st.st_size, from, (size_t)len, part, err);
 }
 
-int s3_put_part(const json_t *in, json_t *out, struct error *err)
+static int put_part(const json_t *in, int64_t number, struct buf *etags, json_t *out, struct error *err)
 {
     struct buf part = {0}, query = {0};
-    buf_printf(&query, "partNumber=%" PRId64, number_of(in, "number"));
+    buf_printf(&query, "partNumber=%" PRId64, number);
     add_parameter(&query, "uploadId", text_of(in, "upload"));
     struct s3_call call = {.method = "PUT", .object = text_of(in, "object"), .query = query.data, .body = &part};
-    int status = read_part(in, &part, out, err) == STATUS_OK ? s3_send(in, &call, err) : (int)err->code;
+    int status = read_part(in, number, &part, out, err) == STATUS_OK ? s3_send(in, &call, err) : (int)err->code;
     const char *etag = call.answer.etag;
     if (status == STATUS_OK && (*etag == '\0' || strpbrk(etag, "<&") != NULL || !utf8_valid(etag, strlen(etag)))) {
         status = error_set(err, STATUS_FAILED_PRECONDITION, "The server's response is not S3's: it has no valid ETag");
     }
-    json_object_set_new(out, "etag", json_string(etag));
+    buf_printf(etags, "%s%s", etags->len > 0 ? "\n" : "", etag);
     buf_free(&call.response);
     buf_free(&query);
     buf_free(&part);
     return status;
+}
+
+static bool batch_continues(const json_t *in, const json_t *out, int64_t since_ms)
+{
+    return json_is_true(json_object_get(in, "batch")) && !json_is_true(json_object_get(out, "last")) &&
+           time_mono_ms() - since_ms < BATCH_MS;
+}
+
+int s3_put_part(const json_t *in, json_t *out, struct error *err)
+{
+    const int64_t since_ms = time_mono_ms();
+    int64_t number = number_of(in, "number");
+    struct buf etags = {0};
+    int status;
+    do {
+        status = put_part(in, number++, &etags, out, err);
+    } while (status == STATUS_OK && batch_continues(in, out, since_ms));
+    set_text(out, "etag", buf_take(&etags));
+    return status;
+}
+
+/* The usual ETag of a joined object is the MD5 of its parts' ETags. */
+static bool has_etag_of_parts(const char *etag, const json_t *parts)
+{
+    struct buf all = {0};
+    uint8_t hash[EVP_MAX_MD_SIZE];
+    char hex[2 * EVP_MAX_MD_SIZE + 1];
+    unsigned length = 0;
+    for (size_t i = 0; i < json_array_size(parts); i++) {
+        size_t count = 0;
+        if (OPENSSL_hexstr2buf_ex(hash, sizeof hash, &count, json_string_value(json_array_get(parts, i)), '"') == 1) {
+            buf_add(&all, hash, count);
+        }
+    }
+    const bool hashed = EVP_Digest(all.data, all.len, hash, &length, EVP_md5(), NULL) == 1;
+    hex_encode(hash, length, hex);
+    buf_free(&all);
+    return hashed && strstr(etag, hex) != NULL;
+}
+
+/* Whether the object has the upload's size, and is not an older one of the same name. */
+static bool is_stored(const json_t *in)
+{
+    struct error ignored = ERROR_INIT;
+    struct s3_call call = {.method = "GET", .object = text_of(in, "object"), .range = "0-0"};
+    const char *total = s3_send(in, &call, &ignored) == STATUS_OK ? strchr(call.answer.range, '/') : NULL;
+    buf_free(&call.response);
+    return total != NULL && strtoll(total + 1, NULL, 10) == number_of(in, "size") &&
+           (json_is_true(json_object_get(in, "unique_name")) ||
+            has_etag_of_parts(call.answer.etag, json_object_get(in, "etags")));
 }
 
 int s3_complete(const json_t *in, json_t *out, struct error *err)
@@ -288,8 +389,11 @@ int s3_complete(const json_t *in, json_t *out, struct error *err)
     buf_puts(&body, "</CompleteMultipartUpload>");
     add_parameter(&query, "uploadId", text_of(in, "upload"));
     struct s3_call call = {.method = "POST", .object = text_of(in, "object"), .query = query.data, .body = &body};
-    const int status =
-        s3_send(in, &call, err) == STATUS_OK ? expect(&call, "CompleteMultipartUpload", err) : (int)err->code;
+    int status = s3_send(in, &call, err) == STATUS_OK ? expect(&call, "CompleteMultipartUpload", err) : (int)err->code;
+    if (status == STATUS_NOT_FOUND && is_stored(in)) { /* the response to an earlier attempt was lost */
+        *err = (struct error)ERROR_INIT;
+        status = STATUS_OK;
+    }
     buf_free(&call.response);
     buf_free(&query);
     buf_free(&body);
@@ -336,7 +440,7 @@ static int get_range(const json_t *in, int64_t from, int64_t len, struct buf *ou
     return status;
 }
 
-static int decrypt_part(const json_t *in, bool last, struct buf *data, struct error *err)
+static int decrypt_part(const json_t *in, int64_t number, bool last, struct buf *data, struct error *err)
 {
     struct buf header = {0}, plain = {0};
     struct cipher cipher;
@@ -345,8 +449,7 @@ static int decrypt_part(const json_t *in, bool last, struct buf *data, struct er
         status = cipher_open(text_of(in, "encryption_keys"), (uint8_t *)header.data, text_of(in, "name"), &cipher, err);
     }
     if (status == STATUS_OK) {
-        status =
-            cipher_decrypt(&cipher, (uint64_t)(number_of(in, "number") - 1) * RANGE_CHUNKS, data, last, &plain, err);
+        status = cipher_decrypt(&cipher, (uint64_t)(number - 1) * RANGE_CHUNKS, data, last, &plain, err);
     }
     buf_free(&header);
     buf_free(data);
@@ -354,15 +457,15 @@ static int decrypt_part(const json_t *in, bool last, struct buf *data, struct er
     return status;
 }
 
-int s3_get_part(const json_t *in, json_t *out, struct error *err)
+static int get_part(const json_t *in, int64_t number, json_t *out, struct error *err)
 {
     const int64_t each = (int64_t)RANGE_CHUNKS * CIPHER_CHUNK_BYTES;
-    const int64_t from = (is_encrypted(in) ? CIPHER_HEADER_BYTES : 0) + (number_of(in, "number") - 1) * each;
+    const int64_t from = (is_encrypted(in) ? CIPHER_HEADER_BYTES : 0) + (number - 1) * each;
     const int64_t left = number_of(in, "size") - from;
     struct buf data = {0};
     int status = get_range(in, from, left < each ? left : each, &data, err);
     if (status == STATUS_OK && is_encrypted(in)) {
-        status = decrypt_part(in, left <= each, &data, err);
+        status = decrypt_part(in, number, left <= each, &data, err);
     }
     for (size_t done = 0; status == STATUS_OK && done < data.len;) {
         const ssize_t n = write((int)number_of(in, "fd"), data.data + done, data.len - done);
@@ -372,4 +475,19 @@ int s3_get_part(const json_t *in, json_t *out, struct error *err)
     json_object_set_new(out, "last", json_boolean(left <= each));
     buf_free(&data);
     return status;
+}
+
+int s3_get_part(const json_t *in, json_t *out, struct error *err)
+{
+    const int64_t since_ms = time_mono_ms();
+    int64_t number = number_of(in, "number");
+    struct statvfs disk;
+    do {
+        if (get_part(in, number++, out, err) != STATUS_OK) {
+            return (int)err->code;
+        }
+    } while (batch_continues(in, out, since_ms) && fstatvfs((int)number_of(in, "fd"), &disk) == 0 &&
+             disk.f_bavail * disk.f_frsize >= BATCH_FREE_BYTES_MIN);
+    json_object_set_new(out, "next", json_integer(number));
+    return STATUS_OK;
 }

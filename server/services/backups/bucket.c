@@ -52,6 +52,7 @@ int bucket_of_target(const char *name, struct arena *arena, struct bucket *out, 
                            .region = target_setting(name, "region", arena),
                            .access_key = target_setting(name, "access_key", arena),
                            .secret_key = target_setting(name, "secret_key", arena),
+                           .session_token = target_setting(name, "session_token", arena),
                            .authorities = target_setting(name, "ca_cert", arena),
                            .encryption_keys = target_setting(name, "encryption_key", arena),
                            .grace_minutes = strtoll(target_setting(name, "grace_period", arena), NULL, 10)};
@@ -89,6 +90,7 @@ int bucket_of_request(const Covey__V1__BackupUpload *upload, struct arena *arena
                            .region = key_value(&server_keys, "backups.target.*.region", NULL),
                            .access_key = upload->access_key,
                            .secret_key = upload->secret_key,
+                           .session_token = "",
                            .authorities = "",
                            .encryption_keys = ""};
     return STATUS_OK;
@@ -98,7 +100,8 @@ int bucket_of_request(const Covey__V1__BackupUpload *upload, struct arena *arena
 
 json_t *bucket_command(const struct bucket *bucket, const char *key, struct arena *arena)
 {
-    return json_pack("{s:s, s:s, s:s, s:s, s:s, s:s, s:s+, s:s, s:s, s:{s:s, s:s}}", "label", bucket->label, "url",
+    return json_pack("{s:b, s:b, s:s, s:s, s:s, s:s, s:s, s:s, s:s, s:s+, s:s, s:s, s:{s:s, s:s}}", "batch", true,
+                     "patient", bucket->patient, "session_token", bucket->session_token, "label", bucket->label, "url",
                      bucket->url, "region", bucket->region, "access_key", bucket->access_key, "secret_key",
                      bucket->secret_key, "authorities", bucket->authorities, "object", bucket->path, key, "name", key,
                      "encryption_keys", bucket->encryption_keys, "proxies", "https",
@@ -194,16 +197,17 @@ static int download_parts(const struct bucket *bucket, const struct stored *back
     char *path = host_backup_path(the_daemon->host, file->id, err);
     int status = path != NULL ? STATUS_OK : (int)err->code;
     bool last = false;
-    for (json_int_t number = 1; status == STATUS_OK && !last; number++) {
+    for (json_int_t number = 1; status == STATUS_OK && !last;) {
         status = rpc_call_cancelled(call) ? error_set(err, STATUS_CANCELLED, "The download was interrupted")
                                           : host_backup_check_space(file, err);
         if (status != STATUS_OK) {
             break;
         }
         json_t *command = bucket_command(bucket, backup->key, rpc_arena(call)), *answer = NULL;
-        json_object_update_new(command, json_pack("{s:s, s:I, s:I}", "append_to", path, "number", number, "size",
-                                                  (json_int_t)backup->size));
+        json_object_update_new(command, json_pack("{s:b, s:s, s:I, s:I}", "patient", true, "append_to", path, "number",
+                                                  number, "size", (json_int_t)backup->size));
         status = bucket_run("s3-get-part", command, &answer, err);
+        number = json_integer_value(json_object_get(answer, "next"));
         last = json_is_true(json_object_get(answer, "last"));
         json_decref(answer);
     }

@@ -13,7 +13,9 @@ struct bucket {        /* no text is NULL */
     const char *url;   /* with the bucket's name */
     const char *path;  /* "", or with a final slash */
     const char *region, *access_key, *secret_key, *authorities, *encryption_keys;
+    const char *session_token;
     int64_t grace_minutes;
+    bool patient; /* its requests outlast an outage, because a failure would discard work */
 };
 
 struct stored {
@@ -50,6 +52,7 @@ struct upload {
     const struct bucket *bucket;
     uint64_t member; /* has the file */
     const char *file;
+    bool unique_name; /* no earlier object can have the key */
 };
 /* Sends the file as a multipart upload, which is discarded after a failure. *size is the object's. */
 int upload_file(const struct upload *upload, const char *key, int64_t *size, struct error *err);

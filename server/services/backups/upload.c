@@ -6,6 +6,7 @@
 #include "server/cluster/agents.h"
 #include <inttypes.h>
 #include <stdlib.h>
+#include <string.h>
 
 enum {
     SALT_BYTES = 32,
@@ -17,7 +18,7 @@ static int check_wanted(struct op *op, struct error *err)
     return op_cancelled(op) ? error_set(err, STATUS_CANCELLED, "The backup was cancelled") : leads_still(err);
 }
 
-/* Appends the part's ETag to `etags`. */
+/* Sends the next parts (an earlier version's member only one), and appends their ETags to `etags`. */
 static int send_part(const struct upload *upload, json_t *command, json_t *etags, int64_t *size, bool *last,
                      struct error *err)
 {
@@ -30,7 +31,9 @@ static int send_part(const struct upload *upload, json_t *command, json_t *etags
     request.command = json_dumps(command, JSON_COMPACT);
     const int status = agent_upload_backup_part(to_agent_as_leader(upload->member, &arena, -1), &request, &part, err);
     if (status == STATUS_OK) {
-        json_array_append_new(etags, json_string(part->etag));
+        for (char *rest = arena_strdup(&arena, part->etag); rest != NULL;) {
+            json_array_append_new(etags, json_string(strsep(&rest, "\n")));
+        }
         *size = part->bytes;
         *last = part->last;
     }
@@ -57,6 +60,7 @@ static int send_parts(const struct upload *upload, json_t *command, json_t *etag
 static void discard_parts(json_t *command)
 {
     struct error err = ERROR_INIT;
+    json_object_del(command, "patient");
     if (bucket_run("s3-abort", command, NULL, &err) != STATUS_OK && err.code != STATUS_NOT_FOUND) {
         log_warn("backup.abort", "error=\"%s\"", err.text);
     }
@@ -69,17 +73,21 @@ int upload_file(const struct upload *upload, const char *key, int64_t *size, str
     if (op_taken_up(upload->op)) {
         discard_parts(json_incref(command));
     }
+    json_object_set_new(command, "patient", json_true());
     if (bucket_run("s3-begin", json_incref(command), &begun, err) != STATUS_OK) {
         json_decref(command);
         return (int)err->code;
     }
     random_hex(salt, SALT_BYTES);
     json_object_update_new(command, json_pack("{s:s, s:s}", "upload", backup_text(begun, "upload"), "salt", salt));
+    json_object_set(command, "region", json_object_get(begun, "region"));
     json_decref(begun);
     json_t *etags = json_array();
     int status = send_parts(upload, command, etags, size, err);
     json_object_set_new(command, "etags", etags);
     if (status == STATUS_OK) {
+        json_object_update_new(command,
+                               json_pack("{s:I, s:b}", "size", (json_int_t)*size, "unique_name", upload->unique_name));
         status = bucket_run("s3-complete", json_incref(command), NULL, err);
     }
     if (status != STATUS_OK) {
@@ -118,8 +126,11 @@ int upload_named(const struct upload *upload, const struct stored_name *name, st
     const char *key = stored_key(name, arena);
     struct stored found = {0};
     int64_t size = 0;
-    if (upload_file(upload, key, &size, err) != STATUS_OK ||
-        bucket_find(upload->bucket, key, arena, &found, err) != STATUS_OK) {
+    struct upload named = *upload;
+    struct bucket bucket = *upload->bucket;
+    named.unique_name = bucket.patient = true;
+    if (upload_file(&named, key, &size, err) != STATUS_OK ||
+        bucket_find(&bucket, key, arena, &found, err) != STATUS_OK) {
         return (int)err->code;
     }
     if (found.size != size) { /* a restore must not take it for the newest backup */

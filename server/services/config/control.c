@@ -135,6 +135,12 @@ static int check_request(Covey__Internal__V1__SetConfigRequest *request, struct 
         if ((!is_stored(entry) || activates) && config_key_check(key, entry->value, &reason) != STATUS_OK) {
             return config_key_refuse(key, entry->value, reason.text, err);
         }
+        const struct view *view = view_get();
+        const bool mixed = view->message->n_members > 1 && view->message->api_extensions < COVEY_API_0_3;
+        view_unref(view);
+        if (mixed && str_eq(key->name, "backups.target.*.session_token") && entry->value[0] != '\0') { /* others would show it */
+            return error_set(err, STATUS_FAILED_PRECONDITION, "Cannot set %s until all members are upgraded", entry->key);
+        }
         if (key->hidden && !key->unhashed && entry->value[0] != '\0') {
             char *hash = password_hash(entry->value);
             entry->value = arena_strdup(arena, hash);
