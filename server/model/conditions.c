@@ -81,6 +81,13 @@ static const struct condition_kind kinds[WARNING_KIND_END] = {
                               .name = "Stored value is no longer valid",
                               .fix = "Correct or unset the value, for an instance with \"covey config edit\".",
                               .severity = WARNING_LOW},
+    [WARNING_PENDING_OPTION] =
+        {.check = "pending-option",
+         .name = "Option takes effect at the next start",
+         .fix =
+             "Unset the option if it is not wanted. Otherwise start the instance, or run \"covey restart {object}\".",
+         .severity = WARNING_MODERATE,
+         .periodic = true},
     [WARNING_INACTIVE_KEYS] = {.check = "inactive-keys",
                                .name = "Stored configuration is inactive",
                                .fix = "Set the keys again, or unset them, with \"covey config\" or \"covey network\".",

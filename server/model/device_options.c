@@ -154,6 +154,7 @@ static bool is_vlans(const char *value)
 /* In an error, the rule follows "it must be". */
 static const struct value_type boolean = {VALUE_BOOL, "true or false"};
 static const struct value_type number = {VALUE_INTEGER, "a non-negative integer", .max = INT64_MAX};
+static const struct value_type owner_id = {VALUE_INTEGER, "a number from 0 to 4294967294", .max = UINT32_MAX - 1};
 static const struct value_type mtu = {VALUE_INTEGER, "a number from 68 to 65535", .min = MTU_MIN, .max = MTU_MAX};
 static const struct value_type byte_size = {VALUE_SIZE, "a size like 10GiB"};
 static const struct value_type interface_name = {
@@ -234,7 +235,10 @@ static const struct config_key disk_rows[] = {
      "Bus of a virtual machine's drive: `virtio-scsi`, `virtio-blk` or `nvme`."},
     {"io.cache", &disk_cache, "none", KEY_NEXT_START,
      "Host cache of a virtual machine's drive: `none`, `writeback`, or `unsafe`, which ignores the guest's flushes."},
-    {"readonly", &boolean, "false", KEY_LIVE, "Mount read-only."},
+    {"readonly", &boolean, "false", KEY_LIVE, "Mount read-only. For a root disk, this applies at the next start."},
+    {"initial.uid", &owner_id, "0", KEY_LIVE, "Owner of the root directory of a tmpfs."},
+    {"initial.gid", &owner_id, "0", KEY_LIVE, "Group of the root directory of a tmpfs."},
+    {"initial.mode", &file_mode, "1777", KEY_LIVE, "Mode of the root directory of a tmpfs."},
     {"required", &boolean, "true", KEY_LIVE, "Refuse to start if the source is missing."},
     {"optional", &boolean, "false", KEY_LIVE, "Deprecated opposite of `required`."},
     {"recursive", &boolean, "false", KEY_LIVE, "Include the mounts below the source."},

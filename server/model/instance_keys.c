@@ -289,6 +289,7 @@ static const struct value_type interval = {VALUE_STRING, .check = oci_check_inte
 static const struct value_type address_list = {VALUE_STRING, .check = oci_check_nameservers};
 static const struct value_type domain_list = {VALUE_STRING, .check = oci_check_domains};
 static const struct value_type retry_count = {VALUE_INTEGER, INVALID_INTEGER, .min = 1, .max = 1000};
+static const struct value_type stream_mode = {VALUE_STRING, INVALID, .choices = "unattended pipes terminal console"};
 static const struct value_type restart_condition = {VALUE_STRING, INVALID, .choices = "always on-failure"};
 static const struct value_type idmap_lines = {VALUE_LINES, .check = check_idmap};
 static const struct value_type lxc_lines = {VALUE_LINES, .check = raw_lxc_check};
@@ -308,7 +309,7 @@ static const struct config_key rows[] = {
      "Name of the S3 target that receives the scheduled backups; they stay on the member if empty."},
     {"boot.autorestart", &boolean, "false", KEY_LIVE, "Restart the instance automatically when it exits unexpectedly."},
     {"boot.autorestart.condition", &restart_condition, "always", KEY_LIVE,
-     "Whether `boot.autorestart` applies `always`, or only `on-failure`: after a crash or an application's exit status "
+     "Whether `boot.autorestart` applies `always`, or only `on-failure`: after a crash or an exit status "
      "other than 0."},
     {"boot.autostart", &boolean, NULL, KEY_LIVE,
      "Start the instance when its member starts. Default: only if it was running before."},
@@ -401,6 +402,9 @@ static const struct config_key rows[] = {
     {"oci.gid", &uint32, NULL, KEY_NEXT_START, "Group ID of an application. Default: that of its user.", CONTAINERS},
     {"oci.init", &boolean, "true", KEY_NEXT_START,
      "Run an application's program under a small init. With `false`, the program is process 1.", CONTAINERS},
+    {"oci.streams", &stream_mode, "console", KEY_NEXT_START,
+     "Standard streams of an application: `unattended` (set for new ones), `pipes`, `terminal` or `console`.",
+     CONTAINERS},
     {"oci.uid", &uint32, NULL, KEY_NEXT_START, "User ID of an application. Default: the image's user.", CONTAINERS},
     {"placement.spread", &spread_scope, NULL, KEY_LIVE,
      "Anti-affinity: place instances that have this key on different members (`member`) or in different failure "

@@ -90,6 +90,7 @@ SERVER = {
     "backups.target.off.encryption_key": ("0f" * 32, "short"),
     "backups.target.off.path": ("a/b", "a//b"),
     "backups.target.off.secret_key": ("secret",),
+    "backups.target.off.session_token": ("token",),
     "backups.target.off.url": ("{url}", "ftp://s3"),
     "backups.unconfirmed_restore": ("text",),
     "candid.api.key": ("PK3EDRFwDMYHZdXvTW2Lq0sTlRAmBBOUVOaFZGzVLEc=",),
@@ -160,6 +161,7 @@ PROFILE = {
     "oci.dns.nameservers": IPV4[:2],
     "oci.dns.search": ("a.example", "a b"),
     "oci.init": BOOL[:2],
+    "oci.streams": ("pipes", "some"),
     "security.csm": BOOL[:2],
     "backups.target": ("off", "a/b"),
     "boot.host_shutdown_action": ("force-stop", "halt"),
@@ -393,6 +395,7 @@ DEVICES = {
         "pool": ("default", "nonesuch", ""), "source": ("{dir}",), "readonly": BOOL, "recursive": ("true",)}),
     "disk": ({"type": "disk", "path": "/mnt", "source": "{dir}"}, {
         **each(BOOL, "readonly required optional recursive shift"),
+        **each(("x",), "initial.uid initial.gid initial.mode"),  # Both refuse them.
         "io.bus": ("nvme", "ide"), "io.cache": ("unsafe", "some"),
         "path": ("/srv/a", "", "srv", "/srv/a/", "/srv//a", "/srv/./a", "/srv/../a", "/srv/a b", "/srv/..a"),
         "source": ("{dir}/", "relative", "{dir}/../shared", "{dir}/nonesuch", "/dev/null", "tmpfs:", "ceph:pool/image",

@@ -110,18 +110,10 @@ static void add_sysctls(struct buf *plan, const InstanceSpec *spec, const struct
     }
 }
 
-/* Returns whether the program has to be process 1, and sets the signal that stops it. With 0, the host finds it out. */
-static bool is_init(const char *program, int *stop)
+static bool is_system_init(const char *program)
 {
-    static const char *const systems[] = {"/sbin/init", "/usr/sbin/init", "/lib/systemd/systemd",
-                                          "/usr/lib/systemd/systemd"};
-    for (size_t i = 0; i < sizeof systems / sizeof *systems; i++) {
-        if (str_eq(program, systems[i])) {
-            return true;
-        }
-    }
-    *stop = *stop != 0 ? *stop : SIGTERM;
-    return str_eq(program, "/init") || str_eq(program, "/s6-init");
+    return str_eq(program, "/sbin/init") || str_eq(program, "/usr/sbin/init") ||
+           str_eq(program, "/lib/systemd/systemd") || str_eq(program, "/usr/lib/systemd/systemd");
 }
 
 static int write_plan(const struct runtime_start *start, const json_t *image, const struct id_ranges *ids,
@@ -133,7 +125,18 @@ static int write_plan(const struct runtime_start *start, const json_t *image, co
     int stop = (int)json_integer_value(json_object_get(image, "stop"));
     struct buf plan = {0};
     const bool declines_init = config__get(spec, "oci.init") != NULL && !config__bool(spec, "oci.init");
-    if (is_init(json_string_value(json_array_get(args, 0)), &stop) || declines_init) {
+    const char *program = json_string_value(json_array_get(args, 0)), *streams = config__get(spec, "oci.streams");
+    const bool is_system = is_system_init(program); /* it manages the console, and the host finds out its stop signal */
+    const bool is_direct = is_system || declines_init || str_eq(program, "/init") || str_eq(program, "/s6-init");
+    if (is_direct && str_eq(streams, "pipes")) { /* its last output would be lost */
+        return error_set(err, STATUS_FAILED_PRECONDITION,
+                         "Cannot apply oci.streams=pipes: the program runs as process 1");
+    }
+    if (streams != NULL && !str_eq(streams, "console") && !is_system) {
+        add_record(&plan, "streams", streams);
+    }
+    stop = stop != 0 || is_system ? stop : SIGTERM;
+    if (is_direct) {
         add_record(&plan, "direct", "");
         out->halt_signal = stop;
     }
@@ -240,6 +243,9 @@ static void add_part(struct network_files *files, const json_t *part, const char
 {
     add_host_names(files, json_object_get(part, "inside"), name);
     if (!str_eq(part_text(part, "kind"), address_part.name)) {
+        if (!parts__kind(part)->by_start) {
+            add_record(&files->plan, "devices", "");
+        }
         return;
     }
     add_record(&files->plan, "await", part_text(part, "interface"));
@@ -285,6 +291,9 @@ int application__add_network(const struct runtime_start *start, const struct app
     }
     if (files.hosts.len == without_name) {
         buf_printf(&files.hosts, "127.0.1.1\t%s\n", view->spec->name);
+    }
+    if (disks__root_is_read_only(view)) {
+        add_record(&files.plan, "readonly", "");
     }
     format_resolver(view->spec, &files, &resolver);
     const bool written = status == STATUS_OK &&

@@ -2,8 +2,11 @@
 #include "device_parts.h"
 #include "devices.h"
 #include "server/agent/registry/registry.h"
+#include "server/helpers/init/plan.h"
 #include "server/model/id_ranges.h"
+#include <errno.h>
 #include <stdlib.h>
+#include <unistd.h>
 
 /* Parts that belong to others must stay out of the record, because devices__ended() removes what is recorded. */
 static int check_places(const json_t *parts, struct error *err)
@@ -59,6 +62,16 @@ int devices__begin(struct host *host, const char *key, const struct id_ranges *i
     return prepared && written ? STATUS_OK : (int)err->code;
 }
 
+/* Lets the program of an application begin. Other instances lack the directory. */
+static void mark_ready(const struct host *host, const char *key)
+{
+    char *path = runtime_file(host, key, APPLICATION_DIRECTORY "/" APPLICATION_DEVICES_READY);
+    if (symlink(".", path) < 0 && errno != ENOENT && errno != EEXIST) {
+        log_warn("host.devices", "path=%s errno=%d", path, errno);
+    }
+    free(path);
+}
+
 int devices__started(struct host *host, const char *key, int64_t pid, struct error *err)
 {
     const struct part_owner owner = {host, key, pid};
@@ -75,6 +88,7 @@ int devices__started(struct host *host, const char *key, int64_t pid, struct err
         status = device_record__write(host, key, record, err);
         device_record__watch(host, key, record);
         hairpin__apply(host, key);
+        mark_ready(host, key);
     }
     json_decref(record);
     return status;
@@ -186,6 +200,7 @@ void devices__restore(struct host *host, const char *key, int64_t pid)
     }
     device_record__watch(host, key, record);
     hairpin__apply(host, key);
+    mark_ready(host, key);
     json_decref(wanted);
     json_decref(record);
 }

@@ -94,6 +94,7 @@ bool devices__is_machine(const struct device_view *view);
 int devices__describe(struct device_view *view, struct error *err);
 /* Sets volatile.<device>.<key>. */
 void devices__decide(struct device_view *view, const char *device, const char *key, const char *value);
+bool disks__root_is_read_only(const struct device_view *view);
 int disks__validate(const struct device *device, struct error *err); /* checks that the source of a disk exists */
 /* Returns the name of a running instance that has attached the custom volume at this path, or NULL. */
 const char *disks__user(struct host *host, const char *volume, struct arena *arena);

@@ -197,6 +197,17 @@ static int check_source(const struct device *device, const char *source, struct 
                            device->name);
 }
 
+bool disks__root_is_read_only(const struct device_view *view)
+{
+    for (size_t i = 0; i < view->count; i++) {
+        const struct device *device = &view->devices[i];
+        if (str_eq(device_get(device, "type"), "disk") && str_eq(device_get(device, "path"), "/")) {
+            return devices__flag(device, "readonly", false);
+        }
+    }
+    return false;
+}
+
 int disks__validate(const struct device *device, struct error *err)
 {
     struct stat st;
@@ -270,13 +281,30 @@ static int add_options(json_t *part, const struct device *device, struct error *
     return STATUS_OK;
 }
 
-/* Describes a tmpfs whose root belongs to the container's root. */
-static json_t *tmpfs_part(const struct device_view *view, const struct device *device, const char *path)
+static int64_t tmpfs_owner(const struct device_view *view, const struct device *device, bool group)
+{
+    const int64_t inside = strtoll(devices__option(device, group ? "initial.gid" : "initial.uid"), NULL, 10);
+    return view->ids->count > 0 ? id_ranges_outside(view->ids, group, inside) : inside;
+}
+
+/* A tmpfs that an earlier version has mounted keeps its mode, because mounting it again would lose its files. */
+static const char *tmpfs_mode(const struct device_view *view, const struct device *device)
+{
+    const bool is_old = str_prefix(part_text(devices__now(view, device->name, "mount"), "options"), "mode=0755,");
+    return is_old && device_get(device, "initial.mode") == NULL ? "0755" : devices__option(device, "initial.mode");
+}
+
+static int add_tmpfs(const struct device_view *view, const struct device *device, const char *path, struct error *err)
 {
     const char *size = device_get(device, "size"), *more = device_get(device, "raw.mount.options");
-    int64_t bytes = 0, uid = id_ranges_outside(view->ids, false, 0), gid = id_ranges_outside(view->ids, true, 0);
+    int64_t bytes = 0, uid = tmpfs_owner(view, device, false), gid = tmpfs_owner(view, device, true);
     struct buf options = {0};
-    buf_printf(&options, "mode=0755,uid=%lld,gid=%lld", (long long)(uid > 0 ? uid : 0), (long long)(gid > 0 ? gid : 0));
+    if (uid < 0 || gid < 0) {
+        return error_set(err, STATUS_INVALID_ARGUMENT,
+                         "Failed to start device \"%s\": %s is outside the instance's UID/GID map", device->name,
+                         uid < 0 ? "initial.uid" : "initial.gid");
+    }
+    buf_printf(&options, "mode=%s,uid=%lld,gid=%lld", tmpfs_mode(view, device), (long long)uid, (long long)gid);
     if (size != NULL && size_parse(size, &bytes) == 0) {
         buf_printf(&options, ",size=%lld", (long long)bytes);
     }
@@ -288,7 +316,8 @@ static json_t *tmpfs_part(const struct device_view *view, const struct device *d
                   "source", "tmpfs", "type", "tmpfs", "options", options.data, "path", path, "filesystem", true,
                   "folder", true, "recursive", false, "readonly", devices__flag(device, "readonly", false));
     buf_free(&options);
-    return part;
+    json_array_append_new(view->parts, part);
+    return STATUS_OK;
 }
 
 /* The source is opened beneath the allowed directory, so that no link can lead out of it. */
@@ -374,8 +403,7 @@ int disks__describe(struct device_view *view, const struct device *device, struc
     }
     path += strspn(path, "/");
     if (device_get(device, "pool") == NULL && str_eq(source, DEVICE_TMPFS)) {
-        json_array_append_new(view->parts, tmpfs_part(view, device, path));
-        return STATUS_OK;
+        return add_tmpfs(view, device, path, err);
     }
     if (device_get(device, "pool") != NULL &&
         (find_volume(view, device, &source, &ids, err) != STATUS_OK || source == NULL)) {

@@ -3,7 +3,6 @@
 
 #include "server/agent/registry/registry.h"
 #include "server/helpers/init/plan.h"
-#include "server/model/oci_rules.h"
 #include <dirent.h>
 #include <errno.h>
 #include <fcntl.h>
@@ -63,7 +62,7 @@ void logs__adopt(struct host *host, const InstanceSpec *spec)
 
 void logs__add_exit_status(struct host *host, const InstanceSpec *spec, Covey__V1__InstanceState *state)
 {
-    if (state->_exit_status_case != 0 || state->status_code != INSTANCE_STOPPED || !config__bool(spec, OCI_INSTANCE_KEY))
+    if (state->_exit_status_case != 0 || state->status_code != INSTANCE_STOPPED)
         return;
     char *folder = logs__folder(host, spec), *path = xasprintf("%s/" APPLICATION_EXIT_LOG, folder);
     struct buf text = {0};

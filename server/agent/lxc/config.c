@@ -77,6 +77,8 @@ int config__build(struct device_view *view, const struct config_paths *paths, st
         rc = config__guest_socket(&b, &local);
     if (!rc)
         rc = config__device_lines(&b, &local);
+    if (!rc)
+        rc = config__root_access(&b, &local);
     if (!rc && raw)
         rc = config__raw_lines(&b, raw, &local);
     if (rc)

@@ -4,10 +4,15 @@
 #include "server/agent/application/application.h"
 #include "server/helpers/init/plan.h"
 
+bool config__is_application(const struct config_builder *b)
+{
+    return b->paths->application != NULL && b->paths->application->directory != NULL;
+}
+
 int config__application(struct config_builder *b, struct error *err)
 {
     const struct application_start *application = b->paths->application;
-    if (application == NULL || application->directory == NULL) {
+    if (!config__is_application(b)) {
         return STATUS_OK;
     }
     CONFIG_LINE("name", "lxc.init.cmd = " APPLICATION_MOUNT "/" APPLICATION_INIT);

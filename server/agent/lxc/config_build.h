@@ -28,9 +28,11 @@ int config__line(struct config_builder *b, const char *what, struct error *err, 
 int config__confinement(struct config_builder *b, struct error *err); /* capabilities, device access, AppArmor */
 /* mounts and settings that an operating system expects */
 int config__system(struct config_builder *b, struct error *err);
-int config__limits(struct config_builder *b, struct error *err);       /* CPU, memory, processes */
-int config__keys(struct config_builder *b, struct error *err);         /* all other keys */
-int config__application(struct config_builder *b, struct error *err);  /* the init and mounts of an application */
+int config__limits(struct config_builder *b, struct error *err);      /* CPU, memory, processes */
+int config__keys(struct config_builder *b, struct error *err);        /* all other keys */
+int config__application(struct config_builder *b, struct error *err); /* the init and mounts of an application */
+bool config__is_application(const struct config_builder *b);
+int config__root_access(struct config_builder *b, struct error *err);  /* after config__device_lines() */
 int config__guest_socket(struct config_builder *b, struct error *err); /* /dev/lxd */
 char *config__mount_path(struct arena *arena, const char *path);       /* escapes a path for a mount entry */
 int config__raw_lines(struct config_builder *b, const char *text, struct error *err); /* raw.lxc */

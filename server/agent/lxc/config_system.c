@@ -129,9 +129,11 @@ static int add_kernel_mounts(struct config_builder *b, struct error *err)
         "/sys/fs/pstore",      "/sys/kernel/config", "/sys/kernel/debug",         "/sys/kernel/security",
         "/sys/kernel/tracing",
     };
+    /* Without "force", liblxc leaves the mounts to an init, which an application does not have. */
+    const char *cgroup1 = config__is_application(b) ? "cgroup:mixed:force" : "cgroup:mixed";
     bool real_root = b->privileged && !b->host->kernel.user_namespace;
     CONFIG_LINE("name", "lxc.mount.auto = %s %s", real_root ? "proc:mixed sys:mixed" : "proc:rw sys:rw",
-                b->host->kernel.cgroup2 ? "cgroup:rw:force" : "cgroup:mixed");
+                b->host->kernel.cgroup2 ? "cgroup:rw:force" : cgroup1);
     for (size_t i = 0; i < sizeof(places) / sizeof(places[0]); i++)
         if (bind_host_path(b, places[i], err))
             return err->code;
@@ -178,6 +180,20 @@ static int include_snippets(struct config_builder *b, struct error *err)
             status = config__line(b, "name", err, "lxc.include = %s", found.gl_pathv[i]);
     globfree(&found);
     return status;
+}
+
+/* The root becomes read-only after the mount points have been created, which lxc.rootfs.options would prevent. In an
+ * application, covey-init does that. The "#" hides the arguments that liblxc appends. */
+int config__root_access(struct config_builder *b, struct error *err)
+{
+    const bool read_only = disks__root_is_read_only(b->view);
+    if (read_only != config__bool(b->spec, "volatile.last_state.readonly")) {
+        devices__decide(b->view, "last_state", "readonly", read_only ? "true" : NULL);
+    }
+    if (read_only && !config__is_application(b)) {
+        CONFIG_LINE("readonly", "lxc.hook.mount = mount -n -o remount,bind,ro \"$LXC_ROOTFS_MOUNT\" #");
+    }
+    return STATUS_OK;
 }
 
 int config__system(struct config_builder *b, struct error *err)

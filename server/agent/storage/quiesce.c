@@ -30,7 +30,10 @@ static bool thaw_instance(struct host *host, const char *key, const char *mark)
 static int freeze_instance(struct quiesce *quiesce, struct error *err)
 {
     struct host *host = quiesce->host;
-    const int now = instances__look(host, quiesce->one, NULL);
+    const struct runtime *runtime = quiesce->one->runtime;
+    struct runtime_status after;
+    int64_t pid = 0;
+    const int now = instances__look_init(host, quiesce->one, &pid);
     if (now == INSTANCE_ERROR) {
         return error_set(err, STATUS_FAILED_PRECONDITION, "The instance's state is unknown: stop it by force first");
     }
@@ -43,7 +46,17 @@ static int freeze_instance(struct quiesce *quiesce, struct error *err)
         return (int)err->code;
     }
     quiesce->mark = mark;
-    return quiesce->one->runtime->freeze(host, quiesce->one->key, err);
+    const int status = runtime->freeze(host, quiesce->one->key, err);
+    if (status == STATUS_OK || pid <= 0 ||
+        runtime->probe(host, quiesce->one->key, pid, &after, ERROR_IGNORED) != STATUS_OK ||
+        after.state != RUNTIME_STOPPED) {
+        return status;
+    }
+    unlink(mark); /* the container has exited, and cannot start while it is held */
+    free(mark);
+    quiesce->mark = NULL;
+    *err = (struct error)ERROR_INIT;
+    return STATUS_OK;
 }
 
 int quiesce__begin(struct host *host, const InstanceSpec *spec, bool freeze, struct quiesce *out, struct error *err)

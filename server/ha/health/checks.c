@@ -2,6 +2,7 @@
  * its changes. The others run every minute, and all run when the doctor asks. */
 #include "health.h"
 
+#include "option_checks.h"
 #include "server/agent/devices/device_check.h"
 #include "server/agent/qemu/guest_check.h"
 #include "server/agent/system/conditions.h"
@@ -57,7 +58,8 @@ static void check_own(bool probe)
 
 static int read_state(struct sql *sql, void *ud, struct error *err)
 {
-    return check_members(sql, ud, err) == STATUS_OK && check_machines(sql, ud, err) == STATUS_OK
+    return check_members(sql, ud, err) == STATUS_OK && check_machines(sql, ud, err) == STATUS_OK &&
+                   check_pending_options(sql, ud, err) == STATUS_OK
                ? check_errored(sql, ud, err)
                : (int)err->code;
 }
@@ -83,8 +85,13 @@ static void check_roles(bool asked, struct arena *arena)
 
 static int check_state(bool asked, struct error *err)
 {
-    static const enum warning_kind kinds[] = {WARNING_AWAITS_RESTORE,  WARNING_INSTANCE_STRANDED, WARNING_POOL_ERRORED,
-                                              WARNING_NETWORK_ERRORED, WARNING_MACHINES,          0};
+    static const enum warning_kind kinds[] = {WARNING_AWAITS_RESTORE,
+                                              WARNING_INSTANCE_STRANDED,
+                                              WARNING_POOL_ERRORED,
+                                              WARNING_NETWORK_ERRORED,
+                                              WARNING_MACHINES,
+                                              WARNING_PENDING_OPTION,
+                                              0};
     struct arena arena;
     struct findings findings = {.arena = &arena};
     arena_init(&arena);

@@ -18,5 +18,18 @@ char *plan_next(const struct plan *plan, const char *name, const char *previous)
 char *read_whole(const char *path, size_t *size);
 /* Waits for the network, and sets the kernel's parameters and the files of /etc that depend on the host. */
 void prepare_container(const struct plan *plan);
+/* Creates a directory and its parents. Changes `path` meanwhile. */
+void make_directory(char *path);
+
+/* ---- streams.c, in this order ---- */
+
+/* Creates the pipes that the plan asks for. */
+void streams_open(const struct plan *plan);
+/* In the program's process, while it is root and after its environment is set. */
+void streams_adopt(void);
+/* In the init, after the fork: begins to copy between the pipes and the console. */
+void streams_relay(void);
+/* After the program's exit: waits until its output has reached the console. */
+void streams_drain(void);
 
 #endif

@@ -12,7 +12,6 @@
 #include <string.h>
 #include <sys/stat.h>
 #include <sys/wait.h>
-#include <termios.h>
 #include <unistd.h>
 
 enum { CHECK_COMMAND_INDEX = 3 };
@@ -44,7 +43,7 @@ static char **list_arguments(const struct plan *plan)
 
 /* ---- the program's process ---- */
 
-static void make_directory(char *path)
+void make_directory(char *path)
 {
     for (char *slash = strchr(path + 1, '/'); slash != NULL; slash = strchr(slash + 1, '/')) {
         *slash = '\0';
@@ -79,6 +78,7 @@ static _Noreturn void execute(const struct plan *plan, char **arguments)
     for (char *pair = NULL; (pair = plan_next(plan, "env", pair)) != NULL;) {
         putenv(pair);
     }
+    streams_adopt();
     make_directory(directory);
     if (chdir(directory) != 0) {
         err(EXIT_SETUP_FAILED, "cannot enter %s", directory);
@@ -101,8 +101,6 @@ static pid_t spawn(const struct plan *plan, char **arguments)
         err(EXIT_SETUP_FAILED, "cannot start %s", arguments[0]);
     }
     if (child == 0) {
-        setpgid(0, 0);
-        tcsetpgrp(STDIN_FILENO, getpid());
         execute(plan, arguments);
     }
     return child;
@@ -165,9 +163,7 @@ int main(int argc, char **argv)
     sigprocmask(SIG_SETMASK, &all, NULL); /* a stop during the preparation stays pending */
     if (!checks) {
         prepare_container(&plan);
-        for (char *path = NULL; (path = plan_next(&plan, "volume", path)) != NULL;) {
-            make_directory(path);
-        }
+        streams_open(&plan);
     }
     if (!checks && plan_next(&plan, "direct", NULL) != NULL) {
         execute(&plan, list_arguments(&plan));
@@ -178,5 +174,8 @@ int main(int argc, char **argv)
     char **arguments = list_arguments(&plan);
     const pid_t program = spawn(&plan, arguments);
     free(arguments);
-    return supervise(program, (int)strtol(plan_next(&plan, "stop", NULL), NULL, 10), &all);
+    streams_relay();
+    const int status = supervise(program, (int)strtol(plan_next(&plan, "stop", NULL), NULL, 10), &all);
+    streams_drain();
+    return status;
 }

@@ -7,6 +7,9 @@
  *   stop       the signal that asks the program to exit
  *   direct     present if the program is an init itself
  *   await      an interface that gets its addresses from the host
+ *   devices    present if the host attaches devices after the start, and then creates APPLICATION_DEVICES_READY
+ *   readonly   present if the root is to be read-only
+ *   streams    the value of oci.streams, unless that is "console"
  *   sysctl     PATH=VALUE, below /proc/sys
  */
 #ifndef COVEY_SERVER_HELPERS_INIT_PLAN_H
@@ -16,6 +19,7 @@
 #define APPLICATION_MOUNT "/dev/.covey"
 #define APPLICATION_INIT "init"
 #define APPLICATION_PLAN "plan"
+#define APPLICATION_DEVICES_READY "devices-ready"
 #define APPLICATION_LEASED_RESOLVER "resolv.dhcp" /* covey-address writes it; used if there is no resolv.conf */
 #define APPLICATION_EXIT_STATUS "exit-status"     /* a symbolic link to the number, which the monitor writes */
 #define APPLICATION_EXIT_LOG "exit-status.log"    /* the same number in the log directory, which follows moves */

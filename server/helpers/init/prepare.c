@@ -1,4 +1,5 @@
-/* What covey-init does before the program starts. A step that fails is reported, and the program starts anyway. */
+/* What covey-init does before the program starts. A step that fails is reported, and the program starts anyway, unless
+ * it would lack a protection. */
 #include "init.h"
 #include "plan.h"
 
@@ -6,10 +7,13 @@
 #include <fcntl.h>
 #include <limits.h>
 #include <linux/if_addr.h>
+#include <net/if.h>
 #include <stdio.h>
 #include <stdlib.h>
 #include <string.h>
+#include <sys/ioctl.h>
 #include <sys/mount.h>
+#include <sys/socket.h>
 #include <sys/stat.h>
 #include <unistd.h>
 
@@ -67,6 +71,21 @@ static bool has_usable_addresses(const char *unused)
     return usable;
 }
 
+static void enable_loopback(void)
+{
+    const struct ifreq request = {.ifr_name = "lo", .ifr_flags = IFF_UP};
+    const int fd = socket(AF_INET, SOCK_DGRAM | SOCK_CLOEXEC, 0);
+    if (ioctl(fd, SIOCSIFFLAGS, &request) != 0) {
+        warn("cannot enable the loopback interface");
+    }
+    close(fd);
+}
+
+static bool exists(const char *path)
+{
+    return access(path, F_OK) == 0;
+}
+
 static bool await(bool (*condition)(const char *argument), const char *argument, unsigned limit_ms)
 {
     for (unsigned waited_ms = 0; !condition(argument);) {
@@ -90,12 +109,21 @@ static bool is_mount_point(const char *path)
            (file.stx_attributes & STATX_ATTR_MOUNT_ROOT) != 0;
 }
 
+static void make_regular_file(const char *path)
+{
+    struct stat file;
+    if (lstat(path, &file) != 0 || !S_ISREG(file.st_mode)) {
+        mkdir("/etc", 0755);
+        unlink(path);
+        write_whole(path, "", 0);
+    }
+}
+
 /* A copy in /dev is mounted over the image's file, so that it is writable and stays out of snapshots and published
  * images. A disk device at that path takes precedence, and the copy is mounted when the device is removed. */
 static void provide_file(const char *name, const char *source)
 {
     char from[PATH_MAX], copy[PATH_MAX], path[PATH_MAX];
-    struct stat file;
     size_t size = 0;
     snprintf(from, sizeof from, APPLICATION_MOUNT "/%s", source);
     snprintf(copy, sizeof copy, "/dev/" APPLICATION_COPY_PREFIX "%s", name);
@@ -106,19 +134,40 @@ static void provide_file(const char *name, const char *source)
         free(text);
         return;
     }
-    if (lstat(path, &file) != 0 || !S_ISREG(file.st_mode)) {
-        mkdir("/etc", 0755);
-        unlink(path);
-        write_whole(path, "", 0);
-    }
+    make_regular_file(path);
     if ((!copied || mount(copy, path, NULL, MS_BIND, NULL) != 0) && !write_whole(path, text, size)) {
         warn("cannot write %s", path);
     }
     free(text);
 }
 
+/* Creates what the later steps need first. AppArmor may refuse the older system call, and seccomp the newer one. */
+static void make_root_read_only(const struct plan *plan)
+{
+    struct mount_attr attributes = {.attr_set = MOUNT_ATTR_RDONLY};
+    make_directory(plan_next(plan, "cwd", NULL));
+    make_regular_file("/etc/hostname");
+    make_regular_file("/etc/hosts");
+    make_regular_file("/etc/resolv.conf");
+    if (mount_setattr(AT_FDCWD, "/", 0, &attributes, sizeof attributes) != 0 &&
+        mount(NULL, "/", NULL, MS_REMOUNT | MS_BIND | MS_RDONLY, NULL) != 0) {
+        err(EXIT_SETUP_FAILED, "cannot make the root read-only");
+    }
+}
+
 void prepare_container(const struct plan *plan)
 {
+    for (char *path = NULL; (path = plan_next(plan, "volume", path)) != NULL;) {
+        make_directory(path);
+    }
+    if (plan_next(plan, "readonly", NULL) != NULL) {
+        make_root_read_only(plan);
+    }
+    enable_loopback();
+    if (plan_next(plan, "devices", NULL) != NULL &&
+        !await(exists, APPLICATION_MOUNT "/" APPLICATION_DEVICES_READY, ADDRESS_WAIT_MS)) {
+        warnx("the devices are not ready after %d s; starting without them", ADDRESS_WAIT_MS / 1000);
+    }
     for (const char *name = NULL; (name = plan_next(plan, "await", name)) != NULL;) {
         if (!await(is_configured, name, ADDRESS_WAIT_MS)) {
             warnx("%s has no address after %d s; starting without it", name, ADDRESS_WAIT_MS / 1000);
@@ -135,6 +184,6 @@ void prepare_container(const struct plan *plan)
     }
     provide_file("hostname", "hostname");
     provide_file("hosts", "hosts");
-    const bool configured = access(APPLICATION_MOUNT "/resolv.conf", F_OK) == 0;
+    const bool configured = exists(APPLICATION_MOUNT "/resolv.conf");
     provide_file("resolv.conf", configured ? "resolv.conf" : APPLICATION_LEASED_RESOLVER);
 }

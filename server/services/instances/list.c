@@ -2,6 +2,7 @@
  * because that may have to wait. Members are asked in parallel and for a bounded time; one that does not answer costs its own
  * instances' state only. Handlers run on the leader, on worker threads; several threads read a long list. */
 #include "handlers.h"
+#include "server/model/oci_rules.h"
 #include "server/services/instances/run/ready.h"
 #include "server/services/instances/read/record.h"
 #include "server/services/instances/read/scan.h"
@@ -27,6 +28,7 @@ struct listed { /* an instance of the answer */
     struct instance_summary summary;
     uint64_t member;
     bool ready;
+    const char *volume; /* only of an application, whose logs have its exit status */
     struct rpc_range settings, snapshots;    /* packed, in a share's bytes */
     Covey__V1__InstanceState *state;         /* as its member reported it; NULL = not asked, or no answer */
 };
@@ -105,6 +107,7 @@ static void *ask(void *ud)
         Covey__Internal__V1__InstanceSpec spec = COVEY__INTERNAL__V1__INSTANCE_SPEC__INIT;
         spec.project = (char *)question->summary.project;
         spec.name = (char *)question->summary.name;
+        spec.volume = question->volume != NULL ? (char *)question->volume : "";
         ProtobufCMessage *answer = NULL;
         struct error err = ERROR_INIT;
         int status = agent_call(the_daemon, in->member, "GetInstanceState", &spec.base, &answer, &arena, left, &err);
@@ -200,17 +203,17 @@ static void add_states(struct listing *in)
     struct listed **alive = NULL;
     size_t count = 0;
     for (size_t i = 0; i < in->count; i++) {
-        if (code_alive(in->items[i]->summary.code)) {
+        if (code_alive(in->items[i]->summary.code) || (in->items[i]->summary.code == CODE_STOPPED && in->items[i]->volume != NULL)) {
             alive = arena_grow(&in->arena, alive, count, sizeof *alive);
             alive[count++] = in->items[i];
         }
     }
     ask_all(alive, count, &in->arena);
     for (size_t i = 0; i < count; i++) {
-        if (alive[i]->state == NULL) {
-            set_unreachable(alive[i]);
-        } else {
+        if (alive[i]->state != NULL) {
             show_ready(alive[i]->ready, alive[i]->state);
+        } else if (code_alive(alive[i]->summary.code)) {
+            set_unreachable(alive[i]);
         }
     }
 }
@@ -266,6 +269,9 @@ static int add_instance(struct share *in, const struct instance *instance, struc
                                              .used_ns = instance->used_ns};
     one->member = instance->member;
     one->ready = instance_is_ready(instance);
+    if (in->listing->full && settings_get(&instance->own.config, OCI_INSTANCE_KEY) != NULL) {
+        one->volume = arena_strdup(&in->arena, !str_empty(instance->volume) ? instance->volume : settings_get(&instance->own.config, "volatile.uuid"));
+    }
     in->items = arena_grow(&in->arena, in->items, in->count, sizeof *in->items);
     in->items[in->count++] = one;
     if (in->listing->settings) {

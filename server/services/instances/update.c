@@ -40,7 +40,7 @@ void instance_keep_volatile(const struct settings *old, struct settings *next, s
     for (size_t i = 0; i < old->count; i++) {
         const char *key = old->items[i].key;
         bool ids = str_prefix(key, "volatile.idmap.") || strcmp(key, "volatile.last_state.idmap") == 0;
-        if (ids || str_prefix(key, "volatile.vm.") || strcmp(key, "volatile.uuid") == 0 || strcmp(key, "volatile.container.oci") == 0) {
+        if (ids || str_eq(key, "volatile.last_state.readonly") || str_prefix(key, "volatile.vm.") || strcmp(key, "volatile.uuid") == 0 || strcmp(key, "volatile.container.oci") == 0) {
             settings_set(next, key, old->items[i].value, arena);
         }
     }

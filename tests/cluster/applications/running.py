@@ -7,6 +7,7 @@ import subprocess
 import tarfile
 
 import harness
+from application_host import log, wait_for_log
 from harness import main, program, refused, test, wait_until
 from host_cluster import HostCluster, pid_of, run_inside
 from oci_images import base_layer, busybox, directory, entry, layer, runtime_config, shell
@@ -21,15 +22,6 @@ REPORT = ('trap "echo quitting; exit 7" QUIT; ip -o addr show eth0; ip route; ca
 
 def state(member, name):
     return member.rest.get(f"/1.0/instances/{name}/state")
-
-
-def log(member, name):
-    return member.rest.request("GET", f"/1.0/instances/{name}/console").body.decode().replace("\r", "")
-
-
-def wait_for_log(member, name, text, count=1):
-    wait_until(lambda: log(member, name).count(text) >= count, SECONDS, f"{text!r} in the log of {name}")
-    return log(member, name)
 
 
 def wait_for_state(member, name, **fields):

@@ -241,6 +241,11 @@ static int attach(struct session *s, struct lxc_container *c, pid_t *pid, struct
             return error_errno(err, errno, "Failed to use the terminal");
         close(s->slave);
     }
+    for (int fd = 0; fd <= STDERR_FILENO; fd++) { /* lets any user open /dev/stdout; a pipe has no other path */
+        struct stat stream;
+        if (fstat(fd, &stream) == 0 && S_ISFIFO(stream.st_mode) && fchmod(fd, 0666) < 0)
+            return error_errno(err, errno, "Failed to set the mode of a stream");
+    }
     if (pipe2(s->status, O_CLOEXEC) < 0)
         return error_errno(err, errno, "Failed to create a pipe");
     if (!has_label(c->init_pid(c)) && !c->set_config_item(c, "lxc.log.level", "ERROR")) /* else each command leaves a warning that there is none in lxc.log */

@@ -66,6 +66,7 @@ static int check_keys_known(struct sql *sql, const struct settings *before, cons
         int64_t level;
     } newer[] = {{"backups.target", COVEY_API_BUCKETS},
                  {VOLUMES_FOLLOW, COVEY_API_BUCKETS},
+                 {"oci.streams", COVEY_API_0_3},
                  {"security.csm", COVEY_API_MACHINES}};
     for (size_t i = 0; i < after->count; i++) {
         const char *key = after->items[i].key;
@@ -78,6 +79,21 @@ static int check_keys_known(struct sql *sql, const struct settings *before, cons
         if (settings_get(after, newer[i].key) != NULL && settings_get(before, newer[i].key) == NULL &&
             volume_require_level(sql, newer[i].level, err) != STATUS_OK) {
             return error_prefix(err, "Cannot set %s yet", newer[i].key);
+        }
+    }
+    return STATUS_OK;
+}
+
+/* The same for the options of devices. */
+static int check_options_known(struct sql *sql, const struct device_set *devices, struct error *err)
+{
+    for (size_t i = 0; i < devices->count; i++) {
+        const struct settings *options = &devices->items[i].options;
+        for (size_t k = 0; k < options->count; k++) {
+            if (str_prefix(options->items[k].key, "initial.") &&
+                volume_require_level(sql, COVEY_API_0_3, err) != STATUS_OK) {
+                return error_prefix(err, "Cannot set %s yet", options->items[k].key);
+            }
         }
     }
     return STATUS_OK;
@@ -160,6 +176,7 @@ static int check_validity(struct sql *sql, const struct check *check, struct err
     const struct admission *admission = check->admission;
     const struct instance *next = admission->next;
     if (check_own_values(check->own, &next->own, false, check->arena, err) != STATUS_OK ||
+        check_options_known(sql, &next->own.devices, err) != STATUS_OK ||
         check_keys_known(sql, &check->own->config, &next->own.config, err) != STATUS_OK ||
         check_device_set(check, err) != STATUS_OK || check_type(sql, check, err) != STATUS_OK ||
         config_check_new(&check->accepted->config, &next->expanded.config, err) != STATUS_OK ||
@@ -410,6 +427,7 @@ int admission_check_profile(struct sql *sql, const struct profile_admission *pro
     }
     const struct device_set changed = devices_changed(&now->devices, &next->devices, arena);
     if (check_own_values(now, next, true, arena, err) != STATUS_OK ||
+        check_options_known(sql, &next->devices, err) != STATUS_OK ||
         check_keys_known(sql, &now->config, &next->config, err) != STATUS_OK ||
         config_check_new(&now->config, &next->config, err) != STATUS_OK ||
         device_set_supported(&now->devices, &next->devices, err) != STATUS_OK ||

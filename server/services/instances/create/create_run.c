@@ -2,9 +2,11 @@
  * failure, volumes and row are removed. A new leader may repeat every step. */
 #include "create.h"
 #include "server/cluster/cluster.h"
+#include "server/model/oci_rules.h"
 #include "server/services/instances/admission/nics.h"
 #include "server/services/instances/move/root_transfer.h"
 #include "server/services/instances/run/lifecycle.h"
+#include "server/services/volumes/admission.h"
 #include "server/services/volumes/volumes.h"
 #include <string.h>
 
@@ -43,7 +45,16 @@ int creation_keep_snapshots(struct sql *sql, const struct instance *instance, st
 struct filling {
     struct transfer transfer;
     const struct instance *instance;
+    bool from_image;
 };
+
+/* The default of oci.streams serves applications of earlier versions and their copies, so a new one gets the key. */
+static int choose_streams(struct sql *sql, const struct filling *in, struct error *err)
+{
+    const bool sets = in->from_image && settings_get(&in->instance->expanded.config, "oci.streams") == NULL &&
+                      volume_require_level(sql, COVEY_API_0_3, ERROR_IGNORED) == STATUS_OK;
+    return sets ? config_put(sql, in->instance->id, "oci.streams", "unattended", err) : STATUS_OK;
+}
 
 static int end_creating(struct sql *sql, int64_t id, enum instance_phase phase, struct error *err)
 {
@@ -61,7 +72,9 @@ static int write_created(struct sql *sql, void *ud, struct buf *result, struct e
         return (int)err->code;
     }
     for (size_t i = 0; keys != NULL && i < keys->n_volatile_; i++) {
-        if (config_put(sql, instance->id, keys->volatile_[i]->key, keys->volatile_[i]->value, err) != STATUS_OK) {
+        const char *key = keys->volatile_[i]->key, *value = keys->volatile_[i]->value;
+        if (config_put(sql, instance->id, key, value, err) != STATUS_OK ||
+            (str_eq(key, OCI_INSTANCE_KEY) && !str_empty(value) && choose_streams(sql, in, err) != STATUS_OK)) {
             return (int)err->code;
         }
     }
@@ -95,7 +108,7 @@ static int fill_locked(struct op *op, const Covey__V1__InstanceSource *from, con
                        Covey__Internal__V1__InstanceSpec *spec, struct error *err)
 {
     const struct instance_source *source = source_find(from);
-    struct filling in = {.instance = instance};
+    struct filling in = {.instance = instance, .from_image = str_eq(from != NULL ? from->type : "", "image")};
     spec->operation = (char *)op_uuid(op);
     transfer_init(&in.transfer, op);
     root_transfer_to(&in.transfer, instance, spec);

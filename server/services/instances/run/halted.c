@@ -135,13 +135,22 @@ bool instance_restarts_itself(const struct instance *instance)
            config_flag(&instance->expanded.config, "boot.autorestart", false) != 0;
 }
 
+/* A user's start that fails leaves another state, and is not repeated. */
+static bool restart_has_failed(const struct instance *instance, const struct power_report *host)
+{
+    const struct power *power = &instance->power;
+    return instance_restarts_itself(instance) && !host->alive && power->state == POWER_RUNNING && !power->pending &&
+           !str_empty(power->error) && power_observe(power, host) != POWER_STOP_DONE;
+}
+
 bool instance_awaits_restart(const struct instance *instance, const Covey__Internal__V1__InstanceSpec *spec,
                              struct arena *arena)
 {
     struct power_report host = {0};
     return instance_restarts_itself(instance) && member_online(the_daemon, instance->member) &&
            power_ask_host(instance->member, spec, arena, &host, ERROR_IGNORED) == STATUS_OK &&
-           power_observe(&instance->power, &host) == POWER_EXITED && restarts_automatically(instance, &host);
+           (restart_has_failed(instance, &host) ||
+            (power_observe(&instance->power, &host) == POWER_EXITED && restarts_automatically(instance, &host)));
 }
 
 void instance_restart_now(const struct instance *instance, struct arena *arena)
@@ -216,7 +225,8 @@ static int settle_stop(struct instance *instance, const Covey__Internal__V1__Ins
         state_files_check(instance, spec, arena);
     }
     const enum power_event event = power_observe(&instance->power, &host);
-    if (event == POWER_EXITED && (instance->ephemeral || restarts_automatically(instance, &host))) {
+    if (restart_has_failed(instance, &host) ||
+        (event == POWER_EXITED && (instance->ephemeral || restarts_automatically(instance, &host)))) {
         return STATUS_OK; /* the report deletes or restarts it */
     }
     if (event == POWER_EXITED && moves && !str_empty(host.crash)) {
@@ -268,28 +278,31 @@ static int handle_exit(struct report *report, struct instance *instance, const C
     if (power_awaits_exit(instance->power.state) && change.event == POWER_STOP_DONE) {
         return end_run(instance, spec, &change, arena, err);
     }
+    const bool retries = restart_has_failed(instance, &host),
+               restarts = retries || restarts_automatically(instance, &host);
     /* An ephemeral instance is kept if only the host knows of the stop: it may have been persistent at the time. */
-    if (change.event != POWER_EXITED) {
+    if (change.event != POWER_EXITED && !retries) {
         const bool records = change.event != POWER_NO_EVENT || (!host.alive && has_wrong_record(instance));
         return records ? record_result(instance, change, arena, err) : STATUS_OK;
     }
     if (instance->member_state == MEMBER_EVACUATED) { /* it must run again after the member's restore */
         return STATUS_OK;
     }
-    if (restarts_automatically(instance, &host) && is_application(instance)) {
-        const int64_t now_ms = time_mono_ms(), left_ms = restart_delay_left_ms(instance->id, instance->used_ns, now_ms);
+    if (restarts && is_application(instance)) {
+        const int64_t run = retries ? -instance->power.generation : instance->used_ns; /* differs for each attempt */
+        const int64_t now_ms = time_mono_ms(), left_ms = restart_delay_left_ms(instance->id, run, now_ms);
         report->due_ms = now_ms + left_ms;
         *waits = left_ms > 0;
     }
     if (*waits) {
         return STATUS_OK;
     }
-    if (restarts_automatically(instance, &host) && (is_application(instance) || count_restart(instance->id))) {
+    if (restarts && (is_application(instance) || count_restart(instance->id))) {
         *restart = restart_condition(instance);
         return STATUS_OK;
     }
     change = result_of(POWER_EXITED, &host);
-    if (restarts_automatically(instance, &host)) {
+    if (restarts) {
         change.event = POWER_GAVE_UP;
         change.error =
             arena_printf(arena, "It exited %d times within a minute, so boot.autorestart gave up", RESTARTS_MAX + 1);
@@ -374,6 +387,22 @@ static bool handle_report(struct report *report)
 
 /* ---- rounds; halted.lock is held ---- */
 
+static struct report *renew_report(const char *project, const char *name)
+{
+    char *key = xasprintf("%s/%s", project, name);
+    struct report *report = NULL;
+    HASH_FIND_STR(halted.reports, key, report);
+    if (report == NULL) {
+        report = xcalloc(1, sizeof *report);
+        *report = (struct report){.key = xstrdup(key), .project = xstrdup(project), .name = xstrdup(name)};
+        HASH_ADD_KEYPTR(hh, halted.reports, report->key, strlen(report->key), report);
+    }
+    free(key);
+    report->seen_idle = false;
+    report->due_ms = 0;
+    return report;
+}
+
 static void take_reports(void)
 {
     struct arena arena;
@@ -381,17 +410,7 @@ static void take_reports(void)
     arena_init(&arena);
     const size_t count = attach_take_halted(&list, &arena);
     for (size_t i = 0; i < count; i++) {
-        const char *key = arena_printf(&arena, "%s/%s", list[i].project, list[i].name);
-        struct report *report = NULL;
-        HASH_FIND_STR(halted.reports, key, report);
-        if (report == NULL) {
-            report = xcalloc(1, sizeof *report);
-            *report = (struct report){
-                .key = xstrdup(key), .project = xstrdup(list[i].project), .name = xstrdup(list[i].name)};
-            HASH_ADD_KEYPTR(hh, halted.reports, report->key, strlen(report->key), report);
-        }
-        report->seen_idle = false;
-        report->due_ms = 0;
+        struct report *report = renew_report(list[i].project, list[i].name);
         report->alive = list[i].alive;
         report->changed = report->changed || list[i].changed;
     }
@@ -497,6 +516,16 @@ static void on_report(void)
     static struct background_task task = {.name = "halted", .run = handle_reports, .gap_ms = RETRY_MS};
     atomic_store(&halted.has_news, true);
     background_task_request(&task); /* without a thread, the sweep takes the report */
+}
+
+void instance_retry_start(const struct instance *instance)
+{
+    if (instance_restarts_itself(instance)) {
+        pthread_mutex_lock(&halted.lock);
+        renew_report(instance->project, instance->name)->alive = false;
+        pthread_mutex_unlock(&halted.lock);
+        on_report();
+    }
 }
 
 void instances_watch_halted(void)

@@ -3,6 +3,7 @@
 #include "lifecycle.h"
 
 #include "disk_size.h"
+#include "halted.h"
 #include "proto/core/hint.h"
 #include "ready.h"
 #include "server/cluster/agents.h"
@@ -256,6 +257,9 @@ static bool record_failed_start(const struct instance *instance, const Covey__In
                                   .by_holder = by_holder,
                                   .ends_request = true};
     record_result(instance, &change);
+    if (!runs) {
+        instance_retry_start(instance);
+    }
     return runs;
 }
 

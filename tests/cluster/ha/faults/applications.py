@@ -1,4 +1,4 @@
-"""Applications whose health check fails."""
+"""Applications whose health check fails, and options that await a restart."""
 from faults import Finding, fault
 from oci_images import application_file
 
@@ -14,3 +14,14 @@ def unhealthy_application(cluster):
     yield
     member.covey("delete", "--force", "app")
     member.covey("image", "delete", "application")
+
+
+@fault("pending-option")
+def root_becomes_read_only(cluster):
+    member = cluster[2]
+    member.covey("launch", "busybox", "sealed", "--target", member.name)
+    member.covey("config", "device", "override", "sealed", "root", "readonly=true")
+    yield Finding("pending-option", "readonly=true", url="/1.0/instances/sealed")
+    member.covey("restart", "--force", "sealed")
+    yield
+    member.covey("delete", "--force", "sealed")
