@@ -148,7 +148,7 @@ def check_bad_images(member, registry, front):
         registry.push(f"demo/bad:{tag}", layers, shell("true"), **fields)
         fails(member, text, "init", f"public:demo/bad:{tag}", "bad")
     good = registry.push("demo/bad:good", [layer(entry("good"))], shell("true"))
-    for damaged in (b"\x1f\x8b", b'{"architecture"'):
+    for damaged in (b'{"architecture"', b"\x1f\x8b"):  # A verified configuration is not downloaded again.
         front.blobs.fault = lambda path, body, start=damaged: body.startswith(start) and (200, {}, body[:-1] + b"?")
         fails(member, "Wrong digest", "init", "public:demo/bad:good", "bad")
     front.blobs.fault, front.fault = None, lambda path, body: (200, {}, body + b" ")
