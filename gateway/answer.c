@@ -1,6 +1,7 @@
 /* Envelopes (the seven keys in their fixed order) and their HTTP codes and headers. The JSON of a response is written straight into the buffer
  * that is sent. Runs where the call ended (queue thread) or on the connection's thread; see request.h. Cannot fail. */
 #include "header.h"
+#include "proto/core/url.h"
 #include "proto/core/file_name.h"
 #include "list_json.h"
 #include "request.h"
@@ -204,7 +205,7 @@ static char *location_of(struct request *r, const ProtobufCMessage *request, con
         }
         size_t len = strcspn(p, "}");
         char *field = arena_strndup(&r->arena, p + 1, len - 1);
-        text_encode_segment(&out, codec_get_string(request, field));
+        url_escape(&out, codec_get_string(request, field));
         p += len + (p[len] == '}');
     }
     char *location = arena_strdup(&r->arena, out.data != NULL ? out.data : "");

@@ -56,17 +56,6 @@ static char *value_decode(struct arena *arena, const char *name, const char *tex
     return out;
 }
 
-void text_encode_segment(struct buf *out, const char *text)
-{
-    for (; *text != '\0'; text++) {
-        unsigned char c = (unsigned char)*text;
-        if (isalnum(c) || strchr("-_.~", c) != NULL)
-            buf_add(out, text, 1);
-        else
-            buf_printf(out, "%%%02X", c);
-    }
-}
-
 int params_parse(struct arena *arena, const char *text, struct param *out, size_t max, size_t *count, struct error *err)
 {
     *count = 0;

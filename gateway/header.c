@@ -3,6 +3,7 @@
 
 #include "request.h"
 
+#include "proto/core/url.h"
 #include <stdlib.h>
 #include <string.h>
 
@@ -40,7 +41,7 @@ void header_file_name(struct buf *out, const char *name, bool always_quoted)
     buf_printf(out, quoted ? "filename=\"%s\"" : "filename=%s", plain);
     if (strcmp(plain, name) != 0) {
         buf_puts(out, ";filename*=UTF-8''");
-        text_encode_segment(out, name);
+        url_escape(out, name);
     }
     free(plain);
 }

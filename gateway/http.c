@@ -3,6 +3,7 @@
 #include "http.h"
 #include "request.h"
 #include "settings.h"
+#include "proto/core/url.h"
 #include <errno.h>
 #include <stdlib.h>
 #include <string.h>
@@ -252,7 +253,7 @@ static const char *resource_path(struct request *r, size_t *len)
     struct buf path = {0};
     buf_add(&path, r->uri, *len);
     buf_add(&path, "/", 1);
-    text_encode_segment(&path, name);
+    url_escape(&path, name);
     *len = path.len;
     char *whole = arena_strdup(&r->arena, path.data);
     buf_free(&path);

@@ -144,8 +144,6 @@ int bind_message(struct request *r, ProtobufCMessage **out, struct error *err);
 char *text_decode(struct arena *arena, const char *text, size_t len, bool plus);
 /* "a=b&c=d" into decoded pairs. STATUS_INVALID_ARGUMENT when malformed or more than max. */
 int params_parse(struct arena *arena, const char *text, struct param *out, size_t max, size_t *count, struct error *err);
-/* Appends text percent-encoded as one path segment. */
-void text_encode_segment(struct buf *out, const char *text);
 
 /* ---- body.c: limits on bodies ---- */
 /* Whether a body that has grown to this size can be handled now. False: the daemon is asked whether it trusts the caller and the connection is

@@ -3,6 +3,7 @@
 #include "db_private.h"
 #include "sql.h"
 
+#include "proto/core/url.h"
 #include <errno.h>
 #include <string.h>
 
@@ -69,6 +70,15 @@ static void savepoints_in_pieces(void)
         log_warn("sql.config", "error=\"%s\"", sqlite3_errstr(rc));
 }
 
+/* The SQL functions url_segment(NAME) and, with user data, url_value(NAME): a name in a URL's path or query. */
+static void escape_name(sqlite3_context *context, int count, sqlite3_value **values)
+{
+    const char *name = (const char *)sqlite3_value_text(values[0]);
+    struct buf escaped = {0};
+    (sqlite3_user_data(context) ? url_escape : url_escape_segment)(&escaped, name ? name : "");
+    sqlite3_result_text(context, buf_take(&escaped), -1, free);
+}
+
 int sql_open(const char *path, unsigned flags, struct sql **out, struct error *err)
 {
     static pthread_once_t once = PTHREAD_ONCE_INIT;
@@ -88,6 +98,9 @@ int sql_open(const char *path, unsigned flags, struct sql **out, struct error *e
         return status;
     }
     sqlite3_extended_result_codes(sql->db, 1);
+    if (sqlite3_create_function(sql->db, "url_segment", 1, SQLITE_UTF8 | SQLITE_DIRECTONLY, NULL, escape_name, NULL, NULL) != SQLITE_OK ||
+        sqlite3_create_function(sql->db, "url_value", 1, SQLITE_UTF8 | SQLITE_DIRECTONLY, sql, escape_name, NULL, NULL) != SQLITE_OK)
+        core_oom();
     sqlite3_busy_timeout(sql->db, SQL_BUSY_TIMEOUT_MS);
     int status = pragma(sql, "PRAGMA foreign_keys=ON", err);
     if (status == STATUS_OK && (flags & SQL_SYNC_OFF)) /* first: the next one writes to a new file, with four waits for the disk */

@@ -10,7 +10,7 @@ const struct flag flag_table[] = {
     {"force-local", "force-local", 0, NULL, "Use the local server instead of the default remote"},
     {"dir", "dir", 0, "path", "State directory of the local daemon (overrides $COVEY_DIR)"},
     {"version", "version", 0, NULL, "Print the version"},
-    {"format", "format", 'f', "format", "Output format: table, compact, csv, json or yaml"},
+    {"format", "format", 'f', "format", "Output format: table, compact, csv, csv-safe, json or yaml"},
     {"target", "target", 0, "member", "Cluster member; for a new or moved instance, also @GROUP"},
     {"audit-user", "user", 0, "name", "Only the requests of this identity, user or certificate name"},
     {"audit-since", "since", 0, "time", "Only from this time on: an age such as 12h or 7d, a date, or RFC 3339"},

@@ -1,7 +1,7 @@
 /* See hint.h. */
 #include "hint.h"
 
-#include "core.h"
+#include "url.h"
 #include <stdio.h>
 #include <string.h>
 
@@ -59,24 +59,23 @@ int error_hint_fields(struct error *err, const ProtobufCMessageDescriptor *messa
 }
 
 /* Writes "/1.0/instances/c1?project=p" as `instance "c1" in project "p"`. */
-static void describe_user(const char *url, struct buf *out)
+static void describe_user(const char *url, struct buf *out, struct arena *arena)
 {
     static const struct {
         const char *part, *type;
     } types[] = {{"/volumes/custom/", "volume"},  {"/1.0/instances/", "instance"},    {"/1.0/profiles/", "profile"},
                  {"/1.0/images/", "image"},       {"/1.0/networks/", "network"},      {"/1.0/network-acls/", "ACL"},
                  {"/1.0/network-zones/", "zone"}, {"/1.0/cluster/members/", "member"}};
-    const char *project = strstr(url, "?project=");
+    const char *project = url_project(arena, url);
     for (size_t i = 0; i < sizeof types / sizeof *types; i++) {
         const char *name = strstr(url, types[i].part);
         if (name == NULL) {
             continue;
         }
         name += strlen(types[i].part);
-        buf_printf(out, "%s \"%.*s\"", types[i].type, (int)strcspn(name, "?"), name);
+        buf_printf(out, "%s \"%s\"", types[i].type, url_decode(arena, name, strcspn(name, "?")));
         if (project != NULL) {
-            project += strlen("?project=");
-            buf_printf(out, " in project \"%.*s\"", (int)strcspn(project, "&"), project);
+            buf_printf(out, " in project \"%s\"", project);
         }
         return;
     }
@@ -86,12 +85,15 @@ static void describe_user(const char *url, struct buf *out)
 int error_hint_users(struct error *err, char *const *urls, size_t named, size_t count)
 {
     struct buf list = {0};
+    struct arena arena;
+    arena_init(&arena);
     covey_assert(named <= count && count > 0);
     named = named < HINT_ITEMS_MAX ? named : HINT_ITEMS_MAX;
     for (size_t i = 0; i < named; i++) {
         buf_puts(&list, i == 0 ? "" : i + 1 < count ? ", " : " and ");
-        describe_user(urls[i], &list);
+        describe_user(urls[i], &list, &arena);
     }
+    arena_clear(&arena);
     if (named == 0) {
         buf_puts(&list, "objects of other projects");
     } else if (named < count) {

@@ -2,6 +2,7 @@
  *
  * Threads: any; each call has one lock, never held while foreign code runs. A reference is held for every batch in flight, so tags stay valid.
  * gRPC allows one write and one read at a time per call: writes queue here (bounded by RPC_STREAM_QUEUE_BYTES_MAX for rpc_send). */
+#include "call_request.h"
 #include "rpc_private.h"
 
 #include "call_observer.h"
@@ -100,6 +101,11 @@ void rpc_call_unref(struct rpc_call *call)
         }
     }
     call__drop(call);
+}
+
+ProtobufCMessage *rpc_call_request(struct rpc_call *call)
+{
+    return (ProtobufCMessage *)call->request;
 }
 
 const struct method *rpc_call_method(const struct rpc_call *call)

@@ -3,6 +3,7 @@
 #include "cluster.h"
 
 #include "covey/v1/cluster_group.rpc.h"
+#include "proto/core/url.h"
 #include "server/core/base/change.h"
 #include "server/core/base/etag.h"
 #include "server/core/base/mask.h"
@@ -109,7 +110,7 @@ static int list_groups(struct rpc_call *call, const Covey__V1__ListClusterGroups
     } else {
         out->urls = arena_alloc(read.arena, (read.count + 1) * sizeof *out->urls);
         for (size_t i = 0; i < read.count; i++) {
-            out->urls[out->n_urls++] = arena_printf(read.arena, "/1.0/cluster/groups/%s", read.groups[i]->name);
+            out->urls[out->n_urls++] = url_format(read.arena, "/1.0/cluster/groups/%s", read.groups[i]->name);
         }
     }
     *response = out;
@@ -277,7 +278,10 @@ static int delete_write(struct sql *sql, void *ud, struct buf *result, struct er
 
 static void lifecycle(struct rpc_call *call, const char *action, const char *name, json_t *context)
 {
-    char *source = xasprintf("/1.0/cluster/groups/%s", name), *text = context != NULL ? json_dumps(context, JSON_COMPACT) : NULL;
+    struct buf url = {0};
+    buf_puts(&url, "/1.0/cluster/groups/");
+    url_escape_segment(&url, name);
+    char *source = buf_take(&url), *text = context != NULL ? json_dumps(context, JSON_COMPACT) : NULL;
     events_lifecycle(action, source, "default", rpc_caller(call), text, NULL);
     json_decref(context);
     free(source);

@@ -435,7 +435,7 @@ static int remove_write(struct sql *sql, void *ud, struct buf *result, struct er
         {"UPDATE operations SET node_id = ?2 WHERE node_id = ?1 AND class = 3", "ii"},
         {"DELETE FROM images_nodes WHERE node_id = ?1", "i"},
         {"DELETE FROM warnings WHERE entity_type = 'url' AND entity IN (SELECT '/1.0/instances/' || i.name ||"
-         " CASE p.name WHEN 'default' THEN '' ELSE '?project=' || p.name END"
+         " CASE p.name WHEN 'default' THEN '' ELSE '?project=' || url_value(p.name) END"
          " FROM instances i JOIN projects p ON p.id = i.project_id WHERE i.node_id = ?1)", "i"},
         {"DELETE FROM instances WHERE node_id = ?1", "i"},
     };

@@ -2,6 +2,7 @@
  * here_now and confirm_call on queue threads, without waiting. */
 #include "route.h"
 
+#include "request_spelling.h"
 #include "proto/rpc/bytes.h"
 #include "server/cluster/cluster.h"
 #include "server/core/listener/gateway_socket.h"
@@ -253,6 +254,7 @@ int admit_call(void *ud, struct rpc_call *call, struct error *err)
     int status = gate(call, err);
     if (status == STATUS_OK) {
         stop_count(call);
+        request_spelling_normalize(call);
     }
     return status;
 }

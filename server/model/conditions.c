@@ -1,6 +1,7 @@
 /* See conditions.h. */
 #include "conditions.h"
 
+#include "proto/core/url.h"
 #include <string.h>
 
 static const struct condition_kind kinds[WARNING_KIND_END] = {
@@ -308,20 +309,21 @@ const char *condition_url(const struct condition *condition, struct arena *arena
 {
     const char *project = condition_project(condition), *name = condition->name;
     const char *query =
-        str_empty(project) || str_eq(project, "default") ? "" : arena_printf(arena, "?project=%s", project);
+        str_empty(project) || str_eq(project, "default") ? "" : url_format(arena, "?project=%s", project);
     switch (condition->object) {
     case CONDITION_HOST:
         break;
     case CONDITION_MEMBER:
-        return arena_printf(arena, "/1.0/cluster/members/%s", name);
+        return url_format(arena, "/1.0/cluster/members/%s", name);
     case CONDITION_INSTANCE:
-        return arena_printf(arena, "/1.0/instances/%s%s", name, query);
+        return arena_printf(arena, "%s%s", url_format(arena, "/1.0/instances/%s", name), query);
     case CONDITION_NETWORK:
-        return arena_printf(arena, "/1.0/networks/%s%s", name, query);
+        return arena_printf(arena, "%s%s", url_format(arena, "/1.0/networks/%s", name), query);
     case CONDITION_POOL:
-        return arena_printf(arena, "/1.0/storage-pools/%s", name);
+        return url_format(arena, "/1.0/storage-pools/%s", name);
     case CONDITION_VOLUME:
-        return arena_printf(arena, "/1.0/storage-pools/%s/volumes/custom/%s%s", condition->pool, name, query);
+        return arena_printf(arena, "%s%s",
+                            url_format(arena, "/1.0/storage-pools/%s/volumes/custom/%s", condition->pool, name), query);
     case CONDITION_ZONES:
         return "/1.0/network-zones";
     }
@@ -342,12 +344,9 @@ static struct object parse_url(const char *url, struct arena *arena)
                  {"/1.0/networks/", "Network"}, {"/1.0/storage-pools/", "Storage pool"},
                  {"/1.0/profiles/", "Profile"}, {"/1.0/projects/", "Project"}};
     const char *path = arena_strndup(arena, url, strcspn(url, "?"));
-    const char *slash = strrchr(path, '/'), *project = strstr(url, "?project=");
-    struct object object = {.name = slash != NULL ? slash + 1 : "", .project = ""};
-    if (project != NULL) {
-        project += strlen("?project=");
-        object.project = arena_strndup(arena, project, strcspn(project, "&"));
-    }
+    const char *slash = strrchr(path, '/'), *project = url_project(arena, url);
+    struct object object = {.name = slash != NULL ? url_decode(arena, slash + 1, strlen(slash + 1)) : "",
+                            .project = project != NULL ? project : ""};
     for (size_t i = 0; i < sizeof nouns / sizeof *nouns && object.noun == NULL; i++) {
         object.noun = strstr(path, nouns[i].segment) != NULL ? nouns[i].noun : NULL;
     }

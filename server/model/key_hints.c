@@ -144,7 +144,7 @@ static bool hint_form(const struct key_table *table, const struct config_key *ke
         return true;
     }
     if (kind == VALUE_SIZE) {
-        error_hint(err, "use a whole number with a unit, such as 512MiB or 10GB");
+        error_hint(err, "use a number with a unit, such as 512MiB or 1.5GB");
     } else if (kind == VALUE_EXPIRY) {
         error_hint(err, EXPIRY_HINT);
     }

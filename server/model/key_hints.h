@@ -4,7 +4,7 @@
 
 #include "key_table.h"
 
-#define EXPIRY_HINT "use numbers with the units S, M (minutes), H, d, w, m (months) and y, such as \"1d 12H\""
+#define EXPIRY_HINT "use numbers with the units s, min, h, d, w, mo and y, such as \"1d 12h\""
 
 /* For a key that the table lacks for this variant: names the variants that have it, or a key with a similar spelling.
  * Returns the error's code. */

@@ -427,7 +427,7 @@ static const struct config_key rows[] = {
     {"bgp.peers.*.asn", &as_number, NULL, KEY_LIVE, "AS number of the peer.", .only = "bridge physical"},
     {"bgp.peers.*.password", &any_string, NULL, KEY_LIVE, "TCP-MD5 password of the session.",
      .only = "bridge physical"},
-    {"bgp.peers.*.holdtime", &hold_time, "180", KEY_LIVE, "Hold time of the session, in seconds.",
+    {"bgp.peers.*.holdtime", &hold_time, "180", KEY_LIVE, "Seconds of the session's hold time.",
      .only = "bridge physical"},
     {"bgp.ipv4.nexthop", &next_hop4, NULL, KEY_LIVE,
      "Next hop of the IPv4 prefixes that the member announces. Default: its address towards the peer.",

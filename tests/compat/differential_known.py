@@ -71,7 +71,8 @@ DIFFERENCES = {
         r"(volume |pool volume\.)snapshots\.schedule=@never",
         r"server cluster\.offline_threshold=10"]),
     "Lenient syntax": (COVEY_ONLY, [
-        r"\w+ [\w.]+expiry=1d  2H",
+        r"\w+ [\w.]+expiry=(1d  2H|1d2H|1h)",
+        r"[\w-]+ [\w.]+=(1\.5GiB|1 GiB)",
         r"\w+ [\w.]+schedule=(@daily,@hourly|0 0 \* \* 7|0  6 \* \* \*)",
         r"profile limits\.cpu=0,0",
         r"project (limits\.instances=\+7|restricted\.idmap\.uid=1000-1000)",

@@ -38,7 +38,7 @@ def keys_profiles_of_others():
         member.lxc("profile", "edit", name, stdin=text)
         assert "limits.memory.swap: \"false\"" in member.lxc("profile", "show", name).stdout
     for key, value, error in (("security.syscalls.intercept.mount.fuse", "ext4", 'of the form "filesystem=program"'),
-                              ("snapshots.schedule", "daily", "Schedule"),
+                              ("snapshots.schedule", "dayly", "Schedule"),
                               ("limits.memory.swop", "1", "Unknown configuration key: limits.memory.swop"),
                               ("limits.kernel.nofile", "many", "Invalid config: limits.kernel.nofile")):
         result = member.lxc("profile", "set", "swap", f"{key}={value}", check=False)

@@ -8,6 +8,7 @@
 #include "client/cli/core/remote.h"
 #include "client/cli/core/terminal.h"
 #include "client/cli/core/yaml_json.h"
+#include "server/model/spelling.h"
 #include "proto/core/hint.h"
 #include "proto/core/proc.h"
 #include <errno.h>
@@ -30,7 +31,7 @@ static int deadline_of(struct cli *cli, int64_t *seconds, int64_t *deadline, str
 {
     const char *text = cli_flag(cli, "timeout-t");
     *seconds = 0;
-    if (text && parse_i64(text, 0, INT32_MAX, seconds))
+    if (text && spelling_seconds(text, 0, INT32_MAX, seconds))
         return error_set(err, STATUS_INVALID_ARGUMENT, "invalid argument \"%s\" for \"-t, --timeout\"", text);
     *deadline = *seconds ? time_mono_ms() + *seconds * 1000 : INT64_MAX;
     return STATUS_OK;

@@ -5,6 +5,7 @@
 #include "client/cli/core/output.h"
 #include "client/cli/core/remote.h"
 #include "proto/core/hint.h"
+#include "proto/core/url.h"
 
 #include <stdlib.h>
 #include <string.h>
@@ -76,7 +77,10 @@ static void write_entity(const json_t *permission, struct buf *out)
     const char *url = json_text(permission, "url");
     buf_puts(out, json_text(permission, "entity_type"));
     if (str_prefix(url, PROJECTS_URL)) {
-        buf_printf(out, " %s", url + strlen(PROJECTS_URL));
+        struct arena arena;
+        arena_init(&arena);
+        buf_printf(out, " %s", url_decode(&arena, url, strlen(url)) + strlen(PROJECTS_URL));
+        arena_clear(&arena);
     }
 }
 
@@ -206,7 +210,10 @@ static json_t *parse_permission(const struct cli *cli, struct error *err)
         error_set(err, STATUS_INVALID_ARGUMENT, "A permission is \"project <project> <role>\" or \"server <role>\"");
         return NULL;
     }
-    json_t *url = of_project ? json_sprintf(PROJECTS_URL "%s", cli->argv[2]) : json_string("/1.0");
+    struct arena arena;
+    arena_init(&arena);
+    json_t *url = json_string(of_project ? url_format(&arena, PROJECTS_URL "%s", cli->argv[2]) : "/1.0");
+    arena_clear(&arena);
     json_t *permission =
         json_pack("{s:s, s:o, s:s}", "entity_type", type, "url", url, "entitlement", cli->argv[cli->argc - 1]);
     if (permission == NULL) {

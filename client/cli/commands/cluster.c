@@ -46,7 +46,7 @@ static char *col_message(const json_t *member) { return xstrdup(json_text(member
 
 int run_cluster_list(struct cli *cli, struct error *err)
 {
-    const bool csv = str_eq(cli_flag(cli, "format"), "csv");
+    const bool csv = cli_flag(cli, "format") && str_prefix(cli_flag(cli, "format"), "csv");
     const struct column all[] = {
         {'n', "NAME", col_name},
         {'u', "URL", col_url},

@@ -4,6 +4,7 @@
 #include "client/cli/core/output.h"
 #include "client/cli/core/remote.h"
 
+#include "server/model/spelling.h"
 #include <stdlib.h>
 #include <unistd.h>
 
@@ -78,7 +79,7 @@ int run_cluster_wait(struct cli *cli, struct error *err)
 {
     const char *timeout = cli_flag(cli, "timeout-t");
     int64_t seconds = 0;
-    if (timeout != NULL && parse_i64(timeout, 0, INT32_MAX, &seconds) != 0) {
+    if (timeout != NULL && spelling_seconds(timeout, 0, INT32_MAX, &seconds) != 0) {
         return error_set(err, STATUS_INVALID_ARGUMENT, "--timeout must be a number of seconds, not \"%.64s\"", timeout);
     }
     struct cluster_wait wait = {.rebooting = cli_flag(cli, "after-reboot"),

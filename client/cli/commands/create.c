@@ -5,6 +5,7 @@
 #include "client/cli/commands/transfer.h"
 #include "client/cli/core/call.h"
 #include "client/cli/core/remote.h"
+#include "client/cli/core/unknown_keys.h"
 #include "proto/core/hint.h"
 #include <stdlib.h>
 #include <string.h>
@@ -164,6 +165,7 @@ static int add_piped_settings(struct cli *cli, json_t *request, struct error *er
     static const char *const maps[] = {"config", "devices"}, *const others[] = {"description", "profiles"};
     json_t *given = NULL;
     int status = cli_is_stock(cli) ? cli_read_given(cli, &given, err) : STATUS_OK;
+    unknown_keys_warn("Instances/GetInstance", given);
     for (size_t i = 0; i < sizeof maps / sizeof *maps && !status; i++) {
         json_t *map = json_object_get(given, maps[i]);
         if (json_is_object(map))

@@ -6,6 +6,7 @@
 #include "client/cli/core/output.h"
 #include "client/cli/core/questions.h"
 #include "client/cli/core/remote.h"
+#include "server/model/spelling.h"
 #include <stdlib.h>
 #include <string.h>
 
@@ -74,7 +75,7 @@ static int timeout_of(struct cli *cli, int64_t *timeout, struct error *err)
 {
     const char *text = cli_flag(cli, "timeout");
     *timeout = -1;
-    if (text && parse_i64(text, -1, INT32_MAX, timeout))
+    if (text && spelling_seconds(text, -1, INT32_MAX, timeout))
         return error_set(err, STATUS_INVALID_ARGUMENT, "invalid argument \"%s\" for \"--timeout\"", text);
     return STATUS_OK;
 }

@@ -5,6 +5,7 @@
 #include "client/cli/commands/commands.h"
 #include "client/cli/core/call.h"
 #include "client/cli/core/output.h"
+#include "client/cli/core/unknown_keys.h"
 #include <stdlib.h>
 #include <string.h>
 
@@ -188,6 +189,7 @@ int run_cluster_group_create(struct cli *cli, struct error *err)
     if (!status) /* description and members may come by pipe */
         status = cli_read_given(cli, &given, err);
     if (!status) {
+        unknown_keys_warn("ClusterGroups/GetClusterGroup", given);
         request = record_only(given, noun_cluster_groups.writable);
         json_object_set_new(request, "name", json_string(name));
         status = cli_call(cli, client, "ClusterGroups/CreateClusterGroup", request, NULL, err);

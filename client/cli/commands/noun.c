@@ -8,6 +8,7 @@
 #include "client/cli/core/remote.h"
 #include "client/cli/core/terminal.h"
 #include "client/cli/core/yaml_json.h"
+#include "client/cli/core/unknown_keys.h"
 #include "proto/core/hint.h"
 
 #include <stdlib.h>
@@ -173,6 +174,7 @@ static int check_keys(const char *get, const json_t *record, struct error *err)
             return error_hint_fields(err, method->output);
         }
     }
+    unknown_keys_warn(get, record);
     return STATUS_OK;
 }
 
@@ -234,7 +236,7 @@ int run_noun_create(struct cli *cli, struct error *err)
     static const char *const given_keys[] = {"config", "devices", "description"};
     const struct noun *noun = cli->command->noun;
     struct covey_client *client;
-    char *name, create[METHOD_BYTES];
+    char *name, create[METHOD_BYTES], get[METHOD_BYTES];
     const char *description = cli_flag(cli, "description"), *pairs[CLI_FLAGS_MAX];
     size_t count = cli_flag_list(cli, "config", pairs, CLI_FLAGS_MAX);
     json_t *given = NULL, *config = cli_pairs((char **)pairs, (int)count, err);
@@ -244,6 +246,7 @@ int run_noun_create(struct cli *cli, struct error *err)
     int status = noun_resolve(cli, noun, &client, &name, err);
     if (!status && !count) /* as lxc: the content may come by pipe */
         status = cli_read_given(cli, &given, err);
+    unknown_keys_warn(method(noun, "Get", get), given);
     for (size_t i = 0; i < sizeof(given_keys) / sizeof(*given_keys); i++)
         if (json_object_get(given, given_keys[i]))
             json_object_set(request, given_keys[i], json_object_get(given, given_keys[i]));

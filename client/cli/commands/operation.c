@@ -7,6 +7,7 @@
 #include "covey/v1/event.pb-c.h"
 #include "covey/version.h"
 #include "covey/v1/event.pb-c.h"
+#include "server/model/spelling.h"
 #include "proto/core/hint.h"
 #include <stdlib.h>
 #include <string.h>
@@ -273,7 +274,7 @@ int run_rpc(struct cli *cli, struct error *err)
     const char *seconds = cli_flag(cli, "timeout");
     int64_t timeout = 0;
     int status = read_request(cli, cli->argc > 1 ? cli->argv[1] : NULL, &request, err);
-    if (!status && seconds && parse_i64(seconds, 1, INT32_MAX, &timeout))
+    if (!status && seconds && spelling_seconds(seconds, 1, INT32_MAX, &timeout))
         status = error_set(err, STATUS_INVALID_ARGUMENT, "invalid argument \"%s\" for \"--timeout\"", seconds);
     if (!status)
         status = cli_resolve(cli, cli->argv[0], &client, &name, err);

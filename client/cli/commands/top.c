@@ -7,6 +7,7 @@
 #include "client/cli/core/remote.h"
 #include "client/cli/core/terminal.h"
 
+#include "server/model/spelling.h"
 #include <poll.h>
 #include <stdlib.h>
 #include <string.h>
@@ -176,7 +177,7 @@ int run_top(struct cli *cli, struct error *err)
     struct covey_client *client;
     struct sample before, now;
     int64_t delay_s = DELAY_S;
-    if (given != NULL && parse_i64(given, 1, DELAY_S_MAX, &delay_s) != 0) {
+    if (given != NULL && spelling_seconds(given, 1, DELAY_S_MAX, &delay_s) != 0) {
         return error_set(err, STATUS_INVALID_ARGUMENT, "Invalid delay \"%s\": it must be 1 to %d seconds", given,
                          DELAY_S_MAX);
     }

@@ -5,6 +5,7 @@
 #include "client/cli/core/call.h"
 #include "client/cli/core/output.h"
 
+#include "server/model/spelling.h"
 #include <stdlib.h>
 #include <string.h>
 
@@ -95,7 +96,7 @@ static int add_entry(struct cli *cli, json_t *record, void *ud, struct error *er
 {
     const char *given = cli_flag(cli, "ttl");
     int64_t ttl = 0;
-    if (given != NULL && parse_i64(given, 0, INT64_MAX, &ttl) != 0) {
+    if (given != NULL && spelling_seconds(given, 0, INT64_MAX, &ttl) != 0) {
         return error_set(err, STATUS_INVALID_ARGUMENT, "--ttl must be a number of seconds");
     }
     json_t *entry = json_pack("{s:s, s:I, s:s}", "type", cli->argv[1], "ttl", (json_int_t)ttl, "value", cli->argv[2]);

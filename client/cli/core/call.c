@@ -8,6 +8,7 @@
 #include "client/cli/core/terminal.h"
 #include "client/cli/core/yaml_json.h"
 #include "covey/v1/image.pb-c.h"
+#include "server/model/spelling.h"
 #include "proto/rpc/omitted.h"
 #include <ctype.h>
 #include <errno.h>
@@ -298,6 +299,20 @@ int cli_read_given(struct cli *cli, json_t **given, struct error *err)
     return status;
 }
 
+/* An empty file would remove the secret, and with it perhaps the encryption of backups. */
+static int read_value(const char *key, struct buf *value, struct error *err)
+{
+    int status = cli_read_all(stdin, value, err);
+    if (status || !spelling_is_secret(key))
+        return status;
+    struct arena arena;
+    arena_init(&arena);
+    if (!value->len || !*spelling_trim(value->data, &arena))
+        status = error_set(err, STATUS_INVALID_ARGUMENT, "%s: standard input is empty; to remove the key, use \"unset\"", key);
+    arena_clear(&arena);
+    return status;
+}
+
 int cli_pair(json_t *object, const char *text, struct error *err)
 {
     const char *equal = strchr(text, '=');
@@ -307,7 +322,7 @@ int cli_pair(json_t *object, const char *text, struct error *err)
     struct buf value = {0};
     int status = STATUS_OK;
     if (strcmp(equal + 1, "-") == 0) /* the value is on standard input */
-        status = cli_read_all(stdin, &value, err);
+        status = read_value(key, &value, err);
     else
         buf_puts(&value, equal + 1);
     const char *given = value.data ? value.data : "";

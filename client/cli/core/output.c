@@ -255,13 +255,17 @@ void table_render(const struct table *table, struct buf *out)
     free(widths);
 }
 
-void table_render_csv(const struct table *table, struct buf *out)
+/* With `safe`, an apostrophe precedes each cell that a spreadsheet would evaluate, and all cells are quoted, because
+ * some spreadsheets also split at semicolons. */
+static void render_csv(const struct table *table, bool safe, struct buf *out)
 {
     for (size_t i = 0; i < table->rows * table->columns; i++) {
         const char *cell = table->cells[i];
-        bool quote = strpbrk(cell, ",\"\r\n") || *cell == ' ' || *cell == '\t' || strcmp(cell, "\\.") == 0;
+        bool quote = safe || strpbrk(cell, ",\"\r\n") || *cell == ' ' || *cell == '\t' || strcmp(cell, "\\.") == 0;
         if (quote)
             buf_puts(out, "\"");
+        if (safe && strspn(cell + strspn(cell, " "), "=+-@\t\r\n") > 0)
+            buf_puts(out, "'");
         for (const char *c = cell; *c; c++) {
             if (*c == '"')
                 buf_puts(out, "\"");
@@ -270,6 +274,11 @@ void table_render_csv(const struct table *table, struct buf *out)
         buf_puts(out, quote ? "\"" : "");
         buf_puts(out, (i + 1) % table->columns ? "," : "\n");
     }
+}
+
+void table_render_csv(const struct table *table, struct buf *out)
+{
+    render_csv(table, false, out);
 }
 
 int table_render_compact(const struct table *table, struct buf *out, struct error *err)
@@ -304,12 +313,12 @@ int table_render_compact(const struct table *table, struct buf *out, struct erro
 
 int cli_check_format(const struct cli *cli, struct error *err)
 {
-    static const char *const formats[] = {"table", "csv", "json", "yaml", "compact"};
+    static const char *const formats[] = {"table", "csv", "csv-safe", "json", "yaml", "compact"};
     const char *format = cli_flag(cli, "format");
     for (size_t i = 0; format && i < sizeof(formats) / sizeof(*formats); i++)
         if (strcmp(format, formats[i]) == 0)
             return STATUS_OK;
-    return format ? error_choice(err, "table csv json yaml compact", "Invalid format \"%s\"", format) : STATUS_OK;
+    return format ? error_choice(err, "table csv csv-safe json yaml compact", "Invalid format \"%s\"", format) : STATUS_OK;
 }
 
 static int print_buf(struct buf *out, struct error *err)
@@ -350,6 +359,8 @@ int cli_print(struct cli *cli, const struct table *table, const json_t *raw, str
         table_fit_free(fitting);
     } else if (strcmp(format, "csv") == 0) {
         table_render_csv(table, &out);
+    } else if (strcmp(format, "csv-safe") == 0) {
+        render_csv(table, true, &out);
     } else if (strcmp(format, "compact") == 0) {
         status = table_render_compact(table, &out, err);
     } else if (strcmp(format, "json") == 0) {

@@ -251,6 +251,7 @@ static int start_files(struct runtime_start *start, struct error *err)
         (rc = templates__apply(host, spec, start->volume, &view->keys, &view->key_count, err)))
         return rc;
     json_t *record = json_pack("{s:s, s:s, s:s, s:{}}", "operation", spec->operation, "volume", spec->volume, "type", view->runtime->type, "volatile");
+    json_object_set_new(record, "project", json_string(spec->project));
     json_object_set_new(record, "uuid", json_string(spec->uuid));
     for (size_t i = 0; i < view->key_count; i++)
         json_object_set_new(json_object_get(record, "volatile"), view->keys[i].key, json_string(view->keys[i].value));

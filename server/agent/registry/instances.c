@@ -3,6 +3,7 @@
 #include "exit_reason.h"
 #include "registry.h"
 #include "registry_state.h"
+#include "server/model/project_name.h"
 #include "server/model/syntax.h"
 #include <dirent.h>
 #include <errno.h>
@@ -29,7 +30,7 @@ const char *instance__status_name(int status)
 
 char *instances__key(const char *project, const char *name)
 {
-    return str_empty(project) || str_eq(project, "default") ? xstrdup(name) : xasprintf("%s_%s", project, name);
+    return project_instance_key(project, name);
 }
 
 char *host_container_name(const char *project, const char *name)
@@ -51,8 +52,8 @@ int instances__check_spec(const InstanceSpec *spec, struct error *err)
 {
     if (!spec)
         return error_set(err, STATUS_INVALID_ARGUMENT, "Request has no instance");
-    if (!str_empty(spec->project) && !host__name_ok(spec->project))
-        return error_set(err, STATUS_INVALID_ARGUMENT, "Invalid project name");
+    if (!str_empty(spec->project) && project_name_check(spec->project, err))
+        return err->code;
     for (size_t i = 0; i < spec->n_devices; i++)
         if (!spec->devices[i]->value)
             return error_set(err, STATUS_INVALID_ARGUMENT, "Device \"%s\" has no options", spec->devices[i]->key);
@@ -368,6 +369,11 @@ static void load_started(struct host *host, struct instance *one)
 {
     json_t *root = read_start_file(host, one->key);
     const char *operation = json_string_value(json_object_get(root, "operation")), *key;
+    const char *project = json_string_value(json_object_get(root, "project"));
+    if (!str_empty(project)) { /* the key may have only its digest */
+        free(one->project);
+        one->project = xstrdup(project);
+    }
     snprintf(one->operation, sizeof(one->operation), "%s", operation ? operation : "");
     instances__set_volume(one, json_string_value(json_object_get(root, "volume")));
     one->runtime = runtime_find(host, json_string_value(json_object_get(root, "type")), ERROR_IGNORED);
@@ -446,6 +452,10 @@ int instances__load(struct host *host, struct error *err)
             continue;
         struct instance *one = add(host, entry->d_name, project, name);
         load_started(host, one);
+        if (project_name_check(one->project, ERROR_IGNORED)) { /* a digest: the instance has never started */
+            instances__drop(host, one);
+            continue;
+        }
         if (!one->runtime) {
             log_warn("host.list", "instance=%s text=\"this version has no runtime for its type\"", one->key);
             instances__drop(host, one);

@@ -3,6 +3,7 @@
 
 #include "keys.h"
 
+#include "proto/core/url.h"
 #include <stdlib.h>
 #include <string.h>
 
@@ -117,5 +118,5 @@ int project_each(struct sql *sql, const struct caller *caller, const char *featu
 char *project_url(struct arena *arena, const char *path, const char *project)
 {
     return strcmp(project, default_project) == 0 ? arena_strdup(arena, path)
-                                                 : arena_printf(arena, "%s?project=%s", path, project);
+                                                 : arena_printf(arena, "%s%s", path, url_format(arena, "?project=%s", project));
 }

@@ -5,8 +5,10 @@
 #include "server/cluster/noun.h"
 #include "server/core/audit/audit.h"
 #include "server/model/key_table.h"
+#include "server/model/spelling.h"
 #include "server/services/config/watch.h"
 
+#include <ctype.h>
 #include <stdlib.h>
 #include <string.h>
 
@@ -18,18 +20,15 @@ typedef Covey__V1__ListAuditRecordsResponse Response;
 /* Accepts an age such as "90m", or a time. */
 static int parse_time(const char *field, const char *text, const char **out, struct arena *arena, struct error *err)
 {
-    static const char units[] = "smhdw";
-    static const int64_t unit_seconds[] = {1, 60, 3600, 86400, 604800};
-    int64_t unix_ns = 0, count = 0;
+    int64_t unix_ns = 0, age_s = 0;
     *out = "";
     if (str_empty(text)) {
         return STATUS_OK;
     }
-    const size_t length = strlen(text);
-    const char *unit = strchr(units, text[length - 1]);
-    const int64_t seconds = unit != NULL ? unit_seconds[unit - units] : 0;
-    if (unit != NULL && parse_i64(arena_strndup(arena, text, length - 1), 0, AGE_MAX_S / seconds, &count) == 0) {
-        unix_ns = time_unix_ns() - count * seconds * 1000000000;
+    const char unit = text[strlen(text) - 1]; /* here, "m" means minutes, and a number needs a unit */
+    if (isalpha((unsigned char)unit) &&
+        spelling_seconds(unit == 'm' ? arena_printf(arena, "%sin", text) : text, 0, AGE_MAX_S, &age_s) == 0) {
+        unix_ns = time_unix_ns() - age_s * 1000000000;
     } else if (time_parse_rfc3339(text, &unix_ns) != 0 &&
                time_parse_rfc3339(arena_printf(arena, "%.40sT00:00:00Z", text), &unix_ns) != 0) {
         return error_set(err, STATUS_INVALID_ARGUMENT,

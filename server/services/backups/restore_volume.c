@@ -2,6 +2,7 @@
  * server/services/volumes/import.h. */
 #include "backups.h"
 
+#include "proto/core/url.h"
 #include "server/core/base/project.h"
 #include "server/services/volumes/import.h"
 #include <stdlib.h>
@@ -88,7 +89,7 @@ int restore_volume(struct rpc_call *call, const Request *request, Covey__V1__Ope
     }
     Request stored = *request;
     stored.name = (char *)in.import.place.name;
-    const char *path = arena_printf(in.arena, "/1.0/storage-pools/%s/volumes/custom/%s", request->pool, stored.name);
+    const char *path = url_format(in.arena, "/1.0/storage-pools/%s/volumes/custom/%s", request->pool, stored.name);
     struct buf resources = {0};
     buf_puts(&resources, "{\"storage_volumes\":[");
     buf_json_string(&resources, project_url(in.arena, path, request->project));

@@ -1,6 +1,7 @@
 /* Lists and shows backups, and finds the instance or volume that a request names. */
 #include "backups.h"
 
+#include "proto/core/url.h"
 #include "server/cluster/members.h"
 #include "server/core/base/project.h"
 #include "server/core/base/timestamp.h"
@@ -73,12 +74,11 @@ int backup_find(struct sql *sql, const struct backup_owner *owner, const char *n
 static char *url_of(const struct backup_owner *owner, const char *name, struct arena *arena)
 {
     if (owner->instance != NULL) {
-        return instance_url(arena, "instances", owner->project,
-                            arena_printf(arena, "%s/backups/%s", owner->name, name));
+        return project_url(arena, url_format(arena, "/1.0/instances/%s/backups/%s", owner->name, name), owner->project);
     }
-    struct volume place = *owner->volume;
-    place.name = arena_printf(arena, "%s/backups/%s", owner->name, name);
-    return volume_url(&place, "custom", arena);
+    const char *volume = volume_url(owner->volume, "custom", arena);
+    const size_t path = strcspn(volume, "?");
+    return arena_printf(arena, "%.*s%s%s", (int)path, volume, url_format(arena, "/backups/%s", name), volume + path);
 }
 
 /* Clients read a generated name from the last segment of the first URL in "backups". */
@@ -87,8 +87,8 @@ char *backup_resources(const ProtobufCMessage *request, const char *name, struct
     const char *project = project_or_default(codec_get_string(request, "project"));
     struct buf text = {0};
     if (backup_of_volume(request)) {
-        const char *path = arena_printf(arena, "/1.0/storage-pools/%s/volumes/custom/%s",
-                                        codec_get_string(request, "pool"), codec_get_string(request, "volume"));
+        const char *path = url_format(arena, "/1.0/storage-pools/%s/volumes/custom/%s",
+                                      codec_get_string(request, "pool"), codec_get_string(request, "volume"));
         buf_puts(&text, "{\"storage_volumes\":[");
         buf_json_string(&text, project_url(arena, path, project));
         buf_puts(&text, "]");
@@ -98,7 +98,7 @@ char *backup_resources(const ProtobufCMessage *request, const char *name, struct
     }
     if (name != NULL) {
         buf_puts(&text, ",\"backups\":[");
-        buf_json_string(&text, arena_printf(arena, "/1.0/backups/%s", name));
+        buf_json_string(&text, url_format(arena, "/1.0/backups/%s", name));
         buf_puts(&text, "]");
     }
     buf_puts(&text, "}");

@@ -2,6 +2,7 @@
  * operations, aliases.c the aliases. */
 #include "admission.h"
 
+#include "proto/core/url.h"
 #include "proto/rpc/omitted.h"
 #include "registry.h"
 #include "server/core/base/change.h"
@@ -17,19 +18,7 @@
 
 char *image_url(struct arena *arena, const char *noun, const char *name, const char *project)
 {
-    struct buf url = {0};
-    buf_printf(&url, "/1.0/%s/", noun);
-    for (const char *c = name; *c != '\0'; c++) {
-        bool plain = (*c >= 'a' && *c <= 'z') || (*c >= 'A' && *c <= 'Z') || (*c >= '0' && *c <= '9') ||
-                     strchr("-_.~", *c) != NULL;
-        buf_printf(&url, plain ? "%c" : "%%%02X", (unsigned char)*c);
-    }
-    if (strcmp(project, "default") != 0) {
-        buf_printf(&url, "?project=%s", project);
-    }
-    char *copy = arena_strdup(arena, url.data);
-    buf_free(&url);
-    return copy;
+    return project_url(arena, url_format(arena, "/1.0/%s/%s", noun, name), project);
 }
 
 /* ---- reading ---- */

@@ -1,5 +1,7 @@
 /* covey.v1.Instances: the bindings and what its handlers share. Handlers run on the leader, on worker threads. */
 #include "handlers.h"
+#include "server/core/base/project.h"
+#include "proto/core/url.h"
 #include "server/services/instances/access/holder.h"
 #include "server/services/instances/access/location_leases.h"
 #include "server/services/instances/export/migration.h"
@@ -12,7 +14,7 @@
 
 char *instance_url(struct arena *arena, const char *noun, const char *project, const char *name)
 {
-    return strcmp(project, "default") == 0 ? arena_printf(arena, "/1.0/%s/%s", noun, name) : arena_printf(arena, "/1.0/%s/%s?project=%s", noun, name, project);
+    return project_url(arena, url_format(arena, "/1.0/%s/%s", noun, name), project);
 }
 
 char *instance_resources(struct arena *arena, const char *project, const char *name)

@@ -1,6 +1,7 @@
 /* What is read of storage pools: for agents, and who uses them. Inside of transactions. */
 #include "pools.h"
 #include "remote.h"
+#include "proto/core/url.h"
 #include "proto/core/hint.h"
 
 #include <stdlib.h>
@@ -154,7 +155,7 @@ static int add_url(struct url_list *list, const char *path, const char *project,
         list->urls = grown;
     }
     bool other = strcmp(project, "default") != 0;
-    list->urls[list->count++] = arena_printf(list->arena, "%s%s%s%s%s", path, other ? "?project=" : "", other ? project : "",
+    list->urls[list->count++] = arena_printf(list->arena, "%s%s%s%s", path, other ? url_format(list->arena, "?project=%s", project) : "",
         str_empty(member) ? "" : other ? "&target=" : "?target=", str_empty(member) ? "" : member);
     return STATUS_OK;
 }
@@ -167,8 +168,8 @@ int pool_used_by(struct sql *sql, const struct phased_row *row, int64_t member, 
     struct sql_stmt *s = sql_query(sql,
         "SELECT '/1.0/instances/' || instances.name AS url, projects.name, '' FROM instances JOIN projects ON projects.id = project_id"
         " WHERE storage_pool_id = ?2 AND (?3 = 0 OR node_id = ?3)"
-        " UNION SELECT '/1.0/profiles/' || profiles.name, projects.name, ''" PROFILE_USERS
-        " UNION SELECT CASE v.type WHEN 1 THEN '/1.0/images/' || v.name ELSE '/1.0/storage-pools/' || ?1 || '/volumes/custom/' || v.name END, projects.name,"
+        " UNION SELECT '/1.0/profiles/' || url_segment(profiles.name), projects.name, ''" PROFILE_USERS
+        " UNION SELECT CASE v.type WHEN 1 THEN '/1.0/images/' || v.name ELSE '/1.0/storage-pools/' || ?1 || '/volumes/custom/' || url_segment(v.name) END, projects.name,"
         "  CASE WHEN v.type = 1 OR ?4 THEN '' ELSE coalesce(nodes.name, '') END"
         "  FROM storage_volumes AS v JOIN projects ON projects.id = v.project_id LEFT JOIN nodes ON nodes.id = v.node_id"
         "  WHERE v.storage_pool_id = ?2 AND v.type IN (1, 2) AND (?3 = 0 OR ?4 OR v.node_id IS NULL OR v.node_id = ?3)"

@@ -1,5 +1,6 @@
 /* covey.v1.Profiles: named sets of configuration and devices. All handlers run on the leader. */
 #include "covey/v1/profile.rpc.h"
+#include "proto/core/url.h"
 #include "proto/core/hint.h"
 #include "server/agent/runtime/runtime.h"
 #include "server/core/base/project.h"
@@ -38,9 +39,11 @@ struct work {
 
 static void profile_url(struct buf *out, const char *noun, const char *name, const char *project)
 {
-    buf_printf(out, "/1.0/%s/%s", noun, name);
+    buf_printf(out, "/1.0/%s/", noun);
+    url_escape_segment(out, name);
     if (strcmp(project, "default") != 0) {
-        buf_printf(out, "?project=%s", project);
+        buf_puts(out, "?project=");
+        url_escape(out, project);
     }
 }
 

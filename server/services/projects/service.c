@@ -1,5 +1,6 @@
 /* covey.v1.Projects: reading, and the list of methods. Runs on the leader. Restricted clients see their projects only. */
 #include "projects.h"
+#include "proto/core/url.h"
 #include "server/core/base/etag.h"
 #include "server/cluster/noun.h"
 #include "server/services/networks/delivery/rules.h"
@@ -30,8 +31,8 @@ static int read_used_by(struct sql *sql, struct arena *arena, int64_t id, Covey_
     static const char users[] = "SELECT '/1.0/images/' || fingerprint AS url FROM images WHERE project_id = ?1 UNION ALL"
                                 " SELECT '/1.0/instances/' || name FROM instances WHERE project_id = ?1 UNION ALL"
                                 " SELECT '/1.0/networks/' || name FROM networks WHERE project_id = ?1 UNION ALL"
-                                " SELECT '/1.0/profiles/' || name FROM profiles WHERE project_id = ?1 UNION ALL"
-                                " SELECT '/1.0/storage-pools/' || p.name || '/volumes/custom/' || v.name FROM storage_volumes v"
+                                " SELECT '/1.0/profiles/' || url_segment(name) FROM profiles WHERE project_id = ?1 UNION ALL"
+                                " SELECT '/1.0/storage-pools/' || p.name || '/volumes/custom/' || url_segment(v.name) FROM storage_volumes v"
                                 " JOIN storage_pools p ON p.id = v.storage_pool_id WHERE v.project_id = ?1 AND v.type = 2 ORDER BY url";
     static const char acls[] = "SELECT '/1.0/network-acls/' || name FROM networks_acls WHERE project_id = ?1 ORDER BY 1";
     int64_t count = 0, acl_count = 0;
@@ -48,7 +49,7 @@ static int read_used_by(struct sql *sql, struct arena *arena, int64_t id, Covey_
         return err->code;
     }
     out->used_by = arena_alloc(arena, ((size_t)count + (size_t)acl_count + zone_count + 1) * sizeof *out->used_by);
-    const char *suffix = strcmp(out->name, "default") == 0 ? "" : arena_printf(arena, "?project=%s", out->name);
+    const char *suffix = strcmp(out->name, "default") == 0 ? "" : url_format(arena, "?project=%s", out->name);
     struct sql_stmt *s = sql_query(sql, users, "i", id);
     while (sql_next(s) && out->n_used_by < (size_t)count) {
         out->used_by[out->n_used_by++] = arena_printf(arena, "%s%s", sql_text(s, 0), suffix);
@@ -105,7 +106,7 @@ static int list(struct rpc_call *call, const Covey__V1__ListProjectsRequest *req
     } else {
         out->urls = arena_alloc(read.arena, (read.count + 1) * sizeof *out->urls);
         for (size_t i = 0; i < read.count; i++) {
-            out->urls[out->n_urls++] = arena_printf(read.arena, "/1.0/projects/%s", read.list[i]->name);
+            out->urls[out->n_urls++] = url_format(read.arena, "/1.0/projects/%s", read.list[i]->name);
         }
     }
     *response = out;

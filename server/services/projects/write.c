@@ -1,6 +1,7 @@
 /* Creating, changing, renaming and deleting projects. Handlers run on the leader. */
 #include "projects.h"
 #include "proto/core/hint.h"
+#include "proto/core/url.h"
 #include "server/cluster/members.h"
 #include "server/core/base/change.h"
 #include "server/core/base/etag.h"
@@ -9,13 +10,12 @@
 #include "server/core/events/events.h"
 #include "server/core/operations/operations.h"
 #include "server/model/key_table.h"
+#include "server/model/project_name.h"
 #include "server/services/instances/admission/admission.h"
 #include "server/services/networks/read/ovn_networks.h"
 
 #include <stdlib.h>
 #include <string.h>
-
-enum { PROJECT_NAME_MAX = 63 };
 
 struct project_change {
     struct arena *arena;
@@ -25,19 +25,13 @@ struct project_change {
     struct settings config;
 };
 
-static int check_name(const char *name, struct error *err)
+/* The caller frees the result. */
+static char *source_url(const char *name)
 {
-    if (str_empty(name)) {
-        return error_set(err, STATUS_INVALID_ARGUMENT, "No name provided");
-    }
-    if (strpbrk(name, "/ _'\"*") != NULL || !str_plain(name) || strcmp(name, ".") == 0 || strcmp(name, "..") == 0 ||
-        strlen(name) > PROJECT_NAME_MAX) {
-        return error_set(err, STATUS_INVALID_ARGUMENT,
-                         "Invalid project name \"%.128s\": at most %d characters, no slash, space, underscore, quote "
-                         "or asterisk, not \".\" or \"..\"",
-                         name, PROJECT_NAME_MAX);
-    }
-    return STATUS_OK;
+    struct buf url = {0};
+    buf_puts(&url, "/1.0/projects/");
+    url_escape_segment(&url, name);
+    return buf_take(&url);
 }
 
 static int check_values(const struct settings *config, struct error *err)
@@ -148,7 +142,7 @@ static int add_default_profile(struct sql *sql, int64_t id, const char *name, st
 
 static void emit_event(struct rpc_call *call, const char *action, const char *name)
 {
-    char *source = xasprintf("/1.0/projects/%s", name);
+    char *source = source_url(name);
     events_lifecycle(action, source, name, rpc_caller(call), NULL, NULL);
     free(source);
 }
@@ -190,7 +184,7 @@ int projects__create(struct rpc_call *call, const Covey__V1__CreateProjectReques
         return (int)err->code;
     }
     settings_from_map(&in.config, request->config, request->n_config, in.arena);
-    if (check_name(in.name, err) != STATUS_OK || check_values(&in.config, err) != STATUS_OK ||
+    if (project_name_check(in.name, err) != STATUS_OK || check_values(&in.config, err) != STATUS_OK ||
         projects__check_new(&(struct settings){0}, &in.config, err) != STATUS_OK ||
         check_profiles(&in.config, err) != STATUS_OK) {
         return (int)err->code;
@@ -358,7 +352,7 @@ static int rename_run(struct op *op, struct error *err)
     if (status == STATUS_OK) {
         view_propagate(the_daemon); /* restricted clients keep access under the new name only */
         struct buf context = {0};
-        char *source = xasprintf("/1.0/projects/%s", in.new_name);
+        char *source = source_url(in.new_name);
         buf_puts(&context, "{\"old_name\":");
         buf_json_string(&context, in.name);
         buf_puts(&context, "}");
@@ -379,7 +373,7 @@ int projects__rename(struct rpc_call *call, const Covey__V1__RenameProjectReques
     if (strcmp(in.name, default_project) == 0) {
         return error_set(err, STATUS_PERMISSION_DENIED, "The 'default' project cannot be renamed");
     }
-    if (check_name(in.new_name, err) != STATUS_OK) {
+    if (project_name_check(in.new_name, err) != STATUS_OK) {
         return (int)err->code;
     }
     struct op_spec spec = {.kind = &rename_kind, .request = &request->base, .prepare = rename_now, .ud = &in};

@@ -2,6 +2,7 @@
 #include "private.h"
 
 #include "proto/core/hint.h"
+#include "proto/core/url.h"
 #include "server/core/base/project.h"
 
 #include <string.h>
@@ -37,23 +38,6 @@ static int check_entity_type(const char *type, struct error *err)
     return error_choice(err, "project server", "Entity type \"%.64s\" is not supported", type);
 }
 
-/* Returns NULL for an invalid escape. */
-static const char *decode_segment(const char *text, struct arena *arena)
-{
-    char *decoded = arena_alloc(arena, strlen(text) + 1), *out = decoded;
-    for (; *text != '\0'; text++) {
-        uint8_t byte = (uint8_t)*text;
-        if (*text == '%') {
-            if (text[1] == '\0' || hex_decode((const char[]){text[1], text[2], '\0'}, &byte, 1) != 0 || byte == 0) {
-                return NULL;
-            }
-            text += 2;
-        }
-        *out++ = (char)byte;
-    }
-    return decoded;
-}
-
 static int parse_url(const Covey__V1__Permission *permission, const char **project, struct arena *arena,
                      struct error *err)
 {
@@ -64,7 +48,7 @@ static int parse_url(const Covey__V1__Permission *permission, const char **proje
                    : error_set(err, STATUS_INVALID_ARGUMENT, "url: must be " SERVER_URL " for the server");
     }
     const char *name = str_prefix(permission->url, PROJECTS_URL "/") ? permission->url + sizeof PROJECTS_URL : "";
-    const char *decoded = strpbrk(name, "/?") == NULL ? decode_segment(name, arena) : NULL;
+    const char *decoded = strpbrk(name, "/?") == NULL ? url_decode(arena, name, strlen(name)) : NULL;
     if (decoded == NULL || *decoded == '\0') {
         return error_set(err, STATUS_INVALID_ARGUMENT, "url: must be " PROJECTS_URL "/NAME for a project");
     }

@@ -1,6 +1,7 @@
 /* The rows and changes that groups, provider groups and identities have in common. On the leader. */
 #include "private.h"
 
+#include "proto/core/url.h"
 #include "server/cluster/members.h"
 #include "server/core/base/view_roles.h"
 #include "server/core/events/events.h"
@@ -39,14 +40,7 @@ int roles__read_texts(struct sql_stmt *rows, char ***texts, size_t *count, struc
 
 char *roles__url(const char *prefix, const char *name, struct arena *arena)
 {
-    struct buf url = {0};
-    buf_printf(&url, "%s/", prefix);
-    for (const unsigned char *c = (const unsigned char *)name; *c != '\0'; c++) {
-        buf_printf(&url, isalnum(*c) || strchr("-._~@", *c) != NULL ? "%c" : "%%%02X", *c);
-    }
-    char *copy = arena_strdup(arena, url.data);
-    buf_free(&url);
-    return copy;
+    return arena_printf(arena, "%s%s", prefix, url_format(arena, "/%s", name));
 }
 
 /* ---- rows with a name ---- */

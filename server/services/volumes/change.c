@@ -8,6 +8,7 @@
 #include "server/core/base/mask.h"
 #include "server/core/base/names.h"
 #include "server/core/base/project.h"
+#include "server/model/spelling.h"
 #include <string.h>
 
 struct volume_change {
@@ -79,6 +80,10 @@ static int plan_update(struct sql *sql, void *ud, struct error *err)
         .next = &next, .current = in->volume, .project = in->filter.project, .caller = in->requestor};
     if (volume_admit(sql, &admission, err) != STATUS_OK) {
         return (int)err->code;
+    }
+    if (spelling_check_size(settings_get(&in->next, "size"), settings_get(&in->volume->config, "size"), "GiB", err) !=
+        STATUS_OK) {
+        return error_prefix(err, "Invalid size");
     }
     if (volume_size(&in->volume->config) != volume_size(&in->next) &&
         volume_check_no_saved_state(sql, in->volume, in->arena, err) != STATUS_OK) {

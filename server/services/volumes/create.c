@@ -7,10 +7,13 @@
 #include "replica_parts.h"
 
 #include "proto/core/hint.h"
+#include "proto/core/url.h"
 #include "server/cluster/agents.h"
 #include "server/cluster/members.h"
+#include "server/core/base/keys.h"
 #include "server/core/base/project.h"
 #include "server/core/events/events.h"
+#include "server/model/spelling.h"
 #include "server/model/sql_values.h"
 #include "server/services/pools/pools.h"
 #include <stdlib.h>
@@ -339,6 +342,10 @@ int create_storage_volume(struct rpc_call *call, const Covey__V1__CreateStorageV
     if (request->source != NULL && !str_empty(request->source->type)) {
         return volume_copy(call, request, &out->operation, err);
     }
+    if (!config_restore_unconfirmed() &&
+        spelling_check_size(settings_get(&in.volume.config, "size"), NULL, "GiB", err) != STATUS_OK) {
+        return error_prefix(err, "Invalid size");
+    }
     if (target_resolve(the_daemon, request->target, &in.volume.member, err) != STATUS_OK ||
         (in.volume.member == 0 && volume_default_member(call, request->project, &in.volume.member, err) != STATUS_OK)) {
         return (int)err->code;
@@ -380,8 +387,8 @@ static int hint_users(const struct removal *in, const struct volume_user *users,
     char *urls[HINT_ITEMS_MAX];
     size_t named = 0;
     for (size_t i = 0; i < count && named < HINT_ITEMS_MAX; i++) {
-        const char *query = strstr(users[i].url, "?project=");
-        if (rpc_sees(in->requestor, query != NULL ? query + strlen("?project=") : "default")) {
+        const char *project = url_project(in->arena, users[i].url);
+        if (rpc_sees(in->requestor, project != NULL ? project : "default")) {
             urls[named++] = (char *)users[i].url;
         }
     }

@@ -1,6 +1,7 @@
 /* Reads the rows of custom volumes and finds their users, inside transactions. */
 #include "volumes.h"
 
+#include "proto/core/url.h"
 #include "server/core/base/project.h"
 #include "server/core/base/quota.h"
 #include "server/model/instance_type.h"
@@ -271,12 +272,12 @@ static char *url_of(const struct volume *volume, const char *type, const char *p
 
 char *volume_url(const struct volume *volume, const char *type, struct arena *arena)
 {
-    return url_of(volume, type, volume->name, arena);
+    return url_of(volume, type, url_format(arena, "%s", volume->name), arena);
 }
 
 char *volume_snapshot_url(const struct volume *volume, const char *type, const char *snapshot, struct arena *arena)
 {
-    return url_of(volume, type, arena_printf(arena, "%s/snapshots/%s", volume->name, snapshot), arena);
+    return url_of(volume, type, url_format(arena, "%s/snapshots/%s", volume->name, snapshot), arena);
 }
 
 int volume_replace(struct sql *sql, const struct volume *volume, const char *id, const char *owner, struct error *err)
@@ -299,7 +300,7 @@ int volume_op_place(struct sql *sql, const char *uuid, struct op_spec *op, uint6
 char *volume_resources(const struct volume_filter *filter, struct arena *arena)
 {
     struct buf text = {0};
-    char *path = arena_printf(arena, "/1.0/storage-pools/%s/volumes/custom/%s", filter->pool, filter->name);
+    char *path = url_format(arena, "/1.0/storage-pools/%s/volumes/custom/%s", filter->pool, filter->name);
     buf_puts(&text, "{\"storage_volumes\":[");
     buf_json_string(&text, project_url(arena, path, filter->project));
     buf_puts(&text, "]}");
@@ -351,7 +352,7 @@ int volume_users(struct sql *sql, const struct volume *volume, struct arena *are
         all = arena_grow(arena, all, n, sizeof *all);
         projects = arena_grow(arena, projects, n, sizeof *projects);
         bool profile = sql_int(s, 1) != 0;
-        char *path = arena_printf(arena, "/1.0/%s/%s", profile ? "profiles" : "instances", sql_text(s, 2));
+        char *path = url_format(arena, "/1.0/%s/%s", profile ? "profiles" : "instances", sql_text(s, 2));
         projects[n] = sql_int(s, 4);
         all[n++] = (struct volume_user){.source = sql_int(s, 0),
                                         .instance = sql_int(s, 5),

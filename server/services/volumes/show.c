@@ -2,6 +2,7 @@
 #include "handlers.h"
 #include "image_list.h"
 
+#include "proto/core/url.h"
 #include "server/cluster/agents.h"
 #include "server/cluster/members.h"
 #include "server/core/base/etag.h"
@@ -61,8 +62,8 @@ static void add_volume(struct listing *in, StorageVolume *volume, const char *ur
 static void add_of_instance(struct listing *in, const struct volume *volume, const char *snapshot)
 {
     struct arena *arena = in->arena;
-    char *path = snapshot != NULL ? arena_printf(arena, "/1.0/instances/%s/snapshots/%s", volume->name, snapshot)
-                                  : arena_printf(arena, "/1.0/instances/%s", volume->name);
+    char *path = snapshot != NULL ? url_format(arena, "/1.0/instances/%s/snapshots/%s", volume->name, snapshot)
+                                  : url_format(arena, "/1.0/instances/%s", volume->name);
     const struct volume_user user = {.url = project_url(arena, path, volume->project)};
     StorageVolume *out = volume_show(volume, &user, 1, arena);
     out->type = (char *)instance_type_name(volume->block ? INSTANCE_TYPE_MACHINE : INSTANCE_TYPE_CONTAINER);
@@ -165,7 +166,7 @@ static int add_images(struct listing *in, struct error *err)
     }
     int status = volumes_of_images(&in->filter, in->arena, &list, &count, err);
     for (size_t i = 0; i < count; i++) {
-        char *path = arena_printf(in->arena, "/1.0/images/%s", list[i].name);
+        char *path = url_format(in->arena, "/1.0/images/%s", list[i].name);
         const struct volume_user user = {.url = project_url(in->arena, path, list[i].project)};
         StorageVolume *out = volume_show(&list[i], &user, 1, in->arena);
         out->type = "image";

@@ -2,6 +2,7 @@
 #include "admission.h"
 #include "snapshots.h"
 
+#include "proto/core/url.h"
 #include "server/cluster/members.h"
 #include "server/core/base/etag.h"
 #include "server/core/base/mask.h"
@@ -128,8 +129,8 @@ static char *list_resources(const struct snapshot_request *request, struct arena
 static char *url_of(const struct snapshot_target *target)
 {
     const struct volume *volume = target->object.record;
-    const char *path = arena_printf(target->arena, "/1.0/storage-pools/%s/volumes/custom/%s/snapshots/%s", volume->pool,
-                                    volume->name, target->row.name);
+    const char *path = url_format(target->arena, "/1.0/storage-pools/%s/volumes/custom/%s/snapshots/%s", volume->pool,
+                                  volume->name, target->row.name);
     return project_url(target->arena, path, volume->project);
 }
 

@@ -1,6 +1,7 @@
 /* Reads the rows of zones. See zones.h. */
 #include "zones.h"
 
+#include "proto/core/url.h"
 #include "server/core/base/project.h"
 #include "server/model/zone_keys.h"
 
@@ -110,22 +111,14 @@ int zone_read_changes(void *map, size_t count, struct arena *arena, struct setti
     return STATUS_OK;
 }
 
-/* Of the characters that names may have, only these need escaping. */
-static void put_segment(struct buf *url, const char *name)
-{
-    for (const char *c = name; *c != '\0'; c++) {
-        buf_printf(url, *c == '/' || *c == '*' ? "%%%02X" : "%c", *c);
-    }
-}
-
 char *zone_url(struct arena *arena, const char *zone, const char *record, const char *project)
 {
     struct buf path = {0};
     buf_puts(&path, "/1.0/network-zones/");
-    put_segment(&path, zone);
+    url_escape_segment(&path, zone);
     if (record != NULL) {
         buf_puts(&path, "/records/");
-        put_segment(&path, record);
+        url_escape_segment(&path, record);
     }
     char *url = project_url(arena, arena_strdup(arena, path.data), project);
     buf_free(&path);

@@ -63,8 +63,9 @@ def limits_follow():
     refused(400, "Cannot apply limits.cpu: this host has no CPU 900", member.rest.patch, "/1.0/profiles/limited",
             {"config": {"limits.cpu": "0,900"}})
     if not V2:  # with cgroup v2 the kernel kills processes instead
-        refused((400, 500), 'Failed to change limits of running instance "two": The kernel refuses 4096',
-                member.rest.patch, "/1.0/profiles/limited", {"config": {"limits.memory": "4KiB"}})
+        member.lxc("exec", "two", "--", "sh", "-c", "mount -t tmpfs none /tmp && head -c 4000000 /dev/zero >/tmp/used")
+        refused((400, 500), 'Failed to change limits of running instance "two": The kernel refuses 1048576',
+                member.rest.patch, "/1.0/profiles/limited", {"config": {"limits.memory": "1MiB"}})
     assert member.rest.get("/1.0/profiles/limited")["config"] == {"limits.memory": "300MiB"}
     assert (memory(one), memory(two)) == (str(512 * MIB), str(300 * MIB))
 

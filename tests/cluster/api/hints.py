@@ -17,7 +17,7 @@ config set c1 colour=red | begin with "user."
 config set c1 limits.cpu=two | Invalid CPU limit syntax; use a number of CPUs such as 2
 config set c1 limits.kernel.files=1 | Unknown configuration key | nofile
 config set c1 security.nesting=maybe | Invalid value for a boolean "maybe"; use true or false
-config set c1 snapshots.expiry=1h | "1h"; use numbers with the units
+config set c1 snapshots.expiry=1x | "1x"; use numbers with the units
 config set cluster.healing_threshold=1m | invalid integer; use a whole number (seconds without contact
 config set core.https_adress=:1 | unknown key; did you mean "core.https_address"?
 config set backups.target.a.encryption_key=x | "backups.target.a.encryption_key" to "..." | 64 lower-case
@@ -38,7 +38,7 @@ network set br0 dns.domain=a..b | it must be a domain name
 network create wlan --type wifi | Unrecognised network type "wifi"; use bridge, macvlan, ovn or physical
 network forward port add br0 192.0.2.1 tcp 80 c1 | an overlay or an OVN network can name an instance; use its address
 network acl rule add rules ingress port=80 | Unknown key: port; use action, | destination_port
-list --format wide | Invalid format "wide"; use table, csv, json, yaml or compact
+list --format wide | Invalid format "wide"; use table, csv, csv-safe, json, yaml or compact
 list -c nZ | char 'Z' in 'nZ'; use | n (NAME)
 cluster evacuate node2 --force --action pause | Invalid evacuation mode | use auto, migrate
 cluster form --name -a | Name must not start with

@@ -3,9 +3,11 @@
 
 #include "addresses.h"
 #include "client/cli/core/yaml_json.h"
+#include "proto/core/hint.h"
 #include "proto/core/size.h"
 #include "server/model/network_rules.h"
 #include "server/model/server_keys.h"
+#include "server/model/spelling.h"
 #include "server/model/storage_keys.h"
 #include <string.h>
 
@@ -136,10 +138,25 @@ static int convert_fields(json_t *object, const struct field *fields, const char
 
 /* ---- configuration keys ---- */
 
+static void normalize_keys(const struct key_table *table, json_t *config)
+{
+    const char *key;
+    json_t *value;
+    struct arena arena;
+    arena_init(&arena);
+    json_object_foreach(config, key, value)
+    {
+        if (json_is_string(value))
+            json_string_set(value, spelling_normalize(table, key, json_string_value(value), &arena));
+    }
+    arena_clear(&arena);
+}
+
 static int check_server_keys(json_t *config, struct error *err)
 {
     const char *key;
     json_t *value;
+    normalize_keys(&server_keys, config);
     json_object_foreach(config, key, value)
     {
         if (server_key_check(key, json_string_value(value), err) && server_key_hint(key, json_string_value(value), err))
@@ -153,6 +170,7 @@ static int check_pool_keys(const json_t *storage, json_t *config, bool own, stru
 {
     const char *driver = json_string_value(json_object_get(storage, "driver")), *key;
     json_t *value;
+    normalize_keys(&pool_keys, config);
     json_object_foreach(config, key, value)
     {
         if (pool_key_check(driver, key, json_string_value(value), err))
@@ -171,6 +189,7 @@ static int check_network(const json_t *network, struct error *err)
     json_t *value;
     if (network_name_check(name, err))
         return error_prefix(err, "network.name");
+    normalize_keys(&network_keys, json_object_get(network, "config"));
     json_object_foreach(json_object_get(network, "config"), key, value)
     {
         if (network_key_check(NETWORK_BRIDGE, name, key, json_string_value(value), err))
@@ -189,7 +208,11 @@ static int check_network(const json_t *network, struct error *err)
 
 static int read_size(const json_t *disks, const char *field, int64_t *bytes, struct error *err)
 {
-    if (json_object_get(disks, field) && size_parse(json_text(disks, field), bytes) != 0)
+    struct arena arena;
+    arena_init(&arena);
+    const bool valid = size_parse(spelling_size(json_text(disks, field), &arena), bytes) == 0;
+    arena_clear(&arena);
+    if (json_object_get(disks, field) && !valid)
         return error_set(err, STATUS_INVALID_ARGUMENT, "storage.disks.%s: must be a size such as 500GiB", field);
     return STATUS_OK;
 }
@@ -262,6 +285,9 @@ static int check_document(json_t *preseed, struct error *err)
         convert_fields(network, network_fields, "network.", err) || form_preseed_disk_filter(preseed, &filter, err) ||
         check_server_keys(json_object_get(preseed, "config"), err) || check_network(network, err))
         return (int)err->code;
+    const char *driver = json_text(storage, "driver");
+    if (*driver && !words_contain(pool_keys.variants, driver))
+        return error_choice(err, pool_keys.variants, "storage.driver: unknown driver \"%.64s\"", driver);
     if (check_pool_keys(storage, json_object_get(storage, "config"), false, err))
         return error_prefix(err, "storage.config");
     if (timeout && (json_integer_value(timeout) < 1 || json_integer_value(timeout) > FORM_WAIT_S_MAX))

@@ -4,6 +4,7 @@
 #include "client/cli/core/remote.h"
 #include "client/cli/core/signals.h"
 
+#include "server/model/spelling.h"
 #include <errno.h>
 #include <fcntl.h>
 #include <signal.h>
@@ -37,7 +38,7 @@ static int parse_flags(struct migration *run, struct error *err)
 {
     const char *timeout = cli_flag(run->cli, "migrate-timeout");
     run->stop_timeout_s = STOP_TIMEOUT_S;
-    if (timeout != NULL && parse_i64(timeout, 1, INT32_MAX, &run->stop_timeout_s) != 0) {
+    if (timeout != NULL && spelling_seconds(timeout, 1, INT32_MAX, &run->stop_timeout_s) != 0) {
         return error_set(err, STATUS_INVALID_ARGUMENT,
                          "Invalid --timeout \"%s\": it must be a positive number of seconds", timeout);
     }

@@ -2,6 +2,7 @@
 #include "client/cli/admin/migrate/migrate.h"
 #include "client/cli/core/terminal.h"
 
+#include "proto/core/url.h"
 #include <ctype.h>
 #include <stdlib.h>
 #include <string.h>
@@ -25,15 +26,7 @@ json_t *migrate_own(struct migration *run, json_t *value)
 
 const char *migrate_escape(struct migration *run, const char *name)
 {
-    char *escaped = arena_alloc(&run->arena, 3 * strlen(name) + 1), *end = escaped;
-    for (; *name != '\0'; name++) {
-        if (isalnum((unsigned char)*name) || strchr("-._", *name) != NULL) {
-            *end++ = *name;
-        } else {
-            end += snprintf(end, sizeof "%00", "%%%02X", (unsigned char)*name);
-        }
-    }
-    return escaped;
+    return url_format(&run->arena, "?%s", name) + 1; /* a query's value is also safe in a path */
 }
 
 bool migrate_is_interrupted(struct migration *run)

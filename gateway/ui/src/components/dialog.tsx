@@ -163,6 +163,11 @@ export function Field(props: FieldSpec & { value: string; onChange: (value: stri
             {...control}
             type={secret ? "password" : "text"}
             autocomplete="off"
+            onChange={({ currentTarget }) => {
+              // A pasted name often ends with a space. Other text is the server's to interpret.
+              const trimmed = currentTarget.value.trim();
+              if (names.includes("name") && trimmed !== currentTarget.value) onChange(trimmed);
+            }}
             list={suggestions && list}
             {...(props.digits && DIGITS)}
           />

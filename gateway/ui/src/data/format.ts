@@ -45,12 +45,21 @@ export function shortName(name: string): string {
   return /^[0-9a-f]{64}$/.test(name) ? name.slice(0, 12) : name;
 }
 
+/** Decodes a name in a URL. Events that earlier versions stored have unescaped names, such as "at-90%". */
+export function decodeName(part: string): string {
+  try {
+    return decodeURIComponent(part);
+  } catch {
+    return part;
+  }
+}
+
 /** Turns "/1.0/instances/c1?project=a" into "instances/c1". */
 export function formatSource(url: string): string {
   return url
     .replace(/^\/1\.0\/?|\?.*/g, "")
     .split("/")
-    .map((part) => shortName(decodeURIComponent(part)))
+    .map((part) => shortName(decodeName(part)))
     .join("/");
 }
 

@@ -1,4 +1,5 @@
 /** The current screen, kept in the URL's fragment as "#/SEGMENT/…". */
+import { decodeName } from "./format";
 import { Store } from "./store";
 import { hasUnsavedEdits } from "./unsaved";
 
@@ -37,7 +38,7 @@ export function navigate(...path: string[]): void {
 /** The screen that shows the object with this API URL, if there is one. */
 export function linkToObject(url: string): string | undefined {
   const { pathname, searchParams } = new URL(url, location.origin);
-  const [kind, first = "", second = ""] = pathname.split("/").slice(2).map(decodeURIComponent);
+  const [kind, first = "", second = ""] = pathname.split("/").slice(2).map(decodeName);
   switch (kind) {
     case "instances":
       return link("instances", searchParams.get("project") ?? "default", first);

@@ -5,7 +5,9 @@
 #include "admission_audit.h"
 #include "by_type.h"
 #include "nics.h"
+#include "server/core/base/keys.h"
 #include "server/core/base/quota.h"
+#include "server/model/spelling.h"
 #include "server/services/instances/policy/restricted.h"
 #include "server/services/networks/addresses/devices.h"
 #include "server/services/networks/addresses/proxy_ports.h"
@@ -105,6 +107,25 @@ static const char *root_pool(const struct spec *expanded)
     return root != NULL ? settings_get(&root->options, "pool") : NULL;
 }
 
+static const char *root_size(const struct spec *spec)
+{
+    const struct device_settings *root = root_device(&spec->devices);
+    return root != NULL ? settings_get(&root->options, "size") : NULL;
+}
+
+/* Only for values that are typed now: a stored one may have been harmless, such as a size on a pool without quotas. */
+static int check_usable_sizes(const struct spec *stored, const struct spec *next, struct error *err)
+{
+    if (spelling_check_size(settings_get(&next->config, "limits.memory"),
+                            settings_get(&stored->config, "limits.memory"), "MiB", err) != STATUS_OK) {
+        return error_prefix(err, "Invalid config: limits.memory");
+    }
+    if (spelling_check_size(root_size(next), root_size(stored), "GiB", err) != STATUS_OK) {
+        return error_prefix(err, "Invalid devices: size of the root disk");
+    }
+    return STATUS_OK;
+}
+
 static int check_device_set(const struct check *check, struct error *err)
 {
     const struct admission *admission = check->admission;
@@ -178,6 +199,8 @@ static int check_validity(struct sql *sql, const struct check *check, struct err
     if (check_own_values(check->own, &next->own, false, check->arena, err) != STATUS_OK ||
         check_options_known(sql, &next->own.devices, err) != STATUS_OK ||
         check_keys_known(sql, &check->own->config, &next->own.config, err) != STATUS_OK ||
+        check_usable_sizes(admission->inherited != NULL ? admission->inherited : check->expanded, &next->own, err) !=
+            STATUS_OK ||
         check_device_set(check, err) != STATUS_OK || check_type(sql, check, err) != STATUS_OK ||
         config_check_new(&check->accepted->config, &next->expanded.config, err) != STATUS_OK ||
         device_set_supported(&check->accepted->devices, &next->expanded.devices, err) != STATUS_OK ||
@@ -429,6 +452,7 @@ int admission_check_profile(struct sql *sql, const struct profile_admission *pro
     if (check_own_values(now, next, true, arena, err) != STATUS_OK ||
         check_options_known(sql, &next->devices, err) != STATUS_OK ||
         check_keys_known(sql, &now->config, &next->config, err) != STATUS_OK ||
+        (!config_restore_unconfirmed() && check_usable_sizes(now, next, err) != STATUS_OK) ||
         config_check_new(&now->config, &next->config, err) != STATUS_OK ||
         device_set_supported(&now->devices, &next->devices, err) != STATUS_OK ||
         project_id(sql, profile->project, &project, err) != STATUS_OK) {

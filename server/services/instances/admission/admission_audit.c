@@ -3,6 +3,7 @@
 #include "admission_audit.h"
 
 #include "nics.h"
+#include "proto/core/url.h"
 #include "server/cluster/members.h"
 #include "server/core/base/keys.h"
 #include "server/core/base/quota.h"
@@ -149,8 +150,7 @@ static int audit_projects(struct sql *sql, struct audit *audit, struct error *er
     while (sql_next(s)) {
         struct error refusal = ERROR_INIT;
         if (check_project(sql, sql_int(s, 0), &refusal) != STATUS_OK) {
-            add_finding(audit, arena_printf(&audit->arena, "/1.0/projects/%s", sql_text(s, 1)), sql_text(s, 1),
-                        &refusal);
+            add_finding(audit, url_format(&audit->arena, "/1.0/projects/%s", sql_text(s, 1)), sql_text(s, 1), &refusal);
         }
     }
     return sql_done(s, err);

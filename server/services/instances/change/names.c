@@ -1,7 +1,9 @@
 /* Sends a host the names of an instance and its snapshots after they have changed, so that it can link the volumes. */
+#include "server/model/project_name.h"
 #include "server/services/instances/read/snapshots.h"
 
 #include "server/services/volumes/volumes.h"
+#include <stdlib.h>
 #include <string.h>
 
 struct naming {
@@ -26,9 +28,10 @@ static int read_names(struct sql *sql, void *ud, struct error *err)
 
 static const char *link_name(const struct instance *instance, struct arena *arena)
 {
-    return strcmp(instance->project, default_project) == 0
-               ? instance->name
-               : arena_printf(arena, "%s_%s", instance->project, instance->name);
+    char *key = project_instance_key(instance->project, instance->name);
+    const char *name = arena_strdup(arena, key);
+    free(key);
+    return name;
 }
 
 static void add_snapshot(Covey__Internal__V1__VolumeNames *names, const char *instance, const struct snapshot *snapshot,

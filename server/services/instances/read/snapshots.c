@@ -1,7 +1,9 @@
 /* The rows of instances' snapshots, their API messages, and the specifications of their volumes. */
 #include "snapshots.h"
 
+#include "proto/core/url.h"
 #include "server/core/base/etag.h"
+#include "server/core/base/project.h"
 #include "server/core/base/timestamp.h"
 #include "server/model/machine_state_keys.h"
 #include "server/model/sql_values.h"
@@ -151,7 +153,7 @@ char *snapshot_etag(const struct snapshot *snapshot, struct arena *arena)
 
 char *snapshot_url(const char *project, const char *instance, const char *name, struct arena *arena)
 {
-    return instance_url(arena, "instances", project, arena_printf(arena, "%s/snapshots/%s", instance, name));
+    return project_url(arena, url_format(arena, "/1.0/instances/%s/snapshots/%s", instance, name), project);
 }
 
 Covey__Internal__V1__VolumeSpec *snapshot_volume(const char *volume, const Covey__Internal__V1__InstanceSpec *spec,

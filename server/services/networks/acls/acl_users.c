@@ -1,6 +1,7 @@
 /* References to ACLs; see acl_users.h. */
 #include "acl_users.h"
 
+#include "proto/core/url.h"
 #include "server/core/base/project.h"
 #include "server/model/syntax.h"
 #include "server/services/networks/read/ovn_networks.h"
@@ -114,7 +115,7 @@ static int add_users(struct search *search, const struct user_kind *kind, struct
 {
     struct sql_stmt *rows = sql_query(search->sql, kind->query, "s", search->name != NULL ? search->name : "");
     while (sql_next(rows)) {
-        const char *path = arena_printf(search->arena, "/1.0/%s/%s", kind->collection, sql_text(rows, 1));
+        const char *path = url_format(search->arena, "/1.0/%s/%s", kind->collection, sql_text(rows, 1));
         search->user = (struct acl_user){.acl_project = sql_int(rows, 0),
                                          .url = project_url(search->arena, path, sql_text(rows, 2)),
                                          .project = arena_strdup(search->arena, sql_text(rows, 2))};

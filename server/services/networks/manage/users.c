@@ -40,7 +40,8 @@ static int abandon(struct sql_stmt *rows, const struct error *err)
 #define NAMES_IT " c.key IN ('network', 'parent') AND c.value = ?1 AND ?2 IN (?3, projects.id)"
 static const char devices_query[] =
     "SELECT url, project, project_id, max(key = 'network'), max(key = 'parent') FROM ("
-    "SELECT '/1.0/profiles/' || profiles.name AS url, projects.name AS project, projects.id AS project_id, c.key,"
+    "SELECT '/1.0/profiles/' || url_segment(profiles.name) AS url, projects.name AS project,"
+    " projects.id AS project_id, c.key,"
     " 0 AS kind FROM profiles_devices_config AS c JOIN profiles_devices AS d ON d.id = c.profile_device_id"
     " JOIN profiles ON profiles.id = d.profile_id JOIN projects ON projects.id = profiles.project_id WHERE" NAMES_IT
     " UNION ALL SELECT '/1.0/instances/' || instances.name, projects.name, projects.id, c.key, 1"

@@ -1,0 +1,126 @@
+"""Values and names as people type them."""
+import json
+import urllib.parse
+
+from harness import Cluster, Member, main, needs_covey, refused, test
+
+SPELLINGS = {
+    "/1.0": [("cluster.offline_threshold", "1min 30s", "90"), ("core.shutdown_timeout", "1h", "60"),
+             ("images.remote_cache_expiry", "1mo", "30"), ("cluster.join_token_expiry", "90 min", "90M"),
+             ("core.shutdown_timeout", "90s", None), ("cluster.offline_threshold", "1m", None),
+             ("cluster.max_standby", "1s", None), ("backups.target.a.secret_key", "\ufeff5 min \r\n", "5 min"),
+             ("backups.target.a.access_key", "access\n", "access"), ("backups.target.a.encryption_key", "\n", None),
+             ("backups.target.a.encryption_key", "0f" * 32 + "\n", "0f" * 32)],
+    "/1.0/profiles/default": [
+        ("limits.memory", "1.5GiB", "1536MiB"), ("limits.memory", "2 GB ", "2GB"), ("limits.memory", "1.1GB", "1100MB"),
+        ("limits.memory", "0.1GiB", "107374183B"), ("limits.memory", "8.5EiB", None), ("limits.memory", "1 5GB", None),
+        ("snapshots.expiry", "1mo24h", "1m 24H"), ("snapshots.expiry", "5m", "5m"),
+        ("snapshots.expiry", "1h 30m", None), ("snapshots.schedule", "daily", "@daily"),
+        ("healthcheck.interval", "2min", "120s"), ("healthcheck.interval", "2m", "2m"),
+        ("boot.host_shutdown_timeout", "2min", "120"), ("user.note", "2 GB\n", "2 GB\n"),
+        ("placement.together", "5 min", None)],
+    "/1.0/storage-pools/default/volumes/custom/v": [("size", "0.5 GiB", "512MiB"), ("size", "32", None)],
+}
+
+
+def server() -> Member:
+    needs_covey("other spellings")
+    member = Cluster(1, formed=False)[1]
+    member.covey("storage", "create", "default", "dir")
+    member.covey("profile", "device", "add", "default", "root", "disk", "path=/", "pool=default")
+    return member
+
+
+@test(120)
+def typed_spellings() -> None:
+    member = server()
+    member.covey("storage", "volume", "create", "default", "v")
+    for path, cases in SPELLINGS.items():
+        for key, typed, stored in cases:
+            reply = member.rest.request("PATCH", path, {"config": {key: typed}})
+            assert reply.code == (200 if stored else 400), (key, typed, reply.body)
+            assert not stored or member.rest.get(path)["config"][key] == stored, (key, member.rest.get(path))
+    member.covey("init", "--empty", "c1", "-d", "root,size=2.5 GB", "-c", "limits.memory=1 GiB")
+    assert member.rest.get("/1.0/instances/c1")["devices"]["root"]["size"] == "2500MB"
+    assert "is empty" in member.covey("config", "set", "backups.target.a.encryption_key=-", stdin="",
+                                      check=False).stderr
+    member.covey("audit", "--since", "1H", "--until", "1min")
+    member.covey("admin", "waitready", "--timeout", "1min")
+
+
+@test(120)
+def typed_sizes_without_unit() -> None:
+    member = server()
+    member.covey("init", "--empty", "c1")
+    for path in ("/1.0/instances/c1", "/1.0/profiles/default"):
+        refused(400, "2048 bytes; did you mean 2048MiB?", member.rest.patch, path,
+                {"config": {"limits.memory": "2048"}})
+    for words in (("init", "--empty", "c2", "-d", "root,size=32"),
+                  ("storage", "volume", "create", "default", "v", "size=32")):
+        assert "did you mean 32GiB?" in member.covey(*words, check=False).stderr
+
+    # A value that an earlier version stored is kept.
+    member.covey("config", "set", "c1", "limits.memory=7GiB")
+    member.admin("sql", "global", "UPDATE instances_config SET value = '2048' WHERE value = '7GiB'")
+    backup = f"{member.dir}/c1.tar"
+    for command in ("config set c1 user.a=b", "snapshot c1 old", "copy c1 c2", f"export c1 {backup}",
+                    f"import {backup} c3", "config set c1 limits.memory=1GiB", "restore c1 old"):
+        member.covey(*command.split())
+    assert member.covey("list", "-c", "limits.memory", "-f", "csv").stdout.split() == ["2048"] * 3
+
+
+@test(120)
+def typed_documents() -> None:
+    member = server()
+    rule = {"action": "allow", "state": "enabled", "protocol": "tcp", "destination_ports": "22"}
+    for verb in ("create", "edit"):
+        result = member.covey("network", "acl", verb, "a", stdin=json.dumps({"ingress": [rule], "description": "=1"}))
+        assert '"ingress[0].destination_ports" is ignored; did you mean "destination_port"?' in result.stderr
+    for noun, name in ((("network", "acl"), "a"), (("profile",), "default"), (("storage",), "default")):
+        assert not member.covey(*noun, "edit", name, stdin=member.covey(*noun, "show", name).stdout).stderr
+    assert member.covey("network", "acl", "list", "-f", "csv").stdout == "a,=1,0\n"
+    assert member.covey("network", "acl", "list", "-f", "csv-safe").stdout == '"a","\'=1","0"\n'
+
+
+@test(240)
+def typed_names() -> None:
+    """Objects with awkward names work, and each URL that the server returns leads to its object."""
+    needs_covey("these names")
+    cluster = Cluster(1)
+    cluster.import_image()
+    member, project, name = cluster[1], "bü+r&o=%41#?".ljust(62, "x"), "ä+90%"
+    query = "?project=" + urllib.parse.quote(project, safe="")
+
+    def covey(command: str) -> str:
+        return member.covey("--project", project, *command.split(), stdin="").stdout
+    pool = member.rest.get("/1.0/storage-pools?recursion=1")[0]["name"]
+    member.covey("project", "create", project, "-c", "features.images=false")
+    member.covey("network", "create", "br0", "ipv6.address=none")
+    for command in (f"profile create {name}", f"profile device add {name} root disk path=/ pool={pool}",
+                    f"profile device add {name} eth0 nic network=br0 security.mac_filtering=true",
+                    f"storage volume create {pool} {name}", f"storage volume snapshot {pool} {name} {name}",
+                    f"profile device add {name} data disk path=/data pool={pool} source={name}",
+                    f"launch busybox c1 -p {name}", f"snapshot c1 {name}"):
+        covey(command)
+    volume = f"/1.0/storage-pools/{pool}/volumes/custom/{urllib.parse.quote(name)}"
+    for owner in ("/1.0/instances/c1", volume):
+        member.rest.post(f"{owner}/backups{query}", {"name": name})
+    for path in ("/1.0/projects", "/1.0/profiles", "/1.0/instances/c1/snapshots", "/1.0/instances/c1/backups",
+                 f"/1.0/storage-pools/{pool}/volumes", f"{volume}/snapshots", f"{volume}/backups",
+                 "/1.0/storage-pools", "/1.0/networks"):
+        urls = member.rest.get(path + query)
+        assert urls, path
+        for url in urls:
+            for user in member.rest.get(url).get("used_by") or []:
+                member.rest.get(user)
+    refused(400, f'profile "{name}" in project "{project}"', member.rest.delete, volume + query)
+    member.kill()
+    member.start()
+    assert covey("list -c ns -f csv") == "c1,RUNNING\n" and covey("exec c1 hostname") == "c1\n"
+    covey("delete c1 --force")
+    member.covey("project", "delete", project, "--force", stdin="yes\n")
+    member.covey("network", "delete", "br0")
+
+
+if __name__ == "__main__":
+    main()
