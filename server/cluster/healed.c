@@ -1,6 +1,7 @@
 /* See healed.h. */
 #include "healed.h"
 
+#include "server/core/base/daemon.h"
 #include "server/core/warnings/list.h"
 
 int member_mark_healed(struct sql *sql, uint64_t member, struct error *err)
@@ -13,7 +14,16 @@ int member_mark_healed(struct sql *sql, uint64_t member, struct error *err)
                  : STATUS_OK;
 }
 
-int member_healed(struct sql *sql, uint64_t member, bool *healed, struct error *err)
+int member_unmark_healed(struct sql *sql, uint64_t member, struct error *err)
+{
+    bool healed = false;
+    if (member_has_healed_mark(sql, member, &healed, err) != STATUS_OK) {
+        return (int)err->code;
+    }
+    return healed ? sql_exec(sql, err, "DELETE FROM nodes_healed WHERE node_id = ?1", "i", (int64_t)member) : STATUS_OK;
+}
+
+int member_has_healed_mark(struct sql *sql, uint64_t member, bool *healed, struct error *err)
 {
     bool known = false;
     int64_t count = 0;
@@ -26,6 +36,22 @@ int member_healed(struct sql *sql, uint64_t member, bool *healed, struct error *
     return STATUS_OK;
 }
 
+static int count_evacuated(struct sql *sql, uint64_t member, int64_t *count, struct error *err)
+{
+    return sql_get_int(sql, count, err, "SELECT count(*) FROM nodes WHERE id = ?1 AND state = ?2", "ii",
+                       (int64_t)member, (int64_t)MEMBER_EVACUATED);
+}
+
+int member_healed(struct sql *sql, uint64_t member, bool *healed, struct error *err)
+{
+    int64_t evacuated = 0;
+    *healed = false;
+    if (count_evacuated(sql, member, &evacuated, err) != STATUS_OK) {
+        return (int)err->code;
+    }
+    return evacuated > 0 ? member_has_healed_mark(sql, member, healed, err) : STATUS_OK;
+}
+
 int member_has_shutdown_mark(struct sql *sql, uint64_t member, bool *marked, struct error *err)
 {
     int64_t count = 0;
@@ -34,4 +60,17 @@ int member_has_shutdown_mark(struct sql *sql, uint64_t member, bool *marked, str
                                    "i", (int64_t)member);
     *marked = count > 0;
     return status;
+}
+
+int member_in_maintenance(struct sql *sql, uint64_t member, bool *out, struct error *err)
+{
+    int64_t evacuated = 0;
+    bool healed = false, marked = false;
+    if (count_evacuated(sql, member, &evacuated, err) != STATUS_OK ||
+        member_has_healed_mark(sql, member, &healed, err) != STATUS_OK ||
+        member_has_shutdown_mark(sql, member, &marked, err) != STATUS_OK) {
+        return (int)err->code;
+    }
+    *out = evacuated > 0 && !healed && !marked;
+    return STATUS_OK;
 }

@@ -5,12 +5,19 @@
 
 #include "storage/sql.h"
 
-/* Both do nothing until all members know the mark. */
+/* These do nothing until all members know the mark. A member whose instances have failed over while its host answered
+ * pings has the mark although it is in service. */
 int member_mark_healed(struct sql *sql, uint64_t member, struct error *err);
+int member_unmark_healed(struct sql *sql, uint64_t member, struct error *err);
+int member_has_healed_mark(struct sql *sql, uint64_t member, bool *healed, struct error *err);
+/* Whether it has the mark and is evacuated. */
 int member_healed(struct sql *sql, uint64_t member, bool *healed, struct error *err);
 
 /* A key of the member. It stays until the instances are back, although the member is in service before that. */
 #define SHUTDOWN_MARK "volatile.evacuate.shutdown"
 int member_has_shutdown_mark(struct sql *sql, uint64_t member, bool *marked, struct error *err);
+
+/* Whether an administrator has evacuated the member. */
+int member_in_maintenance(struct sql *sql, uint64_t member, bool *out, struct error *err);
 
 #endif

@@ -8,6 +8,7 @@ import socket
 from unittest import mock
 
 import machines
+from crashes import allow_crashes, crash_during
 from harness import Cluster, Member, execute, main, refused, test, wait_until
 
 EARLIER, CURRENT = os.environ["COVEY_EARLIER_PREFIX"], os.environ["COVEY_PREFIX"]
@@ -174,6 +175,40 @@ def moves_under_new_leader():
 @test()
 def moves_under_earlier_leader():
     move_and_rename(upgraded=2)
+
+
+def resume_relocation(point, path, body, evacuated=False):
+    """The earlier leader dies when it has stopped the instance, and returns with the current version."""
+    cluster = Hosts(2)
+    leader, other = cluster
+    allow_crashes(leader).restart()
+    cluster.wait_online()
+    cluster.import_image()
+    assert cluster.leader() is leader
+    launch(leader if evacuated else other, "c", {"boot.autostart": "false"})
+    execute(leader.rest, "c", ["sh", "-c", "echo kept > /root/data"])
+    if evacuated:
+        leader.rest.post(path, {"action": "evacuate"})
+    crash_during(leader, point, leader.rest.post, path, body, wait=False)
+    leader.install(CURRENT)
+    leader.start()
+    wait_until(lambda: not leader.rest.get("/1.0/operations").get("running"), SECONDS, "the end of the operation")
+    check_instance(cluster, "c", leader)
+
+
+@test()
+def earlier_move_resumes():
+    resume_relocation("migrate:stopped", "/1.0/instances/c?target=node1", {"migration": True, "live": False})
+
+
+@test()
+def earlier_evacuation_resumes():
+    resume_relocation("transfer:stopped", "/1.0/cluster/members/node2/state", {"action": "evacuate"})
+
+
+@test()
+def earlier_restore_resumes():
+    resume_relocation("transfer:stopped", "/1.0/cluster/members/node1/state", {"action": "restore"}, evacuated=True)
 
 
 @test()

@@ -3,6 +3,7 @@
 
 #include "server/core/base/etag.h"
 #include "server/core/base/timestamp.h"
+#include "server/model/sql_values.h"
 
 static const char *const statuses[] = {
     [WARNING_NEW] = "new", [WARNING_ACKNOWLEDGED] = "acknowledged", [WARNING_RESOLVED] = "resolved"};
@@ -123,7 +124,8 @@ int warnings_read(struct sql *sql, void *ud, struct error *err)
     if (db_schema_has(sql, CONDITIONS_SCHEMA, &current, err) != STATUS_OK) {
         return (int)err->code;
     }
-    const char *select = current ? SELECT_WARNINGS("holder, fix, n.id IN (SELECT node_id FROM nodes_healed)")
+    const char *select = current ? SELECT_WARNINGS("holder, fix, n.state = " SQL_MEMBER_EVACUATED
+                                                   " AND n.id IN (SELECT node_id FROM nodes_healed)")
                                  : SELECT_WARNINGS("0, '', 0");
     struct sql_stmt *row = sql_query(sql, select, "ssi", query->uuid, query->project, (int64_t)WARNING_OFFLINE_MEMBER);
     query->count = 0;

@@ -4,6 +4,7 @@
 #include "rules.h"
 #include "server/cluster/agents.h"
 #include "server/cluster/members.h"
+#include "server/core/base/quota.h"
 #include "server/services/instances/instance.h"
 #include "server/services/placement/candidates.h"
 #include "server/services/pools/remote.h"
@@ -107,6 +108,7 @@ static bool is_movable(const struct instance *instance, const struct spec *bound
     const char *blocking = NULL;
     return instance->phase == PHASE_CREATED && member->place.state == MEMBER_CREATED && member->place.online &&
            member->place.mode != PLACEMENT_MANUAL && settings_get(&instance->own.config, EVACUATION_ORIGIN) == NULL &&
+           settings_get(&instance->own.config, QUOTA_LEFT) == NULL &&
            evacuation_decide("", false, bound, remote, &blocking) == EVACUATION_MIGRATE;
 }
 

@@ -26,6 +26,7 @@ Outcome *outcomes_entry(struct outcomes *outcomes, const struct instance *instan
 
 void outcomes_explain(struct outcomes *outcomes, const struct instance *instance, const char *why)
 {
+    outcomes->explained = true;
     outcomes_entry(outcomes, instance)->why = arena_strdup(outcomes->arena, why);
 }
 
@@ -80,7 +81,28 @@ static bool is_between_runs(const struct instance *instance, const Covey__Intern
              (host.halted || host.alive || host.generation > instance->power.generation)));
 }
 
-/* Returns NOT_FOUND for an instance that has been deleted or renamed since its step. */
+struct row_count {
+    const Outcome *entry;
+    int64_t rows;
+};
+
+static int read_row_count(struct sql *sql, void *ud, struct error *err)
+{
+    struct row_count *in = ud;
+    return sql_get_int(sql, &in->rows, err,
+                       "SELECT count(*) FROM instances i JOIN projects p ON p.id = i.project_id"
+                       " WHERE p.name = ?1 AND i.name = ?2",
+                       "ss", in->entry->project, in->entry->name);
+}
+
+/* Whether the instance has been deleted or renamed since its step. */
+static bool is_gone(const Outcome *entry)
+{
+    struct row_count in = {.entry = entry};
+    return daemon_read(the_daemon, DB_LINEARIZABLE, read_row_count, &in, NULL, ERROR_IGNORED) == STATUS_OK &&
+           in.rows == 0;
+}
+
 static int refresh_entry(struct outcomes *outcomes, Outcome *entry, struct error *err)
 {
     struct arena arena;
@@ -110,7 +132,7 @@ int outcomes_publish(struct outcomes *outcomes, struct op *op, struct error *err
     for (size_t i = 0; i < outcomes->count; i++) {
         struct error failure = ERROR_INIT;
         const int status = refresh_entry(outcomes, outcomes->items[i], &failure);
-        if (status == STATUS_NOT_FOUND) {
+        if (status != STATUS_OK && is_gone(outcomes->items[i])) {
             continue;
         }
         if (status != STATUS_OK) {

@@ -12,6 +12,7 @@ struct outcomes {
     struct arena *arena;
     Outcome **items;
     size_t count;
+    bool explained; /* outcomes_explain() has been called */
 };
 
 /* Returns the instance's entry. A new one says that the instance stays where it is, stopped. */

@@ -1,9 +1,12 @@
 /* See plan.h. */
 #include "plan.h"
 
+#include "departure.h"
+#include "homecoming.h"
 #include "machines.h"
 #include "server/services/instances/move/relocate.h"
 #include "server/services/placement/turn.h"
+#include "start_order.h"
 
 struct planning {
     struct transfer *transfer;
@@ -24,7 +27,7 @@ static int plan_departure(struct planning *planning, struct held *held, struct e
 {
     struct transfer *transfer = planning->transfer;
     Outcome *entry = outcomes_entry(&transfer->outcomes, held->instance);
-    struct relocation relocation = {.instance = held->instance, .arena = &held->arena};
+    struct target_choice choice = {.instance = held->instance, .arena = &held->arena};
     entry->was_running = held_ran(transfer, held);
     enum evacuation_way way = EVACUATION_STOP;
     if (held_way(transfer, held, &way, err) != STATUS_OK) {
@@ -33,13 +36,13 @@ static int plan_departure(struct planning *planning, struct held *held, struct e
     if (way != EVACUATION_MIGRATE) {
         return STATUS_OK;
     }
-    relocation.query.assumed = &planning->assumed;
-    if (held_find_target(transfer, &relocation, err) != STATUS_OK) {
+    choice.query.assumed = &planning->assumed;
+    if (held_find_target(transfer, &choice, err) != STATUS_OK) {
         return (int)err->code;
     }
-    const uint64_t target = relocation.query.member;
+    const uint64_t target = choice.query.member;
     if (target != 0) {
-        assume_move(planning, held->instance, target, placement_member_of(&relocation.query, target)->name);
+        assume_move(planning, held->instance, target, placement_member_of(&choice.query, target)->name);
         held_predict_live(transfer, held, target);
         entry->running = held_starts(held, entry->was_running);
     }
@@ -93,22 +96,22 @@ static int plan_return(struct planning *planning, struct held *held, struct erro
 /* The instances are not locked, so a plan waits for no operation. */
 static int plan_each(struct planning *planning, bool elsewhere, plan_step *step, struct error *err)
 {
-    struct instance_name *list = NULL;
+    int64_t *list = NULL;
+    struct start_slot *order = NULL;
     size_t count = 0;
-    if (transfer_list(planning->transfer, elsewhere, &list, &count, err) != STATUS_OK) {
+    if (transfer_list(planning->transfer, elsewhere, &list, &count, err) != STATUS_OK ||
+        start_order_load(list, count, planning->transfer->outcomes.arena, &order, err) != STATUS_OK) {
         return (int)err->code;
     }
     for (size_t i = 0; i < count; i++) {
-        struct held held = {0};
-        struct error failure = ERROR_INIT;
+        struct held held = {.id = order[i].instance};
         arena_init(&held.arena);
-        int status = instance_find(list[i].project, list[i].name, &held.arena, &held.instance, &held.spec, &failure);
-        if (status == STATUS_OK) {
-            status = step(planning, &held, &failure);
+        int status = held_load(&held, err);
+        if (status == STATUS_OK && held.instance != NULL) {
+            status = held_forgive_deletion(&held, step(planning, &held, err), err);
         }
         held_release(&held);
-        if (status != STATUS_OK && status != STATUS_NOT_FOUND) { /* that one was deleted meanwhile */
-            *err = failure;
+        if (status != STATUS_OK) {
             return status;
         }
     }

@@ -1,70 +1,73 @@
-/* Rebalances the cluster by making the moves of a plan one after another. A new leader first completes the interrupted
- * move, which it finds in the stored decisions, and then plans again. Thread: the operation's worker. */
+/* Rebalances the cluster by making the moves of a plan. A new leader first completes the interrupted moves, which it
+ * finds in the stored decisions, and then plans again. */
+#include "departure.h"
 #include "fleet.h"
 #include "server/cluster/members.h"
-#include "server/services/instances/move/relocate.h"
 #include "sharing.h"
-#include <string.h>
 
-struct interrupted_move {
-    struct instance_name name;
-    uint64_t target;
+struct planned_move {
+    uint64_t from, target; /* `from` is 0 for an interrupted move */
+    bool moved;
 };
 
-struct interrupted_moves {
-    const char *operation;
-    struct arena *arena;
-    struct interrupted_move *items;
+struct planned_moves {
+    struct op *op;
+    int64_t *instances;
+    struct planned_move *items;
     size_t count;
 };
 
+static void add_move(struct planned_moves *moves, int64_t instance, uint64_t from, uint64_t target)
+{
+    struct arena *arena = op_arena(moves->op);
+    moves->instances = arena_grow(arena, moves->instances, moves->count, sizeof *moves->instances);
+    moves->items = arena_grow(arena, moves->items, moves->count, sizeof *moves->items);
+    moves->instances[moves->count] = instance;
+    moves->items[moves->count++] = (struct planned_move){.from = from, .target = target};
+}
+
 static int read_interrupted(struct sql *sql, void *ud, struct error *err)
 {
-    struct interrupted_moves *in = ud;
-    in->items = NULL;
-    in->count = 0;
+    struct planned_moves *moves = ud;
+    *moves = (struct planned_moves){.op = moves->op};
     struct sql_stmt *s = sql_query(sql,
-                                   "SELECT p.name, i.name, d.node_id FROM instances_placements d"
-                                   " JOIN instances i ON i.id = d.instance_id JOIN projects p ON p.id = i.project_id"
-                                   " WHERE d.operation = ?1 AND d.operation <> '' ORDER BY i.id",
-                                   "s", in->operation);
+                                   "SELECT instance_id, node_id FROM instances_placements"
+                                   " WHERE operation = ?1 AND operation <> '' ORDER BY instance_id",
+                                   "s", op_uuid(moves->op));
     while (sql_next(s)) {
-        in->items = arena_grow(in->arena, in->items, in->count, sizeof *in->items);
-        in->items[in->count++] = (struct interrupted_move){
-            .name = {arena_strdup(in->arena, sql_text(s, 0)), arena_strdup(in->arena, sql_text(s, 1))},
-            .target = (uint64_t)sql_int(s, 2)};
+        add_move(moves, sql_int(s, 0), 0, (uint64_t)sql_int(s, 1));
     }
     return sql_done(s, err);
 }
 
 struct move_decision {
-    struct relocation relocation;
+    struct target_choice choice;
     const char *operation;
 };
 
 static int write_choice(struct sql *sql, void *ud, struct buf *result, struct error *err)
 {
     struct move_decision *in = ud;
-    return relocation_decide(sql, &in->relocation, in->operation, err);
+    return target_choice_decide(sql, &in->choice, in->operation, err);
 }
 
 static int write_forget(struct sql *sql, void *ud, struct buf *result, struct error *err)
 {
     const struct move_decision *in = ud;
-    return placement_forget(sql, in->relocation.instance->id, in->operation, err);
+    return placement_forget(sql, in->choice.instance->id, in->operation, err);
 }
 
 /* Stores the decision if the target may still take the instance and the user's scriptlet names no other member. */
 static int confirm_target(struct transfer *transfer, struct held *held, uint64_t target, struct move_decision *out,
                           struct error *err)
 {
-    struct placement_query *query = &out->relocation.query;
-    *out = (struct move_decision){.relocation = {.instance = held->instance, .arena = &held->arena},
+    struct placement_query *query = &out->choice.query;
+    *out = (struct move_decision){.choice = {.instance = held->instance, .arena = &held->arena},
                                   .operation = op_uuid(transfer->op)};
     query->reason = REASON_REBALANCE;
     query->group = settings_get(&held->instance->own.config, "volatile.cluster.group");
     online_members(&query->online, &held->arena);
-    int status = relocation_consult(&out->relocation, NULL, err);
+    int status = target_choice_consult(&out->choice, NULL, err);
     if (status == STATUS_OK && query->named != 0 && query->named != target) {
         status = error_set(err, STATUS_FAILED_PRECONDITION, "The placement scriptlet chose another cluster member");
     }
@@ -75,10 +78,11 @@ static int confirm_target(struct transfer *transfer, struct held *held, uint64_t
     return daemon_write(the_daemon, NULL, write_choice, out, NULL, NULL, NULL, err);
 }
 
-/* Moves the instance if the target is confirmed. held->ran says whether the move has stopped it. */
-static int stop_and_move(struct transfer *transfer, struct held *held, uint64_t target, bool *moved, struct error *err)
+static int check_move(struct relocation *relocation, struct error *err)
 {
-    struct move_decision choice;
+    struct held *held = relocation->held;
+    const uint64_t target = relocation->to.member;
+    struct move_decision decision;
     struct sharing sharing = {.to = target};
     if (held_find_obstacle(held, &sharing, err) != STATUS_OK) {
         return (int)err->code;
@@ -86,98 +90,89 @@ static int stop_and_move(struct transfer *transfer, struct held *held, uint64_t 
     if (sharing.obstacle != NULL) {
         return error_set(err, STATUS_FAILED_PRECONDITION, "%s", sharing.obstacle);
     }
-    int status = confirm_target(transfer, held, target, &choice, err);
+    int status = confirm_target(held->ud, held, target, &decision, err);
     if (status != STATUS_OK) {
         return status;
     }
-    if (choice.relocation.query.member == 0) {
+    if (decision.choice.query.member == 0) {
         return error_set(err, STATUS_FAILED_PRECONDITION, "The planned member cannot take it: %s",
-                         placement_refusal(&choice.relocation.query, target, &held->arena));
+                         placement_refusal(&decision.choice.query, target, &held->arena));
     }
-    const char *name = placement_member_of(&choice.relocation.query, target)->name;
-    if (held_plan_stop(transfer, held, false, err) != STATUS_OK) {
-        return (int)err->code;
-    }
-    held->ran = held->ran || (transfer->again && held_rests(held)); /* an earlier leader has stopped it */
-    transfer_progress(transfer, "Migrating", held->instance, "to", name);
-    status = held_move(transfer, held, target, err);
-    *moved = status == STATUS_OK;
-    return status;
+    held_show_progress(held, "Migrating", "to", placement_member_of(&decision.choice.query, target)->name);
+    return STATUS_OK;
 }
 
-/* Stops, moves and starts the instance. If the move fails or is no longer confirmed, the instance is started again
- * where it is, even if an earlier leader stopped it. */
-static int relocate_instance(struct transfer *transfer, struct held *held, uint64_t target, bool *moved,
-                             struct error *err)
+/* An instance that cannot be moved runs again where it is, even if an earlier leader has stopped it. Only its outcome
+ * reports that. */
+static int move_one(struct transfer *transfer, struct held *held, struct error *err)
 {
-    const bool rested = transfer->again && held_rests(held);
-    struct move_decision undo = {.relocation = {.instance = held->instance}, .operation = op_uuid(transfer->op)};
-    int status = held->instance->member != target ? stop_and_move(transfer, held, target, moved, err) : STATUS_OK;
-    if (status != STATUS_OK && transfer_continues(err)) {
-        return status;
-    }
-    struct error start = ERROR_INIT;
-    if ((held->ran || (rested && !held->stop_due)) && held_start(transfer, held, &start) != STATUS_OK &&
-        (status == STATUS_OK || transfer_continues(&start))) {
-        *err = start;
-        status = (int)start.code;
-    }
-    /* Delete the decision only after the start, because the next leader finds the instance through it. */
-    if (!*moved && !transfer_continues(&start)) {
-        daemon_write(the_daemon, NULL, write_forget, &undo, NULL, NULL, NULL, ERROR_IGNORED);
-    }
-    return status;
-}
-
-/* Moves the instance if it is still on `from` (0: any member), and sets *moved. An instance that cannot be moved is
- * skipped; only errors after which the next run continues are returned. */
-static int move_one(struct transfer *transfer, const struct instance_name *name, uint64_t from, uint64_t target,
-                    bool *moved, struct error *err)
-{
-    struct held held;
-    *moved = false;
-    int status = held_take(transfer, name, &held, err);
-    if (status == STATUS_OK && (from == 0 || held.instance->member == from)) {
-        Outcome *entry = outcomes_entry(&transfer->outcomes, held.instance);
-        entry->was_running |= held_ran(transfer, &held);
-        status = relocate_instance(transfer, &held, target, moved, err);
-        if (status != STATUS_OK && str_empty(entry->why)) {
-            outcomes_explain(&transfer->outcomes, held.instance, err->text);
-        }
-    }
-    held_release(&held);
-    if (status != STATUS_OK && !transfer_continues(err)) {
-        log_warn("rebalance.stays", "instance=%s project=%s error=\"%s\"", name->name, name->project, err->text);
+    struct planned_move *move = (struct planned_move *)transfer->ud + transfer->index;
+    const struct instance *instance = held->instance;
+    if (move->from != 0 && (instance->member != move->from || op_cancelled(transfer->op))) {
         return STATUS_OK;
     }
-    return status;
+    const bool ran = held_ran(transfer, held);
+    struct relocation relocation = {.held = held,
+                                    .to = {.member = move->target},
+                                    .state = {.starts = ran || move->from == 0,
+                                              .place = instance->member == move->target ? PLACE_TARGET : PLACE_SOURCE},
+                                    .choose = check_move};
+    outcomes_entry(&transfer->outcomes, instance)->was_running = ran;
+    if (transfer_relocate(transfer, &relocation, err) == RELOCATION_RESUMES) {
+        return (int)err->code;
+    }
+    move->moved = relocation.state.place == PLACE_TARGET;
+    if (move->moved) {
+        crash_point("rebalance:moved");
+        return STATUS_OK;
+    }
+    if (relocation.state.failed == RELOCATION_CHOOSE) {
+        transfer_defer(transfer); /* it may depend on a move that comes later in the start order */
+    }
+    /* Delete the decision only now, because the next leader finds a stopped instance through it. */
+    struct move_decision undo = {.choice = {.instance = instance}, .operation = op_uuid(transfer->op)};
+    return daemon_write(the_daemon, NULL, write_forget, &undo, NULL, NULL, NULL, err);
+}
+
+static int run_moves(struct transfer *transfer, const struct planned_moves *moves, struct error *err)
+{
+    struct error why = ERROR_INIT;
+    transfer->ud = moves->items;
+    if (transfer_each(transfer, moves->instances, moves->count, move_one, &why) != STATUS_OK &&
+        relocation_resumes_after(&why)) {
+        *err = why;
+        return (int)why.code;
+    }
+    if (op_cancelled(transfer->op)) {
+        return error_set(err, STATUS_CANCELLED, "The rebalance was cancelled");
+    }
+    if (why.code != STATUS_OK) {
+        log_warn("rebalance.stays", "error=\"%s\"", why.text);
+    }
+    return STATUS_OK;
 }
 
 static int finish_interrupted(struct transfer *transfer, struct error *err)
 {
-    struct interrupted_moves in = {.operation = op_uuid(transfer->op), .arena = op_arena(transfer->op)};
-    int status = daemon_read(the_daemon, DB_LINEARIZABLE, read_interrupted, &in, NULL, err);
-    transfer->again = true;
-    for (size_t i = 0; i < in.count && status == STATUS_OK; i++) {
-        bool moved = false;
-        status = move_one(transfer, &in.items[i].name, 0, in.items[i].target, &moved, err);
+    struct planned_moves moves = {.op = transfer->op};
+    if (daemon_read(the_daemon, DB_LINEARIZABLE, read_interrupted, &moves, NULL, err) != STATUS_OK) {
+        return (int)err->code;
     }
-    transfer->again = false;
-    return status;
+    return run_moves(transfer, &moves, err);
 }
 
 /* The state of a run across plans. An instance whose move has failed is not stopped again for a later plan. */
 struct rebalance_state {
     struct transfer transfer;
-    struct instance_name *stayed;
+    int64_t *stayed;
     size_t stayed_count, moved;
     bool more; /* the plan reached BALANCE_MOVES_MAX */
 };
 
-static bool has_stayed(const struct rebalance_state *round, const struct instance_name *name)
+static bool has_stayed(const struct rebalance_state *round, int64_t instance)
 {
     for (size_t i = 0; i < round->stayed_count; i++) {
-        if (strcmp(round->stayed[i].name, name->name) == 0 && strcmp(round->stayed[i].project, name->project) == 0) {
+        if (round->stayed[i] == instance) {
             return true;
         }
     }
@@ -186,28 +181,20 @@ static bool has_stayed(const struct rebalance_state *round, const struct instanc
 
 static int execute_plan(struct rebalance_state *round, const struct fleet *fleet, struct error *err)
 {
-    struct arena *arena = op_arena(round->transfer.op);
-    int status = STATUS_OK;
-    for (size_t i = 0; i < fleet->move_count && status == STATUS_OK; i++) {
+    struct planned_moves moves = {.op = round->transfer.op};
+    for (size_t i = 0; i < fleet->move_count; i++) {
         const struct balance_move *move = &fleet->moves[i];
-        const struct balance_instance *instance = &fleet->instances[move->instance];
-        const struct instance_name name = {instance->project_name, instance->name};
-        bool moved = false;
-        if (op_cancelled(round->transfer.op)) {
-            return error_set(err, STATUS_CANCELLED, "Cancelled after %zu of %zu moves", i, fleet->move_count);
+        const int64_t instance = fleet->instances[move->instance].id;
+        if (!has_stayed(round, instance)) {
+            add_move(&moves, instance, fleet->members[move->from].place.id, fleet->members[move->to].place.id);
         }
-        if (has_stayed(round, &name)) {
-            continue;
-        }
-        status = move_one(&round->transfer, &name, fleet->members[move->from].place.id,
-                          fleet->members[move->to].place.id, &moved, err);
-        if (moved) {
-            round->moved++;
-            crash_point("rebalance:moved");
-        } else {
-            round->stayed = arena_grow(arena, round->stayed, round->stayed_count, sizeof name);
-            round->stayed[round->stayed_count++] =
-                (struct instance_name){arena_strdup(arena, name.project), arena_strdup(arena, name.name)};
+    }
+    const int status = run_moves(&round->transfer, &moves, err);
+    for (size_t i = 0; i < moves.count; i++) {
+        round->moved += moves.items[i].moved;
+        if (!moves.items[i].moved) {
+            round->stayed = arena_grow(op_arena(moves.op), round->stayed, round->stayed_count, sizeof *round->stayed);
+            round->stayed[round->stayed_count++] = moves.instances[i];
         }
     }
     return status;
@@ -230,8 +217,12 @@ static int plan_and_execute(struct rebalance_state *round, struct error *err)
 
 static int rebalance_run(struct op *op, struct error *err)
 {
-    struct rebalance_state round = {
-        .transfer = {.op = op, .outcomes = {op_arena(op)}, .name = "", .mode = "", .progress = "rebalance_progress"}};
+    struct rebalance_state round = {.transfer = {.op = op,
+                                                 .outcomes = {op_arena(op)},
+                                                 .name = "",
+                                                 .mode = "",
+                                                 .progress = "rebalance_progress",
+                                                 .persists = true}};
     if (outcomes_recover(&round.transfer.outcomes, op, "", err) != STATUS_OK ||
         finish_interrupted(&round.transfer, err) != STATUS_OK) {
         return (int)err->code;

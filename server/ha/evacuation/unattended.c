@@ -18,7 +18,8 @@ enum {
     HOLDERS_MS = 120000, /* how much later than this member the others may boot */
     HOLDERS_POLL_MS = 500,
     HEALED_POLL_MS = 1000,
-    HEALED_GAP_MS = 10000, /* a longer pause between two looks: nobody has watched the members */
+    HEALED_IDLE_POLL_MS = 3000, /* while no member is evacuated */
+    HEALED_GAP_MS = 10000,      /* a longer pause between two looks: nobody has watched the members */
 };
 
 typedef Covey__Internal__V1__UnattendedRequest UnattendedRequest;
@@ -153,18 +154,24 @@ static int prepare_return(struct sql *sql, void *ud, const char *uuid, struct er
                                                              : (int)err->code;
 }
 
-/* Leaving the evacuated state also ends the member's mark as healed, so a restore that fails is not repeated. */
+/* The restore ends the member's mark as healed when it begins, so one that fails is not repeated. */
 static int prepare_healed(struct sql *sql, void *ud, const char *uuid, struct error *err)
 {
     const uint64_t member = *(const uint64_t *)ud;
     bool healed = false;
-    if (member_healed(sql, member, &healed, err) != STATUS_OK || check_idle(sql, member, uuid, err) != STATUS_OK) {
+    if (member_has_healed_mark(sql, member, &healed, err) != STATUS_OK ||
+        check_idle(sql, member, uuid, err) != STATUS_OK) {
         return (int)err->code;
     }
     if (!healed) {
         return error_set(err, STATUS_ALREADY_EXISTS, "The member has been restored meanwhile");
     }
-    return change_state(sql, member, MEMBER_EVACUATED, MEMBER_CREATED, err);
+    if (change_state(sql, member, MEMBER_EVACUATED, MEMBER_CREATED, err) != STATUS_OK) {
+        return (int)err->code;
+    }
+    /* For a member in service, the operation begins like a requested one, so a failure does not evacuate it. */
+    return sql_changes(sql) > 0 ? STATUS_OK
+                                : sql_exec(sql, err, "UPDATE operations SET metadata = '' WHERE uuid = ?1", "s", uuid);
 }
 
 static int create_operation(struct rpc_call *call, uint64_t member, const struct op_kind *kind, const char *mode,
@@ -267,11 +274,11 @@ static int64_t back_since_ms(uint64_t member)
 static int read_returned(struct sql *sql, void *ud, struct error *err)
 {
     struct look *look = ud;
-    struct sql_stmt *rows = sql_query(sql, "SELECT id FROM nodes WHERE state = ?1", "i", (int64_t)MEMBER_EVACUATED);
+    struct sql_stmt *rows = sql_query(sql, "SELECT id FROM nodes WHERE state <> ?1", "i", (int64_t)MEMBER_PENDING);
     while (sql_next(rows)) {
         const uint64_t member = (uint64_t)sql_int(rows, 0);
         bool healed = false;
-        if (member_healed(sql, member, &healed, err) != STATUS_OK) {
+        if (member_has_healed_mark(sql, member, &healed, err) != STATUS_OK) {
             sql_done(rows, ERROR_IGNORED);
             return (int)err->code;
         }
@@ -329,7 +336,7 @@ static bool is_look_due(int64_t elapsed_ms)
         return false;
     }
     const struct view *view = view_get();
-    bool found = false;
+    bool found = elapsed_ms >= HEALED_IDLE_POLL_MS;
     for (size_t i = 0; i < view->message->n_members; i++) {
         found = found || view->message->members[i]->state == MEMBER_EVACUATED;
     }

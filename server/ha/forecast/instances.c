@@ -2,8 +2,10 @@
  * member, first the instances in shared pools and then those with replicas. */
 #include "forecast.h"
 
+#include "server/cluster/healed.h"
 #include "server/cluster/members.h"
 #include "server/ha/evacuation/rules.h"
+#include "server/ha/evacuation/start_order.h"
 #include "server/ha/replicas/choice.h"
 #include "server/ha/replicas/replicas.h"
 #include "server/model/storage_keys.h"
@@ -18,9 +20,10 @@ enum { NS_PER_S = 1000000000 };
 struct subject { /* an instance that may be affected */
     const struct instance *instance;
     struct forecast_member *member;
-    bool shared;      /* its root disk is in a pool that all members see */
-    int64_t lease_ms; /* the longest lease that its member may hold; 0 = unlimited, -1 = none yet */
-    bool leased;      /* it runs only under a limited lease */
+    bool shared;         /* its root disk is in a pool that all members see */
+    bool in_maintenance; /* its member */
+    int64_t lease_ms;    /* the longest lease that its member may hold; 0 = unlimited, -1 = none yet */
+    bool leased;         /* it runs only under a limited lease */
     struct replica *replicas;
     size_t replica_count;
     struct replica_shortage shortage; /* if it wants replicas and has none */
@@ -70,7 +73,8 @@ static const char *find_obstacle(const struct forecast *forecast, const struct s
     if (instance->phase != PHASE_CREATED) {
         return "It is being created or deleted.";
     }
-    if (str_eq(settings_get(&instance->own.config, EVACUATION_ORIGIN), instance->member_name)) {
+    if (subject->in_maintenance &&
+        str_eq(settings_get(&instance->own.config, EVACUATION_ORIGIN), instance->member_name)) {
         return "An evacuation has left it on this member, where it stays until the member is restored.";
     }
     if (subject->lease_ms == 0 || (subject->lease_ms < 0 && !subject->shared)) {
@@ -222,6 +226,10 @@ static int by_takeover_order(const void *a, const void *b)
     if (x->member->id != y->member->id) {
         return x->member->id < y->member->id ? -1 : 1;
     }
+    const int64_t first = start_order_priority(x->instance), second = start_order_priority(y->instance);
+    if (first != second) {
+        return first > second ? -1 : 1;
+    }
     return x->shared != y->shared ? y->shared - x->shared : by_project_and_name(x->instance, y->instance);
 }
 
@@ -248,7 +256,8 @@ int forecast_instances(struct sql *sql, struct forecast *forecast, struct error 
         if (subject.member == NULL || (!subject.member->named && (subject.member->down || forecast->answer->quorum))) {
             continue;
         }
-        if (load_subject(sql, &subject, arena, err) != STATUS_OK) {
+        if (load_subject(sql, &subject, arena, err) != STATUS_OK ||
+            member_in_maintenance(sql, instances[i].member, &subject.in_maintenance, err) != STATUS_OK) {
             return (int)err->code;
         }
         if (subject.member->named && !subject.shared && replicas_wanted(subject.instance) > 0 &&

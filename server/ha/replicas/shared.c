@@ -31,14 +31,11 @@ int shared_count(struct sql *sql, uint64_t member, bool gone, int64_t *count, st
 }
 
 struct taking {
-    struct transfer *transfer; /* NULL: no operation runs */
     struct arena *arena;
     uint64_t member;
     bool gone;
     Covey__Internal__V1__PoolSpec **pools;
     size_t pool_count;
-    struct instance_name *list;
-    size_t count;
 };
 
 /* ---- the pools ---- */
@@ -50,7 +47,7 @@ static int read_shared(struct sql *sql, void *ud, struct error *err)
     const int64_t member = (int64_t)in->member;
     int64_t *ids = NULL;
     size_t count = 0;
-    in->pool_count = in->count = 0;
+    in->pool_count = 0;
     struct sql_stmt *s = sql_query(sql,
                                    "SELECT o.id FROM storage_pools o JOIN storage_pools_nodes n ON n.storage_pool_id ="
                                    " o.id WHERE n.node_id = ?1 AND o.state = " SQL_PHASED_CREATED " AND o." POOL_REMOTE,
@@ -65,20 +62,7 @@ static int read_shared(struct sql *sql, void *ud, struct error *err)
         status = pool_spec_of(sql, ids[i], daemon_id(the_daemon), &in->pools[i], arena, err);
         in->pool_count += status == STATUS_OK;
     }
-    if (status != STATUS_OK || in->transfer == NULL ||
-        (status = pools_remote(sql, arena, &in->transfer->remote_pools, err)) != STATUS_OK) {
-        return status;
-    }
-    s = sql_query(sql,
-                  "SELECT p.name, i.name FROM instances i JOIN projects p ON p.id = i.project_id WHERE" SHARED
-                  " ORDER BY p.name, i.name",
-                  "ii", member, (int64_t)in->gone);
-    while (sql_next(s)) {
-        in->list = arena_grow(arena, in->list, in->count, sizeof *in->list);
-        in->list[in->count++] =
-            (struct instance_name){arena_strdup(arena, sql_text(s, 0)), arena_strdup(arena, sql_text(s, 1))};
-    }
-    return sql_done(s, err);
+    return status;
 }
 
 static int close_pools(const struct taking *in, struct error *err)
@@ -124,9 +108,9 @@ static int fence_pools(struct taking *in, struct error *err)
     return daemon_write(the_daemon, NULL, write_adopted, in, NULL, NULL, NULL, err);
 }
 
-int shared_fence(uint64_t member, struct arena *arena, struct error *err)
+int shared_fence(uint64_t member, bool gone, struct arena *arena, struct error *err)
 {
-    return fence_pools(&(struct taking){.arena = arena, .member = member}, err);
+    return fence_pools(&(struct taking){.arena = arena, .member = member, .gone = gone}, err);
 }
 
 static int reassign_instance(struct sql *sql, int64_t instance, uint64_t heir, struct error *err)
@@ -142,13 +126,7 @@ int shared_reassign(struct sql *sql, uint64_t member, uint64_t heir, struct aren
 {
     int64_t *ids = NULL;
     size_t count = 0;
-    struct sql_stmt *rows =
-        sql_query(sql, "SELECT i.id FROM instances i WHERE" SHARED, "ii", (int64_t)member, INT64_C(1));
-    while (sql_next(rows)) {
-        ids = arena_grow(arena, ids, count, sizeof *ids);
-        ids[count++] = sql_int(rows, 0);
-    }
-    if (sql_done(rows, err) != STATUS_OK) {
+    if (shared_list(sql, member, true, arena, &ids, &count, err) != STATUS_OK) {
         return (int)err->code;
     }
     for (size_t i = 0; i < count; i++) {
@@ -173,77 +151,28 @@ int shared_take_blocked(uint64_t member, struct arena *arena, struct error *err)
                : (int)err->code;
 }
 
-/* ---- instances ---- */
+int shared_list(struct sql *sql, uint64_t member, bool gone, struct arena *arena, int64_t **ids, size_t *count,
+                struct error *err)
+{
+    struct sql_stmt *rows = sql_query(sql,
+                                      "SELECT i.id FROM instances i JOIN projects p ON p.id = i.project_id WHERE" SHARED
+                                      " ORDER BY p.name, i.name",
+                                      "ii", (int64_t)member, (int64_t)gone);
+    *ids = NULL;
+    *count = 0;
+    while (sql_next(rows)) {
+        *ids = arena_grow(arena, *ids, *count, sizeof **ids);
+        (*ids)[(*count)++] = sql_int(rows, 0);
+    }
+    return sql_done(rows, err);
+}
 
-/* No member is suitable, but the instance must not be deleted with its member. */
 static int write_kept(struct sql *sql, void *ud, struct buf *result, struct error *err)
 {
     return reassign_instance(sql, *(const int64_t *)ud, daemon_id(the_daemon), err);
 }
 
-static int take_locked(const struct taking *in, struct held *held, struct error *err)
+int shared_keep(int64_t instance, struct error *err)
 {
-    struct transfer *transfer = in->transfer;
-    const char *blocking = NULL;
-    bool moved = false;
-    if (!in->gone) {
-        const enum evacuation_way way =
-            evacuation_decide("", false, &held->instance->expanded, transfer->remote_pools, &blocking);
-        if (held_mark_home(transfer, held, err) != STATUS_OK) {
-            return (int)err->code;
-        }
-        if (way != EVACUATION_MIGRATE) {
-            return STATUS_OK; /* it stays, as it would in an evacuation */
-        }
-    }
-    int status = held_move_away(transfer, held, NULL, 0, &moved, err);
-    if (!moved && in->gone && !transfer_continues(err)) {
-        log_warn("replicas.shared", "instance=%s project=%s text=\"%s\"", held->instance->name, held->instance->project,
-                 status != STATUS_OK ? err->text : "No suitable cluster member could be found");
-        *err = (struct error)ERROR_INIT;
-        return daemon_write(the_daemon, NULL, write_kept, &held->id, NULL, NULL, NULL, err);
-    }
-    if (status != STATUS_OK || !moved || !held_starts(held, held_rests(held))) {
-        return status;
-    }
-    return takeover_start(transfer, held, err);
-}
-
-static int take_one(const struct taking *in, const struct instance_name *name, struct error *err)
-{
-    struct held held;
-    int status = held_take(in->transfer, name, &held, err);
-    if (status == STATUS_OK && held.instance->member == in->transfer->member) {
-        status = take_locked(in, &held, err);
-    }
-    held_release(&held);
-    return status == STATUS_NOT_FOUND ? STATUS_OK : status; /* deleted meanwhile */
-}
-
-int shared_take(struct transfer *transfer, bool gone, bool instances, struct error *err)
-{
-    struct taking in = {
-        .transfer = transfer, .arena = op_arena(transfer->op), .member = transfer->member, .gone = gone};
-    struct error first = ERROR_INIT;
-    if (fence_pools(&in, err) != STATUS_OK) {
-        return (int)err->code;
-    }
-    crash_point("takeover:shut_out");
-    transfer->abandoned = true;
-    for (size_t i = 0; i < in.count && instances; i++) {
-        struct error why = ERROR_INIT;
-        if (take_one(&in, &in.list[i], &why) != STATUS_OK) {
-            log_warn("replicas.shared", "instance=%s project=%s error=\"%s\"", in.list[i].name, in.list[i].project,
-                     why.text);
-            first = first.code == STATUS_OK || transfer_continues(&why) ? why : first;
-        }
-        if (transfer_continues(&why)) {
-            break;
-        }
-    }
-    if (first.code == STATUS_OK) {
-        return STATUS_OK;
-    }
-    *err = first;
-    return (int)err->code;
+    return daemon_write(the_daemon, NULL, write_kept, &instance, NULL, NULL, NULL, err);
 }

@@ -1,6 +1,5 @@
-/* Failover. The row of the operation keeps the dead member from getting a lease. Once its last lease has ended, one
- * write per instance switches it to its newest replica (change_over.c), and it is started if it was running. If the
- * leader dies, the next one starts the instances that were switched but are not running. */
+/* Decides on a failover. The row of its operation keeps the dead member from getting a lease. failover.c relocates the
+ * instances once the last lease has ended. */
 #include "takeover.h"
 
 #include "server/cluster/agents.h"
@@ -9,7 +8,6 @@
 #include "server/core/scheduler/self_request.h"
 #include "server/core/warnings/warnings.h"
 #include "server/model/sql_values.h"
-#include "server/services/instances/machines/state_files.h"
 #include "server/services/pools/rules.h"
 #include "server/services/volumes/remote.h"
 #include <stdlib.h>
@@ -20,7 +18,6 @@
 #define NS_PER_S INT64_C(1000000000)
 
 enum {
-    PLACES_MAX = 8,            /* members that are tried for an instance that fails to start */
     TAKEN_MS = 30 * 60 * 1000, /* for all instances of a member that is being removed */
     ANSWER_MS = 2000,          /* for a response of that member, if it is alive */
 };
@@ -62,74 +59,6 @@ void takeover_tell(const struct change_over *over, const struct instance *now, c
     change_volumes_finish(&over->volumes, requestor, arena);
 }
 
-/* Starts the instance where its replica was. If that fails, it is moved to other members, which may have a network that
- * this one lacks. It stays on the last member that was tried. */
-int takeover_start(struct transfer *transfer, struct held *held, struct error *err)
-{
-    uint64_t tried[PLACES_MAX];
-    size_t count = 0;
-    int status = held_start(transfer, held, err);
-    while (status != STATUS_OK && !transfer_continues(err) && count < PLACES_MAX) {
-        bool moved = false;
-        struct error why = ERROR_INIT;
-        tried[count++] = held->instance->member;
-        log_warn("replicas.start", "instance=%s member=%s error=\"%s\"", held->instance->name,
-                 held->instance->member_name, err->text);
-        if (held_move_away(transfer, held, tried, count, &moved, &why) != STATUS_OK && transfer_continues(&why)) {
-            *err = why;
-            return (int)why.code;
-        }
-        if (!moved) {
-            return status; /* report why it failed to start */
-        }
-        *err = (struct error)ERROR_INIT;
-        status = held_start(transfer, held, err);
-    }
-    return status;
-}
-
-/* An instance that starts nowhere does not hold up the others. */
-static int start_moved(struct transfer *transfer, struct held *held, struct error *err)
-{
-    const int status = takeover_start(transfer, held, err);
-    if (status == STATUS_OK || transfer_continues(err)) {
-        return status;
-    }
-    log_warn("replicas.takeover", "instance=%s project=%s error=\"%s\"", held->instance->name, held->instance->project,
-             err->text);
-    *err = (struct error)ERROR_INIT;
-    return STATUS_OK;
-}
-
-static int take_one(struct transfer *transfer, const struct instance_name *name, bool gone, struct error *err)
-{
-    struct held held;
-    struct change_over over = {
-        .arena = op_arena(transfer->op), .from = transfer->member, .gone = gone, .operation = op_uuid(transfer->op)};
-    char id[37], step[56];
-    int status = held_take(transfer, name, &held, err);
-    if (status == STATUS_OK) {
-        over.instance = held.id;
-        online_members(&over.online, over.arena);
-        uuid_new(id);
-        snprintf(step, sizeof step, "take-%s", id); /* every run performs the step again */
-        status = op_write(transfer->op, step, change_over_write, &over, NULL, err);
-    }
-    if (status == STATUS_OK && over.done) {
-        crash_point("takeover:over");
-        status = instance_find(name->project, name->name, &held.arena, &held.instance, &held.spec, err);
-        if (status == STATUS_OK) {
-            held.spec->operation = (char *)op_uuid(transfer->op);
-            instance_names_follow(held.id);
-            state_files_check(held.instance, held.spec, &held.arena);
-            takeover_tell(&over, held.instance, op_requestor(transfer->op));
-            status = held_rests(&held) ? takeover_start(transfer, &held, err) : STATUS_OK; /* only if it was running */
-        }
-    }
-    held_release(&held);
-    return status == STATUS_NOT_FOUND ? STATUS_OK : status; /* deleted meanwhile */
-}
-
 /* ---- the operation ---- */
 
 int takeover_read_due(struct sql *sql, void *ud, struct error *err)
@@ -151,54 +80,8 @@ int takeover_read_due(struct sql *sql, void *ud, struct error *err)
     return sql_done(s, err);
 }
 
-static int takeover_run(struct op *op, struct error *err)
-{
-    struct transfer transfer = {
-        .op = op, .outcomes = {op_arena(op)}, .member = op_member(op), .progress = "takeover_progress"};
-    struct takeover_due due = {.arena = op_arena(op), .member = op_member(op)};
-    struct error first = ERROR_INIT;
-    const struct view *view = view_get();
-    const Covey__Internal__V1__ViewMember *member = view_member_by_id(view, transfer.member);
-    transfer.name = arena_strdup(op_arena(op), member != NULL ? member->name : "");
-    view_unref(view);
-    const Covey__Internal__V1__TakeOverRequest *request = (const Covey__Internal__V1__TakeOverRequest *)op_request(
-        op, &covey__internal__v1__take_over_request__descriptor, err);
-    if (request == NULL || lease_await_end(transfer.member, request->gone, err) != STATUS_OK ||
-        (!request->only_bar && transfer_start_moved(&transfer, start_moved, err) != STATUS_OK)) {
-        return (int)err->code;
-    }
-    due.gone = request->gone;
-    if (shared_take(&transfer, request->gone, !request->only_bar, &first) != STATUS_OK && transfer_continues(&first)) {
-        *err = first;
-        return (int)err->code;
-    }
-    if (!request->only_bar &&
-        daemon_read(the_daemon, DB_LINEARIZABLE, takeover_read_due, &due, NULL, err) != STATUS_OK) {
-        *err = first.code != STATUS_OK ? first : *err;
-        return (int)err->code;
-    }
-    for (size_t i = 0; i < due.count; i++) {
-        struct error why = ERROR_INIT;
-        if (take_one(&transfer, &due.list[i], request->gone, &why) == STATUS_OK) {
-            continue;
-        }
-        log_warn("replicas.takeover", "instance=%s project=%s error=\"%s\"", due.list[i].name, due.list[i].project,
-                 why.text);
-        first = first.code == STATUS_OK ? why : first;
-        if (transfer_continues(&why)) {
-            first = why;
-            break;
-        }
-    }
-    if (first.code == STATUS_OK) {
-        return STATUS_OK;
-    }
-    *err = first;
-    return (int)err->code;
-}
-
 static const struct op_kind takeover_kind = {
-    .type = KIND_TAKEOVER, .description = "Starting instances from replicas", .class = OP_TASK, .run = takeover_run};
+    .type = KIND_TAKEOVER, .description = "Starting instances from replicas", .class = OP_TASK, .run = failover_run};
 
 /* ---- the decision ---- */
 
@@ -210,7 +93,8 @@ static int check_takeover(struct sql *sql, void *ud, const char *uuid, struct er
     if (request->only_bar) {
         return STATUS_OK;
     }
-    if (sql_get_int(sql, &longest_ms, err,
+    if ((!request->gone && failover_prepare(sql, request->member, err) != STATUS_OK) ||
+        sql_get_int(sql, &longest_ms, err,
                     "SELECT coalesce((SELECT longest_ms FROM nodes_leases WHERE node_id = ?1), 1)", "i",
                     (int64_t)request->member) != STATUS_OK ||
         shared_count(sql, request->member, request->gone, &shared, err) != STATUS_OK) {
@@ -273,7 +157,7 @@ static int fence_for_move(struct op *op, uint64_t member, struct error *err)
         return error_set(err, STATUS_FAILED_PRECONDITION, "The member has come back online");
     }
     if (set_fence(op, member, err) != STATUS_OK || lease_await_end(member, false, err) != STATUS_OK ||
-        shared_fence(member, op_arena(op), err) != STATUS_OK) {
+        shared_fence(member, false, op_arena(op), err) != STATUS_OK) {
         return (int)err->code; /* the bar ends with the operation */
     }
     return set_fence(op, 0, err);
@@ -298,10 +182,12 @@ static int count_left(struct sql *sql, void *ud, struct error *err)
                     "i", (int64_t)in->member) != STATUS_OK) {
         return (int)err->code;
     }
-    return replicas_known(sql, &known, err) == STATUS_OK && known
-               ? sql_get_int(sql, &in->count, err, "SELECT count(*) FROM instances i WHERE" TO_BE_TAKEN, "ii",
-                             (int64_t)in->member, (int64_t) true)
-               : (int)err->code;
+    if (replicas_known(sql, &known, err) != STATUS_OK) {
+        return (int)err->code;
+    }
+    return known ? sql_get_int(sql, &in->count, err, "SELECT count(*) FROM instances i WHERE" TO_BE_TAKEN, "ii",
+                               (int64_t)in->member, (int64_t) true)
+                 : STATUS_OK;
 }
 
 /* For a moment after a member's death, its Attach stream still looks alive. */
@@ -330,10 +216,12 @@ int replicas_secure(struct daemon *daemon, uint64_t member, bool force, struct e
     arena_init(&arena);
     if (member_answers(member, &arena)) { /* a live member is removed together with its instances */
         arena_clear(&arena);
-        return left.shared == 0 || remote_volumes_hand_on(member, err) != STATUS_OK ||
-                       daemon_read(daemon, DB_LINEARIZABLE, count_left, &left, NULL, err) != STATUS_OK ||
-                       left.shared == 0
-                   ? (int)err->code
+        if (left.shared > 0 && (remote_volumes_hand_on(member, err) != STATUS_OK ||
+                                daemon_read(daemon, DB_LINEARIZABLE, count_left, &left, NULL, err) != STATUS_OK)) {
+            return (int)err->code;
+        }
+        return left.shared == 0
+                   ? STATUS_OK
                    : error_set(err, STATUS_FAILED_PRECONDITION,
                                "The member is still reachable, and %" PRId64 " of its instances are in remote "
                                "storage pools: evacuate it first, or delete them",
@@ -357,12 +245,12 @@ int replicas_secure(struct daemon *daemon, uint64_t member, bool force, struct e
         self_request_send(&asked, &arena, &why);
     }
     arena_clear(&arena);
-    if (daemon_read(daemon, DB_LINEARIZABLE, count_left, &left, NULL, err) != STATUS_OK ||
-        left.count + left.shared == 0) {
+    const int status = daemon_read(daemon, DB_LINEARIZABLE, count_left, &left, NULL, err);
+    if (status != STATUS_OK || left.count + left.shared == 0) {
         if (why.code != STATUS_OK) {
             log_warn("replicas.secure", "member=%" PRIu64 " error=\"%s\"", member, why.text);
         }
-        return (int)err->code;
+        return status;
     }
     if (left.shared > 0) {
         return error_set(err, STATUS_FAILED_PRECONDITION,

@@ -26,16 +26,26 @@ struct change_over;
 /* After the write: raises a warning and emits events about the new member and the copies that stay behind. */
 void takeover_tell(const struct change_over *over, const struct instance *now, const struct caller *requestor);
 
-/* Starts the instance on its member, or else moves it to others until it starts. */
-int takeover_start(struct transfer *transfer, struct held *held, struct error *err);
+/* ---- failover.c ---- */
+/* The operation of a takeover. */
+int failover_run(struct op *op, struct error *err);
+/* In an operation, after the leases of wanted->from have ended: locks wanted->instance, switches it to a replica and
+ * starts it. `arena`, `operation` and `online` need not be set. May be repeated. */
+int failover_promote(struct op *op, const struct change_over *wanted, struct error *err);
+/* In the write that creates a takeover: marks the member as healed, and releases the instances that an interrupted
+ * evacuation or restore has marked as staying there. */
+int failover_prepare(struct sql *sql, uint64_t member, struct error *err);
 
 /* ---- shared.c: shared pools; the member's leases have ended ---- */
 /* Counts the member's instances and custom volumes in them. */
 int shared_count(struct sql *sql, uint64_t member, bool gone, int64_t *count, struct error *err);
-/* Closes the pools to the member and adopts its custom volumes. With `instances`, these fail over too. */
-int shared_take(struct transfer *transfer, bool gone, bool instances, struct error *err);
-/* Only closes the pools to the member and adopts its custom volumes. */
-int shared_fence(uint64_t member, struct arena *arena, struct error *err);
+/* Lists those instances by project and name. */
+int shared_list(struct sql *sql, uint64_t member, bool gone, struct arena *arena, int64_t **ids, size_t *count,
+                struct error *err);
+/* Gives the leader an instance for which no member is suitable, so that it is not deleted with its member. */
+int shared_keep(int64_t instance, struct error *err);
+/* Closes the pools to the member and adopts its custom volumes. */
+int shared_fence(uint64_t member, bool gone, struct arena *arena, struct error *err);
 /* The same for a removal while no operation can run. Only rows change; members start the instances once they serve. */
 int shared_take_blocked(uint64_t member, struct arena *arena, struct error *err);
 /* The transaction of shared_take_blocked(): gives the member's instances in shared pools to `heir`. */

@@ -7,6 +7,7 @@
 #include "server/services/instances/admission/nics.h"
 #include "server/services/instances/machines/mobility.h"
 #include "server/services/instances/machines/saved_state.h"
+#include "server/services/instances/relocation/stop_order.h"
 #include "server/services/instances/run/power.h"
 #include "server/services/instances/run/selection.h"
 #include "server/services/instances/read/snapshots.h"
@@ -212,7 +213,10 @@ static int apply(struct op *op, const struct change *change, const struct instan
     } else if (strcmp(change->action, "stop") == 0) {
         return stop_and_tell(op, change, instance, spec, arena, err);
     } else if (strcmp(change->action, "restart") == 0) {
-        status = restart(op, change, instance, spec, arena, err);
+        struct held turn;
+        status = stop_order_begin_restart(&turn, op, instance, change->force || change->timeout_s == 0, err);
+        status = status == STATUS_OK ? restart(op, change, instance, spec, arena, err) : status;
+        stop_order_end_restart(&turn);
         event = "instance-restarted";
     } else {
         status = do_freeze(change, instance, spec, arena, err);

@@ -306,21 +306,60 @@ static void finish_move(const struct move *move)
     copies_remove_later(instance_uuid(move->instance)); /* only after the new copy has its description */
 }
 
-static int run_move(struct move *move, struct error *err)
+int move_begin(struct op *op, const struct instance *instance, const struct destination *to, struct move **out,
+               struct error *err)
 {
-    const int status = transfer_write(&move->transfer, "move", write_begin, move, err);
-    if (status != STATUS_OK) {
-        return status;
-    }
-    if (move->done) { /* its name, project or configuration may still change */
-        return move->to->stop != NULL ? move->to->stop(move->to->stop_ud, err) : STATUS_OK;
+    struct move *move = arena_alloc(op_arena(op), sizeof *move);
+    *move = (struct move){.arena = op_arena(op), .instance = instance, .to = to};
+    *out = NULL;
+    transfer_init(&move->transfer, op);
+    if (cargo_lock(&move->cargo, op, instance, to, err) != STATUS_OK ||
+        transfer_write(&move->transfer, "move", write_begin, move, err) != STATUS_OK) {
+        move_end(move);
+        return (int)err->code;
     }
     crash_point("move:begun");
-    if ((move->shared ? hand_over_volumes(move, err) : copy_volumes(move, err)) != STATUS_OK ||
-        transfer_write(&move->transfer, "move-over", write_switch, move, err) != STATUS_OK) {
-        if (!transfer_will_resume(err)) {
-            undo_move(move);
-        }
+    *out = move;
+    return STATUS_OK;
+}
+
+int move_copy_in_use(struct move *move, struct error *err)
+{
+    return move->done ? STATUS_OK : cargo_copy_in_use(&move->cargo, move->shared ? NULL : &move->transfer, err);
+}
+
+void move_permit_start(const struct move *move, Covey__Internal__V1__InstanceSpec *spec)
+{
+    if (!move->done) {
+        cargo_permit_start(&move->cargo, spec);
+    }
+}
+
+int move_copy_rest(struct move *move, struct error *err)
+{
+    return move->done ? STATUS_OK : move->shared ? hand_over_volumes(move, err) : copy_volumes(move, err);
+}
+
+void move_discard(const struct move *move)
+{
+    if (!move->done) {
+        undo_move(move);
+    }
+}
+
+void move_end(struct move *move)
+{
+    if (move != NULL) {
+        cargo_unlock(&move->cargo);
+    }
+}
+
+int move_switch(struct move *move, struct error *err)
+{
+    if (move->done) {
+        return STATUS_OK;
+    }
+    if (transfer_write(&move->transfer, "move-over", write_switch, move, err) != STATUS_OK) {
         return (int)err->code;
     }
     crash_point("move:over");
@@ -403,20 +442,14 @@ static int run_live_move(struct move *move, struct error *err)
     return STATUS_OK;
 }
 
-int instance_move_to(struct op *op, const struct instance *instance, const struct destination *to, struct error *err)
+int move_live(struct op *op, const struct instance *instance, const struct destination *to, struct error *err)
 {
     struct move move = {.arena = op_arena(op), .instance = instance, .to = to};
     transfer_init(&move.transfer, op);
     int status = cargo_lock(&move.cargo, op, instance, to, err);
     if (status == STATUS_OK) {
-        status = to->live ? run_live_move(&move, err) : run_move(&move, err);
+        status = run_live_move(&move, err);
     }
     cargo_unlock(&move.cargo);
     return status;
-}
-
-int instance_move(struct op *op, const struct instance *instance, uint64_t target, struct error *err)
-{
-    const struct destination to = {.member = target};
-    return instance_move_to(op, instance, &to, err);
 }

@@ -7,6 +7,7 @@
 #include "server/cluster/members.h"
 #include "server/core/base/levels.h"
 #include "server/core/base/project.h"
+#include "server/core/base/quota.h"
 #include "server/core/base/restrictions.h"
 #include "server/core/operations/operations.h"
 #include "server/services/volumes/devices.h"
@@ -231,7 +232,7 @@ static void assume_peers(const struct placement_assumptions *assumed, struct pla
 
 /* ---- rules between instances ---- */
 
-/* Loads the other instances of the project that have placement rules. */
+/* Loads the other instances of the project that have placement rules, except the copies that failovers have left. */
 static int load_peers(struct sql *sql, const struct placement_query *query, struct placement_peer **out, size_t *count,
                       struct arena *arena, struct error *err)
 {
@@ -248,7 +249,8 @@ static int load_peers(struct sql *sql, const struct placement_query *query, stru
         "   WHERE pc.key >= 'placement.' AND pc.key < 'placement/'"
         "  UNION ALL SELECT instance_id, key, value, 1 << 30 FROM instances_config"
         "   WHERE key >= 'placement.' AND key < 'placement/') x"
-        " JOIN instances i ON i.id = x.instance WHERE i.project_id = ?1 AND i.id <> ?2 ORDER BY i.id, x.turn";
+        " JOIN instances i ON i.id = x.instance WHERE i.project_id = ?1 AND i.id <> ?2 AND NOT EXISTS"
+        " (SELECT 1 FROM instances_config WHERE instance_id = i.id AND key = '" QUOTA_LEFT "') ORDER BY i.id, x.turn";
     struct settings config = {0};
     struct placement_peer *peers = NULL;
     size_t n = 0;

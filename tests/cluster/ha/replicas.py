@@ -32,8 +32,9 @@ class Watch:
         return None
 
     def running(self):
-        """The members where a monitor of the instance has a living child."""
-        found, pids = [], [name for name in os.listdir("/proc") if name.isdigit()]
+        """The members where a monitor of the instance has a living child. A starting init still has its monitor's
+        name while it runs hooks, and is no second monitor."""
+        found, children, pids = {}, set(), [name for name in os.listdir("/proc") if name.isdigit()]
         self.others = {pid: self.others.get(pid, 0) for pid in pids}
         for pid in pids:
             try:
@@ -41,11 +42,12 @@ class Watch:
                 if member:
                     with open(f"/proc/{pid}/task/{pid}/children", encoding="ascii") as file:
                         child = file.read().split()[0]
+                    children.add(child)
                     with open(f"/proc/{child}/stat", encoding="utf-8", errors="replace") as file:
-                        found += [member] if file.read().rpartition(")")[2].split()[0] not in "ZX" else []
+                        found |= {pid: member} if file.read().rpartition(")")[2].split()[0] not in "ZX" else {}
             except (OSError, IndexError):
                 pass
-        return sorted(found)
+        return sorted(member for pid, member in found.items() if pid not in children)
 
     def _run(self):
         while not self.end:

@@ -155,6 +155,15 @@ static struct follower *find_follower(const struct cargo *cargo, const char *vol
     return NULL;
 }
 
+void cargo_permit_start(const struct cargo *cargo, Covey__Internal__V1__InstanceSpec *spec)
+{
+    for (size_t i = 0; i < spec->n_volumes; i++) {
+        if (find_follower(cargo, spec->volumes[i]->volume->id) != NULL) {
+            spec->volumes[i]->busy = "";
+        }
+    }
+}
+
 /* A volume that does not follow is another one on the target, with the same name. Only an ISO may be such a twin. */
 static Covey__Internal__V1__VolumeSpec *find_same_iso(const Covey__Internal__V1__DeviceVolume *disk,
                                                       const Covey__Internal__V1__InstanceSpec *target)
@@ -217,9 +226,8 @@ int cargo_switch(struct sql *sql, const struct cargo *cargo, const struct instan
 
 /* ---- the data ---- */
 
-int cargo_copy(struct cargo *cargo, struct transfer *root, struct error *err)
+static size_t list_transfers(struct cargo *cargo, struct transfer *root, struct transfer ***out)
 {
-    const struct destination *to = cargo->to;
     struct transfer **transfers = arena_alloc(op_arena(cargo->op), (cargo->count + 1) * sizeof(void *));
     size_t count = 0;
     if (root != NULL) {
@@ -228,12 +236,24 @@ int cargo_copy(struct cargo *cargo, struct transfer *root, struct error *err)
     for (size_t i = 0; i < cargo->count; i++) {
         transfers[count++] = &cargo->followers[i].transfer;
     }
-    if (to->stop != NULL &&
-        (transfers_run_in_use(transfers, count, err) != STATUS_OK || to->stop(to->stop_ud, err) != STATUS_OK)) {
-        return (int)err->code;
-    }
+    *out = transfers;
+    return count;
+}
+
+int cargo_copy_in_use(struct cargo *cargo, struct transfer *root, struct error *err)
+{
+    struct transfer **transfers = NULL;
+    const size_t count = list_transfers(cargo, root, &transfers);
+    cargo->in_passes = true;
+    return transfers_run_in_use(transfers, count, err);
+}
+
+int cargo_copy(struct cargo *cargo, struct transfer *root, struct error *err)
+{
+    struct transfer **transfers = NULL;
+    const size_t count = list_transfers(cargo, root, &transfers);
     for (size_t i = 0; i < count; i++) {
-        if ((to->stop != NULL ? transfer_run_last_pass : transfer_run)(transfers[i], err) != STATUS_OK) {
+        if ((cargo->in_passes ? transfer_run_last_pass : transfer_run)(transfers[i], err) != STATUS_OK) {
             return (int)err->code;
         }
     }

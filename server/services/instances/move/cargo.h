@@ -11,7 +11,8 @@ struct cargo {
     const struct destination *to;
     struct follower *followers;
     size_t count;
-    size_t locked; /* the first followers */
+    size_t locked;  /* the first followers */
+    bool in_passes; /* cargo_copy_in_use() has run */
 };
 
 /* Finds the volumes that follow the instance, and keeps other operations and instances away from them. Blocks. Call
@@ -19,6 +20,8 @@ struct cargo {
 int cargo_lock(struct cargo *cargo, struct op *op, const struct instance *instance, const struct destination *to,
                struct error *err);
 void cargo_unlock(struct cargo *cargo);
+/* Lets the instance itself start with the volumes that are locked here. After cargo_record(), on any thread. */
+void cargo_permit_start(const struct cargo *cargo, Covey__Internal__V1__InstanceSpec *spec);
 
 /* ---- inside writes; `now` and `there` are the instance before and after the move ---- */
 
@@ -35,7 +38,9 @@ int cargo_switch(struct sql *sql, const struct cargo *cargo, const struct instan
 
 /* ---- outside transactions; these block ---- */
 
-/* Copies everything. A running instance is stopped only for the last changes. `root` is NULL if it is not copied. */
+/* Copies as much as possible while the instance runs. `root` is NULL if it is not copied. */
+int cargo_copy_in_use(struct cargo *cargo, struct transfer *root, struct error *err);
+/* Copies the rest, or everything, of a stopped instance. */
 int cargo_copy(struct cargo *cargo, struct transfer *root, struct error *err);
 /* For a live move: copies everything but the content of the disks that the machine can write. */
 int cargo_copy_without_disks(struct cargo *cargo, struct transfer *root, struct error *err);

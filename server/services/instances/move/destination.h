@@ -11,16 +11,12 @@ struct destination {
     bool abandoned;  /* its member is offline, runs nothing, and has been fenced from the shared pool */
     /* it returns to its restored member, and keeps the mark of the evacuation until it has started there */
     bool restored;
-    /* The virtual machine is running, and keeps running; `stop` is not used. After a failure, load the instance again:
+    /* The virtual machine is running, and keeps running. After a failure, load the instance again:
      * it usually runs where it was, but the destination can also fail after the switch. */
     bool live;
     bool asked; /* the request has just arrived: protected volatile keys in it are refused, not dropped */
     const char *project, *name;                   /* NULL = unchanged */
     const Covey__Internal__V1__MoveRequest *more; /* pool, configuration, devices, profiles; NULL = unchanged */
-    /* Set if the instance is still running. The move calls it at most once, when the instance has to stop, and always
-     * before a success. A move that fails earlier leaves the instance running. */
-    int (*stop)(void *ud, struct error *err);
-    void *stop_ud;
 };
 
 /* Computes and admits the instance as it will be. Only `volume` is left unchanged. */

@@ -1,22 +1,32 @@
-/* Moves an instance to another member or pool. */
+/* The steps that move an instance's volumes, snapshots, logs and row to another member or pool. Only
+ * ../relocation calls them, with the instance locked. They block, and do nothing if the member and the pool are already
+ * right. */
 #ifndef COVEY_SERVER_SERVICES_INSTANCES_MOVE_MOVE_H
 #define COVEY_SERVER_SERVICES_INSTANCES_MOVE_MOVE_H
 
 #include "server/services/instances/instance.h"
 
 struct destination;
+struct move;
 
-/* Moves the root volume, the snapshots, the logs and the row to the member `target`, within an operation on the leader.
- * The caller has locked the instance (instance_enter) and stopped it. After a success, `instance` is stale and must be
- * loaded again.
- *
- * The call may be repeated with the same target, also by a new leader; a finished move is a success. Whichever member
- * dies, the member that the row names has the complete volume. After a success, the former copy is removed as soon as
- * its member can be reached. After a failure, the instance is unchanged and can be started on its old member. */
-int instance_move(struct op *op, const struct instance *instance, uint64_t target, struct error *err);
-/* The same for any destination (destination.h), and also for a running instance, cold or live. Moves nothing if
- * the member and the pool are already right. */
-int instance_move_to(struct op *op, const struct instance *instance, const struct destination *to, struct error *err);
+/* Locks the volumes that follow the instance, and records the new ones. Borrows its arguments. *out lives in the
+ * operation's arena, and is NULL after a failure. */
+int move_begin(struct op *op, const struct instance *instance, const struct destination *to, struct move **out,
+               struct error *err);
+int move_copy_in_use(struct move *move, struct error *err);
+/* For a start during that copy, on any thread: exempts `spec` from the move's locks on its volumes. */
+void move_permit_start(const struct move *move, Covey__Internal__V1__InstanceSpec *spec);
+/* The instance must be stopped from here on. */
+int move_copy_rest(struct move *move, struct error *err);
+/* After a success, the former copy is removed as soon as its member can be reached. */
+int move_switch(struct move *move, struct error *err);
+/* Gives up the new volumes of a move that has not switched. */
+void move_discard(const struct move *move);
+/* Unlocks the volumes. Takes NULL. */
+void move_end(struct move *move);
+/* All steps for a destination that is `live`. */
+int move_live(struct op *op, const struct instance *instance, const struct destination *to, struct error *err);
+
 /* Inside the write that puts the instance on `member`: if that is where it was evacuated from, removes that mark. */
 int instance_came_home(struct sql *sql, int64_t instance, uint64_t member, struct error *err);
 

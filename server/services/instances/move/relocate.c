@@ -6,10 +6,10 @@
 #include "server/services/instances/handlers.h"
 #include "server/services/placement/machine_hosts.h"
 
-static void fill_query(struct relocation *relocation)
+static void fill_query(struct target_choice *choice)
 {
-    const struct instance *instance = relocation->instance;
-    struct placement_query *query = &relocation->query;
+    const struct instance *instance = choice->instance;
+    struct placement_query *query = &choice->query;
     query->project = instance->project_id;
     query->instance = instance->id;
     query->leaves = query->reason != REASON_REBALANCE ? instance->member : 0; /* a rebalance may leave it where it is */
@@ -18,46 +18,45 @@ static void fill_query(struct relocation *relocation)
     query->config = &instance->expanded.config;
     query->devices = &instance->expanded.devices;
     query->moves_from = instance->member;
-    relocation->unsuitable = false;
+    choice->unsuitable = false;
 }
 
 static int read_members(struct sql *sql, void *ud, struct error *err)
 {
-    struct relocation *relocation = ud;
-    struct instance who = *relocation->instance;
-    who.name = relocation->name != NULL ? relocation->name : who.name;
-    if (placement_load(sql, &relocation->query, relocation->arena, err) != STATUS_OK ||
-        instance_avoid_namesakes(sql, &who, &relocation->query, relocation->arena, err) != STATUS_OK) {
+    struct target_choice *choice = ud;
+    struct instance who = *choice->instance;
+    who.name = choice->name != NULL ? choice->name : who.name;
+    if (placement_load(sql, &choice->query, choice->arena, err) != STATUS_OK ||
+        instance_avoid_namesakes(sql, &who, &choice->query, choice->arena, err) != STATUS_OK) {
         return (int)err->code;
     }
-    for (size_t i = 0; relocation->continues && i < relocation->query.count; i++) {
-        struct placement_member *member = &relocation->query.members[i];
-        if (member->machines.problem == NULL &&
-            machine_hosts_misfit(sql, member->id, &who.own.config, relocation->arena, &member->machines.problem, err) !=
-                STATUS_OK) {
+    for (size_t i = 0; choice->continues && i < choice->query.count; i++) {
+        struct placement_member *member = &choice->query.members[i];
+        if (member->machines.problem == NULL && machine_hosts_misfit(sql, member->id, &who.own.config, choice->arena,
+                                                                     &member->machines.problem, err) != STATUS_OK) {
             return (int)err->code;
         }
     }
-    placement_decide(&relocation->query);
+    placement_decide(&choice->query);
     return STATUS_OK;
 }
 
-int relocation_consult(struct relocation *relocation, const struct rpc_call *call, struct error *err)
+int target_choice_consult(struct target_choice *choice, const struct rpc_call *call, struct error *err)
 {
-    const struct instance *instance = relocation->instance;
-    relocation->query.named = 0;
-    fill_query(relocation);
-    if (relocation->query.target != 0 || !scriptlet_configured()) {
+    const struct instance *instance = choice->instance;
+    choice->query.named = 0;
+    fill_query(choice);
+    if (choice->query.target != 0 || !scriptlet_configured()) {
         return STATUS_OK;
     }
-    int status = daemon_read(the_daemon, DB_LINEARIZABLE, read_members, relocation, NULL, err);
+    int status = daemon_read(the_daemon, DB_LINEARIZABLE, read_members, choice, NULL, err);
     if (status != STATUS_OK) {
         return status;
     }
     struct placement_ask ask = {.project = instance->project,
                                 .name = instance->name,
-                                .type = relocation->query.type,
-                                .architecture = relocation->query.architecture,
+                                .type = choice->query.type,
+                                .architecture = choice->query.architecture,
                                 .description = instance->description,
                                 .ephemeral = instance->ephemeral,
                                 .stateful = instance->stateful,
@@ -65,21 +64,21 @@ int relocation_consult(struct relocation *relocation, const struct rpc_call *cal
                                 .profiles = instance->profiles,
                                 .profile_count = instance->profile_count,
                                 .call = call};
-    return placement_consult(&relocation->query, &ask, relocation->arena, err);
+    return placement_consult(&choice->query, &ask, choice->arena, err);
 }
 
-int relocation_decide(struct sql *sql, struct relocation *relocation, const char *operation, struct error *err)
+int target_choice_decide(struct sql *sql, struct target_choice *choice, const char *operation, struct error *err)
 {
-    struct placement_query *query = &relocation->query;
-    fill_query(relocation);
-    int status = read_members(sql, relocation, err);
+    struct placement_query *query = &choice->query;
+    fill_query(choice);
+    int status = read_members(sql, choice, err);
     if (status != STATUS_OK) {
         return status;
     }
-    relocation->unsuitable = query->member == 0 && query->named != 0;
+    choice->unsuitable = query->member == 0 && query->named != 0;
     return query->member == 0 || query->assumed != NULL
                ? STATUS_OK
-               : placement_record(sql, relocation->instance->id, operation, query, relocation->arena, err);
+               : placement_record(sql, choice->instance->id, operation, query, choice->arena, err);
 }
 
 /* ---- GetInstancePlacement ---- */

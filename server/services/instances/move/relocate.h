@@ -6,7 +6,7 @@
 #include "server/services/instances/instance.h"
 #include "server/services/placement/candidates.h"
 
-struct relocation {
+struct target_choice {
     const struct instance *instance;
     struct arena *arena;
     const char *name;             /* that the instance will have; NULL if it keeps its name */
@@ -15,12 +15,12 @@ struct relocation {
     bool unsuitable;              /* the member that the scriptlet chose has become unsuitable: try again */
 };
 
-enum { RELOCATION_TRIES_MAX = 3 };
+enum { TARGET_CHOICE_TRIES_MAX = 3 };
 
 /* Runs the scriptlet, outside transactions; may take seconds. `call` is the request that waits, or NULL. */
-int relocation_consult(struct relocation *relocation, const struct rpc_call *call, struct error *err);
+int target_choice_consult(struct target_choice *choice, const struct rpc_call *call, struct error *err);
 /* Inside a write: chooses a member and records the decision for the operation. query.member is 0 if none is suitable.
  * With query.assumed, it records nothing and needs only a read. */
-int relocation_decide(struct sql *sql, struct relocation *relocation, const char *operation, struct error *err);
+int target_choice_decide(struct sql *sql, struct target_choice *choice, const char *operation, struct error *err);
 
 #endif

@@ -15,7 +15,7 @@
 struct move_plan {
     MoveRequest request;
     struct arena *arena;
-    struct relocation relocation;
+    struct target_choice choice;
     struct instance there; /* as it will be */
     bool admin;
     bool live;
@@ -46,7 +46,7 @@ static int check_target(const struct move_plan *plan, const struct placement_mem
 /* No other instance on that member may have its name or addresses. */
 static int check_neighbours(struct sql *sql, const struct move_plan *plan, uint64_t member, struct error *err)
 {
-    struct instance who = *plan->relocation.instance;
+    struct instance who = *plan->choice.instance;
     who.name = plan->request.name;
     who.member = member;
     return instance_check_neighbours(sql, &who, plan->arena, err);
@@ -55,7 +55,7 @@ static int check_neighbours(struct sql *sql, const struct move_plan *plan, uint6
 /* Chooses the member and stores the decision. An error rolls that back with the operation. */
 static int place(struct sql *sql, struct move_plan *plan, const char *uuid, struct error *err)
 {
-    struct placement_query *query = &plan->relocation.query;
+    struct placement_query *query = &plan->choice.query;
     bool kept = false;
     int status = placements_kept(sql, &kept, err);
     if (status != STATUS_OK) {
@@ -64,7 +64,7 @@ static int place(struct sql *sql, struct move_plan *plan, const char *uuid, stru
     if (!kept && query->group != NULL) {
         return error_set(err, STATUS_FAILED_PRECONDITION, "Wait for other cluster nodes to upgrade their versions");
     }
-    status = relocation_decide(sql, &plan->relocation, uuid, err);
+    status = target_choice_decide(sql, &plan->choice, uuid, err);
     if (status != STATUS_OK ||
         (status = restriction_check_target(sql, &query->limits, query->group, plan->admin, err)) != STATUS_OK) {
         return status;
@@ -87,7 +87,7 @@ static int check_stay(struct sql *sql, const struct move_plan *plan, struct erro
                                     .architecture = architecture_name((int)there->architecture),
                                     .config = &there->expanded.config,
                                     .devices = &there->expanded.devices,
-                                    .online = plan->relocation.query.online};
+                                    .online = plan->choice.query.online};
     if (placement_load(sql, &query, plan->arena, err) != STATUS_OK) {
         return (int)err->code;
     }
@@ -125,7 +125,7 @@ static int prepare_move(struct sql *sql, void *ud, const char *uuid, struct erro
             destination_compose(sql, now, &to, plan->arena, &plan->there, err) != STATUS_OK) {
             return (int)err->code;
         }
-        plan->relocation.instance = &plan->there;
+        plan->choice.instance = &plan->there;
     }
     if (move_request_leaves_member(&plan->request)) {
         if (check_backups(sql, plan, err) != STATUS_OK || place(sql, plan, uuid, err) != STATUS_OK) {
@@ -165,7 +165,7 @@ static int choose_target(const Covey__V1__RenameInstanceRequest *request, struct
         return error_set(err, STATUS_INVALID_ARGUMENT, "Cluster group \"\" doesn't exist");
     }
     if (request->target[0] == '@' && daemon_clustered(the_daemon)) {
-        plan->relocation.query.group = plan->request.group = request->target + 1;
+        plan->choice.query.group = plan->request.group = request->target + 1;
         return STATUS_OK;
     }
     return target_resolve(the_daemon, request->target, &plan->request.member, err);
@@ -193,11 +193,11 @@ static int find_instance(struct move_plan *plan, const char *name, struct error 
     request->was_running = !request->keep_running && code_alive(instance_live_status(instance, spec, plan->arena));
     plan->live = request->keep_running && instance->type == INSTANCE_TYPE_MACHINE &&
                  code_alive(instance_live_status(instance, spec, plan->arena));
-    plan->relocation.instance = instance;
-    plan->relocation.arena = plan->arena;
-    plan->relocation.name = request->name;
-    plan->relocation.query.reason = REASON_RELOCATION;
-    plan->relocation.query.target = request->member;
+    plan->choice.instance = instance;
+    plan->choice.arena = plan->arena;
+    plan->choice.name = request->name;
+    plan->choice.query.reason = REASON_RELOCATION;
+    plan->choice.query.target = request->member;
     return STATUS_OK;
 }
 
@@ -218,7 +218,7 @@ int move_create(struct rpc_call *call, const Covey__V1__RenameInstanceRequest *r
     if (!move_request_moves(&plan.request)) { /* the target names no member */
         return rename__create(call, request, response, err);
     }
-    online_members(&plan.relocation.query.online, arena);
+    online_members(&plan.choice.query.online, arena);
     const int checks = find_instance(&plan, request->old_name, err);
     struct op_spec op = {.kind = plan.live ? &live_move_operation_kind : &move_operation_kind,
                          .project = plan.request.source_project,
@@ -231,9 +231,9 @@ int move_create(struct rpc_call *call, const Covey__V1__RenameInstanceRequest *r
     int status = STATUS_OK;
     do {
         const int consulted = checks == STATUS_OK && !str_empty(plan.request.group)
-                                  ? relocation_consult(&plan.relocation, call, err)
+                                  ? target_choice_consult(&plan.choice, call, err)
                                   : checks;
         status = op_create_checked(call, &op, consulted, response, err);
-    } while (status != STATUS_OK && plan.relocation.unsuitable && ++tries < RELOCATION_TRIES_MAX);
+    } while (status != STATUS_OK && plan.choice.unsuitable && ++tries < TARGET_CHOICE_TRIES_MAX);
     return status;
 }

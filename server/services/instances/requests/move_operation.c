@@ -7,8 +7,8 @@
 #include "server/services/instances/move/move.h"
 #include "server/services/instances/move/relocate.h"
 #include "server/services/instances/move/rename.h"
+#include "server/services/instances/relocation/relocation.h"
 #include "server/services/instances/rules.h"
-#include "server/services/instances/run/halted.h"
 #include "server/services/pools/rules.h"
 #include <string.h>
 
@@ -43,81 +43,21 @@ static int write_group(struct sql *sql, void *ud, struct buf *result, struct err
                       !str_empty(request->group) ? request->group : NULL, err);
 }
 
-/* The stop of an instance on an online member. */
-struct departure {
-    struct rename_run *run;
-    bool restarts; /* the operation has stopped the instance, or tried to, and starts it again */
-};
-
-static int stop(void *ud, struct error *err)
+/* Applies the rest of the request: the group, name, project and configuration. */
+static int finish_request(struct relocation *relocation, struct error *err)
 {
-    struct departure *departure = ud;
-    struct rename_run *run = departure->run;
-    struct instance *instance = run->instance;
-    /* The guest may have powered off while its data was copied. */
-    if (instance_settle_stop_in_move(instance, run->spec, op_arena(run->op), err) != STATUS_OK) {
-        return (int)err->code;
-    }
-    const bool runs = code_alive(instance_live_status(instance, run->spec, op_arena(run->op)));
-    bool ran = run->request.was_running;
-    if (instance_note_ran(run->op, instance, runs, &ran, err) != STATUS_OK) {
-        return (int)err->code;
-    }
-    departure->restarts = ran;
-    if (!runs) {
-        return STATUS_OK;
-    }
-    const int status =
-        instance_shut_down(instance->member, run->spec, instance_shutdown_s(&instance->expanded.config), true, err);
-    if (status == STATUS_OK) {
-        instance_status_note(the_daemon, instance->member, instance->project, instance->name, CODE_STOPPED);
-        instance_event("instance-shutdown", instance, op_requestor(run->op), NULL);
-        crash_point("migrate:stopped");
-    }
-    return status;
-}
-
-static int relocate_to(struct rename_run *run, const struct destination *to, struct error *err)
-{
-    if (instance_move_to(run->op, run->instance, to, err) != STATUS_OK ||
-        (move_request_leaves_member(&run->request) &&
+    struct rename_run *run = relocation->ud;
+    struct held *held = relocation->held;
+    if ((move_request_leaves_member(&run->request) &&
          !str_eq(settings_get(&run->instance->own.config, "volatile.cluster.group"), run->request.group) &&
-         op_write(run->op, "group", write_group, &run->request, NULL, err) != STATUS_OK)) {
+         op_write(run->op, "group", write_group, &run->request, NULL, err) != STATUS_OK) ||
+        rename__apply(run, err) != STATUS_OK) {
         return (int)err->code;
     }
-    return rename__apply(run, err);
-}
-
-/* `running` is NULL if the instance is stopped. */
-static int relocate(struct rename_run *run, bool abandoned, struct departure *running, struct error *err)
-{
-    struct destination to = move_request_destination(&run->request);
-    to.abandoned = abandoned;
-    to.stop = running != NULL ? stop : NULL;
-    to.stop_ud = running;
-    return relocate_to(run, &to, err);
-}
-
-static int relocate_live(struct rename_run *run, struct error *err)
-{
-    struct destination to = move_request_destination(&run->request);
-    to.live = true;
-    const int status = relocate_to(run, &to, err);
-    return status == STATUS_FAILED_PRECONDITION ? error_hint(err, "--stateless moves it with a restart") : status;
-}
-
-/* Starts the instance where it is now, which is its former place after a failed move. */
-static int start_again(struct rename_run *run, struct error *err)
-{
-    if (rename__find(run, err) != STATUS_OK) {
-        return (int)err->code;
-    }
-    run->spec->operation = (char *)op_uuid(run->op);
-    const int status = instance_start(run->op, run->instance, run->spec, op_arena(run->op), err);
-    if (status == STATUS_OK) {
-        instance_event("instance-started", run->instance, op_requestor(run->op), NULL);
-    }
-    return status;
+    held->instance = run->instance;
+    held->spec = run->spec;
+    held->spec->operation = (char *)op_uuid(run->op);
+    return STATUS_OK;
 }
 
 static bool has_arrived(const struct rename_run *run)
@@ -131,7 +71,7 @@ static bool has_arrived(const struct rename_run *run)
            (str_empty(pool) || (root != NULL && str_eq(settings_get(&root->options, "pool"), pool)));
 }
 
-static int move_from_offline(struct rename_run *run, struct error *err)
+static int fence_source(struct rename_run *run, struct error *err)
 {
     if (daemon_read(the_daemon, DB_LINEARIZABLE, rename__read_there, run, NULL, err) != STATUS_OK) {
         return (int)err->code;
@@ -141,67 +81,50 @@ static int move_from_offline(struct rename_run *run, struct error *err)
         fence_member(run->op, run->instance->member, err) != STATUS_OK) {
         return (int)err->code;
     }
-    return relocate(run, true, NULL, err);
+    return STATUS_OK;
 }
 
-/* An earlier leader has stopped the instance. The copy begins again, so the instance runs until its last pass. */
-static bool restart_for_copy(struct rename_run *run)
+/* Finds out what earlier runs of the operation have left to do. */
+static int read_progress(const struct rename_run *run, struct relocation *relocation, struct error *err)
 {
-    struct error why = ERROR_INIT;
-    struct rename_run again = *run; /* a failed read leaves it incomplete */
-    if (!op_taken_up(run->op) || has_arrived(run) ||
-        (run->spec->pool != NULL && pool_driver_remote(run->spec->pool->driver))) {
-        return false;
-    }
-    if (start_again(&again, &why) == STATUS_OK) {
-        *run = again;
-    } else {
-        log_warn("instance.move", "instance=%s error=\"%s\"", run->instance->name, why.text);
-    }
-    return code_alive(instance_live_status(run->instance, run->spec, op_arena(run->op)));
-}
-
-static int move_from_online(struct rename_run *run, struct error *err)
-{
+    struct relocation_state *state = &relocation->state;
+    struct rename_run copy = *run; /* a failed read leaves it incomplete; the move then reports the cause */
     /* An earlier run may have fenced the member, which has returned since. */
     if (op_taken_up(run->op) && fence_member(run->op, 0, err) != STATUS_OK) {
         return (int)err->code;
     }
-    const bool runs = code_alive(instance_live_status(run->instance, run->spec, op_arena(run->op)));
-    if (runs && run->request.keep_running && run->instance->type == INSTANCE_TYPE_MACHINE) {
-        return relocate_live(run, err);
+    if (has_arrived(run) &&
+        daemon_read(the_daemon, DB_LINEARIZABLE, rename__read_there, &copy, NULL, ERROR_IGNORED) == STATUS_OK &&
+        rename__has_settings(&copy)) {
+        state->place = PLACE_TARGET;
     }
-    if (runs && has_arrived(run)) {
-        if (daemon_read(the_daemon, DB_LINEARIZABLE, rename__read_there, run, NULL, err) != STATUS_OK) {
-            return (int)err->code;
-        }
-        if (rename__has_settings(run)) {
-            return STATUS_OK; /* an earlier run has completed the move */
-        }
+    if (run->request.keep_running) {
+        return STATUS_OK;
     }
-    if (runs && run->request.keep_running) {
-        return error_set(err, STATUS_FAILED_PRECONDITION,
-                         "Failed stopping instance \"%s\": Unable to perform container live migration; --stateless "
-                         "stops it and starts it there",
-                         run->instance->name);
-    }
-    struct departure departure = {.run = run};
-    if (!runs && !run->request.keep_running && stop(&departure, err) != STATUS_OK) { /* perhaps by an earlier run */
+    state->starts = run->request.was_running;
+    return instance_note_ran(run->op, run->instance, code_alive(held_status(relocation->held)), &state->starts, err);
+}
+
+static int relocate_held(struct rename_run *run, struct held *held, struct error *err)
+{
+    struct relocation relocation = {.held = held,
+                                    .to = move_request_destination(&run->request),
+                                    .state = {.method = run->request.keep_running ? METHOD_LIVE : METHOD_COLD},
+                                    .finish = finish_request,
+                                    .ud = run};
+    relocation.to.abandoned = !member_online(the_daemon, run->instance->member);
+    if ((relocation.to.abandoned ? fence_source(run, err) : read_progress(run, &relocation, err)) != STATUS_OK) {
         return (int)err->code;
     }
-    const bool copies_in_use = runs || (departure.restarts && restart_for_copy(run));
-    departure.restarts = departure.restarts && !copies_in_use;
-    const int status = relocate(run, false, copies_in_use ? &departure : NULL, err);
-    if (!departure.restarts || status == STATUS_UNKNOWN || (status != STATUS_OK && err->not_leader)) {
-        return status; /* in the last two cases, the next run continues */
+    const enum relocation_result result = relocation_run(&relocation, err);
+    if (result == RELOCATION_GONE && relocation.state.failed < RELOCATION_FINISH) {
+        return error_set(err, STATUS_NOT_FOUND, "Instance not found");
     }
-    struct error started = ERROR_INIT;
-    const int start = start_again(run, &started);
-    if (status == STATUS_OK && start != STATUS_OK && !instance_stays_stopped(run->instance)) {
-        *err = started;
-        return start;
+    if (result == RELOCATION_FAILED && relocation.state.failed == RELOCATION_LIVE &&
+        err->code == STATUS_FAILED_PRECONDITION && held->instance->type == INSTANCE_TYPE_MACHINE) {
+        return error_hint(err, "--stateless moves it with a restart");
     }
-    return status;
+    return relocation_status(result, err);
 }
 
 static int move_locked(struct rename_run *run, struct error *err)
@@ -210,7 +133,12 @@ static int move_locked(struct rename_run *run, struct error *err)
         daemon_read(the_daemon, DB_LINEARIZABLE, read_target, run, NULL, err) != STATUS_OK) {
         return (int)err->code;
     }
-    return member_online(the_daemon, run->instance->member) ? move_from_online(run, err) : move_from_offline(run, err);
+    struct held held = {
+        .op = run->op, .id = run->instance->id, .priority = STOP_MANUAL, .instance = run->instance, .spec = run->spec};
+    arena_init(&held.arena);
+    const int status = relocate_held(run, &held, err);
+    held_release(&held);
+    return status;
 }
 
 static int run_move(struct op *op, struct error *err)

@@ -153,6 +153,24 @@ bool instance_awaits_restart(const struct instance *instance, const Covey__Inter
             (power_observe(&instance->power, &host) == POWER_EXITED && restarts_automatically(instance, &host)));
 }
 
+bool instance_claim_restart(const struct instance *instance, const Covey__Internal__V1__InstanceSpec *spec,
+                            struct arena *arena)
+{
+    struct power_report host = {0};
+    if (instance->phase != PHASE_CREATED || attach_member_stopping(instance->member) ||
+        power_ask_host(instance->member, spec, arena, &host, ERROR_IGNORED) != STATUS_OK ||
+        power_observe(&instance->power, &host) != POWER_EXITED || !restarts_automatically(instance, &host)) {
+        return false;
+    }
+    if (is_application(instance)) {
+        return restart_delay_left_ms(instance->id, instance->used_ns, time_mono_ms()) == 0;
+    }
+    pthread_mutex_lock(&halted.lock);
+    const bool allowed = count_restart(instance->id);
+    pthread_mutex_unlock(&halted.lock);
+    return allowed;
+}
+
 void instance_restart_now(const struct instance *instance, struct arena *arena)
 {
     struct error err = ERROR_INIT;

@@ -31,6 +31,10 @@ bool instance_restarts_itself(const struct instance *instance);
  * exit, so an operation that replaces its state there calls instance_restart_now() after it has left the lock. */
 bool instance_awaits_restart(const struct instance *instance, const Covey__Internal__V1__InstanceSpec *spec,
                              struct arena *arena);
+/* For an operation that holds the instance: whether it has exited, and boot.autorestart starts it now. That counts as
+ * a restart, which the caller then makes. */
+bool instance_claim_restart(const struct instance *instance, const Covey__Internal__V1__InstanceSpec *spec,
+                            struct arena *arena);
 /* Requests the start without waiting for it, and logs a failure. A user's newer request takes precedence. */
 void instance_restart_now(const struct instance *instance, struct arena *arena);
 

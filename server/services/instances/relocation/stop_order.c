@@ -1,9 +1,10 @@
 /* See stop_order.h. */
 #include "stop_order.h"
 
-#include "parallel.h"
+#include "server/cluster/members.h"
 #include "server/services/instances/run/power.h"
 #include "server/services/networks/addresses/backends.h"
+#include "server/services/placement/candidates.h"
 
 #include <pthread.h>
 #include <stdlib.h>
@@ -14,6 +15,7 @@ enum {
     STOP_ORDER_POLL_MS = 100,
     BACKEND_POLL_MS = 500,        /* each look asks all members */
     BACKEND_RECOVERY_MS = 120000, /* from a backend's start until its load balancers must use it */
+    MANUAL_WAIT_MS = 600000,      /* of a user's request, and for one: a restart may have no time limit */
 };
 
 struct stop_ticket {
@@ -23,9 +25,11 @@ struct stop_ticket {
     const char *spread; /* the label of its spread group, or NULL */
     int64_t *balancers;
     size_t balancer_count;
+    bool manual;   /* of a user's request */
     bool down;     /* its turn has come, and it does not run yet */
     bool starting; /* it has been started, and its load balancers may not use it yet */
     /* queue.lock protects the rest */
+    bool has_turn;                 /* it may be out of service */
     int64_t expires_ms;            /* not 0: the ticket has no holder, and remains for the instance's load balancers */
     struct backend_service before; /* its use before its stop; without gaps, it must come back without any */
     const char *failed;            /* the name of an earlier instance that has been left stopped */
@@ -34,7 +38,7 @@ struct stop_ticket {
 
 static struct {
     pthread_mutex_t lock;
-    struct stop_ticket *tickets; /* those without a holder, then the others from the oldest on */
+    struct stop_ticket *tickets; /* manual ones and those without a holder, then the others from the oldest on */
 } queue = {.lock = PTHREAD_MUTEX_INITIALIZER};
 
 static bool share_balancer(const struct stop_ticket *a, const struct stop_ticket *b)
@@ -56,6 +60,9 @@ static bool share_group(const struct stop_ticket *a, const struct stop_ticket *b
 
 static bool must_wait_for(const struct stop_ticket *own, const struct stop_ticket *other)
 {
+    if (own->manual && (other->manual || (!other->has_turn && other->expires_ms == 0))) {
+        return false;
+    }
     return other->expires_ms != 0 ? other->instance != own->instance && share_balancer(own, other)
                                   : share_group(own, other);
 }
@@ -86,7 +93,12 @@ static int read_balancers(struct sql *sql, void *ud, struct error *err)
                                    err);
 }
 
-int stop_order_enter(struct held *held, struct error *err)
+static bool is_manual(const struct held *held)
+{
+    return held->priority == STOP_MANUAL || held->priority == STOP_FORCED;
+}
+
+static int add_ticket(struct held *held, struct error *err)
 {
     if (held->ticket != NULL) {
         return STATUS_OK;
@@ -95,6 +107,7 @@ int stop_order_enter(struct held *held, struct error *err)
     struct stop_ticket *ticket = xcalloc(1, sizeof *ticket);
     placement_rules_read(&held->instance->expanded.config, &rules);
     arena_init(&ticket->arena);
+    ticket->manual = is_manual(held);
     ticket->instance = held->instance->id;
     ticket->project = held->instance->project_id;
     ticket->name = arena_strdup(&ticket->arena, held->instance->name);
@@ -106,10 +119,19 @@ int stop_order_enter(struct held *held, struct error *err)
     }
     pthread_mutex_lock(&queue.lock);
     drop_remains(0, time_mono_ms());
-    LL_APPEND(queue.tickets, ticket);
+    if (ticket->manual) {
+        LL_PREPEND(queue.tickets, ticket);
+    } else {
+        LL_APPEND(queue.tickets, ticket);
+    }
     pthread_mutex_unlock(&queue.lock);
     held->ticket = ticket;
     return STATUS_OK;
+}
+
+int stop_order_enter(struct held *held, struct error *err)
+{
+    return is_manual(held) ? STATUS_OK : add_ticket(held, err);
 }
 
 /* A copy of what a waiting instance needs to know about an earlier one. */
@@ -117,17 +139,21 @@ struct predecessor {
     int64_t instance, expires_ms;
     struct backend_service before;
     char name[256];
-    bool failed;
+    bool failed, manual;
 };
 
-static bool find_predecessor(const struct stop_ticket *own, struct predecessor *out)
+/* Without a predecessor, the instance has its turn. */
+static bool find_predecessor(struct stop_ticket *own, struct predecessor *out)
 {
     pthread_mutex_lock(&queue.lock);
     const struct stop_ticket *other = queue.tickets;
-    while (other != own && !must_wait_for(own, other)) {
+    while (other != NULL && (other == own ? own->manual : !must_wait_for(own, other))) {
         other = other->next;
     }
+    other = other != NULL ? other : own;
+    own->has_turn = other == own;
     *out = (struct predecessor){.instance = other->instance, .expires_ms = other->expires_ms, .before = other->before};
+    out->manual = other->manual;
     out->failed = own->failed != NULL;
     snprintf(out->name, sizeof out->name, "%s", out->failed ? own->failed : other->name);
     pthread_mutex_unlock(&queue.lock);
@@ -164,8 +190,7 @@ static bool is_awaited(const struct predecessor *backend, struct arena *arena)
 }
 
 /* One look at a backend that has been started. Its ticket is dropped when the wait for it ends. */
-static int poll_backend(const struct transfer *transfer, struct held *held, const struct predecessor *backend,
-                        struct error *err)
+static int poll_backend(struct held *held, const struct predecessor *backend, struct error *err)
 {
     const bool awaited = is_awaited(backend, &held->arena);
     if (awaited && time_mono_ms() < backend->expires_ms) {
@@ -175,7 +200,7 @@ static int poll_backend(const struct transfer *transfer, struct held *held, cons
     pthread_mutex_lock(&queue.lock);
     drop_remains(backend->instance, 0);
     pthread_mutex_unlock(&queue.lock);
-    if (awaited && transfer->cause != TRANSFER_BEFORE_SHUTDOWN) {
+    if (awaited && held->priority == STOP_PLANNED) {
         return error_set(err, STATUS_FAILED_PRECONDITION,
                          "\"%s\" of the same load balancer has not answered within %d seconds of its start",
                          backend->name, BACKEND_RECOVERY_MS / 1000);
@@ -183,15 +208,23 @@ static int poll_backend(const struct transfer *transfer, struct held *held, cons
     return STATUS_OK;
 }
 
-static int await_predecessors(struct transfer *transfer, struct held *held, struct error *err)
+static int may_stop(struct held *held, struct error *err)
 {
-    for (int64_t announced = 0;;) {
+    if (op_cancelled(held->op)) {
+        return error_set(err, STATUS_CANCELLED, "The operation was cancelled");
+    }
+    return held->owner != NULL ? held->owner->may_stop(held, err) : STATUS_OK;
+}
+
+static int await_predecessors(struct held *held, struct error *err)
+{
+    for (int64_t announced = 0, since_ms = 0;;) {
         struct predecessor earlier;
         const bool found = find_predecessor(held->ticket, &earlier);
-        if (transfer_may_proceed(transfer, err) != STATUS_OK) {
+        if (may_stop(held, err) != STATUS_OK) {
             return (int)err->code;
         }
-        if (earlier.failed && transfer->cause != TRANSFER_BEFORE_SHUTDOWN) {
+        if (earlier.failed && held->priority == STOP_PLANNED) {
             return error_set(err, STATUS_ABORTED, "\"%s\" of the same spread group or load balancer does not run again",
                              earlier.name);
         }
@@ -203,11 +236,17 @@ static int await_predecessors(struct transfer *transfer, struct held *held, stru
         }
         if (announced != earlier.instance) {
             announced = earlier.instance;
-            transfer_progress(transfer, "Waiting to stop", held->instance, "after", earlier.name);
+            since_ms = time_mono_ms();
+            held_show_progress(held, "Waiting to stop", "after", earlier.name);
+        }
+        if ((earlier.manual || is_manual(held)) && time_mono_ms() - since_ms > MANUAL_WAIT_MS) {
+            return error_set(err, STATUS_ABORTED,
+                             "\"%s\" of the same spread group or load balancer is still being restarted or moved",
+                             earlier.name);
         }
         if (earlier.expires_ms == 0) {
             usleep(STOP_ORDER_POLL_MS * 1000);
-        } else if (poll_backend(transfer, held, &earlier, err) != STATUS_OK) {
+        } else if (poll_backend(held, &earlier, err) != STATUS_OK) {
             return (int)err->code;
         }
     }
@@ -236,13 +275,16 @@ static void note_service(struct stop_ticket *ticket, bool returns)
     pthread_mutex_unlock(&queue.lock);
 }
 
-int stop_order_wait(struct transfer *transfer, struct held *held, bool returns, struct error *err)
+int stop_order_wait(struct held *held, bool returns, struct error *err)
 {
+    if (add_ticket(held, err) != STATUS_OK) {
+        return (int)err->code;
+    }
     struct stop_ticket *ticket = held->ticket;
     if (ticket == NULL) {
-        return transfer_may_proceed(transfer, err);
+        return may_stop(held, err);
     }
-    if (await_predecessors(transfer, held, err) != STATUS_OK) {
+    if (held->priority != STOP_FORCED && await_predecessors(held, err) != STATUS_OK) {
         return (int)err->code;
     }
     note_service(ticket, returns);
@@ -264,6 +306,15 @@ void stop_order_note_up(struct held *held)
     }
 }
 
+void stop_order_yield(struct held *held)
+{
+    if (held->ticket != NULL) {
+        pthread_mutex_lock(&queue.lock);
+        held->ticket->has_turn = false;
+        pthread_mutex_unlock(&queue.lock);
+    }
+}
+
 void stop_order_leave(struct held *held)
 {
     struct stop_ticket *ticket = held->ticket;
@@ -271,7 +322,7 @@ void stop_order_leave(struct held *held)
         return;
     }
     held->ticket = NULL;
-    const bool down = ticket->down && held->ran && (held->instance == NULL || !instance_stays_stopped(held->instance));
+    const bool down = ticket->down && !held->gone && power_should_run(held->instance->power.state);
     pthread_mutex_lock(&queue.lock);
     for (struct stop_ticket *later = ticket->next; down && later != NULL; later = later->next) {
         if (later->expires_ms == 0 && share_group(ticket, later)) {
@@ -287,4 +338,22 @@ void stop_order_leave(struct held *held)
         ticket_destroy(ticket);
     }
     pthread_mutex_unlock(&queue.lock);
+}
+
+int stop_order_begin_restart(struct held *out, struct op *op, const struct instance *instance, bool forced,
+                             struct error *err)
+{
+    *out = (struct held){.op = op, .id = instance->id, .priority = forced ? STOP_FORCED : STOP_MANUAL};
+    arena_init(&out->arena);
+    out->instance = arena_memdup(&out->arena, instance, sizeof *instance);
+    return stop_order_wait(out, true, err);
+}
+
+void stop_order_end_restart(struct held *held)
+{
+    const struct instance *instance = held->instance;
+    if (code_alive(instance_status(the_daemon, instance->member, instance->project, instance->name, NULL))) {
+        stop_order_note_up(held);
+    }
+    held_release(held);
 }

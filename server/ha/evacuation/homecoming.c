@@ -1,0 +1,214 @@
+/* See homecoming.h. */
+#include "homecoming.h"
+
+#include "departure.h"
+#include "server/cluster/healed.h"
+#include "server/cluster/members.h"
+#include "server/services/instances/relocation/stop_order.h"
+#include "sharing.h"
+
+/* ---- the member ---- */
+
+int homecoming_is_due(struct sql *sql, uint64_t member, bool *due, struct error *err)
+{
+    bool marked = false, healed = false;
+    int64_t away = 0;
+    if (member_has_shutdown_mark(sql, member, &marked, err) != STATUS_OK ||
+        member_has_healed_mark(sql, member, &healed, err) != STATUS_OK ||
+        sql_get_int(sql, &away, err,
+                    "SELECT count(*) FROM instances_config WHERE key = '" EVACUATION_ORIGIN "'"
+                    " AND value = (SELECT name FROM nodes WHERE id = ?1)",
+                    "i", (int64_t)member) != STATUS_OK) {
+        return (int)err->code;
+    }
+    *due = marked || healed || away > 0;
+    return STATUS_OK;
+}
+
+/* An operation with metadata has changed the member's state already. */
+static int write_in_service(struct sql *sql, void *ud, struct buf *result, struct error *err)
+{
+    int64_t in_service = 0;
+    const int status = sql_get_int(sql, &in_service, err,
+                                   "SELECT count(*) FROM operations o JOIN nodes n ON n.id = o.node_id"
+                                   " WHERE o.uuid = ?1 AND o.metadata = '' AND n.state = ?2",
+                                   "si", op_uuid(ud), (int64_t)MEMBER_CREATED);
+    buf_puts(result, in_service > 0 ? "1" : "0");
+    return status;
+}
+
+int homecoming_note_state(struct op *op, enum member_state *state, struct error *err)
+{
+    struct buf stored = {0};
+    const int status = op_write(op, "in-service", write_in_service, op, &stored, err);
+    *state = stored.len > 0 && stored.data[0] == '1' ? MEMBER_CREATED : MEMBER_EVACUATED;
+    buf_free(&stored);
+    return status;
+}
+
+/* ---- instances that have stayed ---- */
+
+int held_may_restart(struct transfer *transfer, struct held *held, const struct placement_assumptions *assumed,
+                     bool *may, struct error *err)
+{
+    struct sharing sharing = {.to = transfer->member, .assumed = assumed};
+    if (held_find_obstacle(held, &sharing, err) != STATUS_OK) {
+        return (int)err->code;
+    }
+    *may = sharing.obstacle == NULL;
+    Outcome *entry = outcomes_entry(&transfer->outcomes, held->instance);
+    entry->was_running = true;
+    if (!*may || transfer->postponed) { /* otherwise the reason why an evacuation has failed stays */
+        outcomes_explain(&transfer->outcomes, held->instance, *may ? "" : sharing.obstacle);
+    }
+    transfer->postponed |= !*may;
+    return STATUS_OK;
+}
+
+static int restart_one(struct transfer *transfer, struct held *held, struct error *err)
+{
+    const bool marked = str_eq(settings_get(&held->instance->own.config, EVACUATION_ORIGIN), transfer->name);
+    bool starts = false;
+    if (held->instance->member != transfer->member ||
+        (transfer->persists && !member_online(the_daemon, transfer->member))) {
+        return STATUS_OK;
+    }
+    const int64_t code = held_status(held);
+    if (op_taken_up(transfer->op) && code_alive(code)) { /* the former leader may just have started it */
+        stop_order_note_up(held);
+    }
+    if (transfer->cause == TRANSFER_AFTER_SHUTDOWN && !marked) {
+        return STATUS_OK; /* its member starts it, as after any boot */
+    }
+    if (code == CODE_STOPPED && power_should_run(held->instance->power.state) &&
+        (held_may_restart(transfer, held, NULL, &starts, err) != STATUS_OK ||
+         (starts && held_start(held, err) != STATUS_OK))) {
+        return (int)err->code;
+    }
+    /* A daemon that does not answer needs the mark to start the instance when it returns. */
+    return marked && code != CODE_ERROR ? held_forget_home(held, err) : STATUS_OK;
+}
+
+int homecoming_restart(struct transfer *transfer, struct error *err)
+{
+    int64_t *list = NULL;
+    size_t count = 0;
+    if (transfer_list(transfer, false, &list, &count, err) != STATUS_OK) {
+        return (int)err->code;
+    }
+    return transfer_each(transfer, list, count, restart_one, err);
+}
+
+/* ---- instances that are away ---- */
+
+struct homecoming {
+    struct transfer *transfer;
+    struct target_choice choice;
+    struct error why; /* the instance stays away; STATUS_OK if it returns */
+};
+
+static int read_homecoming(struct sql *sql, void *ud, struct error *err)
+{
+    struct homecoming *in = ud;
+    const struct placement_query *query = &in->choice.query;
+    int status = target_choice_decide(sql, &in->choice, query->assumed == NULL ? op_uuid(in->transfer->op) : NULL, err);
+    if (status != STATUS_OK) {
+        return status;
+    }
+    const struct placement_member *home = placement_member_of(query, query->target);
+    if (home == NULL) {
+        return error_set(err, STATUS_FAILED_PRECONDITION, "The cluster member has been removed");
+    }
+    struct sharing sharing = {.to = home->id};
+    if (sharing_find_obstacle(sql, in->choice.instance, &sharing, in->choice.arena, err) != STATUS_OK) {
+        return (int)err->code;
+    }
+    if (sharing.obstacle != NULL) {
+        error_set(&in->why, STATUS_FAILED_PRECONDITION, "%s", sharing.obstacle);
+    } else if (!home->project_may) {
+        error_set(&in->why, STATUS_PERMISSION_DENIED, "Project isn't allowed to use this cluster member: \"%s\"",
+                  home->name);
+    } else if (placement_check_rules(home, &in->why) == STATUS_OK && home->name_taken) {
+        error_set(&in->why, STATUS_FAILED_PRECONDITION, "%s has an instance of the same name in the same network",
+                  home->name);
+    }
+    return STATUS_OK;
+}
+
+static int write_homecoming(struct sql *sql, void *ud, struct buf *result, struct error *err)
+{
+    const struct homecoming *in = ud;
+    if (read_homecoming(sql, ud, err) != STATUS_OK) {
+        return (int)err->code;
+    }
+    return in->why.code != STATUS_OK ? placement_forget(sql, in->choice.instance->id, op_uuid(in->transfer->op), err)
+                                     : STATUS_OK;
+}
+
+/* An instance that may not return, as after another one has taken its place, belongs where it is from now on. */
+int held_may_return(struct transfer *transfer, struct held *held, struct placement_assumptions *assumed, bool *may,
+                    struct error *err)
+{
+    struct homecoming in = {
+        .transfer = transfer, .choice = {.instance = held->instance, .arena = &held->arena}, .why = ERROR_INIT};
+    in.choice.query.reason = REASON_RESTORATION;
+    in.choice.query.target = in.choice.query.home = transfer->member;
+    in.choice.query.group = settings_get(&held->instance->own.config, "volatile.cluster.group");
+    in.choice.query.assumed = assumed;
+    online_members(&in.choice.query.online, &held->arena);
+    int status = assumed != NULL ? daemon_read(the_daemon, DB_LINEARIZABLE, read_homecoming, &in, NULL, err)
+                                 : daemon_write(the_daemon, NULL, write_homecoming, &in, NULL, NULL, NULL, err);
+    *may = status == STATUS_OK && in.why.code == STATUS_OK;
+    if (status != STATUS_OK || *may) {
+        return status;
+    }
+    outcomes_explain(&transfer->outcomes, held->instance, in.why.text);
+    outcomes_entry(&transfer->outcomes, held->instance)->was_running = held_ran(transfer, held);
+    if (assumed != NULL) {
+        return STATUS_OK;
+    }
+    log_warn("evacuation.stays", "instance=%s project=%s why=\"%s\"", held->instance->name, held->instance->project,
+             in.why.text);
+    return held_forget_home(held, err);
+}
+
+static int confirm_home(struct relocation *relocation, struct error *err)
+{
+    struct held *held = relocation->held;
+    bool returns = false;
+    if (held_may_return(held->ud, held, NULL, &returns, err) != STATUS_OK) {
+        return (int)err->code;
+    }
+    relocation->state.no_target = !returns;
+    if (!returns) {
+        return STATUS_OK;
+    }
+    held_show_progress(held, "Migrating", "from", held->instance->member_name);
+    return instance_reachable(held->instance, err);
+}
+
+int homecoming_run(struct transfer *transfer, struct held *held, struct error *err)
+{
+    if (held->instance->member == transfer->member) {
+        return STATUS_OK;
+    }
+    struct relocation relocation = {.held = held,
+                                    .to = {.member = transfer->member, .restored = true},
+                                    .state = {.starts = held_ran(transfer, held)},
+                                    .choose = confirm_home};
+    outcomes_entry(&transfer->outcomes, held->instance)->was_running = relocation.state.starts;
+    const enum relocation_result result = transfer_relocate(transfer, &relocation, err);
+    if (result == RELOCATION_MOVED) {
+        return held_forget_home(held, err);
+    }
+    if (result == RELOCATION_STAYED && op_taken_up(transfer->op) && held->instance->member_state == MEMBER_CREATED &&
+        held_rests(held)) {
+        return held_start(held, err); /* an earlier leader has stopped it */
+    }
+    /* The member is evacuated again. With the mark, the instance would count as left there, and never fail over. */
+    if (result == RELOCATION_FAILED && relocation.state.place == PLACE_TARGET &&
+        transfer->cause == TRANSFER_REQUESTED) {
+        held_forget_home(held, ERROR_IGNORED);
+    }
+    return relocation_status(result, err);
+}

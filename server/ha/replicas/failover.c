@@ -1,0 +1,276 @@
+/* Relocates the instances of a dead member. Those in shared pools move as they are, and the others switch to a replica
+ * (change_over.c). Both kinds share one start order. A new leader starts those that have arrived but do not run. */
+#include "takeover.h"
+
+#include "server/cluster/healed.h"
+#include "server/cluster/members.h"
+#include "server/ha/evacuation/departure.h"
+#include "server/services/instances/machines/state_files.h"
+#include "server/services/pools/remote.h"
+#include "server/services/pools/rules.h"
+
+enum { PLACES_MAX = 8 }; /* members that are tried for an instance that fails to start */
+
+/* ---- one instance; transfer->ud is the model of its struct change_over ---- */
+
+static int switch_to_replica(struct relocation *relocation, struct error *err)
+{
+    struct change_over *over = relocation->ud;
+    char id[37];
+    online_members(&over->online, over->arena);
+    uuid_new(id); /* every run performs the step again */
+    if (op_write(relocation->held->op, arena_printf(over->arena, "take-%s", id), change_over_write, over, NULL, err) !=
+        STATUS_OK) {
+        return (int)err->code;
+    }
+    relocation->state.no_target = !over->done;
+    crash_point("takeover:over");
+    return STATUS_OK;
+}
+
+static int announce_replica(struct relocation *relocation, struct error *err)
+{
+    struct held *held = relocation->held;
+    instance_names_follow(held->id);
+    state_files_check(held->instance, held->spec, &held->arena);
+    takeover_tell(relocation->ud, held->instance, op_requestor(held->op));
+    return STATUS_OK;
+}
+
+static int take_replicated(const struct transfer *transfer, struct held *held, struct error *err)
+{
+    struct change_over over = *(const struct change_over *)transfer->ud;
+    struct relocation relocation = {.held = held,
+                                    .to = {.abandoned = true},
+                                    .state = {.method = METHOD_REPLICA, .starts = true},
+                                    .commit = switch_to_replica,
+                                    .finish = announce_replica,
+                                    .ud = &over};
+    over.arena = op_arena(held->op);
+    over.instance = held->id;
+    over.operation = op_uuid(held->op);
+    return relocation_status(relocation_run(&relocation, err), err);
+}
+
+static bool is_pinned(const struct instance *instance, const char *remote_pools)
+{
+    const char *blocking = NULL;
+    return evacuation_decide("", false, &instance->expanded, remote_pools, &blocking) != EVACUATION_MIGRATE;
+}
+
+static int take_shared(struct transfer *transfer, struct held *held, struct error *err)
+{
+    const bool gone = ((const struct change_over *)transfer->ud)->gone;
+    held->home = gone ? 0 : transfer->member;
+    if (held_mark_home(held, err) != STATUS_OK) {
+        return (int)err->code;
+    }
+    if (!gone && is_pinned(held->instance, transfer->remote_pools)) {
+        return STATUS_OK; /* it stays, as it would in an evacuation */
+    }
+    const enum relocation_result result = departure_move(transfer, held, NULL, 0, err);
+    if (gone && held->instance->member == transfer->member &&
+        (result == RELOCATION_STAYED || result == RELOCATION_FAILED)) {
+        log_warn("replicas.shared", "instance=%s project=%s text=\"%s\"", held->instance->name, held->instance->project,
+                 result == RELOCATION_FAILED ? err->text : "No suitable cluster member could be found");
+        *err = (struct error)ERROR_INIT;
+        return shared_keep(held->id, err);
+    }
+    return relocation_status(result, err);
+}
+
+/* After a failed start, with its reason in `err`. Other members may have a network that this one lacks. The instance
+ * stays on the last one that was tried. */
+static int start_elsewhere(struct transfer *transfer, struct held *held, struct error *err)
+{
+    uint64_t tried[PLACES_MAX];
+    for (size_t count = 1; count <= PLACES_MAX; count++) {
+        struct error why = ERROR_INIT;
+        tried[count - 1] = held->instance->member;
+        log_warn("replicas.start", "instance=%s member=%s error=\"%s\"", held->instance->name,
+                 held->instance->member_name, err->text);
+        const enum relocation_result result = departure_move(transfer, held, tried, count, &why);
+        if (result == RELOCATION_STAYED ||
+            (result == RELOCATION_FAILED && held->instance->member == tried[count - 1])) {
+            break;
+        }
+        *err = why;
+        if (result != RELOCATION_FAILED) {
+            return relocation_status(result, err);
+        }
+    }
+    return error_prefix(err, "Failed to start instance \"%s\" in project \"%s\"", held->instance->name,
+                        held->instance->project);
+}
+
+static int take_one(struct transfer *transfer, struct held *held, struct error *err)
+{
+    int status = STATUS_OK;
+    if (held->instance->member == transfer->member) {
+        const bool shared = held->spec->pool != NULL && pool_driver_remote(held->spec->pool->driver);
+        status = shared ? take_shared(transfer, held, err) : take_replicated(transfer, held, err);
+    } else if (held->instance->member_state == MEMBER_CREATED && held_rests(held)) {
+        status = held_start(held, err);
+    }
+    if (status == STATUS_OK || relocation_resumes_after(err) || held->instance->member == transfer->member ||
+        !held_rests(held)) {
+        return status;
+    }
+    /* Copying it to other members must not hold up the instances that can start. */
+    return transfer_defer(transfer) ? STATUS_OK : start_elsewhere(transfer, held, err);
+}
+
+/* ---- the operation ---- */
+
+struct failover {
+    struct transfer transfer;
+    struct change_over model;
+    bool fenced; /* the shared pools are closed to the member */
+    int64_t *instances;
+    size_t count;
+};
+
+static void failover_init(struct failover *out, struct op *op, const struct change_over *model)
+{
+    const struct view *view = view_get();
+    const Covey__Internal__V1__ViewMember *member = view_member_by_id(view, model->from);
+    *out = (struct failover){.model = *model};
+    out->transfer = (struct transfer){.op = op,
+                                      .outcomes = {.arena = op_arena(op)},
+                                      .member = model->from,
+                                      .name = arena_strdup(op_arena(op), member != NULL ? member->name : ""),
+                                      .mode = "",
+                                      .progress = "takeover_progress",
+                                      .abandoned = true,
+                                      .persists = true,
+                                      .ud = &out->model};
+    view_unref(view);
+}
+
+static void add_instances(struct failover *failover, const int64_t *ids, size_t count)
+{
+    for (size_t i = 0; i < count; i++) {
+        failover->instances =
+            arena_grow(op_arena(failover->transfer.op), failover->instances, failover->count, sizeof *ids);
+        failover->instances[failover->count++] = ids[i];
+    }
+}
+
+static int read_remaining(struct sql *sql, void *ud, struct error *err)
+{
+    struct failover *failover = ud;
+    struct takeover_due due = {
+        .arena = op_arena(failover->transfer.op), .member = failover->model.from, .gone = failover->model.gone};
+    int64_t *shared = NULL;
+    size_t count = 0;
+    if (pools_remote(sql, due.arena, &failover->transfer.remote_pools, err) != STATUS_OK ||
+        (failover->fenced && shared_list(sql, due.member, due.gone, due.arena, &shared, &count, err) != STATUS_OK) ||
+        takeover_read_due(sql, &due, err) != STATUS_OK) {
+        return (int)err->code;
+    }
+    add_instances(failover, shared, count);
+    add_instances(failover, due.ids, due.count);
+    return STATUS_OK;
+}
+
+static int write_prepare(struct sql *sql, void *ud, struct buf *result, struct error *err)
+{
+    return failover_prepare(sql, *(const uint64_t *)ud, err);
+}
+
+static int take_all(struct failover *failover, struct error *err)
+{
+    int64_t *arrived = NULL;
+    size_t count = 0;
+    /* An earlier run may have marked an instance without moving it. */
+    if ((op_taken_up(failover->transfer.op) && !failover->model.gone &&
+         daemon_write(the_daemon, NULL, write_prepare, &failover->model.from, NULL, NULL, NULL, err) != STATUS_OK) ||
+        transfer_list(&failover->transfer, true, &arrived, &count, err) != STATUS_OK) {
+        return (int)err->code;
+    }
+    add_instances(failover, arrived, count);
+    if (daemon_read(the_daemon, DB_LINEARIZABLE, read_remaining, failover, NULL, err) != STATUS_OK) {
+        return (int)err->code;
+    }
+    return transfer_each(&failover->transfer, failover->instances, failover->count, take_one, err);
+}
+
+int failover_run(struct op *op, struct error *err)
+{
+    struct failover failover;
+    struct error unfenced = ERROR_INIT;
+    const Covey__Internal__V1__TakeOverRequest *request = (const Covey__Internal__V1__TakeOverRequest *)op_request(
+        op, &covey__internal__v1__take_over_request__descriptor, err);
+    if (request == NULL || lease_await_end(op_member(op), request->gone, err) != STATUS_OK) {
+        return (int)err->code;
+    }
+    failover_init(&failover, op, &(struct change_over){.from = op_member(op), .gone = request->gone});
+    /* Replicas do not depend on the shared pools, so they start even if this fails. */
+    failover.fenced = shared_fence(op_member(op), request->gone, op_arena(op), &unfenced) == STATUS_OK;
+    crash_point("takeover:shut_out");
+    if (!request->only_bar && !relocation_resumes_after(&unfenced) && take_all(&failover, err) != STATUS_OK &&
+        (failover.fenced || relocation_resumes_after(err))) {
+        return (int)err->code;
+    }
+    if (failover.fenced) {
+        return STATUS_OK;
+    }
+    *err = unfenced;
+    return (int)unfenced.code;
+}
+
+int failover_promote(struct op *op, const struct change_over *wanted, struct error *err)
+{
+    struct failover failover;
+    failover_init(&failover, op, wanted);
+    return transfer_each(&failover.transfer, &wanted->instance, 1, take_one, err);
+}
+
+/* ---- before the operation ---- */
+
+/* A pinned instance in a shared pool keeps its mark, so that it causes no further takeovers. */
+static int release_marks(struct sql *sql, uint64_t member, struct arena *arena, struct error *err)
+{
+    struct takeover_due replicated = {.arena = arena, .member = member, .gone = true};
+    const char *remote_pools = NULL;
+    int64_t *shared = NULL;
+    size_t count = 0;
+    if (takeover_read_due(sql, &replicated, err) != STATUS_OK ||
+        pools_remote(sql, arena, &remote_pools, err) != STATUS_OK ||
+        shared_list(sql, member, true, arena, &shared, &count, err) != STATUS_OK) {
+        return (int)err->code;
+    }
+    for (size_t i = 0; i < replicated.count; i++) {
+        if (instance_came_home(sql, replicated.ids[i], member, err) != STATUS_OK) {
+            return (int)err->code;
+        }
+    }
+    for (size_t i = 0; i < count; i++) {
+        struct instance *instance = NULL;
+        if (instance_load_id(sql, shared[i], arena, &instance, err) != STATUS_OK ||
+            (!is_pinned(instance, remote_pools) && instance_came_home(sql, shared[i], member, err) != STATUS_OK)) {
+            return (int)err->code;
+        }
+    }
+    return STATUS_OK;
+}
+
+int failover_prepare(struct sql *sql, uint64_t member, struct error *err)
+{
+    bool in_maintenance = false, shut_down = false;
+    if (member_in_maintenance(sql, member, &in_maintenance, err) != STATUS_OK ||
+        member_has_shutdown_mark(sql, member, &shut_down, err) != STATUS_OK) {
+        return (int)err->code;
+    }
+    if (in_maintenance) {
+        return STATUS_OK;
+    }
+    if (!shut_down && member_mark_healed(sql, member, err) != STATUS_OK) { /* a boot restores the others */
+        return (int)err->code;
+    }
+    struct arena arena;
+    arena_init(&arena);
+    const int status = release_marks(sql, member, &arena, err);
+    arena_clear(&arena);
+    return status;
+}

@@ -1,0 +1,200 @@
+/* See held.h. */
+#include "held.h"
+
+#include "phases.h"
+#include "server/cluster/members.h"
+#include "server/services/instances/machines/saved_state.h"
+#include "server/services/instances/run/halted.h"
+#include "server/services/instances/run/power.h"
+#include "stop_order.h"
+#include <stdlib.h>
+
+#define ORIGIN_KEY "volatile.evacuate.origin"
+
+enum { LOCK_WAIT_MS = 300000 }; /* for another operation on the instance, such as its creation */
+
+static int read_instance(struct sql *sql, void *ud, struct error *err)
+{
+    struct held *held = ud;
+    struct instance *instance = NULL;
+    Covey__Internal__V1__InstanceSpec *spec = NULL;
+    int64_t rows = 0;
+    if (sql_get_int(sql, &rows, err, "SELECT count(*) FROM instances WHERE id = ?1", "i", held->id) != STATUS_OK ||
+        (rows > 0 && (instance_load_id(sql, held->id, &held->arena, &instance, err) != STATUS_OK ||
+                      instance_agent_spec(sql, instance, &held->arena, &spec, err) != STATUS_OK))) {
+        return (int)err->code;
+    }
+    held->gone = instance == NULL || instance->phase != PHASE_CREATED;
+    if (spec != NULL) {
+        spec->operation = held->op != NULL ? (char *)op_uuid(held->op) : spec->operation;
+        held->instance = instance;
+        held->spec = spec;
+    }
+    return STATUS_OK;
+}
+
+int held_load(struct held *held, struct error *err)
+{
+    return daemon_read(the_daemon, DB_LINEARIZABLE, read_instance, held, NULL, err);
+}
+
+int held_forgive_deletion(struct held *held, int status, struct error *err)
+{
+    if (status == STATUS_OK || relocation_resumes_after(err) || held_load(held, ERROR_IGNORED) != STATUS_OK ||
+        !held->gone) {
+        return status;
+    }
+    *err = (struct error)ERROR_INIT;
+    return STATUS_OK;
+}
+
+int held_lock(struct held *held, struct error *err)
+{
+    const int64_t until_ms = time_mono_ms() + LOCK_WAIT_MS;
+    struct error busy = ERROR_INIT;
+    covey_assert(!held->locked);
+    while (instance_enter(held->id, "migrate", false, &busy) != STATUS_OK) { /* each attempt waits */
+        if (!daemon_leads(the_daemon)) {
+            return error_not_leader(err, daemon_leader_id(the_daemon));
+        }
+        if (busy.code != STATUS_FAILED_PRECONDITION || time_mono_ms() >= until_ms) {
+            *err = busy;
+            return (int)busy.code;
+        }
+    }
+    held->locked = true;
+    if (held_load(held, err) != STATUS_OK) {
+        return (int)err->code;
+    }
+    return held->gone ? STATUS_OK : instance_settle_stop(held->instance, held->spec, &held->arena, err);
+}
+
+void held_release(struct held *held)
+{
+    stop_order_leave(held);
+    if (held->locked) {
+        instance_leave(held->id);
+    }
+    arena_clear(&held->arena);
+}
+
+int64_t held_status(struct held *held)
+{
+    return instance_live_status(held->instance, held->spec, &held->arena);
+}
+
+bool held_rests(struct held *held)
+{
+    return power_should_run(held->instance->power.state) && held_status(held) == CODE_STOPPED;
+}
+
+void held_show_progress(struct held *held, const char *verb, const char *preposition, const char *place)
+{
+    if (held->owner != NULL) {
+        held->owner->show_progress(held, verb, preposition, place);
+    }
+}
+
+/* ---- the home member ---- */
+
+static int write_home(struct sql *sql, void *ud, struct buf *result, struct error *err)
+{
+    const struct held *held = ud;
+    char *name = NULL;
+    if (held->home != 0 &&
+        sql_get_text(sql, &name, err, "SELECT name FROM nodes WHERE id = ?1", "i", (int64_t)held->home) != STATUS_OK) {
+        return (int)err->code;
+    }
+    const int status = config_put(sql, held->id, ORIGIN_KEY, name, err);
+    free(name);
+    return status;
+}
+
+int held_mark_home(struct held *held, struct error *err)
+{
+    if (held->home == 0 || settings_get(&held->instance->own.config, ORIGIN_KEY) != NULL) {
+        return STATUS_OK;
+    }
+    return daemon_write(the_daemon, NULL, write_home, held, NULL, NULL, NULL, err);
+}
+
+int held_forget_home(struct held *held, struct error *err)
+{
+    held->home = 0;
+    return daemon_write(the_daemon, NULL, write_home, held, NULL, NULL, NULL, err);
+}
+
+/* ---- stops and starts ---- */
+
+static int send_stop(struct held *held, enum held_stop_kind kind, int64_t code, struct error *err)
+{
+    const struct instance *instance = held->instance;
+    if (kind == HELD_SAVE_STATE) {
+        Covey__Internal__V1__StopInstanceRequest request = COVEY__INTERNAL__V1__STOP_INSTANCE_REQUEST__INIT;
+        request.spec = held->spec;
+        return saved_state_stop(instance, request,
+                                power_route(instance->member, held->spec, &held->arena, SAVED_STATE_MS), err);
+    }
+    const bool kills = kind == HELD_KILL || (code == CODE_FROZEN && held->priority != STOP_MANUAL);
+    return instance_shut_down(instance->member, held->spec, kills ? 0 : instance_shutdown_s(&instance->expanded.config),
+                              true, err);
+}
+
+int held_stop(struct held *held, enum held_stop_kind kind, struct error *err)
+{
+    const struct instance *instance = held->instance;
+    const int64_t code = held_status(held);
+    if (held_mark_home(held, err) != STATUS_OK) {
+        return (int)err->code;
+    }
+    if (code == CODE_STOPPED) {
+        return STATUS_OK;
+    }
+    held_show_progress(held, "Stopping", NULL, NULL);
+    if (send_stop(held, kind, code, err) != STATUS_OK) {
+        return (int)err->code;
+    }
+    instance_status_note(the_daemon, instance->member, instance->project, instance->name, CODE_STOPPED);
+    instance_event(kind == HELD_SHUT_DOWN ? "instance-shutdown" : "instance-stopped", instance, op_requestor(held->op),
+                   NULL);
+    if (held->owner != NULL) { /* its next write may be far away */
+        op_tell(held->op);
+    }
+    crash_point(held->owner != NULL ? "transfer:stopped" : "migrate:stopped");
+    return STATUS_OK;
+}
+
+/* An operation records only one start of an instance as its step, so `op` is NULL if another start may follow. */
+static int start_instance(struct held *held, struct op *op, struct error *err)
+{
+    held_show_progress(held, "Starting", NULL, NULL);
+    if (instance_start(op, held->instance, held->spec, &held->arena, err) != STATUS_OK) {
+        return (int)err->code;
+    }
+    stop_order_note_up(held);
+    instance_event("instance-started", held->instance, op_requestor(held->op), NULL);
+    op_tell(held->op);
+    return STATUS_OK;
+}
+
+int held_start(struct held *held, struct error *err)
+{
+    struct error why = ERROR_INIT;
+    if (held->owner != NULL && held->owner->await_start_order(held, err) != STATUS_OK) {
+        return (int)err->code;
+    }
+    const int status = start_instance(held, held->op, &why);
+    if (held->owner != NULL) {
+        held->owner->note_start(held, &why);
+    }
+    if (status == STATUS_OK || (instance_stays_stopped(held->instance) && !relocation_resumes_after(&why))) {
+        return STATUS_OK;
+    }
+    *err = why;
+    return status;
+}
+
+int held_restart(struct held *held, struct error *err)
+{
+    return start_instance(held, NULL, err);
+}
