@@ -67,19 +67,20 @@ def shell(script):
     return {"Entrypoint": ["/bin/sh", "-c"], "Cmd": [script]}
 
 
-def runtime_config(arguments, environment=(), cwd="/"):
+def runtime_config(arguments, environment=(), cwd="/", volumes=()):
     """A config.json as Incus keeps it beside the root directory of an application."""
     return json.dumps({"ociVersion": "1.0.0", "root": {"path": "rootfs"},
                        "process": {"terminal": True, "user": {"uid": 0, "gid": 0}, "args": arguments,
                                    "env": ["PATH=/bin", *environment], "cwd": cwd},
-                       "mounts": [{"destination": "/proc", "type": "proc", "source": "proc"}]})
+                       "mounts": [{"destination": "/proc", "type": "proc", "source": "proc"},
+                                  *({"destination": path, "type": "tmpfs", "source": "none"} for path in volumes)]})
 
 
-def application_file(arguments):
+def application_file(arguments, volumes=()):
     """Writes an application's image for `image import`, which needs no registry. Returns its path."""
     path = os.path.join(harness.CURRENT.dir, "application.tar")
     with open(path, "wb") as file:
         file.write(layer(entry("metadata.yaml", f"architecture: {platform.machine()}\ncreation_date: {MTIME}\n"),
-                         entry("config.json", runtime_config(arguments)), directory("rootfs"),
+                         entry("config.json", runtime_config(arguments, volumes=volumes)), directory("rootfs"),
                          *base_entries("rootfs/")))
     return path

@@ -1,5 +1,6 @@
 /* `volume-data`: finds the VOLUME paths of an application that hold data on its root disk. Files that are as the image
- * has shipped them do not count. A child with the privileges of the container's root walks them. */
+ * has shipped them do not count; files that a disk device hides do. A child with the privileges of the container's
+ * root walks them. */
 #include "commands.h"
 #include "layers.h"
 #include "server/helpers/common/confine.h"
@@ -28,7 +29,7 @@ uint64_t volume_entry_hash(const char *name, unsigned depth, mode_t mode, int64_
 }
 
 /* Whether a disk device is mounted on this file. */
-static bool is_covered(const struct stat *file, const json_t *disks)
+static bool is_mount_point(const struct stat *file, const json_t *disks)
 {
     for (size_t i = 0; i < json_array_size(disks); i++) {
         struct stat disk;
@@ -40,23 +41,19 @@ static bool is_covered(const struct stat *file, const json_t *disks)
     return false;
 }
 
-/* The same for the working directory and those above it. Changes the working directory. */
-static bool is_below_disk(const json_t *disks)
+/* Sums of volume_entry_hash(). An empty file below a disk device is the image's, or was created for the mount. */
+struct summary {
+    uint64_t all, without_mount_points;
+};
+
+static bool holds_data(uint64_t sum, const char *shipped)
 {
-    struct stat here, above;
-    while (stat(".", &here) == 0 && stat("..", &above) == 0 &&
-           (here.st_ino != above.st_ino || here.st_dev != above.st_dev)) {
-        if (is_covered(&here, disks)) {
-            return true;
-        }
-        if (chdir("..") < 0) {
-            break;
-        }
-    }
-    return false;
+    char text[24];
+    snprintf(text, sizeof text, "%" PRIx64, sum);
+    return sum != 0 && !str_eq(text, shipped);
 }
 
-static int summarize(const char *path, const json_t *disks, uint64_t *sum, struct error *err)
+static int summarize(const char *path, const json_t *disks, struct summary *sum, struct error *err)
 {
     FTS *walk = fts_open((char *const[]){(char *)path, NULL}, FTS_PHYSICAL | FTS_COMFOLLOW | FTS_NOCHDIR, NULL);
     int reason = walk == NULL ? errno : 0;
@@ -64,11 +61,11 @@ static int summarize(const char *path, const json_t *disks, uint64_t *sum, struc
         const struct stat *file = entry->fts_statp;
         if (entry->fts_info == FTS_NS || entry->fts_info == FTS_DNR || entry->fts_info == FTS_ERR) {
             reason = entry->fts_errno == ENOENT ? 0 : entry->fts_errno; /* the application may be running */
-        } else if (entry->fts_info != FTS_DP && is_covered(file, disks)) {
-            fts_set(walk, entry, FTS_SKIP);
         } else if (!S_ISDIR(file->st_mode)) {
-            *sum += volume_entry_hash(entry->fts_name, (unsigned)entry->fts_level - 1, file->st_mode, file->st_size,
-                                      file->st_mtime);
+            const uint64_t hash = volume_entry_hash(entry->fts_name, (unsigned)entry->fts_level - 1, file->st_mode,
+                                                    file->st_size, file->st_mtime);
+            sum->all += hash;
+            sum->without_mount_points += file->st_size == 0 && is_mount_point(file, disks) ? 0 : hash;
         }
     }
     if (walk != NULL) {
@@ -84,16 +81,15 @@ static int find_data(void *ud, json_t *out, struct error *err)
     json_object_set_new(out, "paths", found);
     for (void *at = json_object_iter(volumes); at != NULL; at = json_object_iter_next(volumes, at)) {
         const char *path = json_object_iter_key(at);
-        char summary[24];
-        uint64_t sum = 0;
-        if (chdir("/") < 0 || chdir(path) < 0 || is_below_disk(disks) || chdir("/") < 0) {
+        const char *shipped = json_string_value(json_object_iter_value(at));
+        struct summary sum = {0};
+        if (chdir("/") < 0 || chdir(path) < 0 || chdir("/") < 0) {
             continue;
         }
         if (summarize(path, disks, &sum, err) != STATUS_OK) {
             return (int)err->code;
         }
-        snprintf(summary, sizeof summary, "%" PRIx64, sum);
-        if (sum != 0 && !str_eq(summary, json_string_value(json_object_iter_value(at)))) {
+        if (holds_data(sum.all, shipped) && holds_data(sum.without_mount_points, shipped)) {
             json_array_append_new(found, json_string(path));
         }
     }

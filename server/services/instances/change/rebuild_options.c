@@ -74,9 +74,10 @@ int rebuild_check_data(struct op *op, const struct instance *instance, const Cov
     for (size_t i = 0; i < paths->n_values; i++) {
         list = arena_printf(op_arena(op), "%s%s%s", list, i > 0 ? ", " : "", paths->values[i]);
     }
-    return paths->n_values == 0 ? STATUS_OK
-                                : error_set(err, STATUS_FAILED_PRECONDITION,
-                                            "A rebuild would delete the data in %.300s: move it to a volume that is "
-                                            "attached there, or pass --discard-data",
-                                            list);
+    return paths->n_values == 0
+               ? STATUS_OK
+               : error_set(err, STATUS_FAILED_PRECONDITION,
+                           "A rebuild would delete the data in %.300s: move it from the root disk to a volume, or pass "
+                           "--discard-data. Attaching a volume there only hides the data",
+                           list);
 }
