@@ -10,6 +10,7 @@
 #include "server/core/base/repair_round.h"
 #include "server/core/events/events.h"
 #include "server/model/sql_values.h"
+#include "server/services/snapshots/references.h"
 #include "server/services/transfer/copies.h"
 #include <stdatomic.h>
 #include <stdlib.h>
@@ -108,6 +109,30 @@ static char *object_url(const char *source)
     return xasprintf("%.*s", (int)(name + strcspn(name, "/?") - source), source);
 }
 
+static void queue_once(const char *key, struct changed_object object)
+{
+    struct description_round *round = lock_queue();
+    const bool known = round->all || json_object_get(queue.queued, key) != NULL;
+    if (!known && round->count == QUEUED_MAX) {
+        round->all = true;
+    } else if (!known) {
+        json_object_set_new_nocheck(queue.queued, key, json_true());
+        if (object.source != NULL) {
+            object.source = arena_strdup(&round->arena, object.source);
+            object.project = arena_strdup(&round->arena, object.project);
+        }
+        round_add(round, object);
+    }
+    pthread_mutex_unlock(&queue.lock);
+}
+
+static void queue_instance(int64_t instance)
+{
+    char *key = xasprintf("%lld", (long long)instance);
+    queue_once(key, (struct changed_object){.instance = instance});
+    free(key);
+}
+
 static void queue_object(const char *source, const char *project)
 {
     if (str_prefix(source, POOLS) && strstr(source, CUSTOM) == NULL) {
@@ -119,16 +144,7 @@ static void queue_object(const char *source, const char *project)
     }
     project = project_or_default(project);
     char *object = object_url(source), *key = xasprintf("%s?%s", object, project);
-    struct description_round *round = lock_queue();
-    const bool known = round->all || json_object_get(queue.queued, key) != NULL;
-    if (!known && round->count == QUEUED_MAX) {
-        round->all = true;
-    } else if (!known) {
-        json_object_set_new_nocheck(queue.queued, key, json_true());
-        round_add(round, (struct changed_object){.source = arena_strdup(&round->arena, object),
-                                                 .project = arena_strdup(&round->arena, project)});
-    }
-    pthread_mutex_unlock(&queue.lock);
+    queue_once(key, (struct changed_object){.source = object, .project = project});
     free(key);
     free(object);
 }
@@ -450,6 +466,7 @@ void describe_tick(struct daemon *daemon, bool serves)
 void describe_bind(void)
 {
     events_on_lifecycle(queue_object);
+    references_set_observer(queue_instance);
     volumes_described_by(describe_now);
     copies_settled_by(leftovers_settle);
 }

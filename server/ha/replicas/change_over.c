@@ -188,7 +188,8 @@ int change_over_write(struct sql *sql, void *ud, struct buf *result, struct erro
         replicas_load(sql, &filter, in->arena, &work.replicas, &work.count, err) != STATUS_OK ||
         followers_load(sql, work.now, in->arena, &in->volumes.followers, err) != STATUS_OK ||
         choose_replica(sql, &work, err) != STATUS_OK || keep_lost_copy(sql, &work, err) != STATUS_OK ||
-        switch_to_replica(sql, &work, err) != STATUS_OK) {
+        switch_to_replica(sql, &work, err) != STATUS_OK ||
+        change_volumes_attach_in_snapshots(sql, &in->volumes, err) != STATUS_OK) {
         return (int)err->code;
     }
     in->was = work.now;

@@ -7,6 +7,7 @@
 #include "server/model/sql_values.h"
 #include "server/model/volume_kinds.h"
 #include "server/model/volume_source.h"
+#include "server/services/snapshots/references.h"
 #include "server/services/volumes/admission.h"
 #include <stdlib.h>
 #include <string.h>
@@ -113,6 +114,7 @@ int change_volumes(struct sql *sql, const struct instance *instance, uint64_t me
     if (replica_parts_load(sql, instance->id, arena, &parts, err) != STATUS_OK) {
         return (int)err->code;
     }
+    out->left_instance = left;
     out->left = arena_alloc(arena, (out->followers.count + 1) * sizeof *out->left);
     for (size_t i = 0; i < out->followers.count; i++) {
         const struct volume *volume = &out->followers.volumes[i];
@@ -147,6 +149,23 @@ void change_volumes_attach_left(const struct changed_volumes *changed, const str
             devices_add(&own->devices, device->name, arena)->options = options;
         }
     }
+}
+
+int change_volumes_attach_in_snapshots(struct sql *sql, const struct changed_volumes *changed, struct error *err)
+{
+    for (size_t i = 0; i < changed->followers.count; i++) {
+        const struct volume *volume = &changed->followers.volumes[i];
+        const struct reference_rename rename = {.kind = REFERENCE_VOLUME,
+                                                .name = volume->name,
+                                                .new_name = changed->left[i].name,
+                                                .pool = volume->pool,
+                                                .new_pool = volume->pool,
+                                                .instance = changed->left_instance};
+        if (references_rename(sql, &rename, err) != STATUS_OK) {
+            return (int)err->code;
+        }
+    }
+    return STATUS_OK;
 }
 
 struct taken_volume {

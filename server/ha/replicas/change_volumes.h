@@ -9,6 +9,7 @@
 struct changed_volumes {
     struct followers followers; /* load them before the lost copy exists, which has the same profiles */
     struct volume *left;        /* for each, the volume that keeps the lost member's copy */
+    int64_t left_instance;      /* the instance that attaches those */
 };
 
 /* Inside the write, while the replica's row exists. `left` is the instance that keeps the lost member's root. */
@@ -17,6 +18,8 @@ int change_volumes(struct sql *sql, const struct instance *instance, uint64_t me
 /* Makes the devices of the instance's lost copy attach the lost member's volumes. */
 void change_volumes_attach_left(const struct changed_volumes *changed, const struct instance *instance,
                                 struct spec *own, struct arena *arena);
+/* The same for the lost copy's snapshots. Inside the write, after the instance has got its own rows of them. */
+int change_volumes_attach_in_snapshots(struct sql *sql, const struct changed_volumes *changed, struct error *err);
 /* Inside the write: frees the base of a replica's volume that receives no further updates. */
 int change_release_base(struct sql *sql, const struct instance *instance, uint64_t member, int64_t pool,
                         const char *volume, struct error *err);

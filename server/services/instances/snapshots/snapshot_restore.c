@@ -26,7 +26,7 @@ struct restored { /* the instance after the restore */
     size_t profile_count;
 };
 
-/* Chooses the snapshot's profiles. If one has been deleted or renamed, the instance keeps its current ones. */
+/* Chooses the snapshot's profiles. If one has been deleted, the instance keeps its current ones. */
 static int choose_profiles(struct sql *sql, const struct instance *now, const Covey__V1__InstanceSnapshot *was,
                            struct restored *out, struct error *err)
 {

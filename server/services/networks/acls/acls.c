@@ -9,6 +9,7 @@
 #include "server/services/chassis/chassis.h"
 #include "server/services/networks/read/ovn_wait.h"
 #include "server/services/ovn/ovn.h"
+#include "server/services/snapshots/references.h"
 
 #include <string.h>
 
@@ -326,6 +327,15 @@ static int refuse_own_name(const struct acl_subject *subject, void *ud, struct e
     return STATUS_OK;
 }
 
+static int resolves_to_acl(struct sql *sql, const struct reference_holder *holder, const void *ud, bool *same,
+                           struct error *err)
+{
+    int64_t project = 0;
+    const int status = find_owner(sql, holder->project, &project, err);
+    *same = project == *(const int64_t *)ud;
+    return status;
+}
+
 static int rename_write(struct sql *sql, void *ud, struct buf *result, struct error *err)
 {
     const struct acl_work *work = ud;
@@ -334,6 +344,14 @@ static int rename_write(struct sql *sql, void *ud, struct buf *result, struct er
     if (find_acl(sql, work, &id, &project, err) != STATUS_OK || check_unused(sql, work, project, err) != STATUS_OK ||
         read_acls(sql, &now, err) != STATUS_OK ||
         (now.count > 0 && acl_each_named_subject(now.acls[0], refuse_own_name, (void *)work->name, err) != STATUS_OK)) {
+        return (int)err->code;
+    }
+    const struct reference_rename rename = {.kind = REFERENCE_ACL,
+                                            .name = work->name,
+                                            .new_name = work->new_name,
+                                            .resolves = resolves_to_acl,
+                                            .ud = &project};
+    if (references_rename(sql, &rename, err) != STATUS_OK) {
         return (int)err->code;
     }
     note_change(project, result);
