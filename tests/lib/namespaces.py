@@ -73,7 +73,8 @@ class NetworkCluster(Cluster):
         _run("ip", "netns", "add", name)
         _run("ip", "-n", name, "link", "set", "lo", "up")
 
-    def member(self, index, host, core_host):
+    def create_host_namespace(self, index, host):
+        """Creates a host's namespace and its link to the bridge. Returns the namespace's name."""
         name = f"{harness.CURRENT.id}-{index}"
         self._namespace(name)
         _run("ip", "-n", name, "link", "add", "eth0", "type", "veth", "peer", "name", f"port{index}", "netns", self.switch)
@@ -81,7 +82,10 @@ class NetworkCluster(Cluster):
         for address in (host, f"{CLIENTS}.{index}"):
             _run("ip", "-n", name, "addr", "add", f"{address}/24", "dev", "eth0")
         _run("ip", "-n", name, "link", "set", "eth0", "up")
-        return self.member_class(index, host, f"{CLIENTS}.{index}" if core_host else None, name)
+        return name
+
+    def member(self, index, host, core_host):
+        return self.member_class(index, host, f"{CLIENTS}.{index}" if core_host else None, self.create_host_namespace(index, host))
 
     def add_address(self, member, host):
         """One more address of this host, e.g. for a member that is to move there; it stays when the first one goes."""

@@ -1,0 +1,1 @@
+"""A random walk over the operations that change or copy data. See ../README.md."""

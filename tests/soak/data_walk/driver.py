@@ -1,0 +1,52 @@
+"""Runs the walk of one seed inside a scenario of the harness."""
+import contextlib
+import math
+import time
+
+from . import actions, backup_steps, checks, failover_steps, fault_steps, instance_steps, volume_steps
+from .session import Walk
+
+STEP_MODULES = (instance_steps, volume_steps, backup_steps, failover_steps, fault_steps)  # importing registers them
+MACHINE_SEEDS = 10  # multiples of this have a virtual machine, whose steps take ten times as long
+
+
+def finish(walk):
+    """Restores everything that is listed, and deletes everything."""
+    model = walk.model
+    walk.note("final checks")
+    for instance in model.instances:
+        actions.start(walk, instance)
+        instance_steps.verify_replicas(walk, instance)
+    for volume in volume_steps.unused_volumes(walk):
+        actions.examine_volume(walk, volume)
+    for disk in model.instances + model.volumes:
+        backup_steps.check_saved_copies(walk, disk)
+    while model.bucket:
+        backup_steps.restore_from_s3(walk, None)
+    assert not backup_steps.list_bucket(walk), "the bucket lists deleted backups"
+    for disk in model.instances + model.volumes:
+        actions.delete(walk, disk)
+    walk.covey("image delete", *walk.kinds)
+    checks.check_all(walk)
+    checks.check_everything_is_freed(walk)
+
+
+def run(seed, steps, seconds=math.inf, weights=None, then=()):
+    """Takes random steps until either limit, and then the steps named in `then`. Returns the names of all."""
+    walk = Walk(seed, seed % MACHINE_SEEDS == 0, weights or {})
+    deadline, remaining = time.monotonic() + seconds, list(then)
+    try:
+        while (random := len(walk.taken) < steps and time.monotonic() < deadline) or remaining:
+            if instance_steps.missing_kinds(walk):
+                walk.take("launch", None)
+            elif random:
+                walk.take_any(walk.model.instances)
+            else:
+                walk.take(remaining.pop(0), walk.dice.choice(walk.model.instances))
+            checks.check_all(walk)
+        finish(walk)
+    except Exception as error:
+        with contextlib.suppress(Exception):
+            walk.note(walk.attempt("admin doctor").stdout)
+        raise AssertionError(f"seed {seed}, step {len(walk.taken)} ({walk.taken[-1]}): {error}") from error
+    return walk.taken

@@ -1,0 +1,143 @@
+"""One walk: its cluster, its model and its random numbers; and the table of steps."""
+import dataclasses
+import itertools
+import random
+import subprocess
+import time
+
+import background
+import machines
+from harness import program
+from namespaces import NETWORK
+from overlay_cluster import GATEWAY, NAME, OUTSIDE
+from s3_server import S3Server
+
+from . import guests
+from .hosts import Hosts
+from .model import Model
+
+PROJECTS = ("default", "second")
+ADDRESS = f"{NETWORK}.50"
+THRESHOLD_SECONDS = 12
+COMMAND_SECONDS = 400
+STEPS = {}
+
+
+@dataclasses.dataclass
+class Step:
+    function: object
+    weight: float
+    atomic: bool
+    degraded: bool
+
+
+def step(weight, atomic=False, degraded=False):
+    """Registers function(walk, instance), which runs commands and applies their effects to the model.
+
+    atomic: on a running instance it runs one command, which a fault may interrupt. The result must be all or nothing.
+    degraded: it also runs while a member is down or evacuated."""
+    def add(function):
+        STEPS[function.__name__] = Step(function, weight, atomic, degraded)
+        return function
+    return add
+
+
+class NotApplicable(Exception):
+    """The step has done nothing, and is not counted."""
+
+
+def require(condition):
+    if not condition:
+        raise NotApplicable
+    return condition
+
+
+class Walk:
+    def __init__(self, seed, with_machine, weights):
+        self.dice, self.numbers, self.model = random.Random(seed), itertools.count(1), Model()
+        self.weights = {name: one.weight for name, one in STEPS.items()} | weights
+        self.kinds = [guests.CONTAINER, guests.APPLICATION] + [guests.MACHINE] * with_machine
+        self.away = set()  # the names of members that take no requests and no instances
+        self.failures = None  # while this is a list, it collects failed commands, which then raise nothing
+        self.taken = []  # the names of the steps so far
+        background.speed_up()
+        self.hosts = Hosts(3, config={"cluster.offline_threshold": str(THRESHOLD_SECONDS)})
+        self.client, self.environment = program("covey"), {one.name: one.environment() for one in self.hosts}
+        self.hosts.create_pools(3072 if with_machine else 512)
+        if with_machine:
+            machines.allow_emulation(*self.hosts)
+        self.s3 = S3Server(OUTSIDE, launcher=("nsenter", f"--net=/run/netns/{self.hosts.switch}"), tls=False)
+        self.rest.patch("/1.0", {"config": self.s3.config("offsite")})
+        for kind in self.kinds:
+            self.covey(f"image import --alias {kind}", *guests.image_files(kind))
+        for line in (
+                f"network create {NAME} bridge.mode=overlay ipv4.address={GATEWAY}/24 ipv4.nat=true ipv6.address=none",
+                f"network forward create {NAME} {ADDRESS} failover=true",
+                f"profile device add default eth0 nic network={NAME} name=eth0",
+                "profile device set default root pool=btrfs",
+                "storage delete default",
+                "profile set default volumes.follow=true replica.members=2 replica.schedule=@yearly",
+                "project create second -c features.images=false -c features.profiles=false "
+                "-c features.storage.volumes=false",
+                f"config set cluster.healing_threshold={THRESHOLD_SECONDS} backups.compression_algorithm=lz4 "
+                f"cluster.evacuation_parallelism={self.dice.choice([1, 4])}"):
+            self.covey(line)
+
+    @property
+    def members(self):
+        return [one.name for one in self.hosts if one.name not in self.away]
+
+    @property
+    def rest(self):
+        return self.hosts.named(self.members[0]).rest
+
+    def note(self, text):
+        """The daemons' logs use UTC too."""
+        now = time.time()
+        print(f"{time.strftime('%T', time.gmtime(now))}.{int(now % 1 * 1000):03} {text}", flush=True)
+
+    def new_name(self, prefix):
+        return f"{prefix}{next(self.numbers):05}"
+
+    def another(self, choices, current):
+        return self.dice.choice([one for one in choices if one != current])
+
+    def attempt(self, line, *arguments, stdin="", member=None):
+        """Runs a command on some member. `line` is split at spaces, and `arguments` are not."""
+        member = member or self.dice.choice(self.members)
+        self.note(f"  {member}: covey {' '.join([line, *map(str, arguments)])}")
+        result = subprocess.run([self.client, *line.split(), *arguments], input=stdin, env=self.environment[member],
+                                text=True, capture_output=True, timeout=COMMAND_SECONDS, check=False)
+        if result.returncode:
+            self.note(f"    exit {result.returncode}: {result.stderr.strip()}")
+        return result
+
+    def covey(self, line, *arguments, **options):
+        result = self.attempt(line, *arguments, **options)
+        if result.returncode:
+            assert self.failures is not None, f"covey {line}: {result.stdout}{result.stderr}"
+            self.failures.append(line)
+        return result.stdout
+
+    def refused(self, reason, line):
+        result = self.attempt(line)
+        assert result.returncode and reason in result.stderr, f"covey {line} was not refused with {reason!r}"
+
+    def take(self, name, instance):
+        self.note(f"step {len(self.taken) + 1}: {name}")
+        self.taken.append(name)
+        try:
+            STEPS[name].function(self, instance)
+        except NotApplicable:
+            self.taken.pop()
+            return False
+        return True
+
+    def take_any(self, instances, having="weight"):
+        """Takes a random step that has this property, on one of the instances."""
+        names = [name for name, one in STEPS.items() if getattr(one, having)]
+        for _ in range(1000):
+            chosen, = self.dice.choices(names, [self.weights[name] for name in names])
+            if self.take(chosen, self.dice.choice(instances)):
+                return
+        raise AssertionError("no step with a weight above 0 applies")

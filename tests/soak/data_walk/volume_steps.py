@@ -1,0 +1,125 @@
+"""Steps that change or copy a custom volume."""
+from . import actions, checks, guests
+from .hosts import POOLS
+from .instance_steps import any_snapshot
+from .model import Snapshot, Volume
+from .session import require, step
+
+
+def anywhere(walk):
+    return {"name": walk.new_name("v"), "member": walk.dice.choice(walk.members), "pool": walk.dice.choice(POOLS)}
+
+
+def unused_volumes(walk):
+    return [one for one in walk.model.volumes if not walk.model.users(one) and one.member in walk.members]
+
+
+def choose_volume(walk, instance):
+    return walk.model.volume(instance.attached) or walk.dice.choice(require(unused_volumes(walk)))
+
+
+def transfer_arguments(source, destination, snapshot=""):
+    return (f"{source.pool}/{source.name}{snapshot and '/'}{snapshot} {destination.pool}/{destination.name} "
+            f"--target {source.member} --destination-target {destination.member}")
+
+
+@step(7, degraded=True)
+def attach_volume(walk, instance):
+    require(not instance.attached)
+    block = instance.kind == guests.MACHINE
+    unused = [one for one in unused_volumes(walk) if one.block == block]
+    volume = walk.dice.choice(unused) if unused else actions.create_volume(
+        walk, Volume(walk.new_name("v"), instance.member, walk.dice.choice(POOLS), block=block))
+    if volume.member != instance.member:
+        walk.covey(f"storage volume move {transfer_arguments(volume, volume.copy(member=instance.member))}")
+        volume.member = instance.member
+    actions.attach(walk, instance, volume)
+
+
+@step(2, degraded=True)
+def detach_volume(walk, instance):
+    require(instance.attached)
+    actions.detach(walk, instance)
+
+
+@step(1.5, degraded=True)
+def delete_volume(walk, _):
+    actions.delete(walk, walk.dice.choice(require(unused_volumes(walk))))
+
+
+@step(2, degraded=True)
+def rename_volume(walk, instance):
+    volume, name = choose_volume(walk, instance), walk.new_name("v")
+    with actions.stopped(walk, *walk.model.users(volume)):
+        walk.covey(f"storage volume rename {volume} {name}")
+        walk.model.rename_volume(volume, volume.pool, name)
+
+
+@step(2, degraded=True)
+def move_volume_to_pool(walk, instance):
+    volume = choose_volume(walk, instance)
+    pool = walk.another(POOLS, volume.pool)
+    with actions.stopped(walk, *walk.model.users(volume)):
+        walk.covey(f"storage volume move {transfer_arguments(volume, volume.copy(pool=pool))}")
+        walk.model.rename_volume(volume, pool, volume.name)
+
+
+@step(1, degraded=True)
+def grow_volume(walk, instance):
+    volume = choose_volume(walk, instance)
+    size = walk.rest.get(volume.url())["config"].get("size", "32MiB")
+    mib = int(size.removesuffix("MiB")) if size.endswith("MiB") else int(size.removesuffix("B")) >> 20
+    walk.covey(f"storage volume set {volume} size={mib + 1}MiB")
+
+
+@step(5, atomic=True, degraded=True)
+def snapshot_volume(walk, instance):
+    volume, name = choose_volume(walk, instance), walk.new_name("s")
+    require(len(volume.snapshots) < actions.SNAPSHOTS_MAX)
+    walk.covey(f"storage volume snapshot {volume} {name}")
+    volume.snapshots[name] = Snapshot(volume.files)
+
+
+@step(3, atomic=True, degraded=True)
+def delete_volume_snapshot(walk, instance):
+    volume = choose_volume(walk, instance)
+    name = any_snapshot(walk, volume)
+    walk.covey(f"storage volume delete {volume}/{name}")
+    del volume.snapshots[name]
+
+
+@step(3, degraded=True)
+def restore_volume(walk, instance):
+    volume = choose_volume(walk, instance)
+    name = any_snapshot(walk, volume)
+    with actions.stopped(walk, *walk.model.users(volume)):
+        walk.covey(f"storage volume restore {volume} {name}")
+        volume.store(volume.snapshots[name].files)
+
+
+def create_copy(walk, volume, snapshot=""):
+    twin = volume.copy(**anywhere(walk))
+    if snapshot:
+        twin.files, twin.snapshots = volume.snapshots[snapshot].files, {}
+    walk.covey(f"storage volume copy {transfer_arguments(volume, twin, snapshot)}")
+    walk.model.volumes.append(twin)
+    return twin
+
+
+@step(1.5)
+def copy_volume(walk, instance):
+    volume = choose_volume(walk, instance)
+    actions.admit(walk, create_copy(walk, volume, walk.dice.choice(["", "", *sorted(volume.snapshots)])))
+
+
+@step(1)
+def refresh_volume(walk, instance):
+    volume = require(walk.model.volume(instance.attached))
+    twin = create_copy(walk, volume)
+    walk.take(walk.dice.choice(["snapshot_volume", "delete_volume_snapshot", "restore_volume"]), instance)
+    checks.check_all(walk)
+    actions.write(walk, instance)
+    walk.covey(f"storage volume copy --refresh {transfer_arguments(volume, twin)}")
+    twin.store(volume.files)
+    twin.snapshots = volume.copy().snapshots
+    actions.admit(walk, twin)
