@@ -1,13 +1,15 @@
 """Selects tests, runs them and reports the results. tests/run builds first and then calls this program.
 
-Test names are unit/DIRECTORY/NOUN, lint/PART, cluster/NAME, compat/NAME, vm/NAME, and asan/ or tsan/ followed by one.
+Test names are unit/DIRECTORY/NOUN, lint/PART, cluster/NAME, compat/NAME, vm/NAME, and a world followed by one.
 The exit status is 0 only if at least one test passed and none failed. A failed test is never repeated.
 """
 import argparse
+import collections
 import compileall
 import concurrent.futures
 import dataclasses
 import fnmatch
+import functools
 import glob
 import json
 import os
@@ -30,10 +32,12 @@ OUTPUT_HEAD_LINES = 40
 OUTPUT_TAIL_LINES = 80
 SLOWEST_SHOWN = 10
 SKIPPED = 77  # exit status of a scenario
-TIME_FACTOR = {"asan": 4, "tsan": 8, "arm64": 8}  # for the time limits of instrumented and emulated builds
-SANITIZED = ("asan/", "tsan/")
+TIME_FACTOR = {"asan": 4, "tsan": 8, "arm64": 8, "timers": 6}  # for the time limits in slow builds and worlds
+OWN_BUILDS = ("debian13", "asan", "tsan")
+WORLDS = ("single", "timers", *OWN_BUILDS)
 
 
+@functools.cache
 def read_patterns(name):
     """The shell patterns in a file of tests/suites, one per line."""
     with open(os.path.join(HERE, "suites", name), encoding="utf-8") as file:
@@ -63,7 +67,7 @@ def unit_tests(build):
         program = one.get("command") or ["/nonexistent/not-built"]
         tests.append(Test(f"unit/{one['name']}", properties.get("TIMEOUT", UNIT_SECONDS),
                           [sys.executable, os.path.join(HERE, "lib", "user_host.py"), *program],
-                          properties.get("WORKING_DIRECTORY", build), environment()))
+                          properties.get("WORKING_DIRECTORY", build), environment(), group="unit"))
     return tests
 
 
@@ -80,7 +84,8 @@ def scenarios_of_file(path, prefixes):
                              timeout=120)
     if listing.returncode:
         sys.exit(f"runner: cannot list the tests of {path}:\n{listing.stderr}")
-    return [Test(f"{directory}/{name}", float(seconds), [*command, name], HERE, environment(), alone=bool(alone))
+    return [Test(f"{directory}/{name}", float(seconds), [*command, name], HERE, environment(), alone=bool(alone),
+                 group=os.path.relpath(os.path.dirname(path), HERE))
             for name, seconds, *alone in map(str.split, listing.stdout.splitlines())]
 
 
@@ -92,39 +97,54 @@ def scenario_tests(prefixes):
 
 
 def lint_tests(build):
-    return [Test(f"lint/{part}", LINT_SECONDS, [os.path.join(HERE, "lint"), part, build], HERE, environment())
+    return [Test(f"lint/{part}", LINT_SECONDS, [os.path.join(HERE, "lint"), part, build], HERE, environment(),
+                 group="lint")
             for part in ("format", "tidy", "python", "ui", "errors", "style", "layers", "docs")]
 
 
-def without_sanitizer(name):
-    return name.partition("/")[2] if name.startswith(SANITIZED) else name
+def without_world(name):
+    world, _, rest = name.partition("/")
+    return rest if world in WORLDS else name
 
 
-def sanitized_tests(build, scenarios):
-    """The tests that suites/asan or suites/tsan selects, for the build of that preset."""
-    preset = os.path.basename(build)
-    patterns = read_patterns(preset)
-    return [dataclasses.replace(test, name=f"{preset}/{test.name}", seconds=test.seconds * TIME_FACTOR[preset],
-                                environment=dict(test.environment, COVEY_PREFIX=os.path.join(build, "stage")))
-            for test in unit_tests(build) + scenarios if matches(test.name, patterns)]
+def world_patterns(world, kind):
+    """The patterns of suites/worlds/WORLD that follow the word `kind`: ci, all or except."""
+    return [line.split()[1] for line in read_patterns(f"worlds/{world}") if line.split()[0] == kind]
 
 
-def suite_of(name, slow, by_name):
-    if matches(name, by_name):
-        return None
+def world_tests(world, build, scenarios, named):
+    """The tests that suites/worlds/WORLD selects, and any other whose whole name is in `named`."""
+    variables = {"COVEY_WORLD": world}
+    if world in OWN_BUILDS:
+        build = os.path.join(os.path.dirname(build), world)
+        variables["COVEY_PREFIX"] = os.path.join(build, "stage")
+    launcher = [os.path.join(HERE, "lib", "on-debian13")] if world == "debian13" else []
+    included, excluded = world_patterns(world, "ci") + world_patterns(world, "all"), world_patterns(world, "except")
+    return [dataclasses.replace(test, name=f"{world}/{test.name}", seconds=test.seconds * TIME_FACTOR.get(world, 1),
+                                command=launcher + test.command, environment=test.environment | variables, group=world)
+            for test in unit_tests(build) + scenarios
+            if f"{world}/{test.name}" in named or matches(test.name, included) and not matches(test.name, excluded)]
+
+
+def suite_of(name):
+    world, _, rest = name.partition("/")
+    if world in WORLDS:
+        return "slow" if matches(rest, world_patterns(world, "ci")) else None
+    if matches(name, read_patterns("by-name")):
+        return "long"
     if name.startswith("vm/") and not name.startswith("vm/ci_"):
         return "vm"
-    return "slow" if name.startswith(("vm/", *SANITIZED)) or matches(name, slow) else "main"
+    return "slow" if name.startswith("vm/") or matches(name, read_patterns("slow")) else "main"
 
 
 def select(options):
     prefixes = tuple(options.prefixes) or ("",)
-    scenarios = scenario_tests(tuple(without_sanitizer(prefix) for prefix in prefixes))
+    scenarios = scenario_tests(tuple(without_world(prefix) for prefix in prefixes))
     tests = unit_tests(options.build) + lint_tests(options.build) + scenarios
     for test in tests:
         test.seconds *= TIME_FACTOR.get(os.path.basename(options.build), 1)
-    for build in options.sanitized_build:
-        tests += sanitized_tests(build, scenarios)
+    for world in options.world:
+        tests += world_tests(world, options.build, scenarios, prefixes)
     names = [test.name for test in tests]
     duplicates = sorted({name for name in names if names.count(name) > 1})
     if duplicates:
@@ -136,13 +156,29 @@ def select(options):
     if options.suite == "vm":
         tests = [test for test in tests if test.name.startswith("vm/")]
     elif options.suite != "main" or not options.prefixes or options.only_main:
-        slow, by_name = read_patterns("slow"), read_patterns("by-name")
-        tests = [test for test in tests if suite_of(test.name, slow, by_name) == options.suite]
+        tests = [test for test in tests if suite_of(test.name) == options.suite]
     background = read_patterns("background")
     for test in tests:
         test.background = matches(test.name, background)
     # A long test that starts last would run on an otherwise idle machine.
     return sorted(tests, key=lambda test: -test.seconds)
+
+
+class PassedTests:
+    """The tests of one build that need not run again, in the file that COVEY_TEST_PASSED names."""
+
+    def __init__(self, build):
+        self.path, self.build = os.environ.get("COVEY_TEST_PASSED") or os.devnull, os.path.basename(build)
+        with open(self.path, "a+", encoding="utf-8") as file:
+            file.seek(0)
+            self.lines = set(file)
+
+    def __contains__(self, test):
+        return f"{self.build} {test.name}\n" in self.lines
+
+    def add(self, test):
+        with open(self.path, "a", encoding="utf-8") as file:
+            file.write(f"{self.build} {test.name}\n")
 
 
 class Report:
@@ -152,9 +188,11 @@ class Report:
         self.skipped = 0
         self.failed = []
         self.times = []
+        self.group_seconds = collections.Counter()
+        self.passed_earlier = 0
 
     def add_skip(self, name, reason):
-        if matches(name, self.allowed_skips) or matches(without_sanitizer(name), self.allowed_skips):
+        if matches(name, self.allowed_skips) or matches(without_world(name), self.allowed_skips):
             self.skipped += 1
             print(f"skip {name}: {reason}")
         else:
@@ -177,7 +215,9 @@ class Report:
             print(f"  | {line}")
 
     def add(self, result):
-        name = result.test.name
+        """Returns whether the test passed."""
+        name, failures = result.test.name, len(self.failed)
+        self.group_seconds[result.test.group] += result.seconds
         self.times.append((result.seconds, name))
         if result.code == SKIPPED:
             reason = re.search(r"skipped: (.*)", result.output)
@@ -191,26 +231,31 @@ class Report:
             for case in dict.fromkeys(re.findall(r"^\[  SKIPPED \] (?!.*test\(s\))(.+)$", result.output, re.MULTILINE)):
                 self.add_skip(f"{name}:{case}", "a case of this program")
         sys.stdout.flush()
+        return result.code == 0 and len(self.failed) == failures
 
     def finish(self):
         if len(self.times) > SLOWEST_SHOWN:
             slowest = sorted(self.times, reverse=True)[:SLOWEST_SHOWN]
             print("slowest:", ", ".join(f"{name} {seconds:.0f} s" for seconds, name in slowest))
+            groups = self.group_seconds.most_common()
+            print("time per directory:", ", ".join(f"{group} {seconds:.0f} s" for group, seconds in groups))
+        if self.passed_earlier:
+            print(f"not repeated: {self.passed_earlier} tests that passed earlier")
         if self.failed:
             print("failed:", *self.failed)
         skipped = f", {self.skipped} skipped" if self.skipped else ""
         print(f"{self.passed} passed, {len(self.failed)} failed{skipped}")
-        return 0 if self.passed and not self.failed else 1
+        return 0 if self.passed + self.passed_earlier and not self.failed else 1
 
 
 def main():
     parser = argparse.ArgumentParser(description=__doc__)
     parser.add_argument("build", type=os.path.abspath, help="build directory")
     parser.add_argument("prefixes", nargs="*", help="run only the tests whose names begin with one of these")
-    parser.add_argument("--suite", choices=("main", "slow", "vm"), default="main")
+    parser.add_argument("--suite", choices=("main", "slow", "long", "vm"), default="main")
     parser.add_argument("--only-main", action="store_true", help="leave out slow tests that a prefix names")
-    parser.add_argument("--sanitized-build", type=os.path.abspath, action="append", default=[],
-                        help="build directory named asan or tsan, for the tests with that prefix")
+    parser.add_argument("--world", choices=WORLDS, action="append", default=[],
+                        help="adds the tests with that prefix; a world's own build is beside the build directory")
     options = parser.parse_intermixed_args()
     jobs = int(os.environ.get("COVEY_TEST_JOBS") or 0)
     if options.suite == "vm" or os.path.basename(options.build) in TIME_FACTOR:
@@ -231,8 +276,17 @@ def main():
         if not os.path.exists(image):
             subprocess.run([os.path.join(ROOT, "deploy", "make-busybox-image"), image], check=True,
                            stdout=subprocess.DEVNULL)
-        for result in scheduler.run(select(options)):
-            report.add(result)
+        passed, runnable = PassedTests(options.build), []
+        for test in select(options):
+            if test in passed:
+                report.passed_earlier += 1
+            elif os.geteuid() != 0 and matches(without_world(test.name), read_patterns("need-root")):
+                report.add_skip(test.name, "needs root")
+            else:
+                runnable.append(test)
+        for result in scheduler.run(runnable):
+            if report.add(result):
+                passed.add(result.test)
     return report.finish()
 
 

@@ -22,6 +22,7 @@ import traceback
 
 import leftovers
 import user_host
+import worlds
 from rest import Client, EventStream, RestError, execute  # noqa: F401 (scenarios import them from here)
 
 ROOT = os.path.dirname(os.path.dirname(os.path.dirname(os.path.abspath(__file__))))
@@ -69,6 +70,7 @@ def volumes_in(folder):
 
 def wait_until(condition, seconds, what="condition", every=0.1):
     """Polls until condition() is true (returned) or the time is over. Errors of the network and refusals count as "not yet"."""
+    seconds *= worlds.CURRENT.wait_factor
     deadline = time.monotonic() + seconds
     last = None
     while True:
@@ -157,7 +159,7 @@ class Member:
     def __init__(self, index, host, name=None, core_host=None):
         self.test = CURRENT
         self.index = index
-        self.name = name or f"node{index}"
+        self.name = name or (f"node{index}" if worlds.CURRENT.clustered else worlds.SingleServer.NAME)
         self.host = host
         self.address = f"{host}:{PORT}"
         self.core_address = f"{core_host or host}:{PORT}"
@@ -179,7 +181,7 @@ class Member:
         env["UBSAN_OPTIONS"] = env.get("UBSAN_OPTIONS", "print_stacktrace=1")
         if peer_is_lxd():  # it asks for lists on the internet at start: keep it on this machine
             env |= {"HTTPS_PROXY": "http://127.0.0.1:9", "HTTP_PROXY": "http://127.0.0.1:9"}
-        return env | self.extra_environment
+        return worlds.CURRENT.environment(env | self.extra_environment)
 
     def start(self, wait=True, extra=()):
         assert not self.alive(), f"{self.name} runs already"
@@ -299,6 +301,7 @@ class Member:
     # --- commands ----------------------------------------------------------------------------------------------------------------
 
     def run(self, command, stdin=None, check=True, env=None, seconds=COMMAND_SECONDS):
+        command = worlds.CURRENT.command(command)
         result = subprocess.run(command, input=stdin, env=dict(self.environment(), **(env or {})), text=True,
                                 capture_output=True, timeout=seconds, check=False)
         if check and result.returncode:
@@ -321,7 +324,7 @@ class Member:
         return self.run(["lxc", *arguments], stdin=stdin or "", check=check, env={"LXD_CONF": conf}, **options)
 
     def preseed(self, document, check=True):
-        text = document if isinstance(document, str) else to_yaml(document)
+        text = document if isinstance(document, str) else to_yaml(worlds.CURRENT.preseed(document))
         return self.admin("init", "--preseed", stdin=text, check=check)
 
     # --- REST ---------------------------------------------------------------------------------------------------------------------
@@ -389,7 +392,11 @@ class Member:
 class Cluster:
     """n started members on 127.0.<k>.1…n, formed into one cluster unless formed=False."""
 
+    single = not worlds.CURRENT.clustered
+
     def __init__(self, count, formed=True, how="password", config=None, split=False):
+        self.size = count
+        count = min(count, 1) if self.single else count
         self.prefix = self.network(count)
         self.members = []
         for index in range(1, count + 1):
@@ -410,10 +417,10 @@ class Cluster:
 
     def __getitem__(self, number):
         """cluster[1] is node1."""
-        return self.members[number - 1]
+        return self.members[0 if self.single else number - 1]
 
     def __iter__(self):
-        return iter(list(self.members))
+        return iter(self.members * (self.size if self.single else 1))
 
     def add(self, split=False, start=True):
         index = len(self.members) + 1
@@ -424,6 +431,8 @@ class Cluster:
 
     def form(self, how="password", config=None):
         self[1].bootstrap(config)
+        if self.single:
+            return
         for member in self.members[1:]:
             member.join(self[1], how)
         self.wait_online()
@@ -436,6 +445,8 @@ class Cluster:
 
     def wait_online(self, seconds=30, names=None):
         """Every running member says of every member that it is online."""
+        if self.single:
+            return
         names = set(names or [member.name for member in self.members])
 
         def all_online():
@@ -454,7 +465,7 @@ class Cluster:
                     if "database-leader" in record["roles"]:
                         return next((one for one in self.running() if one.name == name), None)
             return None
-        return wait_until(find, seconds, "a leader")
+        return self[1] if self.single else wait_until(find, seconds, "a leader")
 
     def roles(self, asked=None):
         """Member name -> automatic role as one member tells: voter, stand-by or spare; and the leader's name under ''."""

@@ -1,7 +1,8 @@
 """Runs the compiler-based linters on the C files named on standard input: `lint_c.py tidy|errors BUILD_DIRECTORY`.
 
 A file that passed is not checked again until it, a header that it includes, its compiler options or the linter
-changes. The record of passed files is in $COVEY_CACHE_DIR/lint (default /var/cache/covey/lint).
+changes. The record of passed files is in $COVEY_CACHE_DIR/lint (default /var/cache/covey/lint, or
+~/.cache/covey/lint without root).
 """
 import concurrent.futures
 import functools
@@ -15,7 +16,8 @@ import time
 from pathlib import Path
 
 ROOT = Path(__file__).resolve().parent.parent.parent
-CACHE = Path(os.environ.get("COVEY_CACHE_DIR", "/var/cache/covey")) / "lint"
+DEFAULT_CACHE = "/var/cache/covey" if os.geteuid() == 0 else Path.home() / ".cache" / "covey"
+CACHE = Path(os.environ.get("COVEY_CACHE_DIR", DEFAULT_CACHE)) / "lint"
 CACHE_DAYS = 30
 
 # The rules of proto/core/error.h: a `struct error *` is never NULL, and only tests may compare an error's text.

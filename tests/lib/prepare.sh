@@ -69,6 +69,19 @@ build_stage() {
   { git rev-parse HEAD 2>/dev/null || echo unknown; } >"$tree/stage/.complete" # deploy/quickstart uses this tree too
 }
 
+# Installs the programs in build/debian13/stage, for tests/lib/on-debian13. The build is not optimized, and has no web UI.
+build_on_debian13() {
+  local inside=tests/lib/on-debian13 tree=$PWD/build/debian13
+  [ -z "${COVEY_SKIP_BUILD:-}" ] || return 0
+  echo "building (debian13)"
+  use_ccache
+  quiet "installing Debian 13" $inside --install
+  quiet configure $inside cmake -B "$tree" -G Ninja -DCMAKE_BUILD_TYPE=None -DCMAKE_INSTALL_PREFIX=/usr -DCOVEY_UI=OFF
+  quiet build $inside cmake --build "$tree" --target all test_rpc_tls
+  rm -rf "$tree/stage"
+  quiet install $inside cmake --install "$tree" --prefix "$tree/stage"
+}
+
 # build_commit COMMIT DIRECTORY [CMAKE_OPTION…]: installs that commit in DIRECTORY/usr, unless DIRECTORY exists.
 # DIRECTORY is an absolute path, and appears only when it is complete.
 build_commit() (

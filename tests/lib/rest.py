@@ -16,6 +16,8 @@ import threading
 import time
 import urllib.parse
 
+import worlds
+
 REQUEST_SECONDS = 60  # default limit of one request
 
 
@@ -104,6 +106,7 @@ class Client:
     def request(self, method, path, body=None, headers=None, timeout=None):
         """Sends `body` (None, bytes, or anything that JSON can say) and returns the Reply, whatever its code."""
         headers = dict(headers or {})
+        method, path, body = worlds.CURRENT.request(method, path, body)
         if body is not None and not isinstance(body, bytes):
             body = json.dumps(body).encode()
             headers.setdefault("Content-Type", "application/json")

@@ -33,6 +33,7 @@ class Test:
     environment: dict
     alone: bool = False
     background: bool = False
+    group: str = ""  # the directory under which the report adds up its time
 
 
 @dataclasses.dataclass

@@ -5,7 +5,7 @@ time zone other than UTC, a dnsmasq configuration and a large subordinate ID ran
 network, it also gets a network namespace with one interface and no way out.
 
 As a program, `user_host.py COMMAND…` runs the command on such a host and fails if the command leaves a mount behind.
-COVEY_TEST_HOST=real turns all of this off.
+COVEY_TEST_HOST=real turns all of this off, and so does running without root.
 """
 import ctypes
 import os
@@ -88,7 +88,7 @@ def _private_network():
 
 def enter(real_network=False):
     """Call this before any thread is started. It applies to this process and to its later children."""
-    if os.environ.get("COVEY_TEST_HOST") == "real":
+    if os.environ.get("COVEY_TEST_HOST") == "real" or os.geteuid() != 0:
         return
     _check(LIBC.unshare(CLONE_NEWNS), "mount namespace")
     _mount("", "/", flags=MS_PRIVATE | MS_REC)
