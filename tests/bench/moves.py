@@ -1,4 +1,4 @@
-"""The part `moves` of tests/bench/run: how long a running container is stopped for a move to another member."""
+"""The parts `moves` and `replica-moves` of tests/bench/run: the outage and the traffic of a container's move."""
 import concurrent.futures
 import os
 import statistics
@@ -13,6 +13,7 @@ FILES_PER_DIRECTORY = 100
 MOVE_SECONDS = 1800
 BTRFS_RATIO_MAX = 3
 DIR_SHARE_MAX = 0.2
+SENT_PERCENT_MAX = 2
 
 
 def add_options(parser):
@@ -109,4 +110,47 @@ def part_moves(kind, options):
     return rows
 
 
-PARTS = {"moves": part_moves}
+def loopback_bytes():
+    """All members talk over this interface."""
+    with open("/proc/net/dev", encoding="ascii") as file:
+        return next(int(line.split(":")[1].split()[0]) for line in file if line.strip().startswith("lo:"))
+
+
+def measure_with_replica(driver, options):
+    """Returns the outages and durations of both moves, and all their traffic in percent of the data."""
+    first, second = cluster = harness.Cluster(2)
+    cluster.import_image()
+    create_pool(cluster, "bench", driver, f"{options.move_megabytes * 4 + 1000}MB")
+    mover = Mover(cluster, "full", first, "bench")
+    fill(mover, first, options)
+    mover.start(first)
+    first.rest.patch(mover.url, {"config": {"replica.members": "1", "replica.schedule": "0 0 1 1 *"}})
+    for _ in range(2):  # the second waits for the automatic first update
+        first.rest.post(f"{mover.url}/replicas", {}, timeout=MOVE_SECONDS)
+    os.sync()
+    before = loopback_bytes()
+    there, back = time_move(mover, first, second), time_move(mover, first, first)
+    return there, back, (loopback_bytes() - before) / (options.move_megabytes * 10_000)
+
+
+def part_replica_moves(kind, options):
+    """a running container with 1 GB moves to a member with its current replica, and back, on btrfs and dir"""
+    if kind == "lxd":
+        return {}
+    rows = {}
+    for driver in ("btrfs", "dir"):
+        begin_test(kind, f"replica-moves-{driver}")
+        try:
+            there, back, percent = measure_with_replica(driver, options)
+        finally:
+            end_test()
+        for name, (outage, whole) in (("to the replica", there), ("back", back)):
+            rows |= {f"{driver}: move {name}, outage": (outage, "s", False),
+                     f"{driver}: move {name}, from request to start": (whole, "s", False)}
+        rows[f"{driver}: traffic of both moves"] = (percent, "% of the data", False)
+        if kind == "covey" and driver == "btrfs" and percent > SENT_PERCENT_MAX:
+            FAILURES.append(f"Two moves with a replica sent {percent:.1f} %; the target is {SENT_PERCENT_MAX}.")
+    return rows
+
+
+PARTS = {"moves": part_moves, "replica-moves": part_replica_moves}

@@ -55,7 +55,7 @@ def create_replicated(member: harness.Member, name: str, files: int) -> None:
 
 def streamed(member: harness.Member) -> list[int]:
     with open(member.logfile, encoding="utf-8") as log:
-        return [int(size) for size in re.findall(r" stream\.sent bytes=(\d+)", log.read())]
+        return [int(size) for size in re.findall(r" (?:stream|changes)\.sent bytes=(\d+)", log.read())]
 
 
 def update(member: harness.Member, name: str) -> tuple[float, int]:
@@ -86,7 +86,7 @@ def part_replicas(kind: str, options: argparse.Namespace) -> Rows:
                       what: (1000 * full, "ms", False),
                       f"{what}, relative": (full / empty, "times that", False)}
         sent = statistics.median(one[1][1] for one in rounds)
-        if sent > 0:  # rsync does not report what it sends
+        if sent > 0:  # version 0.2 reports only streams
             rows[f"{what}, sent for a change of {CHANGE_BYTES >> 10} KiB"] = (sent / 1024, "KiB", False)
         return rows
     finally:

@@ -4,6 +4,7 @@ As a program, `nsenter --pid --no-fork --target INIT python3 hostile_writer.py D
 container stops, and then prints describe() of each directory as JSON. The container counts as running until then."""
 import contextlib
 import ctypes
+import fcntl
 import hashlib
 import json
 import mmap
@@ -21,6 +22,16 @@ MAPPED_BYTES = 1 << 20
 FILE_BYTES = 64
 OLD_NS = 1_000_000_000_123_456_789
 NO_ID = 0xFFFFFFFF
+GET_FLAGS = 0x80086601
+KEPT_FLAGS = 0x100C8  # S, d, A and D of chattr
+
+
+def flags_of(path: str) -> int:
+    descriptor = os.open(path, os.O_RDONLY)
+    try:
+        return int(struct.unpack("I", fcntl.ioctl(descriptor, GET_FLAGS, bytes(4)))[0]) & KEPT_FLAGS
+    finally:
+        os.close(descriptor)
 
 
 def describe(top: str) -> dict[str, Any]:
@@ -39,7 +50,8 @@ def describe(top: str) -> dict[str, Any]:
         attributes = {key: os.getxattr(path, key, follow_symlinks=False).hex()
                       for key in os.listxattr(path, follow_symlinks=False)}
         found[name] = [oct(info.st_mode), info.st_uid, info.st_gid, info.st_mtime_ns, content, attributes,
-                       first_names.setdefault((info.st_dev, info.st_ino), name)]
+                       first_names.setdefault((info.st_dev, info.st_ino), name),
+                       flags_of(path) if stat.S_ISREG(info.st_mode) or stat.S_ISDIR(info.st_mode) else 0]
     return found
 
 

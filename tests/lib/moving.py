@@ -2,6 +2,7 @@
 its stop lasts while the file `hold` exists there."""
 import glob
 import os
+import re
 from typing import Any
 
 import harness
@@ -21,6 +22,15 @@ def create_pool(cluster: Cluster, name: str, driver: str, size: str = "1GiB") ->
         cluster[1].rest.post(f"/1.0/storage-pools?target={member.name}",
                              {"name": name, "driver": driver, "config": {"size": size} if driver == "btrfs" else {}})
     cluster[1].rest.post("/1.0/storage-pools", {"name": name, "driver": driver})
+
+
+def sent_bytes(cluster: Cluster) -> int:
+    """All streams, changes and manifests that members have exchanged. Whole archives are not logged."""
+    total = 0
+    for member in cluster:
+        with open(member.logfile, encoding="utf-8") as log:
+            total += sum(map(int, re.findall(r" (?:stream|changes)\.sent bytes=(\d+)", log.read())))
+    return total
 
 
 class Mover:

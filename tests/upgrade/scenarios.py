@@ -264,6 +264,30 @@ def read_if_there(path):
         return None
 
 
+@test(300)
+def wrong_replica_is_corrected():
+    """Version 0.2 and earlier skip a file with the same size and time, in the replica and in its new snapshot."""
+    first, second = cluster = Hosts(2)
+    cluster.import_image()
+    launch(first, "c1", {"replica.members": "1", "replica.schedule": "0 0 1 1 *"})
+
+    def update_gives(text, count):
+        first.rest.post("/1.0/instances/c1/replicas", {})
+        pattern = f"{second.dir}/storage-pools/default/*/????????-*/rootfs/root/release"
+        wait_until(lambda: [read_if_there(path) for path in glob.glob(pattern)] == [text] * count, SECONDS, text)
+
+    for number in (1, 2):
+        execute(first.rest, "c1", ["sh", "-c", f"echo {number} >/root/release; touch -t 202001010000 /root/release"])
+        first.rest.post("/1.0/instances/c1/replicas", {})
+    first.rest.post("/1.0/instances/c1/snapshots", {"name": "s0"})
+    update_gives("1\n", 2)
+    for member in (second, first):
+        member.upgrade()
+        cluster.wait_online()
+        first.rest.post("/1.0/instances/c1/replicas", {})
+    update_gives("2\n", 2)
+
+
 @test()
 def replicas_under_new_leader():
     replicas_across_versions(upgraded=1)

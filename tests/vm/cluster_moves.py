@@ -2,6 +2,7 @@
 """For tests/vm/run: a running container and the volume that follows it move between two members, and back.
 
     cluster_moves.py zfs|lvm
+    cluster_moves.py zfs|lvm|ceph exact    runs the test of exactness instead
 """
 import pathlib
 import re
@@ -10,6 +11,8 @@ import sys
 sys.path.append(str(pathlib.Path(__file__).resolve().parents[1] / "lib"))
 sys.dont_write_bytecode = True
 import harness  # noqa: E402
+import leftovers  # noqa: E402
+from exact_copies import check_every_way  # noqa: E402
 
 BULK_BYTES = 4 << 20
 SECONDS = 900
@@ -22,14 +25,18 @@ def run(member, script):
     return member.covey("exec", "c1", "--", "sh", "-ec", script).stdout
 
 
-def create_instance(cluster, driver):
-    rest, first = cluster[1].rest, cluster[1].name
+def create_pool(cluster, driver):
+    rest = cluster[1].rest
     for member in cluster:
-        config = {"size": "1GiB", NAME_KEYS[driver]: f"own-{member.name}"}
+        config = {"size": "1GiB", NAME_KEYS[driver]: f"own-{member.name}"} if driver in NAME_KEYS else {}
         rest.post(f"/1.0/storage-pools?target={member.name}", {"name": "own", "driver": driver, "config": config})
-    rest.post("/1.0/storage-pools", {"name": "own", "driver": driver, "config": {"volume.size": "64MiB"}},
-              timeout=SECONDS)
+    config = {"volume.size": "64MiB"} | ({"ceph.osd.pg_num": "8"} if driver == "ceph" else {})
+    rest.post("/1.0/storage-pools", {"name": "own", "driver": driver, "config": config}, timeout=SECONDS)
     cluster.import_image()
+
+
+def create_instance(cluster):
+    rest, first = cluster[1].rest, cluster[1].name
     rest.post(f"/1.0/storage-pools/own/volumes/custom?target={first}", {"name": "data"}, timeout=SECONDS)
     rest.post(f"/1.0/instances?target={first}", {
         "name": "c1", "source": {"type": "image", "alias": "busybox"}, "config": {"volumes.follow": "true"},
@@ -54,17 +61,24 @@ def check_moves(cluster, driver):
         assert len(sent) == 2 and max(sent) < BULK_BYTES / 4, sent
 
 
-def check(driver):
+def check(driver, exact):
     harness.CURRENT = harness.Test(f"moves-{driver}")
     try:
         cluster = harness.Cluster(2)
-        create_instance(cluster, driver)
-        check_moves(cluster, driver)
+        create_pool(cluster, driver)
+        if exact:
+            check_every_way(cluster, "own", driver)
+        else:
+            create_instance(cluster)
+            check_moves(cluster, driver)
     except BaseException:
         for member in harness.CURRENT.members:
             print(member.name, member.log_tail(), flush=True)
         raise
+    finally:
+        if driver == "ceph":  # the others end with their machine
+            leftovers.clean(harness.CURRENT.id, harness.CURRENT.record_path(), keep=True)
 
 
 if __name__ == "__main__":
-    check(sys.argv[1])
+    check(sys.argv[1], sys.argv[2:] == ["exact"])

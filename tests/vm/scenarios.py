@@ -125,6 +125,22 @@ def zfs_cluster_moves():
     in_machine(QEMU, script("cluster_moves.py"), "zfs")
 
 
+@scenario(HOUR)
+def lvm_exact_copies():
+    in_machine(USER_MODE, script("cluster_moves.py"), "lvm", "exact")
+
+
+@scenario(2 * HOUR)
+def zfs_exact_copies():
+    run(script("add-zfs"))
+    in_machine(QEMU, script("cluster_moves.py"), "zfs", "exact")
+
+
+@scenario(HOUR)
+def ceph_exact_copies():
+    with_rbd_fuse(script("cluster_moves.py"), "ceph", "exact")
+
+
 @scenario(2 * HOUR)
 def zfs_life_cycle():
     run(script("add-zfs"))

@@ -11,8 +11,10 @@
 #include <errno.h>
 #include <stdlib.h>
 #include <string.h>
+#include <sys/statvfs.h>
+#include <unistd.h>
 
-enum { RETRY_MS = 15 * 1000 };
+enum { RETRY_MS = 15 * 1000, SPACE_WAIT_MS = 120 * 1000, SPACE_POLL_MS = 100 };
 
 /* Returns a dropped volume in this directory that is not in `failed`, or NULL. The caller frees it. */
 static char *find_dropped_in(const char *folder, const json_t *failed)
@@ -140,4 +142,32 @@ void removal__start(struct host *host)
     host->storage->removal_runs = false;
     pthread_mutex_unlock(&host->storage->removal_lock);
     removal__wake(host);
+}
+
+static bool is_half_full(const struct pool *pool)
+{
+    struct statvfs fs;
+    int64_t used = 0, total = 0;
+    if (pool->driver->space != NULL) {
+        return pool->driver->space(pool, &used, &total, ERROR_IGNORED) == STATUS_OK && used > total / 2;
+    }
+    return statvfs(pool->folder, &fs) == 0 && fs.f_bavail < fs.f_blocks - fs.f_bfree;
+}
+
+static bool is_removing(struct host *host)
+{
+    pthread_mutex_lock(&host->storage->removal_lock);
+    const bool runs = host->storage->removal_runs;
+    pthread_mutex_unlock(&host->storage->removal_lock);
+    return runs;
+}
+
+void removal__await_space(const struct pool *pool)
+{
+    const struct storage_driver *driver = pool->driver;
+    const int64_t until_ms = time_mono_ms() + SPACE_WAIT_MS;
+    while (!driver->shared && !pool->host->stopping && time_mono_ms() < until_ms && is_half_full(pool) &&
+           (is_removing(pool->host) || (driver->reclaim != NULL && driver->reclaim(pool)))) {
+        usleep(SPACE_POLL_MS * 1000);
+    }
 }

@@ -93,7 +93,9 @@ static int fill_clone(const struct volume_plan *plan, const char *original, cons
     if (plan->content->fill(plan->content->ud, folder, err) != STATUS_OK) {
         return (int)err->code;
     }
-    return driver->volume_open != NULL ? driver->volume_open(original, folder, false, err) : STATUS_OK;
+    return driver->volume_open != NULL && !plan->content->locks_inner
+               ? driver->volume_open(original, folder, false, err)
+               : STATUS_OK;
 }
 
 static int create_as_clone(const struct volume_plan *plan, const char *original, const char *folder, struct error *err)
@@ -292,12 +294,17 @@ static bool was_removed(const char *path)
     return i < REMOVED_MAX;
 }
 
-int volumes__check_mounted(const struct pool *pool, const char *path, struct error *err)
+bool volumes__was_removed(const char *path)
 {
     pthread_mutex_lock(&removed.lock);
     const bool gone = was_removed(path);
     pthread_mutex_unlock(&removed.lock);
-    return gone ? STATUS_OK : pool__there(pool, err);
+    return gone;
+}
+
+int volumes__check_mounted(const struct pool *pool, const char *path, struct error *err)
+{
+    return volumes__was_removed(path) ? STATUS_OK : pool__there(pool, err);
 }
 
 int volumes__check_creation(const struct pool *pool, const char *path, struct error *err)

@@ -19,6 +19,7 @@ struct volume_content {
     void *ud;
     bool is_volume;   /* the source is a volume that may be full, so the size limit applies only after the copy */
     bool fills_clone; /* `fill` is called for a clone too, and updates it */
+    bool locks_inner; /* `fill` decides which nested volumes of that clone are read-only */
     /* Returns the size of a machine's disk in the source, or 0 if it is unknown. Called only if the pool needs it
      * before `fill`. May be NULL. */
     int (*measure)(void *ud, int64_t *disk_bytes, struct error *err);
@@ -46,6 +47,8 @@ int volumes__drop(struct host *host, const char *path, struct error *err);
 /* The same for a volume whose ID is never reused: a concurrent or later creation fails with ABORTED. After a failure
  * the volume is unchanged. */
 int volumes__remove(struct host *host, const char *path, struct error *err);
+/* Whether volumes__remove() was recently called for this path. Does not block. */
+bool volumes__was_removed(const char *path);
 /* What a caller needs of a volume that has its own file system. */
 enum volume_need {
     VOLUME_FILES,     /* its files, so the call fails with FAILED_PRECONDITION if it cannot be mounted */

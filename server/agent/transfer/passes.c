@@ -1,22 +1,20 @@
 /* See passes.h. Between pools with streams, a pass only fills the cache of streams, and an ordinary pull ends the move
- * with the difference to it. Otherwise the first pass creates the volume and the others update it in place
- * (server/helpers/archive/changes.h). The manifest of its content is a file in the volume, which the target sends at
+ * with the difference to it. Otherwise the first pass creates the volume, from a replica if there is one, and the
+ * others update it in place (changes.h). The manifest of its content is a file in the volume, which the target sends at
  * the start of each pass, so the source keeps no state. The last pass removes that file, and a volume without it is
  * never changed again. */
 #include "passes.h"
 
-#include "disk_sync.h"
-#include "proto/rpc/bytes.h"
+#include "changes.h"
 #include "server/agent/devices/devices.h"
 #include "server/agent/instance/instance.h"
 #include "server/agent/registry/registry.h"
 #include "server/agent/storage/idmaps.h"
 #include "server/agent/storage/volume_access.h"
 #include "server/agent/storage/volume_ids.h"
-#include "server/agent/system/helper.h"
-#include "server/agent/system/worker.h"
 #include "streams.h"
 #include "transfer.h"
+#include "volume_requests.h"
 #include <errno.h>
 #include <fcntl.h>
 #include <malloc.h>
@@ -27,22 +25,11 @@
 
 typedef Covey__Internal__V1__FetchChangesRequest FetchRequest;
 
-/* Helpers inherit no descriptors, so they open them by path. -1 gives "". */
-static json_t *descriptor_path(int fd)
-{
-    return fd >= 0 ? json_sprintf("/proc/%d/fd/%d", (int)getpid(), fd) : json_string("");
-}
-
 /* ---- the source ---- */
 
 struct source {
-    struct host *host;
     const VolumeSpec *volume;
-    bool last;         /* the volume is not in use */
-    bool without_disk; /* as in CopyPassRequest */
-    int manifest;      /* -1 if the copy is empty */
-    int (*consume)(void *ud, int pipe, struct error *err);
-    void *ud;
+    struct change_source changes;
 };
 
 static int check_unused(const struct source *source, const char *path, struct error *err)
@@ -53,13 +40,13 @@ static int check_unused(const struct source *source, const char *path, struct er
         instance.project = volume->project;
         instance.name = volume->instance;
         instance.volume = volume->id;
-        return instances__status(source->host, &instance, NULL) == INSTANCE_STOPPED
+        return instances__status(source->changes.host, &instance, NULL) == INSTANCE_STOPPED
                    ? STATUS_OK
                    : error_set(err, STATUS_FAILED_PRECONDITION, "Instance is running");
     }
     struct arena arena;
     arena_init(&arena);
-    const char *user = disks__user(source->host, path, &arena);
+    const char *user = disks__user(source->changes.host, path, &arena);
     const int status = user == NULL ? STATUS_OK
                                     : error_set(err, STATUS_FAILED_PRECONDITION,
                                                 "The storage volume is used by the running instance \"%s\"", user);
@@ -67,90 +54,39 @@ static int check_unused(const struct source *source, const char *path, struct er
     return status;
 }
 
-static int send_changes(void *ud, const char *path, struct error *err)
+static int send_unused(void *ud, const char *path, struct error *err)
 {
-    const struct source *source = ud;
-    struct worker sender;
-    struct error why = ERROR_INIT;
-    json_t *answer = NULL;
-    if ((source->last && check_unused(source, path, err) != STATUS_OK) ||
-        worker__start(&sender, source->host, "send-changes",
-                      json_pack("{s:s, s:I, s:o, s:b, s:b}", "volume", path, "size", (json_int_t)source->host->map.size,
-                                "manifest", descriptor_path(source->manifest), "last", (int)source->last,
-                                "without_disk", (int)source->without_disk),
-                      true, err) != STATUS_OK) {
+    struct source *source = ud;
+    if (check_unused(source, path, err) != STATUS_OK) {
         return (int)err->code;
     }
-    const int status = source->consume(source->ud, sender.ours, err);
-    const int ended = worker__end(&sender, &answer, &why);
-    json_decref(answer);
-    /* UNAVAILABLE means that the consumer has stopped reading, and its error is the cause. */
-    if (ended != STATUS_OK && (status == STATUS_OK || ended != STATUS_UNAVAILABLE)) {
-        *err = why;
-        return ended;
-    }
-    return status;
+    return changes__send(&source->changes, path, err);
+}
+
+static struct source source_for(struct host *host, const FetchRequest *request)
+{
+    return (struct source){request->volume,
+                           {.host = host,
+                            .last = request->last,
+                            .flush = request->flush,
+                            .without_disk = request->without_disk,
+                            .manifest = -1}};
 }
 
 static int read_source(struct source *source, struct error *err)
 {
-    return (source->last ? volumes__read : volumes__read_live)(source->host, source->volume, send_changes, source, err);
+    return source->changes.last
+               ? volumes__read(source->changes.host, source->volume, send_unused, source, err)
+               : volumes__read_live(source->changes.host, source->volume, changes__send, &source->changes, err);
 }
 
-static int forward_changes(void *ud, int pipe, struct error *err)
+static int serve_update(struct source *source, struct error *err)
 {
-    for (size_t sent = 1; sent > 0;) {
-        if (rpc_send_from(ud, pipe, TRANSFER_CHUNK_BYTES, &sent, err) != STATUS_OK) {
-            return (int)err->code;
-        }
-        crash_point("fetch:half");
+    if (changes__receive_manifest(&source->changes, err) != STATUS_OK) {
+        return (int)err->code;
     }
-    return STATUS_OK;
-}
-
-/* Writes the data of all remaining messages to `fd`. *refused says whether that has failed, rather than the call. */
-static int receive_data(struct rpc_call *call, int fd, bool *refused, struct error *err)
-{
-    struct arena arena;
-    struct error why = ERROR_INIT;
-    int status = STATUS_OK;
-    arena_init(&arena);
-    while (status == STATUS_OK) {
-        ProtobufCMessage *message = NULL;
-        ssize_t written = 0;
-        status = rpc_recv_to(call, fd, &message, &written, &arena, &why);
-        if (status == STATUS_OK && message != NULL) { /* it was not written directly */
-            const ProtobufCBinaryData data = message->descriptor == &covey__internal__v1__instance_chunk__descriptor
-                                                 ? ((const Covey__Internal__V1__InstanceChunk *)message)->data
-                                                 : ((const FetchRequest *)message)->manifest;
-            written = worker__write(fd, data.data, data.len);
-        }
-        if (status == STATUS_OK && written < 0) {
-            *refused = true;
-            status = error_errno(&why, errno, "Failed to receive a volume");
-        }
-        arena_clear(&arena);
-        crash_point("pull:half");
-    }
-    if (status == STATUS_OUT_OF_RANGE) {
-        return STATUS_OK;
-    }
-    *err = why;
-    return status;
-}
-
-static int serve_update(struct source *source, struct rpc_call *call, struct error *err)
-{
-    bool refused = false;
-    source->manifest = open(source->host->state_dir, O_RDWR | O_TMPFILE | O_CLOEXEC, 0600);
-    if (source->manifest < 0) {
-        return error_errno(err, errno, "Failed to create a temporary file");
-    }
-    int status = receive_data(call, source->manifest, &refused, err);
-    if (status == STATUS_OK) {
-        status = read_source(source, err);
-    }
-    close(source->manifest);
+    const int status = read_source(source, err);
+    close(source->changes.manifest);
     return status;
 }
 
@@ -161,8 +97,9 @@ int passes__serve(struct host *host, struct rpc_call *call, struct error *err)
         return (int)err->code;
     }
     const FetchRequest *first = (const FetchRequest *)message;
-    struct source source = {host, first->volume, first->last, first->without_disk, -1, forward_changes, call};
-    const int status = first->updates ? serve_update(&source, call, err) : read_source(&source, err);
+    struct source source = source_for(host, first);
+    source.changes.call = call;
+    const int status = first->updates ? serve_update(&source, err) : read_source(&source, err);
     malloc_trim(0); /* return the megabytes that gRPC's buffers occupied */
     return status;
 }
@@ -175,93 +112,39 @@ struct pass {
     struct rpc_call *call;
     Covey__Internal__V1__CopyPassResponse *response;
     struct opened_volume target;
-    int manifest;      /* from the previous pass, or -1 */
-    json_t *arguments; /* of apply-changes */
+    int manifest;        /* from the previous pass, or -1 */
+    const char *replica; /* the path of request->like while the pass starts from it, or NULL */
+    bool cloned;         /* the target is a clone of that */
 };
-
-static void note_result(const struct pass *pass, json_t *answer)
-{
-    pass->response->files = json_integer_value(json_object_get(answer, "entries"));
-    pass->response->bytes = json_integer_value(json_object_get(answer, "bytes"));
-    json_decref(answer);
-}
-
-/* The second helper reads the pipe of the first directly. */
-static int apply_from_pipe(void *ud, int pipe, struct error *err)
-{
-    const struct pass *pass = ud;
-    json_t *answer = NULL;
-    json_object_set_new(pass->arguments, "stream", descriptor_path(pipe));
-    const int status =
-        host__helper(pass->host, "apply-changes", json_incref(pass->arguments), HELPER_TRANSFER_MS_MAX, &answer, err);
-    note_result(pass, answer);
-    return status;
-}
-
-static int send_manifest(const struct pass *pass, struct rpc_call *stream, struct error *err)
-{
-    for (size_t sent = pass->manifest >= 0; sent > 0;) {
-        if (rpc_send_from(stream, pass->manifest, TRANSFER_CHUNK_BYTES, &sent, err) != STATUS_OK) {
-            return (int)err->code;
-        }
-    }
-    rpc_half_close(stream);
-    return STATUS_OK;
-}
-
-static int apply_from_stream(void *ud, struct rpc_call *stream, struct error *err)
-{
-    const struct pass *pass = ud;
-    struct worker receiver;
-    struct error why = ERROR_INIT;
-    json_t *answer = NULL;
-    bool refused = false;
-    if (send_manifest(pass, stream, err) != STATUS_OK ||
-        worker__start(&receiver, pass->host, "apply-changes", json_incref(pass->arguments), false, err) != STATUS_OK) {
-        return (int)err->code;
-    }
-    int status = receive_data(stream, receiver.ours, &refused, err);
-    if (status == STATUS_OK) {
-        status = rpc_status(stream, err);
-    }
-    const int ended = worker__end(&receiver, &answer, &why);
-    note_result(pass, answer);
-    if (ended != STATUS_OK && (status == STATUS_OK || refused)) {
-        *err = why;
-        return ended;
-    }
-    return status;
-}
 
 static int fetch_changes(struct pass *pass, const char *folder, const struct id_ranges *ids, struct error *err)
 {
     const Covey__Internal__V1__CopyPassRequest *request = pass->request;
-    pass->arguments =
-        json_pack("{s:s, s:o, s:b}", "target", folder, "ids", id_ranges_json(ids), "empty", (int)(pass->manifest < 0));
-    if (pass->arguments == NULL) {
-        return error_set(err, STATUS_INVALID_ARGUMENT, "Path is not UTF-8: %s", folder);
-    }
-    if (!request->last) {
-        json_object_set_new(pass->arguments, "manifest", json_sprintf("%s/" MANIFEST, folder));
-    }
+    char *next = request->last ? NULL : xasprintf("%s/" MANIFEST, folder);
+    struct change_target target = {
+        .host = pass->host, .folder = folder, .ids = *ids, .manifest = pass->manifest, .next = next};
     FetchRequest first = COVEY__INTERNAL__V1__FETCH_CHANGES_REQUEST__INIT;
     first.volume = request->source;
     first.last = request->last && !request->without_disk;
+    first.flush = first.last && request->like != NULL;
     first.without_disk = request->without_disk;
     first.updates = pass->manifest >= 0;
-    struct source here = {pass->host,     request->source, first.last, first.without_disk,
-                          pass->manifest, apply_from_pipe, pass};
+    struct source here = source_for(pass->host, &first);
+    here.changes.manifest = pass->manifest;
+    here.changes.local = &target;
     const int status = str_empty(request->address)
                            ? read_source(&here, err)
                            : transfer__call(pass->host, request->address, "FetchChanges", &first.base, pass->call,
-                                            apply_from_stream, pass, err);
-    json_decref(pass->arguments);
+                                            changes__fetch, &target, err);
+    pass->response->files = target.entries;
+    pass->response->bytes = target.bytes;
+    free(next);
     return status;
 }
 
-static int fill_volume(void *ud, const char *folder, struct error *err)
+/* The caller frees the result. */
+static struct id_ranges new_ids(const struct pass *pass)
 {
-    struct pass *pass = ud;
     struct id_ranges ids = {0};
     if (pass->request->instance != NULL) {
         json_t *unused = json_object();
@@ -270,6 +153,13 @@ static int fill_volume(void *ud, const char *folder, struct error *err)
     } else {
         volume_ids__new(pass->host, pass->request->target, &ids);
     }
+    return ids;
+}
+
+static int fill_volume(void *ud, const char *folder, struct error *err)
+{
+    struct pass *pass = ud;
+    struct id_ranges ids = new_ids(pass);
     int status = fetch_changes(pass, folder, &ids, err);
     if (status == STATUS_OK) {
         status = idmap__record(pass->host, folder, &ids, err);
@@ -281,15 +171,20 @@ static int fill_volume(void *ud, const char *folder, struct error *err)
 static int measure_source(void *ud, int64_t *disk_bytes, struct error *err)
 {
     const struct pass *pass = ud;
-    return disk_sync__measure(pass->host, pass->request->address, pass->request->source, disk_bytes, err);
+    return volumes__measure_disk(pass->host, pass->request->address, pass->request->source, disk_bytes, err);
+}
+
+static int make_target(const struct pass *pass, const struct volume_content *content, struct error *err)
+{
+    return pass->request->instance != NULL ? volumes__root_make(pass->host, pass->request->instance, content, err)
+                                           : volumes__receive(pass->host, pass->request->target, content, err);
 }
 
 static int create_volume(struct pass *pass, struct error *err)
 {
     const struct volume_content content = {NULL, fill_volume, pass, .is_volume = true, .measure = measure_source};
     pass->manifest = -1;
-    return pass->request->instance != NULL ? volumes__root_make(pass->host, pass->request->instance, &content, err)
-                                           : volumes__receive(pass->host, pass->request->target, &content, err);
+    return make_target(pass, &content, err);
 }
 
 /* Takes the manifest out of the volume, so that no other call can update the volume meanwhile. */
@@ -346,6 +241,43 @@ static int update_volume(struct pass *pass, struct error *err)
     return status;
 }
 
+/* A clone keeps the replica's UID/GID map, so a replica with another map is copied instead. */
+static int offer_replica(void *ud, const struct pool *pool, char **path, struct error *err)
+{
+    struct pass *pass = ud;
+    struct id_ranges ids = new_ids(pass);
+    pass->cloned = idmap__has(pass->host, pass->replica, &ids);
+    *path = pass->cloned ? xstrdup(pass->replica) : NULL;
+    id_ranges_free(&ids);
+    return STATUS_OK;
+}
+
+/* Gives the volume the replica's files and their manifest, as if an earlier pass had sent them. */
+static int fill_from_replica(void *ud, const char *folder, struct error *err)
+{
+    const struct pass *pass = ud;
+    struct id_ranges ids = new_ids(pass);
+    char *manifest = xasprintf("%s/" MANIFEST, folder);
+    int status = pass->cloned ? STATUS_OK : volumes__copy_files(pass->host, pass->replica, folder, &ids, true, err);
+    if (status == STATUS_OK) {
+        status = changes__describe(pass->host, folder, COPY_MAPPED, manifest, err);
+    }
+    free(manifest);
+    id_ranges_free(&ids);
+    return status;
+}
+
+static int create_from_replica(struct pass *pass, struct error *err)
+{
+    const struct volume_content content = {
+        offer_replica,       fill_from_replica,        pass, .is_volume = true, .fills_clone = true,
+        .locks_inner = true, .measure = measure_source};
+    if (make_target(pass, &content, err) != STATUS_OK) {
+        return (int)err->code;
+    }
+    return update_volume(pass, err);
+}
+
 /* ---- the target: streams ---- */
 
 struct stream_pass {
@@ -368,7 +300,15 @@ static int receive_stream(void *ud, struct rpc_call *stream, struct error *err)
 static int pull_stream(const struct pass *pass, struct error *err)
 {
     const Covey__Internal__V1__CopyPassRequest *request = pass->request;
-    struct stream_pass in = {pass->host, {.pool = request->target->pool, .id = request->target->id, .pass = true}};
+    struct stream_pass in = {pass->host,
+                             {.pool = request->target->pool,
+                              .id = request->target->id,
+                              .kind = request->target->kind,
+                              .like = pass->replica != NULL ? request->like : NULL,
+                              .like_path = pass->replica,
+                              .compare = request->compare,
+                              .after = request->after,
+                              .pass = true}};
     json_t *about = streams__ask(pass->host, &in.pull);
     if (about == NULL) {
         return error_set(err, STATUS_UNIMPLEMENTED, "The pool has no streams");
@@ -385,17 +325,11 @@ static int pull_stream(const struct pass *pass, struct error *err)
 
 /* ---- the target ---- */
 
-static int run_pass(struct pass *pass, struct error *err)
+/* A pass from another member while the target does not exist. `replica` may be NULL. */
+static int start_from(void *ud, const char *replica, struct error *err)
 {
-    if (access(pass->target.path, F_OK) == 0) {
-        return update_volume(pass, err);
-    }
-    if (volumes__check_creation(&pass->target.pool, pass->target.path, err) != STATUS_OK) {
-        return (int)err->code;
-    }
-    if (pass->request->last || str_empty(pass->request->address)) {
-        return create_volume(pass, err);
-    }
+    struct pass *pass = ud;
+    pass->replica = replica;
     struct error why = ERROR_INIT;
     const int status = pull_stream(pass, &why);
     pass->response->streamed = status == STATUS_OK;
@@ -409,7 +343,28 @@ static int run_pass(struct pass *pass, struct error *err)
     if (status != STATUS_UNIMPLEMENTED) {
         log_info("transfer.stream", "volume=%s text=\"%s\"", pass->request->source->id, why.text);
     }
-    return create_volume(pass, err);
+    return replica != NULL ? create_from_replica(pass, err) : create_volume(pass, err);
+}
+
+static int run_pass(struct pass *pass, struct error *err)
+{
+    if (access(pass->target.path, F_OK) == 0) {
+        return update_volume(pass, err);
+    }
+    if (volumes__check_creation(&pass->target.pool, pass->target.path, err) != STATUS_OK) {
+        return (int)err->code;
+    }
+    if (pass->request->last || str_empty(pass->request->address)) {
+        return create_volume(pass, err);
+    }
+    const VolumeSpec *like = pass->request->like;
+    if (like != NULL) {
+        const int status = volumes__read_live(pass->host, like, start_from, pass, err);
+        if (status == STATUS_OK || !sync__falls_back(like, err)) {
+            return status;
+        }
+    }
+    return start_from(pass, NULL, err);
 }
 
 /* The root exists by now. Within one member, the instance is registered with its former root until it is forgotten. */

@@ -42,13 +42,13 @@ static bool has_trusted_attributes(const struct host *host, const struct rsync_j
     return unmapped;
 }
 
-static json_t *helper_arguments(const struct host *host, const struct rsync_job *job, const char *other)
+static json_t *helper_arguments(const struct host *host, const struct rsync_job *job)
 {
     char *files = xasprintf("%s/rootfs", job->volume);
-    json_t *out = json_pack("{s:s, s:b, s:b, s:b, s:b, s:b, s:b, s:s}", "volume",
-                            job->custom != NULL ? files : job->volume, "receives", (int)job->receives, "privileged",
-                            (int)job->devices, "all", (int)job->own, "plain", (int)job->options.no_xattrs, "no_delete",
-                            (int)job->options.no_delete, "compress", (int)job->options.compress, "other", other);
+    json_t *out = json_pack("{s:s, s:b, s:b, s:b, s:b, s:b, s:b}", "volume", job->custom != NULL ? files : job->volume,
+                            "receives", (int)job->receives, "privileged", (int)job->devices, "all", (int)job->own,
+                            "plain", (int)job->options.no_xattrs, "no_delete", (int)job->options.no_delete, "compress",
+                            (int)job->options.compress);
     if (out != NULL && has_trusted_attributes(host, job)) {
         json_object_set_new(out, "trusted", json_true());
     }
@@ -152,11 +152,8 @@ int rsync__exchange(struct host *host, const struct rsync_job *job, const struct
         (job->links != NULL && hard_links__separate(job->links, job->volume, err) != STATUS_OK)) {
         return (int)err->code;
     }
-    struct rsync_run exchange = {.host = host,
-                                 .lane = lane,
-                                 .args = helper_arguments(host, job, ""),
-                                 .helper = ERROR_INIT,
-                                 .writing = ERROR_INIT};
+    struct rsync_run exchange = {
+        .host = host, .lane = lane, .args = helper_arguments(host, job), .helper = ERROR_INIT, .writing = ERROR_INIT};
     struct error reading = ERROR_INIT;
     pthread_t helper, out;
     if (exchange.args == NULL) {
@@ -195,14 +192,4 @@ int rsync__exchange(struct host *host, const struct rsync_job *job, const struct
         }
     }
     return job->links != NULL ? hard_links__join(job->links, job->volume, err) : STATUS_OK;
-}
-
-int rsync__copy(struct host *host, const struct rsync_job *job, const char *other, struct error *err)
-{
-    if (copy_former(host, job, err) != STATUS_OK) {
-        return (int)err->code;
-    }
-    json_t *args = helper_arguments(host, job, other);
-    return args != NULL ? host__helper(host, "rsync", args, HELPER_TRANSFER_MS_MAX, NULL, err)
-                        : error_set(err, STATUS_INVALID_ARGUMENT, "Path is not UTF-8: %s", job->volume);
 }

@@ -1,4 +1,4 @@
-/* Synchronizes directories with rsync, which transfers only the differences. */
+/* Synchronizes a directory with another server through rsync, which compares sizes and modification times. */
 #ifndef COVEY_SERVER_AGENT_TRANSFER_RSYNC_H
 #define COVEY_SERVER_AGENT_TRANSFER_RSYNC_H
 
@@ -35,7 +35,5 @@ struct rsync_job {
 };
 /* Returns when both sides have finished. */
 int rsync__exchange(struct host *host, const struct rsync_job *job, const struct rsync_lane *lane, struct error *err);
-/* The same with another directory on this host. */
-int rsync__copy(struct host *host, const struct rsync_job *job, const char *other, struct error *err);
 
 #endif

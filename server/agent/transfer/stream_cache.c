@@ -8,12 +8,12 @@
 
 enum { CACHE_MS = 5 * 60 * 1000, PASS_CACHE_MS = 60 * 60 * 1000 };
 
-void stream_cache__add(struct host *host, const char *name, const char *path, const char *origin, bool pass)
+void stream_cache__add(struct host *host, const char *name, const char *path, const char *volume, bool sent, bool pass)
 {
     struct cached_stream *one = xcalloc(1, sizeof *one);
-    *one = (struct cached_stream){.name = xstrdup(name), .path = xstrdup(path), .pass = pass};
+    *one = (struct cached_stream){
+        .name = xstrdup(name), .path = xstrdup(path), .volume = xstrdup(volume), .sent = sent, .pass = pass};
     one->expires_ms = time_mono_ms() + (pass ? PASS_CACHE_MS : CACHE_MS);
-    one->origin = origin != NULL ? xstrdup(origin) : NULL;
     transfers__lock(host);
     one->next = host->transfers->kept;
     host->transfers->kept = one;
@@ -35,11 +35,11 @@ static bool is_in_pool(const struct cached_stream *one, const struct pool *pool)
     return str_prefix(one->path, pool->folder) && one->path[strlen(pool->folder)] == '/';
 }
 
-void stream_cache__list(const struct pool *pool, json_t *names)
+void stream_cache__list(const struct pool *pool, const char *volume, json_t *names)
 {
     transfers__lock(pool->host);
     for (const struct cached_stream *one = pool->host->transfers->kept; one != NULL; one = one->next) {
-        if (one->origin == NULL && is_in_pool(one, pool)) {
+        if (!one->sent && is_in_pool(one, pool) && (volume == NULL || str_eq(one->volume, volume))) {
             json_array_append_new(names, json_string(one->name));
         }
     }
@@ -50,7 +50,7 @@ struct cached_stream *stream_cache__acquire(const struct pool *pool, const char 
 {
     transfers__lock(pool->host);
     struct cached_stream *one = pool->host->transfers->kept;
-    while (one != NULL && !(str_eq(one->name, name) && (one->origin != NULL) == sent && is_in_pool(one, pool))) {
+    while (one != NULL && !(str_eq(one->name, name) && one->sent == sent && is_in_pool(one, pool))) {
         one = one->next;
     }
     if (one != NULL) {
@@ -74,7 +74,8 @@ static struct cached_stream *take_expired(struct host *host)
 {
     transfers__lock(host);
     struct cached_stream **at = &host->transfers->kept;
-    while (*at != NULL && ((*at)->users > 0 || time_mono_ms() < (*at)->expires_ms)) {
+    while (*at != NULL &&
+           ((*at)->users > 0 || (time_mono_ms() < (*at)->expires_ms && !volumes__was_removed((*at)->volume)))) {
         at = &(*at)->next;
     }
     struct cached_stream *old = *at;
@@ -94,7 +95,7 @@ void stream_cache__tick(struct host *host)
         }
         free(old->name);
         free(old->path);
-        free(old->origin);
+        free(old->volume);
         free(old);
     }
 }

@@ -4,25 +4,28 @@
  *
  * The request:  form        the driver; with UPDATE_FORM if the target has a similar volume
  *               have        names of earlier streams, newest first
+ *               after       those of them that have the preceding snapshot or an earlier copy of the same volume
  *               keep        keep this stream as a base
  *               difference  refuse if there is no base
+ *               adopts      without a base, send the files that differ (changes.h); the result becomes a base
+ *               flags       send the flags of chattr after the stream
  *               moves       refuse if the instance runs
  *               pass        of a move: do not freeze the instance, and cache the stream until the next one
  * The answer:   name        of this stream
  *               base        of the earlier stream, if this one is a difference
- *               own         that stream is of the same volume */
+ *               own         that stream is of the same volume
+ *               identity    of the snapshot, if files follow instead of a stream */
 #include "streams.h"
 
+#include "changes.h"
 #include "server/agent/registry/registry.h"
 #include "server/agent/storage/bases.h"
+#include "server/agent/storage/removal.h"
 #include "server/agent/storage/volume_access.h"
 #include "server/agent/storage/volumes.h"
-#include "server/agent/system/worker.h"
 #include "stream_cache.h"
+#include "stream_data.h"
 #include "transfers_state.h"
-#include <errno.h>
-#include <fcntl.h>
-#include <pthread.h>
 #include <stdlib.h>
 #include <string.h>
 #include <unistd.h>
@@ -39,6 +42,11 @@ static char *snapshot_path(const struct pool *pool, const char *name)
 {
     return xasprintf("%s/%s/%s", pool->folder, volumes__folder(COVEY__INTERNAL__V1__VOLUME_KIND__VOLUME_SNAPSHOT),
                      name);
+}
+
+static char *target_path(const struct pool *pool, const struct stream_pull *pull)
+{
+    return xasprintf("%s/%s/%s", pool->folder, volumes__folder(pull->kind), pull->id);
 }
 
 static char *temporary_path(const struct pool *pool, const char *purpose)
@@ -90,104 +98,11 @@ static bool acquire_cached(const struct pool *pool, const char *name, bool sent,
     }
     out->name = xstrdup(name);
     out->path = xstrdup(out->cached->path);
-    out->origin = sent ? xstrdup(out->cached->origin) : NULL;
+    out->origin = sent ? xstrdup(out->cached->volume) : NULL;
     return true;
 }
 
-/* ---- pipes between the driver's thread and the call ---- */
-
-struct driver_pipe {
-    const struct pool *pool;
-    const char *path, *before;
-    int pipe;
-    struct error err;
-};
-
-static void *send_main(void *ud)
-{
-    struct driver_pipe *end = ud;
-    end->pool->driver->stream_send(end->path, end->before, end->pipe, &end->err);
-    close(end->pipe);
-    return NULL;
-}
-
-static void *receive_main(void *ud)
-{
-    struct driver_pipe *end = ud;
-    const struct storage_driver *driver = end->pool->driver;
-    if (driver->stream_receive_volume != NULL) {
-        driver->stream_receive_volume(end->pool, end->path, end->before, end->pipe, &end->err);
-    } else if (driver->volume_make(end->pool, end->path, 0, &end->err) == STATUS_OK) {
-        driver->stream_receive(end->path, end->pipe, &end->err);
-    }
-    close(end->pipe);
-    return NULL;
-}
-
-static int open_pipe(int ends[2], struct error *err)
-{
-    if (pipe2(ends, O_CLOEXEC) < 0) {
-        return error_errno(err, errno, "Failed to create a pipe");
-    }
-    if (fcntl(ends[0], F_SETPIPE_SZ, TRANSFER_PIPE_BYTES) < 0) {
-        log_debug("stream.pipe", "errno=%d", errno); /* the default size works, but is slower */
-    }
-    return STATUS_OK;
-}
-
-static int start_driver_thread(pthread_t *thread, void *(*run)(void *end), struct driver_pipe *end, int ours,
-                               struct error *err)
-{
-    if (pthread_create(thread, NULL, run, end) == 0) {
-        return STATUS_OK;
-    }
-    close(ours);
-    close(end->pipe);
-    return error_set(err, STATUS_RESOURCE_EXHAUSTED, "Failed to start a thread");
-}
-
 /* ---- the source ---- */
-
-static int forward_from_pipe(int pipe, struct sync_talk *talk, int64_t *bytes, struct error *err)
-{
-    uint8_t *data = xmalloc(TRANSFER_CHUNK_BYTES);
-    int status = STATUS_OK;
-    for (ssize_t n = 1; n != 0 && status == STATUS_OK;) {
-        n = read(pipe, data, TRANSFER_CHUNK_BYTES);
-        if (n > 0) {
-            status = sync__write(talk, data, (size_t)n, err);
-            *bytes += n;
-            crash_point("fetch:half");
-        } else if (n < 0 && errno != EINTR) {
-            status = error_errno(err, errno, "Failed to read a volume's stream");
-        }
-    }
-    free(data);
-    return status;
-}
-
-static int send_copy(const struct pool *pool, const char *still, const char *before, struct sync_talk *talk,
-                     struct error *err)
-{
-    int ends[2];
-    pthread_t thread;
-    if (open_pipe(ends, err) != STATUS_OK) {
-        return err->code;
-    }
-    struct driver_pipe end = {.pool = pool, .path = still, .before = before, .pipe = ends[1], .err = ERROR_INIT};
-    if (start_driver_thread(&thread, send_main, &end, ends[0], err) != STATUS_OK) {
-        return err->code;
-    }
-    int64_t bytes = 0;
-    int status = forward_from_pipe(ends[0], talk, &bytes, err);
-    close(ends[0]); /* makes the thread exit */
-    pthread_join(thread, NULL);
-    if (status == STATUS_OK && end.err.code != STATUS_OK) {
-        *err = end.err;
-    }
-    log_info("stream.sent", "bytes=%lld difference=%d", (long long)bytes, before != NULL);
-    return status == STATUS_OK && end.err.code == STATUS_OK ? sync__write(talk, NULL, 0, err) : (int)err->code;
-}
 
 struct stream_source {
     const struct pool *pool;
@@ -268,16 +183,21 @@ static bool acquire_sent(const struct pool *pool, const char *name, struct base 
     return volumes__read_begin(out->origin, &out->owner, ERROR_IGNORED) == STATUS_OK && access(out->path, F_OK) == 0;
 }
 
-/* Finds the newest related stream that both sides have. With `own`, only streams of the same volume count. */
-static bool choose_base(const struct stream_source *in, bool own, struct base *out)
+enum base_choice { SAME_VOLUME, PRECEDING_SNAPSHOT, ANY_RELATED };
+
+/* Finds the newest such stream that both sides have. */
+static bool choose_base(const struct stream_source *in, enum base_choice choice, struct base *out)
 {
-    const json_t *names = json_object_get(in->asked, "have");
+    const struct storage_driver *driver = in->pool->driver;
+    const json_t *names = json_object_get(in->asked, choice == PRECEDING_SNAPSHOT ? "after" : "have");
+    bool (*const related)(const struct stream_copy *, const struct stream_copy *) =
+        choice == PRECEDING_SNAPSHOT && driver->stream_same_ancestor != NULL ? driver->stream_same_ancestor
+                                                                             : driver->stream_related;
     for (size_t i = 0; i < json_array_size(names); i++) {
         const char *name = json_string_value(json_array_get(names, i));
         if (is_stream_name(name) && acquire_sent(in->pool, name, out) && !str_eq(out->path, in->still) &&
-            (!own || str_eq(out->origin, in->origin)) &&
-            in->pool->driver->stream_related(&(struct stream_copy){out->origin, out->path},
-                                             &(struct stream_copy){in->origin, in->still})) {
+            (choice != SAME_VOLUME || str_eq(out->origin, in->origin)) &&
+            related(&(struct stream_copy){out->origin, out->path}, &(struct stream_copy){in->origin, in->still})) {
             return true;
         }
         release_base(in->pool->host, out);
@@ -285,15 +205,32 @@ static bool choose_base(const struct stream_source *in, bool own, struct base *o
     return false;
 }
 
+static int send_files(const struct stream_source *in, struct rpc_call *call, struct error *err)
+{
+    struct change_source source = {.host = in->pool->host, .scope = COPY_MIRROR_ALL, .last = true, .call = call};
+    if (changes__receive_manifest(&source, err) != STATUS_OK) {
+        return (int)err->code;
+    }
+    const int status = changes__send(&source, in->still, err);
+    close(source.manifest);
+    return status;
+}
+
 static int send_stream(const struct stream_source *in, const struct base *base, bool own, struct sync_talk *talk,
                        struct error *err)
 {
-    if (base->name == NULL && is_asked(in, "difference")) {
+    const struct storage_driver *driver = in->pool->driver;
+    char *identity = base->name == NULL && is_asked(in, "adopts") && driver->stream_identity != NULL
+                         ? driver->stream_identity(in->still)
+                         : NULL;
+    const bool by_files = identity != NULL;
+    if (base->name == NULL && !by_files && is_asked(in, "difference")) {
         return error_set(err, STATUS_NOT_FOUND, "The members have no common base");
     }
     Frame answer = COVEY__INTERNAL__V1__VOLUME_FRAME__INIT;
-    json_t *about =
-        json_pack("{s:s, s:s*, s:b}", "name", strrchr(in->still, '/') + 1, "base", base->name, "own", (int)own);
+    json_t *about = json_pack("{s:s, s:s*, s:b, s:s*}", "name", strrchr(in->still, '/') + 1, "base", base->name, "own",
+                              (int)own, "identity", identity);
+    free(identity);
     answer.about = json_dumps(about, JSON_COMPACT);
     json_decref(about);
     const int status = rpc_send(talk->call, &answer.base, err);
@@ -301,7 +238,10 @@ static int send_stream(const struct stream_source *in, const struct base *base, 
     if (status != STATUS_OK) {
         return status;
     }
-    return send_copy(in->pool, in->still, base->path, talk, err);
+    const struct stream_copy before = {base->origin, base->path}, next = {in->origin, in->still};
+    return by_files ? send_files(in, talk->call, err)
+                    : stream_data__send(in->pool, base->name != NULL ? &before : NULL, &next, is_asked(in, "flags"),
+                                        talk, err);
 }
 
 static int serve_stream(struct stream_source *in, struct sync_talk *talk, struct error *err)
@@ -312,9 +252,9 @@ static int serve_stream(struct stream_source *in, struct sync_talk *talk, struct
     int status = (pass ? volumes__read_live : volumes__read)(host, in->volume, make_read_only_copy, in, err);
     if (status == STATUS_OK) {
         struct base base = {0};
-        const bool own = choose_base(in, true, &base);
-        if (!own) {
-            choose_base(in, false, &base);
+        const bool own = choose_base(in, SAME_VOLUME, &base);
+        if (!own && !choose_base(in, PRECEDING_SNAPSHOT, &base)) {
+            choose_base(in, ANY_RELATED, &base);
         }
         status = send_stream(in, &base, own, talk, err);
         if (status == STATUS_OK && own) {
@@ -323,8 +263,8 @@ static int serve_stream(struct stream_source *in, struct sync_talk *talk, struct
         release_base(host, &base);
     }
     if (in->still != NULL && !in->kept) {
-        if (status == STATUS_OK && (!in->update || is_asked(in, "keep"))) {
-            stream_cache__add(host, strrchr(in->still, '/') + 1, in->still, in->origin, pass);
+        if (status == STATUS_OK && (!in->update || pass || is_asked(in, "keep"))) {
+            stream_cache__add(host, strrchr(in->still, '/') + 1, in->still, in->origin, true, pass);
         } else {
             drop_temporary(host, in->still);
         }
@@ -403,34 +343,60 @@ static bool acquire_base_of(const struct pool *pool, const VolumeSpec *like, str
     return out->name != NULL;
 }
 
-static json_t *ask_for_update(const struct pool *pool, const struct stream_pull *pull)
+/* `passes` are the earlier streams of the same move. */
+static json_t *ask_for_update(const struct pool *pool, const struct stream_pull *pull, json_t *passes)
 {
     struct base base = {0};
-    json_t *request = NULL;
+    const bool adopts = pool->driver->stream_adopt != NULL && (pull->keep_base || pull->pass) &&
+                        str_eq(pull->like->pool->name, pool->spec->name);
     const bool whole = pull->keep_base && !whole_streams_paused(pool->host, pull->like);
-    if (acquire_base_of(pool, pull->like, &base) || whole) {
-        request = json_pack("{s:s+, s:[s*], s:b}", "form", pool->driver->name, UPDATE_FORM, "have", base.name,
-                            "difference", (int)!whole);
+    if (!pull->compare && acquire_base_of(pool, pull->like, &base)) {
+        json_array_append_new(passes, json_string(base.name));
     }
     release_base(pool->host, &base);
-    return request;
+    if (json_array_size(passes) == 0 && !whole && !adopts) {
+        return NULL;
+    }
+    return json_pack("{s:s+, s:O, s:O, s:b, s:b}", "form", pool->driver->name, UPDATE_FORM, "have", passes, "after",
+                     passes, "difference", (int)!whole, "adopts", (int)adopts);
 }
 
-static json_t *ask_for_volume(const struct pool *pool)
+static json_t *ask_for_volume(const struct pool *pool, const struct stream_pull *pull)
 {
-    json_t *names = json_array();
-    stream_cache__list(pool, names);
-    return json_pack("{s:s, s:o}", "form", pool->driver->name, "have", names);
+    json_t *names = json_array(), *after = json_array();
+    char *preceding = snapshot_path(pool, pull->after != NULL ? pull->after : "");
+    stream_cache__list(pool, NULL, names);
+    stream_cache__list(pool, preceding, after);
+    free(preceding);
+    return json_pack("{s:s, s:o, s:o}", "form", pool->driver->name, "have", names, "after", after);
+}
+
+static json_t *ask_in(const struct pool *pool, const struct stream_pull *pull)
+{
+    json_t *passes = json_array(), *request = NULL;
+    char *target = target_path(pool, pull);
+    stream_cache__list(pool, target, passes);
+    free(target);
+    if ((pull->like == NULL || !pool__clones(pool)) && json_array_size(passes) == 0) {
+        stream_cache__tick(pool->host);
+        removal__await_space(pool);
+    }
+    if (pool->driver->stream_send != NULL) {
+        request = pull->like != NULL ? ask_for_update(pool, pull, passes) : ask_for_volume(pool, pull);
+    }
+    json_decref(passes);
+    return request;
 }
 
 json_t *streams__ask(struct host *host, const struct stream_pull *pull)
 {
     struct pool pool;
     json_t *request = NULL;
-    if (pool__open(host, pull->pool, &pool, ERROR_IGNORED) == STATUS_OK && pool.driver->stream_send != NULL) {
-        request = pull->like != NULL ? ask_for_update(&pool, pull) : ask_for_volume(&pool);
+    if (pool__open(host, pull->pool, &pool, ERROR_IGNORED) == STATUS_OK && (size_t)pull->kind < VOLUME_FOLDERS) {
+        request = ask_in(&pool, pull);
     }
     if (request != NULL) {
+        json_object_set_new(request, "flags", json_true());
         json_object_set_new(request, "keep", json_boolean(pull->keep_base));
         json_object_set_new(request, "moves", json_boolean(pull->moves));
         json_object_set_new(request, "pass", json_boolean(pull->pass));
@@ -440,44 +406,6 @@ json_t *streams__ask(struct host *host, const struct stream_pull *pull)
 }
 
 /* ---- the target ---- */
-
-/* Sets *cut if the call failed, rather than this member. */
-static int forward_to_pipe(int pipe, struct sync_talk *talk, bool *cut, struct error *err)
-{
-    const uint8_t *data = NULL;
-    size_t len = 0;
-    int status = STATUS_OK;
-    do {
-        status = sync__read(talk, &data, &len, err);
-        *cut = status != STATUS_OK;
-        if (status == STATUS_OK && len > 0 && worker__write(pipe, data, len) < 0) {
-            status = error_errno(err, errno, "Failed to receive a volume");
-        }
-    } while (status == STATUS_OK && len > 0);
-    return status;
-}
-
-static int receive_into(const struct pool *pool, const char *folder, const char *before, struct sync_talk *talk,
-                        bool *cut, struct error *err)
-{
-    int ends[2];
-    pthread_t thread;
-    if (open_pipe(ends, err) != STATUS_OK) {
-        return err->code;
-    }
-    struct driver_pipe end = {.pool = pool, .path = folder, .before = before, .pipe = ends[0], .err = ERROR_INIT};
-    if (start_driver_thread(&thread, receive_main, &end, ends[1], err) != STATUS_OK) {
-        return err->code;
-    }
-    int status = forward_to_pipe(ends[1], talk, cut, err);
-    close(ends[1]);
-    pthread_join(thread, NULL);
-    if (end.err.code != STATUS_OK && !*cut) { /* the driver's error explains the broken pipe */
-        *err = end.err;
-        return err->code;
-    }
-    return status;
-}
 
 struct stream_target {
     struct pool pool;
@@ -504,18 +432,38 @@ static int read_answer(struct stream_target *in, struct error *err)
     if (base == NULL) {
         return STATUS_OK;
     }
-    const bool found = in->pull->like != NULL ? acquire_base_of(&in->pool, in->pull->like, &in->base)
-                                              : acquire_cached(&in->pool, base, false, &in->base);
-    if (!found || !str_eq(in->base.name, base)) {
+    const bool found = (in->pull->like == NULL || in->pull->pass) && acquire_cached(&in->pool, base, false, &in->base);
+    if (!found && (in->pull->like == NULL || !acquire_base_of(&in->pool, in->pull->like, &in->base) ||
+                   !str_eq(in->base.name, base))) {
         return error_set(err, STATUS_NOT_FOUND, "The base of the stream was removed meanwhile");
     }
     return STATUS_OK;
 }
 
-static int receive_stream(struct stream_target *in, struct error *err)
+/* Has the same result as a whole stream, but shares the unchanged data with the similar volume. */
+static int receive_files(struct stream_target *in, const char *path, const char *identity, struct error *err)
+{
+    const struct storage_driver *driver = in->pool.driver;
+    const char *like = in->pull->like_path;
+    if (driver->stream_adopt == NULL || like == NULL) {
+        return error_set(err, STATUS_INVALID_ARGUMENT, "The source has answered with files instead of a stream");
+    }
+    if (driver->volume_make(&in->pool, in->folder, 0, err) != STATUS_OK ||
+        driver->volume_clone(&in->pool, like, path, err) != STATUS_OK ||
+        driver->volume_open(like, path, true, err) != STATUS_OK ||
+        changes__mirror(in->pool.host, path, COPY_MIRROR_ALL, in->talk.call, err) != STATUS_OK) {
+        return (int)err->code;
+    }
+    return driver->stream_adopt(path, identity, err);
+}
+
+static int receive_stream(struct stream_target *in, const char *path, struct error *err)
 {
     bool cut = false;
-    const int status = receive_into(&in->pool, in->folder, in->base.path, &in->talk, &cut, err);
+    int status = stream_data__receive(&in->pool, in->folder, in->base.path, &in->talk, &cut, err);
+    if (status == STATUS_OK) {
+        status = stream_data__receive_flags(&in->pool, path, &in->talk, err);
+    }
     if (status != STATUS_OK) {
         if (!cut && in->pull->like != NULL) {
             pause_whole_streams(in->pool.host, in->pull->like);
@@ -545,17 +493,20 @@ static int receive_and_make(struct stream_target *in, int (*make)(void *ud, cons
         return (int)err->code;
     }
     in->folder = temporary_path(&in->pool, "got");
-    int status = receive_stream(in, err);
+    char *path =
+        in->pool.driver->stream_receive_volume != NULL ? xstrdup(in->folder) : xasprintf("%s/%s", in->folder, in->name);
+    const char *identity = json_string_value(json_object_get(in->answer, "identity"));
+    int status = identity != NULL ? receive_files(in, path, identity, err) : receive_stream(in, path, err);
     if (status == STATUS_OK) {
-        char *path = in->pool.driver->stream_receive_volume != NULL ? xstrdup(in->folder)
-                                                                    : xasprintf("%s/%s", in->folder, in->name);
         status = make(ud, path, err);
-        free(path);
     }
+    free(path);
     if (status == STATUS_OK && in->pull->keep_base) {
         keep_received(in);
-    } else if (status == STATUS_OK && in->pull->like == NULL) {
-        stream_cache__add(in->pool.host, in->name, in->folder, NULL, in->pull->pass);
+    } else if (status == STATUS_OK && (in->pull->like == NULL || in->pull->pass)) {
+        char *target = target_path(&in->pool, in->pull);
+        stream_cache__add(in->pool.host, in->name, in->folder, target, false, in->pull->pass);
+        free(target);
         if (json_is_true(json_object_get(in->answer, "own"))) {
             stream_cache__supersede(in->pool.host, in->base.cached);
         }

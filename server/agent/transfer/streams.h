@@ -10,14 +10,18 @@
 
 struct stream_pull { /* what the target wants */
     const PoolSpec *pool;
-    const char *id;                              /* of the new volume */
-    const Covey__Internal__V1__VolumeSpec *like; /* these two as in PullVolumeRequest */
-    bool keep_base;
-    bool moves; /* the source is the root of an instance that must be stopped */
-    bool pass;  /* the source is in use and is not frozen; the stream is only the base for the rest of its move */
+    const char *id; /* of the new volume */
+    Covey__Internal__V1__VolumeKind kind;
+    const Covey__Internal__V1__VolumeSpec *like; /* these four as in PullVolumeRequest */
+    bool keep_base, compare;
+    const char *after;
+    const char *like_path; /* the caller keeps that volume from being removed */
+    bool moves;            /* the source is the root of an instance that must be stopped */
+    bool pass; /* the source is in use and is not frozen; the stream is only the base for the rest of its move */
 };
 
-/* Returns the target's request, or NULL if a stream is impossible or worse than the files. The caller releases it. */
+/* Returns the target's request, or NULL if a stream is impossible or worse than the files. The caller releases it.
+ * If the whole volume will travel, in whatever format, first waits for the space of removed volumes. */
 json_t *streams__ask(struct host *host, const struct stream_pull *pull);
 /* Answers that request on the source. */
 int streams__serve(struct host *host, const Covey__Internal__V1__VolumeSpec *volume, const json_t *asked,

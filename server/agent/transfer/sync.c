@@ -2,18 +2,21 @@
  * shifts the files if necessary. */
 #include "sync.h"
 
-#include "disk_sync.h"
+#include "changes.h"
+#include "disk_users.h"
 #include "rsync.h"
-#include "server/agent/storage/idmaps.h"
 #include "server/agent/storage/volume_access.h"
 #include "server/agent/system/host_context.h"
 #include "streams.h"
+#include "volume_copies.h"
 #include <malloc.h>
 #include <stdlib.h>
 #include <string.h>
 #include <unistd.h>
 
 typedef Covey__Internal__V1__VolumeFrame Frame;
+
+#define DISK_REQUEST_0_2 "{\"changes\":true}"
 
 static const Frame no_frame = COVEY__INTERNAL__V1__VOLUME_FRAME__INIT;
 
@@ -78,6 +81,8 @@ int sync__end(struct sync_talk *talk, int status, struct error *err)
     return status;
 }
 
+/* ---- rsync, which only targets of version 0.2 and earlier request ---- */
+
 static int lane_read(void *ud, const uint8_t **data, size_t *len, struct error *err)
 {
     return sync__read(ud, data, len, err);
@@ -87,8 +92,6 @@ static int lane_write(void *ud, const void *data, size_t len, struct error *err)
 {
     return sync__write(ud, data, len, err);
 }
-
-/* ---- the source ---- */
 
 struct sync_sender {
     struct host *host;
@@ -117,6 +120,32 @@ static int send_folder(void *ud, const char *path, struct error *err)
     return rsync__exchange(in->host, &job, &lane, err);
 }
 
+/* ---- the source ---- */
+
+/* Every file is read, so a running instance is frozen only if its pool cannot clone. */
+static int read_source(const VolumeSpec *volume, struct change_source *source, struct error *err)
+{
+    struct pool pool;
+    const bool clones =
+        pool__open(source->host, volume->pool, &pool, ERROR_IGNORED) == STATUS_OK && pool__clones(&pool);
+    pool__close(&pool);
+    source->in_use = !clones && volume->kind == COVEY__INTERNAL__V1__VOLUME_KIND__VOLUME_CUSTOM;
+    return (clones ? volumes__still : disk_users__read)(source->host, volume, changes__send, source, err);
+}
+
+/* An empty frame accepts the request. */
+static int serve_changes(struct host *host, const VolumeSpec *volume, enum copy_scope scope, struct sync_talk *talk,
+                         struct error *err)
+{
+    struct change_source source = {.host = host, .scope = scope, .last = true, .call = talk->call};
+    if (sync__write(talk, NULL, 0, err) != STATUS_OK || changes__receive_manifest(&source, err) != STATUS_OK) {
+        return (int)err->code;
+    }
+    const int status = read_source(volume, &source, err);
+    close(source.manifest);
+    return status;
+}
+
 int sync__serve(struct host *host, struct rpc_call *call, struct error *err)
 {
     struct sync_talk talk = {.call = call, .serves = true};
@@ -131,8 +160,13 @@ int sync__serve(struct host *host, struct rpc_call *call, struct error *err)
     if (status == STATUS_OK) {
         const VolumeSpec *volume = (const VolumeSpec *)codec_copy(&frame->volume->base, &asked);
         json_t *about = json_loads(frame->about, 0, NULL); /* without it, use rsync */
-        if (str_eq(frame->about, DISK_SYNC_REQUEST)) {
-            status = disk_sync__serve(host, volume, &talk, err);
+        if (str_eq(frame->about, SYNC_MIRROR_REQUEST)) {
+            status = serve_changes(host, volume, COPY_MIRROR, &talk, err);
+        } else if (str_eq(frame->about, DISK_REQUEST_0_2)) {
+            status = serve_changes(host, volume, COPY_MAPPED, &talk, err);
+            if (status == STATUS_OK) {
+                status = sync__write(&talk, NULL, 0, err);
+            }
         } else if (about != NULL) {
             status = streams__serve(host, volume, about, &talk, err);
         } else {
@@ -148,33 +182,29 @@ int sync__serve(struct host *host, struct rpc_call *call, struct error *err)
 
 /* ---- the target ---- */
 
-int sync__receive(struct host *host, struct rpc_call *stream, const char *folder, const char *former, struct error *err)
+int sync__receive(struct host *host, struct rpc_call *stream, const char *folder, const char *former, bool is_clone,
+                  struct error *err)
 {
     struct sync_talk talk = {.call = stream};
-    const Frame *first = &no_frame;
-    struct id_ranges ids = {0};
-    json_t *told = NULL;
+    const Frame *accepted = NULL;
     arena_init(&talk.arena);
-    int status = sync__read_frame(&talk, &first, err);
-    const bool heard = status == STATUS_OK;
-    if (heard) {
-        told = json_loads(first->about, 0, NULL);
-        status = id_ranges_read(json_object_get(told, "ids"), &ids, err);
-    }
-    if (status == STATUS_OK) {
-        const struct rsync_job job = {
-            .volume = folder, .receives = true, .devices = ids.count == 0, .own = true, .former = former};
-        const struct rsync_lane lane = {lane_read, lane_write, &talk};
-        status = rsync__exchange(host, &job, &lane, err);
-    }
-    if (heard) {
-        status = sync__end(&talk, status, err);
-    }
-    if (status == STATUS_OK) {
-        status = idmap__record(host, folder, &ids, err);
-    }
-    json_decref(told);
-    id_ranges_free(&ids);
+    const int status = sync__read_frame(&talk, &accepted, err);
     arena_clear(&talk.arena);
-    return status;
+    if (status != STATUS_OK || (!is_clone && volumes__copy_files(host, former, folder, NULL, true, err) != STATUS_OK)) {
+        return (int)err->code;
+    }
+    return changes__mirror(host, folder, COPY_MIRROR, stream, err);
+}
+
+/* The similar volume may be missing, damaged or too small, or the source may run an earlier version. */
+bool sync__falls_back(const VolumeSpec *like, struct error *err)
+{
+    const struct storage_driver *driver = like->pool != NULL ? driver__find(like->pool->driver, ERROR_IGNORED) : NULL;
+    if (driver == NULL || err->code == STATUS_UNAVAILABLE || err->code == STATUS_CANCELLED ||
+        err->code == STATUS_ABORTED || (err->code == STATUS_RESOURCE_EXHAUSTED && !driver->sized)) {
+        return false;
+    }
+    log_info("transfer.whole", "like=%s text=\"%s\"", like->id, err->text);
+    *err = (struct error)ERROR_INIT;
+    return true;
 }

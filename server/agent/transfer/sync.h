@@ -19,8 +19,12 @@ int sync__end(struct sync_talk *talk, int status, struct error *err);
 
 /* Handles the call on the source. */
 int sync__serve(struct host *host, struct rpc_call *call, struct error *err);
-/* Updates `folder` to what the source sends on the open stream. `former` is described in rsync.h. */
-int sync__receive(struct host *host, struct rpc_call *stream, const char *folder, const char *former,
+/* The `about` of a first frame that requests the files that differ. Version 0.2 answers with UNIMPLEMENTED. */
+#define SYNC_MIRROR_REQUEST "{\"mirror\":true}"
+/* On the target, after that frame. `folder` is a clone of the similar volume `former`, or is empty. */
+int sync__receive(struct host *host, struct rpc_call *stream, const char *folder, const char *former, bool is_clone,
                   struct error *err);
+/* Whether a whole copy may succeed after an update from a similar volume has failed with `err`. If so, clears it. */
+bool sync__falls_back(const VolumeSpec *like, struct error *err);
 
 #endif

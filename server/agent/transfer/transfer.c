@@ -3,10 +3,10 @@
  * totals and all agree: until then it is a folder that the next start removes. Thread: the call's, and one more that waits for the helper. */
 #include "transfer.h"
 
-#include "disk_sync.h"
 #include "disk_users.h"
 #include "streams.h"
 #include "sync.h"
+#include "volume_requests.h"
 #include "proto/rpc/bytes.h"
 #include "server/agent/instance/instance.h"
 #include "server/agent/instance/logs.h"
@@ -141,7 +141,9 @@ int transfer__fetch(struct host *host, const InstanceSpec *spec, struct rpc_call
         rc = error_set(err, STATUS_NOT_FOUND, "This member has no volume of instance \"%s\"", spec->name);
     rc = rc ? rc : owners__finish(host, one, spec, err);
     logs__adopt(host, spec);
-    rc = rc ? rc : send_logs(host, spec, call, err);
+    struct error why = ERROR_INIT; /* a move must not fail for a log */
+    if (!rc && send_logs(host, spec, call, &why))
+        log_warn("instance.logs", "instance=%s error=\"%s\"", spec->name, why.text);
     rc = rc ? rc : send_volume(host, volume, call, err);
     instances__let_go(host, one, known);
     free(volume);
@@ -181,13 +183,13 @@ struct pull {
     struct stream_pull streamed;
     const char *address;      /* of the source */
     const VolumeSpec *source;
-    bool by_pieces;           /* differences come from disk_sync.h instead of rsync */
+    bool cloned;              /* from `like` */
 };
 
 static int measure_source(void *ud, int64_t *disk_bytes, struct error *err)
 {
     const struct pull *in = ud;
-    return disk_sync__measure(in->host, in->address, in->source, disk_bytes, err);
+    return volumes__measure_disk(in->host, in->address, in->source, disk_bytes, err);
 }
 
 static int write_log(const char *folder, const Chunk *chunk, struct error *err)
@@ -206,8 +208,12 @@ static int write_log(const char *folder, const Chunk *chunk, struct error *err)
 /* What is not simply the volume's next bytes, which have gone into the pipe. */
 static int take_chunk(struct pull *in, const Chunk *chunk, int pipe, const char *logs, struct arena *arena, Totals **totals, struct error *err)
 {
-    if (!str_empty(chunk->log))
-        return write_log(logs, chunk, err);
+    if (!str_empty(chunk->log)) {
+        struct error why = ERROR_INIT;
+        if (write_log(logs, chunk, &why))
+            log_warn("instance.logs", "error=\"%s\"", why.text);
+        return STATUS_OK;
+    }
     if (chunk->end)
         *totals = (Totals *)codec_copy(&chunk->end->base, arena);
     else if ((in->refused = worker__write(pipe, chunk->data.data, chunk->data.len) < 0))
@@ -305,8 +311,9 @@ static int fill_volume(void *ud, const char *folder, struct error *err)
 
 static int clone_like(void *ud, const struct pool *pool, char **path, struct error *err)
 {
-    const struct pull *in = ud;
-    if (str_prefix(in->like, pool->folder) && in->like[strlen(pool->folder)] == '/')
+    struct pull *in = ud;
+    in->cloned = str_prefix(in->like, pool->folder) && in->like[strlen(pool->folder)] == '/';
+    if (in->cloned)
         *path = xstrdup(in->like);
     return STATUS_OK;
 }
@@ -314,12 +321,12 @@ static int clone_like(void *ud, const struct pool *pool, char **path, struct err
 static int fill_like(void *ud, const char *folder, struct error *err)
 {
     struct pull *in = ud;
-    return (in->by_pieces ? disk_sync__receive : sync__receive)(in->host, in->stream, folder, in->like, err);
+    return sync__receive(in->host, in->stream, folder, in->like, in->cloned, err);
 }
 
 static int make_like(struct pull *in, struct error *err)
 {
-    const struct volume_content content = {clone_like, fill_like, in, .is_volume = true, .fills_clone = true, .measure = measure_source};
+    const struct volume_content content = {clone_like, fill_like, in, .is_volume = true, .fills_clone = true, .locks_inner = true, .measure = measure_source};
     return in->spec ? instances__make_beside(in->host, in->spec, &content, err)
                     : volumes__receive(in->host, in->volume, &content, err);
 }
@@ -396,7 +403,7 @@ int transfer__call(struct host *host, const char *address, const char *method, c
 
 static int make_instance(struct pull *in, struct error *err)
 {
-    return instances__make(in->host, in->spec, &(const struct volume_content){NULL, fill, in, .is_volume = true, .measure = measure_source}, err);
+    return (in->streamed.like ? instances__make_beside : instances__make)(in->host, in->spec, &(const struct volume_content){NULL, fill, in, .is_volume = true, .measure = measure_source}, err);
 }
 
 static int make_volume(struct pull *in, struct error *err)
@@ -416,24 +423,22 @@ static bool pull_stream(const struct pull *how, const char *address, const Covey
 static int pull_like(void *ud, const char *path, struct error *err)
 {
     const struct pulling *pulling = ud;
+    pulling->in->streamed.like_path = path;
     if (pull_stream(pulling->in, pulling->address, pulling->source, false, pulling->call))
         return STATUS_OK;
     Covey__Internal__V1__VolumeFrame first = COVEY__INTERNAL__V1__VOLUME_FRAME__INIT;
     first.volume = (Covey__Internal__V1__VolumeSpec *)(uintptr_t)pulling->source;
-    pulling->in->like = path;
-    pulling->in->make = make_like;
-    if (pulling->source->machine || pulling->source->block) {
-        struct pull pieces = *pulling->in;
-        Covey__Internal__V1__VolumeFrame request = first;
-        pieces.by_pieces = true;
-        request.about = DISK_SYNC_REQUEST;
-        const int status = pull_from(&pieces, pulling->address, "SyncVolume", &request.base, pulling->call, err);
-        if (status == STATUS_OK || pulling->source->machine)
-            return status;
-        log_info("transfer.pieces", "volume=%s text=\"%s\"", pulling->source->id, err->text); /* the source may be of an earlier version */
-        *err = (struct error)ERROR_INIT;
-    }
-    return pull_from(pulling->in, pulling->address, "SyncVolume", &first.base, pulling->call, err);
+    first.about = SYNC_MIRROR_REQUEST;
+    struct pull in = *pulling->in;
+    in.like = path;
+    in.make = make_like;
+    return pull_from(&in, pulling->address, "SyncVolume", &first.base, pulling->call, err);
+}
+
+static int pull_update(struct pull *in, struct rpc_call *call, struct error *err)
+{
+    const int rc = volumes__read(in->host, in->streamed.like, pull_like, &(struct pulling){in, in->address, in->source, call}, err);
+    return rc && sync__falls_back(in->streamed.like, err) ? pull_from(in, in->address, "FetchVolume", &in->source->base, call, err) : rc;
 }
 
 /* Whether the volume came that way. If not, whatever the reason, its files are sent. */
@@ -444,6 +449,7 @@ static bool pull_stream(const struct pull *how, const char *address, const Covey
     Covey__Internal__V1__VolumeFrame first = COVEY__INTERNAL__V1__VOLUME_FRAME__INIT;
     in.streamed.pool = in.spec ? in.spec->pool : in.volume->pool;
     in.streamed.id = in.spec ? in.spec->volume : in.volume->id;
+    in.streamed.kind = in.spec ? COVEY__INTERNAL__V1__VOLUME_KIND__VOLUME_ROOT : in.volume->kind;
     in.streamed.moves = moves;
     json_t *about = streams__ask(in.host, &in.streamed);
     if (!about)
@@ -536,7 +542,7 @@ static Covey__Internal__V1__VolumeSpec root_of(const InstanceSpec *spec)
 
 static int pull_instance(struct host *host, const Covey__Internal__V1__PullInstanceRequest *request, struct rpc_call *call, struct error *err)
 {
-    struct pull in = {.host = host, .spec = request->spec, .make = make_instance, .streamed = {.like = request->volume ? request->like : NULL, .keep_base = request->keep_base}};
+    struct pull in = {.host = host, .spec = request->spec, .make = make_instance, .streamed = {.like = request->volume ? request->like : NULL, .keep_base = request->keep_base, .compare = request->compare, .after = request->after}};
     if (instances__check_spec(request->spec, err))
         return err->code;
     if (!request->source && !request->volume)
@@ -544,25 +550,34 @@ static int pull_instance(struct host *host, const Covey__Internal__V1__PullInsta
     in.address = request->address;
     in.source = request->volume;
     if (request->volume && request->like)
-        return volumes__read(host, request->like, pull_like, &(struct pulling){&in, request->address, request->volume, call}, err);
+        return pull_update(&in, call, err);
     if (request->volume)
         return pull_stream(&in, request->address, request->volume, false, call) ? STATUS_OK : pull_from(&in, request->address, "FetchVolume", &request->volume->base, call, err);
     const Covey__Internal__V1__VolumeSpec root = root_of(request->source);
     in.source = &root;
-    if (!str_empty(root.id) && pull_stream(&in, request->address, &root, true, call))
-        return pull_logs(&in, request->address, request->source, err);
+    if (!str_empty(root.id) && pull_stream(&in, request->address, &root, true, call)) {
+        struct error why = ERROR_INIT; /* a move must not fail for a log */
+        if (pull_logs(&in, request->address, request->source, &why))
+            log_warn("instance.logs", "instance=%s error=\"%s\"", request->source->name, why.text);
+        return STATUS_OK;
+    }
     return pull_from(&in, request->address, "FetchInstance", &request->source->base, call, err);
 }
 
 static int pull_volume(struct host *host, const Covey__Internal__V1__PullVolumeRequest *request, struct rpc_call *call, struct error *err)
 {
-    struct pull in = {.host = host, .volume = request->target, .make = make_volume, .streamed = {.like = request->like, .keep_base = request->keep_base}};
+    struct pull in = {.host = host, .volume = request->target, .make = make_volume, .streamed = {.like = request->like, .keep_base = request->keep_base, .compare = request->compare, .after = request->after}};
     if (!request->source || !request->target)
         return error_set(err, STATUS_INVALID_ARGUMENT, "Request has no source or no target");
+    struct opened_volume target; /* a move takes over the snapshots of a replica */
+    const bool exists = !volume__locate(host, request->target, &target, ERROR_IGNORED) && !target.pool.driver->shared && !volume__is_root(request->target) && access(target.path, F_OK) == 0;
+    volume__close(&target);
+    if (exists)
+        return STATUS_OK;
     in.address = request->address;
     in.source = request->source;
     if (request->like)
-        return volumes__read(host, request->like, pull_like, &(struct pulling){&in, request->address, request->source, call}, err);
+        return pull_update(&in, call, err);
     return pull_stream(&in, request->address, request->source, false, call) ? STATUS_OK : pull_from(&in, request->address, "FetchVolume", &request->source->base, call, err);
 }
 

@@ -2,7 +2,6 @@
 #include "volume_copies.h"
 
 #include "disk_users.h"
-#include "rsync.h"
 #include "server/agent/devices/devices.h"
 #include "server/agent/instance/instance.h"
 #include "server/agent/instance/saved_state.h"
@@ -21,7 +20,6 @@
 struct copy_source {
     const struct opened_volume *volume;
     const InstanceSpec *target; /* the instance whose root the copy becomes; NULL keeps the files' IDs */
-    const char *former;         /* the root that the copy replaces, or NULL */
     bool frozen;                /* the caller has frozen the source's instance */
 };
 
@@ -36,23 +34,6 @@ static int offer_clone(void *ud, const struct pool *pool, char **path, struct er
     return STATUS_OK;
 }
 
-static int copy_differences(const struct copy_source *from, const char *folder, struct error *err)
-{
-    struct host *host = from->volume->pool.host;
-    struct id_ranges ids;
-    if (id_ranges_of_volume(from->volume->path, host->map.size, &ids, err) != STATUS_OK) {
-        return (int)err->code;
-    }
-    const struct rsync_job job = {
-        .volume = folder, .receives = true, .devices = ids.count == 0, .own = true, .former = from->former};
-    int status = rsync__copy(host, &job, from->volume->path, err);
-    if (status == STATUS_OK) {
-        status = idmap__record(host, folder, &ids, err);
-    }
-    id_ranges_free(&ids);
-    return status;
-}
-
 struct file_copy {
     const struct copy_source *from;
     const char *folder;
@@ -64,8 +45,6 @@ static int copy_all_files(void *ud, const char *path, struct error *err)
     const char *folder = ((const struct file_copy *)ud)->folder;
     struct host *host = from->volume->pool.host;
     struct id_ranges ids = {0};
-    if (from->former != NULL && !from->volume->spec->machine) /* rsync would read all holes of a disk */
-        return copy_differences(from, folder, err);
     json_t *unused = json_object();
     if (from->target)
         idmap__new(host, from->target, &ids, unused);
@@ -385,21 +364,18 @@ int volumes__copy_instance(struct host *host, const VolumeSpec *from, const Volu
         return (int)err->code;
     }
     struct opened_volume source;
-    struct opened_volume former = {0};
     struct pool pool = {0};
     int status = STATUS_OK;
     if (volume__open_existing(host, from, VOLUME_FILES, &source, err) != STATUS_OK ||
-        (like != NULL && volume__open_existing(host, like, VOLUME_FILES, &former, err) != STATUS_OK) ||
         pool__open(host, spec->pool, &pool, err) != STATUS_OK) {
         status = (int)err->code;
     } else {
-        struct copy_source copy = {.volume = &source, .target = spec, .former = former.path};
+        struct copy_source copy = {.volume = &source, .target = spec};
         struct new_instance target = {host, spec};
         create_function *create = like != NULL || is_same_instance(&source, spec) ? make_beside : make_instance;
         status = create_from(&copy, &pool, create, &target, err);
     }
     pool__close(&pool);
-    volume__close(&former);
     volume__close(&source);
     return status;
 }

@@ -8,6 +8,7 @@
 #include "server/agent/storage/links.h"
 #include "server/agent/storage/volume_access.h"
 #include "server/agent/storage/volumes.h"
+#include "server/agent/system/host_context.h"
 
 static int delete_opened(struct host *host, const struct opened_volume *volume, struct error *err)
 {
@@ -109,4 +110,31 @@ int volumes__usage(struct host *host, const VolumeSpec *spec, struct arena *aren
     out->user = (char *)(user != NULL ? user : "");
     volume__close(&volume);
     return STATUS_OK;
+}
+
+static int request_usage(struct host *host, const char *address, const VolumeSpec *volume, struct arena *arena,
+                         ProtobufCMessage **usage, struct error *err)
+{
+    struct rpc_channel *channel = host->config.channel != NULL ? host->config.channel(host->config.ud, address) : NULL;
+    if (channel == NULL) {
+        return error_set(err, STATUS_UNAVAILABLE, "Cluster member at %s cannot be reached", address);
+    }
+    const int status = rpc_unary(channel, "covey.internal.v1.Agent", "GetVolumeUsage", &volume->base, usage, arena,
+                                 &(struct rpc_options){0}, err);
+    rpc_channel_unref(channel);
+    return status;
+}
+
+int volumes__measure_disk(struct host *host, const char *address, const VolumeSpec *volume, int64_t *disk_bytes,
+                          struct error *err)
+{
+    Covey__Internal__V1__VolumeUsage local = COVEY__INTERNAL__V1__VOLUME_USAGE__INIT;
+    ProtobufCMessage *usage = &local.base;
+    struct arena arena;
+    arena_init(&arena);
+    const int status = str_empty(address) ? volumes__usage(host, volume, &arena, &local, err)
+                                          : request_usage(host, address, volume, &arena, &usage, err);
+    *disk_bytes = status == STATUS_OK ? ((const Covey__Internal__V1__VolumeUsage *)usage)->total : 0;
+    arena_clear(&arena);
+    return status;
 }

@@ -12,5 +12,8 @@ int volumes__usage(struct host *host, const VolumeSpec *spec, struct arena *aren
                    Covey__Internal__V1__VolumeUsage *out, struct error *err);
 /* Resizes a custom volume, and tells the machines that have its disk. */
 int volumes__resize_attached(struct host *host, const VolumeSpec *spec, struct error *err);
+/* Returns the size of a volume's disk on the member at `address`, or on this one if that is empty. */
+int volumes__measure_disk(struct host *host, const char *address, const VolumeSpec *volume, int64_t *disk_bytes,
+                          struct error *err);
 
 #endif

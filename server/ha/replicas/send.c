@@ -5,6 +5,7 @@
  * A repeated run discards what the earlier one has fetched. Thread: an operation's. */
 #include "replicas.h"
 
+#include "send_repair.h"
 #include "send_volumes.h"
 #include "server/agent/system/conditions.h"
 #include "server/cluster/agents.h"
@@ -12,6 +13,7 @@
 #include "server/core/base/names.h"
 #include "server/core/warnings/warnings.h"
 #include "server/services/instances/move/root_transfer.h"
+#include "server/services/volumes/replica_exact.h"
 #include <stdlib.h>
 #include <string.h>
 
@@ -21,7 +23,7 @@ typedef Covey__Internal__V1__VolumeSpec VolumeSpec;
 enum {
     GUARD_MS = 10000,
     LOCK_MS = 300000, /* the wait for another operation on the instance; a move holds the lock while it copies */
-    ATTEMPTS_MAX = 3, /* of an update whose instance moves each time */
+    ATTEMPTS_MAX = 6, /* of an update whose instance changes each time; one move can cost two */
 };
 
 struct sending {
@@ -45,7 +47,7 @@ struct sending {
     bool has_parts;    /* all members have the table for them */
     bool sources_kept; /* a replica was stored, and with it the hidden snapshots */
     bool may_repeat;
-    bool repeat; /* it has failed, and the instance has moved since it began */
+    bool repeat; /* it has failed, because another operation has changed the instance */
 };
 
 /* The transfer to one member. */
@@ -54,6 +56,8 @@ struct arriving {
     struct sending *in;
     struct instance there;
     const struct replica *former; /* of the root volume, or NULL */
+    bool exact;                   /* the new replica will be */
+    bool repairs;                 /* the former one is not */
 };
 
 size_t replicas_wanted(const struct instance *instance)
@@ -151,7 +155,7 @@ static int write_step(struct sending *in, const char *step, db_write_fn fn, stru
 
 static bool has_moved(const struct instance *before, const struct instance *now)
 {
-    return now->member != before->member || now->pool_id != before->pool_id;
+    return now->member != before->member || now->pool_id != before->pool_id || !str_eq(now->volume, before->volume);
 }
 
 /* The former holder of the lock may have given the instance another root. */
@@ -219,25 +223,16 @@ static int snapshot_source(struct sending *in, struct error *err)
 
 /* ---- one member ---- */
 
+/* Ignores what is in another pool than the instance. */
 static const struct replica *replica_on(const struct sending *in, uint64_t member, int64_t snapshot)
 {
     for (size_t i = 0; i < in->replica_count; i++) {
-        if (in->replicas[i].member == member && in->replicas[i].snapshot == snapshot) {
+        if (in->replicas[i].member == member && in->replicas[i].snapshot == snapshot &&
+            in->replicas[i].pool_id == in->instance->pool_id) {
             return &in->replicas[i];
         }
     }
     return NULL;
-}
-
-static VolumeSpec *former_volume(const struct arriving *to, struct arena *arena)
-{
-    if (to->former == NULL || to->former->pool_id != to->there.pool_id) {
-        return NULL;
-    }
-    VolumeSpec *like = root_volume(to->transfer.instance, arena);
-    like->id = (char *)to->former->volume;
-    like->instance = arena_printf(arena, REPLICA_NAME_PREFIX "%s", to->former->volume);
-    return like;
 }
 
 static int write_begin(struct sql *sql, void *ud, struct buf *result, struct error *err)
@@ -247,7 +242,10 @@ static int write_begin(struct sql *sql, void *ud, struct buf *result, struct err
     struct transfer *transfer = &to->transfer;
     struct arena *arena = op_arena(in->op);
     InstanceSpec *spec = NULL;
-    if (instance_agent_spec(sql, &to->there, arena, &spec, err) != STATUS_OK ||
+    bool trusted = false;
+    if (replicas_exact_known(sql, &to->exact, err) != STATUS_OK ||
+        replica_is_exact(sql, to->former, &trusted, err) != STATUS_OK ||
+        instance_agent_spec(sql, &to->there, arena, &spec, err) != STATUS_OK ||
         transfer_from_member(sql, transfer, in->instance->member, snapshot_volume(in->source, in->spec, arena), err) !=
             STATUS_OK) {
         return (int)err->code;
@@ -257,7 +255,8 @@ static int write_begin(struct sql *sql, void *ud, struct buf *result, struct err
     spec->name = arena_printf(arena, REPLICA_NAME_PREFIX "%s", transfer->id);
     const struct copy_owner owner = {instance_uuid(&to->there), spec->project, spec->name, to->there.pool_id};
     transfer_to_root(transfer, to->there.member, owner, spec, root_volume(spec, arena));
-    transfer->like = former_volume(to, arena);
+    transfer->like = to->former != NULL ? replica_volume(transfer, to->former->volume) : NULL;
+    transfer->compare = to->repairs = to->exact && !trusted;
     transfer->keep_base = in->has_parts && replica_keeps_base(spec->pool->driver);
     for (size_t i = 0; i < in->snapshot_count; i++) {
         if (replica_on(in, to->there.member, in->snapshots[i].id) == NULL) {
@@ -273,11 +272,26 @@ static int write_begin(struct sql *sql, void *ud, struct buf *result, struct err
 static int insert_replica(struct sql *sql, const struct arriving *to, const struct transfer_part *part,
                           struct error *err)
 {
-    return sql_exec(sql, err,
-                    "INSERT INTO instances_replicas (instance_id, snapshot_id, node_id, storage_pool_id, volume,"
-                    " taken_date) VALUES (?1, ?2, ?3, ?4, ?5, ?6)",
-                    "iiiisi", to->there.id, part->row, (int64_t)to->there.member, to->there.pool_id, part->target->id,
-                    to->in->taken_ns);
+    const struct replica row = {.instance = to->there.id,
+                                .snapshot = part->row,
+                                .member = to->there.member,
+                                .pool_id = to->there.pool_id,
+                                .volume = part->target->id,
+                                .taken_ns = to->in->taken_ns};
+    return replica_insert(sql, &row, to->exact, err);
+}
+
+/* Drops the member's former root, and whatever it has in another pool. */
+static int drop_former(struct sql *sql, const struct arriving *to, struct error *err)
+{
+    int status = replica_check_unused(sql, to->in->op, instance_uuid(&to->there), to->there.member, err);
+    for (size_t i = 0; i < to->in->replica_count && status == STATUS_OK; i++) {
+        const struct replica *one = &to->in->replicas[i];
+        if (one->member == to->there.member && (one->snapshot == 0 || one->pool_id != to->there.pool_id)) {
+            status = replicas_drop(sql, &(struct replica_filter){.id = one->id}, err);
+        }
+    }
+    return status;
 }
 
 static int keep_sources(struct sql *sql, const struct arriving *to, struct error *err)
@@ -315,11 +329,10 @@ static int write_arrived(struct sql *sql, void *ud, struct buf *result, struct e
     if (instance_load_id(sql, to->there.id, op_arena(transfer->op), &now, err) != STATUS_OK) {
         return (int)err->code;
     }
-    if (replicas_wanted(now) == 0 || now->member != transfer->from || now->pool_id != to->there.pool_id) {
+    if (replicas_wanted(now) == 0 || has_moved(to->in->instance, now)) {
         return error_set(err, STATUS_ABORTED, "The instance was changed meanwhile");
     }
-    if ((to->former != NULL && replicas_drop(sql, &(struct replica_filter){.id = to->former->id}, err) != STATUS_OK) ||
-        transfer_claim(sql, transfer, err) != STATUS_OK ||
+    if (drop_former(sql, to, err) != STATUS_OK || transfer_claim(sql, transfer, err) != STATUS_OK ||
         insert_replica(sql, to, &transfer->volume, err) != STATUS_OK) {
         return (int)err->code;
     }
@@ -343,6 +356,19 @@ static int fetch_root(struct transfer *transfer, struct error *err)
                     : STATUS_OK;
 }
 
+static int repair_snapshots(const struct arriving *to, struct error *err)
+{
+    const struct sending *in = to->in;
+    for (size_t i = 0; i < in->snapshot_count && to->repairs; i++) {
+        const struct replica *copy = replica_on(in, to->there.member, in->snapshots[i].id);
+        VolumeSpec *source = snapshot_volume(in->snapshots[i].volume, in->spec, op_arena(in->op));
+        if (copy != NULL && replica_repair_snapshot(&to->transfer, source, copy->volume, err) != STATUS_OK) {
+            return (int)err->code;
+        }
+    }
+    return STATUS_OK;
+}
+
 static int send_to(struct sending *in, uint64_t member, struct error *err)
 {
     struct arriving to = {.in = in, .there = *in->instance, .former = replica_on(in, member, 0)};
@@ -350,7 +376,8 @@ static int send_to(struct sending *in, uint64_t member, struct error *err)
     to.there.member = member;
     to.there.volume = to.transfer.id;
     if (transfer_write(&to.transfer, "coming", write_begin, &to, err) != STATUS_OK ||
-        fetch_root(&to.transfer, err) != STATUS_OK || sent_volumes_fetch(&in->volumes, err) != STATUS_OK) {
+        repair_snapshots(&to, err) != STATUS_OK || fetch_root(&to.transfer, err) != STATUS_OK ||
+        sent_volumes_fetch(&in->volumes, to.repairs, err) != STATUS_OK) {
         return (int)err->code;
     }
     crash_point("replica:fetched");
@@ -372,7 +399,8 @@ static int write_surplus_dropped(struct sql *sql, void *ud, struct buf *result, 
     int status = write_forget(sql, ud, result, err);
     /* drops those on members that are no longer targets */
     for (size_t i = 0; i < in->replica_count && status == STATUS_OK; i++) {
-        bool stays = false;
+        bool stays = replica_check_unused(sql, in->op, instance_uuid(in->instance), in->replicas[i].member,
+                                          ERROR_IGNORED) != STATUS_OK;
         for (size_t k = 0; k < in->target_count; k++) {
             stays = stays || in->targets[k] == in->replicas[i].member;
         }
@@ -415,8 +443,14 @@ static int read_repeat(struct sql *sql, void *ud, struct error *err)
 {
     struct sending *in = ud;
     struct instance *now = NULL;
-    const int status = instance_load_id(sql, in->instance->id, op_arena(in->op), &now, err);
-    in->repeat = status == STATUS_OK && has_moved(in->instance, now);
+    int status = instance_load_id(sql, in->instance->id, op_arena(in->op), &now, err);
+    in->repeat = status == STATUS_OK && (in->repeat || has_moved(in->instance, now));
+    for (size_t i = 0; i < in->snapshot_count && status == STATUS_OK && !in->repeat; i++) {
+        int64_t count = 0;
+        status = sql_get_int(sql, &count, err, "SELECT count(*) FROM instances_snapshots WHERE id = ?1", "i",
+                             in->snapshots[i].id);
+        in->repeat = status == STATUS_OK && count == 0;
+    }
     return status;
 }
 
@@ -446,6 +480,7 @@ static int send_all(struct sending *in, struct error *err)
         return status;
     }
     if (first.code != STATUS_OK && in->may_repeat) { /* if the read fails, the first failure is reported */
+        in->repeat = first.code == STATUS_ABORTED;
         daemon_read(the_daemon, DB_LINEARIZABLE, read_repeat, in, NULL, ERROR_IGNORED);
     }
     if (in->repeat) {

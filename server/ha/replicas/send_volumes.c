@@ -1,6 +1,9 @@
 /* See send_volumes.h. */
 #include "send_volumes.h"
 
+#include "send_repair.h"
+#include "server/services/volumes/replica_exact.h"
+
 typedef Covey__Internal__V1__VolumeSpec VolumeSpec;
 typedef Covey__Internal__V1__SnapshotVolumeRequest SnapshotRequest;
 
@@ -19,6 +22,7 @@ int replica_fetch(struct transfer *transfer, struct error *err)
         return (int)err->code;
     }
     transfer->like = transfer->volume.target;
+    transfer->compare = false;
     return transfer_run_snapshots(transfer, err);
 }
 
@@ -115,13 +119,7 @@ int sent_volumes_keep_sources(struct sql *sql, const struct sent_volumes *volume
 static VolumeSpec *former_copy(const struct sent_volumes *volumes, const struct sent_volume *one)
 {
     const struct replica_part *former = replica_parts_find(&volumes->parts, one->transfer.member, one->volume->id, 0);
-    if (former == NULL) {
-        return NULL;
-    }
-    VolumeSpec *like = arena_memdup(op_arena(volumes->op), one->transfer.volume.target, sizeof *like);
-    like->id = (char *)former->volume;
-    like->uuid = (char *)volumes->uuid;
-    return like;
+    return former != NULL ? replica_volume(&one->transfer, former->volume) : NULL;
 }
 
 static int begin_volume(struct sql *sql, const struct sent_volumes *volumes, struct sent_volume *one, uint64_t member,
@@ -161,10 +159,26 @@ int sent_volumes_begin(struct sql *sql, struct sent_volumes *volumes, uint64_t m
     return status;
 }
 
-int sent_volumes_fetch(struct sent_volumes *volumes, struct error *err)
+static int fetch_volume(const struct sent_volumes *volumes, struct sent_volume *one, bool repairs, struct error *err)
+{
+    struct transfer *transfer = &one->transfer;
+    for (size_t i = 0; i < one->snapshot_count && repairs; i++) {
+        const struct volume_snapshot *snapshot = &one->snapshots[i];
+        const struct replica_part *copy =
+            replica_parts_find(&volumes->parts, transfer->member, one->volume->id, snapshot->id);
+        VolumeSpec *source = volume_snapshot_spec(snapshot, one->live, op_arena(volumes->op));
+        if (copy != NULL && replica_repair_snapshot(transfer, source, copy->volume, err) != STATUS_OK) {
+            return (int)err->code;
+        }
+    }
+    transfer->compare = repairs;
+    return replica_fetch(transfer, err);
+}
+
+int sent_volumes_fetch(struct sent_volumes *volumes, bool repairs, struct error *err)
 {
     for (size_t i = 0; i < volumes->count; i++) {
-        if (replica_fetch(&volumes->items[i].transfer, err) != STATUS_OK) {
+        if (fetch_volume(volumes, &volumes->items[i], repairs, err) != STATUS_OK) {
             return error_prefix(err, "Storage volume \"%s\"", volumes->items[i].volume->name);
         }
     }

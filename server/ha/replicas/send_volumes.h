@@ -34,7 +34,8 @@ int sent_volumes_keep_sources(struct sql *sql, const struct sent_volumes *volume
 
 /* For each member in turn: a write that plans the transfers, the transfers, and a write that stores the result. */
 int sent_volumes_begin(struct sql *sql, struct sent_volumes *volumes, uint64_t member, struct error *err);
-int sent_volumes_fetch(struct sent_volumes *volumes, struct error *err);
+/* `repairs` says that the former copies and their snapshots may be wrong. */
+int sent_volumes_fetch(struct sent_volumes *volumes, bool repairs, struct error *err);
 int sent_volumes_arrived(struct sql *sql, const struct sent_volumes *volumes, int64_t taken_ns, struct error *err);
 
 /* Whether updates in a pool of this driver are differences to a base. Elsewhere a kept snapshot wastes space. */

@@ -4,6 +4,7 @@
 #define COVEY_HELPERS_ARCHIVE_CHANGES_H
 
 #include "server/helpers/common/command.h"
+#include "server/model/copy_scope.h"
 #include <limits.h>
 #include <stdio.h>
 #include <sys/stat.h>
@@ -26,10 +27,13 @@ enum change {
     CHANGE_SPECIAL = 8,   /* name, device number, target of a symbolic link, metadata */
     CHANGE_LINK = 9,      /* name, whether it is a device node, path of the file's first name */
     CHANGE_MANIFEST = 10, /* bytes of the new manifest, which the receiver stores for the next pass */
-    CHANGE_END = 11,
+    CHANGE_END = 11,      /* in a mirror: metadata of the top directory */
 };
 
 /* ---- changes_format.c ---- */
+
+/* Whether this name in the top directory of a volume is copied. */
+bool changes__covers(enum copy_scope scope, const char *name);
 
 /* Errors stay in the FILE. After one, numbers read as 0. */
 void changes__put_number(FILE *out, uint64_t number);
@@ -74,6 +78,7 @@ struct file_metadata {
     mode_t mode;
     uid_t uid;
     gid_t gid;
+    unsigned flags;                    /* see file_flags.h */
     struct timespec times[2];          /* of the last access and modification */
     struct file_attribute *attributes; /* including ACLs and capabilities */
     size_t attribute_count;

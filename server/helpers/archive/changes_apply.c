@@ -20,6 +20,7 @@ struct receiver {
     FILE *in;
     int manifest; /* -1 in the last pass */
     bool btrfs;
+    enum copy_scope scope;
     int64_t unchecked;    /* see helper__check_space() */
     struct arena scratch; /* for one file */
     struct confined_result *result;
@@ -238,10 +239,10 @@ static int apply_named(struct receiver *receiver, int parent, uint64_t change, c
     }
 }
 
-static bool is_valid_name(const char *name, bool top)
+static bool is_valid_name(const struct receiver *receiver, const char *name, bool top)
 {
     return *name != '\0' && strchr(name, '/') == NULL && !str_eq(name, ".") && !str_eq(name, "..") &&
-           !(top && helper__is_host_file(name));
+           (!top || changes__covers(receiver->scope, name));
 }
 
 static int apply_changes(struct receiver *receiver, int directory, uint64_t end, struct error *err)
@@ -254,7 +255,7 @@ static int apply_changes(struct receiver *receiver, int directory, uint64_t end,
         if (status != STATUS_OK || change == end) {
             return status;
         }
-        if (!changes__get_text(receiver->in, name, sizeof name) || !is_valid_name(name, length == 0) ||
+        if (!changes__get_text(receiver->in, name, sizeof name) || !is_valid_name(receiver, name, length == 0) ||
             (size_t)snprintf(receiver->path + length, room, "/%s", name) >= room) {
             return damaged(err);
         }
@@ -282,13 +283,17 @@ static int apply_confined(void *ud, struct confined_result *result, struct error
     if (top < 0) {
         return write_failed(receiver, err);
     }
-    const int status = apply_changes(receiver, top, CHANGE_END, err);
+    int status = apply_changes(receiver, top, CHANGE_END, err);
+    if (status == STATUS_OK && receiver->scope != COPY_MAPPED) {
+        status = finish_file(receiver, top, err);
+    }
     close(top);
     return status;
 }
 
-/* "target" (the copy), "empty" (this is the first pass), the ID map, "manifest" (the file to create; absent in the last
- * pass), "stream" (a pipe to read from) -> "entries" and "bytes" that were written. The copy is on disk afterwards. */
+/* "target" (the copy), "empty" (this is the first pass), "scope", the ID map, "manifest" (the file to create; absent in
+ * the last pass), "stream" (a pipe to read from) -> "entries" and "bytes" that were written. The copy is on disk
+ * afterwards. */
 int helper__apply_changes(const json_t *in, json_t *out, struct error *err)
 {
     static struct receiver receiver; /* the exit releases everything */
@@ -300,6 +305,7 @@ int helper__apply_changes(const json_t *in, json_t *out, struct error *err)
         return (int)err->code;
     }
     receiver.to.attributes = true;
+    receiver.scope = (enum copy_scope)helper__number(in, "scope", COPY_MAPPED);
     receiver.to.folder = open(helper__text(in, "target"), O_RDONLY | O_DIRECTORY | O_CLOEXEC | O_NOFOLLOW);
     if (receiver.to.folder < 0) {
         return error_errno(err, errno, "Failed to open the target directory");

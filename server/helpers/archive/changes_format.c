@@ -1,9 +1,17 @@
 /* Reads and writes the numbers, strings and manifests of changes.h. */
 #include "changes.h"
 
+#include "server/helpers/common/portable_files.h"
+#include "server/model/id_ranges.h"
 #include <string.h>
 
 enum { DIGIT_BITS = 7, DIGIT_MASK = 0x7f, DIGIT_MORE = 0x80 };
+
+bool changes__covers(enum copy_scope scope, const char *name)
+{
+    return !helper__is_host_file(name) || scope == COPY_MIRROR_ALL ||
+           (scope == COPY_MIRROR && (str_eq(name, VOLUME_IDS) || str_eq(name, VOLUME_SHIFT)));
+}
 
 void changes__put_number(FILE *out, uint64_t number)
 {

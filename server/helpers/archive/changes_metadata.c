@@ -1,14 +1,17 @@
-/* The owner, mode, times and extended attributes of a file in a pass (changes.h). Runs in a confined child, so IDs,
- * ACLs and capabilities appear as the container knows them. */
+/* The owner, mode, flags, times and extended attributes of a file in a pass (changes.h). Runs in a confined child, so
+ * IDs, ACLs and capabilities appear as the container knows them. */
 #include "changes.h"
 
 #include "entries.h"
+#include "server/model/file_flags.h"
 #include <errno.h>
 #include <fcntl.h>
 #include <linux/limits.h>
 #include <string.h>
 #include <sys/xattr.h>
 #include <unistd.h>
+
+enum { FLAGS_SHIFT = 32 }; /* the flags share a number with the mode, above the bits that version 0.2 reads */
 
 static char attribute_value[XATTR_SIZE_MAX];
 
@@ -25,6 +28,7 @@ bool metadata__read(struct file_reference file, const struct stat *st, struct ar
     static char names[XATTR_LIST_MAX];
     *out = (struct file_metadata){
         .mode = st->st_mode, .uid = st->st_uid, .gid = st->st_gid, .times = {st->st_atim, st->st_mtim}};
+    out->flags = file.fd >= 0 ? file_flags_get(file.fd) : 0;
     ssize_t length = file.fd >= 0 ? flistxattr(file.fd, NULL, 0) : llistxattr(file.name, NULL, 0);
     if (length > 0) { /* most files have none, and the kernel allocates a buffer of the given size */
         length = file.fd >= 0 ? flistxattr(file.fd, names, sizeof names) : llistxattr(file.name, names, sizeof names);
@@ -96,7 +100,8 @@ bool metadata__apply(struct file_reference file, const struct file_metadata *wan
         (file.fd >= 0 ? fchown(file.fd, wanted->uid, wanted->gid) : lchown(file.name, wanted->uid, wanted->gid)) < 0) {
         return false;
     }
-    if (!metadata__read(file, &st, arena, &now) || !apply_attributes(file, &now, wanted, btrfs)) {
+    if (!metadata__read(file, &st, arena, &now) || !apply_attributes(file, &now, wanted, btrfs) ||
+        (file.fd >= 0 && now.flags != wanted->flags && !file_flags_set(file.fd, wanted->flags))) {
         return false;
     }
     const mode_t mode = wanted->mode & ALLPERMS;
@@ -113,7 +118,7 @@ bool metadata__apply(struct file_reference file, const struct file_metadata *wan
 
 void metadata__put(FILE *out, const struct file_metadata *metadata)
 {
-    changes__put_number(out, metadata->mode);
+    changes__put_number(out, metadata->mode | (uint64_t)metadata->flags << FLAGS_SHIFT);
     changes__put_number(out, metadata->uid);
     changes__put_number(out, metadata->gid);
     for (size_t i = 0; i < 2; i++) {
@@ -129,7 +134,8 @@ void metadata__put(FILE *out, const struct file_metadata *metadata)
 
 bool metadata__get(FILE *in, struct arena *arena, struct file_metadata *out)
 {
-    *out = (struct file_metadata){.mode = (mode_t)changes__get_number(in)};
+    const uint64_t mode = changes__get_number(in);
+    *out = (struct file_metadata){.mode = (mode_t)mode, .flags = (unsigned)(mode >> FLAGS_SHIFT)};
     out->uid = (uid_t)changes__get_number(in);
     out->gid = (gid_t)changes__get_number(in);
     for (size_t i = 0; i < 2; i++) {

@@ -29,6 +29,7 @@
 enum {
     SETTLE_S = 2, /* more than the coarsest change times, which have whole seconds */
     HASH_KEY_BYTES = 16,
+    LEASE_WAIT_S = 60, /* the kernel breaks a lease after 45 seconds by default */
     NS_PER_S = 1000000000,
 };
 
@@ -47,6 +48,8 @@ struct sender {
     FILE *out;
     FILE *old, *next; /* the manifests; NULL in the first pass and in the last one, respectively */
     bool last;
+    bool in_use; /* files may vanish */
+    enum copy_scope scope;
     bool without_disk;           /* a machine's disk is sent as a hole, and no further pass follows */
     time_t settled_before;       /* 0 if change times do not reveal every write */
     uint8_t key[HASH_KEY_BYTES]; /* of the hashes; a manifest begins with it */
@@ -75,7 +78,7 @@ static int read_failed(const struct sender *sender, int why, struct error *err)
 
 static int vanish_or_fail(const struct sender *sender, struct visit *visit, int why, struct error *err)
 {
-    visit->vanished = !sender->last && helper__has_vanished(why);
+    visit->vanished = sender->in_use && helper__has_vanished(why);
     return visit->vanished ? STATUS_OK : read_failed(sender, why, err);
 }
 
@@ -214,10 +217,11 @@ static bool is_unchanged(const struct manifest_entry *old, const struct manifest
 }
 
 /* Writing into a file of the copy also changes its other names. Those are replaced if the inode has changed, but may
- * be skipped if this name now belongs to another inode. */
+ * be skipped if they are settled and this name now belongs to another inode. */
 static bool can_patch(const struct manifest_entry *old, const struct manifest_entry *now)
 {
-    return old != NULL && old->kind == ENTRY_FILE && old->has_pieces && (old->links == 1 || is_same_inode(old, now));
+    return old != NULL && old->kind == ENTRY_FILE && old->has_pieces &&
+           (old->links == 1 || !old->settled || is_same_inode(old, now));
 }
 
 static int send_regular(struct sender *sender, struct visit *visit, struct manifest_entry *entry, struct error *err)
@@ -291,8 +295,15 @@ static void keep_file(const struct sender *sender, const struct manifest_entry *
 static int open_file(const struct sender *sender, struct visit *visit, struct error *err)
 {
     const mode_t type = visit->st.st_mode & S_IFMT;
-    visit->fd = openat(visit->parent, visit->name,
-                       O_RDONLY | O_NOFOLLOW | O_NONBLOCK | O_NOCTTY | O_CLOEXEC | (type == S_IFDIR ? O_DIRECTORY : 0));
+    const int flags = O_RDONLY | O_NOFOLLOW | O_NONBLOCK | O_NOCTTY | O_CLOEXEC | (type == S_IFDIR ? O_DIRECTORY : 0);
+    for (int waited_s = 0;
+         (visit->fd = openat(visit->parent, visit->name, flags)) < 0 && errno == EWOULDBLOCK && sender->last;
+         waited_s++) {
+        if (waited_s == LEASE_WAIT_S) { /* no later pass would send the file */
+            return read_failed(sender, errno, err);
+        }
+        sleep(1);
+    }
     if (visit->fd < 0 || fstat(visit->fd, &visit->st) < 0) {
         /* ENXIO: a socket has the name now. EWOULDBLOCK: a program has a lease on the file. */
         return vanish_or_fail(sender, visit, errno == ENXIO || errno == EWOULDBLOCK ? ESTALE : errno, err);
@@ -374,7 +385,8 @@ static int list_directory(const struct sender *sender, int fd, struct listing *o
     errno = 0;
     for (const struct dirent *child = readdir(directory); child != NULL; child = readdir(directory)) {
         const char *name = child->d_name;
-        if (!str_eq(name, ".") && !str_eq(name, "..") && (sender->path[0] != '\0' || !helper__is_host_file(name))) {
+        if (!str_eq(name, ".") && !str_eq(name, "..") &&
+            (sender->path[0] != '\0' || changes__covers(sender->scope, name))) {
             out->names = arena_grow(&out->arena, out->names, out->count, sizeof *out->names);
             out->names[out->count++] = arena_strdup(&out->arena, name);
         }
@@ -424,7 +436,7 @@ static int visit_directory(struct sender *sender, struct visit *visit, struct er
         return (int)err->code;
     }
     if (!metadata__read((struct file_reference){visit->fd, NULL}, &visit->st, &sender->scratch, &metadata) &&
-        (sender->last || !helper__has_vanished(errno))) {
+        (!sender->in_use || !helper__has_vanished(errno))) {
         return read_failed(sender, errno, err);
     }
     changes__put_number(sender->out, CHANGE_LEAVE);
@@ -497,7 +509,10 @@ static int send_confined(void *ud, struct confined_result *result, struct error 
         return (int)err->code;
     }
     const int top = open("/", O_RDONLY | O_DIRECTORY | O_CLOEXEC);
-    if (top < 0) {
+    struct stat st;
+    struct file_metadata metadata;
+    if (top < 0 || fstat(top, &st) < 0 ||
+        !metadata__read((struct file_reference){top, NULL}, &st, &sender->names, &metadata)) {
         return read_failed(sender, errno, err);
     }
     if (sender->next != NULL) {
@@ -515,6 +530,9 @@ static int send_confined(void *ud, struct confined_result *result, struct error 
         (void)fflush(sender->next); /* a failure stays in sender->out */
     }
     changes__put_number(sender->out, CHANGE_END);
+    if (sender->scope != COPY_MAPPED) {
+        metadata__put(sender->out, &metadata);
+    }
     (void)fflush(sender->out);
     return check_stream(sender, err);
 }
@@ -583,15 +601,17 @@ static int open_manifests(struct sender *sender, const json_t *in, struct error 
     return helper__sync_volume(sender->in.folder, err);
 }
 
-/* "volume", "size" (of its ID map), "manifest" (a file; absent if the copy is empty), "last" (the volume is not in use,
- * and no manifest is needed), "without_disk", "only_manifest" (write the volume's manifest instead of changes),
- * "stream" (a pipe to write to). */
+/* "volume", "size" (of its ID map), "scope", "manifest" (a file; absent if the copy is empty), "last" (no manifest is
+ * needed, and the volume is not in use unless "in_use" is set), "flush" (first write the volume to disk),
+ * "without_disk", "only_manifest" (write the volume's manifest instead of changes), "stream" (a pipe to write to). */
 int helper__send_changes(const json_t *in, json_t *out, struct error *err)
 {
     static struct sender sender; /* the exit releases everything */
     static char buffer[CHANGES_BUFFER_BYTES];
     struct confined_result result = {0};
     sender.last = json_is_true(json_object_get(in, "last"));
+    sender.in_use = !sender.last || json_is_true(json_object_get(in, "in_use"));
+    sender.scope = (enum copy_scope)helper__number(in, "scope", COPY_MAPPED);
     sender.without_disk = json_is_true(json_object_get(in, "without_disk"));
     sender.out = fopen(helper__text(in, "stream"), "we");
     if (sender.out == NULL || setvbuf(sender.out, buffer, _IOFBF, sizeof buffer) != 0) {
@@ -600,8 +620,13 @@ int helper__send_changes(const json_t *in, json_t *out, struct error *err)
     arena_init(&sender.names);
     arena_init(&sender.scratch);
     if (helper__open_volume(helper__text(in, "volume"), helper__number(in, "size", 0), &sender.in, err) != STATUS_OK ||
-        open_manifests(&sender, in, err) != STATUS_OK) {
+        open_manifests(&sender, in, err) != STATUS_OK ||
+        (json_is_true(json_object_get(in, "flush")) && helper__sync_volume(sender.in.folder, err) != STATUS_OK)) {
         return (int)err->code;
+    }
+    if (sender.scope != COPY_MAPPED) {
+        id_ranges_free(&sender.in.ids);
+        sender.in = (struct confined){.uid = -1, .gid = -1, .folder = sender.in.folder};
     }
     sender.in.attributes = true;
     return helper__confined(&sender.in, send_confined, &sender, &result, err);

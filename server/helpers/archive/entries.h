@@ -24,6 +24,13 @@ static inline bool helper__is_device(struct archive_entry *entry)
  * root can set, and `btrfs` keeps the properties of btrfs. */
 void helper__filter_attributes(struct archive_entry *entry, bool trusted, bool btrfs);
 bool helper__is_portable_attribute(const char *name, bool trusted, bool btrfs);
+/* The flags of chattr are set after the last file, because new files would inherit those of their directory. */
+struct deferred_flags {
+    struct flagged_file *first;
+};
+void helper__flags_defer(struct deferred_flags *list, struct archive_entry *entry);
+/* Sets the flags if the volume is `complete`, and frees the list. */
+int helper__flags_finish(struct deferred_flags *list, bool complete, struct error *err);
 
 /* ---- tree_walk.c ---- */
 /* `entry` is named "." or "./PATH". `file` is open for reading if it is a regular file, and -1 otherwise. Both are

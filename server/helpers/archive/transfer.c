@@ -1,6 +1,6 @@
 /* `pack` and `restore`: a container's whole volume as a pax archive through a pipe, to another member. Both work as the container's root in the volume
  * (confine.c), so owners, access lists and capabilities travel as the container knows them, whatever id map the members have. Kept are all kinds of files,
- * hard links, holes, times to the nanosecond and extended attributes; not kept: labels of the host's security policy, flags of chattr, properties of btrfs on another
+ * hard links, holes, times to the nanosecond and extended attributes; not kept: labels of the host's security policy, some flags of chattr (file_flags.h), properties of btrfs on another
  * file system, device nodes other than whiteouts in an unprivileged container. Anything else that cannot be restored is an error. */
 #include "incoming_volume.h"
 #include "archive_io.h"
@@ -310,6 +310,7 @@ static int restore_work(void *ud, struct confined_result *result, struct error *
 {
     struct transfer *transfer = ud;
     struct subvolumes closed = {0};
+    struct deferred_flags flags = {0};
     int64_t unchecked = 0;
     int status = helper__enter_root(&transfer->in, err);
     struct incoming_volume arriving = {0};
@@ -341,10 +342,14 @@ static int restore_work(void *ud, struct confined_result *result, struct error *
             helper__filter_attributes(entry, !transfer->place || transfer->in.uid < 0, transfer->btrfs);
         if (!status && taken)
             status = restore_entry(in, arrives ? &arriving : NULL, disk, entry, &transfer->in, &unchecked, &closed, result, err);
+        if (!status && taken)
+            helper__flags_defer(&flags, entry);
     }
     if (archive_write_close(disk) != ARCHIVE_OK && !status)
         status = error_set(err, STATUS_INTERNAL, "Failed to restore the instance's files: %s", archive_error_string(disk));
     archive_write_free(disk);
+    if (helper__flags_finish(&flags, !status, err))
+        status = err->code;
     if (arrives)
         incoming_volume_close(&arriving);
     else if (shifted.tar)

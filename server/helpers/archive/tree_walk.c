@@ -3,6 +3,7 @@
  * only after the header was written, and loses its place when a directory is moved. Runs in a confined child. */
 #include "backup_format.h"
 #include "entries.h"
+#include "server/model/file_flags.h"
 #include <dirent.h>
 #include <errno.h>
 #include <fcntl.h>
@@ -53,6 +54,8 @@ static int visit_file(struct walk *walk, int fd, const struct stat *st, struct e
     archive_entry_copy_sourcepath(entry, walk->path);
     const int rc = archive_read_disk_entry_from_file(walk->disk, entry, fd, st), why = archive_errno(walk->disk);
     int status = STATUS_OK;
+    if (fd >= 0 && (S_ISREG(st->st_mode) || S_ISDIR(st->st_mode)))
+        archive_entry_set_fflags(entry, file_flags_get(fd), 0);
     /* ENODATA: an extended attribute was removed meanwhile. */
     if (rc == ARCHIVE_OK || (rc == ARCHIVE_WARN && (why == ENODATA || (fd >= 0 && helper__has_vanished(why)))))
         status = walk->visit(walk->ud, entry, S_ISREG(st->st_mode) ? fd : -1, err);

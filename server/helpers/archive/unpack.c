@@ -131,6 +131,7 @@ static int write_entry(struct unpack *u, struct archive *in, struct archive *dis
 static int extract(struct unpack *u, struct error *err)
 {
     struct gunzip *gunzip;
+    struct deferred_flags flags = {0};
     struct shifted_backup image = {0};
     const char *reason = NULL;
     struct archive *in = helper__archive_open_raw(u->image, &gunzip, err);
@@ -181,10 +182,14 @@ static int extract(struct unpack *u, struct error *err)
         }
         u->rootfs_seen = u->rootfs_seen || helper__in_rootfs(path);
         status = write_entry(u, in, disk, entry, path, err);
+        if (!status)
+            helper__flags_defer(&flags, entry);
     }
     if (archive_write_close(disk) < ARCHIVE_WARN && !status)
         status = error_set(err, STATUS_INTERNAL, "Failed to unpack the image: %s", archive_error_string(disk));
     archive_write_free(disk);
+    if (helper__flags_finish(&flags, !status, err))
+        status = err->code;
     shifted_backup_close(&image);
     const int ended = helper__gunzip_close(gunzip, !status, err);
     return status ? status : ended;

@@ -1,5 +1,5 @@
 /* `rsync`: makes a directory equal to another by running rsync, which sends only the differences. The other directory
- * is local, or at the other end of two pipes, where another helper or an LXD server runs its side. Files keep their
+ * is at the other end of two pipes, where another helper or an LXD server runs its side. Files keep their
  * on-disk IDs unless the program runs in a user namespace.
  *
  * The other end is untrusted. The program has its own root directory with only the volume and a read-only /usr. It has
@@ -35,13 +35,10 @@ enum {
     PIPE_OUT = 4,
 };
 
-struct folders { /* open directories, or their cloned mount trees; -1 if absent */
-    int volume, other;
-};
-
 struct sandbox_job {
-    struct folders open, trees;
-    int from, to;       /* pipes; -1 if the other directory is local */
+    int volume;         /* the open directory */
+    int tree;           /* its mount tree, which must be cloned in the namespace in which it was opened */
+    int from, to;       /* pipes */
     const char *stream; /* if set, `btrfs receive` runs instead of rsync, into this directory of the volume */
     int users;          /* the program's user namespace; -1 for the host's */
     bool receives, privileged, all, plain, custom;
@@ -88,12 +85,6 @@ static void remove_foreign_marks(int volume)
     unlinkat(volume, BACKUP_CONFIG, 0);
 }
 
-/* Trees must be cloned in the mount namespace in which the directories were opened. */
-static struct folders clone_folders(const struct folders *open)
-{
-    return (struct folders){sandbox__clone(open->volume), sandbox__clone(open->other)};
-}
-
 /* Changing the user also clears the parent-death signal. */
 static int enter_users(int users, struct error *err)
 {
@@ -106,8 +97,7 @@ static int enter_users(int users, struct error *err)
 static int attach_folders(const void *ud, struct error *err)
 {
     const struct sandbox_job *job = ud;
-    if (sandbox__attach(job->trees.volume, "volume", !job->receives, err) != STATUS_OK ||
-        (job->open.other >= 0 && sandbox__attach(job->trees.other, "other", true, err) != STATUS_OK)) {
+    if (sandbox__attach(job->tree, "volume", !job->receives, err) != STATUS_OK) {
         return (int)err->code;
     }
     return guards_marks(job) ? guard_marks(err) : STATUS_OK;
@@ -169,14 +159,12 @@ static void build_arguments(const struct sandbox_job *job, struct arguments *out
     static const char *const from_machine[] = {
         "--exclude=/rootfs", exclude_disk,      exclude_state, "-e", REMOTE_SHELL,
         "/volume/",          "/volume/rootfs/", "there:/x",    NULL};
-    static const char *const here[] = {"/other/", "/volume/", NULL};
-    const bool local = job->open.other >= 0;
     if (job->stream) {
         add_arguments(out, (const char *const[]){"btrfs", "receive", "-m", "/volume", job->stream, NULL});
         return;
     }
     out->list[out->count++] = "rsync";
-    if (job->receives && !local)
+    if (job->receives)
         add_arguments(out, job->all ? receive_all : receive);
     else
         add_arguments(out, send);
@@ -186,9 +174,9 @@ static void build_arguments(const struct sandbox_job *job, struct arguments *out
     add_arguments(out, job->plain ? none : xattrs);
     add_arguments(out, job->plain || job->trusted ? none : no_trusted);
     add_arguments(out, job->no_btrfs && !job->plain ? no_btrfs : none);
-    add_arguments(out, job->all && (local || !job->receives) ? all : none);
+    add_arguments(out, job->all && !job->receives ? all : none);
     add_arguments(out, job->custom ? none : marks);
-    add_arguments(out, local ? here : job->receives ? into : job->machine ? from_machine : from);
+    add_arguments(out, job->receives ? into : job->machine ? from_machine : from);
 }
 
 static int run_program(const void *ud, int said, struct error *err)
@@ -262,15 +250,15 @@ int helper__receive_sandboxed(int volume, const char *folder, int pipe, bool dev
     char *path = xasprintf("/volume/%s", folder);
     struct sandbox_job job = {
         .receives = true, .privileged = devices, .from = pipe, .to = -1, .stream = path, .users = -1};
-    job.open = (struct folders){.volume = volume, .other = -1};
-    job.trees = clone_folders(&job.open);
+    job.volume = volume;
+    job.tree = sandbox__clone(job.volume);
     int status = run_job(&job, err);
     free(path);
     return status;
 }
 
-/* Input: "volume"; "receives" (the volume is the target instead of the source); "from" and "to" (pipes) or "other" (a
- * local directory); "ids" (for a custom volume, whose files the other end sees with the inner IDs of these ranges);
+/* Input: "volume"; "receives" (the volume is the target instead of the source); "from" and "to" (pipes);
+ * "ids" (for a custom volume, whose files the other end sees with the inner IDs of these ranges);
  * "privileged" (keep device nodes); "trusted", "all", "plain", "compress", "no_delete" and "machine" (see
  * build_arguments). */
 int helper__rsync(const json_t *in, json_t *out, struct error *err)
@@ -288,19 +276,18 @@ int helper__rsync(const json_t *in, json_t *out, struct error *err)
                               .users = json_array_size(ids) > 0 ? helper__open_users(ids, err) : -1};
     if (err->code)
         return err->code;
-    if (open_folder(helper__text(in, "volume"), &job.open.volume, err) ||
-        open_folder(helper__text(in, "other"), &job.open.other, err) ||
+    if (open_folder(helper__text(in, "volume"), &job.volume, err) ||
         open_pipe(helper__text(in, "from"), O_RDONLY, &job.from, err) ||
         open_pipe(helper__text(in, "to"), O_WRONLY, &job.to, err))
         return err->code;
-    job.trees = clone_folders(&job.open);
-    job.no_btrfs = job.receives && !helper__is_btrfs(job.open.volume);
+    job.tree = sandbox__clone(job.volume);
+    job.no_btrfs = job.receives && !helper__is_btrfs(job.volume);
     int status = run_job(&job, err);
     if (guards_marks(&job))
-        remove_foreign_marks(job.open.volume);
+        remove_foreign_marks(job.volume);
     if (status || !job.receives)
         return status; /* the exit closes the descriptors */
-    if (!job.privileged && helper__remove_devices(job.open.volume, err))
+    if (!job.privileged && helper__remove_devices(job.volume, err))
         return err->code;
-    return helper__sync_volume(job.open.volume, err);
+    return helper__sync_volume(job.volume, err);
 }

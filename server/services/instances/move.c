@@ -83,8 +83,12 @@ static int plan_transfer(struct sql *sql, struct move *move, struct error *err)
     if (move->keeps_snapshots) {
         transfer_keep_snapshots(transfer);
     }
+    if (!move->shared && !move->to->live &&
+        replica_swap_plan_root(sql, &move->cargo.swap, move->now, transfer, err) != STATUS_OK) {
+        return (int)err->code;
+    }
     const int status = !move->shared            ? transfer_record_retry(sql, transfer, err)
-                       : move->cargo.count > 0 ? copies_give_up(sql, instance_uuid(move->now), err)
+                       : move->cargo.count > 0 ? transfer_give_up(sql, transfer, err)
                                                : STATUS_OK;
     if (status != STATUS_OK || cargo_record(sql, &move->cargo, move->now, &move->there, err) != STATUS_OK) {
         return (int)err->code;
@@ -187,6 +191,7 @@ static int write_switch(struct sql *sql, void *ud, struct buf *result, struct er
                  " WHERE id = ?1",
                  "iisi", now->id, (int64_t)there->member, op_uuid(transfer->op), (int64_t)PHASE_CREATED) != STATUS_OK ||
         (!move->shared && switch_volumes(sql, move, err) != STATUS_OK) ||
+        replica_swap_switch(sql, &move->cargo.swap, err) != STATUS_OK ||
         destination_store(sql, now, there, move->arena, err) != STATUS_OK ||
         (move->to->live && live_switch(sql, &move->live, now->id, err) != STATUS_OK)) {
         return (int)err->code;
@@ -209,6 +214,7 @@ static int copy_volumes(struct move *move, struct error *err)
                            err) != STATUS_OK) {
         return (int)err->code;
     }
+    replica_swap_release_source(&move->cargo.swap);
     crash_point("move:copied");
     return STATUS_OK;
 }
@@ -287,7 +293,7 @@ static void undo_move(const struct move *move)
         }
     }
     if ((!move->shared || move->cargo.count > 0) &&
-        transfer_write(transfer, "move-not", copies_write_give_up, (void *)uuid, ERROR_IGNORED) == STATUS_OK) {
+        transfer_write_give_up(transfer, ERROR_IGNORED) == STATUS_OK) {
         copies_remove_later(uuid);
     }
 }
@@ -303,6 +309,7 @@ static void finish_move(const struct move *move)
         instance_event_renamed(there, move->now->name, requestor);
     }
     cargo_finish(&move->cargo);
+    replica_swap_finish(&move->cargo.swap);
     copies_remove_later(instance_uuid(move->instance)); /* only after the new copy has its description */
 }
 

@@ -189,6 +189,11 @@ void copies_remove(const char *uuid)
     remove_copies(uuid, 0, 0);
 }
 
+void copies_remove_on(const char *uuid, uint64_t member)
+{
+    remove_copies(uuid, member, 0);
+}
+
 void copies_remove_later(const char *uuid)
 {
     char *own = xstrdup(uuid);

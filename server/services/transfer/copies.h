@@ -43,6 +43,7 @@ int copies_write_give_up(struct sql *sql, void *ud, struct buf *result, struct e
 
 /* Removes the owner's marked volumes. The sweep retries those that fail or whose member is offline. */
 void copies_remove(const char *uuid);
+void copies_remove_on(const char *uuid, uint64_t member);
 void copies_remove_later(const char *uuid); /* returns at once */
 void copies_remove_from(uint64_t member);   /* all marked volumes of the member */
 void copies_remove_in(int64_t pool);        /* all marked volumes in the pool */

@@ -28,7 +28,9 @@ static int fetch_part(const struct transfer *transfer, const struct transfer_par
     request.source = part->source;
     request.target = part->target;
     request.address = (char *)transfer->from_address;
-    request.like = transfer->like;
+    request.like = transfer->replica != NULL && part != &transfer->volume ? transfer->replica : transfer->like;
+    request.compare = transfer->compare;
+    request.after = transfer__preceding(transfer, part);
     request.keep_base = transfer->keep_base && part == &transfer->volume;
     return agent_pull_volume(transfer__route(transfer), &request, NULL, err);
 }
@@ -51,6 +53,8 @@ static int fetch_root(struct transfer *transfer, struct error *err)
     request.address = (char *)transfer->from_address;
     request.like = transfer->like;
     request.keep_base = transfer->keep_base;
+    request.compare = transfer->compare;
+    request.after = transfer__preceding(transfer, &transfer->volume);
     return agent_pull_instance(transfer__route(transfer), &request, NULL, err);
 }
 
@@ -67,6 +71,9 @@ static int fetch_snapshots(struct transfer *transfer, struct error *err)
 static int fetch_volume(struct transfer *transfer, struct error *err)
 {
     const struct transfer_part *volume = &transfer->volume;
+    if (transfer->replica != NULL && transfer->passes == PASSES_NONE) {
+        return transfer__run_from_replica(transfer, err);
+    }
     if (transfer->instance != NULL) {
         return fetch_root(transfer, err);
     }

@@ -24,6 +24,9 @@ static int run_pass(struct transfer *transfer, enum pass_kind kind, struct error
     request.target = transfer->volume.target;
     request.instance = transfer->instance;
     request.last = last;
+    request.like = transfer->replica;
+    request.compare = transfer->compare;
+    request.after = transfer__preceding(transfer, &transfer->volume);
     request.without_disk = kind == PASS_WITHOUT_DISK;
     if (transfer__check_source_online(transfer, err) != STATUS_OK) {
         return (int)err->code;
@@ -95,7 +98,11 @@ static int run_final_pass(struct transfer *transfer, enum pass_kind kind, struct
     request.spec = transfer->instance;
     request.source = transfer->moved;
     request.address = (char *)transfer->from_address;
-    return agent_pull_logs(transfer__route(transfer), &request, NULL, err);
+    struct error why = ERROR_INIT; /* a move must not fail for a log */
+    if (agent_pull_logs(transfer__route(transfer), &request, NULL, &why) != STATUS_OK) {
+        log_warn("instance.logs", "instance=%s error=\"%s\"", transfer->moved->name, why.text);
+    }
+    return STATUS_OK;
 }
 
 int transfer_run_last_pass(struct transfer *transfer, struct error *err)
@@ -104,6 +111,14 @@ int transfer_run_last_pass(struct transfer *transfer, struct error *err)
         return transfer_run_volume(transfer, err);
     }
     return run_final_pass(transfer, PASS_LAST, err);
+}
+
+int transfer__run_from_replica(struct transfer *transfer, struct error *err)
+{
+    if (run_pass(transfer, PASS_IN_USE, err) != STATUS_OK) {
+        return (int)err->code;
+    }
+    return transfer_run_last_pass(transfer, err);
 }
 
 int transfer_run_without_disk(struct transfer *transfer, struct error *err)

@@ -17,6 +17,12 @@ struct transfer_source {
 /* The route of calls to the agent of the member that receives the volume. */
 struct agent_route transfer__route(const struct transfer *transfer);
 
+/* The ID of the destination's snapshot that comes before this part, or "". */
+char *transfer__preceding(const struct transfer *transfer, const struct transfer_part *part);
+
+/* Fetches a volume that is not in use, starting from transfer->replica. */
+int transfer__run_from_replica(struct transfer *transfer, struct error *err);
+
 /* UNAVAILABLE if the member that is the source is offline. The destination would otherwise try for a long time. */
 int transfer__check_source_online(const struct transfer *transfer, struct error *err);
 

@@ -27,6 +27,7 @@ void transfer_to_custom(struct transfer *transfer, uint64_t member, struct copy_
     transfer->snapshots = NULL;
     transfer->snapshot_count = 0;
     transfer->kept_count = 0;
+    transfer->replica = NULL;
     transfer->stale_count = 0;
 }
 
@@ -122,11 +123,18 @@ int transfer_record(struct sql *sql, const struct transfer *transfer, struct err
     return STATUS_OK;
 }
 
-int transfer_record_retry(struct sql *sql, const struct transfer *transfer, struct error *err)
+int transfer_give_up(struct sql *sql, const struct transfer *transfer, struct error *err)
 {
     /* An uploaded backup has a record too. It stays, because every attempt reads it. */
-    if (sql_exec(sql, err, "UPDATE volume_copies SET operation = '' WHERE uuid = ?1 AND volume <> ?2", "ss",
-                 transfer->owner.uuid, transfer->upload != NULL ? transfer->upload : "") != STATUS_OK) {
+    return sql_exec(sql, err,
+                    "UPDATE volume_copies SET operation = '' WHERE uuid = ?1 AND volume <> ?2 AND operation = ?3",
+                    "sss", transfer->owner.uuid != NULL ? transfer->owner.uuid : "",
+                    transfer->upload != NULL ? transfer->upload : "", op_uuid(transfer->op));
+}
+
+int transfer_record_retry(struct sql *sql, const struct transfer *transfer, struct error *err)
+{
+    if (transfer_give_up(sql, transfer, err) != STATUS_OK) {
         return (int)err->code;
     }
     return transfer_record(sql, transfer, err);
@@ -163,6 +171,22 @@ int transfer_write(const struct transfer *transfer, const char *step, db_write_f
     return op_write(transfer->op, key, fn, ud, NULL, err);
 }
 
+static int write_give_up(struct sql *sql, void *ud, struct buf *result, struct error *err)
+{
+    return transfer_give_up(sql, ud, err);
+}
+
+int transfer_write_give_up(const struct transfer *transfer, struct error *err)
+{
+    return transfer_write(transfer, "give-up", write_give_up, (void *)transfer, err);
+}
+
+char *transfer__preceding(const struct transfer *transfer, const struct transfer_part *part)
+{
+    const size_t index = part == &transfer->volume ? transfer->snapshot_count : (size_t)(part - transfer->snapshots);
+    return index > 0 ? transfer->snapshots[index - 1].target->id : "";
+}
+
 struct agent_route transfer__route(const struct transfer *transfer)
 {
     return transfer->may_cancel ? to_agent_until_cancelled(transfer->op, transfer->member, TRANSFER_MS)
@@ -181,6 +205,9 @@ int transfer__create_root(struct transfer *transfer, Covey__Internal__V1__Create
 
 int transfer_run_snapshots(struct transfer *transfer, struct error *err)
 {
+    if (transfer->moved != NULL) { /* the instance may have left that member a moment ago */
+        copies_remove_on(transfer->owner.uuid, transfer->member);
+    }
     for (size_t i = 0; i < transfer->kept_count; i++) {
         if (agent_release_volume(to_agent_as_leader(transfer->from, op_arena(transfer->op), TRANSFER_MS),
                                  transfer->kept[i].source, NULL, err) != STATUS_OK) {

@@ -53,7 +53,9 @@ struct transfer {
     Covey__Internal__V1__InstanceSpec *instance; /* NULL for a custom volume */
     Covey__Internal__V1__VolumeSpec *like;       /* optional: a similar volume there, so that only differences travel */
     bool keep_base; /* the next transfer will name this one's volume as `like`; see PullVolumeRequest */
-    int64_t *stale; /* set by transfer_skip_present(): rows of snapshots to delete */
+    Covey__Internal__V1__VolumeSpec *replica; /* optional: the same for a move; see CopyPassRequest.like */
+    bool compare;                             /* the base of `like` or `replica` may be wrong */
+    int64_t *stale;                           /* set by transfer_skip_present(): rows of snapshots to delete */
     size_t stale_count;
 
     /* The source. Only the fields of its kind are set. */
@@ -117,7 +119,9 @@ void transfer_skip_present(struct transfer *transfer, struct transfer_present *p
 
 /* Records the new volumes as being created by this operation. */
 int transfer_record(struct sql *sql, const struct transfer *transfer, struct error *err);
-/* Marks what earlier attempts have created for the owner for removal, and then calls transfer_record(). */
+/* Marks what this operation has created for the owner for removal. Other operations keep their volumes. */
+int transfer_give_up(struct sql *sql, const struct transfer *transfer, struct error *err);
+/* Calls transfer_give_up() for earlier attempts, and then transfer_record(). */
 int transfer_record_retry(struct sql *sql, const struct transfer *transfer, struct error *err);
 /* Deletes these records, because the caller's rows name the volumes from now on. ABORTED if they were given up. */
 int transfer_claim(struct sql *sql, const struct transfer *transfer, struct error *err);
@@ -129,6 +133,9 @@ int transfer_retire_source(struct sql *sql, const struct transfer *transfer, str
 
 /* op_write() for a step that every attempt performs again: its key contains the ID of the attempt. */
 int transfer_write(const struct transfer *transfer, const char *step, db_write_fn fn, void *ud, struct error *err);
+
+/* transfer_give_up() in a write of its own. */
+int transfer_write_give_up(const struct transfer *transfer, struct error *err);
 
 /* The destination fetches the snapshots and then the volume. */
 int transfer_run(struct transfer *transfer, struct error *err);

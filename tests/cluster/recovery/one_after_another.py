@@ -15,11 +15,11 @@ class Gate:
         tools = os.path.join(member.test.dir, "tools")
         self.lock, self.reached = f"{tools}/lock", f"{tools}/reached"
         os.mkdir(tools)
-        for name, command in (("covey-archive", "pack"), ("covey-instance", "rsync")):
-            with open(f"{tools}/{name}", "w", encoding="utf-8") as file:
-                file.write(f'#!/bin/sh\n[ "$1" = {command} ] && : >{self.reached} && flock {self.lock} true\n'
-                           f'exec {program(name)} "$@"\n')
-            os.chmod(f"{tools}/{name}", 0o755)
+        with open(f"{tools}/covey-archive", "w", encoding="utf-8") as file:
+            file.write(f'#!/bin/sh\ncase $1 in pack | send-changes) : >{self.reached}; flock {self.lock} true; esac\n'
+                       f'exec {program("covey-archive")} "$@"\n')
+        os.chmod(f"{tools}/covey-archive", 0o755)
+        os.symlink(program("covey-instance"), f"{tools}/covey-instance")
         member.extra_environment = {"COVEY_LIBEXEC": tools}
 
     @contextlib.contextmanager

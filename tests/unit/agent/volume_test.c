@@ -456,12 +456,13 @@ static void test_differences(void **state)
     assert_in_range(pull(live, copies[3], copies[2], false), 1, CHANGE_BYTES_MAX); /* the last pass of a move */
     has_state(copies[3], live, "later");
 
-    /* Without the source's base, a last pass compares files, and a series begins again. */
+    /* Without the source's base, a last pass compares files, and a series begins again: on btrfs by files. */
     delete_volume(third);
     Volume *fourth = changed_snapshot(live, "fourth");
     assert_true(pull(fourth, copies[4], copies[2], false) == NO_STREAM);
     has_state(copies[4], live, "fourth");
-    assert_true(pull(fourth, copies[5], copies[2], true) > BULK_BYTES);
+    const long long first_bytes = pull(fourth, copies[5], copies[2], true);
+    assert_true(str_eq(driver, "btrfs") ? first_bytes == NO_STREAM : first_bytes > BULK_BYTES);
     has_state(copies[5], live, "fourth");
 
     /* A snapshot that was made from a similar one is sent with its own content. */

@@ -97,6 +97,18 @@ static int remove_volume(struct host *host, const char *path, struct error *err)
     return status;
 }
 
+/* A sync wakes the kernel's cleaner, and releases the space that it has freed so far. */
+static bool reclaim_space(const struct pool *pool)
+{
+    uint64_t *ids = NULL;
+    size_t count = 0;
+    if (btrfs_util_deleted_subvolumes(pool->folder, &ids, &count) != BTRFS_UTIL_OK) {
+        return false;
+    }
+    free(ids);
+    return btrfs_util_sync(pool->folder) == BTRFS_UTIL_OK && count > 0;
+}
+
 const struct storage_driver driver_btrfs = {
     .name = "btrfs",
     .cheap_snapshots = true,
@@ -106,6 +118,7 @@ const struct storage_driver driver_btrfs = {
     .mount = btrfs__mount,
     .remove = btrfs__remove,
     .update = btrfs__update,
+    .reclaim = reclaim_space,
     .tick = btrfs__watch_quotas,
     .volume_make = create_volume,
     .volume_clone = clone_volume,
@@ -117,8 +130,13 @@ const struct storage_driver driver_btrfs = {
     .volume_open_disk = disk_file__open,
     .stream_snapshot = btrfs__snapshot_to_send,
     .stream_related = btrfs__related,
+    .stream_same_ancestor = btrfs__same_ancestor,
     .stream_send = btrfs__send,
     .stream_receive = btrfs__receive,
+    .stream_identity = btrfs__identity,
+    .stream_adopt = btrfs__adopt,
+    .stream_list_flags = btrfs__list_flags,
+    .stream_set_flags = btrfs__set_flags,
     .inner_list = btrfs__inner_list,
     .inner_make = btrfs__inner_make,
     .inner_lock = btrfs__inner_lock,

@@ -33,7 +33,14 @@ void btrfs__watch_quotas(struct host *host);
 /* ---- btrfs_stream.c ---- */
 int btrfs__snapshot_to_send(const char *path, const char *to, struct error *err);
 bool btrfs__related(const struct stream_copy *before, const struct stream_copy *next);
+bool btrfs__same_ancestor(const struct stream_copy *before, const struct stream_copy *next);
 int btrfs__send(const char *still, const char *before, int pipe, struct error *err);
 int btrfs__receive(const char *folder, int pipe, struct error *err);
+char *btrfs__identity(const char *still);
+int btrfs__adopt(const char *path, const char *identity, struct error *err);
+
+/* ---- btrfs_flags.c ---- */
+int btrfs__list_flags(const struct stream_copy *before, const struct stream_copy *next, FILE *list, struct error *err);
+int btrfs__set_flags(const char *path, FILE *list, struct error *err);
 
 #endif

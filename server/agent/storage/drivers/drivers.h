@@ -70,6 +70,8 @@ struct storage_driver {
     int (*update)(const struct pool *pool, struct error *err); /* optional; applies changed keys */
     /* Reports bytes. If it is NULL, the figures come from the file system of the pool's directory. */
     int (*space)(const struct pool *pool, int64_t *used, int64_t *total, struct error *err);
+    /* Optional. Speeds up the freeing of removed volumes, and returns whether some still occupy space. */
+    bool (*reclaim)(const struct pool *pool);
     bool (*clones)(const struct pool *pool); /* whether volume_clone works in this pool; NULL means always */
     void (*tick)(struct host *host);         /* optional; called about every second, and must not block */
 
@@ -119,12 +121,23 @@ struct storage_driver {
      * snapshot that was sent to the same receiver. Both ends block on their pipe. */
     int (*stream_snapshot)(const char *path, const char *to, struct error *err);
     bool (*stream_related)(const struct stream_copy *before, const struct stream_copy *next);
+    /* Optional. A weaker test, for two states of one volume. */
+    bool (*stream_same_ancestor)(const struct stream_copy *before, const struct stream_copy *next);
     int (*stream_send)(const char *still, const char *before, int pipe, struct error *err);
     /* A driver has one of these two. The first adds the snapshot to an empty volume, and its streams also serve as
      * optimized backups. The second creates the volume `path`; `before` is the one that it created from the base. */
     int (*stream_receive)(const char *folder, int pipe, struct error *err);
     int (*stream_receive_volume)(const struct pool *pool, const char *path, const char *before, int pipe,
                                  struct error *err);
+    /* Optional. The first returns the identity of a snapshot to send, or NULL; the caller frees it. The second marks a
+     * volume with exactly the same files as received from that snapshot, so that it can be the base of a stream. */
+    char *(*stream_identity)(const char *still);
+    int (*stream_adopt)(const char *path, const char *identity, struct error *err);
+    /* For streams that lack the flags of chattr. The first lists those that may differ from `before` (or NULL).
+     * The second applies that list to the received snapshot. */
+    int (*stream_list_flags)(const struct stream_copy *before, const struct stream_copy *next, FILE *list,
+                             struct error *err);
+    int (*stream_set_flags)(const char *path, FILE *list, struct error *err);
 
     /* Nested volumes; NULL if the driver has none. `inner_make` clones `from`, or creates an empty one if that is NULL.
      * The path must not exist, or must be an empty directory. */

@@ -105,7 +105,8 @@ static struct copy_owner owner_of(const struct instance *instance, const struct 
     return (struct copy_owner){.uuid = instance_uuid(instance), .project = "", .name = "", .pool_id = volume->pool_id};
 }
 
-static int plan_follower(struct sql *sql, struct follower *follower, const struct instance *there, struct error *err)
+static int plan_follower(struct sql *sql, struct cargo *cargo, struct follower *follower, const struct instance *there,
+                         struct error *err)
 {
     const struct volume_snapshot_filter all = {.volume = follower->volume.id, .operation = "", .leaving = true};
     struct transfer *transfer = &follower->transfer;
@@ -126,6 +127,7 @@ static int plan_follower(struct sql *sql, struct follower *follower, const struc
     if (moved.remote) {
         transfer_keep_snapshots(transfer);
     }
+    replica_swap_plan_volume(&cargo->swap, moved.id, transfer);
     return transfer_record(sql, transfer, err);
 }
 
@@ -138,7 +140,7 @@ int cargo_record(struct sql *sql, struct cargo *cargo, const struct instance *no
     }
     for (size_t i = 0; i < cargo->count; i++) {
         cargo->followers[i].volume = volumes[i];
-        if (plan_follower(sql, &cargo->followers[i], there, err) != STATUS_OK) {
+        if (plan_follower(sql, cargo, &cargo->followers[i], there, err) != STATUS_OK) {
             return (int)err->code;
         }
     }

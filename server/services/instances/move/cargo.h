@@ -4,6 +4,7 @@
 #define COVEY_SERVER_SERVICES_INSTANCES_MOVE_CARGO_H
 
 #include "destination.h"
+#include "replica_swap.h"
 #include "server/services/transfer/transfer.h"
 
 struct cargo {
@@ -13,6 +14,7 @@ struct cargo {
     size_t count;
     size_t locked;  /* the first followers */
     bool in_passes; /* cargo_copy_in_use() has run */
+    struct replica_swap swap;
 };
 
 /* Finds the volumes that follow the instance, and keeps other operations and instances away from them. Blocks. Call

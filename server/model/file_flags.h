@@ -1,0 +1,38 @@
+/* The flags of chattr that travel with a regular file or a directory: S, D, d and A. The flags i and a would keep a
+ * copy from being updated or deleted, and the others describe how one file system stores data. */
+#ifndef COVEY_SERVER_MODEL_FILE_FLAGS_H
+#define COVEY_SERVER_MODEL_FILE_FLAGS_H
+
+#include <errno.h>
+#include <linux/fs.h>
+#include <stdbool.h>
+#include <sys/ioctl.h>
+
+enum { FILE_FLAGS_KEPT = FS_SYNC_FL | FS_DIRSYNC_FL | FS_NODUMP_FL | FS_NOATIME_FL };
+
+/* Returns 0 if the file system has no flags. */
+static inline unsigned file_flags_get(int fd)
+{
+    unsigned flags = 0;
+    return ioctl(fd, FS_IOC_GETFLAGS, &flags) == 0 ? flags & FILE_FLAGS_KEPT : 0;
+}
+
+/* Leaves out each flag that the file system does not support. Returns false and sets errno after another failure. */
+static inline bool file_flags_set(int fd, unsigned wanted)
+{
+    unsigned now = 0;
+    if (ioctl(fd, FS_IOC_GETFLAGS, &now) < 0) {
+        return errno == ENOTTY || errno == EOPNOTSUPP || errno == ENOSYS || errno == EINVAL;
+    }
+    for (unsigned left = (now ^ wanted) & FILE_FLAGS_KEPT; left != 0; left &= left - 1) {
+        const unsigned next = now ^ (left & -left);
+        if (ioctl(fd, FS_IOC_SETFLAGS, &next) == 0) {
+            now = next;
+        } else if (errno != EOPNOTSUPP && errno != EINVAL) {
+            return false;
+        }
+    }
+    return true;
+}
+
+#endif

@@ -1,0 +1,190 @@
+/* See replica_swap.h. */
+#include "replica_swap.h"
+
+#include "server/cluster/agents.h"
+#include "server/services/volumes/replica_exact.h"
+#include "server/services/volumes/volumes.h"
+
+enum { RELEASE_MS = 5000 }; /* the instance is stopped meanwhile */
+
+struct swapped_volume {
+    int64_t row; /* of a custom volume; 0 for the root */
+    const struct transfer *transfer;
+};
+
+/* ---- planning ---- */
+
+static void add_volume(struct replica_swap *swap, int64_t row, struct transfer *transfer, const char *replica)
+{
+    swap->volumes = arena_grow(op_arena(transfer->op), swap->volumes, swap->count, sizeof *swap->volumes);
+    swap->volumes[swap->count++] = (struct swapped_volume){row, transfer};
+    transfer->replica = replica != NULL ? replica_volume(transfer, replica) : NULL;
+    transfer->compare = !swap->exact;
+}
+
+/* The destination is still asked for the snapshot, and fetches it if the files are missing. */
+static void take_over_snapshot(struct transfer_part *snapshot, const char *copy)
+{
+    snapshot->target->id = (char *)copy;
+    snapshot->recorded = false;
+}
+
+static const struct replica *find_replica(const struct replica *rows, size_t count, int64_t pool, int64_t snapshot)
+{
+    for (size_t i = 0; i < count; i++) {
+        if (rows[i].snapshot == snapshot && rows[i].pool_id == pool) {
+            return &rows[i];
+        }
+    }
+    return NULL;
+}
+
+int replica_swap_plan_root(struct sql *sql, struct replica_swap *swap, const struct instance *now,
+                           struct transfer *root, struct error *err)
+{
+    const struct replica_filter filter = {.instance = now->id, .member = root->member};
+    struct arena *arena = op_arena(root->op);
+    struct replica *rows = NULL;
+    size_t count = 0;
+    bool known = false;
+    *swap = (struct replica_swap){.instance = now->id};
+    if (replicas_exact_known(sql, &known, err) != STATUS_OK ||
+        replicas_load(sql, &filter, arena, &rows, &count, err) != STATUS_OK) {
+        return (int)err->code;
+    }
+    const struct replica *replica = find_replica(rows, count, now->pool_id, 0);
+    if (!known || replica == NULL || root->member == now->member || root->owner.pool_id != now->pool_id) {
+        return STATUS_OK;
+    }
+    if (replica_is_exact(sql, replica, &swap->exact, err) != STATUS_OK ||
+        replica_parts_load(sql, now->id, arena, &swap->parts, err) != STATUS_OK) {
+        return (int)err->code;
+    }
+    add_volume(swap, 0, root, replica->volume);
+    for (size_t i = 0; i < root->snapshot_count && swap->exact; i++) {
+        const struct replica *copy = find_replica(rows, count, now->pool_id, root->snapshots[i].row);
+        if (copy != NULL) {
+            take_over_snapshot(&root->snapshots[i], copy->volume);
+        }
+    }
+    return STATUS_OK;
+}
+
+void replica_swap_plan_volume(struct replica_swap *swap, int64_t row, struct transfer *transfer)
+{
+    if (swap->count == 0) {
+        return;
+    }
+    const struct replica_part *replica = replica_parts_find(&swap->parts, transfer->member, row, 0);
+    add_volume(swap, row, transfer, replica != NULL ? replica->volume : NULL);
+    for (size_t i = 0; i < transfer->snapshot_count && swap->exact; i++) {
+        const struct replica_part *copy =
+            replica_parts_find(&swap->parts, transfer->member, row, transfer->snapshots[i].row);
+        if (copy != NULL) {
+            take_over_snapshot(&transfer->snapshots[i], copy->volume);
+        }
+    }
+}
+
+/* ---- the switch ---- */
+
+void replica_swap_release_source(const struct replica_swap *swap)
+{
+    if (swap->count == 0) {
+        return;
+    }
+    const struct transfer *root = swap->volumes[0].transfer;
+    struct error why = ERROR_INIT; /* the copy is complete, so the move no longer depends on the source */
+    if (agent_forget_instance(to_agent_as_leader(root->from, op_arena(root->op), RELEASE_MS), root->moved, NULL,
+                              &why) != STATUS_OK) {
+        log_warn("instance.move", "instance=%s error=\"%s\"", root->moved->name, why.text);
+    }
+}
+
+static int claim_snapshot(struct sql *sql, const struct swapped_volume *volume, const char *id, struct error *err)
+{
+    if (sql_exec(sql, err,
+                 volume->row == 0 ? "DELETE FROM instances_replicas WHERE volume = ?1"
+                                  : "DELETE FROM instances_replicas_parts WHERE volume = ?1",
+                 "s", id) != STATUS_OK) {
+        return (int)err->code;
+    }
+    return sql_changes(sql) == 1 ? STATUS_OK
+                                 : error_set(err, STATUS_ABORTED, "The replica on the target was deleted meanwhile");
+}
+
+/* The move has already marked the source for removal. */
+static int keep_source(struct sql *sql, const struct swapped_volume *volume, const struct transfer_part *part,
+                       struct replica row, struct error *err)
+{
+    row.snapshot = part->row;
+    row.pool_id = volume->transfer->owner.pool_id;
+    row.volume = part->source->id;
+    const struct replica_part custom = {.instance = row.instance,
+                                        .kind = row.snapshot == 0 ? PART_VOLUME : PART_SNAPSHOT,
+                                        .of = volume->row,
+                                        .snapshot = row.snapshot,
+                                        .member = row.member,
+                                        .pool_id = row.pool_id,
+                                        .volume = row.volume,
+                                        .taken_ns = row.taken_ns};
+    if (copy_claim(sql, row.volume, "", err) != STATUS_OK) {
+        return (int)err->code;
+    }
+    return volume->row == 0 ? replica_insert(sql, &row, true, err) : replica_part_add(sql, &custom, err);
+}
+
+static int swap_volume(struct sql *sql, const struct swapped_volume *volume, const struct replica *kept,
+                       struct error *err)
+{
+    const struct transfer *transfer = volume->transfer;
+    for (size_t i = 0; i < transfer->snapshot_count; i++) {
+        const struct transfer_part *snapshot = &transfer->snapshots[i];
+        if ((!snapshot->recorded && claim_snapshot(sql, volume, snapshot->target->id, err) != STATUS_OK) ||
+            keep_source(sql, volume, snapshot, *kept, err) != STATUS_OK) {
+            return (int)err->code;
+        }
+    }
+    return keep_source(sql, volume, &transfer->volume, *kept, err);
+}
+
+int replica_swap_switch(struct sql *sql, const struct replica_swap *swap, struct error *err)
+{
+    /* The time identifies the newest replica, even if clocks were set back. */
+    static const char newest[] =
+        "SELECT max(?2, coalesce(max(taken_date), 0) + 1) FROM instances_replicas WHERE instance_id = ?1";
+    if (swap->count == 0) {
+        return STATUS_OK;
+    }
+    const struct transfer *root = swap->volumes[0].transfer;
+    struct replica kept = {.instance = swap->instance, .member = root->from};
+    /* A live move or an earlier version may have left a replica beside the instance. */
+    if (replicas_drop(sql, &(struct replica_filter){.instance = swap->instance, .member = root->from}, err) !=
+            STATUS_OK ||
+        sql_get_int(sql, &kept.taken_ns, err, newest, "ii", swap->instance, time_unix_ns()) != STATUS_OK) {
+        return (int)err->code;
+    }
+    for (size_t i = 0; i < swap->count; i++) {
+        if (swap_volume(sql, &swap->volumes[i], &kept, err) != STATUS_OK) {
+            return (int)err->code;
+        }
+    }
+    return replicas_drop(sql, &(struct replica_filter){.instance = swap->instance, .member = root->member}, err);
+}
+
+void replica_swap_finish(const struct replica_swap *swap)
+{
+    for (size_t i = 0; i < swap->count; i++) {
+        const struct transfer *transfer = swap->volumes[i].transfer;
+        struct arena *arena = op_arena(transfer->op);
+        Covey__Internal__V1__VolumeNames names = COVEY__INTERNAL__V1__VOLUME_NAMES__INIT;
+        names.pool = transfer->volume.source->pool;
+        volume_name_add(&names, transfer->volume.source->kind, transfer->volume.source->id, "", arena);
+        for (size_t k = 0; k < transfer->snapshot_count; k++) {
+            volume_name_add(&names, VOLUME_SNAPSHOT, transfer->snapshots[k].source->id, "", arena);
+        }
+        if (agent_name_volumes(to_agent(transfer->from, arena, RELEASE_MS), &names, NULL, ERROR_IGNORED) != STATUS_OK) {
+            return; /* the next update removes the links of the volumes, and nothing depends on them */
+        }
+    }
+}

@@ -1,0 +1,30 @@
+/* A move to a member that has a replica of the instance. The new volumes start from that replica, which stays usable
+ * until the switch. The switch takes over its snapshots, drops the rest, and keeps the former volumes as a replica
+ * on the source. Without such a replica, these functions do nothing. Thread: the operation's. */
+#ifndef COVEY_SERVER_SERVICES_INSTANCES_MOVE_REPLICA_SWAP_H
+#define COVEY_SERVER_SERVICES_INSTANCES_MOVE_REPLICA_SWAP_H
+
+#include "server/services/instances/instance.h"
+#include "server/services/transfer/transfer.h"
+#include "server/services/volumes/replica_parts.h"
+
+struct replica_swap { /* starts zeroed; its memory belongs to the operation's arena */
+    int64_t instance;
+    bool exact; /* see replica_exact.h */
+    struct replica_parts parts;
+    struct swapped_volume *volumes; /* the root first */
+    size_t count;                   /* 0 if the move does not start from a replica */
+};
+
+/* Inside the first write, before each transfer is recorded: the root, and then each custom volume with its row. */
+int replica_swap_plan_root(struct sql *sql, struct replica_swap *swap, const struct instance *now,
+                           struct transfer *root, struct error *err);
+void replica_swap_plan_volume(struct replica_swap *swap, int64_t row, struct transfer *transfer);
+/* After the last pass: makes the source forget the instance, as the removal of its root would. Blocks. */
+void replica_swap_release_source(const struct replica_swap *swap);
+/* At the end of the write that switches. ABORTED if a snapshot that the move takes over was dropped meanwhile. */
+int replica_swap_switch(struct sql *sql, const struct replica_swap *swap, struct error *err);
+/* After the switch: removes the source's links by name. Blocks. */
+void replica_swap_finish(const struct replica_swap *swap);
+
+#endif

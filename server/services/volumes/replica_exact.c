@@ -1,0 +1,48 @@
+/* See replica_exact.h. */
+#include "replica_exact.h"
+
+int replicas_exact_known(struct sql *sql, bool *known, struct error *err)
+{
+    enum { STEP = 35 }; /* storage/schema/035_exact_replicas.sql */
+    return db_schema_has(sql, STEP, known, err);
+}
+
+int replica_is_exact(struct sql *sql, const struct replica *root, bool *exact, struct error *err)
+{
+    bool known = false;
+    int64_t count = 0;
+    if (replicas_exact_known(sql, &known, err) != STATUS_OK ||
+        (known && root != NULL &&
+         sql_get_int(sql, &count, err, "SELECT count(*) FROM instances_replicas WHERE id = ?1 AND exact", "i",
+                     root->id) != STATUS_OK)) {
+        return (int)err->code;
+    }
+    *exact = count > 0;
+    return STATUS_OK;
+}
+
+int replica_insert(struct sql *sql, const struct replica *row, bool exact, struct error *err)
+{
+    const int status = sql_exec(sql, err,
+                                "INSERT INTO instances_replicas (instance_id, snapshot_id, node_id, storage_pool_id,"
+                                " volume, taken_date) VALUES (?1, ?2, ?3, ?4, ?5, ?6)",
+                                "iiiisi", row->instance, row->snapshot, (int64_t)row->member, row->pool_id, row->volume,
+                                row->taken_ns);
+    if (status != STATUS_OK || !exact) {
+        return status;
+    }
+    return sql_exec(sql, err, "UPDATE instances_replicas SET exact = 1 WHERE volume = ?1", "s", row->volume);
+}
+
+Covey__Internal__V1__VolumeSpec *replica_volume(const struct transfer *transfer, const char *id)
+{
+    struct arena *arena = op_arena(transfer->op);
+    Covey__Internal__V1__VolumeSpec *spec = arena_memdup(arena, transfer->volume.target, sizeof *spec);
+    spec->id = (char *)id;
+    spec->uuid = (char *)transfer->owner.uuid;
+    if (spec->kind == VOLUME_ROOT) {
+        spec->project = "default";
+        spec->instance = arena_printf(arena, REPLICA_NAME_PREFIX "%s", id);
+    }
+    return spec;
+}

@@ -1,0 +1,18 @@
+/* Records new replicas, and whether a replica's contents can be trusted without comparing them. Version 0.2 skipped
+ * files with the same size and modification time. These functions run inside transactions. */
+#ifndef COVEY_SERVER_VOLUMES_REPLICA_EXACT_H
+#define COVEY_SERVER_VOLUMES_REPLICA_EXACT_H
+
+#include "replica_rows.h"
+#include "server/services/transfer/transfer.h"
+
+/* Whether all members copy exactly. */
+int replicas_exact_known(struct sql *sql, bool *known, struct error *err);
+/* The answer covers the snapshots and volumes on the member of `root`. It is false if `root` is NULL. */
+int replica_is_exact(struct sql *sql, const struct replica *root, bool *exact, struct error *err);
+/* Inserts the row of a root or a snapshot. `exact` needs replicas_exact_known(). */
+int replica_insert(struct sql *sql, const struct replica *row, bool exact, struct error *err);
+/* Describes the replica `id` of the transfer's volume, as its destination knows it. */
+Covey__Internal__V1__VolumeSpec *replica_volume(const struct transfer *transfer, const char *id);
+
+#endif
