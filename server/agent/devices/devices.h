@@ -162,6 +162,8 @@ bool nic_ovn__find_network(const struct device_view *view, const struct device *
 bool nic_ovn__offloads(const struct device_view *view, const struct device *device);
 /* Adds the part that plugs in `pair`, the NIC's own part. */
 int nic_ovn__add_port(struct device_view *view, const struct device *device, json_t *pair, struct error *err);
+/* Adds what the script of a container's NIC does when liblxc runs it with --started, just before the init. */
+void nic_ovn__add_hook(const json_t *nic, struct buf *script);
 
 /* ---- nics.c ---- */
 const char *nics__random_address(struct arena *arena, const char *head);

@@ -8,6 +8,7 @@
 #include "server/model/ovn_names.h"
 
 #include <stdio.h>
+#include <stdlib.h>
 
 static const Covey__Internal__V1__OvnNic *find_nic(const struct device_view *view, const struct device *device)
 {
@@ -68,6 +69,35 @@ int nic_ovn__add_port(struct device_view *view, const struct device *device, jso
         return error_prefix(err, "Failed to start device \"%s\"", device->name);
     }
     return STATUS_OK;
+}
+
+static void add_variable(struct buf *script, const char *name, const char *value)
+{
+    buf_printf(script, "%s='", name);
+    for (; *value != '\0'; value++) {
+        buf_printf(script, *value == '\'' ? "'\\'%c" : "%c", *value);
+    }
+    buf_puts(script, "'\n");
+}
+
+/* A reboot creates a new pair, also while the daemon is down. The userspace datapath keeps the old one open until the
+ * interface's type changes. The same monitor runs this hook for each boot; the hook never fails. */
+void nic_ovn__add_hook(const json_t *nic, struct buf *script)
+{
+    buf_puts(script, "if [ \"$1\" = --started ]; then\nexec >/dev/null 2>&1\nread -r monitor <\"$0.monitor\"\n"
+                     "echo $PPID >\"$0.monitor\"\n[ \"$monitor\" = $PPID ] || exit 0\n");
+    add_variable(script, "port", part_text(nic, "host_name"));
+    add_variable(script, "peer", part_text(nic, "name"));
+    const char *directory = getenv("OVS_RUNDIR");
+    if (!str_empty(directory)) {
+        add_variable(script, "export OVS_RUNDIR", directory);
+    }
+    buf_puts(script, "ovs='ovs-vsctl --timeout=5'\n"
+                     "[ \"$($ovs get Bridge \"$($ovs port-to-br \"$port\")\" datapath_type)\" = netdev ] || exit 0\n"
+                     "nsenter --net --target \"$LXC_PID\" ethtool -K \"$peer\" tx off\n"
+                     "$ovs set Interface \"$port\" type=covey-closed\n"
+                     "$ovs set Interface \"$port\" 'type=\"\"'\n"
+                     "exit 0\nfi\n");
 }
 
 static struct ovn_port port_of(const struct part_owner *owner, const json_t *part)

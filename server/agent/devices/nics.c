@@ -108,6 +108,9 @@ static int write_script(const struct part_owner *owner, const json_t *nic, struc
     const char *name = part_text(nic, "host_name");
     char *path = nics__script_path(owner->host, owner->key, nic);
     struct buf text = {0};
+    if (str_eq(part_text(nic, "type"), "ovn")) {
+        nic_ovn__add_hook(nic, &text);
+    }
     buf_puts(&text, "exec 2>\"$0.log\"\nset -e\n");
     if (!str_eq(first, name)) {
         buf_printf(&text,
@@ -601,6 +604,9 @@ static void clean_up_nic(const struct part_owner *owner, const json_t *nic)
     if (owner->pid == 0 && nics__has_script(nic)) { /* After a reboot, the script is still needed. */
         unlink(path);
         unlink(log);
+        char *monitor = xasprintf("%s.monitor", path); /* see nic_ovn__add_hook() */
+        unlink(monitor);
+        free(monitor);
     }
     free(log);
     free(path);

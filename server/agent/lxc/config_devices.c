@@ -90,6 +90,9 @@ static int nic_lines(struct config_builder *b, unsigned n, const json_t *nic, st
     if (nics__has_script(nic)) {
         char *script = nics__script_path(b->host, b->view->key, nic);
         int status = config__line(b, device, err, "lxc.net.%u.script.up = /bin/sh '%s'", n, script);
+        if (status == STATUS_OK && str_eq(type, "ovn")) {
+            status = config__line(b, device, err, "lxc.hook.start-host = /bin/sh '%s' --started", script);
+        }
         free(script);
         if (status != STATUS_OK) {
             return status;

@@ -8,7 +8,7 @@ import socket
 import leftovers
 from harness import main, refused, test, wait_until
 from host_cluster import pid_of
-from overlay_cluster import PORT, SECONDS, host
+from overlay_cluster import PORT, SECONDS, Place, host
 from ovn_lab import OUTSIDE, UPLINK_PARENT, OvnCluster
 
 SUBNETS = {"ipv4.address": "10.50.0.1/24", "ipv4.nat": "true", "ipv6.address": "none"}
@@ -110,9 +110,17 @@ def check_life_cycle(cluster, member, other):
     assert member.chassis.ports() == plugged
 
     init = pid_of(member, "b")
+    with open(f"/proc/{init}/stat", encoding="utf-8") as file:
+        monitor = file.read().rpartition(")")[2].split()[1]
     member.stop()
     os.kill(init, signal.SIGTERM)
     wait_until(lambda: not os.path.exists(f"/proc/{init}"), SECONDS, "the reboot without a daemon")
+
+    def has_lease():
+        found = member.run(["pgrep", "--parent", monitor, "--exact", "init"], check=False).stdout.strip()
+        place = Place(f"../../proc/{found}/ns/net", None)
+        return found and place.run("ip", "route", "show", "default") and place
+    wait_until(has_lease, SECONDS, "a lease without a daemon", every=0.3).reach(other, size=10000)
     member.start()
     reaches_other(init)
     assert member.chassis.ports() == plugged
