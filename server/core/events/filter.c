@@ -57,6 +57,17 @@ bool event_says(const Covey__V1__Event *event, const char *key, const char *text
     return false;
 }
 
+static bool names_instance(const char *names, const char *name)
+{
+    const size_t len = strlen(name);
+    for (const char *at = names; len > 0 && (at = strstr(at, name)) != NULL; at++) {
+        if ((at == names || at[-1] == '/') && (at[len] == '/' || at[len] == '\0')) {
+            return true;
+        }
+    }
+    return false;
+}
+
 bool event_matches(const struct event_filter *filter, const Covey__V1__Event *event)
 {
     unsigned type = type_of(event->type, strlen(event->type));
@@ -64,7 +75,7 @@ bool event_matches(const struct event_filter *filter, const Covey__V1__Event *ev
         return false;
     }
     if (filter->instance != NULL || event->instance[0] != '\0') {
-        return filter->instance != NULL && strcmp(filter->instance, event->instance) == 0 && strcmp(filter->project, event->project) == 0;
+        return filter->instance != NULL && names_instance(event->instance, filter->instance) && strcmp(filter->project, event->project) == 0;
     }
     if (!filter->admin && (type == EVENT_LOGGING || (type == EVENT_OPERATION && event_says(event, "class", "token")))) { /* tokens carry their secret */
         return false;

@@ -6,9 +6,18 @@
 #include "server/services/instances/guest/guest_changes.h"
 #include "server/services/instances/instance.h"
 #include "server/services/instances/run/power.h"
+#include "server/services/volumes/admission.h"
 #include <string.h>
 
-enum { WRITE_EVENT_BYTES_MAX = 1 << 20, EVENT_OVERHEAD_BYTES = 100 };
+enum { WRITE_EVENT_BYTES_MAX = 2 << 20, EVENT_OVERHEAD_BYTES = 100 };
+
+/* Guests that see the same changes of keys. They share each event, so a value is in the log only once. */
+struct audience {
+    const char *project, **names;
+    size_t count;
+    struct settings before, after;
+    struct audience *next;
+};
 
 struct profile_change {
     struct arena *arena;
@@ -16,6 +25,7 @@ struct profile_change {
     const struct spec *former;
     struct instance *before, *after; /* in the same order */
     size_t count;
+    struct audience *audiences;
     bool emits; /* the events were too large for the transaction */
 };
 
@@ -36,16 +46,20 @@ static int read_users(struct sql *sql, void *ud, struct error *err)
     return STATUS_OK;
 }
 
-static size_t user_key_bytes(const struct settings *config, const struct settings *other)
+/* The `user.*` keys whose values differ in `other`; borrows their texts. Adds the size of their events to *bytes. */
+static struct settings changed_user_keys(const struct settings *config, const struct settings *other, size_t *bytes,
+                                         struct arena *arena)
 {
-    size_t bytes = 0;
+    struct settings changed = {0};
     for (size_t i = 0; i < config->count; i++) {
         const struct setting *one = &config->items[i];
         if (str_prefix(one->key, "user.") && !str_eq(one->value, settings_get(other, one->key))) {
-            bytes += EVENT_OVERHEAD_BYTES + strlen(one->key) + strlen(one->value);
+            *bytes += EVENT_OVERHEAD_BYTES + strlen(one->key) + strlen(one->value);
+            changed.items = arena_grow(arena, changed.items, changed.count, sizeof *one);
+            changed.items[changed.count++] = *one;
         }
     }
-    return bytes;
+    return changed;
 }
 
 static size_t device_bytes(const struct device_set *devices)
@@ -60,19 +74,61 @@ static size_t device_bytes(const struct device_set *devices)
     return bytes;
 }
 
-/* Each guest gets its own copy of a value. If the copies would make the log entry too large, they are emitted after the
- * commit instead. */
-static bool events_fit_in_write(const struct profile_change *change)
+/* Returns the bytes that the instance adds to the events about keys. */
+static size_t join_audience(struct profile_change *change, size_t index, bool shares)
 {
+    const struct instance *instance = &change->after[index];
+    const struct settings *before = &change->before[index].expanded.config, *after = &instance->expanded.config;
+    struct audience own = {.project = instance->project};
     size_t bytes = 0;
-    for (size_t i = 0; i < change->count; i++) {
-        const struct settings *before = &change->before[i].expanded.config, *after = &change->after[i].expanded.config;
-        bytes += user_key_bytes(before, after) + user_key_bytes(after, before);
+    own.before = changed_user_keys(before, after, &bytes, change->arena);
+    own.after = changed_user_keys(after, before, &bytes, change->arena);
+    if (bytes == 0) {
+        return 0;
+    }
+    struct audience *found = shares ? change->audiences : NULL;
+    while (found != NULL && !(str_eq(found->project, own.project) && settings_same(&found->before, &own.before) &&
+                              settings_same(&found->after, &own.after))) {
+        found = found->next;
+    }
+    if (found == NULL) {
+        own.next = change->audiences;
+        found = change->audiences = arena_memdup(change->arena, &own, sizeof own);
+    }
+    found->names = arena_grow(change->arena, (void *)found->names, found->count, sizeof *found->names);
+    found->names[found->count++] = instance->name;
+    return (found->count == 1 ? bytes : 0) + (strlen(instance->name) + 1) * (own.before.count + own.after.count);
+}
+
+/* Loads the instances, and decides whether their events fit into the log entry of the change. */
+static int plan_events(struct sql *sql, void *ud, struct error *err)
+{
+    struct profile_change *change = ud;
+    const bool shares = volume_require_level(sql, COVEY_API_0_3, ERROR_IGNORED) == STATUS_OK;
+    size_t bytes = 0;
+    if (read_users(sql, change, err) != STATUS_OK) {
+        return (int)err->code;
+    }
+    for (size_t i = 0; i < change->count && bytes <= WRITE_EVENT_BYTES_MAX; i++) {
+        bytes += join_audience(change, i, shares);
         if (apply_follows(&change->before[i].expanded, &change->after[i].expanded)) {
             bytes += device_bytes(&change->before[i].expanded.devices);
         }
     }
-    return bytes <= WRITE_EVENT_BYTES_MAX;
+    change->emits = bytes > WRITE_EVENT_BYTES_MAX;
+    return STATUS_OK;
+}
+
+static void emit_to_audiences(const struct profile_change *change)
+{
+    for (const struct audience *one = change->audiences; one != NULL; one = one->next) {
+        struct buf names = {0};
+        for (size_t i = 0; i < one->count; i++) {
+            buf_printf(&names, "%s%s", i > 0 ? "/" : "", one->names[i]);
+        }
+        guest_emit_keys(one->project, names.data, &one->before, &one->after);
+        buf_free(&names);
+    }
 }
 
 /* A running instance stays marked until it has its devices, so the sweep finishes a change that was interrupted. */
@@ -84,9 +140,6 @@ static int store_effects(struct sql *sql, const struct instance *before, const s
         return (int)err->code;
     }
     const bool may_run = power_should_run(power.state) || power_awaits_exit(power.state);
-    if (may_run && emits) {
-        guest_emit_keys(after->project, after->name, &before->expanded.config, &after->expanded.config);
-    }
     if (may_run && apply_follows(&before->expanded, &after->expanded) &&
         guest_devices_mark(sql, after->id, emits ? &before->expanded.devices : NULL, err) != STATUS_OK) {
         return (int)err->code;
@@ -104,8 +157,11 @@ int guest_profile_stored(struct sql *sql, int64_t profile, const struct spec *fo
     struct arena arena;
     arena_init(&arena);
     struct profile_change change = {.arena = &arena, .profile = profile, .former = former};
-    int status = read_users(sql, &change, err);
-    const bool emits = status == STATUS_OK && events_fit_in_write(&change);
+    int status = plan_events(sql, &change, err);
+    const bool emits = status == STATUS_OK && !change.emits;
+    if (emits) {
+        emit_to_audiences(&change);
+    }
     for (size_t i = 0; i < change.count && status == STATUS_OK; i++) {
         status = store_effects(sql, &change.before[i], &change.after[i], emits, &arena, err);
     }
@@ -137,12 +193,11 @@ void guest_profile_changed(struct rpc_call *call, int64_t profile, const struct 
 {
     struct error err = ERROR_INIT;
     struct profile_change change = {.arena = rpc_arena(call), .profile = profile, .former = former};
-    const int status = daemon_read(the_daemon, DB_LINEARIZABLE, read_users, &change, NULL, &err);
+    const int status = daemon_read(the_daemon, DB_LINEARIZABLE, plan_events, &change, NULL, &err);
     if (status != STATUS_OK) { /* the change itself has been committed */
         log_warn("guest.profile", "profile=%lld error=\"%s\"", (long long)profile, err.text);
         return;
     }
-    change.emits = !events_fit_in_write(&change);
     members_each(change.count, notify_guest, &change);
 }
 

@@ -99,15 +99,35 @@ def check_profile(member):
     assert cloud_init_id() != first_id
 
 
+def check_large_profile(member):
+    """One copy of the value for each guest would not fit into the write."""
+    value = "x" * 60_000
+    for number in range(40):
+        member.rest.post("/1.0/instances", {"name": f"own{number}", "source": {"type": "none"}})
+    listener, other = (Guest(member, name, config).listen(seconds=120)
+                       for name, config in (("c1", {}), ("own", {"user.big": "own"})))
+    try:
+        commit_late(member, "late-one", "PATCH", "/1.0/profiles/default",
+                    {"config": {"user.big": value, "user.late": "late-one"}})
+        assert {event["key"]: event["value"] for _, event in events(listener, 2)} == {
+            "user.big": value, "user.late": "late-one"}
+        assert events(other, 1)[0][1]["key"] == "user.late"
+    finally:
+        stop(listener)
+        stop(other)
+    member.covey("stop", "--force", "c1", "own")
+
+
 @test(240)
 def late_commits():
     """Each check waits for the time limit of a write, so they run together, on separate servers."""
     needs_covey("holds a write in coveyd")
     os.environ["COVEY_PREFIX"] = planted_tree()
-    checks = (check_task, check_new_token, check_revoked_token, check_volume, check_acl, check_device, check_profile)
+    checks = (check_task, check_new_token, check_revoked_token, check_volume, check_acl, check_device, check_profile,
+              check_large_profile)
     cluster = Cluster(len(checks), formed=False)
     servers = [member.bootstrap() for member in cluster]
-    for server in servers[-2:]:
+    for server in servers[-3:]:
         cluster.import_image(member=server)
     with concurrent.futures.ThreadPoolExecutor(len(checks)) as pool:
         results = {check.__name__: pool.submit(check, server) for check, server in zip(checks, servers)}
