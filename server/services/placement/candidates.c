@@ -10,6 +10,7 @@
 #include "server/core/base/quota.h"
 #include "server/core/base/restrictions.h"
 #include "server/core/operations/operations.h"
+#include "server/services/networks/addresses/proxy_ports.h"
 #include "server/services/volumes/devices.h"
 #include "turn.h"
 #include <stdlib.h>
@@ -298,6 +299,11 @@ static int load_volumes(struct sql *sql, struct placement_query *query, struct a
     const struct device_set others = volumes_other_devices(query->devices, following, count, arena);
     for (size_t i = 0; i < query->count; i++) {
         struct placement_member *member = &query->members[i];
+        struct error conflict;
+        if (proxy_ports_find_on_member(sql, member->id, query->devices, &conflict, arena, err) != STATUS_OK) {
+            return (int)err->code;
+        }
+        member->port_taken = conflict.code != STATUS_OK;
         if (volumes_lacking(sql, query->project, member->id, &others, arena, &member->lacks, err) != STATUS_OK ||
             volumes_taken(sql, following, count, member->id, &member->volume_taken, err) != STATUS_OK) {
             return (int)err->code;

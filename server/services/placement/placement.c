@@ -103,6 +103,9 @@ static enum placement_verdict find_refusal(const struct placement_member *member
     if (member->spread_forbids) {
         return VERDICT_SPREAD;
     }
+    if (member->port_taken && wish->needs_name) {
+        return VERDICT_PORT_TAKEN;
+    }
     return member->name_taken && wish->needs_name ? VERDICT_NAME_TAKEN : member->excluded;
 }
 

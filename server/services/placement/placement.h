@@ -40,6 +40,7 @@ enum placement_verdict {
     VERDICT_NO_MACHINES = 37,  /* it cannot run virtual machines */
     VERDICT_TOO_SMALL = 38,    /* the machine needs more memory than the host has */
     VERDICT_MEMORY_TAKEN = 39, /* or more than the running machines leave */
+    VERDICT_PORT_TAKEN = 40,   /* a forward there has a port of one of the instance's proxy devices */
 };
 
 /* A member as the host of a virtual machine. All zero for a container, and if the member has not reported. */
@@ -65,6 +66,7 @@ struct placement_member {
     const char *lacks;               /* an attached volume that the member does not have, or NULL */
     const char *volume_taken;        /* a volume that follows the instance, and whose name is taken there, or NULL */
     bool name_taken;                 /* one of the instance's networks there has an instance of the same name */
+    bool port_taken;                 /* see VERDICT_PORT_TAKEN */
     enum placement_verdict excluded; /* the caller's own reason to refuse the member, or 0 */
     const char *architecture;
     int64_t domain;    /* its failure domain */

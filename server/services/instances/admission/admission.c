@@ -160,6 +160,19 @@ static int check_networks(struct sql *sql, const struct check *check, const stru
                                   check->enters_project ? all : changed, err);
 }
 
+static int check_ports_after_move(struct sql *sql, const struct check *check, struct error *err)
+{
+    const struct instance *now = check->admission->now, *next = check->admission->next;
+    struct error conflict = ERROR_INIT;
+    if (now != NULL && now->member != next->member &&
+        proxy_ports_find_on_member(sql, next->member, &next->expanded.devices, &conflict, check->arena, err) !=
+            STATUS_OK) {
+        return (int)err->code;
+    }
+    return conflict.code == STATUS_OK ? STATUS_OK
+                                      : error_set(err, conflict.code, "%s of the target member", conflict.text);
+}
+
 /* Checks the networks and volumes that devices name. A volume belongs to a project and is stored on a member. */
 static int check_references(struct sql *sql, const struct check *check, struct error *err)
 {
@@ -169,6 +182,7 @@ static int check_references(struct sql *sql, const struct check *check, struct e
     const struct device_set changed = devices_changed(&check->expanded->devices, all, check->arena);
     const bool arrives = admission->now == NULL || check->enters_project || next->member != admission->now->member;
     if (device_set_implemented(&changed, err) != STATUS_OK || check_networks(sql, check, &changed, err) != STATUS_OK ||
+        check_ports_after_move(sql, check, err) != STATUS_OK ||
         proxy_ports_check_devices(sql, next->member, &check->accepted->devices, all, check->arena, err) != STATUS_OK) {
         return (int)err->code;
     }

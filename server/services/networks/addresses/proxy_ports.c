@@ -229,3 +229,29 @@ int proxy_ports_check_devices(struct sql *sql, uint64_t member, const struct dev
     }
     return STATUS_OK;
 }
+
+int proxy_ports_find_on_member(struct sql *sql, uint64_t member, const struct device_set *devices,
+                               struct error *conflict, struct arena *arena, struct error *err)
+{
+    static const struct listener_kind own = {
+        "network forward", "networks_forwards",
+        "SELECT content FROM networks_forwards WHERE listen_address = ?1 AND node_id = ?2",
+        &covey__v1__network_forward__descriptor};
+    *conflict = (struct error)ERROR_INIT;
+    for (size_t i = 0; i < devices->count && conflict->code == STATUS_OK; i++) {
+        struct proxy_address listen;
+        if (!find_host_address(&devices->items[i], &listen)) {
+            continue;
+        }
+        struct port_set taken = {0};
+        if (load_taken(sql, &own, listen.host, member, &taken, arena, err) != STATUS_OK) {
+            return (int)err->code;
+        }
+        const int64_t port = find_port(&taken, listen.protocol, listen.ports);
+        if (port >= 0) {
+            refuse(&listen, port, own.name, conflict);
+            error_prefix(conflict, "Device \"%s\"", devices->items[i].name);
+        }
+    }
+    return STATUS_OK;
+}

@@ -20,5 +20,8 @@ int proxy_ports_check_balancer(struct sql *sql, const Covey__V1__NetworkLoadBala
 /* Checks the expanded devices of an instance. While `member` is 0, the forwards of single members are left out. */
 int proxy_ports_check_devices(struct sql *sql, uint64_t member, const struct device_set *before,
                               const struct device_set *after, struct arena *arena, struct error *err);
+/* Whether a forward that only `member` has takes a port of these devices. If so, `conflict` is the refusal. */
+int proxy_ports_find_on_member(struct sql *sql, uint64_t member, const struct device_set *devices,
+                               struct error *conflict, struct arena *arena, struct error *err);
 
 #endif
