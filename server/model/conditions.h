@@ -62,6 +62,10 @@ enum warning_kind {
     WARNING_GUEST_SETUP = 55,    /* a virtual machine's agent could not apply a template, a NIC's settings or a share */
     WARNING_LIVE_MOVE = 56,      /* a virtual machine is paused until its member learns the outcome of a live move */
     WARNING_PENDING_OPTION = 63, /* an option that has had no effect will apply at the next start */
+    WARNING_POOL_UNWRITABLE = 64,
+    WARNING_VOLUME_FULL = 65,
+    WARNING_FORWARDING = 66, /* a published address does not lead to its target */
+    WARNING_SCHEDULE = 67,   /* scheduled work or a periodic job has failed */
     WARNING_KIND_END
 };
 enum warning_severity { WARNING_LOW, WARNING_MODERATE, WARNING_HIGH };

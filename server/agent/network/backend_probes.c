@@ -39,7 +39,7 @@ struct probes {
 /* ---- one probe ---- */
 
 /* The socket is bound to the overlay, so that no probe follows the default route while the bridge lacks its own. */
-static int open_socket(const char *network, int family, int type)
+int backends__open_socket(const char *network, int family, int type)
 {
     const int priority = BACKEND_PROBE_PRIORITY;
     const int fd = socket(family, type | SOCK_CLOEXEC | SOCK_NONBLOCK, 0);
@@ -79,8 +79,9 @@ static bool begin_probe(const struct balancer_state *balancer, struct backend *b
     const socklen_t length = overlay__socket_address(backend->address, backend->port, &storage);
     const struct sockaddr *to = (const struct sockaddr *)&storage;
     *out = (struct probe){.serial = backend->serial,
-                          .tcp = open_socket(balancer->network, storage.ss_family, SOCK_STREAM),
-                          .udp = backend->udp ? open_socket(balancer->network, storage.ss_family, SOCK_DGRAM) : -1};
+                          .tcp = backends__open_socket(balancer->network, storage.ss_family, SOCK_STREAM),
+                          .udp = backend->udp ? backends__open_socket(balancer->network, storage.ss_family, SOCK_DGRAM)
+                                              : -1};
     if (out->tcp < 0 || (backend->udp && out->udp < 0)) {
         close_sockets(out);
         return false;
@@ -95,7 +96,7 @@ static bool begin_probe(const struct balancer_state *balancer, struct backend *b
     return true;
 }
 
-static int socket_error(int fd)
+int backends__socket_error(int fd)
 {
     int error = 0;
     socklen_t length = sizeof error;
@@ -105,7 +106,7 @@ static int socket_error(int fd)
 /* `connected`: the attempt to connect has ended, in whichever way. */
 static bool has_answered(const struct probe *probe, bool connected)
 {
-    const int error = connected ? socket_error(probe->tcp) : ETIMEDOUT;
+    const int error = connected ? backends__socket_error(probe->tcp) : ETIMEDOUT;
     char byte = 0;
     if (probe->udp < 0) {
         return error == 0 || error == ECONNRESET || error == EPIPE; /* The last two follow an accepted connection. */

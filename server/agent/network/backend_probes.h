@@ -29,6 +29,11 @@ int backends__start(struct networks *all, struct error *err);
 /* Call without the lock. */
 void backends__close(struct networks *all);
 
+/* Returns a non-blocking socket whose packets pass the network's ACLs, or -1. */
+int backends__open_socket(const char *network, int family, int type);
+/* The errno with which the socket's attempt to connect has ended, or 0. */
+int backends__socket_error(int fd);
+
 /* ---- the caller holds the lock ---- */
 
 /* Follows a change of the stored forwards; `changed` is that of struct rule_changes. Adds the UDP backends that it
@@ -39,7 +44,8 @@ int backends__apply(struct networks *all, struct error *err);
 /* Makes the thread look for probes that are due. */
 void backends__wake(const struct networks *all);
 
-/* ---- backend_service.c ---- */
+/* ---- backend_service.c, address_probe.c ---- */
+void address_probe__bind(struct host *host);
 void backends__bind(struct host *host);
 
 #endif

@@ -25,8 +25,8 @@ static bool is_listed(const Addresses *list, const char *network, const char *ad
 }
 
 /* Drains the listed backends, or with a `hold_ms` of 0 releases them. Adds them to `out`. */
-static int change_backends(struct networks *all, const Addresses *list, int64_t hold_ms, struct conntrack_routes *out,
-                           struct error *err)
+static int change_backends(struct networks *all, const Addresses *list, int64_t hold_ms, uint64_t term,
+                           struct conntrack_routes *out, struct error *err)
 {
     pthread_mutex_lock(&all->lock);
     struct backend_states *states = &all->backends->states;
@@ -35,6 +35,7 @@ static int change_backends(struct networks *all, const Addresses *list, int64_t 
             if (!is_listed(list, balancer->network, backend->address)) {
                 continue;
             }
+            backend->held_term = term;
             if (hold_ms > 0) {
                 backend_drain(states, balancer, backend, hold_ms, time_mono_ms());
             } else {
@@ -58,8 +59,9 @@ static int drain_backends(struct rpc_call *call, const Covey__Internal__V1__Drai
     if (request->hold_ms <= 0) {
         return error_set(err, STATUS_INVALID_ARGUMENT, "hold_ms must be positive");
     }
-    const int status = change_backends(host->networks, request->backends,
-                                       request->hold_ms < HOLD_MS_MAX ? request->hold_ms : HOLD_MS_MAX, &routes, err);
+    const int status =
+        change_backends(host->networks, request->backends,
+                        request->hold_ms < HOLD_MS_MAX ? request->hold_ms : HOLD_MS_MAX, request->term, &routes, err);
     *response = arena_alloc(rpc_arena(call), sizeof **response);
     covey__internal__v1__drain_backends_response__init(*response);
     (*response)->wait_ms = conntrack_find_wait(&routes);
@@ -72,9 +74,19 @@ static int release_backends(struct rpc_call *call, const Addresses *request, Cov
 {
     const struct host *host = ud;
     struct conntrack_routes routes = {0};
-    const int status = change_backends(host->networks, request, 0, &routes, err);
+    const int status = change_backends(host->networks, request, 0, 0, &routes, err);
     free(routes.items);
     return status;
+}
+
+static int end_stale_drains(struct rpc_call *call, const Covey__Internal__V1__EndStaleDrainsRequest *request,
+                            Covey__V1__Empty **response, struct error *err, void *ud)
+{
+    struct networks *all = ((const struct host *)ud)->networks;
+    pthread_mutex_lock(&all->lock);
+    backend_states_end_stale_drains(&all->backends->states, request->term);
+    pthread_mutex_unlock(&all->lock);
+    return STATUS_OK;
 }
 
 static void add_reports(const struct balancer_state *balancer, Covey__Internal__V1__ListBackendsResponse *out,
@@ -172,8 +184,10 @@ void backends__bind(struct host *host)
     static const struct rpc_binding bindings[] = {
         RPC_METHOD(Internal_BackendAgent, DrainBackends, drain_backends),
         RPC_METHOD(Internal_BackendAgent, ReleaseBackends, release_backends),
+        RPC_METHOD(Internal_BackendAgent, EndStaleDrains, end_stale_drains),
         RPC_METHOD(Internal_BackendAgent, ListBackends, list_backends),
         RPC_METHOD(Internal_BackendAgent, InspectBackend, inspect_backend),
     };
     rpc_bind("covey.internal.v1.BackendAgent", bindings, sizeof bindings / sizeof *bindings, host);
+    address_probe__bind(host);
 }

@@ -118,6 +118,17 @@ void backend_drain(struct backend_states *states, struct balancer_state *balance
     }
 }
 
+void backend_states_end_stale_drains(struct backend_states *states, uint64_t term)
+{
+    for (struct balancer_state *balancer = states->balancers; balancer != NULL; balancer = balancer->hh.next) {
+        for (struct backend *backend = balancer->backends; backend != NULL; backend = backend->hh.next) {
+            if (backend->held_term != 0 && backend->held_term < term) {
+                backend->held_until_ms = 0;
+            }
+        }
+    }
+}
+
 void backend_release(struct backend_states *states, struct balancer_state *balancer, struct backend *backend,
                      int64_t now_ms)
 {

@@ -27,6 +27,7 @@ struct backend {
     int64_t since_ms;      /* when it got its state */
     int64_t due_ms;        /* of the next probe; INT64_MAX while one runs, or if it needs none */
     int64_t held_until_ms; /* it does not become online before this */
+    uint64_t held_term;    /* of the leader that holds it, or 0 */
     uint64_t serial;       /* changes when the result of a running probe must not count */
     UT_hash_handle hh;
 };
@@ -69,6 +70,8 @@ void backend_end_probe(struct balancer_state *balancer, struct backend *backend,
                        int64_t now_ms);
 void backend_drain(struct backend_states *states, struct balancer_state *balancer, struct backend *backend,
                    int64_t hold_ms, int64_t now_ms);
+/* The backends that the leaders before `term` hold become online with their next answer. */
+void backend_states_end_stale_drains(struct backend_states *states, uint64_t term);
 /* Its instance has stopped or started, or has refused to stop. */
 void backend_release(struct backend_states *states, struct balancer_state *balancer, struct backend *backend,
                      int64_t now_ms);

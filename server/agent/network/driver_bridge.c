@@ -2,6 +2,7 @@
  * driver shares the functions that network_private.h declares. */
 #include "dhcp_reservations.h"
 #include "firewall.h"
+#include "server/agent/system/sysfs.h"
 
 #include <stdio.h>
 
@@ -80,9 +81,20 @@ void bridge__describe_nic(const struct network *network, struct network_nic *out
     snprintf(out->mtu, sizeof out->mtu, "%s", bridge__mtu(network));
 }
 
+/* A reload of the host's sysctl settings can turn forwarding off. */
+static bool lacks_forwarding(const struct network *network, const char *family, const char *routing_key)
+{
+    struct subnet gateway;
+    return network__subnet(network, family, &gateway) && network__bool(network, routing_key) &&
+           sysfs_number("", 1, "/proc/sys/net/%s/conf/all/forwarding", family) == 0;
+}
+
 const char *bridge__find_loss(const struct network *network, const struct host_links *links)
 {
     static const char *const families[] = {"ipv4", "ipv6"};
+    if (lacks_forwarding(network, "ipv4", "ipv4.routing") || lacks_forwarding(network, "ipv6", "ipv6.routing")) {
+        return "Forwarding was turned off";
+    }
     if (links == NULL) {
         return NULL;
     }

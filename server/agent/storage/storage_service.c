@@ -1,6 +1,7 @@
 /* The handlers for pools and single volumes. They run on the agent's worker threads and may block. */
 #include "covey/internal/v1/agent.rpc.h"
 #include "links.h"
+#include "pool_probe.h"
 #include "proto/rpc/rpc.h"
 #include "storage.h"
 #include "volume_access.h"
@@ -99,4 +100,5 @@ void storage__bind(struct host *host)
         RPC_METHOD(Internal_Agent, GetVolumeDescription, get_volume_description),
     };
     rpc_bind("covey.internal.v1.Agent", bindings, sizeof bindings / sizeof *bindings, host);
+    pool_probe__bind(host);
 }

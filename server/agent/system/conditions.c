@@ -5,7 +5,7 @@
 #include <stdlib.h>
 #include <string.h>
 
-_Static_assert(WARNING_KIND_END <= 64, "a set of kinds is a uint64_t");
+_Static_assert(WARNING_KIND_END <= 128, "a set of kinds is two uint64_t");
 
 struct entry {
     struct condition condition; /* its texts point into `texts` */
@@ -17,7 +17,7 @@ static struct {
     pthread_mutex_t lock; /* protects the rest */
     struct entry **entries;
     size_t count;
-    uint64_t checked_kinds[2]; /* indexed by `by_leader` */
+    bool checked_kinds[2][WARNING_KIND_END]; /* indexed by `by_leader` */
 } table = {.lock = PTHREAD_MUTEX_INITIALIZER};
 
 static void (*_Atomic watcher)(void);
@@ -154,10 +154,9 @@ void conditions_clear_object(const struct condition *object)
 
 void conditions_replace(enum warning_kind kind, bool by_leader, const struct condition *list, size_t count)
 {
-    const uint64_t bit = UINT64_C(1) << kind;
     pthread_mutex_lock(&table.lock);
-    bool changed = (table.checked_kinds[by_leader] & bit) == 0;
-    table.checked_kinds[by_leader] |= bit;
+    bool changed = !table.checked_kinds[by_leader][kind];
+    table.checked_kinds[by_leader][kind] = true;
     for (size_t i = 0; i < table.count; i++) {
         const struct condition *one = &table.entries[i]->condition;
         table.entries[i]->obsolete = one->kind == kind && one->by_leader == by_leader;
@@ -190,8 +189,8 @@ struct condition_list conditions_list(bool by_leader, struct arena *arena)
     }
     for (int number = 0; number < WARNING_KIND_END; number++) {
         const struct condition_kind *kind = condition_kind((enum warning_kind)number);
-        if (kind != NULL && kind->periodic) {
-            list.unchecked_kinds |= (UINT64_C(1) << number) & ~table.checked_kinds[by_leader];
+        if (kind != NULL && kind->periodic && !table.checked_kinds[by_leader][number]) {
+            *(number < 64 ? &list.unchecked_kinds : &list.unchecked_high_kinds) |= UINT64_C(1) << (number % 64);
         }
     }
     pthread_mutex_unlock(&table.lock);
@@ -209,7 +208,7 @@ bool conditions_exist(void)
 void conditions_end_leadership(void)
 {
     pthread_mutex_lock(&table.lock);
-    table.checked_kinds[true] = 0;
+    memset(table.checked_kinds[true], 0, sizeof table.checked_kinds[true]);
     for (size_t i = 0; i < table.count; i++) {
         table.entries[i]->obsolete = table.entries[i]->condition.by_leader;
     }

@@ -23,7 +23,8 @@ void conditions_replace(enum warning_kind kind, bool by_leader, const struct con
 struct condition_list {
     struct condition *items; /* no text is NULL */
     size_t count;
-    uint64_t unchecked_kinds; /* a bit for each periodic kind that conditions_replace() has not been called for */
+    uint64_t unchecked_kinds;      /* a bit for each periodic kind that conditions_replace() has not been called for */
+    uint64_t unchecked_high_kinds; /* the same for kinds from 64 */
 };
 struct condition_list conditions_list(bool by_leader, struct arena *arena);
 bool conditions_exist(void);

@@ -4,6 +4,7 @@
  * of a run is unclear (leadership lost, or a write with unknown result), the record stays as it is: the next leader runs it again, or this one if it still leads. */
 #include "operations_private.h"
 
+#include "ends.h"
 #include "server/core/audit/audit.h"
 #include "server/core/events/events.h"
 #include <stdlib.h>
@@ -102,12 +103,22 @@ static void end_settled(void *ud)
     pthread_mutex_unlock(&ops.emit);
 }
 
+static int (*store_with_end)(struct sql *sql, const struct op_end *end, struct error *err);
+
+void op_watch_ends(int (*store)(struct sql *sql, const struct op_end *end, struct error *err))
+{
+    store_with_end = store;
+}
+
 static int write_end(struct sql *sql, void *ud, struct buf *result, struct error *err)
 {
     struct end *end = ud;
     int status = sql_exec(sql, err,
         "UPDATE operations SET status = ?2, updated_at = ?3, metadata = ?4, resources = ?5, err = ?6, err_code = ?7 WHERE uuid = ?1", "siisssi", end->op->uuid,
         (int64_t)end->status, time_unix_ns(), end->metadata, end->resources, end->err, (int64_t)end->err_code);
+    if (status == STATUS_OK && store_with_end != NULL && end->op->kind != NULL) {
+        status = store_with_end(sql, &(struct op_end){end->op, end->op->kind->type, end->status, end->err, end->resources}, err);
+    }
     if (status == STATUS_OK) {
         if (end->asked_afar) {
             op__outcome_keep(end->shown, end->op->project, result);

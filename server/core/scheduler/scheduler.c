@@ -2,25 +2,62 @@
 #include "scheduler.h"
 
 #include "proto/core/speedup.h"
+#include "server/agent/system/conditions.h"
 #include "server/core/base/background_task.h"
 #include "server/core/base/phase.h"
 
-/* Only the controller thread uses these fields, except `job` and `task`. */
+#include <stdlib.h>
+
+/* Only the controller thread uses these fields, except `job`, `task` and the last two. */
 struct job_state {
     const struct scheduler_job *job;
     struct background_task task;
     bool requested; /* by is_due(), and not started since */
     bool has_started;
     int64_t started_ms;
+    _Atomic bool failing; /* the last run has failed */
+    int64_t failing_ms;   /* when the first run of that series ended; only the job's thread uses it */
 };
 
 static struct job_state jobs[SCHEDULER_JOBS_MAX];
 static size_t job_count;
 
+static _Thread_local struct error *run_failure;
+
+void scheduler_fail(const struct error *failure)
+{
+    if (run_failure != NULL && run_failure->code == STATUS_OK && !failure->not_leader) {
+        *run_failure = *failure;
+    }
+}
+
+static void report_run(struct job_state *state, const struct error *failure)
+{
+    struct condition condition = {.kind = WARNING_SCHEDULE,
+                                  .part = state->job->name,
+                                  .by_leader = true,
+                                  .fix = "Remove the cause. The job is repeated automatically."};
+    if (failure->code == STATUS_OK) {
+        condition_clear(&condition);
+    } else if (!state->failing) {
+        state->failing_ms = time_mono_ms();
+    } else if (time_mono_ms() - state->failing_ms >= SCHEDULER_RETRY_MS) {
+        char *cause = xasprintf("The periodic job \"%s\" keeps failing: %s", state->job->name, failure->text);
+        condition.cause = cause;
+        condition_set(&condition);
+        free(cause);
+    }
+    state->failing = failure->code != STATUS_OK;
+}
+
 static int64_t run_job(void *ud)
 {
-    const struct job_state *state = ud;
+    struct job_state *state = ud;
+    struct error failure = ERROR_INIT;
+    run_failure = &failure;
     state->job->run();
+    run_failure = NULL;
+    report_run(state, &failure);
     return BACKGROUND_DONE;
 }
 
@@ -40,7 +77,8 @@ static void start_if_due(struct job_state *state, int64_t now_ms)
     if (job->is_due != NULL && job->is_due(elapsed_ms)) {
         state->requested = true;
     }
-    const bool due = state->requested || (job->interval_ms > 0 && elapsed_ms >= speedup_shorten(job->interval_ms));
+    const bool due = state->requested || (state->failing && elapsed_ms >= SCHEDULER_RETRY_MS) ||
+                     (job->interval_ms > 0 && elapsed_ms >= speedup_shorten(job->interval_ms));
     /* A running job is not requested, because only a tick knows whether this member may still run it. */
     if (!due || background_task_running(&state->task) || !background_task_request(&state->task)) {
         return; /* the next tick tries again */

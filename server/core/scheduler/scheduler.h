@@ -3,11 +3,14 @@
 #ifndef COVEY_SERVER_SCHEDULER_SCHEDULER_H
 #define COVEY_SERVER_SCHEDULER_SCHEDULER_H
 
+#include "proto/core/error.h"
+
 #include <stdbool.h>
 #include <stdint.h>
 
 enum {
-    SCHEDULER_JOBS_MAX = 32,
+    SCHEDULER_JOBS_MAX = 48,
+    SCHEDULER_RETRY_MS = 30000, /* a job that has failed runs again after this time at the latest */
     SCHEDULER_SETTLE_MS = 5000, /* members have reported their instances to a new leader by then */
 };
 
@@ -24,6 +27,10 @@ struct scheduler_job {
 
 /* Call this at startup, before the controller runs. `job` has static storage. */
 void scheduler_add(const struct scheduler_job *job);
+
+/* Marks the current run of this thread's job as failed. A job whose runs have all failed for SCHEDULER_RETRY_MS is a
+ * condition. Does nothing on other threads. */
+void scheduler_fail(const struct error *failure);
 
 /* Starts the jobs that are due. The leader's controller thread calls this at least once a second. `serves` is false
  * while an upgrade blocks the leader; `now_ms` is monotonic time. Never blocks. */

@@ -29,7 +29,10 @@ static int wait_for_operation(struct rpc_channel *self, const Covey__V1__Operati
 
 int self_request_send(const struct self_request *request, struct arena *arena, struct error *err)
 {
-    const struct rpc_options options = {.request_id = request->key != NULL ? request_id(request->key, arena) : NULL};
+    static const char *const scheduler[] = {"covey-caller-protocol", "unix", "covey-caller-address", SCHEDULER_ADDRESS,
+                                            NULL};
+    const struct rpc_options options = {.request_id = request->key != NULL ? request_id(request->key, arena) : NULL,
+                                        .metadata = request->scheduled ? scheduler : NULL};
     ProtobufCMessage *answer = NULL;
     struct rpc_channel *self = member_channel(the_daemon, daemon_id(the_daemon), err);
     if (self == NULL) {

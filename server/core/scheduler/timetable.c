@@ -1,6 +1,8 @@
 /* See timetable.h. */
 #include "timetable.h"
 
+#include "results.h"
+#include "scheduler.h"
 #include "self_request.h"
 #include "server/core/base/daemon.h"
 #include "server/core/base/keys.h"
@@ -66,11 +68,16 @@ static bool send_entry(const struct timetable *timetable, const struct timetable
         .service = timetable->service,
         .method = timetable->method,
         .request = entry->request,
+        .scheduled = true,
         .key = arena_printf(arena, "%s %" PRId64 " %" PRId64, timetable->key_prefix, entry->object, entry->minute)};
     const int status = self_request_send(&request, arena, &err);
     if (status != STATUS_OK && status != STATUS_FAILED_PRECONDITION) {
         log_warn(timetable->event, "%s=%s project=%s error=\"%s\"", timetable->noun, entry->name, entry->project,
                  err.text);
+    }
+    /* NOT_FOUND: an earlier leader has done the work, or the object is gone. UNKNOWN: the operation may exist. */
+    if (status != STATUS_OK && status != STATUS_NOT_FOUND && status != STATUS_UNKNOWN && !err.not_leader) {
+        schedule_refusal_store(entry->request, err.text);
     }
     return status == STATUS_FAILED_PRECONDITION;
 }
@@ -90,6 +97,7 @@ void timetable_run(struct timetable *timetable, int64_t now_ns)
     if (daemon_read(the_daemon, DB_LINEARIZABLE, read_entries, &(struct listing){timetable, &round}, NULL, &err) !=
         STATUS_OK) {
         log_warn(timetable->event, "error=\"%s\"", err.text);
+        scheduler_fail(&err);
         round.count = 0;
     }
     timetable->retries = xrealloc(timetable->retries, (round.count + 1) * sizeof *timetable->retries);

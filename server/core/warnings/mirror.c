@@ -115,8 +115,9 @@ static int find_changes(struct sql *sql, void *ud, struct error *err)
     }
     for (size_t i = 0; i < mirror->row_count; i++) {
         const struct row *row = &mirror->rows[i];
-        const bool unchecked = row->kind > 0 && row->kind < WARNING_KIND_END &&
-                               ((mirror->published->unchecked_kinds >> row->kind) & 1) != 0;
+        const uint64_t kinds =
+            row->kind < 64 ? mirror->published->unchecked_kinds : mirror->published->unchecked_high_kinds;
+        const bool unchecked = row->kind > 0 && row->kind < WARNING_KIND_END && ((kinds >> (row->kind % 64)) & 1) != 0;
         if (!row->published && !row->resolved && !unchecked) {
             add_change(mirror, row->id, NULL);
         }

@@ -21,6 +21,7 @@ static Covey__Internal__V1__PublishConditionsRequest *build_request(bool by_lead
     covey__internal__v1__publish_conditions_request__init(request);
     request->member = daemon_id(the_daemon);
     request->unchecked_kinds = list.unchecked_kinds;
+    request->unchecked_high_kinds = list.unchecked_high_kinds;
     request->conditions = arena_alloc(arena, (list.count + 1) * sizeof(void *));
     for (size_t i = 0; i < list.count; i++) {
         const struct condition *one = &list.items[i];

@@ -76,6 +76,7 @@ static void run_check(void)
         conditions_replace(WARNING_NAME_CONFLICT, true, in.found, in.count);
     } else {
         log_info("namesakes", "error=\"%s\"", err.text);
+        scheduler_fail(&err);
     }
     arena_clear(&in.arena);
 }

@@ -168,12 +168,18 @@ static int inspect_backends(struct inspection *in, struct error *err)
     return STATUS_OK;
 }
 
-static int inspect_addresses(struct inspection *in, struct error *err)
+static readiness_list_fn *list_outages;
+
+void readiness_watch_outages(readiness_list_fn *list)
+{
+    list_outages = list;
+}
+
+static int inspect_listed(struct inspection *in, readiness_list_fn *list, struct error *err)
 {
     const char **risks = NULL;
     size_t count = 0;
-    const int status =
-        in->status->n_obstacles == 0 ? failover_addresses_list_risks(in->arena, &risks, &count, err) : STATUS_OK;
+    const int status = in->status->n_obstacles == 0 ? list(in->arena, &risks, &count, err) : STATUS_OK;
     for (size_t i = 0; i < count; i++) {
         add_obstacle(in, "", risks[i]);
     }
@@ -190,7 +196,9 @@ static int get_maintenance_status(struct rpc_call *call, const Covey__V1__GetMai
     in.status = arena_alloc(in.arena, sizeof *in.status);
     covey__v1__maintenance_status__init(in.status);
     if (daemon_read(the_daemon, DB_LINEARIZABLE, read_obstacles, &in, NULL, err) != STATUS_OK ||
-        inspect_backends(&in, err) != STATUS_OK || inspect_addresses(&in, err) != STATUS_OK) {
+        inspect_backends(&in, err) != STATUS_OK ||
+        inspect_listed(&in, failover_addresses_list_risks, err) != STATUS_OK ||
+        inspect_listed(&in, list_outages, err) != STATUS_OK) {
         return (int)err->code;
     }
     in.status->ready = in.status->n_obstacles == 0;

@@ -128,10 +128,35 @@ static int check_cluster(struct error *err)
     return status;
 }
 
+static int check_probes(struct error *err)
+{
+    static const enum warning_kind kinds[] = {WARNING_POOL_UNWRITABLE, WARNING_VOLUME_FULL, WARNING_FORWARDING, 0};
+    /* A silent member delays each round, so rounds overlap instead of queuing, and the one that began last counts. */
+    static pthread_mutex_t lock = PTHREAD_MUTEX_INITIALIZER;
+    static int64_t newest_ms;
+    const int64_t begun_ms = time_mono_ms();
+    struct arena arena;
+    struct findings findings = {.arena = &arena};
+    arena_init(&arena);
+    int status = resolve_ended_schedules(&arena, err);
+    if (status == STATUS_OK) {
+        status = check_by_probes(&findings, err);
+    }
+    pthread_mutex_lock(&lock);
+    if (status == STATUS_OK && begun_ms >= newest_ms && daemon_leads(the_daemon)) {
+        newest_ms = begun_ms;
+        replace_kinds(&findings, true, kinds);
+    }
+    pthread_mutex_unlock(&lock);
+    arena_clear(&arena);
+    return status;
+}
+
 static int run_round(bool leads, bool asked, bool probe, struct error *err)
 {
     check_own(probe);
-    if (leads && (check_state(asked, err) != STATUS_OK || check_cluster(err) != STATUS_OK)) {
+    if (leads &&
+        (check_state(asked, err) != STATUS_OK || check_cluster(err) != STATUS_OK || check_probes(err) != STATUS_OK)) {
         return (int)err->code;
     }
     return STATUS_OK;

@@ -223,6 +223,9 @@ static void write_survey(struct buf *out, struct arena *arena)
         cluster_labeled_sample(&samples, METRIC_VOLUME_SNAPSHOT_AGE, labels, (uint64_t)age->snapshot_s);
     }
     add_backup_ages(&samples, arena);
+    if (daemon_read(the_daemon, DB_LOCAL, copy_metrics_read, &samples, NULL, &err) != STATUS_OK) {
+        log_warn("metrics.copies", "error=\"%s\"", err.text);
+    }
     cluster_samples_flush(&samples, out);
 }
 

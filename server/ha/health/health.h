@@ -40,6 +40,13 @@ void check_certificates(struct findings *findings, bool trusted);
 /* Whether `answering` of the voters are too few, or just enough. The cause lives in `arena`. */
 bool check_quorum(size_t voters, size_t answering, struct condition *out, struct arena *arena);
 
+/* probes.c: on the leader. Both block for ten seconds if a pool hangs. The second describes the findings that keep a
+ * member in service from serving. */
+int check_by_probes(struct findings *findings, struct error *err);
+int probes_list_outages(struct arena *arena, const char ***out, size_t *count, struct error *err);
+/* schedule_checks.c: on the leader; may write. */
+int resolve_ended_schedules(struct arena *arena, struct error *err);
+
 /* ---- problems.c: the list of current conditions ---- */
 
 struct problems {
@@ -60,5 +67,7 @@ Api_Diagnosis_ListProblems list_problems;
 
 /* cluster_metrics.c: appends the covey_* series. Blocks while the leader surveys the cluster. */
 void cluster_metrics_write(struct buf *out);
+/* copy_metrics.c: a db_read_fn that adds to a struct cluster_samples. */
+int copy_metrics_read(struct sql *sql, void *samples, struct error *err);
 
 #endif

@@ -19,6 +19,12 @@ struct absent {
 
 static const char *describe_stranded(const struct absent *member, struct arena *arena)
 {
+    if (!member->online && !member->evacuated) {
+        return arena_printf(arena,
+                            "Its state is unknown: its member %s is offline, and it has not failed over. It may still "
+                            "run if only the daemon is down.",
+                            member->name);
+    }
     if (!member->online) {
         return arena_printf(arena, "It should run, but its member %s is offline, and it has not failed over.",
                             member->name);

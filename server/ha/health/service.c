@@ -5,7 +5,9 @@
 #include "server/agent/system/conditions.h"
 #include "server/cluster/noun.h"
 #include "server/core/base/phase.h"
+#include "server/core/scheduler/results.h"
 #include "server/core/warnings/publish.h"
+#include "server/ha/evacuation/readiness.h"
 #include "server/services/metrics/cluster_families.h"
 
 enum { READY_MS = 2000 };
@@ -48,6 +50,8 @@ static void bind_methods(struct daemon *daemon)
     };
     rpc_bind("covey.v1.Diagnosis", bindings, sizeof bindings / sizeof *bindings, NULL);
     checks_register();
+    schedule_results_register();
+    readiness_watch_outages(probes_list_outages);
     metrics_set_cluster_writer(cluster_metrics_write);
 }
 

@@ -111,6 +111,7 @@ static void expire_logins(void)
     struct error err = ERROR_INIT;
     if (daemon_write(the_daemon, NULL, delete_expired, NULL, NULL, NULL, NULL, &err) != STATUS_OK) {
         log_warn("login.expiry", "error=\"%s\"", err.text);
+        scheduler_fail(&err);
     }
 }
 

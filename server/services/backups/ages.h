@@ -12,5 +12,7 @@ struct backup_age { /* of an object with scheduled backups to a target */
 
 /* On the leader: copies the result of the last check into the arena. Never blocks. */
 size_t backup_ages(struct arena *arena, struct backup_age **out);
+/* On the leader: when the newest backup of this row in any target was created, or 0. Never blocks. */
+int64_t backup_newest_stored_ns(enum stored_kind kind, int64_t id);
 
 #endif

@@ -91,6 +91,7 @@ int backup_database_bucket(const char *target, struct arena *arena, struct bucke
 
 /* ---- watch.c: the results of backups to named targets; never block ---- */
 void backup_watch_success(const char *target, const struct stored_name *name);
+void backup_watch_deletion(void);
 void backup_watch_failure(const char *target, enum stored_kind kind, int64_t id, const struct error *failure);
 
 #endif

@@ -263,6 +263,7 @@ static void run_sweep(void)
     }
     if (status != STATUS_OK) {
         log_info("backups.sweep", "error=\"%s\"", err.text); /* the next round tries again */
+        scheduler_fail(&err);
     }
     arena_clear(&arena);
     backups_scheduled();

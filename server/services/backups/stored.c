@@ -103,5 +103,7 @@ int delete_stored_backup(struct rpc_call *call, const Covey__V1__StoredBackupReq
     if (find_stored(call, request->backup_target, request->key, &bucket, &backup, err) != STATUS_OK) {
         return (int)err->code;
     }
-    return bucket_delete(&bucket, backup.key, rpc_arena(call), err);
+    const int status = bucket_delete(&bucket, backup.key, rpc_arena(call), err);
+    backup_watch_deletion();
+    return status;
 }

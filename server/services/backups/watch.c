@@ -12,6 +12,7 @@
 #include <inttypes.h>
 #include <stdatomic.h>
 #include <stdlib.h>
+#include <string.h>
 
 enum {
     ROUND_MS = 60 * 1000,
@@ -26,11 +27,13 @@ enum {
 static struct {
     pthread_mutex_t lock; /* protects the rest */
     json_t *results;      /* of operations: {"term", "created_ms" and "at_ms" of the last success, "failure"} */
+    json_t *newest;       /* by "KIND/ID/": the time of the newest backup in any target */
     struct arena arena;
     struct backup_age *ages;
     size_t age_count;
 } shared = {.lock = PTHREAD_MUTEX_INITIALIZER};
 static atomic_bool round_is_due;
+static _Atomic int64_t deleted_ms = -1; /* when a user last deleted a backup; earlier lists are outdated */
 
 /* What one round passes to the next, within a term. */
 static struct {
@@ -78,6 +81,12 @@ void backup_watch_success(const char *target, const struct stored_name *name)
     record_result(target, name->kind, name->id,
                   json_pack("{s:I, s:I, s:s}", "created_ms", (json_int_t)name->created_ms, "at_ms",
                             (json_int_t)time_mono_ms(), "failure", ""));
+}
+
+void backup_watch_deletion(void)
+{
+    atomic_store(&deleted_ms, time_mono_ms());
+    atomic_store(&round_is_due, true);
 }
 
 /* ---- the objects with scheduled backups to a target ---- */
@@ -185,11 +194,12 @@ static const json_t *list_of(struct round *round, const char *target, const stru
     if (list != NULL) {
         return list;
     }
-    list = json_object();
+    list = json_pack("{s:{}}", "newest");
     json_object_update(list, json_object_get(before.lists, target));
     json_object_set_new(round->lists, target, list);
     json_t *settings = bucket_command(bucket, "", round->arena);
     if (!json_equal(settings, json_object_get(list, "settings")) || *backup_text(list, "failure") != '\0' ||
+        number_of(list, "at_ms") <= atomic_load(&deleted_ms) ||
         time_mono_ms() - number_of(list, "at_ms") >= speedup_shorten(LIST_MS)) {
         struct error err = ERROR_INIT;
         list_newest(target, bucket, list, &err);
@@ -197,6 +207,73 @@ static const json_t *list_of(struct round *round, const char *target, const stru
     }
     json_object_set_new(list, "settings", settings);
     return list;
+}
+
+/* Users also send backups to targets that no schedule names. */
+static void list_all_targets(struct round *round)
+{
+    static const char prefix[] = "backups.target.";
+    const struct view *view = view_get();
+    for (size_t i = 0; i < view->message->n_config; i++) {
+        const char *key = view->message->config[i]->key, *field = strrchr(key, '.');
+        struct bucket bucket;
+        if (!str_prefix(key, prefix) || !str_eq(field, ".url") || field < key + strlen(prefix)) {
+            continue;
+        }
+        const char *target = arena_strndup(round->arena, key + strlen(prefix), (size_t)(field - key) - strlen(prefix));
+        if (bucket_of_target(target, round->arena, &bucket, ERROR_IGNORED) == STATUS_OK) {
+            list_of(round, target, &bucket);
+        }
+    }
+    view_unref(view);
+}
+
+static void keep_newer(json_t *times, const char *name, int64_t created_ms)
+{
+    if (created_ms > number_of(times, name)) {
+        json_object_set_new(times, name, json_integer(created_ms));
+    }
+}
+
+/* Adds the backups that were stored since their bucket was listed. The caller holds the lock. */
+static void add_results_to_lists(const struct round *round)
+{
+    const char *name = NULL;
+    const json_t *result = NULL;
+    json_object_foreach(shared.results, name, result)
+    {
+        const json_t *list = json_object_get(round->lists, strrchr(name, '/') + 1);
+        if (list != NULL && number_of(result, "at_ms") >= number_of(list, "at_ms")) {
+            keep_newer(json_object_get(list, "newest"), name, number_of(result, "created_ms"));
+        }
+    }
+}
+
+static json_t *newest_of_all_targets(const struct round *round)
+{
+    json_t *newest = json_object();
+    const char *target = NULL, *name = NULL;
+    const json_t *list = NULL, *created_ms = NULL;
+    json_object_foreach(round->lists, target, list)
+    {
+        json_object_foreach(json_object_get(list, "newest"), name, created_ms)
+        {
+            keep_newer(newest, arena_strndup(round->arena, name, strlen(name) - strlen(target)),
+                       json_integer_value(created_ms));
+        }
+    }
+    return newest;
+}
+
+int64_t backup_newest_stored_ns(enum stored_kind kind, int64_t id)
+{
+    struct arena arena;
+    arena_init(&arena);
+    pthread_mutex_lock(&shared.lock);
+    const int64_t created_ms = number_of(shared.newest, object_name("", kind, id, &arena));
+    pthread_mutex_unlock(&shared.lock);
+    arena_clear(&arena);
+    return created_ms * NS_PER_MS;
 }
 
 /* ---- the check ---- */
@@ -239,9 +316,6 @@ static const char *check_object(struct round *round, struct watched *one, const 
     }
     const json_t *list = list_of(round, target, &bucket), *result = json_object_get(results, name);
     int64_t newest_ms = number_of(json_object_get(list, "newest"), name);
-    if (number_of(result, "at_ms") >= number_of(list, "at_ms") && number_of(result, "created_ms") > newest_ms) {
-        newest_ms = number_of(result, "created_ms");
-    }
     const bool has_backup = newest_ms != 0, late = is_late(round, one, name, bucket.grace_minutes, &newest_ms);
     if (has_backup || is_database) {
         one->age.newest_ns = newest_ms * NS_PER_MS;
@@ -261,6 +335,7 @@ static json_t *current_results(const struct round *round)
 {
     json_t *kept = json_object();
     pthread_mutex_lock(&shared.lock);
+    add_results_to_lists(round);
     for (size_t i = 0; i < round->count; i++) {
         const struct watched *one = &round->objects[i];
         const char *name = object_name(one->age.target, one->age.kind, one->id, round->arena);
@@ -290,6 +365,8 @@ static struct backup_age copy_age(const struct backup_age *age, struct arena *ar
 static void publish_ages(const struct round *round)
 {
     pthread_mutex_lock(&shared.lock);
+    json_decref(shared.newest);
+    shared.newest = newest_of_all_targets(round);
     arena_clear(&shared.arena);
     shared.ages = arena_alloc(&shared.arena, (round->count + 1) * sizeof *shared.ages);
     for (shared.age_count = 0; shared.age_count < round->count; shared.age_count++) {
@@ -355,6 +432,7 @@ static void run_round(void)
     if (is_paused || daemon_read(the_daemon, DB_LOCAL, read_objects, &round, NULL, &err) == STATUS_OK) {
         round.lists = json_object();
         round.progress = json_object();
+        list_all_targets(&round);
         check_objects(&round);
         publish_ages(&round);
         json_decref(before.lists);
@@ -363,6 +441,7 @@ static void run_round(void)
         before.progress = round.progress;
     } else {
         log_info("backups.watch", "error=\"%s\"", err.text); /* the next round tries again */
+        scheduler_fail(&err);
     }
     arena_clear(&arena);
 }

@@ -7,6 +7,7 @@
 #include "server/core/base/keys.h"
 #include "server/core/base/project.h"
 #include "server/core/events/events.h"
+#include "server/core/scheduler/results.h"
 #include "server/core/scheduler/scheduler.h"
 #include <inttypes.h>
 #include <stdlib.h>
@@ -261,10 +262,20 @@ int image_refresh(struct rpc_call *call, const Covey__V1__RefreshImageRequest *r
 
 /* ---- all that are due ---- */
 
-static int for_each_image(struct op *op, db_read_fn find,
+#define UPDATE_KEY "images.auto_update_interval"
+#define EXPIRY_KEY "images.remote_cache_expiry"
+
+static bool is_deleted(const struct image_name *image, struct arena *arena)
+{
+    struct image_replacement row = {.arena = arena, .project = image->project, .fingerprint = image->fingerprint};
+    return daemon_read(the_daemon, DB_LOCAL, read_image, &row, NULL, ERROR_IGNORED) == STATUS_NOT_FOUND;
+}
+
+static int for_each_image(struct op *op, const char *key, db_read_fn find,
                           int (*work)(struct op *op, const struct image_name *image, struct error *err),
                           struct error *err)
 {
+    struct schedule_result result = {.key = key, .project = "", .url = ""};
     struct image_list list;
     prepare_list(&list, op_arena(op));
     int status = daemon_read(the_daemon, DB_LINEARIZABLE, find, &list, NULL, err);
@@ -275,10 +286,15 @@ static int for_each_image(struct op *op, db_read_fn find,
             *err = one;
             return failed;
         }
-        if (failed != STATUS_OK && failed != STATUS_NOT_FOUND) { /* not found: deleted meanwhile */
+        if (failed != STATUS_OK && !is_deleted(&list.items[i], op_arena(op))) {
+            result.failure = arena_printf(op_arena(op), "Image %.12s in project %s: %s", list.items[i].fingerprint,
+                                          list.items[i].project, one.text);
             log_warn("images.maintain", "project=%s fingerprint=%.12s error=\"%s\"", list.items[i].project,
                      list.items[i].fingerprint, one.text);
         }
+    }
+    if (status == STATUS_OK && !op_cancelled(op)) {
+        schedule_result_store(&result);
     }
     return status;
 }
@@ -299,12 +315,12 @@ static int remove_due(struct op *op, const struct image_name *image, struct erro
 
 static int update_run(struct op *op, struct error *err)
 {
-    return for_each_image(op, read_updatable, update_due, err);
+    return for_each_image(op, UPDATE_KEY, read_updatable, update_due, err);
 }
 
 static int expire_run(struct op *op, struct error *err)
 {
-    return for_each_image(op, read_expired, remove_due, err);
+    return for_each_image(op, EXPIRY_KEY, read_expired, remove_due, err);
 }
 
 static const struct op_kind update_kind = {.type = KIND_IMAGES_UPDATE,
@@ -383,6 +399,9 @@ static void start_maintenance(bool expire)
         (list.count > 0 && ask_cluster(NULL, "covey.internal.v1.Images", "MaintainImages", &request.base, &response,
                                        &arena, &err) != STATUS_OK)) {
         log_warn("images.maintain", "error=\"%s\"", err.text);
+        scheduler_fail(&err);
+    } else if (list.count == 0) {
+        schedule_result_store(&(struct schedule_result){.key = expire ? EXPIRY_KEY : UPDATE_KEY, .url = ""});
     }
     arena_clear(&arena);
 }

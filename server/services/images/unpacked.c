@@ -82,6 +82,7 @@ void images_remove_unpacked(void)
         struct error err = ERROR_INIT;
         if (pool_driver_remote(pools.items[i]->driver) && clean_pool(pools.items[i], &arena, &err) != STATUS_OK) {
             log_warn("image.unpacked", "pool=%s error=\"%s\"", pools.items[i]->name, err.text);
+            scheduler_fail(&err);
             atomic_store(&failed, true);
         }
     }

@@ -30,6 +30,7 @@ static void synchronize(void)
     struct error err = ERROR_INIT;
     if (images_synchronize(the_daemon, &err) != STATUS_OK) {
         log_warn("images.synchronize", "error=\"%s\"", err.text);
+        scheduler_fail(&err);
     }
 }
 

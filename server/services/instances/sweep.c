@@ -87,6 +87,7 @@ static void sweep_one(struct sweep *sweep, const struct leftover *one)
         }
         if (err.code != STATUS_OK) {
             log_info("instances.sweep", "instance=%s project=%s error=\"%s\"", one->name, one->project, err.text);
+            scheduler_fail(&err);
         }
     }
     if (remove && instance_enter(one->id, "delete", false, &err) == STATUS_OK) {
@@ -100,6 +101,7 @@ static void sweep_one(struct sweep *sweep, const struct leftover *one)
             instance_event("instance-deleted", instance, NULL, NULL);
         } else if (status != STATUS_OK) {
             log_warn("instances.sweep", "instance=%s project=%s error=\"%s\"", one->name, one->project, err.text);
+            scheduler_fail(&err);
         }
         instance_leave(one->id);
     }
@@ -119,6 +121,7 @@ static void run_sweep(void)
     }
     if (sweep.orphans && daemon_write(the_daemon, NULL, settle_orphans, NULL, NULL, NULL, NULL, &err) != STATUS_OK) {
         log_info("instances.sweep", "error=\"%s\"", err.text);
+        scheduler_fail(&err);
     }
     for (size_t i = 0; i < sweep.count; i++) {
         sweep_one(&sweep, &sweep.list[i]);

@@ -107,6 +107,7 @@ static void delete_expired(struct sweep *sweep, const struct sweep_row *row)
     if (status != STATUS_OK && status != STATUS_NOT_FOUND) {
         log_warn("snapshots.sweep", "%s=%lld snapshot=%lld error=\"%s\"", sweep->owner->noun, (long long)row->object,
                  (long long)row->id, err.text);
+        scheduler_fail(&err);
     }
 }
 
@@ -120,6 +121,7 @@ static void sweep_owner(const struct snapshot_owner *owner)
         (sweep.has_abandoned &&
          daemon_write(the_daemon, NULL, write_abandoned, &sweep, NULL, NULL, NULL, &err) != STATUS_OK)) {
         log_info("snapshots.sweep", "error=\"%s\"", err.text); /* the next round tries again */
+        scheduler_fail(&err);
     }
     for (size_t i = 0; i < sweep.expired_count; i++) {
         delete_expired(&sweep, &sweep.expired[i]);

@@ -5,15 +5,13 @@ import io
 import os
 import pathlib
 import signal
-import struct
 import subprocess
 import tarfile
-import time
 from datetime import datetime, timedelta
 
-import harness
 from background import speed_up
 from crashes import allow_crashes, crash_at, wait_for_crash
+from clock import Clock
 from harness import Cluster, RestError, certificate_body, client_certificate, main, refused, test, wait_until
 from s3_server import ACCESS_KEY, BUCKET, ENCRYPTION_KEY, SECRET_KEY, S3Server
 
@@ -22,24 +20,6 @@ LATE = "Scheduled backup is late or has failed"
 BACKUPS = "/1.0/instances/c1/backups"
 TARGET = "/1.0/backup-targets/off"
 OTHER_KEY = "f" * 64
-
-
-class Clock:
-    """The members' wall clock. It stays far from the full hour, so a schedule is due only when the test says so."""
-
-    def __init__(self):
-        self.path = pathlib.Path(harness.CURRENT.dir, "clock")
-        self.hour = int(time.time()) // 3600 + 1
-        self.path.write_bytes(bytes(8))
-        self.set(20)
-
-    def set(self, minute):
-        with self.path.open("r+b") as file:
-            file.write(struct.pack("q", self.hour * 3600 + minute * 60 - int(time.time())))
-
-    def next_hour(self, minute=1):
-        self.hour += 1
-        self.set(minute)
 
 
 def prepare(count):

@@ -135,6 +135,20 @@ static void draining_ends_without_a_release(void **unused)
     assert_string_equal(targets(), "1/3 2/2 3/1 ");
 }
 
+static void a_new_leader_ends_only_the_drains_of_earlier_ones(void **unused)
+{
+    start_online(CHECKED);
+    for (int i = 1; i <= 3; i++) {
+        backend_drain(&states, state, backend(i), 60000, now_ms);
+        backend(i)->held_term = (uint64_t)i - 1;
+    }
+    backend_states_end_stale_drains(&states, 2);
+    for (int i = 1; i <= 3; i++) {
+        probe(i, true);
+    }
+    assert_string_equal(targets(), "2/1 ");
+}
+
 static void a_backend_that_comes_up_during_its_stop_stays_out(void **unused)
 {
     start_online("{}");
@@ -173,6 +187,7 @@ int main(void)
         cmocka_unit_test_teardown(health_checks_count_results_in_a_row, tear_down),
         cmocka_unit_test_teardown(without_health_checks_one_answer_ends_the_probes, tear_down),
         cmocka_unit_test_teardown(draining_ends_without_a_release, tear_down),
+        cmocka_unit_test_teardown(a_new_leader_ends_only_the_drains_of_earlier_ones, tear_down),
         cmocka_unit_test_teardown(a_backend_that_comes_up_during_its_stop_stays_out, tear_down),
         cmocka_unit_test_teardown(a_restart_keeps_stopped_backends_out, tear_down)};
     registry_init();

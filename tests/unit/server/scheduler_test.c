@@ -1,4 +1,5 @@
 /* When periodic jobs run, and which requests a timetable sends. Threads, the database and requests are simulated. */
+#include "server/agent/system/conditions.h"
 #include "server/core/base/phase.h"
 #include "server/core/scheduler/scheduler.h"
 #include "server/core/scheduler/self_request.h"
@@ -18,6 +19,16 @@ int __wrap_background_start(const char *name, void *(*run)(void *ud), void *ud);
 int __wrap_self_request_send(const struct self_request *request, struct arena *arena, struct error *err);
 int __wrap_daemon_read(struct daemon *daemon, enum db_consistency consistency, db_read_fn fn, void *ud,
                        uint64_t *revision, struct error *err);
+
+void __wrap_schedule_refusal_store(const ProtobufCMessage *request, const char *failure);
+int64_t __wrap_time_mono_ms(void);
+
+static int64_t clock_ms;
+
+int64_t __wrap_time_mono_ms(void)
+{
+    return clock_ms;
+}
 
 static char happened[256]; /* names of started jobs, or keys of requests, each followed by ";" */
 
@@ -103,6 +114,30 @@ static void jobs_run_when_due_and_never_twice_at_once(void **state)
     expect_tick(3, true, 100000, "");
 }
 
+static bool fails = true;
+
+static void run_failing(void)
+{
+    if (fails) {
+        scheduler_fail(&(struct error){.code = STATUS_INTERNAL, .text = "disk I/O error"});
+    }
+}
+
+static void a_job_that_keeps_failing_is_a_condition(void **state)
+{
+    static const struct scheduler_job job = {
+        .name = "hourly", .interval_ms = 3600000, .run = run_failing, .while_blocked = true};
+    scheduler_add(&job);
+    daemon_set_phase(DAEMON_READY);
+    for (int run = 0; run < 3; run++, clock_ms += SCHEDULER_RETRY_MS) {
+        fails = run < 2;
+        expect_tick(1, false, clock_ms, "hourly;");
+        finish_threads();
+        assert_int_equal(conditions_exist(), run == 1);
+    }
+    expect_tick(1, false, clock_ms, "");
+}
+
 /* ---- timetables ---- */
 
 #define MINUTE(n) ((n)*INT64_C(60) * 1000000000)
@@ -127,6 +162,11 @@ int __wrap_self_request_send(const struct self_request *request, struct arena *a
 {
     record_event(request->key);
     return answer;
+}
+
+void __wrap_schedule_refusal_store(const ProtobufCMessage *request, const char *failure)
+{
+    record_event("refused");
 }
 
 static int list_objects(struct sql *sql, struct timetable_round *round, struct error *err)
@@ -169,16 +209,17 @@ static void timetables_catch_up_and_retry(void **state)
     expect_round(MINUTE(181), "");
     busy_object = 0;
     answer = STATUS_FAILED_PRECONDITION;
-    expect_round(MINUTE(181) + 1, "k 2 180;");
+    expect_round(MINUTE(181) + 1, "k 2 180;refused;");
     answer = STATUS_UNAVAILABLE; /* other errors are not retried */
-    expect_round(MINUTE(181) + 2, "k 2 180;");
+    expect_round(MINUTE(181) + 2, "k 2 180;refused;");
     expect_round(MINUTE(181) + 3, "");
     expect_round(MINUTE(175), ""); /* the clock was set back */
 }
 
 int main(void)
 {
-    const struct CMUnitTest tests[] = {cmocka_unit_test(jobs_run_when_due_and_never_twice_at_once),
+    const struct CMUnitTest tests[] = {cmocka_unit_test(a_job_that_keeps_failing_is_a_condition),
+                                       cmocka_unit_test(jobs_run_when_due_and_never_twice_at_once),
                                        cmocka_unit_test(timetables_catch_up_and_retry)};
     registry_init();
     return cmocka_run_group_tests(tests, NULL, NULL);

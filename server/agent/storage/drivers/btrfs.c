@@ -127,6 +127,7 @@ const struct storage_driver driver_btrfs = {
     .volume_remove = remove_volume,
     .volume_resize = btrfs__limit,
     .volume_used = btrfs__used,
+    .volume_limit = btrfs__quota,
     .volume_open_disk = disk_file__open,
     .stream_snapshot = btrfs__snapshot_to_send,
     .stream_related = btrfs__related,

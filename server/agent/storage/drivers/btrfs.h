@@ -25,6 +25,7 @@ int btrfs__copy_read_only(const char *from, const char *to, bool read_only, stru
 /* ---- btrfs_quotas.c ---- */
 int btrfs__limit(const char *path, int64_t bytes, struct error *err);
 int64_t btrfs__used(const char *path);
+int64_t btrfs__quota(const char *path);
 /* Starts a rescan if the directory's file system has inconsistent quotas. `only_with_limits` leaves a file system
  * without any limit alone, because it may be the administrator's. */
 void btrfs__repair_quotas(const char *folder, bool only_with_limits);

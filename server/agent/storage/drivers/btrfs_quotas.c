@@ -54,8 +54,8 @@ int btrfs__limit(const char *path, int64_t bytes, struct error *err)
     return status;
 }
 
-/* Reads the quota tree. The figure dates from the last commit of the file system, at most 30 s ago. */
-int64_t btrfs__used(const char *path)
+/* Reads the number at `offset` in the volume's item of the quota tree, or returns -1. */
+static int64_t read_quota_item(const char *path, uint32_t type, size_t offset)
 {
     struct btrfs_ioctl_search_args args = {0};
     uint64_t id;
@@ -66,25 +66,36 @@ int64_t btrfs__used(const char *path)
     if (btrfs_util_subvolume_id_fd(fd, &id) == BTRFS_UTIL_OK) {
         args.key = (struct btrfs_ioctl_search_key){
             .tree_id = BTRFS_QUOTA_TREE_OBJECTID,
-            .min_type = BTRFS_QGROUP_INFO_KEY,
-            .max_type = BTRFS_QGROUP_INFO_KEY,
+            .min_type = type,
+            .max_type = type,
             .min_offset = id,
             .max_offset = id,
             .max_transid = UINT64_MAX,
             .nr_items = 1,
         };
         struct btrfs_ioctl_search_header header;
-        struct btrfs_qgroup_info_item item;
+        uint64_t item;
         if (ioctl(fd, BTRFS_IOC_TREE_SEARCH, &args) == 0 && args.key.nr_items == 1) {
             memcpy(&header, args.buf, sizeof(header));
-            if (header.type == BTRFS_QGROUP_INFO_KEY && header.offset == id && header.len >= sizeof(item)) {
-                memcpy(&item, args.buf + sizeof(header), sizeof(item));
-                bytes = (int64_t)le64toh(item.rfer);
+            if (header.type == type && header.offset == id && header.len >= offset + sizeof(item)) {
+                memcpy(&item, args.buf + sizeof(header) + offset, sizeof(item));
+                bytes = (int64_t)le64toh(item);
             }
         }
     }
     close(fd);
     return bytes;
+}
+
+/* The figure dates from the last commit of the file system, at most 30 s ago. */
+int64_t btrfs__used(const char *path)
+{
+    return read_quota_item(path, BTRFS_QGROUP_INFO_KEY, offsetof(struct btrfs_qgroup_info_item, rfer));
+}
+
+int64_t btrfs__quota(const char *path)
+{
+    return read_quota_item(path, BTRFS_QGROUP_LIMIT_KEY, offsetof(struct btrfs_qgroup_limit_item, max_rfer));
 }
 
 /* ---- inconsistent quotas ----

@@ -49,5 +49,6 @@ const struct storage_driver driver_dir = {
     .volume_remove = pool_dir__remove,
     .volume_resize = project_quota_set,
     .volume_used = project_quota_used,
+    .volume_limit = project_quota_size,
     .volume_open_disk = disk_file__open,
 };

@@ -133,13 +133,24 @@ int project_quota_set(const char *path, int64_t bytes, struct error *err)
     return status;
 }
 
-int64_t project_quota_used(const char *path)
+static bool read_quota(const char *path, struct dqblk *out)
 {
     int fd = open(path, O_RDONLY | O_DIRECTORY | O_CLOEXEC);
     uint32_t id = fd >= 0 ? get_project_id(fd) : 0;
-    struct dqblk now = {0};
-    int64_t used = id && control_quota(fd, Q_GETQUOTA, id, &now) == 0 ? (int64_t)now.dqb_curspace : -1;
+    const bool known = id && control_quota(fd, Q_GETQUOTA, id, out) == 0;
     if (fd >= 0)
         close(fd);
-    return used;
+    return known;
+}
+
+int64_t project_quota_used(const char *path)
+{
+    struct dqblk quota = {0};
+    return read_quota(path, &quota) ? (int64_t)quota.dqb_curspace : -1;
+}
+
+int64_t project_quota_size(const char *path)
+{
+    struct dqblk quota = {0};
+    return read_quota(path, &quota) ? (int64_t)quota.dqb_bhardlimit * QIF_DQBLKSIZE : 0;
 }

@@ -13,5 +13,6 @@ int project_quota_begin(const char *path, struct error *err);
 /* 0 means no limit. Returns UNIMPLEMENTED if the file system has no project quotas. */
 int project_quota_set(const char *path, int64_t bytes, struct error *err);
 int64_t project_quota_used(const char *path); /* bytes, or -1 if unknown */
+int64_t project_quota_size(const char *path); /* the limit in bytes, or 0 */
 
 #endif

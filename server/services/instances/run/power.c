@@ -246,6 +246,7 @@ int power_call(uint64_t member, const char *method, const ProtobufCMessage *requ
     }
     if (is_stop) {
         const bool patient = !((const Covey__Internal__V1__StopInstanceRequest *)request)->force;
+        drain.term = daemon_leading_term(the_daemon);
         ovn_drain_begin(&ovn, timeout_ms, patient);
         drain_begin(&drain, timeout_ms, patient);
     }

@@ -1,4 +1,5 @@
 /* Instances as owners of snapshots (server/services/snapshots): the hooks, and the handlers that change snapshots. */
+#include "server/core/scheduler/results.h"
 #include "server/services/instances/export/migration.h"
 #include "server/services/instances/machines/mobility.h"
 #include "server/services/instances/machines/saved_state.h"
@@ -286,11 +287,18 @@ void snapshot_at_start(struct op *op, const struct instance *instance)
     const char *schedule = settings_get(&instance->expanded.config, "snapshots.schedule");
     const struct snapshot_request request = {.project = instance->project, .object = instance->name};
     struct error err = ERROR_INIT;
-    if (!str_empty(schedule) && schedule_at_start(schedule) &&
-        snapshot_create_in_step(&instance_snapshot_owner, op, instance->id, &request, &err) != STATUS_OK) {
+    if (str_empty(schedule) || !schedule_at_start(schedule)) {
+        return;
+    }
+    struct schedule_result result = {.key = "snapshots.schedule",
+                                     .project = instance->project,
+                                     .url = instance_url(op_arena(op), "instances", instance->project, instance->name)};
+    if (snapshot_create_in_step(&instance_snapshot_owner, op, instance->id, &request, &err) != STATUS_OK) {
         log_warn("snapshots.schedule", "instance=%s project=%s error=\"%s\"", instance->name, instance->project,
                  err.text);
+        result.failure = err.text;
     }
+    schedule_result_store(&result);
 }
 
 /* ---- the owner ---- */

@@ -1,6 +1,6 @@
 /* Reports the backends that do not answer, and the targets whose instance has no address. A scheduler job of the
  * leader, which sleeps while there is no load balancer. */
-#include "backend_health.h"
+#include "backends.h"
 
 #include "server/agent/network/ip_addresses.h"
 #include "server/agent/system/conditions.h"
@@ -8,6 +8,7 @@
 #include "server/core/base/table_watch.h"
 #include "server/core/scheduler/scheduler.h"
 #include "server/model/acl_rules.h"
+#include "server/services/networks/delivery/drain.h"
 #include "server/services/ovn/monitors.h"
 
 #include "proto/core/speedup.h"
@@ -136,17 +137,9 @@ static int read_listeners(struct sql *sql, void *ud, struct error *err)
 
 /* ---- backends that do not answer ---- */
 
-struct holder {
-    int64_t network;
-    const char *address;
-    struct arena *arena;
-    uint64_t member; /* 0 if no instance has the address */
-    const char *project, *name;
-};
-
-static int read_holder(struct sql *sql, void *ud, struct error *err)
+int backends_read_holder(struct sql *sql, void *ud, struct error *err)
 {
-    struct holder *holder = ud;
+    struct address_holder *holder = ud;
     struct subnet address;
     const bool ipv4 = address_parse(holder->address, &address) == 0 && strchr(holder->address, ':') == NULL;
     struct sql_stmt *row =
@@ -166,9 +159,9 @@ static int read_holder(struct sql *sql, void *ud, struct error *err)
 /* A stopped instance is as a user wants it, or has a condition of its own. */
 static bool is_stopped(const struct placed_balancer *placed, const char *address, struct arena *arena)
 {
-    struct holder holder = {.network = placed->network_id, .address = address, .arena = arena};
+    struct address_holder holder = {.network = placed->network_id, .address = address, .arena = arena};
     int64_t pid = 0;
-    return daemon_read(the_daemon, DB_LOCAL, read_holder, &holder, NULL, ERROR_IGNORED) == STATUS_OK &&
+    return daemon_read(the_daemon, DB_LOCAL, backends_read_holder, &holder, NULL, ERROR_IGNORED) == STATUS_OK &&
            holder.member != 0 &&
            instance_status(the_daemon, holder.member, holder.project, holder.name, &pid) == CODE_STOPPED;
 }
@@ -249,12 +242,16 @@ static void run_check(void)
     const uint64_t term = daemon_leading_term(the_daemon);
     struct check check = {.since = json_object()};
     struct error err = ERROR_INIT;
-    if (atomic_exchange(&checked_term, term) != term) {
+    const bool new_term = atomic_exchange(&checked_term, term) != term;
+    if (new_term) {
         json_object_clear(faults.since);
         faults.leading_ms = time_mono_ms();
     }
     arena_init(&check.arena);
     if (daemon_read(the_daemon, DB_LOCAL, read_listeners, &check, NULL, &err) == STATUS_OK) {
+        if (new_term && check.balancer_count > 0) {
+            drains_end_stale(term);
+        }
         check_balancers(&check);
         /* The former leader's warnings stay until this one can confirm them. */
         if (!check.unconfirmed || time_mono_ms() - faults.leading_ms >= speedup_shorten(CONFIRM_MS)) {
@@ -262,6 +259,7 @@ static void run_check(void)
         }
     } else {
         log_info("network.backend", "error=\"%s\"", err.text);
+        scheduler_fail(&err);
         atomic_store(&has_balancers, true); /* to be repeated */
     }
     json_decref(faults.since);

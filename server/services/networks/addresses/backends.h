@@ -24,6 +24,16 @@ int backends_read_service(int64_t instance, struct backend_service *out, struct 
  * OVN network. Reads this member's database; a failure is logged. */
 bool backends_add_to_drain(const char *project, const char *name, struct drain *drain);
 
+struct address_holder {
+    int64_t network;
+    const char *address;
+    struct arena *arena;
+    uint64_t member; /* 0 if no instance has the address */
+    const char *project, *name;
+};
+/* A db_read_fn whose `ud` is a struct address_holder. Finds no instance on a standard bridge. */
+int backends_read_holder(struct sql *sql, void *ud, struct error *err);
+
 /* ---- for this directory ---- */
 
 /* A load balancer, and the address at which it reaches the instance. */

@@ -27,11 +27,8 @@ void drain_clear(struct drain *drain)
     arena_clear(&drain->arena);
 }
 
-static void find_members(struct drain *drain)
+static void list_members(struct drain *drain)
 {
-    if (drain->members != NULL || drain->backends.n_addresses == 0) {
-        return;
-    }
     const struct view *view = view_get();
     drain->members = arena_alloc(&drain->arena, (view->message->n_members + 1) * sizeof *drain->members);
     for (size_t i = 0; i < view->message->n_members; i++) {
@@ -41,6 +38,13 @@ static void find_members(struct drain *drain)
         }
     }
     view_unref(view);
+}
+
+static void find_members(struct drain *drain)
+{
+    if (drain->members == NULL && drain->backends.n_addresses > 0) {
+        list_members(drain);
+    }
 }
 
 static void note_failure(struct drain_member *member, const struct error *why)
@@ -61,6 +65,7 @@ static void drain_on_member(void *ud, size_t index, struct arena *arena)
     }
     request.backends = &drain->backends;
     request.hold_ms = drain->hold_ms;
+    request.term = drain->term;
     if (backend_agent_drain_backends(to_network_agent(member->id, arena, BACKEND_CALL_MS), &request, &response, &err) ==
         STATUS_OK) {
         member->wait_ms = response->wait_ms;
@@ -105,4 +110,24 @@ void drain_release(struct drain *drain)
     if (drain->member_count > 0) {
         members_each(drain->member_count, release_on_member, drain);
     }
+}
+
+static void end_stale_on_member(void *ud, size_t index, struct arena *arena)
+{
+    const struct drain *drain = ud;
+    Covey__Internal__V1__EndStaleDrainsRequest request = COVEY__INTERNAL__V1__END_STALE_DRAINS_REQUEST__INIT;
+    request.term = drain->term;
+    /* On a member that is older or does not answer, the time limit ends the draining. */
+    backend_agent_end_stale_drains(to_network_agent(drain->members[index].id, arena, BACKEND_CALL_MS), &request, NULL,
+                                   ERROR_IGNORED);
+}
+
+void drains_end_stale(uint64_t term)
+{
+    struct drain drain;
+    drain_init(&drain);
+    drain.term = term;
+    list_members(&drain);
+    members_each(drain.member_count, end_stale_on_member, &drain);
+    drain_clear(&drain);
 }

@@ -14,6 +14,7 @@ struct drain {
     struct drain_member *members;
     size_t member_count;
     int64_t hold_ms;
+    uint64_t term; /* a leader sets this if the draining is to end with its leadership */
 };
 
 /* Both steps cost nothing without backends. */
@@ -24,5 +25,7 @@ void drain_begin(struct drain *drain, int64_t hold_ms, bool patient);
 /* Each member uses the backends again when they answer. Needs no drain_begin(). */
 void drain_release(struct drain *drain);
 void drain_clear(struct drain *drain);
+/* On a new leader, once the stops that it has resumed have drained their backends again. */
+void drains_end_stale(uint64_t term);
 
 #endif

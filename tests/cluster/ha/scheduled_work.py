@@ -1,0 +1,88 @@
+"""The failure of scheduled work is a condition, and the reports show only the copies that exist."""
+import contextlib
+import os
+import re
+import subprocess
+
+from background import speed_up
+from clock import Clock
+from harness import Cluster, main, needs_covey, test, wait_until
+from s3_server import S3Server
+
+SECONDS = 90
+INSTANCE, VOLUME = "/1.0/instances/c1", "/1.0/storage-pools/default/volumes/custom/data"
+KEYS = ("snapshots.schedule", "backups.schedule")
+
+
+def create_server():
+    """A standalone server with an instance and a volume."""
+    needs_covey("conditions and cluster metrics")
+    speed_up(10)
+    cluster, clock = Cluster(0, formed=False), Clock()
+    server = cluster.add(start=False)
+    server.extra_environment["COVEY_TEST_CLOCK_OFFSET_S"] = f"@{clock.path}"
+    server.start()
+    server.covey("storage", "create", "default", "dir")
+    server.covey("init", "--empty", "c1", "-s", "default", "-c", "snapshots.schedule.stopped=true")
+    server.covey("storage", "volume", "create", "default", "data")
+    return cluster, server, clock
+
+
+@contextlib.contextmanager
+def immutable(*directories):
+    for directory in directories:
+        os.makedirs(directory, exist_ok=True)
+    subprocess.run(["chattr", "-R", "+i", *directories], check=True, timeout=SECONDS)
+    try:
+        yield
+    finally:
+        subprocess.run(["chattr", "-R", "-i", *directories], check=True, timeout=SECONDS)
+
+
+def failures(server):
+    return {(one["entity_url"], re.search(r"last run of (\S+)", one["description"])[1])
+            for one in server.rest.get("/1.0/cluster/problems") if one["check"] == "schedule"}
+
+
+@test(300)
+def scheduled_failures_are_conditions():
+    _, server, clock = create_server()
+    everything = {(url, key) for url in (INSTANCE, VOLUME) for key in KEYS}
+    for url in (INSTANCE, VOLUME):
+        server.rest.patch(url, {"config": dict.fromkeys(KEYS, "0 * * * *")})
+    with immutable(f"{server.dir}/backups", f"{server.dir}/storage-pools/default/snapshots"):
+        assert server.covey("snapshot", "create", "c1", check=False).returncode == 1
+        assert not failures(server), "the user has seen this failure"
+        clock.next_hour()
+        wait_until(lambda: failures(server) == everything, SECONDS, "all four failures", every=0.5)
+    clock.set(20)
+    server.restart()
+    assert failures(server) == everything
+    server.covey("storage", "volume", "unset", "default", "data", "backups.schedule")
+    assert failures(server) == everything - {(VOLUME, "backups.schedule")}
+    clock.next_hour()
+    wait_until(lambda: not failures(server), SECONDS, "the next runs to succeed", every=0.5)
+
+
+@test(300)
+def metrics_show_the_copies_that_exist():
+    cluster, server, _ = create_server()
+
+    def expect(*copies):
+        def match():
+            text = server.rest.request("GET", "/1.0/metrics").body.decode()
+            found = re.findall(r'^covey_\w*copy_age_seconds\{copy="(\w+)",project="default",name="(\w+)"', text, re.M)
+            return "covey_backup_age_seconds{" in text and set(found) == set(copies)
+        wait_until(match, SECONDS, f"the copies {copies}", every=1)
+    server.covey("config", "set", "c1", "backups.schedule=0 * * * *", "backups.target=off")
+    server.rest.patch("/1.0", {"config": S3Server(f"{cluster.prefix}.50").config("off")})
+    expect()
+    server.covey("snapshot", "create", "c1")
+    server.rest.post(f"{INSTANCE}/backups", {})
+    key = server.rest.post(f"{VOLUME}/backups", {"target": {"name": "off"}})["metadata"]["key"]
+    expect(("snapshot", "c1"), ("backup", "c1"), ("bucket", "data"))
+    server.covey("backup", "delete", "off", key)
+    expect(("snapshot", "c1"), ("backup", "c1"))
+
+
+main()
