@@ -89,7 +89,7 @@ void nic_ovn__add_hook(const json_t *nic, struct buf *script)
     add_variable(script, "port", part_text(nic, "host_name"));
     add_variable(script, "peer", part_text(nic, "name"));
     const char *directory = getenv("OVS_RUNDIR");
-    if (!str_empty(directory)) {
+    if (directory != NULL) {
         add_variable(script, "export OVS_RUNDIR", directory);
     }
     buf_puts(script, "ovs='ovs-vsctl --timeout=5'\n"
