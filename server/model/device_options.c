@@ -236,6 +236,7 @@ static const struct config_key disk_rows[] = {
     {"io.cache", &disk_cache, "none", KEY_NEXT_START,
      "Host cache of a virtual machine's drive: `none`, `writeback`, or `unsafe`, which ignores the guest's flushes."},
     {"readonly", &boolean, "false", KEY_LIVE, "Mount read-only. For a root disk, this applies at the next start."},
+    {"initial.copy", &boolean, "false", KEY_NEXT_START, "Fill an application's empty volume with the files, owner and mode of the path that it covers."},
     {"initial.uid", &owner_id, "0", KEY_LIVE, "Owner of the root directory of a tmpfs."},
     {"initial.gid", &owner_id, "0", KEY_LIVE, "Group of the root directory of a tmpfs."},
     {"initial.mode", &file_mode, "1777", KEY_LIVE, "Mode of the root directory of a tmpfs."},

@@ -36,9 +36,11 @@ bool device_source_is_generated(const char *source)
 static int check_disk(const struct device *device, struct error *err)
 {
     const char *path = device_get(device, "path"), *source = device_get(device, "source"), *pool = device_get(device, "pool");
+    if (device_get(device, "initial.copy") && !(pool && source && path))
+        return device__invalid(device, err, "The \"initial.copy\" property needs a custom volume and a path%s", "");
     if ((pool || !str_eq(source, DEVICE_TMPFS)) &&
         (device_get(device, "initial.uid") || device_get(device, "initial.gid") || device_get(device, "initial.mode")))
-        return device__invalid(device, err, "The \"initial.*\" properties need \"source=tmpfs:\"%s", "");
+        return device__invalid(device, err, "The initial owner and mode of a disk need \"source=tmpfs:\"%s", "");
     if (path && str_eq(path, "/")) {
         if (source)
             return device__invalid(device, err, "Root disk entry may not have a \"source\" property set%s", "");

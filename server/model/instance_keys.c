@@ -290,6 +290,7 @@ static const struct value_type address_list = {VALUE_STRING, .check = oci_check_
 static const struct value_type domain_list = {VALUE_STRING, .check = oci_check_domains};
 static const struct value_type retry_count = {VALUE_INTEGER, INVALID_INTEGER, .min = 1, .max = 1000};
 static const struct value_type stream_mode = {VALUE_STRING, INVALID, .choices = "unattended pipes terminal console"};
+static const struct value_type variable_list = {VALUE_STRING, .check = oci_check_variables};
 static const struct value_type restart_condition = {VALUE_STRING, INVALID, .choices = "always on-failure"};
 static const struct value_type idmap_lines = {VALUE_LINES, .check = check_idmap};
 static const struct value_type lxc_lines = {VALUE_LINES, .check = raw_lxc_check};
@@ -399,6 +400,8 @@ static const struct config_key rows[] = {
      "Comma-separated search domains of an application. Default: those of its first network.", CONTAINERS},
     {"oci.entrypoint", &command_line, NULL, KEY_NEXT_START,
      "Command line that replaces the `Entrypoint` and `Cmd` of an application's image.", CONTAINERS},
+    {"oci.environment", &variable_list, NULL, KEY_NEXT_START,
+     "Variables of an application, as `NAME=VALUE` words with a shell's quoting. Values may be empty or have several lines. `environment.*` takes precedence.", CONTAINERS},
     {"oci.gid", &uint32, NULL, KEY_NEXT_START, "Group ID of an application. Default: that of its user.", CONTAINERS},
     {"oci.init", &boolean, "true", KEY_NEXT_START,
      "Run an application's program under a small init. With `false`, the program is process 1.", CONTAINERS},

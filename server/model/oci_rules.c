@@ -237,6 +237,20 @@ int oci_check_command(const char *value, struct error *err)
     return status;
 }
 
+int oci_check_variables(const char *value, struct error *err)
+{
+    json_t *words = NULL;
+    int status = command_split(value, &words, err);
+    for (size_t i = 0; i < json_array_size(words) && status == STATUS_OK; i++) {
+        const char *pair = json_string_value(json_array_get(words, i));
+        if (*pair == '=' || strchr(pair, '=') == NULL) {
+            status = error_set(err, STATUS_INVALID_ARGUMENT, "Word %zu must be NAME=VALUE", i + 1);
+        }
+    }
+    json_decref(words);
+    return status;
+}
+
 int oci_check_directory(const char *value, struct error *err)
 {
     return value[0] == '/' ? STATUS_OK : error_set(err, STATUS_INVALID_ARGUMENT, "Must be an absolute path");

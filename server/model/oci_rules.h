@@ -55,6 +55,7 @@ int signal_parse(const char *text);
 
 /* For the tables of keys. */
 int oci_check_command(const char *value, struct error *err);
+int oci_check_variables(const char *value, struct error *err);
 int oci_check_directory(const char *value, struct error *err);
 int oci_check_duration(const char *value, struct error *err);
 int oci_check_interval(const char *value, struct error *err);

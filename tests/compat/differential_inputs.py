@@ -160,6 +160,7 @@ PROFILE = {
     "oci.cwd": ("/srv", "srv"),
     "oci.dns.nameservers": IPV4[:2],
     "oci.dns.search": ("a.example", "a b"),
+    "oci.environment": ("A=", "A"),
     "oci.init": BOOL[:2],
     "oci.streams": ("pipes", "some"),
     "security.csm": BOOL[:2],
@@ -395,7 +396,7 @@ DEVICES = {
         "pool": ("default", "nonesuch", ""), "source": ("{dir}",), "readonly": BOOL, "recursive": ("true",)}),
     "disk": ({"type": "disk", "path": "/mnt", "source": "{dir}"}, {
         **each(BOOL, "readonly required optional recursive shift"),
-        **each(("x",), "initial.uid initial.gid initial.mode"),  # Both refuse them.
+        **each(("x",), "initial.copy initial.uid initial.gid initial.mode"),  # Both refuse them.
         "io.bus": ("nvme", "ide"), "io.cache": ("unsafe", "some"),
         "path": ("/srv/a", "", "srv", "/srv/a/", "/srv//a", "/srv/./a", "/srv/../a", "/srv/a b", "/srv/..a"),
         "source": ("{dir}/", "relative", "{dir}/../shared", "{dir}/nonesuch", "/dev/null", "tmpfs:", "ceph:pool/image",

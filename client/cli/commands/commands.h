@@ -34,7 +34,7 @@ command_function run_launch, run_init, run_copy, run_rebuild;
 command_function run_device_add, run_device_override, run_device_set, run_device_unset, run_device_remove,
     run_device_get, run_device_list, run_device_show, run_network_attach, run_network_detach;
 /* exec.c */
-command_function run_exec, run_shell, run_console;
+command_function run_exec, run_shell, run_console, run_logs;
 /* file_copy.c */
 command_function run_file_push, run_file_pull, run_file_edit, run_file_delete;
 /* file_mount.c */

@@ -2,6 +2,8 @@
 #include "client/cli/commands/commands.h"
 #include "client/cli/commands/image.h"
 #include "client/cli/commands/instance.h"
+#include "client/cli/commands/launch.h"
+#include "client/cli/commands/logs.h"
 #include "client/cli/commands/transfer.h"
 #include "client/cli/core/call.h"
 #include "client/cli/core/remote.h"
@@ -38,7 +40,7 @@ static int add_device(json_t *devices, const char *text, struct error *err)
     return status;
 }
 
-/* Copies the profiles' device of that name, so that an override keeps its other options. */
+/* Copies the profiles' device of that name, so that an override keeps its other options. NULL copies all. */
 static int profile_device(struct cli *cli, struct covey_client *client, const json_t *profiles, const char *name,
                           json_t *devices, struct error *err)
 {
@@ -53,7 +55,9 @@ static int profile_device(struct cli *cli, struct covey_client *client, const js
             return error_prefix(err, "Failed loading profile \"%s\" for device override",
                                 json_string_value(profile_name));
         json_t *device = json_object_get(json_object_get(profile, "devices"), name);
-        if (device)
+        if (name == NULL)
+            json_object_update(devices, json_object_get(profile, "devices"));
+        else if (device)
             json_object_set(devices, name, device); /* the later profile wins */
         json_decref(profile);
     }
@@ -255,13 +259,36 @@ static int parse_new_instance(struct cli *cli, struct new_instance *new, struct 
     return status;
 }
 
-static int start_new_instance(struct cli *cli, struct covey_client *client, const char *name, struct error *err)
+/* New volumes go to the pool of the root disk, whose name may differ between the profiles. */
+static int add_launch_options(struct launch *launch, json_t *request, struct error *err)
 {
-    cli_say(cli, "Starting %s\n", name);
-    if (cli_change_and_wait(cli, client, name, "start", -1, false, err) != STATUS_OK) {
-        return (int)err->code;
+    json_t *given = json_object_get(request, "profiles"), *devices = json_object(), *device = NULL;
+    json_t *profiles = json_is_array(given) ? json_incref(given) : json_pack("[s]", "default");
+    const char *name = NULL, *pool = "";
+    int status = cli_flag(launch->cli, "launch-volume") != NULL ? profile_device(launch->cli, launch->client, profiles, NULL, devices, err) : STATUS_OK;
+    json_object_update(devices, json_object_get(request, "devices"));
+    json_object_foreach(devices, name, device)
+    {
+        pool = str_eq(json_text(device, "path"), "/") ? json_text(device, "pool") : pool;
     }
-    return cli_switch(cli, "console") ? cli_console(cli, client, name, NULL, NULL, err) : STATUS_OK;
+    if (status == STATUS_OK) {
+        status = launch_extend_request(launch, pool, request, err);
+    }
+    json_decref(devices);
+    json_decref(profiles);
+    return status;
+}
+
+static int finish_new_instance(struct launch *launch, const char *name, bool start, struct error *err)
+{
+    bool started = false;
+    if (launch_add_volumes(launch, name, err) == STATUS_OK && (!start || launch_start(launch, name, &started, err) == STATUS_OK)) {
+        return logs_wait_until_healthy(launch->cli, launch->client, name, err);
+    }
+    if (!started) { /* a program that has run may have written data */
+        launch_undo(launch, name, err);
+    }
+    return (int)err->code;
 }
 
 static int submit_new_instance(struct cli *cli, const struct new_instance *new, bool start, struct error *err)
@@ -274,10 +301,17 @@ static int submit_new_instance(struct cli *cli, const struct new_instance *new, 
     if (creation_request(cli, new->client, new->image, new->remote, new->name, &request, err) != STATUS_OK) {
         return (int)err->code;
     }
-    if (dry_run)
-        return placement_dry_run(cli, new->client, new->name, request, err);
-    const bool done = create_and_wait(cli, new->client, request, new->name, &made, err) == STATUS_OK &&
-                      (!start || start_new_instance(cli, new->client, made, err) == STATUS_OK);
+    struct launch launch;
+    launch_init(&launch, cli, new->client);
+    bool done = add_launch_options(&launch, request, err) == STATUS_OK;
+    if (done && dry_run) {
+        done = placement_dry_run(cli, new->client, new->name, json_incref(request), err) == STATUS_OK;
+    } else if (done) {
+        done = create_and_wait(cli, new->client, json_incref(request), new->name, &made, err) == STATUS_OK &&
+               finish_new_instance(&launch, made, start, err) == STATUS_OK;
+    }
+    launch_clear(&launch);
+    json_decref(request);
     free(made);
     return done ? STATUS_OK : (int)err->code;
 }
@@ -286,7 +320,7 @@ static int create_instance(struct cli *cli, bool start, struct error *err)
 {
     struct new_instance new = {0};
     const bool done =
-        parse_new_instance(cli, &new, err) == STATUS_OK && submit_new_instance(cli, &new, start, err) == STATUS_OK;
+        logs_wait_limit(cli, &(int64_t){0}, err) == STATUS_OK && parse_new_instance(cli, &new, err) == STATUS_OK && submit_new_instance(cli, &new, start, err) == STATUS_OK;
     free(new.name);
     free(new.image);
     return done ? STATUS_OK : (int)err->code;
@@ -463,7 +497,10 @@ static int rebuild_instance(struct cli *cli, struct covey_client *client, json_t
         }
         return (int)err->code;
     }
-    return runs ? cli_change_and_wait(cli, client, name, "start", -1, false, err) : STATUS_OK;
+    if ((runs || cli_switch(cli, "wait-healthy")) && cli_change_and_wait(cli, client, name, "start", -1, false, err) != STATUS_OK) {
+        return (int)err->code;
+    }
+    return logs_wait_until_healthy(cli, client, name, err);
 }
 
 /* `rebuild IMAGE INSTANCE`, or `rebuild INSTANCE --empty`. With --force, a running instance is stopped and restarted.
@@ -480,7 +517,7 @@ int run_rebuild(struct cli *cli, struct error *err)
         return (int)err->code;
     }
     json_t *request = json_pack("{s:s,s:b}", "name", name, "discard_data", cli_switch(cli, "discard-data"));
-    const bool done = set_rebuild_source(cli, client, request, err) == STATUS_OK &&
+    const bool done = logs_wait_limit(cli, &(int64_t){0}, err) == STATUS_OK && set_rebuild_source(cli, client, request, err) == STATUS_OK &&
                       rebuild_instance(cli, client, request, err) == STATUS_OK;
     json_decref(request);
     free(name);

@@ -2,6 +2,7 @@
  * the signal thread sends window sizes and signals over the control stream (rpc_send has one caller on each stream). Exit code: the command's. */
 #include "client/cli/commands/commands.h"
 #include "client/cli/commands/instance.h"
+#include "client/cli/commands/logs.h"
 #include "client/cli/commands/screen.h"
 #include "client/cli/core/call.h"
 #include "client/cli/core/remote.h"
@@ -380,24 +381,6 @@ static int print_console(struct cli *cli, struct covey_client *client, const cha
     return status;
 }
 
-static int follow_console(struct cli *cli, struct covey_client *client, const char *name, struct error *err)
-{
-    struct covey_stream *stream = NULL;
-    ProtobufCMessage *message = NULL;
-    json_t *request = json_pack("{s:s,s:s,s:b}", "name", name, "project", cli_project(cli, client), "follow", true);
-    int status = client_stream_open(client, "Instances/GetInstanceConsoleLog", request, -1, &stream, err);
-    if (status != STATUS_OK)
-        return status;
-    while (terminal_flush() && (status = client_stream_receive(stream, &message, err)) == STATUS_OK) {
-        const ProtobufCBinaryData *data = &((const Covey__V1__ExportImageResponse *)message)->data;
-        terminal_write_raw(stdout, data->len > 0 ? (const void *)data->data : "", data->len);
-    }
-    if (status == STATUS_OUT_OF_RANGE)
-        status = rpc_status(stream->call, err);
-    covey_stream_free(stream);
-    return status;
-}
-
 int cli_console(struct cli *cli, struct covey_client *client, const char *name, int (*attached)(void *ud, struct error *err), void *ud, struct error *err)
 {
     if (str_eq(cli_flag(cli, "console"), "vga"))
@@ -431,7 +414,7 @@ int run_console(struct cli *cli, struct error *err)
         return error_set(err, STATUS_INVALID_ARGUMENT, "--show-log is only supported by the type console");
     int status = cli_resolve(cli, cli->argv[0], &client, &name, err);
     if (!status && cli_switch(cli, "console-follow"))
-        status = follow_console(cli, client, name, err);
+        status = logs_print(cli, client, json_pack("{s:s,s:b}", "name", name, "follow", true), err);
     else if (!status && cli_switch(cli, "console-log"))
         status = print_console(cli, client, name, err);
     else if (!status && str_eq(type, "vga"))

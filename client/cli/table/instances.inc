@@ -1,6 +1,7 @@
 /* Rows of the command table (../table.c): instances, their files and their snapshots. */
 {"launch", "", "[<remote>:]<image> [<remote>:][<name>]", 1, 2,
- "target,config,profile,no-profiles,network,storage,ephemeral,empty,device,type,vm,description,dry-run,console",
+ "target,config,profile,no-profiles,network,storage,ephemeral,empty,device,type,vm,description,dry-run,console,"
+ "env,env-file,environment-file,launch-volume,launch-publish,wait-healthy,healthy-timeout",
  "Create and start an instance", run_launch,
  .description = "Creates a container from an image and starts it. Without a name, the server generates one. In a "
                 "cluster, the scheduler chooses the member unless --target names a member or a group.",
@@ -10,7 +11,8 @@
              "# Show where the instance would be placed, and why\n"
              "covey launch images:debian/12 web --dry-run"},
 {"init", "", "[<remote>:][<image>] [<remote>:][<name>]", 0, 2,
- "target,config,profile,no-profiles,network,storage,ephemeral,empty,device,type,vm,description,dry-run",
+ "target,config,profile,no-profiles,network,storage,ephemeral,empty,device,type,vm,description,dry-run,"
+ "env,env-file,environment-file,launch-volume,launch-publish",
  "Create an instance without starting it", run_init,
  .description = "Takes the same options as \"covey launch\". With --empty, the instance has an empty root file "
                 "system and no image is given.",
@@ -50,6 +52,11 @@
  "Attach to the console of an instance", run_console,
  .description = "Press Ctrl+a and then q to detach. With --force, an existing console session is taken over.",
  .examples = "covey console web --show-log\ncovey console v1 --type=vga"},
+{"logs", "", "[<remote>:]<instance>", 1, 1, "logs-follow,logs-since,logs-tail",
+ "Print the output of an instance", run_logs,
+ .description = "Prints the console log, which includes earlier runs. With --follow, an application's log continues "
+                "through restarts, moves and rebuilds.",
+ .examples = "covey logs web --tail 20 --follow\ncovey logs web --since 10min"},
 {"file", "", "", 0, 0, "",
  "Manage files in instances", NULL},
 {"file push", "", "<path>... [<remote>:]<instance>/<path>", 2, -1, "recursive,create-dirs,file-uid,file-gid,file-mode",
@@ -98,7 +105,7 @@
  .description = "Deleting an instance also deletes its snapshots. With --force, a running instance is stopped first.",
  .examples = "covey delete web --force\n"
              "covey delete web/snap0"},
-{"rebuild", "", "[<remote>:]<image> [<remote>:]<instance>", 1, 2, "empty,force,discard-data",
+{"rebuild", "", "[<remote>:]<image> [<remote>:]<instance>", 1, 2, "empty,force,discard-data,wait-healthy,healthy-timeout",
  "Replace the root file system of an instance", run_rebuild,
  .description = "Replaces the root file system with that of an image, or with an empty one, and keeps the "
                 "configuration and devices. With --force, a running instance is stopped first and started again "

@@ -7,6 +7,8 @@
 #include "proto/core/program.h"
 #include "server/agent/devices/devices.h"
 #include "server/agent/devices/nic_addresses.h"
+#include "server/helpers/common/console_index.h"
+#include "server/model/device_rules.h"
 #include "server/helpers/init/plan.h"
 #include "server/model/oci_rules.h"
 
@@ -43,7 +45,7 @@ static void add_records(struct buf *plan, const char *name, const json_t *values
 
 /* ---- the process ---- */
 
-/* Applies the keys oci.entrypoint, oci.cmd and oci.cwd to the image. */
+/* Applies the keys oci.entrypoint, oci.cmd, oci.environment and oci.cwd to the image. */
 static int override_command(const InstanceSpec *spec, json_t *image, struct error *err)
 {
     const char *entrypoint = config__get(spec, "oci.entrypoint"), *command = config__get(spec, "oci.cmd");
@@ -64,6 +66,13 @@ static int override_command(const InstanceSpec *spec, json_t *image, struct erro
     }
     json_array_extend(args, words);
     json_decref(words);
+    if (config__get(spec, "oci.environment") != NULL) {
+        if (command_split(config__get(spec, "oci.environment"), &words, err) != STATUS_OK) {
+            return error_prefix(err, "Invalid config: oci.environment");
+        }
+        json_array_extend(json_object_get(image, "env"), words);
+        json_decref(words);
+    }
     if (config__get(spec, "oci.cwd") != NULL) {
         json_object_set_new(image, "cwd", json_string(config__get(spec, "oci.cwd")));
     }
@@ -200,6 +209,17 @@ static int fill_directory(const struct runtime_start *start, json_t *image, cons
     return written ? STATUS_OK : (int)err->code;
 }
 
+/* Members of version 0.2 refuse to receive an index in a move. The key cannot be set while there is such a member. */
+static void prepare_log_index(const struct runtime_start *start, bool is_application)
+{
+    const char *path = arena_printf(start->view->arena, "%s/" CONSOLE_INDEX, start->logs);
+    if (is_application && config__get(start->view->spec, "oci.streams") != NULL) {
+        mknod(path, S_IFREG | 0600, 0); /* it may exist; after another failure, the log has no times */
+    } else if (unlink(path) == 0) {
+        unlink(arena_printf(start->view->arena, "%s.1", path));
+    }
+}
+
 int application__begin(struct runtime_start *start, const struct id_ranges *ids, struct application_start *out,
                        struct error *err)
 {
@@ -215,6 +235,7 @@ int application__begin(struct runtime_start *start, const struct id_ranges *ids,
     if ((image != NULL) != config__bool(view->spec, OCI_INSTANCE_KEY)) {
         devices__decide(view, "container", "oci", image != NULL ? "true" : NULL);
     }
+    prepare_log_index(start, image != NULL);
     if (image == NULL) {
         return STATUS_OK;
     }
@@ -291,6 +312,11 @@ int application__add_network(const struct runtime_start *start, const struct app
     }
     if (files.hosts.len == without_name) {
         buf_printf(&files.hosts, "127.0.1.1\t%s\n", view->spec->name);
+    }
+    for (size_t i = 0; i < view->count; i++) {
+        if (devices__flag(&view->devices[i], "initial.copy", false)) {
+            add_record(&files.plan, "fill", arena_printf(view->arena, "/%s", device_get(&view->devices[i], "path")));
+        }
     }
     if (disks__root_is_read_only(view)) {
         add_record(&files.plan, "readonly", "");

@@ -4,6 +4,7 @@
 #include "exec_private.h"
 #include "logs.h"
 #include "server/agent/registry/registry.h"
+#include "server/helpers/common/console_index.h"
 #include <errno.h>
 #include <fcntl.h>
 #include <poll.h>
@@ -11,6 +12,7 @@
 #include <sys/stat.h>
 #include <unistd.h>
 
+enum { ROTATION_MS_MAX = 100 };
 enum { RELEASE_MS_MAX = 10000 }; /* for a cancelled session to release the console */
 
 int console__handle(struct rpc_call *call, const Covey__Internal__V1__ConsoleRequest *in,
@@ -115,17 +117,35 @@ static int open_folder(struct host *host, const InstanceSpec *spec, struct error
     return folder;
 }
 
+/* Sets *whole to false if a rotation may have come in between. */
+static int open_files(int folder, struct host_console_log *out, bool *whole, struct error *err)
+{
+    struct stat opened, named;
+    int64_t unused = 0;
+    if (open_log(folder, CONSOLE_LOG, O_RDONLY, &out->fds[1], &out->sizes[1], err) != STATUS_OK ||
+        open_log(folder, CONSOLE_LOG ".1", O_RDONLY, &out->fds[0], &out->sizes[0], err) != STATUS_OK ||
+        open_log(folder, CONSOLE_INDEX, O_RDONLY, &out->indexes[1], &unused, err) != STATUS_OK ||
+        open_log(folder, CONSOLE_INDEX ".1", O_RDONLY, &out->indexes[0], &unused, err) != STATUS_OK) {
+        return (int)err->code;
+    }
+    *whole = out->fds[1] < 0 ? out->fds[0] < 0
+        : fstat(out->fds[1], &opened) == 0 && fstatat(folder, CONSOLE_LOG, &named, 0) == 0 && opened.st_ino == named.st_ino;
+    return STATUS_OK;
+}
+
 int host_console_open(struct host *host, const InstanceSpec *spec, struct host_console_log *out, struct error *err)
 {
-    static const char *const names[] = {"console.log.1", "console.log"};
-    *out = (struct host_console_log){.fds = {-1, -1}};
+    *out = (struct host_console_log){.fds = {-1, -1}, .indexes = {-1, -1}};
     int folder = open_folder(host, spec, err);
     if (folder < 0) {
         return (int)err->code;
     }
-    int status = STATUS_OK;
-    for (size_t i = 0; i < 2 && status == STATUS_OK; i++) {
-        status = open_log(folder, names[i], O_RDONLY, &out->fds[i], &out->sizes[i], err);
+    const int64_t until_ms = time_mono_ms() + ROTATION_MS_MAX;
+    bool whole = false;
+    int status;
+    while ((status = open_files(folder, out, &whole, err)) == STATUS_OK && !whole && time_mono_ms() < until_ms) {
+        host_console_close(out);
+        poll(NULL, 0, 1);
     }
     close(folder);
     if (status != STATUS_OK) {
@@ -136,11 +156,12 @@ int host_console_open(struct host *host, const InstanceSpec *spec, struct host_c
 
 void host_console_close(struct host_console_log *log)
 {
-    for (size_t i = 0; i < 2; i++) {
-        if (log->fds[i] >= 0) {
-            close(log->fds[i]);
+    int *const all[] = {&log->fds[0], &log->fds[1], &log->indexes[0], &log->indexes[1]};
+    for (size_t i = 0; i < sizeof all / sizeof *all; i++) {
+        if (*all[i] >= 0) {
+            close(*all[i]);
         }
-        log->fds[i] = -1;
+        *all[i] = -1;
     }
 }
 
@@ -158,6 +179,10 @@ int host_console_clear(struct host *host, const InstanceSpec *spec, struct error
         status = error_errno(err, errno, "Failed to empty the console log");
     }
     if (file >= 0) {
+        close(file);
+    }
+    unlinkat(folder, CONSOLE_INDEX ".1", 0);
+    if (status == STATUS_OK && (status = open_log(folder, CONSOLE_INDEX, O_WRONLY | O_TRUNC, &file, &size, err)) == STATUS_OK && file >= 0) {
         close(file);
     }
     close(folder);

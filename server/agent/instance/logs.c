@@ -2,6 +2,7 @@
 #include "logs.h"
 
 #include "server/agent/registry/registry.h"
+#include "server/helpers/common/console_index.h"
 #include "server/helpers/init/plan.h"
 #include <dirent.h>
 #include <errno.h>
@@ -23,7 +24,8 @@ static bool recorded(const char *name)
 /* Only what is meant for users; "lxc.log.old" is the previous start's. */
 bool logs__known(const char *name)
 {
-    static const char *const names[] = {"lxc.log", "lxc.log.old", "lxc.conf", "console.log", "console.log.1", "qemu.log", "qemu.log.1", "qemu.log.old", "qemu.conf", APPLICATION_EXIT_LOG};
+    static const char *const names[] = {"lxc.log", "lxc.log.old", "lxc.conf", "console.log", "console.log.1", "qemu.log", "qemu.log.1", "qemu.log.old", "qemu.conf", APPLICATION_EXIT_LOG,
+                                        CONSOLE_INDEX, (CONSOLE_INDEX ".1")};
     for (size_t i = 0; i < sizeof(names) / sizeof(names[0]); i++)
         if (str_eq(name, names[i]))
             return true;

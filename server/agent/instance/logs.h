@@ -26,6 +26,7 @@ int host_log_open(struct host *host, const InstanceSpec *spec, const char *name,
 /* The two files of a console log, the older one first. A missing file has the descriptor -1. */
 struct host_console_log {
     int fds[2];
+    int indexes[2]; /* see server/helpers/common/console_index.h */
     int64_t sizes[2];
 };
 int host_console_open(struct host *host, const InstanceSpec *spec, struct host_console_log *out, struct error *err);

@@ -36,7 +36,7 @@ static int basics(struct config_builder *b, struct error *err)
     CONFIG_LINE("name", "lxc.log.level = WARN");
     CONFIG_LINE("name", "lxc.console.logfile = %s/console.log", b->paths->log_dir);
     /* No ring buffer: liblxc would replace the log with it at each stop, and lose the output of earlier runs. */
-    CONFIG_LINE("name", "lxc.console.size = auto"); /* 128 KiB, and as much in console.log.1 */
+    CONFIG_LINE("name", "lxc.console.size = 8MB"); /* a fallback: the instance helper rotates sooner (console_log.c) */
     CONFIG_LINE("name", "lxc.console.rotate = 1");
     CONFIG_LINE("name", "lxc.tty.max = 0");
     CONFIG_LINE("name", "lxc.pty.max = 1024");

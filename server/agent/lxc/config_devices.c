@@ -110,6 +110,11 @@ int config__device_lines(struct config_builder *b, struct error *err)
     if (devices_check(view->devices, view->count, true, err) != STATUS_OK) {
         return err->cause != CAUSE_NO_ROOT_DISK ? error_prefix(err, "Invalid devices") : (int)err->code;
     }
+    for (size_t k = 0; k < view->count && !config__is_application(b); k++) {
+        if (devices__flag(&view->devices[k], "initial.copy", false)) {
+            return error_set(err, STATUS_FAILED_PRECONDITION, "Failed to start device \"%s\": initial.copy is only for applications", view->devices[k].name);
+        }
+    }
     if (devices__describe(view, err) != STATUS_OK || mount_places__choose(view, b->paths->rootfs, err) != STATUS_OK) {
         return (int)err->code;
     }

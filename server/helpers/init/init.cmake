@@ -1,7 +1,7 @@
 # covey-init runs in images that may have no C library, so it is static in every build, and has no sanitizers.
 # covey-address links only the C library, because every start of an application waits for it.
 add_executable(covey-init "${CMAKE_CURRENT_LIST_DIR}/main.c" "${CMAKE_CURRENT_LIST_DIR}/prepare.c"
-  "${CMAKE_CURRENT_LIST_DIR}/account.c" "${CMAKE_CURRENT_LIST_DIR}/streams.c")
+  "${CMAKE_CURRENT_LIST_DIR}/account.c" "${CMAKE_CURRENT_LIST_DIR}/streams.c" "${CMAKE_CURRENT_LIST_DIR}/fill.c")
 add_executable(covey-address "${CMAKE_CURRENT_LIST_DIR}/address.c")
 add_library(covey_init_flags INTERFACE)
 target_compile_options(covey_init_flags INTERFACE -fno-sanitize=all)

@@ -18,6 +18,9 @@ char *plan_next(const struct plan *plan, const char *name, const char *previous)
 char *read_whole(const char *path, size_t *size);
 /* Waits for the network, and sets the kernel's parameters and the files of /etc that depend on the host. */
 void prepare_container(const struct plan *plan);
+/* If the disk at `path` is empty, copies the files that it covers into it. Exits after a failure. */
+void fill_volume(const char *path);
+bool is_mount_point(const char *path);
 /* Creates a directory and its parents. Changes `path` meanwhile. */
 void make_directory(char *path);
 

@@ -4,6 +4,7 @@
  *   arg, env   one for each argument and variable
  *   cwd, user  the directory, and USER[:GROUP] by names or numbers
  *   volume     a VOLUME path, which is created if the image lacks it
+ *   fill       the path of a disk with initial.copy
  *   stop       the signal that asks the program to exit
  *   direct     present if the program is an init itself
  *   await      an interface that gets its addresses from the host

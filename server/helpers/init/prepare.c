@@ -102,7 +102,7 @@ static bool await(bool (*condition)(const char *argument), const char *argument,
 
 /* ---- /etc ---- */
 
-static bool is_mount_point(const char *path)
+bool is_mount_point(const char *path)
 {
     struct statx file;
     return statx(AT_FDCWD, path, AT_SYMLINK_NOFOLLOW, 0, &file) == 0 &&
@@ -157,6 +157,9 @@ static void make_root_read_only(const struct plan *plan)
 
 void prepare_container(const struct plan *plan)
 {
+    for (const char *path = NULL; (path = plan_next(plan, "fill", path)) != NULL;) {
+        fill_volume(path);
+    }
     for (char *path = NULL; (path = plan_next(plan, "volume", path)) != NULL;) {
         make_directory(path);
     }

@@ -148,13 +148,15 @@ def check_log(member):
         try:
             wait_until(lambda: "stays" in followed(), SECONDS, "the earlier output")
             member.covey("config", "set", "flaky", f"oci.cmd='echo again; {IDLE}'")
+            member.covey("config", "unset", "flaky", "oci.streams")  # for the smaller files
             member.covey("restart", "flaky")
+            wait_for_log(member, "flaky", "again")
             for first in range(100000, 160000, 10000):
                 run_inside(member, "flaky", f"seq {first} {first + 9999} >/dev/console")
                 wait_until(lambda last=first + 9999: f"{last}\n" in followed(), SECONDS, "new output")
-            kept = log(member, "flaky")  # liblxc garbles a few lines at each rotation, but keeps their length
+            kept = log(member, "flaky")
             assert 100 << 10 < len(kept) <= 256 << 10 and followed().endswith(kept)
-            assert abs(followed().partition("again\n")[2].count("\n") - 60000) <= 6
+            assert followed().partition("again\n")[2].split() == [str(one) for one in range(100000, 160000)]
             member.covey("delete", "--force", "flaky")
             assert follower.wait(SECONDS) != 0 and "The log has ended" in followed()
         finally:

@@ -1,6 +1,7 @@
 /* See monitor.h. */
 #include "monitor.h"
 
+#include "console_log.h"
 #include "init_exit.h"
 #include "proto/core/proc.h"
 #include "server/helpers/watchdog/supervisors.h"
@@ -28,6 +29,7 @@ static void after_fork(void)
     if (!process_identify(getpid(), &self) || !supervisor_record(&self, lxcpath, name)) {
         _exit(1);
     }
+    console_log__watch(helper__text(starting, "log"));
     init_exit__watch(lxcpath, name, helper__text(starting, "log"));
 }
 

@@ -125,10 +125,7 @@ int get_instance_console_log(struct rpc_call *call, const Covey__V1__InstanceCon
         host_console_open(the_daemon->host, spec, &log, err) != STATUS_OK) {
         return (int)err->code;
     }
-    int status = bytes_send_name(call, "console.log", log.sizes[0] + log.sizes[1], err);
-    for (size_t i = 0; i < 2 && status == STATUS_OK; i++) { /* what is appended meanwhile is left out */
-        status = bytes_send(call, log.fds[i], log.sizes[i], 0, err);
-    }
+    int status = console_send(call, request, &log, err);
     if (status == STATUS_OK) {
         instance_tell(call, spec, "instance-console-retrieved", NULL);
     }

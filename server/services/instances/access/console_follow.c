@@ -1,15 +1,115 @@
 /* See console_follow.h. The files stay open, and their positions are what has been sent. */
 #include "console_follow.h"
 
+#include "covey/v1/image.pb-c.h"
 #include "server/core/base/bytes.h"
+#include "server/helpers/common/console_index.h"
 
+#include <sys/param.h>
 #include <sys/stat.h>
 #include <unistd.h>
 
-enum { POLL_MS = 200, FILES = 2 };
+enum { POLL_MS = 100, FILES = 2, DEFAULT_BYTES_MAX = 256 << 10, BLOCK_BYTES = 8192 };
 
-static int send_rest(struct rpc_call *call, int fd, struct error *err)
+/* Returns 0 without an index. */
+static int64_t first_position(const struct host_console_log *log, size_t file)
 {
+    return console_record_read(log->indexes[file], 0).position;
+}
+
+static int send_position(struct rpc_call *call, const struct host_console_log *log, size_t file, int64_t offset, struct error *err)
+{
+    Covey__V1__ExportImageResponse message = COVEY__V1__EXPORT_IMAGE_RESPONSE__INIT;
+    message.position = first_position(log, file) + offset;
+    return message.position != offset ? rpc_send(call, &message.base, err) : STATUS_OK;
+}
+
+/* ---- selecting: offsets count from the beginning of the older file ---- */
+
+static int64_t find_tail(const struct host_console_log *log, int64_t lines)
+{
+    char block[BLOCK_BYTES];
+    const int64_t total = log->sizes[0] + log->sizes[1];
+    int64_t end = total;
+    while (end > 0 && lines > 0) {
+        const size_t file = end > log->sizes[0];
+        const int64_t within = end - (file == 1 ? log->sizes[0] : 0), count = MIN(within, BLOCK_BYTES);
+        if (pread(log->fds[file], block, (size_t)count, within - count) != count) {
+            break; /* it has been cleared */
+        }
+        for (int64_t i = count; i > 0; i--, end--) {
+            if (block[i - 1] == '\n' && end < total && --lines == 0) {
+                return end;
+            }
+        }
+    }
+    return end;
+}
+
+/* The clock may have been set back, so the records are not sorted. */
+static int64_t find_time(const struct host_console_log *log, int64_t unix_s)
+{
+    int64_t offset = 0;
+    for (size_t file = 0; file < FILES; offset += log->sizes[file++]) {
+        struct console_record record;
+        for (int64_t i = 0; (record = console_record_read(log->indexes[file], i)).position != 0; i++) {
+            if (record.unix_s >= unix_s) {
+                return offset + record.position - first_position(log, file);
+            }
+        }
+    }
+    return offset;
+}
+
+static int select_offset(const Covey__V1__InstanceConsoleLogRequest *request, const struct host_console_log *log, int64_t *out, struct error *err)
+{
+    const int64_t total = log->sizes[0] + log->sizes[1], first = first_position(log, 1);
+    int64_t lines = -1;
+    if (!str_empty(request->tail) && !str_eq(request->tail, "all") && parse_i64(request->tail, 0, INT64_MAX, &lines) != 0) {
+        return error_set(err, STATUS_INVALID_ARGUMENT, "tail: must be a number of lines, or \"all\"");
+    }
+    if (request->since < 0 || request->position < 0) {
+        return error_set(err, STATUS_INVALID_ARGUMENT, "%s: must not be negative", request->since < 0 ? "since" : "position");
+    }
+    if (request->since > 0 && total > 0 && log->indexes[1] < 0) {
+        return error_set(err, STATUS_FAILED_PRECONDITION, "since: only an application that was started with the key oci.streams records times");
+    }
+    if (request->position > 0) { /* a position of another log selects all of this one */
+        *out = first > 0 && request->position - first <= log->sizes[1] ? request->position - first + log->sizes[0] : 0;
+    } else if (request->since > 0 || !str_empty(request->tail)) {
+        const int64_t by_time = request->since > 0 ? find_time(log, request->since) : 0, by_lines = lines >= 0 ? find_tail(log, lines) : 0;
+        *out = MAX(by_time, by_lines);
+    } else {
+        *out = total - DEFAULT_BYTES_MAX;
+    }
+    *out = MIN(MAX(*out, 0), total);
+    return STATUS_OK;
+}
+
+int console_send(struct rpc_call *call, const Covey__V1__InstanceConsoleLogRequest *request, const struct host_console_log *log, struct error *err)
+{
+    int64_t offset = 0;
+    if (select_offset(request, log, &offset, err) != STATUS_OK ||
+        bytes_send_name(call, CONSOLE_LOG, log->sizes[0] + log->sizes[1] - offset, err) != STATUS_OK) {
+        return (int)err->code;
+    }
+    for (size_t i = 0; i < FILES; i++) {
+        const int64_t skipped = MIN(offset, log->sizes[i]);
+        offset -= skipped;
+        lseek(log->fds[i], skipped, SEEK_SET);
+        if ((request->follow && offset == 0 && send_position(call, log, i, skipped, err) != STATUS_OK) ||
+            bytes_send(call, log->fds[i], log->sizes[i] - skipped, 0, err) != STATUS_OK) {
+            return (int)err->code;
+        }
+    }
+    return STATUS_OK;
+}
+
+/* ---- following ---- */
+
+static int send_rest(struct rpc_call *call, const struct host_console_log *log, size_t index, struct error *err)
+{
+    const int fd = log->fds[index];
     struct stat file;
     if (fd < 0 || fstat(fd, &file) < 0) {
         return STATUS_OK;
@@ -17,6 +117,9 @@ static int send_rest(struct rpc_call *call, int fd, struct error *err)
     off_t sent = lseek(fd, 0, SEEK_CUR);
     if (sent > file.st_size) { /* the log has been cleared */
         sent = lseek(fd, 0, SEEK_SET);
+    }
+    if (sent == 0 && file.st_size > 0 && send_position(call, log, index, 0, err) != STATUS_OK) {
+        return (int)err->code;
     }
     return bytes_send(call, fd, file.st_size - sent, 0, err);
 }
@@ -41,7 +144,7 @@ static int send_news(struct rpc_call *call, const Covey__Internal__V1__InstanceS
     }
     int status = STATUS_OK;
     for (size_t i = 0; i < FILES && status == STATUS_OK; i++) {
-        status = send_rest(call, log->fds[i], err);
+        status = send_rest(call, log, i, err);
         for (size_t k = 0; k < FILES; k++) {
             if (is_same_file(log->fds[i], next.fds[k])) {
                 lseek(next.fds[k], lseek(log->fds[i], 0, SEEK_CUR), SEEK_SET);

@@ -68,7 +68,8 @@ static int check_keys_known(struct sql *sql, const struct settings *before, cons
         int64_t level;
     } newer[] = {{"backups.target", COVEY_API_BUCKETS},
                  {VOLUMES_FOLLOW, COVEY_API_BUCKETS},
-                 {"oci.streams", COVEY_API_0_3},
+                 {"oci.environment", COVEY_API_0_3},
+{"oci.streams", COVEY_API_0_3},
                  {"security.csm", COVEY_API_MACHINES}};
     for (size_t i = 0; i < after->count; i++) {
         const char *key = after->items[i].key;
