@@ -401,7 +401,9 @@ static const struct config_key rows[] = {
     {"oci.entrypoint", &command_line, NULL, KEY_NEXT_START,
      "Command line that replaces the `Entrypoint` and `Cmd` of an application's image.", CONTAINERS},
     {"oci.environment", &variable_list, NULL, KEY_NEXT_START,
-     "Variables of an application, as `NAME=VALUE` words with a shell's quoting. Values may be empty or have several lines. `environment.*` takes precedence.", CONTAINERS},
+     "Variables of an application, as `NAME=VALUE` words with a shell's quoting. Values may be empty or have several "
+     "lines. `environment.*` takes precedence.",
+     CONTAINERS},
     {"oci.gid", &uint32, NULL, KEY_NEXT_START, "Group ID of an application. Default: that of its user.", CONTAINERS},
     {"oci.init", &boolean, "true", KEY_NEXT_START,
      "Run an application's program under a small init. With `false`, the program is process 1.", CONTAINERS},

@@ -8,6 +8,9 @@
 
 #define OCI_PROTOCOL "oci"
 #define OCI_INSTANCE_KEY "volatile.container.oci"
+/* An application gets this address if a proxy device connects to it. Through 127.0.0.1, remote clients would pass for
+ * local ones, which images such as PostgreSQL's trust without a password. */
+#define OCI_PUBLISHED_ADDRESS "169.254.80.1"
 
 /* An application's volume has this file beside its root directory, in the format of the OCI runtime specification. */
 #define OCI_CONFIG_FILE "config.json"

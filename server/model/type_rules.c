@@ -133,7 +133,8 @@ static int check_machine_device(const struct device *device, const char *type, s
     if (device_get(device, "pool") == NULL && str_eq(device_get(device, "source"), DEVICE_TMPFS)) {
         return device__invalid(device, err, "Disks with source=%s are only supported by containers", DEVICE_TMPFS);
     }
-    return refuse_options(device, "shift propagation recursive", "Option \"%s\" is only supported by containers", err);
+    return refuse_options(device, "shift propagation recursive initial.copy",
+                          "Option \"%s\" is only supported by containers", err);
 }
 
 int device_check_type(const struct device *device, enum instance_type type, struct error *err)

@@ -11,7 +11,7 @@ IDLE = "exec sleep 1000"
 def application_host(*entries):
     needs_covey("LXD has no applications")
     member = Cluster(1)[1]
-    member.covey("image", "import", application_file(["sh"], entries), "--alias", "app")
+    member.covey("image", "import", application_file(["sh"], entries=entries), "--alias", "app")
     return member
 
 

@@ -76,11 +76,11 @@ def runtime_config(arguments, environment=(), cwd="/", volumes=()):
                                   *({"destination": path, "type": "tmpfs", "source": "none"} for path in volumes)]})
 
 
-def application_file(arguments, volumes=()):
+def application_file(arguments, volumes=(), entries=()):
     """Writes an application's image for `image import`, which needs no registry. Returns its path."""
     path = os.path.join(harness.CURRENT.dir, "application.tar")
     with open(path, "wb") as file:
         file.write(layer(entry("metadata.yaml", f"architecture: {platform.machine()}\ncreation_date: {MTIME}\n"),
                          entry("config.json", runtime_config(arguments, volumes=volumes)), directory("rootfs"),
-                         *base_entries("rootfs/")))
+                         *base_entries("rootfs/"), *entries))
     return path

@@ -265,7 +265,9 @@ static int add_launch_options(struct launch *launch, json_t *request, struct err
     json_t *given = json_object_get(request, "profiles"), *devices = json_object(), *device = NULL;
     json_t *profiles = json_is_array(given) ? json_incref(given) : json_pack("[s]", "default");
     const char *name = NULL, *pool = "";
-    int status = cli_flag(launch->cli, "launch-volume") != NULL ? profile_device(launch->cli, launch->client, profiles, NULL, devices, err) : STATUS_OK;
+    int status = cli_flag(launch->cli, "launch-volume") != NULL
+                     ? profile_device(launch->cli, launch->client, profiles, NULL, devices, err)
+                     : STATUS_OK;
     json_object_update(devices, json_object_get(request, "devices"));
     json_object_foreach(devices, name, device)
     {
@@ -282,7 +284,8 @@ static int add_launch_options(struct launch *launch, json_t *request, struct err
 static int finish_new_instance(struct launch *launch, const char *name, bool start, struct error *err)
 {
     bool started = false;
-    if (launch_add_volumes(launch, name, err) == STATUS_OK && (!start || launch_start(launch, name, &started, err) == STATUS_OK)) {
+    if (launch_complete(launch, name, err) == STATUS_OK &&
+        (!start || launch_start(launch, name, &started, err) == STATUS_OK)) {
         return logs_wait_until_healthy(launch->cli, launch->client, name, err);
     }
     if (!started) { /* a program that has run may have written data */
@@ -319,8 +322,9 @@ static int submit_new_instance(struct cli *cli, const struct new_instance *new, 
 static int create_instance(struct cli *cli, bool start, struct error *err)
 {
     struct new_instance new = {0};
-    const bool done =
-        logs_wait_limit(cli, &(int64_t){0}, err) == STATUS_OK && parse_new_instance(cli, &new, err) == STATUS_OK && submit_new_instance(cli, &new, start, err) == STATUS_OK;
+    const bool done = logs_wait_limit(cli, &(int64_t){0}, err) == STATUS_OK &&
+                      parse_new_instance(cli, &new, err) == STATUS_OK &&
+                      submit_new_instance(cli, &new, start, err) == STATUS_OK;
     free(new.name);
     free(new.image);
     return done ? STATUS_OK : (int)err->code;
@@ -497,7 +501,8 @@ static int rebuild_instance(struct cli *cli, struct covey_client *client, json_t
         }
         return (int)err->code;
     }
-    if ((runs || cli_switch(cli, "wait-healthy")) && cli_change_and_wait(cli, client, name, "start", -1, false, err) != STATUS_OK) {
+    if ((runs || cli_switch(cli, "wait-healthy")) &&
+        cli_change_and_wait(cli, client, name, "start", -1, false, err) != STATUS_OK) {
         return (int)err->code;
     }
     return logs_wait_until_healthy(cli, client, name, err);
@@ -517,7 +522,8 @@ int run_rebuild(struct cli *cli, struct error *err)
         return (int)err->code;
     }
     json_t *request = json_pack("{s:s,s:b}", "name", name, "discard_data", cli_switch(cli, "discard-data"));
-    const bool done = logs_wait_limit(cli, &(int64_t){0}, err) == STATUS_OK && set_rebuild_source(cli, client, request, err) == STATUS_OK &&
+    const bool done = logs_wait_limit(cli, &(int64_t){0}, err) == STATUS_OK &&
+                      set_rebuild_source(cli, client, request, err) == STATUS_OK &&
                       rebuild_instance(cli, client, request, err) == STATUS_OK;
     json_decref(request);
     free(name);

@@ -25,13 +25,15 @@ void launch_clear(struct launch *launch)
     json_decref(launch->created);
 }
 
-static int call_by_name(const struct launch *launch, const char *method, const char *name, json_t **out, struct error *err)
+static int call_by_name(const struct launch *launch, const char *method, const char *name, json_t **out,
+                        struct error *err)
 {
     return cli_call(launch->cli, launch->client, method, json_pack("{s:s}", "name", name), out, err);
 }
 
 /* Takes `value`. Maps are merged. */
-static int patch_instance(const struct launch *launch, const char *name, const char *field, json_t *value, struct error *err)
+static int patch_instance(const struct launch *launch, const char *name, const char *field, json_t *value,
+                          struct error *err)
 {
     json_t *request = json_pack("{s:s, s:o, s:s}", "name", name, field, value, "update_mask", field);
     return cli_call(launch->cli, launch->client, "Instances/UpdateInstance", request, NULL, err);
@@ -46,7 +48,8 @@ static int add_variable(json_t *variables, const char *text, struct error *err)
     const char *value = text[length] == '=' ? text + length + 1 : getenv(text);
     if (length == 0 || strcspn(text, " \t") < length ||
         (value != NULL && json_object_setn_new(variables, text, length, json_string(value)) != 0)) {
-        return error_set(err, STATUS_INVALID_ARGUMENT, "A variable must be NAME or NAME=VALUE in UTF-8, without spaces in the name");
+        return error_set(err, STATUS_INVALID_ARGUMENT,
+                         "A variable must be NAME or NAME=VALUE in UTF-8, without spaces in the name");
     }
     return STATUS_OK;
 }
@@ -56,7 +59,8 @@ static int read_variables(json_t *variables, const char *path, struct error *err
     static const char byte_order_mark[] = "\xef\xbb\xbf";
     struct buf text = {0};
     int status = file_read(path, ENVIRONMENT_BYTES_MAX, &text, err);
-    char *rest = text.len > 0 && str_prefix(text.data, byte_order_mark) ? text.data + strlen(byte_order_mark) : text.data;
+    char *rest =
+        text.len > 0 && str_prefix(text.data, byte_order_mark) ? text.data + strlen(byte_order_mark) : text.data;
     for (size_t number = 1; status == STATUS_OK && rest != NULL; number++) {
         char *line = strsep(&rest, "\n"), *last = strrchr(line, '\r');
         if (last != NULL && last[1] == '\0') {
@@ -88,7 +92,8 @@ static void store_variables(json_t *variables, json_t *config, struct arena *are
     if (json_array_size(words) > 0) {
         const char *given = json_text(config, "oci.environment");
         char *joined = command_join(words, 0);
-        json_object_set_new(config, "oci.environment", json_sprintf("%s%s%s", given, *given != '\0' ? " " : "", joined));
+        json_object_set_new(config, "oci.environment",
+                            json_sprintf("%s%s%s", given, *given != '\0' ? " " : "", joined));
         free(joined);
     }
     json_decref(words);
@@ -113,7 +118,8 @@ static int add_environment(struct cli *cli, json_t *config, struct arena *arena,
 
 /* ---- ports and volumes ---- */
 
-static const char *unused_name(const struct launch *launch, const json_t *devices, const char *stem, struct arena *arena)
+static const char *unused_name(const struct launch *launch, const json_t *devices, const char *stem,
+                               struct arena *arena)
 {
     for (size_t number = 0;; number++) {
         const char *name = arena_printf(arena, "%s%zu", stem, number);
@@ -123,17 +129,21 @@ static const char *unused_name(const struct launch *launch, const json_t *device
     }
 }
 
-static int add_port(const struct launch *launch, json_t *devices, const char *text, struct arena *arena, struct error *err)
+static int add_port(const struct launch *launch, json_t *devices, const char *text, struct arena *arena,
+                    struct error *err)
 {
     char *rest = arena_strdup(arena, text), *outer = strsep(&rest, "/"), *inner = strrchr(outer, ':');
     const char *protocol = rest != NULL ? rest : "tcp";
     if (inner == NULL || (!str_eq(protocol, "tcp") && !str_eq(protocol, "udp")) || !utf8_valid(text, strlen(text))) {
-        return error_set(err, STATUS_INVALID_ARGUMENT, "--publish must be [ADDRESS:]HOST_PORT:PORT[/udp], not \"%s\"", text);
+        return error_set(err, STATUS_INVALID_ARGUMENT, "--publish must be [ADDRESS:]HOST_PORT:PORT[/udp], not \"%s\"",
+                         text);
     }
     *inner++ = '\0';
-    json_object_set_new(devices, unused_name(launch, devices, "port", arena), json_pack("{s:s, s:o, s:o}", "type", "proxy",
-        "listen", json_sprintf("%s:%s%s", protocol, strchr(outer, ':') != NULL ? "" : "0.0.0.0:", outer),
-        "connect", json_sprintf("%s:127.0.0.1:%s", protocol, inner)));
+    json_object_set_new(
+        devices, unused_name(launch, devices, "port", arena),
+        json_pack("{s:s, s:o, s:o}", "type", "proxy", "listen",
+                  json_sprintf("%s:%s%s", protocol, strchr(outer, ':') != NULL ? "" : "0.0.0.0:", outer), "connect",
+                  json_sprintf("%s:" OCI_PUBLISHED_ADDRESS ":%s", protocol, inner)));
     return STATUS_OK;
 }
 
@@ -143,24 +153,28 @@ static json_t *volume_request(const struct launch *launch, const json_t *disk, c
                      json_text(disk, "source"), "project", cli_project(launch->cli, launch->client), "target", member);
 }
 
-static int add_volume(struct launch *launch, json_t *request, const char *pool, const char *text, struct arena *arena, struct error *err)
+static int add_volume(struct launch *launch, json_t *request, const char *pool, const char *text, struct arena *arena,
+                      struct error *err)
 {
     json_t *devices = json_object_get(request, "devices");
     char *mode = arena_strdup(arena, text), *source = strsep(&mode, ":"), *path = strsep(&mode, ":");
     const bool read_only = str_eq(mode, "ro"), on_host = *source == '/';
     if (*source == '\0' || *source == '.' || path == NULL || *path != '/' || !utf8_valid(text, strlen(text)) ||
         (mode != NULL && !read_only && !str_eq(mode, "rw"))) {
-        return error_set(err, STATUS_INVALID_ARGUMENT, "--volume must be [POOL/]VOLUME:/PATH[:ro] or /HOST_PATH:/PATH[:ro], not \"%s\"", text);
+        return error_set(err, STATUS_INVALID_ARGUMENT,
+                         "--volume must be [POOL/]VOLUME:/PATH[:ro] or /HOST_PATH:/PATH[:ro], not \"%s\"", text);
     }
     pool = !on_host && strchr(source, '/') != NULL ? strsep(&source, "/") : pool;
     json_t *disk = json_pack("{s:s, s:s, s:s, s:s*, s:s*}", "type", "disk", "source", source, "path", path, "pool",
                              on_host ? NULL : pool, "readonly", read_only ? "true" : NULL);
     /* The creation reports any other error. */
-    const bool is_missing = !on_host && client_call(launch->client, "StorageVolumes/GetStorageVolume",
-        volume_request(launch, disk, ""), NULL, ERROR_IGNORED) == STATUS_NOT_FOUND;
+    const bool is_missing =
+        !on_host && client_call(launch->client, "StorageVolumes/GetStorageVolume", volume_request(launch, disk, ""),
+                                NULL, ERROR_IGNORED) == STATUS_NOT_FOUND;
     json_object_set_new(is_missing ? launch->missing : devices, unused_name(launch, devices, "volume", arena), disk);
     if (!on_host) {
-        json_object_update_missing_new(json_object_get(request, "config"), json_pack("{s:s}", "volumes.follow", "true"));
+        json_object_update_missing_new(json_object_get(request, "config"),
+                                       json_pack("{s:s}", "volumes.follow", "true"));
     }
     return STATUS_OK;
 }
@@ -179,6 +193,8 @@ int launch_extend_request(struct launch *launch, const char *pool, json_t *reque
     for (size_t i = 0; i < count && status == STATUS_OK; i++) {
         status = add_volume(launch, request, pool, values[i], &arena, err);
     }
+    launch->needs_application = cli_flag(launch->cli, "launch-publish") != NULL ||
+                                *json_text(json_object_get(request, "config"), "oci.environment") != '\0';
     arena_clear(&arena);
     return status;
 }
@@ -200,26 +216,39 @@ static int create_volume(struct launch *launch, const json_t *instance, json_t *
         json_array_append(launch->created, request);
     }
     json_decref(request);
-    return status == STATUS_OK ? STATUS_OK : error_prefix(err, "Failed to create the volume \"%s\"", json_text(disk, "source"));
+    return status == STATUS_OK ? STATUS_OK
+                               : error_prefix(err, "Failed to create the volume \"%s\"", json_text(disk, "source"));
 }
 
-int launch_add_volumes(struct launch *launch, const char *name, struct error *err)
+int launch_complete(struct launch *launch, const char *name, struct error *err)
 {
     json_t *instance = NULL;
-    if (json_object_size(launch->missing) == 0) {
+    if (json_object_size(launch->missing) == 0 && !launch->needs_application) {
         return STATUS_OK;
     }
     int status = call_by_name(launch, "Instances/GetInstance", name, &instance, err);
-    for (void *at = json_object_iter(launch->missing); at != NULL && status == STATUS_OK; at = json_object_iter_next(launch->missing, at)) {
+    if (status == STATUS_OK && launch->needs_application &&
+        (!is_application(instance) ||
+         *json_text(json_object_get(instance, "expanded_config"), "oci.streams") == '\0')) {
+        status = error_set(err, STATUS_FAILED_PRECONDITION,
+                           "--publish, and variables that are empty or have several lines, need an OCI image and "
+                           "version 0.3 on all members");
+    }
+    for (void *at = json_object_iter(launch->missing); at != NULL && status == STATUS_OK;
+         at = json_object_iter_next(launch->missing, at)) {
         status = create_volume(launch, instance, json_object_iter_value(at), err);
     }
     json_decref(instance);
-    return status == STATUS_OK ? patch_instance(launch, name, "devices", json_incref(launch->missing), err) : status;
+    if (status != STATUS_OK || json_object_size(launch->missing) == 0) {
+        return status;
+    }
+    return patch_instance(launch, name, "devices", json_incref(launch->missing), err);
 }
 
 static int delete_instance(const struct launch *launch, const char *name, struct error *err)
 {
-    const int status = cli_call_wait(launch->cli, launch->client, "Instances/DeleteInstance", json_pack("{s:s}", "name", name), NULL, err);
+    const int status = cli_call_wait(launch->cli, launch->client, "Instances/DeleteInstance",
+                                     json_pack("{s:s}", "name", name), NULL, err);
     return status == STATUS_NOT_FOUND ? STATUS_OK : status;
 }
 
@@ -236,7 +265,8 @@ void launch_undo(struct launch *launch, const char *name, struct error *err)
     }
     int status = delete_instance(launch, name, &why);
     for (size_t i = 0; i < json_array_size(launch->created) && status == STATUS_OK; i++) {
-        status = client_call(launch->client, "StorageVolumes/DeleteStorageVolume", json_copy(json_array_get(launch->created, i)), NULL, &why);
+        status = client_call(launch->client, "StorageVolumes/DeleteStorageVolume",
+                             json_copy(json_array_get(launch->created, i)), NULL, &why);
     }
     err->text[strcspn(err->text, "\n")] = '\0'; /* the second line points to the instance's log */
     if (status == STATUS_OK) {
@@ -334,7 +364,8 @@ int launch_start(struct launch *launch, const char *name, bool *started, struct 
     struct cli *cli = launch->cli;
     json_t *instance = NULL;
     cli_say(cli, "Starting %s\n", name);
-    if (cli_switch(cli, "console") && call_by_name(launch, "Instances/GetInstance", name, &instance, err) != STATUS_OK) {
+    if (cli_switch(cli, "console") &&
+        call_by_name(launch, "Instances/GetInstance", name, &instance, err) != STATUS_OK) {
         return (int)err->code;
     }
     const bool attaches_itself = is_application(instance);

@@ -37,7 +37,8 @@ static int print_stream(struct covey_client *client, json_t *request, struct fol
     while (terminal_flush() && (status = client_stream_receive(stream, &message, err)) == STATUS_OK) {
         const Covey__V1__ExportImageResponse *part = (const Covey__V1__ExportImageResponse *)message;
         if (part->position != 0 && follower->position != 0 && part->position != follower->position) {
-            fputs("Warning: Output may be missing here, because the log was replaced or has grown too quickly\n", stderr);
+            fputs("Warning: Output may be missing here, because the log was replaced or has grown too quickly\n",
+                  stderr);
         }
         follower->position = part->position != 0 ? part->position : follower->position;
         follower->position += follower->position != 0 ? (int64_t)part->data.len : 0;
@@ -81,7 +82,8 @@ static int parse_since(const char *text, int64_t *unix_s, struct error *err)
     if (duration_parse(text, &age)) {
         age /= 1000;
     } else if (text[strspn(text, "0123456789")] == '\0' || spelling_seconds(text, 0, time(NULL), &age) != 0) {
-        return error_set(err, STATUS_INVALID_ARGUMENT, "--since must be an age such as 10min or 2d, or a time such as 2026-01-31T08:00:00Z");
+        return error_set(err, STATUS_INVALID_ARGUMENT,
+                         "--since must be an age such as 10min or 2d, or a time such as 2026-01-31T08:00:00Z");
     }
     *unix_s = time(NULL) - age;
     return STATUS_OK;
@@ -127,13 +129,15 @@ static int check_state(const json_t *state, int64_t *pid, bool is_late, struct e
     const json_t *code = json_object_get(state, "exit_status");
     const char *detail = json_text(state, "health_detail");
     if (now <= 0 || (*pid != 0 && now != *pid)) {
-        return json_is_integer(code) ? error_set(err, STATUS_ABORTED, "The program has exited with status %lld", json_integer_value(code))
-                                     : error_set(err, STATUS_ABORTED, "The instance has not kept running");
+        return json_is_integer(code)
+                   ? error_set(err, STATUS_ABORTED, "The program has exited with status %lld", json_integer_value(code))
+                   : error_set(err, STATUS_ABORTED, "The instance has not kept running");
     }
     *pid = now;
     if (is_late || str_eq(json_text(state, "health"), "unhealthy")) {
-        return error_set(err, STATUS_ABORTED, "The instance %s%s%s", is_late ? "has not become healthy in time" : "is unhealthy",
-                         *detail != '\0' ? ": " : "", detail);
+        return error_set(err, STATUS_ABORTED, "The instance %s%s%s",
+                         is_late ? "has not become healthy in time" : "is unhealthy", *detail != '\0' ? ": " : "",
+                         detail);
     }
     return STATUS_OK;
 }
@@ -146,7 +150,8 @@ int logs_wait_until_healthy(struct cli *cli, struct covey_client *client, const 
     for (bool healthy = limit_ms == 0; status == STATUS_OK && !healthy;) {
         json_t *state = NULL;
         poll(NULL, 0, POLL_MS);
-        if (cli_call(cli, client, "Instances/GetInstanceState", json_pack("{s:s}", "name", name), &state, err) != STATUS_OK) {
+        if (cli_call(cli, client, "Instances/GetInstanceState", json_pack("{s:s}", "name", name), &state, err) !=
+            STATUS_OK) {
             return (int)err->code;
         }
         const int64_t waited_ms = time_mono_ms() - since_ms;
@@ -156,10 +161,13 @@ int logs_wait_until_healthy(struct cli *cli, struct covey_client *client, const 
         json_decref(state);
     }
     struct buf text = {0};
-    if (status != STATUS_OK && cli_read_file(cli, client, "Instances/GetInstanceConsoleLog",
-            json_pack("{s:s, s:s}", "name", name, "tail", "20"), &text, ERROR_IGNORED) == STATUS_OK && text.len > 0) {
+    if (status != STATUS_OK &&
+        cli_read_file(cli, client, "Instances/GetInstanceConsoleLog",
+                      json_pack("{s:s, s:s}", "name", name, "tail", "20"), &text, ERROR_IGNORED) == STATUS_OK &&
+        text.len > 0) {
         fprintf(stderr, "The log of %s ends with:\n", name);
-        for (char *rest = NULL, *line = strtok_r(text.data, "\r\n", &rest); line != NULL; line = strtok_r(NULL, "\r\n", &rest)) {
+        for (char *rest = NULL, *line = strtok_r(text.data, "\r\n", &rest); line != NULL;
+             line = strtok_r(NULL, "\r\n", &rest)) {
             fprintf(stderr, "  %s\n", line);
         }
     }

@@ -8,8 +8,8 @@
 #include "server/agent/devices/devices.h"
 #include "server/agent/devices/nic_addresses.h"
 #include "server/helpers/common/console_index.h"
-#include "server/model/device_rules.h"
 #include "server/helpers/init/plan.h"
+#include "server/model/device_rules.h"
 #include "server/model/oci_rules.h"
 
 #include <dirent.h>
@@ -314,6 +314,10 @@ int application__add_network(const struct runtime_start *start, const struct app
         buf_printf(&files.hosts, "127.0.1.1\t%s\n", view->spec->name);
     }
     for (size_t i = 0; i < view->count; i++) {
+        const char *target = device_get(&view->devices[i], "connect");
+        if (target != NULL && strstr(target, ":" OCI_PUBLISHED_ADDRESS ":") != NULL) {
+            add_record(&files.plan, "local", OCI_PUBLISHED_ADDRESS);
+        }
         if (devices__flag(&view->devices[i], "initial.copy", false)) {
             add_record(&files.plan, "fill", arena_printf(view->arena, "/%s", device_get(&view->devices[i], "path")));
         }

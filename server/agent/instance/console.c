@@ -129,7 +129,8 @@ static int open_files(int folder, struct host_console_log *out, bool *whole, str
         return (int)err->code;
     }
     *whole = out->fds[1] < 0 ? out->fds[0] < 0
-        : fstat(out->fds[1], &opened) == 0 && fstatat(folder, CONSOLE_LOG, &named, 0) == 0 && opened.st_ino == named.st_ino;
+                             : fstat(out->fds[1], &opened) == 0 && fstatat(folder, CONSOLE_LOG, &named, 0) == 0 &&
+                                   opened.st_ino == named.st_ino;
     return STATUS_OK;
 }
 
@@ -182,7 +183,8 @@ int host_console_clear(struct host *host, const InstanceSpec *spec, struct error
         close(file);
     }
     unlinkat(folder, CONSOLE_INDEX ".1", 0);
-    if (status == STATUS_OK && (status = open_log(folder, CONSOLE_INDEX, O_WRONLY | O_TRUNC, &file, &size, err)) == STATUS_OK && file >= 0) {
+    if (status == STATUS_OK &&
+        (status = open_log(folder, CONSOLE_INDEX, O_WRONLY | O_TRUNC, &file, &size, err)) == STATUS_OK && file >= 0) {
         close(file);
     }
     close(folder);

@@ -43,7 +43,8 @@ static const char *target_of(const char *source, char out[PATH_MAX])
 
 static void copy_data(const char *source, const char *target)
 {
-    const int from = open(source, O_RDONLY | O_CLOEXEC), to = open(target, O_WRONLY | O_CREAT | O_EXCL | O_CLOEXEC, 0600);
+    const int from = open(source, O_RDONLY | O_CLOEXEC),
+              to = open(target, O_WRONLY | O_CREAT | O_EXCL | O_CLOEXEC, 0600);
     ssize_t count;
     require(from >= 0 && to >= 0, target);
     while ((count = sendfile(to, from, NULL, SEND_BYTES_MAX)) > 0) {
@@ -70,7 +71,9 @@ static int create_entry(const char *source, const struct stat *file, int kind, s
 static void copy_attributes(const char *source, const struct stat *file, const char *target)
 {
     static char names[XATTR_LIST_MAX], value[XATTR_SIZE_MAX];
-    require(lchown(target, file->st_uid, file->st_gid) == 0 && (S_ISLNK(file->st_mode) || chmod(target, file->st_mode) == 0), target);
+    require(lchown(target, file->st_uid, file->st_gid) == 0 &&
+                (S_ISLNK(file->st_mode) || chmod(target, file->st_mode) == 0),
+            target);
     const ssize_t length = llistxattr(source, names, sizeof names);
     for (ssize_t at = 0; at < length; at += (ssize_t)strlen(names + at) + 1) {
         const ssize_t size = lgetxattr(source, names + at, value, sizeof value);
@@ -78,7 +81,9 @@ static void copy_attributes(const char *source, const struct stat *file, const c
             warn("cannot copy the attribute %s of %s", names + at, target);
         }
     }
-    require(utimensat(AT_FDCWD, target, (const struct timespec[]){file->st_atim, file->st_mtim}, AT_SYMLINK_NOFOLLOW) == 0, target);
+    require(utimensat(AT_FDCWD, target, (const struct timespec[]){file->st_atim, file->st_mtim}, AT_SYMLINK_NOFOLLOW) ==
+                0,
+            target);
 }
 
 static int finish_entry(const char *source, const struct stat *file, int kind, struct FTW *place)
@@ -125,7 +130,8 @@ static void copy_covered_files(int volume)
     struct stat covered;
     if (lstat(source, &covered) == 0 && S_ISDIR(covered.st_mode)) { /* the path may exist only in another disk */
         require(nftw(source, create_entry, OPEN_DIRECTORIES_MAX, FTW_PHYS) == 0 &&
-                nftw(source, finish_entry, OPEN_DIRECTORIES_MAX, FTW_PHYS | FTW_DEPTH) == 0, real);
+                    nftw(source, finish_entry, OPEN_DIRECTORIES_MAX, FTW_PHYS | FTW_DEPTH) == 0,
+                real);
         copy_attributes(source, &covered, ".");
         require(syncfs(volume) == 0 && rename(PARTIAL, COMPLETE) == 0, COMPLETE);
     }
@@ -141,7 +147,9 @@ static void publish_files(int volume)
     }
     for (const struct dirent *entry; (entry = readdir(complete)) != NULL;) {
         const char *name = entry->d_name;
-        require(faccessat(volume, name, F_OK, AT_SYMLINK_NOFOLLOW) == 0 || renameat(dirfd(complete), name, volume, name) == 0, name);
+        require(faccessat(volume, name, F_OK, AT_SYMLINK_NOFOLLOW) == 0 ||
+                    renameat(dirfd(complete), name, volume, name) == 0,
+                name);
     }
     closedir(complete);
     remove_tree(COMPLETE);

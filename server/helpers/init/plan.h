@@ -9,6 +9,7 @@
  *   direct     present if the program is an init itself
  *   await      an interface that gets its addresses from the host
  *   devices    present if the host attaches devices after the start, and then creates APPLICATION_DEVICES_READY
+ *   local      a further IPv4 address of the loopback interface
  *   readonly   present if the root is to be read-only
  *   streams    the value of oci.streams, unless that is "console"
  *   sysctl     PATH=VALUE, below /proc/sys

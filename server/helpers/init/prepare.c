@@ -3,6 +3,7 @@
 #include "init.h"
 #include "plan.h"
 
+#include <arpa/inet.h>
 #include <err.h>
 #include <fcntl.h>
 #include <limits.h>
@@ -71,12 +72,25 @@ static bool has_usable_addresses(const char *unused)
     return usable;
 }
 
-static void enable_loopback(void)
+static bool set_alias(int fd, unsigned long command, in_addr_t value)
+{
+    struct ifreq request = {.ifr_name = "lo:published"};
+    const struct sockaddr_in address = {.sin_family = AF_INET, .sin_addr.s_addr = value};
+    memcpy(&request.ifr_addr, &address, sizeof address);
+    return ioctl(fd, command, &request) == 0;
+}
+
+/* `address` may be NULL. */
+static void enable_loopback(const char *address)
 {
     const struct ifreq request = {.ifr_name = "lo", .ifr_flags = IFF_UP};
     const int fd = socket(AF_INET, SOCK_DGRAM | SOCK_CLOEXEC, 0);
     if (ioctl(fd, SIOCSIFFLAGS, &request) != 0) {
         warn("cannot enable the loopback interface");
+    }
+    if (address != NULL &&
+        !(set_alias(fd, SIOCSIFADDR, inet_addr(address)) && set_alias(fd, SIOCSIFNETMASK, INADDR_BROADCAST))) {
+        warn("cannot add the address %s", address);
     }
     close(fd);
 }
@@ -166,7 +180,7 @@ void prepare_container(const struct plan *plan)
     if (plan_next(plan, "readonly", NULL) != NULL) {
         make_root_read_only(plan);
     }
-    enable_loopback();
+    enable_loopback(plan_next(plan, "local", NULL));
     if (plan_next(plan, "devices", NULL) != NULL &&
         !await(exists, APPLICATION_MOUNT "/" APPLICATION_DEVICES_READY, ADDRESS_WAIT_MS)) {
         warnx("the devices are not ready after %d s; starting without them", ADDRESS_WAIT_MS / 1000);

@@ -17,14 +17,17 @@ def failure(member, *arguments):
 
 @test(180)
 def launch_with_variables_and_port():
-    member, path = application_host(entry("rootfs/www/index.html", "page")), pathlib.Path(harness.CURRENT.dir, "env")
+    member = application_host(entry("rootfs/www/index.html", "page"), entry("rootfs/conf", "D:127.0.0.0/8\n"))
+    path = pathlib.Path(harness.CURRENT.dir, "env")
     path.write_bytes(b"\xef\xbb\xbf# comment\r\nA=file\r\n\r\nB='a b'\r\nEMPTY=\n")
     script = 'echo "$A|$B|${EMPTY-unset}|$PEM"'
-    text = output_of(member, "web", f"httpd -h /www; {script}", "--env-file", path, "--env", "A=flag",
+    text = output_of(member, "web", f"httpd -h /www -c /conf; {script}", "--env-file", path, "--env", "A=flag",
                      "--env", "PEM=it's\ntwo", "--publish", "127.0.0.1:18080:80")
     assert text == "flag|'a b'||it's\ntwo\n" == member.covey("exec", "web", "--", "sh", "-c", script).stdout, text
     opener = urllib.request.build_opener(urllib.request.ProxyHandler({}))
-    assert opener.open("http://127.0.0.1:18080/", timeout=SECONDS).read() == b"page"
+    assert opener.open("http://127.0.0.1:18080/", timeout=SECONDS).read() == b"page", "the client is not local"
+    assert "169.254" not in member.covey("list").stdout
+    assert "need an OCI image" in failure(member, "init", "--empty", "bad", "--publish", "80:80")
     for option in "--publish", "--volume":
         assert f"{option} must be" in failure(member, "launch", "app", "bad", option, "80")
 
@@ -34,7 +37,7 @@ def launch_fills_a_new_volume():
     member = application_host(directory("rootfs/data", uid=101, gid=102, mode=0o750), directory("rootfs/data/sub"),
                               entry("rootfs/data/sub/file", "image\n", uid=7, mode=0o4711),
                               link("rootfs/data/link", "sub/file"))
-    script = "ls -A /data; stat -c '%u %g %a' /data /data/sub/file; cat /data/link"
+    script = "ls -A /data | cat; stat -c '%u %g %a' /data /data/sub/file; cat /data/link"
     filled = "link\nsub\n101 102 750\n7 0 4711\nimage\n"
     assert output_of(member, "db", script, "--volume", "data:/data") == filled
     member.covey("exec", "db", "--", "sh", "-c", "rm -r /data/*; mkdir -p /data/.covey-partial/half")  # interrupted

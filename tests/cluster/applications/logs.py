@@ -46,7 +46,7 @@ def application_log_follows():
             assert path.read_bytes() == runs * run, runs
         try:
             expect(1)
-            member.covey("move", "a", "--target", cluster[2].name)
+            member.covey("move", "a", "--stateless", "--target", cluster[2].name)
             expect(2)
             cluster[2].restart()
             cluster.wait_online()

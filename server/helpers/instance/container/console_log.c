@@ -84,9 +84,11 @@ ssize_t write(int fd, const void *data, size_t size)
 {
     struct stat file, log;
     const int saved = errno;
-    const bool is_log = console.monitor != 0 && console.monitor == getpid() && fstat(fd, &file) == 0 && S_ISREG(file.st_mode) &&
-                        stat(console.log, &log) == 0 && file.st_ino == log.st_ino && file.st_dev == log.st_dev;
-    if (is_log && (console.index_is_full || (size_t)file.st_size + size > (console.is_indexed ? INDEXED_BYTES_MAX : PLAIN_BYTES_MAX))) {
+    const bool is_log = console.monitor != 0 && console.monitor == getpid() && fstat(fd, &file) == 0 &&
+                        S_ISREG(file.st_mode) && stat(console.log, &log) == 0 && file.st_ino == log.st_ino &&
+                        file.st_dev == log.st_dev;
+    if (is_log && (console.index_is_full ||
+                   (size_t)file.st_size + size > (console.is_indexed ? INDEXED_BYTES_MAX : PLAIN_BYTES_MAX))) {
         rotate(fd, file.st_size);
     } else if (is_log && console.is_indexed && (file.st_size == 0 || time(NULL) != console.recorded_s)) {
         record_time(file.st_size, time_unix_ns());

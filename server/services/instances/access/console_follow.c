@@ -17,7 +17,8 @@ static int64_t first_position(const struct host_console_log *log, size_t file)
     return console_record_read(log->indexes[file], 0).position;
 }
 
-static int send_position(struct rpc_call *call, const struct host_console_log *log, size_t file, int64_t offset, struct error *err)
+static int send_position(struct rpc_call *call, const struct host_console_log *log, size_t file, int64_t offset,
+                         struct error *err)
 {
     Covey__V1__ExportImageResponse message = COVEY__V1__EXPORT_IMAGE_RESPONSE__INIT;
     message.position = first_position(log, file) + offset;
@@ -61,23 +62,28 @@ static int64_t find_time(const struct host_console_log *log, int64_t unix_s)
     return offset;
 }
 
-static int select_offset(const Covey__V1__InstanceConsoleLogRequest *request, const struct host_console_log *log, int64_t *out, struct error *err)
+static int select_offset(const Covey__V1__InstanceConsoleLogRequest *request, const struct host_console_log *log,
+                         int64_t *out, struct error *err)
 {
     const int64_t total = log->sizes[0] + log->sizes[1], first = first_position(log, 1);
     int64_t lines = -1;
-    if (!str_empty(request->tail) && !str_eq(request->tail, "all") && parse_i64(request->tail, 0, INT64_MAX, &lines) != 0) {
+    if (!str_empty(request->tail) && !str_eq(request->tail, "all") &&
+        parse_i64(request->tail, 0, INT64_MAX, &lines) != 0) {
         return error_set(err, STATUS_INVALID_ARGUMENT, "tail: must be a number of lines, or \"all\"");
     }
     if (request->since < 0 || request->position < 0) {
-        return error_set(err, STATUS_INVALID_ARGUMENT, "%s: must not be negative", request->since < 0 ? "since" : "position");
+        return error_set(err, STATUS_INVALID_ARGUMENT, "%s: must not be negative",
+                         request->since < 0 ? "since" : "position");
     }
     if (request->since > 0 && total > 0 && log->indexes[1] < 0) {
-        return error_set(err, STATUS_FAILED_PRECONDITION, "since: only an application that was started with the key oci.streams records times");
+        return error_set(err, STATUS_FAILED_PRECONDITION,
+                         "since: only an application that was started with the key oci.streams records times");
     }
     if (request->position > 0) { /* a position of another log selects all of this one */
         *out = first > 0 && request->position - first <= log->sizes[1] ? request->position - first + log->sizes[0] : 0;
     } else if (request->since > 0 || !str_empty(request->tail)) {
-        const int64_t by_time = request->since > 0 ? find_time(log, request->since) : 0, by_lines = lines >= 0 ? find_tail(log, lines) : 0;
+        const int64_t by_time = request->since > 0 ? find_time(log, request->since) : 0,
+                      by_lines = lines >= 0 ? find_tail(log, lines) : 0;
         *out = MAX(by_time, by_lines);
     } else {
         *out = total - DEFAULT_BYTES_MAX;
@@ -86,7 +92,8 @@ static int select_offset(const Covey__V1__InstanceConsoleLogRequest *request, co
     return STATUS_OK;
 }
 
-int console_send(struct rpc_call *call, const Covey__V1__InstanceConsoleLogRequest *request, const struct host_console_log *log, struct error *err)
+int console_send(struct rpc_call *call, const Covey__V1__InstanceConsoleLogRequest *request,
+                 const struct host_console_log *log, struct error *err)
 {
     int64_t offset = 0;
     if (select_offset(request, log, &offset, err) != STATUS_OK ||

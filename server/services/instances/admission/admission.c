@@ -69,7 +69,7 @@ static int check_keys_known(struct sql *sql, const struct settings *before, cons
     } newer[] = {{"backups.target", COVEY_API_BUCKETS},
                  {VOLUMES_FOLLOW, COVEY_API_BUCKETS},
                  {"oci.environment", COVEY_API_0_3},
-{"oci.streams", COVEY_API_0_3},
+                 {"oci.streams", COVEY_API_0_3},
                  {"security.csm", COVEY_API_MACHINES}};
     for (size_t i = 0; i < after->count; i++) {
         const char *key = after->items[i].key;
