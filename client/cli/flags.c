@@ -38,6 +38,7 @@ const struct flag flag_table[] = {
     {"wipe", "wipe", 0, NULL, "Erase the disk that --disk names"},
     {"yes", "yes", 0, NULL, "Do not ask for confirmation"},
     {"force-matching", "force", 0, NULL, "Remove all entries that match"},
+    {"host-is-off", "host-is-off", 0, NULL, "Confirm that the offline member's host is powered off"},
     {"force-yes", "force", 0, NULL, "Do not ask for confirmation"},
     {"evacuate-action", "action", 0, "mode",
      "Override cluster.evacuate of all instances: migrate, live-migrate, stop, force-stop or stateful-stop"},

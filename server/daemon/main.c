@@ -21,6 +21,7 @@
 #include "server/ha/recovery/offline.h"
 #include "server/ha/recovery/recovery.h"
 #include "server/ha/replicas/guard.h"
+#include "server/ha/replicas/shutdown.h"
 #include "server/core/warnings/warnings.h"
 #include "restart.h"
 #include "server/core/base/state.h"
@@ -319,6 +320,9 @@ static void limit_stop(int signal)
 static void stop(struct daemon *daemon, int signal)
 {
     struct stop_manner how = stop_manner(signal);
+    if (how.instances) {
+        replicas_shutdown_begin();
+    }
     if (how.instances && how.wait) { /* while this member still serves */
         how.wait = host_shutdown_evacuate(daemon, stop_signalled_again);
     }
@@ -337,6 +341,7 @@ static void stop(struct daemon *daemon, int signal)
     if (how.instances) {
         bgp_speaker_down();
         instances_stop_all(daemon, how.wait);
+        replicas_shutdown_end(how.wait);
         host_networks_down(daemon->host);
         host_pools_down(daemon->host);
     }

@@ -58,9 +58,12 @@ enum warning_kind {
     WARNING_OIDC_PROVIDER = 51,
     WARNING_UNRESTRICTED_OPERATORS = 52, /* a group operates a project that is not restricted */
     WARNING_APPLICATION_UNHEALTHY = 53,
-    WARNING_MACHINES = 54,       /* a member cannot start its virtual machines, or they exceed its memory */
-    WARNING_GUEST_SETUP = 55,    /* a virtual machine's agent could not apply a template, a NIC's settings or a share */
-    WARNING_LIVE_MOVE = 56,      /* a virtual machine is paused until its member learns the outcome of a live move */
+    WARNING_MACHINES = 54,    /* a member cannot start its virtual machines, or they exceed its memory */
+    WARNING_GUEST_SETUP = 55, /* a virtual machine's agent could not apply a template, a NIC's settings or a share */
+    WARNING_LIVE_MOVE = 56,   /* a virtual machine is paused until its member learns the outcome of a live move */
+    WARNING_REPLICA_UNUSABLE = 57,
+    WARNING_FAILOVER_SUSPENDED = 58,
+    WARNING_FAILOVER_OFF = 59,
     WARNING_PENDING_OPTION = 63, /* an option that has had no effect will apply at the next start */
     WARNING_POOL_UNWRITABLE = 64,
     WARNING_VOLUME_FULL = 65,

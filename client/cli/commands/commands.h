@@ -105,7 +105,7 @@ command_function run_volume_list;
 command_function run_ui, run_login_list, run_login_revoke;
 
 /* warning.c */
-command_function run_replica_list, run_replica_update;
+command_function run_replica_list, run_replica_update, run_replica_verify, run_replica_promote;
 command_function run_audit, run_acme_show, run_acme_renew;
 command_function run_warning_list, run_warning_ack, run_warning_delete;
 /* remote.c */

@@ -1,8 +1,9 @@
-/* replica list, replica update, and the replica section of `covey info`. */
+/* The replica commands, and the replica section of `covey info`. */
 #include "client/cli/commands/commands.h"
 #include "client/cli/commands/instance.h"
 #include "client/cli/core/call.h"
 #include "client/cli/core/output.h"
+#include "client/cli/core/questions.h"
 #include "client/cli/core/remote.h"
 
 #include <inttypes.h>
@@ -35,9 +36,15 @@ static void format_time(const json_t *replica, char taken[CLI_SHORT_TIME_SIZE], 
     }
 }
 
+/* Empty for a server that does not report it. */
+static const char *state_text(const json_t *replica)
+{
+    return json_is_true(json_object_get(replica, "usable")) ? "usable" : json_text(replica, "problem");
+}
+
 static void print_replicas(const json_t *replicas)
 {
-    static const char *const headers[] = {"MEMBER", "TAKEN AT", "AGE"};
+    static const char *const headers[] = {"MEMBER", "TAKEN AT", "AGE", "STATE"};
     struct table table;
     struct buf text = {0};
     json_t *one = NULL;
@@ -47,7 +54,7 @@ static void print_replicas(const json_t *replicas)
     {
         char taken[CLI_SHORT_TIME_SIZE], age[AGE_SIZE];
         format_time(one, taken, age);
-        table_add(&table, json_text(one, "location"), taken, age);
+        table_add(&table, json_text(one, "location"), taken, age, state_text(one));
     }
     table_render(&table, &text);
     printf("\nReplicas:\n%s", text.data);
@@ -100,16 +107,24 @@ static int find_instances(struct cli *cli, struct covey_client *client, const ch
     if (*name != '\0' && all_projects) {
         return error_set(err, STATUS_INVALID_ARGUMENT, "--all-projects cannot be used with an instance");
     }
-    const int status =
-        *name != '\0' ? cli_call(cli, client, "Instances/GetInstance", json_pack("{s:s}", "name", name), &reply, err)
-                      : cli_call(cli, client, "Instances/ListInstances",
-                                 json_pack("{s:i, s:b}", "recursion", 1, "all-projects", all_projects), &reply, err);
-    if (status != STATUS_OK) {
-        return status;
+    if (*name != '\0') { /* GetInstance would need the instance's member, which may be offline */
+        const int found =
+            cli_call(cli, client, "Replicas/ListInstanceReplicas", json_pack("{s:s}", "instance", name), NULL, err);
+        if (found != STATUS_OK) {
+            return found;
+        }
     }
-    *out = *name != '\0' ? json_pack("[O]", reply) : json_incref(json_object_get(reply, "instances"));
+    const int status = cli_call(cli, client, "Instances/ListInstances",
+                                json_pack("{s:i, s:b}", "recursion", 1, "all-projects", all_projects), &reply, err);
+    const json_t *instances = json_object_get(reply, "instances");
+    *out = json_array();
+    for (size_t i = 0; i < json_array_size(instances); i++) {
+        if (*name == '\0' || str_eq(json_text(json_array_get(instances, i), "name"), name)) {
+            json_array_append(*out, json_array_get(instances, i));
+        }
+    }
     json_decref(reply);
-    return STATUS_OK;
+    return status;
 }
 
 static int collect_rows(struct covey_client *client, const json_t *instances, json_t *rows, struct error *err)
@@ -118,8 +133,9 @@ static int collect_rows(struct covey_client *client, const json_t *instances, js
         const json_t *instance = json_array_get(instances, i);
         const size_t before = json_array_size(rows);
         struct error why = ERROR_INIT;
-        const int status =
-            replicas_wanted(instance) > 0 ? add_replicas(client, instance, rows, &why) : STATUS_NOT_FOUND;
+        /* The instances of an offline member are listed without their configuration. */
+        const bool may_have = replicas_wanted(instance) > 0 || str_eq(json_text(instance, "status"), "Error");
+        const int status = may_have ? add_replicas(client, instance, rows, &why) : STATUS_NOT_FOUND;
         if (status == STATUS_NOT_FOUND) { /* it wants none, or was deleted meanwhile */
             continue;
         }
@@ -127,7 +143,7 @@ static int collect_rows(struct covey_client *client, const json_t *instances, js
             *err = why;
             return status;
         }
-        if (json_array_size(rows) == before) {
+        if (json_array_size(rows) == before && replicas_wanted(instance) > 0) {
             json_array_append_new(rows, json_pack("{s:s, s:s, s:s, s:n, s:[]}", "instance", json_text(instance, "name"),
                                                   "project", json_text(instance, "project"), "location", "", "taken_at",
                                                   "volumes"));
@@ -138,10 +154,12 @@ static int collect_rows(struct covey_client *client, const json_t *instances, js
 
 static int print_rows(struct cli *cli, const json_t *rows, struct error *err)
 {
-    static const char *const headers[] = {"PROJECT", "INSTANCE", "MEMBER", "TAKEN AT", "AGE", "VOLUMES"};
+    static const char *const headers[] = {"PROJECT", "INSTANCE", "MEMBER", "TAKEN AT", "AGE", "VOLUMES", "STATE"};
+    const size_t omitted = str_prefix(cli_flag(cli, "format") != NULL ? cli_flag(cli, "format") : "",
+                                      "csv"); /* scripts count its columns */
     const size_t skipped = cli_switch(cli, "all-projects") ? 0 : 1;
     struct table table;
-    table_init(&table, headers + skipped, sizeof headers / sizeof *headers - skipped);
+    table_init(&table, headers + skipped, sizeof headers / sizeof *headers - skipped - omitted);
     for (size_t i = 0; i < json_array_size(rows); i++) {
         const json_t *row = json_array_get(rows, i);
         const json_t *volumes = json_object_get(row, "volumes");
@@ -151,9 +169,13 @@ static int print_rows(struct cli *cli, const json_t *rows, struct error *err)
         for (size_t k = 0; k < json_array_size(volumes); k++) {
             buf_printf(&names, "%s%s", k > 0 ? "\n" : "", json_string_value(json_array_get(volumes, k)));
         }
-        const char *const cells[] = {
-            json_text(row, "project"),      json_text(row, "instance"), json_text(row, "location"), taken, age,
-            names.len > 0 ? names.data : ""};
+        const char *const cells[] = {json_text(row, "project"),
+                                     json_text(row, "instance"),
+                                     json_text(row, "location"),
+                                     taken,
+                                     age,
+                                     names.len > 0 ? names.data : "",
+                                     state_text(row)};
         table_add_row(&table, cells + skipped);
         buf_free(&names);
     }
@@ -225,7 +247,9 @@ static int update_instance(struct cli *cli, struct covey_client *client, const c
     return done ? STATUS_OK : (int)err->code;
 }
 
-int run_replica_update(struct cli *cli, struct error *err)
+static int for_each_instance(struct cli *cli,
+                             int (*act)(struct cli *, struct covey_client *, const char *, struct error *),
+                             struct error *err)
 {
     int status = STATUS_OK;
     for (int i = 0; i < cli->argc && status == STATUS_OK; i++) {
@@ -233,9 +257,96 @@ int run_replica_update(struct cli *cli, struct error *err)
         char *name = NULL;
         status = cli_resolve(cli, cli->argv[i], &client, &name, err);
         if (status == STATUS_OK) {
-            status = update_instance(cli, client, name, err);
+            status = act(cli, client, name, err);
         }
         free(name);
     }
     return status;
+}
+
+int run_replica_update(struct cli *cli, struct error *err)
+{
+    return for_each_instance(cli, update_instance, err);
+}
+
+static int verify_instance(struct cli *cli, struct covey_client *client, const char *name, struct error *err)
+{
+    json_t *operation = NULL;
+    const int status = cli_call_wait(cli, client, "Replicas/VerifyInstanceReplicas",
+                                     json_pack("{s:s}", "instance", name), &operation, err);
+    const json_t *comparisons = json_object_get(json_object_get(operation, "metadata"), "comparisons");
+    for (size_t i = 0; i < json_array_size(comparisons); i++) {
+        const json_t *one = json_array_get(comparisons, i);
+        cli_say(cli, "%s on %s: %s: %s\n", name, json_text(one, "location"), json_text(one, "part"),
+                json_text(one, "result"));
+    }
+    json_decref(operation);
+    return status;
+}
+
+int run_replica_verify(struct cli *cli, struct error *err)
+{
+    return for_each_instance(cli, verify_instance, err);
+}
+
+static void print_promotion(const char *name, const json_t *plan)
+{
+    const json_t *replica = json_object_get(plan, "replica");
+    const int snapshots = (int)json_number_value(json_object_get(replica, "missing_snapshots"));
+    char taken[CLI_SHORT_TIME_SIZE], age[AGE_SIZE];
+    format_time(replica, taken, age);
+    printf("%s would %s %s, from the replica of %s (%s ago).\n", name,
+           json_is_true(json_object_get(plan, "starts")) ? "start on" : "stay stopped and continue on",
+           json_text(replica, "location"), taken, age);
+    puts(json_is_true(json_object_get(replica, "final")) ? "The replica has the last changes, so none would be lost."
+                                                         : "All changes since then would be lost.");
+    if (snapshots > 0) {
+        printf("The replica lacks %d snapshot%s.\n", snapshots, snapshots == 1 ? "" : "s");
+    }
+    printf("%s keeps its data and local backups as a separate, stopped instance.\n",
+           json_text(plan, "former_location"));
+}
+
+static json_t *promotion_request(struct cli *cli, const char *name, const char *location, bool dry_run)
+{
+    return json_pack("{s:s, s:s*, s:b, s:b}", "instance", name, "location", location, "host_is_off",
+                     cli_switch(cli, "host-is-off"), "dry_run", dry_run);
+}
+
+static int confirm_and_promote(struct cli *cli, struct covey_client *client, const char *name, const char *location,
+                               struct error *err)
+{
+    bool sure = cli_switch(cli, "force-yes");
+    if (!sure && cli_ask_bool(cli, "Promote this replica? (yes/no) [default=no]: ", "no", &sure, err) != STATUS_OK) {
+        return (int)err->code;
+    }
+    if (!sure) {
+        return error_set(err, STATUS_CANCELLED, "The replica was not promoted");
+    }
+    if (cli_call_wait(cli, client, "Replicas/PromoteInstanceReplica", promotion_request(cli, name, location, false),
+                      NULL, err) != STATUS_OK) {
+        return (int)err->code;
+    }
+    cli_say(cli, "Replica of %s promoted\n", name);
+    return STATUS_OK;
+}
+
+static int promote_instance(struct cli *cli, struct covey_client *client, const char *name, struct error *err)
+{
+    json_t *operation = NULL;
+    if (cli_call(cli, client, "Replicas/PromoteInstanceReplica",
+                 promotion_request(cli, name, cli_flag(cli, "target"), true), &operation, err) != STATUS_OK) {
+        return (int)err->code;
+    }
+    const json_t *plan = json_object_get(operation, "metadata");
+    const char *location = json_text(json_object_get(plan, "replica"), "location");
+    print_promotion(name, plan);
+    const int status = cli_switch(cli, "dry-run") ? STATUS_OK : confirm_and_promote(cli, client, name, location, err);
+    json_decref(operation);
+    return status;
+}
+
+int run_replica_promote(struct cli *cli, struct error *err)
+{
+    return for_each_instance(cli, promote_instance, err);
 }

@@ -164,7 +164,7 @@
  .description = "With the instance key replica.members, other members keep copies of an instance. If its member is "
                 "lost, the instance starts from the newest copy."},
 {"replica list", "ls", "[<remote>:][<instance>]", 0, 1, "format,all-projects",
- "List replicas with their age and volumes", run_replica_list,
+ "List replicas with their age, volumes and state", run_replica_list,
  .description = "Without an instance, lists the replicas of all instances that set replica.members. An instance that "
                 "has none yet gets a row without a member.",
  .examples = "covey replica list\n"
@@ -174,3 +174,15 @@
  .description = "Returns when the replicas have the data that the instance had when the command began. It fails if "
                 "fewer replicas than replica.members were updated.",
  .examples = "covey replica update web"},
+{"replica verify", "", "[<remote>:]<instance> [[<remote>:]<instance>...]", 1, -1, "",
+ "Compare the contents of replicas with their source", run_replica_verify,
+ .description = "Reads every replica with its volumes and snapshots, and compares it with the data that it was made "
+                "from. It fails unless all are equal. Copies that differ are sent again.",
+ .examples = "covey replica verify web"},
+{"replica promote", "", "[<remote>:]<instance>", 1, 1, "target,dry-run,force-yes,host-is-off",
+ "Fail an instance over to a replica", run_replica_promote,
+ .description = "Shows what would be lost, and asks for confirmation. Uses the newest usable replica, or the one on "
+                "--target. The instance's member must be offline. If neither a lease nor a shutdown has stopped the "
+                "instance there, turn the host off and add --host-is-off.",
+ .examples = "covey replica promote web --dry-run\n"
+             "covey replica promote web --target node2"},

@@ -2,6 +2,7 @@
  * threads and may block. */
 #include "backups.h"
 #include "covey/internal/v1/agent.rpc.h"
+#include "digest.h"
 #include "live_service.h"
 #include "machine_move.h"
 #include "machine_roots.h"
@@ -212,6 +213,7 @@ void transfers__bind(struct host *host)
         RPC_METHOD(Internal_Agent, ResizeVolume, resize_volume),
         RPC_METHOD(Internal_Agent, ReleaseVolume, release_volume),
         RPC_METHOD(Internal_Agent, GetVolumeUsage, get_volume_usage),
+        RPC_METHOD(Internal_Agent, DigestVolume, digest__volume),
         RPC_METHOD(Internal_Agent, SnapshotVolume, snapshot_volume),
         RPC_METHOD(Internal_Agent, SnapshotMachine, snapshot_machine),
         RPC_METHOD(Internal_Agent, RestoreVolume, restore_volume),

@@ -78,7 +78,9 @@
     KIND(KIND_SEND, 123)                                                                                               \
     KIND(KIND_SEND_PUSHING, 124)                                                                                       \
     KIND(KIND_REPLICATE, 130)                                                                                          \
-    KIND(KIND_TAKEOVER, 131)
+    KIND(KIND_TAKEOVER, 131)                                                                                           \
+    KIND(KIND_VERIFY_REPLICAS, 132)                                                                                    \
+    KIND(KIND_PROMOTE_REPLICA, 133)
 
 #define OPERATION_KIND_MEMBER(name, number) name = (number),
 enum operation_kind { OPERATION_KINDS(OPERATION_KIND_MEMBER) };

@@ -11,11 +11,14 @@
 
 enum { VOTERS_WITH_RESERVE = 3 };
 
+static readiness_check check_replicas;
+
 struct inspection {
     struct arena *arena;
     Covey__V1__MaintenanceStatus *status;
     struct instance **backends; /* running instances that load balancers lead to */
     size_t backend_count;
+    struct online_members online;
 };
 
 static void add_obstacle(struct inspection *in, const char *member, const char *description)
@@ -130,13 +133,34 @@ static int inspect_instance(struct sql *sql, struct inspection *in, struct insta
     return status;
 }
 
+static int inspect_replicas(struct sql *sql, struct inspection *in, const struct instance *instance, struct error *err)
+{
+    Covey__V1__MaintenanceStatus *out = in->status;
+    struct readiness_finding finding = {0};
+    struct arena scratch;
+    arena_init(&scratch);
+    const int status = check_replicas(sql, instance, &in->online, &finding, &scratch, err);
+    if (finding.text != NULL && finding.passes) {
+        add_obstacle(in, "", describe_instance(instance, finding.text, in->arena));
+    } else if (finding.text != NULL) {
+        out->warnings = arena_grow(in->arena, out->warnings, out->n_warnings, sizeof(void *));
+        out->warnings[out->n_warnings++] = (char *)describe_instance(instance, finding.text, in->arena);
+    }
+    arena_clear(&scratch);
+    return status;
+}
+
 static int inspect_instances(struct sql *sql, struct inspection *in, struct error *err)
 {
     struct instance *list = NULL;
     size_t count = 0;
-    int status = instances_load(sql, &(struct instance_filter){0}, false, in->arena, &list, &count, err);
+    int status = instances_load(sql, &(struct instance_filter){0}, true, in->arena, &list, &count, err);
     for (size_t i = 0; i < count && status == STATUS_OK; i++) {
         status = list[i].phase == PHASE_CREATED ? inspect_instance(sql, in, &list[i], err) : STATUS_OK;
+    }
+    const bool all_run = in->status->n_obstacles == 0;
+    for (size_t i = 0; i < count && status == STATUS_OK && all_run; i++) {
+        status = list[i].phase == PHASE_CREATED ? inspect_replicas(sql, in, &list[i], err) : STATUS_OK;
     }
     return status;
 }
@@ -195,6 +219,7 @@ static int get_maintenance_status(struct rpc_call *call, const Covey__V1__GetMai
     }
     in.status = arena_alloc(in.arena, sizeof *in.status);
     covey__v1__maintenance_status__init(in.status);
+    online_members(&in.online, in.arena);
     if (daemon_read(the_daemon, DB_LINEARIZABLE, read_obstacles, &in, NULL, err) != STATUS_OK ||
         inspect_backends(&in, err) != STATUS_OK ||
         inspect_listed(&in, failover_addresses_list_risks, err) != STATUS_OK ||
@@ -204,6 +229,11 @@ static int get_maintenance_status(struct rpc_call *call, const Covey__V1__GetMai
     in.status->ready = in.status->n_obstacles == 0;
     *response = in.status;
     return STATUS_OK;
+}
+
+void readiness_check_replicas_with(readiness_check check)
+{
+    check_replicas = check;
 }
 
 void readiness_bind(void)

@@ -2,12 +2,21 @@
 #ifndef COVEY_SERVER_EVACUATION_READINESS_H
 #define COVEY_SERVER_EVACUATION_READINESS_H
 
-#include "proto/core/core.h"
-#include "proto/core/error.h"
+#include "server/services/instances/instance.h"
+#include "server/services/placement/candidates.h"
 
 void readiness_bind(void);
 /* At startup: `list` describes, in `arena`, what keeps the members from serving. It may block. */
 typedef int readiness_list_fn(struct arena *arena, const char ***out, size_t *count, struct error *err);
 void readiness_watch_outages(readiness_list_fn *list);
+
+struct readiness_finding {
+    const char *text; /* continues the instance's name; NULL if there is nothing to report */
+    bool passes;      /* waiting will end it; otherwise it is only a warning */
+};
+/* Sets the check of an instance's replicas, at startup. It runs inside a read. */
+typedef int (*readiness_check)(struct sql *sql, const struct instance *instance, const struct online_members *online,
+                               struct readiness_finding *out, struct arena *arena, struct error *err);
+void readiness_check_replicas_with(readiness_check check);
 
 #endif

@@ -11,8 +11,7 @@ struct forecast_member {
     bool voter;
     bool named;             /* the request assumes that it dies */
     bool down;              /* it is offline already, or has just lost its connection to the leader */
-    int64_t arrivals;       /* instances that this forecast has moved to it so far */
-    int64_t arriving_bytes; /* the memory of the virtual machines among them */
+    int64_t arriving_bytes; /* the memory of the virtual machines that this forecast has moved to it */
 };
 
 struct forecast {
@@ -20,10 +19,11 @@ struct forecast {
     struct arena *arena;
     struct forecast_member *members; /* without pending ones */
     size_t member_count;
-    struct online_members survivors; /* the members that may receive instances */
-    uint64_t turn;                   /* the member that this forecast chose last */
-    bool healing;                    /* cluster.healing_threshold is set */
-    bool majority;                   /* more than half of all members survive, as healing requires */
+    struct online_members survivors;    /* the members that may receive instances */
+    uint64_t turn;                      /* the member that this forecast chose last */
+    struct placement_assumptions moves; /* the failovers that it has predicted so far */
+    bool healing;                       /* cluster.healing_threshold is set */
+    bool majority;                      /* more than half of all members survive, as healing requires */
     Covey__V1__FailureForecast *answer;
 };
 

@@ -6,7 +6,6 @@
 #include "server/cluster/members.h"
 #include "server/ha/evacuation/rules.h"
 #include "server/ha/evacuation/start_order.h"
-#include "server/ha/replicas/choice.h"
 #include "server/ha/replicas/replicas.h"
 #include "server/model/storage_keys.h"
 #include "server/services/placement/scriptlet.h"
@@ -83,30 +82,24 @@ static const char *find_obstacle(const struct forecast *forecast, const struct s
     return NULL;
 }
 
-/* Loads the placement facts as they would be after the failovers that were predicted before this one. */
-static int load_query(struct sql *sql, const struct forecast *forecast, const struct subject *subject,
-                      struct placement_query *query, struct arena *arena, struct error *err)
+/* Adds the memory of the machines whose failovers were predicted before this one. */
+static void assume_machines(const struct forecast *forecast, struct placement_query *query)
 {
-    if ((subject->shared ? failover_query_load_shared : failover_query_load)(
-            sql, subject->instance, &forecast->survivors, query, arena, err) != STATUS_OK) {
-        return (int)err->code;
-    }
     for (size_t i = 0; i < query->count; i++) {
         const struct forecast_member *member = find_member(forecast, query->members[i].id);
-        query->members[i].instances += member != NULL ? member->arrivals : 0;
         query->members[i].machines.running_bytes += member != NULL ? member->arriving_bytes : 0;
         query->members[i].machines.assigned_bytes += member != NULL ? member->arriving_bytes : 0;
     }
-    return STATUS_OK;
 }
 
-static void set_target(const struct forecast *forecast, const struct subject *subject,
-                       const struct placement_query *query, uint64_t id)
+static void set_target(struct forecast *forecast, const struct subject *subject, const struct placement_query *query,
+                       uint64_t id)
 {
     const struct placement_machines *machines = &placement_member_of(query, id)->machines;
     struct forecast_member *target = find_member(forecast, id);
     covey_assert(target != NULL); /* placement chooses among the survivors */
-    target->arrivals++;
+    placement_assume_move(&forecast->moves, (struct assumed_move){subject->instance->id, subject->instance->member, id},
+                          forecast->arena);
     target->arriving_bytes += machines->runs_now ? machines->wanted_bytes : 0;
     subject->result->fails_over = true;
     subject->result->target = (char *)target->name;
@@ -133,15 +126,22 @@ static const char *predict_shared(struct forecast *forecast, const struct subjec
 }
 
 static const char *predict_replicated(struct forecast *forecast, const struct subject *subject,
-                                      struct placement_query *query, struct arena *arena)
+                                      struct replica_assessment *replicas)
 {
-    const struct replica *replica = failover_choose_replica(subject->instance, subject->replicas,
-                                                            subject->replica_count, query, &forecast->turn, arena);
-    if (replica == NULL) {
-        return "No surviving member that has a replica may run it.";
+    if (replicas->suspended) {
+        return FAILOVER_SUSPENDED_TEXT;
     }
-    const int64_t age_ns = time_unix_ns() - replica->taken_ns;
-    set_target(forecast, subject, query, replica->member);
+    const struct replica_status *chosen = replica_choose(replicas, 0, &forecast->turn);
+    if (chosen == NULL) {
+        return arena_printf(forecast->arena, "No surviving member that has a replica may run it (%s).",
+                            replicas->usable == 0 ? replicas->problems : "earlier failovers would take the memory");
+    }
+    set_target(forecast, subject, &replicas->place, chosen->replica->member);
+    if (chosen->final) {
+        return arena_printf(forecast->arena, "It would continue from its replica on %s, which has its last changes.",
+                            subject->result->target);
+    }
+    const int64_t age_ns = time_unix_ns() - chosen->replica->taken_ns;
     subject->result->data_loss_seconds = age_ns > 0 ? age_ns / NS_PER_S : 0;
     return arena_printf(forecast->arena, "It would continue from its replica on %s and lose the changes since then.",
                         subject->result->target);
@@ -152,12 +152,18 @@ static int predict_failover(struct sql *sql, struct forecast *forecast, const st
 {
     const char *reason = find_obstacle(forecast, subject);
     if (reason == NULL) {
-        struct placement_query query;
+        struct replica_assessment replicas = {0};
         struct arena scratch; /* the facts about all members, for one instance */
         arena_init(&scratch);
-        if (load_query(sql, forecast, subject, &query, &scratch, err) == STATUS_OK) {
-            reason = subject->shared ? predict_shared(forecast, subject, &query, remote_pools)
-                                     : predict_replicated(forecast, subject, &query, &scratch);
+        const int status =
+            subject->shared ? failover_query_load(sql, subject->instance, &(struct followers){0}, &forecast->survivors,
+                                                  &forecast->moves, &replicas.place, &scratch, err)
+                            : replicas_assess(sql, subject->instance, &forecast->survivors, &forecast->moves, &scratch,
+                                              &replicas, err);
+        if (status == STATUS_OK) {
+            assume_machines(forecast, &replicas.place);
+            reason = subject->shared ? predict_shared(forecast, subject, &replicas.place, remote_pools)
+                                     : predict_replicated(forecast, subject, &replicas);
         }
         arena_clear(&scratch);
     }

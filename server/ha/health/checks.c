@@ -9,6 +9,7 @@
 #include "server/core/base/table_watch.h"
 #include "server/core/scheduler/scheduler.h"
 #include "server/core/warnings/publish.h"
+#include "server/ha/replicas/replicas.h"
 #include "server/services/instances/run/checks.h"
 
 #include <stdatomic.h>
@@ -100,7 +101,7 @@ static int check_state(bool asked, struct error *err)
     if (status == STATUS_OK) {
         replace_kinds(&findings, true, kinds);
     }
-    if (status != STATUS_OK || resolve_failovers(ERROR_IGNORED) != STATUS_OK || findings.unsettled) {
+    if (status != STATUS_OK || findings.unsettled) {
         atomic_store(&state_is_due, true);
     }
     check_roles(asked, &arena);
@@ -166,7 +167,7 @@ int checks_run(bool leads, struct error *err)
 {
     conditions_publish(); /* restores the warnings of current conditions that were deleted */
     host_check_devices(the_daemon->host);
-    if (leads && instances_check_power(err) != STATUS_OK) {
+    if (leads && (instances_check_power(err) != STATUS_OK || replicas_check(err) != STATUS_OK)) {
         return (int)err->code;
     }
     return run_round(leads, true, true, err);

@@ -32,7 +32,6 @@ int check_members(struct sql *sql, struct findings *findings, struct error *err)
 int check_machines(struct sql *sql, struct findings *findings, struct error *err);
 int check_errored(struct sql *sql, struct findings *findings, struct error *err);
 /* On the leader. */
-int resolve_failovers(struct error *err); /* those whose former member has been restored; may write */
 void check_roles_and_levels(struct findings *findings);
 int check_pools_and_replicas(struct findings *findings, struct error *err);
 /* This member's certificates, or those of the trust store. */

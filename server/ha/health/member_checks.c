@@ -151,33 +151,6 @@ int check_members(struct sql *sql, struct findings *findings, struct error *err)
     return sql_done(s, err);
 }
 
-/* An instance that has failed over names its former member as its origin until that member is restored. */
-#define RESTORED_FAILOVERS                                                                                             \
-    " WHERE type_code = ?1 AND status <> ?2 AND node_id IN (SELECT id FROM nodes n WHERE state = ?3 AND online"        \
-    " AND NOT EXISTS (SELECT 1 FROM instances_config WHERE key = '" EVACUATION_ORIGIN "' AND value = n.name))"
-
-static int count_restored(struct sql *sql, void *ud, struct error *err)
-{
-    return sql_get_int(sql, ud, err, "SELECT count(*) FROM warnings" RESTORED_FAILOVERS, "iii",
-                       (int64_t)WARNING_REPLICA_STARTED, (int64_t)WARNING_RESOLVED, (int64_t)MEMBER_CREATED);
-}
-
-static int write_restored(struct sql *sql, void *ud, struct buf *result, struct error *err)
-{
-    return sql_exec(sql, err, "UPDATE warnings SET status = ?2, last_seen_date = ?4" RESTORED_FAILOVERS, "iiii",
-                    (int64_t)WARNING_REPLICA_STARTED, (int64_t)WARNING_RESOLVED, (int64_t)MEMBER_CREATED,
-                    time_unix_ns());
-}
-
-int resolve_failovers(struct error *err)
-{
-    int64_t count = 0;
-    if (daemon_read(the_daemon, DB_LOCAL, count_restored, &count, NULL, err) != STATUS_OK) {
-        return (int)err->code;
-    }
-    return count > 0 ? daemon_write(the_daemon, NULL, write_restored, NULL, NULL, NULL, NULL, err) : STATUS_OK;
-}
-
 bool check_quorum(size_t voters, size_t answering, struct condition *out, struct arena *arena)
 {
     *out = (struct condition){.kind = WARNING_QUORUM};

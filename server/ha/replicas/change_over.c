@@ -3,7 +3,6 @@
  * never starts automatically. */
 #include "takeover.h"
 
-#include "choice.h"
 #include "server/core/base/quota.h"
 #include "server/services/instances/admission/nics.h"
 #include "server/services/instances/create/copy_source.h"
@@ -19,26 +18,9 @@ enum { NAME_BYTES_MAX = 63 };
 struct switchover {
     struct change_over *in;
     struct instance *now;
-    struct replica *replicas; /* newest first */
-    size_t count;
+    struct replica_assessment replicas;
     const struct replica *chosen;
-    struct placement_query place;
 };
-
-/* ---- which replica ---- */
-
-static int choose_replica(struct sql *sql, struct switchover *work, struct error *err)
-{
-    const struct instance *now = work->now;
-    if (failover_query_load(sql, now, &work->in->online, &work->place, work->in->arena, err) != STATUS_OK) {
-        return (int)err->code;
-    }
-    work->chosen = failover_choose_replica(now, work->replicas, work->count, &work->place, NULL, work->in->arena);
-    return work->chosen != NULL
-               ? STATUS_OK
-               : error_set(err, STATUS_FAILED_PRECONDITION,
-                           "No member that has a replica of instance \"%s\" can run it at the moment", now->name);
-}
 
 /* ---- the copy on the lost member ---- */
 
@@ -129,9 +111,9 @@ static int keep_lost_copy(struct sql *sql, const struct switchover *work, struct
 static int take_snapshots(struct sql *sql, const struct switchover *work, struct error *err)
 {
     int status = STATUS_OK;
-    for (size_t i = 0; i < work->count && status == STATUS_OK; i++) {
-        const struct replica *one = &work->replicas[i];
-        if (one->snapshot == 0 || one->member != work->chosen->member) {
+    for (size_t i = 0; i < work->replicas.row_count && status == STATUS_OK; i++) {
+        const struct replica *one = &work->replicas.rows[i];
+        if (one->snapshot == 0 || one->member != work->chosen->member || one->pool_id != work->chosen->pool_id) {
             continue;
         }
         status = sql_exec(sql, err,
@@ -161,7 +143,7 @@ static int switch_to_replica(struct sql *sql, struct switchover *work, struct er
         sql_exec(sql, err, "DELETE FROM instances_replicas WHERE id = ?1", "i", chosen->id) != STATUS_OK ||
         change_release_base(sql, now, chosen->member, chosen->pool_id, chosen->volume, err) != STATUS_OK ||
         replica_parts_drop_orphans(sql, now->id, err) != STATUS_OK ||
-        placement_record(sql, now->id, "", &work->place, work->in->arena, err) != STATUS_OK) {
+        placement_record(sql, now->id, "", &work->replicas.place, work->in->arena, err) != STATUS_OK) {
         return (int)err->code;
     }
     return settings_get(&now->own.config, EVACUATION_ORIGIN) ==
@@ -174,27 +156,40 @@ int change_over_write(struct sql *sql, void *ud, struct buf *result, struct erro
 {
     struct change_over *in = ud;
     struct switchover work = {.in = in};
+    const bool ordered = in->gone || in->target != 0; /* by an administrator */
     int64_t due = 0;
     in->done = false;
     if (sql_get_int(sql, &due, err, "SELECT count(*) FROM instances i WHERE i.id = ?3 AND" TO_BE_TAKEN, "iii",
-                    (int64_t)in->from, (int64_t)in->gone, in->instance) != STATUS_OK) {
+                    (int64_t)in->from, (int64_t)ordered, in->instance) != STATUS_OK) {
         return (int)err->code;
     }
     if (due == 0) {
-        return STATUS_OK;
+        return in->target != 0 ? error_set(err, STATUS_FAILED_PRECONDITION, "The instance was changed meanwhile")
+                               : STATUS_OK;
     }
-    const struct replica_filter filter = {.instance = in->instance};
     if (instance_load_id(sql, in->instance, in->arena, &work.now, err) != STATUS_OK ||
-        replicas_load(sql, &filter, in->arena, &work.replicas, &work.count, err) != STATUS_OK ||
-        followers_load(sql, work.now, in->arena, &in->volumes.followers, err) != STATUS_OK ||
-        choose_replica(sql, &work, err) != STATUS_OK || keep_lost_copy(sql, &work, err) != STATUS_OK ||
-        switch_to_replica(sql, &work, err) != STATUS_OK ||
-        change_volumes_attach_in_snapshots(sql, &in->volumes, err) != STATUS_OK) {
+        replicas_assess(sql, work.now, &in->online, NULL, in->arena, &work.replicas, err) != STATUS_OK) {
         return (int)err->code;
     }
+    if (work.replicas.suspended && !ordered) {
+        return STATUS_OK;
+    }
+    const struct replica_status *chosen = replica_choose(&work.replicas, in->target, NULL);
+    if (chosen == NULL) {
+        return error_set(err, STATUS_FAILED_PRECONDITION,
+                         "No member that has a replica of instance \"%s\" can run it at the moment (%s)",
+                         work.now->name,
+                         work.replicas.problems != NULL ? work.replicas.problems : "the replica was deleted");
+    }
+    work.chosen = chosen->replica;
     in->was = work.now;
     in->member = work.chosen->member;
-    in->taken_ns = work.chosen->taken_ns;
+    if (followers_load(sql, work.now, in->arena, &in->volumes.followers, err) != STATUS_OK ||
+        keep_lost_copy(sql, &work, err) != STATUS_OK || switch_to_replica(sql, &work, err) != STATUS_OK ||
+        change_volumes_attach_in_snapshots(sql, &in->volumes, err) != STATUS_OK ||
+        failover_warning_raise(sql, in, chosen, err) != STATUS_OK) {
+        return (int)err->code;
+    }
     in->done = true;
     return STATUS_OK;
 }

@@ -119,7 +119,7 @@ int change_volumes(struct sql *sql, const struct instance *instance, uint64_t me
     for (size_t i = 0; i < out->followers.count; i++) {
         const struct volume *volume = &out->followers.volumes[i];
         const struct replica_part *copy = replica_parts_find(&parts, member, volume->id, 0);
-        covey_assert(copy != NULL); /* failover_query_load() refuses other members */
+        covey_assert(copy != NULL); /* replicas_assess() refuses other members */
         if (sql_exec(sql, err, "UPDATE storage_volumes SET node_id = ?2, volume = ?3 WHERE id = ?1", "iis", volume->id,
                      (int64_t)member, copy->volume) != STATUS_OK ||
             keep_lost_copy(sql, volume, left, arena, &out->left[i], err) != STATUS_OK ||

@@ -12,15 +12,19 @@
 #include "server/services/instances/run/automatic_start.h"
 #include "server/services/pools/rules.h"
 #include "watchdog.h"
+#include <stdatomic.h>
 #include <stdio.h>
 #include <stdlib.h>
 #include <string.h>
 #include <time.h>
+#include <unistd.h>
 
 enum {
-    RENEW_MS = 2000, /* for one request */
-    RETRY_MS = 250,  /* after a failed request */
-    RENEW_PARTS = 4, /* a lease is renewed after a quarter of its length */
+    RENEW_MS = 2000,    /* for one request */
+    RETRY_MS = 250,     /* after a failed request */
+    RENEW_PARTS = 4,    /* a lease is renewed after a quarter of its length */
+    ANNOUNCE_MS = 3000, /* for a shutdown; enough for an election */
+    SHUTDOWN_POLL_MS = 20,
     UNLIMITED_GAP_MS = 5000,
     /* how long an instance stays guarded after its last use, because the leader may still be storing it */
     KEPT_MS = 120 * 1000,
@@ -46,7 +50,13 @@ static struct {
     bool met;          /* the watchdog runs the program that is installed now */
     bool renews;       /* the renewing thread runs */
     bool restarts;     /* a thread is restarting a killed instance */
+    char run[37];      /* identifies this process */
 } guard = {.lock = PTHREAD_MUTEX_INITIALIZER, .until_ms = -1};
+
+/* A shutdown that has nothing to announce must not wait for the lock. */
+static _Atomic Covey__Internal__V1__ShutdownStage stage;
+static atomic_bool has_guarded;   /* any instance, since this process began */
+static atomic_bool stopping_them; /* a shutdown is stopping the instances */
 
 static int64_t boot_ms(void)
 {
@@ -78,6 +88,7 @@ static struct guarded *add_guarded(const char *project, const char *name)
     }
     one->wanted_ms = time_mono_ms();
     one->lost = false;
+    atomic_store(&has_guarded, true);
     return one;
 }
 
@@ -92,6 +103,18 @@ static void drop_guarded(struct guarded *one)
 {
     free_guarded(one);
     *one = guard.list[--guard.count];
+}
+
+static Covey__Internal__V1__ReplicatedInstance **list_guarded(struct arena *arena)
+{
+    Covey__Internal__V1__ReplicatedInstance **list = arena_alloc(arena, (guard.count + 1) * sizeof(void *));
+    for (size_t i = 0; i < guard.count; i++) {
+        list[i] = arena_alloc(arena, sizeof *list[i]);
+        covey__internal__v1__replicated_instance__init(list[i]);
+        list[i]->project = arena_strdup(arena, guard.list[i].project);
+        list[i]->name = arena_strdup(arena, guard.list[i].name);
+    }
+    return list;
 }
 
 static int64_t status_of(const struct guarded *one)
@@ -328,14 +351,10 @@ static int renew_once(bool *changed, struct error *err)
     guard.acting_ms = guard.asked ? guard.acting_ms : adopt_earlier_state();
     request.member = daemon_id(the_daemon);
     request.acting_ms = guard.acting_ms;
-    request.held = arena_alloc(&arena, (guard.count + 1) * sizeof(void *));
-    for (size_t i = 0; i < guard.count; i++) {
-        Covey__Internal__V1__ReplicatedInstance *one = arena_alloc(&arena, sizeof *one);
-        covey__internal__v1__replicated_instance__init(one);
-        one->project = arena_strdup(&arena, guard.list[i].project);
-        one->name = arena_strdup(&arena, guard.list[i].name);
-        request.held[request.n_held++] = one;
-    }
+    request.held = list_guarded(&arena);
+    request.n_held = guard.count;
+    request.stage = atomic_load(&stage);
+    request.run = guard.run;
     int status = request_lease(&request, &arena, &answer, err);
     if (status == STATUS_OK && answer != NULL) {
         guard.asked = true;
@@ -424,12 +443,24 @@ static int64_t next_gap(int status)
     return waits ? RETRY_MS : guard.until_ms == 0 ? UNLIMITED_GAP_MS : guard.acting_ms / RENEW_PARTS;
 }
 
+static bool await_renewal(int64_t gap_ms)
+{
+    const int64_t due_ms = time_mono_ms() + gap_ms;
+    if (background_pause(gap_ms)) {
+        return true;
+    }
+    while (atomic_load(&stopping_them) && time_mono_ms() < due_ms) {
+        usleep(SHUTDOWN_POLL_MS * 1000);
+    }
+    return atomic_load(&stopping_them);
+}
+
 static void *renew_main(void *ud)
 {
     /* A call before the daemon's socket exists would fail, and so would other calls until gRPC reconnects. */
     int64_t gap_ms = daemon_phase() == DAEMON_STARTING ? RETRY_MS : 0;
     bool failing = false;
-    while (background_pause(gap_ms)) {
+    while (await_renewal(gap_ms)) {
         struct error err = ERROR_INIT;
         pthread_mutex_lock(&guard.lock);
         const int status = renew(&err);
@@ -458,8 +489,62 @@ static void keep_renewing(void)
 void guard_begin(struct daemon *daemon)
 {
     pthread_mutex_lock(&guard.lock);
+    uuid_new(guard.run);
     keep_renewing();
     pthread_mutex_unlock(&guard.lock);
+}
+
+/* ---- a planned shutdown ---- */
+
+/* guard.lock held. */
+static int announce(struct error *err)
+{
+    const int64_t until_ms = time_mono_ms() + ANNOUNCE_MS;
+    for (;; usleep(RETRY_MS * 1000)) {
+        *err = (struct error)ERROR_INIT;
+        const int status = renew(err);
+        if (status == STATUS_OK || time_mono_ms() >= until_ms) {
+            return status;
+        }
+    }
+}
+
+int guard_announce_shutdown(bool always, struct error *err)
+{
+    atomic_store(&stage, SHUTDOWN_BEGUN);
+    if (!always && !atomic_load(&has_guarded)) {
+        return STATUS_OK;
+    }
+    atomic_store(&stopping_them, true);
+    pthread_mutex_lock(&guard.lock);
+    const int status = announce(err);
+    pthread_mutex_unlock(&guard.lock);
+    return status;
+}
+
+int guard_announce_stop(Covey__Internal__V1__ReplicatedInstance ***instances, size_t *count, struct arena *arena,
+                        struct error *err)
+{
+    int status = STATUS_OK;
+    *count = 0;
+    atomic_store(&stopping_them, false);
+    if (atomic_load(&stage) == SHUTDOWN_NONE || !atomic_load(&has_guarded)) {
+        return STATUS_OK;
+    }
+    pthread_mutex_lock(&guard.lock);
+    for (size_t i = 0; i < guard.count && status == STATUS_OK; i++) {
+        if (!is_stopped(&guard.list[i])) {
+            status = error_set(err, STATUS_FAILED_PRECONDITION, "Instance \"%s\" has not stopped", guard.list[i].name);
+        }
+    }
+    if (status == STATUS_OK && guard.count > 0) {
+        atomic_store(&stage, SHUTDOWN_STOPPED);
+        status = announce(err);
+        *instances = list_guarded(arena);
+        *count = guard.count;
+    }
+    pthread_mutex_unlock(&guard.lock);
+    return status;
 }
 
 /* ---- adding an instance ---- */
@@ -500,7 +585,9 @@ int guard_before_start(void *ud, const Covey__Internal__V1__InstanceSpec *spec, 
         return STATUS_OK;
     }
     pthread_mutex_lock(&guard.lock);
-    int status = require_lease(project_or_default(spec->project), spec->name, err);
+    int status = atomic_load(&stage) == SHUTDOWN_STOPPED
+                     ? error_set(err, STATUS_UNAVAILABLE, "The member is shutting down")
+                     : require_lease(project_or_default(spec->project), spec->name, err);
     pthread_mutex_unlock(&guard.lock);
     return status;
 }

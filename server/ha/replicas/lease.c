@@ -6,6 +6,7 @@
 #include "server/core/base/keys.h"
 #include "server/services/instances/move/live_rows.h"
 #include "server/services/pools/rules.h"
+#include "suspension.h"
 #include <pthread.h>
 #include <stdlib.h>
 #include <uthash.h>
@@ -62,19 +63,21 @@ struct renewal {
     const Covey__Internal__V1__RenewLeaseRequest *request;
     struct arena *arena;
     Covey__Internal__V1__RenewLeaseResponse *answer;
-    bool known;
+    struct online_members online;
+    bool known, shutdown_changes;
     int64_t barred, longest_ms; /* longest_ms as it is stored; -1 = no row */
 };
 
-/* A member gets no lease while a takeover from it exists, or while a move has this metadata in its row. */
+/* A member gets no lease while a takeover or promotion from it exists, or a move has this metadata. */
 #define FENCING_METADATA "'{\"fencing\":' || ?1 || '}'"
 
 static int count_bars(struct sql *sql, int64_t member, int64_t *count, struct error *err)
 {
     return sql_get_int(sql, count, err,
-                       "SELECT count(*) FROM operations WHERE status < ?4 AND ((type = ?2 AND node_id = ?1)"
+                       "SELECT count(*) FROM operations WHERE status < ?4 AND ((type IN (?2, ?5) AND node_id = ?1)"
                        " OR (type = ?3 AND metadata = " FENCING_METADATA "))",
-                       "iiii", member, (int64_t)KIND_TAKEOVER, (int64_t)KIND_MIGRATE, (int64_t)OP_SUCCESS);
+                       "iiiii", member, (int64_t)KIND_TAKEOVER, (int64_t)KIND_MIGRATE, (int64_t)OP_SUCCESS,
+                       (int64_t)KIND_PROMOTE_REPLICA);
 }
 
 int lease_bar(struct sql *sql, const char *operation, uint64_t member, struct error *err)
@@ -134,6 +137,7 @@ static int read_state(struct sql *sql, void *ud, struct error *err)
         return STATUS_OK;
     }
     if (count_bars(sql, member, &in->barred, err) != STATUS_OK ||
+        planned_shutdown_changes(sql, in->request, &in->online, &in->shutdown_changes, err) != STATUS_OK ||
         sql_get_int(sql, &in->longest_ms, err,
                     "SELECT coalesce((SELECT longest_ms FROM nodes_leases WHERE node_id = ?1), -1)", "i",
                     member) != STATUS_OK) {
@@ -192,6 +196,19 @@ static int write_longest(struct sql *sql, void *ud, struct buf *result, struct e
                     in->longest_ms);
 }
 
+/* A failover that has begun may rely on the record of a shutdown. */
+static int write_shutdown(struct sql *sql, void *ud, struct buf *result, struct error *err)
+{
+    const struct renewal *in = ud;
+    int64_t barred = 0;
+    if (count_bars(sql, (int64_t)in->request->member, &barred, err) != STATUS_OK) {
+        return (int)err->code;
+    }
+    return barred > 0 && in->request->stage == SHUTDOWN_NONE
+               ? refuse_lease(err)
+               : planned_shutdown_record(sql, in->request, &in->online, err);
+}
+
 static int64_t length_now(void)
 {
     const int64_t healing_s = config_int("cluster.healing_threshold"),
@@ -201,7 +218,10 @@ static int64_t length_now(void)
 
 static int renew(struct renewal *in, struct error *err)
 {
-    if (daemon_read(the_daemon, DB_LINEARIZABLE, read_state, in, NULL, err) != STATUS_OK) {
+    online_members(&in->online, in->arena);
+    if (daemon_read(the_daemon, DB_LINEARIZABLE, read_state, in, NULL, err) != STATUS_OK ||
+        (in->shutdown_changes &&
+         daemon_write(the_daemon, NULL, write_shutdown, in, NULL, NULL, NULL, err) != STATUS_OK)) {
         return (int)err->code;
     }
     if (!in->known || (in->answer->n_instances == 0 && in->request->n_held == 0)) {
@@ -245,18 +265,29 @@ int renew_lease(struct rpc_call *call, const Covey__Internal__V1__RenewLeaseRequ
 
 /* ---- the end of a lease ---- */
 
+int lease_read_longest(struct sql *sql, uint64_t member, int64_t *ms, struct error *err)
+{
+    struct planned_shutdown shutdown;
+    const int status = planned_shutdown_load(sql, member, &shutdown, err);
+    *ms = -1;
+    if (status != STATUS_OK || shutdown.stopped_ns != 0) {
+        return status;
+    }
+    return sql_get_int(sql, ms, err,
+                       "SELECT coalesce((SELECT longest_ms FROM nodes_leases WHERE node_id = ?1),"
+                       " (SELECT count(*) > 0 FROM (" REPLICATED " AND i.last_use_date > 0)) - 1)",
+                       "i", (int64_t)member);
+}
+
 struct longest {
     uint64_t member;
-    int64_t ms; /* 0 = unlimited; -1 = it never had one, and none of these instances has ever run */
+    int64_t ms;
 };
 
 static int read_longest(struct sql *sql, void *ud, struct error *err)
 {
     struct longest *in = ud;
-    return sql_get_int(sql, &in->ms, err,
-                       "SELECT coalesce((SELECT longest_ms FROM nodes_leases WHERE node_id = ?1),"
-                       " (SELECT count(*) > 0 FROM (" REPLICATED " AND i.last_use_date > 0)) - 1)",
-                       "i", (int64_t)in->member);
+    return lease_read_longest(sql, in->member, &in->ms, err);
 }
 
 int lease_await_end(uint64_t member, bool gone, struct error *err)

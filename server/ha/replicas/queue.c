@@ -46,10 +46,13 @@ static void request_update(const struct update *update, struct arena *arena)
         .service = "covey.v1.Replicas",
         .method = "UpdateInstanceReplicas",
         .request = &request.base,
-        .key = arena_printf(arena, "replica %" PRId64 " %" PRId64, update->instance, update->minute),
+        .key = update->minute == QUEUE_REPAIR
+                   ? NULL
+                   : arena_printf(arena, "replica %" PRId64 " %" PRId64, update->instance, update->minute),
         .wait_ms = SEND_MS};
     const int status = self_request_send(&asked, arena, &err);
-    if (status != STATUS_OK && status != STATUS_NOT_FOUND) { /* NOT_FOUND: finished earlier, or the instance is gone */
+    /* A failed operation is FAILED_PRECONDITION. NOT_FOUND is about the row of the instance or of the operation. */
+    if (status != STATUS_OK && status != STATUS_NOT_FOUND) {
         log_warn("replicas.schedule", "instance=%s project=%s error=\"%s\"", update->name, update->project, err.text);
     }
 }
@@ -130,4 +133,12 @@ void replicas_queue_add(int64_t instance, const char *project, const char *name,
         queue.senders++;
     }
     pthread_mutex_unlock(&queue.lock);
+}
+
+bool replicas_queue_has(int64_t instance)
+{
+    pthread_mutex_lock(&queue.lock);
+    const bool found = *link_of(instance) != NULL;
+    pthread_mutex_unlock(&queue.lock);
+    return found;
 }

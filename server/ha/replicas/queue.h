@@ -3,10 +3,14 @@
 #ifndef COVEY_SERVER_REPLICAS_QUEUE_H
 #define COVEY_SERVER_REPLICAS_QUEUE_H
 
+#include <stdbool.h>
 #include <stdint.h>
+
+enum { QUEUE_REPAIR = -1 }; /* instead of a minute */
 
 /* Requests the instance's update for this minute, unless one is already waiting. It begins when the instance's current
  * one has ended. Copies the strings, and does not block. */
 void replicas_queue_add(int64_t instance, const char *project, const char *name, int64_t minute);
+bool replicas_queue_has(int64_t instance);
 
 #endif

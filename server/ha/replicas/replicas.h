@@ -2,6 +2,7 @@
 #ifndef COVEY_SERVER_REPLICAS_H
 #define COVEY_SERVER_REPLICAS_H
 
+#include "candidates.h"
 #include "covey/v1/replica.rpc.h"
 #include "guard.h"
 #include "rules.h"
@@ -9,9 +10,11 @@
 #include "server/services/instances/read/snapshots.h"
 #include "server/services/placement/candidates.h"
 #include "server/services/volumes/replica_rows.h"
+#include "usability.h"
 
 #define REPLICA_MEMBERS "replica.members"
 #define REPLICA_SCHEDULE "replica.schedule"
+#define REPLICAS_LOCK "Replication of" /* for name_lock(), with the instance's URL */
 
 enum { REPLICAS_MAX = 16 }; /* of one instance; the validator of replica.members has the same limit */
 
@@ -26,6 +29,8 @@ void leases_note_leadership(void); /* at each tick of the leader */
 int lease_covers(struct sql *sql, const struct instance *instance, bool *covered, struct error *err);
 /* Inside a write of a move: the member gets no lease until the operation ends, or this is called with member 0. */
 int lease_bar(struct sql *sql, const char *operation, uint64_t member, struct error *err);
+/* Inside a transaction: the longest lease under which the member may run instances; 0 = unlimited, -1 = none. */
+int lease_read_longest(struct sql *sql, uint64_t member, int64_t *ms, struct error *err);
 /* For a member that gets no more leases: returns once all its leases have ended. An unlimited lease is an error, unless
  * the member is `gone` for good. */
 int lease_await_end(uint64_t member, bool gone, struct error *err);
@@ -37,9 +42,9 @@ void replicas_send_register(void);
 
 /* ---- shortage.c ---- */
 
-/* Inside a transaction: loads the placement facts that decide which members may hold the instance's replicas. */
-int replicas_query_load(struct sql *sql, const struct instance *instance, const struct online_members *online,
-                        struct placement_query *query, struct arena *arena, struct error *err);
+/* Inside a transaction, after a decision: says "MEMBER: why" for a member that the query refuses. */
+int replicas_refusal(struct sql *sql, const struct instance *instance, const struct placement_query *query,
+                     uint64_t member, const char **out, struct arena *arena, struct error *err);
 
 struct replica_shortage {
     const char *reason; /* a sentence; NULL if enough members can take a replica */
@@ -53,8 +58,27 @@ struct condition replicas_impossible(const char *project, const char *name, cons
 /* On the leader: clears those conditions whose instance or cause is gone. Blocks. */
 void replicas_review_impossible(void);
 
-/* ---- watch.c ---- */
+/* ---- service.c ---- */
+Covey__V1__InstanceReplica *replica_render(const struct replica_assessment *assessment,
+                                           const struct replica_status *status, struct arena *arena);
+
+/* ---- promote.c ---- */
+Api_Replicas_PromoteInstanceReplica promote_instance_replica;
+void promote_register(void);
+
+/* ---- lost_writes.c ---- */
+struct change_over;
+/* Inside the write of a failover, after the switch. */
+int failover_warning_raise(struct sql *sql, struct change_over *over, const struct replica_status *chosen,
+                           struct error *err);
+int failover_warnings_resolve(struct error *err); /* those that have ended; may write */
+
+/* ---- sweep.c ---- */
 void replicas_sweep_register(void);
+/* On the leader: brings the conditions of replicas and failovers up to date now. Blocks. */
+int replicas_check(struct error *err);
+
+/* ---- watch.c ---- */
 void replicas_watch(struct daemon *daemon, bool serves); /* struct noun, tick */
 
 #endif

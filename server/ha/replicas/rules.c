@@ -1,7 +1,5 @@
 #include "rules.h"
 
-#include <stdbool.h>
-
 enum {
     LEASE_MS_MAX = 60000, /* a longer lease would only delay a failover after a leader change */
     LEASE_MS_MIN = 1000,
@@ -39,7 +37,7 @@ int64_t lease_rest(const struct lease_facts *facts, int64_t now_ms)
     return rest > 0 ? rest : 0;
 }
 
-static bool has(const uint64_t *list, size_t count, uint64_t one)
+bool members_contain(const uint64_t *list, size_t count, uint64_t one)
 {
     for (size_t i = 0; i < count; i++) {
         if (list[i] == one) {
@@ -55,23 +53,11 @@ size_t replicas_choose(const uint64_t *offered, size_t offered_count, const uint
     size_t count = 0;
     for (int round = 0; round < 2; round++) {
         for (size_t i = 0; i < offered_count && count < wanted; i++) {
-            const bool holds = has(holders, holder_count, offered[i]);
-            if (holds == (round == 0) && !has(out, count, offered[i])) {
+            const bool holds = members_contain(holders, holder_count, offered[i]);
+            if (holds == (round == 0) && !members_contain(out, count, offered[i])) {
                 out[count++] = offered[i];
             }
         }
     }
     return count;
-}
-
-int64_t replicas_newest(const uint64_t *offered, size_t offered_count, const struct replica_place *places,
-                        size_t place_count)
-{
-    int64_t newest_ns = 0;
-    for (size_t i = 0; i < place_count; i++) {
-        if (places[i].taken_ns > newest_ns && has(offered, offered_count, places[i].member)) {
-            newest_ns = places[i].taken_ns;
-        }
-    }
-    return newest_ns;
 }

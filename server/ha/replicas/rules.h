@@ -3,6 +3,7 @@
 #ifndef COVEY_SERVER_REPLICAS_RULES_H
 #define COVEY_SERVER_REPLICAS_RULES_H
 
+#include <stdbool.h>
 #include <stddef.h>
 #include <stdint.h>
 
@@ -29,12 +30,6 @@ int64_t lease_rest(const struct lease_facts *facts, int64_t now_ms);
 size_t replicas_choose(const uint64_t *offered, size_t offered_count, const uint64_t *holders, size_t holder_count,
                        size_t wanted, uint64_t *out);
 
-struct replica_place {
-    uint64_t member;
-    int64_t taken_ns;
-};
-/* The time of the newest replica on any offered member, or 0. */
-int64_t replicas_newest(const uint64_t *offered, size_t offered_count, const struct replica_place *places,
-                        size_t place_count);
+bool members_contain(const uint64_t *list, size_t count, uint64_t one);
 
 #endif

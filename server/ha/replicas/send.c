@@ -14,6 +14,7 @@
 #include "server/core/warnings/warnings.h"
 #include "server/services/instances/move/root_transfer.h"
 #include "server/services/volumes/replica_exact.h"
+#include "verify.h"
 #include <stdlib.h>
 #include <string.h>
 
@@ -218,6 +219,10 @@ static int snapshot_source(struct sending *in, struct error *err)
     }
     const int status = snapshot_locked(in, err);
     instance_leave(id);
+    if (status == STATUS_OK) {
+        replica_digests_record(in->instance->member, snapshot_volume(in->source, in->spec, op_arena(in->op)),
+                               &in->volumes, in->taken_ns);
+    }
     return status;
 }
 
@@ -511,7 +516,7 @@ static int update_replicas(struct op *op, const Covey__V1__InstanceReplicasReque
     }
 }
 
-static const char lock_kind[] = "Replication of";
+static const char lock_kind[] = REPLICAS_LOCK;
 
 static int replicate_run(struct op *op, struct error *err)
 {

@@ -1,38 +1,48 @@
 /* Binds covey.v1.Replicas and its internal counterpart, and lists the replicas of an instance. */
 #include "takeover.h"
 
+#include "repair.h"
 #include "server/cluster/noun.h"
 #include "server/core/base/timestamp.h"
+#include "suspension.h"
+#include "verify.h"
 
 struct replica_list {
     const Covey__V1__InstanceReplicasRequest *request;
     struct arena *arena;
-    struct replica *replicas;
-    size_t count;
-    struct replica_parts parts;
+    struct online_members online;
+    struct replica_assessment assessment;
 };
 
 static int read_replicas(struct sql *sql, void *ud, struct error *err)
 {
     struct replica_list *in = ud;
     struct instance *instance = NULL;
-    if (instance_load(sql, in->request->project, in->request->instance, in->arena, &instance, err) != STATUS_OK ||
-        replica_parts_load(sql, instance->id, in->arena, &in->parts, err) != STATUS_OK) {
+    if (instance_load(sql, in->request->project, in->request->instance, in->arena, &instance, err) != STATUS_OK) {
         return (int)err->code;
     }
-    return replicas_load(sql, &(struct replica_filter){.instance = instance->id}, in->arena, &in->replicas, &in->count,
-                         err);
+    return replicas_assess(sql, instance, &in->online, NULL, in->arena, &in->assessment, err);
 }
 
-static void add_volumes(const struct replica_list *in, uint64_t member, Covey__V1__InstanceReplica *replica)
+Covey__V1__InstanceReplica *replica_render(const struct replica_assessment *assessment,
+                                           const struct replica_status *status, struct arena *arena)
 {
-    for (size_t i = 0; i < in->parts.count; i++) {
-        const struct replica_part *part = &in->parts.items[i];
-        if (part->kind == PART_VOLUME && part->member == member) {
-            replica->volumes = arena_grow(in->arena, replica->volumes, replica->n_volumes, sizeof(void *));
-            replica->volumes[replica->n_volumes++] = (char *)part->name;
+    Covey__V1__InstanceReplica *out = arena_alloc(arena, sizeof *out);
+    covey__v1__instance_replica__init(out);
+    out->location = (char *)status->replica->location;
+    out->taken_at = timestamp_make(status->replica->taken_ns, arena);
+    out->usable = status->problem == NULL;
+    out->problem = (char *)(out->usable ? "" : status->problem);
+    out->missing_snapshots = (int32_t)status->missing_snapshots;
+    out->final = status->final;
+    for (size_t i = 0; i < assessment->parts.count; i++) {
+        const struct replica_part *part = &assessment->parts.items[i];
+        if (part->kind == PART_VOLUME && part->member == status->replica->member) {
+            out->volumes = arena_grow(arena, out->volumes, out->n_volumes, sizeof(void *));
+            out->volumes[out->n_volumes++] = (char *)part->name;
         }
     }
+    return out;
 }
 
 static int list_instance_replicas(struct rpc_call *call, const Covey__V1__InstanceReplicasRequest *request,
@@ -41,19 +51,13 @@ static int list_instance_replicas(struct rpc_call *call, const Covey__V1__Instan
     struct replica_list in = {.request = request, .arena = rpc_arena(call)};
     Covey__V1__ListInstanceReplicasResponse *answer = arena_alloc(in.arena, sizeof *answer);
     covey__v1__list_instance_replicas_response__init(answer);
+    online_members(&in.online, in.arena);
     if (daemon_read(the_daemon, DB_LINEARIZABLE, read_replicas, &in, NULL, err) != STATUS_OK) {
         return (int)err->code;
     }
-    answer->replicas = arena_alloc(in.arena, (in.count + 1) * sizeof(void *));
-    for (size_t i = 0; i < in.count; i++) {
-        if (in.replicas[i].snapshot == 0) {
-            Covey__V1__InstanceReplica *one = arena_alloc(in.arena, sizeof *one);
-            covey__v1__instance_replica__init(one);
-            one->location = (char *)in.replicas[i].location;
-            one->taken_at = timestamp_make(in.replicas[i].taken_ns, in.arena);
-            add_volumes(&in, in.replicas[i].member, one);
-            answer->replicas[answer->n_replicas++] = one;
-        }
+    answer->replicas = arena_alloc(in.arena, (in.assessment.count + 1) * sizeof(void *));
+    for (size_t i = 0; i < in.assessment.count; i++) {
+        answer->replicas[answer->n_replicas++] = replica_render(&in.assessment, &in.assessment.items[i], in.arena);
     }
     *response = answer;
     return STATUS_OK;
@@ -62,10 +66,13 @@ static int list_instance_replicas(struct rpc_call *call, const Covey__V1__Instan
 static const struct rpc_binding bindings[] = {
     RPC_METHOD(Api_Replicas, ListInstanceReplicas, list_instance_replicas),
     RPC_METHOD(Api_Replicas, UpdateInstanceReplicas, update_instance_replicas),
+    RPC_METHOD(Api_Replicas, VerifyInstanceReplicas, verify_instance_replicas),
+    RPC_METHOD(Api_Replicas, PromoteInstanceReplica, promote_instance_replica),
 };
 static const struct rpc_binding between_members[] = {
     RPC_METHOD(Internal_Replicas, RenewLease, renew_lease),
     RPC_METHOD(Internal_Replicas, GuardInstance, guard_instance),
+    RPC_METHOD(Internal_Replicas, SendLastChanges, send_last_changes),
     RPC_METHOD(Internal_Replicas, TakeOver, take_over),
 };
 
@@ -73,6 +80,9 @@ static void bind(struct daemon *daemon)
 {
     replicas_send_register();
     takeover_register();
+    repair_register();
+    verify_register();
+    promote_register();
     replicas_sweep_register();
     rpc_bind("covey.v1.Replicas", bindings, sizeof bindings / sizeof *bindings, NULL);
     rpc_bind("covey.internal.v1.Replicas", between_members, sizeof between_members / sizeof *between_members, NULL);

@@ -3,56 +3,77 @@
 
 #include "followers.h"
 #include "server/agent/system/conditions.h"
+#include "server/model/volume_source.h"
+#include "server/services/volumes/devices.h"
 
 enum { MEMBERS_NAMED_MAX = 5 }; /* the others are counted */
 
-int replicas_query_load(struct sql *sql, const struct instance *instance, const struct online_members *online,
-                        struct placement_query *query, struct arena *arena, struct error *err)
+/* Finds another instance that attaches the volume, and thereby keeps it from following. */
+static int find_sharer(struct sql *sql, const struct instance *instance, const char *name, const char **sharer,
+                       struct arena *arena, struct error *err)
 {
-    *query = (struct placement_query){.reason = REASON_RELOCATION,
-                                      .project = instance->project_id,
-                                      .instance = instance->id,
-                                      .leaves = instance->member,
-                                      .type = instance->type,
-                                      .stays_stopped = true,
-                                      .architecture = architecture_name((int)instance->architecture),
-                                      .config = &instance->expanded.config,
-                                      .devices = &instance->expanded.devices,
-                                      .online = *online};
-    struct followers followers;
-    if (followers_load(sql, instance, arena, &followers, err) != STATUS_OK) {
-        return (int)err->code;
+    struct volume_user *users = NULL;
+    size_t count = 0;
+    for (size_t i = 0; i < instance->expanded.devices.count && count == 0; i++) {
+        const struct device_settings *device = &instance->expanded.devices.items[i];
+        if (volume_source_names(settings_get(&device->options, "source"), name) &&
+            volumes_device_users(sql, instance->project_id, instance->member, device, arena, &users, &count, err) !=
+                STATUS_OK) {
+            return (int)err->code;
+        }
     }
-    return followers_placement_load(sql, &followers, query, arena, err);
+    for (size_t i = 0; i < count; i++) {
+        struct instance *other = NULL;
+        if (users[i].instance == 0 || users[i].instance == instance->id) {
+            continue;
+        }
+        if (instance_load_id(sql, users[i].instance, arena, &other, err) != STATUS_OK) {
+            return (int)err->code;
+        }
+        *sharer = other->project_id == instance->project_id ? arena_printf(arena, "instance \"%s\"", other->name)
+                                                            : "an instance of another project";
+        break;
+    }
+    return STATUS_OK;
+}
+
+int replicas_refusal(struct sql *sql, const struct instance *instance, const struct placement_query *query,
+                     uint64_t member, const char **out, struct arena *arena, struct error *err)
+{
+    const struct placement_member *refused = placement_member_of(query, member);
+    const char *sharer = NULL;
+    if (refused->verdict != VERDICT_VOLUME) {
+        *out = placement_refusal(query, member, arena);
+        return STATUS_OK;
+    }
+    const int status = find_sharer(sql, instance, refused->lacks, &sharer, arena, err);
+    *out = arena_printf(arena, "%s: does not have the attached volume \"%s\"%s", refused->name, refused->lacks,
+                        sharer != NULL ? arena_printf(arena, ", which cannot follow because %s attaches it too", sharer)
+                                       : "");
+    return status;
 }
 
 static size_t count_suitable(struct placement_query *query, struct arena *arena)
 {
     struct scriptlet_candidate *offers = NULL;
-    placement_decide(query);
+    placement_decide_in_turn(query, &(uint64_t){0});
     return placement_offers(query, &offers, arena);
 }
 
-static int list_refusals(struct sql *sql, const struct placement_query *query, struct buf *text, struct arena *arena,
-                         struct error *err)
+static int list_refusals(struct sql *sql, const struct instance *instance, const struct placement_query *query,
+                         struct buf *text, struct arena *arena, struct error *err)
 {
-    Covey__V1__Placement *shown = NULL;
     size_t refused = 0;
-    if (placement_show(sql, query, arena, &shown, err) != STATUS_OK) {
-        return (int)err->code;
-    }
-    covey_assert(shown->n_members == query->count); /* both list all members by ID */
     for (size_t i = 0; i < query->count; i++) {
         const struct placement_member *member = &query->members[i];
-        if (member->holds || shown->members[i]->suitable || ++refused > MEMBERS_NAMED_MAX) {
+        const char *why = NULL;
+        if (member->holds || member->verdict < VERDICT_REFUSED || ++refused > MEMBERS_NAMED_MAX) {
             continue;
         }
-        buf_printf(text, "%s%s: ", refused == 1 ? " (" : "; ", member->name);
-        if (member->verdict == VERDICT_VOLUME) {
-            buf_printf(text, "does not have the attached volume \"%s\"", member->lacks);
-        } else {
-            buf_puts(text, shown->members[i]->why);
+        if (replicas_refusal(sql, instance, query, member->id, &why, arena, err) != STATUS_OK) {
+            return (int)err->code;
         }
+        buf_printf(text, "%s%s", refused == 1 ? " (" : "; ", why);
     }
     if (refused > MEMBERS_NAMED_MAX) {
         buf_printf(text, "; and %zu more", refused - MEMBERS_NAMED_MAX);
@@ -81,7 +102,7 @@ int replicas_shortage(struct sql *sql, const struct instance *instance, const st
         out->lasting = count_suitable(&later, &scratch) < wanted;
         struct placement_query *query = out->lasting ? &later : &now;
         buf_printf(&text, "Only %zu of the %zu wanted replicas can be placed", count_suitable(query, &scratch), wanted);
-        status = list_refusals(sql, query, &text, &scratch, err);
+        status = list_refusals(sql, instance, query, &text, &scratch, err);
         out->reason = arena_strdup(arena, text.data);
     }
     buf_free(&text);
@@ -110,9 +131,12 @@ static int read_shortage(struct sql *sql, void *ud, struct error *err)
 {
     struct review *review = ud;
     struct instance *instance = NULL;
-    if (instance_load(sql, review->condition->project, review->condition->name, &review->arena, &instance, err) !=
-        STATUS_OK) {
-        return (int)err->code;
+    const struct instance_filter filter = {.project = review->condition->project, .name = review->condition->name};
+    size_t count = 0;
+    review->shortage = (struct replica_shortage){0};
+    const int status = instances_load(sql, &filter, true, &review->arena, &instance, &count, err);
+    if (status != STATUS_OK || count == 0) {
+        return status;
     }
     return replicas_shortage(sql, instance, &review->online, &review->shortage, &review->arena, err);
 }
@@ -130,7 +154,7 @@ void replicas_review_impossible(void)
         }
         review.condition = &list.items[i];
         const int status = daemon_read(the_daemon, DB_LOCAL, read_shortage, &review, NULL, &err);
-        if (status == STATUS_NOT_FOUND || (status == STATUS_OK && !review.shortage.lasting)) {
+        if (status == STATUS_OK && !review.shortage.lasting) {
             condition_clear(review.condition); /* after another error, the next review decides */
         }
     }

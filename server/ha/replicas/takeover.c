@@ -6,16 +6,14 @@
 #include "server/cluster/members.h"
 #include "server/core/base/phase.h"
 #include "server/core/scheduler/self_request.h"
-#include "server/core/warnings/warnings.h"
 #include "server/model/sql_values.h"
 #include "server/services/pools/rules.h"
 #include "server/services/volumes/remote.h"
+#include "suspension.h"
 #include <stdlib.h>
 #include <string.h>
 
 #include <inttypes.h>
-
-#define NS_PER_S INT64_C(1000000000)
 
 enum {
     TAKEN_MS = 30 * 60 * 1000, /* for all instances of a member that is being removed */
@@ -24,37 +22,10 @@ enum {
 
 /* ---- one instance ---- */
 
-/* Returns ` and volume "a"`, ` and volumes "a", "b"` or "". */
-static const char *name_left_volumes(const struct changed_volumes *volumes, struct arena *arena)
-{
-    const char *text = "";
-    for (size_t i = 0; i < volumes->followers.count; i++) {
-        const char *before = i > 0 ? ", " : volumes->followers.count > 1 ? " and volumes " : " and volume ";
-        text = arena_printf(arena, "%s%s\"%s\"", text, before, volumes->left[i].name);
-    }
-    return text;
-}
-
 void takeover_tell(const struct change_over *over, const struct instance *now, const struct caller *requestor)
 {
     struct arena *arena = over->arena;
-    char taken[40];
-    time_rfc3339(over->taken_ns / NS_PER_S * NS_PER_S, taken, sizeof taken);
-    const char *was = over->was->member_name;
-    const char *rest =
-        over->gone
-            ? arena_printf(arena, "Later changes were lost with %s", was)
-            : arena_printf(arena, "The old data on %s is in instance \"%s\"%s; delete it when no longer required", was,
-                           over->left, name_left_volumes(&over->volumes, arena));
-    const struct warning warning = {.kind = WARNING_REPLICA_STARTED,
-                                    .member = over->gone ? 0 : over->was->member, /* until it is restored */
-                                    .project = now->project,
-                                    .entity_url = instance_url(arena, "instances", now->project, now->name),
-                                    .message =
-                                        arena_printf(arena, "Instance \"%s\" moved to %s with its data as of %s. %s",
-                                                     now->name, now->member_name, taken, rest)};
-    log_warn("replicas.started", "text=\"%s\"", warning.message);
-    warnings_raise(the_daemon, &warning);
+    log_warn("replicas.started", "text=\"%s\"", over->report);
     instance_event("instance-updated", now, requestor, NULL);
     change_volumes_finish(&over->volumes, requestor, arena);
 }
@@ -90,6 +61,7 @@ static int check_takeover(struct sql *sql, void *ud, const char *uuid, struct er
 {
     const Covey__Internal__V1__TakeOverRequest *request = ud;
     int64_t due = 0, shared = 0, longest_ms = 0;
+    struct planned_shutdown shutdown = {0};
     if (request->only_bar) {
         return STATUS_OK;
     }
@@ -97,13 +69,17 @@ static int check_takeover(struct sql *sql, void *ud, const char *uuid, struct er
         sql_get_int(sql, &longest_ms, err,
                     "SELECT coalesce((SELECT longest_ms FROM nodes_leases WHERE node_id = ?1), 1)", "i",
                     (int64_t)request->member) != STATUS_OK ||
+        (!request->gone && planned_shutdown_load(sql, request->member, &shutdown, err) != STATUS_OK) ||
         shared_count(sql, request->member, request->gone, &shared, err) != STATUS_OK) {
         return (int)err->code;
     }
-    int status = sql_get_int(sql, &due, err,
-                             "SELECT count(*) FROM instances i LEFT JOIN nodes_leases l ON l.node_id = i.node_id"
-                             " WHERE (?2 OR l.longest_ms > 0) AND" TO_BE_TAKEN,
-                             "ii", (int64_t)request->member, (int64_t)request->gone);
+    /* change_over_write() decides on a suspension. This only avoids takeovers that could do nothing. */
+    int status = sql_get_int(
+        sql, &due, err,
+        "SELECT count(*) FROM instances i LEFT JOIN nodes_leases l ON l.node_id = i.node_id"
+        " WHERE (?2 OR l.longest_ms > 0) AND (NOT ?3 OR (?4 > 0 AND NOT i.stateful AND EXISTS"
+        " (SELECT 1 FROM instances_replicas WHERE instance_id = i.id AND taken_date > ?4))) AND" TO_BE_TAKEN,
+        "iiii", (int64_t)request->member, (int64_t)request->gone, (int64_t)shutdown.planned, shutdown.stopped_ns);
     if (status != STATUS_OK || due != 0 || (shared != 0 && (longest_ms != 0 || request->gone))) {
         return status;
     }

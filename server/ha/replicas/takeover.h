@@ -23,7 +23,7 @@ struct takeover_due { /* a member's instances that are to be taken over */
 };
 int takeover_read_due(struct sql *sql, void *ud, struct error *err);
 struct change_over;
-/* After the write: raises a warning and emits events about the new member and the copies that stay behind. */
+/* After the write: emits events about the new member and the copies that stay behind. */
 void takeover_tell(const struct change_over *over, const struct instance *now, const struct caller *requestor);
 
 /* ---- failover.c ---- */
@@ -61,12 +61,13 @@ struct change_over {
     int64_t instance;
     uint64_t from;                /* the lost member */
     bool gone;                    /* it is removed for good */
+    uint64_t target;              /* the member whose replica an administrator promotes, or 0 */
     const char *operation;        /* the takeover that will start the instance; NULL if none runs */
     struct online_members online; /* the candidates */
 
     struct instance *was; /* The write sets the rest: the instance before the switch, */
     uint64_t member;      /* its new member, */
-    int64_t taken_ns;     /* the time of the replica, */
+    const char *report;   /* the text of the warning, */
     const char *left;     /* and the name of the instance that keeps the lost member's copy. */
     struct changed_volumes volumes;
     bool done; /* false if the instance no longer needed a takeover */

@@ -196,6 +196,18 @@ int volumes_lacking(struct sql *sql, int64_t project, uint64_t member, const str
     return status;
 }
 
+int volumes_device_users(struct sql *sql, int64_t project, uint64_t member, const struct device_settings *device,
+                         struct arena *arena, struct volume_user **out, size_t *count, struct error *err)
+{
+    struct volume *volume = NULL;
+    *count = 0;
+    if (volume_of(device, arena) != NULL &&
+        find_device_volume(sql, project, member, device, arena, &volume, err) != STATUS_OK) {
+        return (int)err->code;
+    }
+    return volume != NULL ? volume_users(sql, volume, arena, out, count, err) : STATUS_OK;
+}
+
 static int attached_only_by(struct sql *sql, const struct volume *volume, int64_t instance, struct arena *arena,
                             bool *only, struct error *err)
 {

@@ -45,6 +45,11 @@ int volumes_taken(struct sql *sql, const struct volume *volumes, size_t count, u
                   struct error *err);
 int volumes_refuse_taken(const char *member, const char *name, struct error *err);
 
+struct volume_user;
+/* volume_users() for the volume that the device attaches on the member. None if it attaches none. */
+int volumes_device_users(struct sql *sql, int64_t project, uint64_t member, const struct device_settings *device,
+                         struct arena *arena, struct volume_user **out, size_t *count, struct error *err);
+
 struct volume_sharer {
     const char *volume; /* its name */
     int64_t instance;

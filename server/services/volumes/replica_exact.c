@@ -12,7 +12,7 @@ int replica_is_exact(struct sql *sql, const struct replica *root, bool *exact, s
     bool known = false;
     int64_t count = 0;
     if (replicas_exact_known(sql, &known, err) != STATUS_OK ||
-        (known && root != NULL &&
+        (known && root != NULL && root->state != REPLICA_DAMAGED &&
          sql_get_int(sql, &count, err, "SELECT count(*) FROM instances_replicas WHERE id = ?1 AND exact", "i",
                      root->id) != STATUS_OK)) {
         return (int)err->code;

@@ -8,12 +8,34 @@ int replicas_known(struct sql *sql, bool *known, struct error *err)
     return db_schema_has(sql, STEP, known, err);
 }
 
-/* The condition for a struct replica_filter. */
-#define CHOSEN "(?1 = 0 OR r.id = ?1) AND (?2 = 0 OR r.instance_id = ?2) AND (?3 = 0 OR r.node_id = ?3)"
+int replica_states_known(struct sql *sql, bool *known, struct error *err)
+{
+    enum { STEP = 36 }; /* storage/schema/036_replica_states.sql */
+    return db_schema_has(sql, STEP, known, err);
+}
+
+int replica_states_require(struct sql *sql, struct error *err)
+{
+    bool known = false;
+    const int status = replica_states_known(sql, &known, err);
+    return status != STATUS_OK || known
+               ? status
+               : error_set(err, STATUS_FAILED_PRECONDITION, "Wait for other cluster nodes to upgrade their versions");
+}
+
+/* The condition for a struct replica_filter. The range lets SQLite use the index. */
+#define CHOSEN                                                                                                         \
+    "(?1 = 0 OR r.id = ?1) AND r.instance_id BETWEEN ?2 AND coalesce(nullif(?2, 0), 1 << 62)"                          \
+    " AND (?3 = 0 OR r.node_id = ?3)"
+#define LOAD(state)                                                                                                    \
+    "SELECT r.id, r.instance_id, r.snapshot_id, r.storage_pool_id, r.taken_date, r.node_id, r.volume, n.name, " state  \
+    " FROM instances_replicas r JOIN nodes n ON n.id = r.node_id WHERE " CHOSEN                                        \
+    " ORDER BY r.taken_date DESC, r.node_id, r.id"
 #define ORPHAN                                                                                                         \
     "(r.instance_id NOT IN (SELECT id FROM instances)"                                                                 \
     " OR (r.snapshot_id <> 0 AND NOT EXISTS (SELECT 1 FROM instances_snapshots s WHERE s.id = r.snapshot_id"           \
-    " AND s.instance_id = r.instance_id)))"
+    " AND s.instance_id = r.instance_id)) OR r.storage_pool_id <> (SELECT o.storage_pool_id"                           \
+    " FROM instances_replicas o WHERE o.instance_id = r.instance_id AND o.node_id = r.node_id AND o.snapshot_id = 0))"
 
 int replicas_load(struct sql *sql, const struct replica_filter *filter, struct arena *arena, struct replica **out,
                   size_t *count, struct error *err)
@@ -25,11 +47,11 @@ int replicas_load(struct sql *sql, const struct replica_filter *filter, struct a
     if (status != STATUS_OK || !known) {
         return status;
     }
-    struct sql_stmt *s = sql_query(sql,
-                                   "SELECT r.id, r.instance_id, r.snapshot_id, r.storage_pool_id, r.taken_date,"
-                                   " r.node_id, r.volume, n.name FROM instances_replicas r JOIN nodes n"
-                                   " ON n.id = r.node_id WHERE " CHOSEN " ORDER BY r.taken_date DESC, r.node_id, r.id",
-                                   "iii", filter->id, filter->instance, (int64_t)filter->member);
+    if (replica_states_known(sql, &known, err) != STATUS_OK) {
+        return (int)err->code;
+    }
+    struct sql_stmt *s = sql_query(sql, known ? LOAD("r.state") : LOAD("0"), "iii", filter->id, filter->instance,
+                                   (int64_t)filter->member);
     while (sql_next(s)) {
         *out = arena_grow(arena, *out, *count, sizeof **out);
         (*out)[(*count)++] = (struct replica){.id = sql_int(s, 0),
@@ -38,6 +60,7 @@ int replicas_load(struct sql *sql, const struct replica_filter *filter, struct a
                                               .pool_id = sql_int(s, 3),
                                               .taken_ns = sql_int(s, 4),
                                               .member = (uint64_t)sql_int(s, 5),
+                                              .state = (enum replica_state)sql_int(s, 8),
                                               .volume = arena_strdup(arena, sql_text(s, 6)),
                                               .location = arena_strdup(arena, sql_text(s, 7))};
     }
@@ -65,6 +88,31 @@ int replicas_drop(struct sql *sql, const struct replica_filter *filter, struct e
         return status;
     }
     return replica_parts_drop_orphans(sql, filter->instance, err);
+}
+
+int replicas_drop_copy(struct sql *sql, int64_t instance, const char *volume, struct error *err)
+{
+    static const char *const steps[] = {
+        NOTE "r.volume = ?1", DROP "r.volume = ?1",
+        "UPDATE instances_replicas_parts SET storage_volume_id = -1 WHERE volume = ?1"}; /* which makes it an orphan */
+    for (size_t i = 0; i < sizeof steps / sizeof *steps; i++) {
+        if (sql_exec(sql, err, steps[i], "s", volume) != STATUS_OK) {
+            return (int)err->code;
+        }
+    }
+    return replica_parts_drop_orphans(sql, instance, err);
+}
+
+int replicas_mark(struct sql *sql, const struct replica_filter *filter, enum replica_state state, struct error *err)
+{
+    bool known = false;
+    const int status = replica_states_known(sql, &known, err);
+    if (status != STATUS_OK || !known) {
+        return status;
+    }
+    return sql_exec(sql, err,
+                    "UPDATE instances_replicas AS r SET state = ?4 WHERE state < ?4 AND snapshot_id = 0 AND " CHOSEN,
+                    "iiii", filter->id, filter->instance, (int64_t)filter->member, (int64_t)state);
 }
 
 int replicas_drop_orphans(struct sql *sql, struct error *err)

@@ -5,9 +5,17 @@
 
 #include "server/services/transfer/copies.h"
 
+/* Of a root volume's replica. Stored, so the numbers never change. */
+enum replica_state {
+    REPLICA_GOOD = 0,
+    REPLICA_OUTDATED = 1, /* usable, but to be updated at once */
+    REPLICA_DAMAGED = 2,  /* it or one of its custom volumes differs from the source, so neither is a base for a copy */
+};
+
 struct replica {
     int64_t id, instance, snapshot, pool_id, taken_ns; /* snapshot 0: the instance itself */
     uint64_t member;
+    enum replica_state state;
     const char *volume, *location; /* location: the member's name */
 };
 struct replica_filter { /* 0 = all */
@@ -16,13 +24,20 @@ struct replica_filter { /* 0 = all */
 };
 
 int replicas_known(struct sql *sql, bool *known, struct error *err); /* whether all members have the table */
+/* The same for states, digests and shutdowns. The second fails with FAILED_PRECONDITION instead. */
+int replica_states_known(struct sql *sql, bool *known, struct error *err);
+int replica_states_require(struct sql *sql, struct error *err);
 /* Newest first, then by member. Empty until all members have the table. */
 int replicas_load(struct sql *sql, const struct replica_filter *filter, struct arena *arena, struct replica **out,
                   size_t *count, struct error *err);
 /* Deletes the rows, and marks the volumes for copies_remove() with the instance's UUID. The replicas' parts
  * (replica_parts.h) go too, unless the filter names one row: its successor may inherit them. */
 int replicas_drop(struct sql *sql, const struct replica_filter *filter, struct error *err);
-/* Replicas whose instance or snapshot no longer exists. */
+/* The same for one copy: of the root, a custom volume or a snapshot. */
+int replicas_drop_copy(struct sql *sql, int64_t instance, const char *volume, struct error *err);
+/* Sets the state of those whose state is better. */
+int replicas_mark(struct sql *sql, const struct replica_filter *filter, enum replica_state state, struct error *err);
+/* Replicas whose instance or snapshot no longer exists, and snapshots in another pool than their root's replica. */
 int replicas_orphans(struct sql *sql, int64_t *count, struct error *err);
 int replicas_drop_orphans(struct sql *sql, struct error *err);
 

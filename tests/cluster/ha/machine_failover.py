@@ -79,6 +79,7 @@ def machine_fails_over():
     machines.shell(leader, "v1", "echo replicated >/data; sync")
     leader.covey("replica", "update", "v1", seconds=300)
     machines.shell(leader, "v1", "echo lost >/data; sync")
+    leader.covey("replica", "verify", "v1", seconds=300)
     forecast_counts_memory(leader, second, first)
 
     # Both sides of the partition are alive, and the watchdog kills QEMU before the replica starts.

@@ -115,15 +115,16 @@ def sends_differences(member, home):
 def one_fails_alone(member, others):
     """A member that cannot store its replica does not keep the other from being updated."""
     for broken, sound in (others, others[::-1]):
-        before = {one["location"]: one["taken_at"] for one in listed(member)}
         folder = f"{broken.dir}/storage-pools/default/custom"
         broken.run(["chattr", "+i", folder])
         try:
+            member.covey("replica", "update", "db", check=False)  # waits for an automatic retry that is under way
+            before = {one["location"]: one["taken_at"] for one in listed(member)}
             result = member.covey("replica", "update", "db", check=False)
+            after = {one["location"]: one["taken_at"] for one in listed(member)}
         finally:
             broken.run(["chattr", "-i", folder])
         assert result.returncode != 0 and 'Storage volume "logs"' in result.stderr, result
-        after = {one["location"]: one["taken_at"] for one in listed(member)}
         assert after[broken.name] == before[broken.name] and after[sound.name] != before[sound.name], (before, after)
 
 

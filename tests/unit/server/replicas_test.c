@@ -77,16 +77,6 @@ static void replicas_stay_where_they_are(void **state)
     assert_true(out[0] == 5 && out[3] == 4);
 }
 
-static void the_newest_that_somebody_may_take(void **state)
-{
-    const struct replica_place places[] = {{2, 300}, {3, 500}, {4, 500}, {5, 900}};
-    const uint64_t offered[] = {2, 4, 7};
-    assert_int_equal(replicas_newest(offered, 3, places, 4), 500);
-    assert_int_equal(replicas_newest(offered, 1, places, 4), 300);
-    assert_int_equal(replicas_newest(offered + 2, 1, places, 4), 0);
-    assert_int_equal(replicas_newest(offered, 3, places, 0), 0);
-}
-
 int main(void)
 {
     const struct CMUnitTest tests[] = {
@@ -94,7 +84,6 @@ int main(void)
         cmocka_unit_test(who_waits_knows_the_longest_lease),
         cmocka_unit_test(never_two),
         cmocka_unit_test(replicas_stay_where_they_are),
-        cmocka_unit_test(the_newest_that_somebody_may_take),
     };
     return cmocka_run_group_tests(tests, NULL, NULL);
 }

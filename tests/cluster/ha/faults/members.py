@@ -41,11 +41,12 @@ def dead_member(cluster):
     dead.kill()
     cluster.heal()
     dead.start()
-    restore, _, missing = yield (Finding("restore", "back after a failure", "starts no instances", member=dead),
-                                 Finding("instance-down", "has not been restored", url=web), Finding("replica-missing"))
+    restore, *_ = yield (Finding("restore", "back after a failure", "starts no instances", member=dead),
+                         Finding("instance-down", "has not been restored", url=web),
+                         Finding("replica-missing", f"{dead.name}: is evacuated"))
     assert "maintenance" not in state_of(cluster, dead)[1] and not runs(cluster, "web")
     run_fix(first, restore, "--force")
-    run_fix(first, missing)
+    run_fix(first, (yield Finding("failover", "db-lost")))
     yield
     wait_until(lambda: runs(cluster, "web") and runs(cluster, "db"), SECONDS, "both instances to run")
     first.covey("delete", "--force", *first.covey("list", "-c", "n", "-f", "csv").stdout.split())

@@ -47,6 +47,7 @@ def volume_prevents_replicas(cluster):
 def late_replica(cluster):
     first, then = cluster[1], time.gmtime(time.time() - 7200)
     config = {"replica.members": "1", "replica.schedule": f"{then.tm_min} {then.tm_hour} * * *"}
+    first.covey("config", "set", "cluster.healing_threshold=60")
     first.rest.post("/1.0/instances", {"name": "late", "source": {"type": "none"}, "config": config})
     wait_until(lambda: first.rest.get("/1.0/instances/late/replicas")
                and not first.rest.get("/1.0/operations").get("running"), SECONDS, "a replica")
@@ -54,6 +55,7 @@ def late_replica(cluster):
     run_fix(first, (yield Finding("replica", "no new replica since", url="/1.0/instances/late")))
     yield
     first.covey("delete", "late")
+    first.covey("config", "unset", "cluster.healing_threshold")
 
 
 def in_mounts_of(member, *command):

@@ -32,6 +32,7 @@ interface Replica {
   location: string;
   taken_at: string;
   volumes: string[];
+  problem?: string;
 }
 
 function KeysButton(props: { instance: Instance; label: string; keys: Record<string, FieldSpec> }): JSX.Element {
@@ -65,6 +66,9 @@ function Replicas({ instance }: { instance: Instance }): JSX.Element {
           <Action disabled={!wanted} run={() => change("POST", url, {})}>
             Update now
           </Action>
+          <Action disabled={!wanted} run={() => change("POST", instanceUrl(instance, "/replicas/verify"), {})}>
+            Verify
+          </Action>
           <KeysButton instance={instance} label="Set replicas" keys={REPLICA_FIELDS} />
         </>
       }
@@ -77,6 +81,7 @@ function Replicas({ instance }: { instance: Instance }): JSX.Element {
           ["Taken", (replica) => formatTime(replica.taken_at)],
           ["Age", (replica) => formatDuration(Math.max(0, Date.now() - Date.parse(replica.taken_at)) / 1000)],
           ["Volumes", (replica) => <Tags names={replica.volumes} />],
+          ["State", (replica) => (replica.problem ? `Unusable (${replica.problem})` : "Usable")],
         ]}
       />
     </Card>

@@ -1,0 +1,70 @@
+/* The digests of what a replica was made from; see verify.h. */
+#include "verify.h"
+
+#include "send_volumes.h"
+#include "server/cluster/agents.h"
+#include "server/services/volumes/replica_rows.h"
+
+typedef Covey__Internal__V1__VolumeSpec VolumeSpec;
+
+int replica_digest(uint64_t member, const VolumeSpec *volume, const char **digest, struct arena *arena,
+                   struct error *err)
+{
+    Covey__Internal__V1__VolumeDigest *answer = NULL;
+    if (agent_digest_volume(to_agent_as_leader(member, arena, TRANSFER_MS), volume, &answer, err) != STATUS_OK) {
+        return (int)err->code;
+    }
+    *digest = answer->digest;
+    return STATUS_OK;
+}
+
+struct record {
+    int64_t instance, taken_ns, volume;
+    const char *digest;
+};
+
+static int read_known(struct sql *sql, void *ud, struct error *err)
+{
+    return replica_states_known(sql, ud, err);
+}
+
+static int write_record(struct sql *sql, void *ud, struct buf *result, struct error *err)
+{
+    const struct record *in = ud;
+    if (sql_exec(sql, err,
+                 "DELETE FROM instances_replicas_digests WHERE instance_id = ?1 AND CASE taken_date WHEN ?2"
+                 " THEN storage_volume_id = ?3 ELSE taken_date NOT IN"
+                 " (SELECT taken_date FROM instances_replicas WHERE instance_id = ?1 AND snapshot_id = 0) END",
+                 "iii", in->instance, in->taken_ns, in->volume) != STATUS_OK) {
+        return (int)err->code;
+    }
+    return sql_exec(sql, err,
+                    "INSERT INTO instances_replicas_digests (instance_id, taken_date, storage_volume_id, digest)"
+                    " SELECT id, ?2, ?3, ?4 FROM instances WHERE id = ?1 AND ?4 <> ''",
+                    "iiis", in->instance, in->taken_ns, in->volume, in->digest);
+}
+
+static void record_digest(uint64_t member, const VolumeSpec *source, struct record record, struct arena *arena)
+{
+    struct error err = ERROR_INIT;
+    bool known = false;
+    if (replica_keeps_base(source->pool->driver)) {
+        return;
+    }
+    if (daemon_read(the_daemon, DB_LOCAL, read_known, &known, NULL, &err) != STATUS_OK ||
+        (known && (replica_digest(member, source, &record.digest, arena, &err) != STATUS_OK ||
+                   daemon_write(the_daemon, NULL, write_record, &record, NULL, NULL, NULL, &err) != STATUS_OK))) {
+        log_warn("replicas.digest", "volume=%s error=\"%s\"", source->id, err.text);
+    }
+}
+
+void replica_digests_record(uint64_t member, const VolumeSpec *root, const struct sent_volumes *volumes,
+                            int64_t taken_ns)
+{
+    struct record record = {.instance = volumes->instance, .taken_ns = taken_ns};
+    record_digest(member, root, record, op_arena(volumes->op));
+    for (size_t i = 0; i < volumes->count; i++) {
+        record.volume = volumes->items[i].volume->id;
+        record_digest(member, volumes->items[i].source, record, op_arena(volumes->op));
+    }
+}

@@ -1,0 +1,100 @@
+/* The warning about a failover. If writes were lost, it lasts as long as the instance that has them. */
+#include "takeover.h"
+
+#include "server/core/warnings/warnings.h"
+
+#define NS_PER_S INT64_C(1000000000)
+
+/* Returns ` and volume "a"`, ` and volumes "a", "b"` or "". */
+static const char *name_left_volumes(const struct changed_volumes *volumes, struct arena *arena)
+{
+    const char *text = "";
+    for (size_t i = 0; i < volumes->followers.count; i++) {
+        const char *before = i > 0 ? ", " : volumes->followers.count > 1 ? " and volumes " : " and volume ";
+        text = arena_printf(arena, "%s%s\"%s\"", text, before, volumes->left[i].name);
+    }
+    return text;
+}
+
+static const char *describe(const struct change_over *over, const struct replica_status *chosen)
+{
+    struct arena *arena = over->arena;
+    char taken[40];
+    time_rfc3339(chosen->replica->taken_ns / NS_PER_S * NS_PER_S, taken, sizeof taken);
+    const char *moved =
+        arena_printf(arena, "Instance \"%s\" moved to %s with %s", over->was->name, chosen->replica->location,
+                     chosen->final ? "all its data" : arena_printf(arena, "its data as of %s", taken));
+    if (over->gone) {
+        return chosen->final
+                   ? moved
+                   : arena_printf(arena, "%s. Later changes were lost with %s", moved, over->was->member_name);
+    }
+    return arena_printf(arena, "%s. The old data on %s is in instance \"%s\"%s; delete it when no longer required",
+                        moved, over->was->member_name, over->left, name_left_volumes(&over->volumes, arena));
+}
+
+int failover_warning_raise(struct sql *sql, struct change_over *over, const struct replica_status *chosen,
+                           struct error *err)
+{
+    const struct instance *was = over->was;
+    const struct warning warning = {.kind = WARNING_REPLICA_STARTED,
+                                    .member = over->gone ? 0 : was->member,
+                                    .project = was->project,
+                                    .entity_url = instance_url(over->arena, "instances", was->project, was->name),
+                                    .message = describe(over, chosen)};
+    bool known = false;
+    over->report = warning.message;
+    /* The acknowledgement of an earlier failover does not cover this one. */
+    if (warning_resolve(sql, &warning, time_unix_ns(), err) != STATUS_OK ||
+        warning_raise(sql, &warning, time_unix_ns(), err) != STATUS_OK ||
+        replica_states_known(sql, &known, err) != STATUS_OK) {
+        return (int)err->code;
+    }
+    if (!known || over->gone || chosen->final) {
+        return STATUS_OK;
+    }
+    return sql_exec(sql, err,
+                    "INSERT INTO warnings_lost_copies (warning_id, instance_id) SELECT w.id, i.id"
+                    " FROM warnings w, instances i WHERE w.type_code = ?1 AND w.node_id = ?2 AND w.entity = ?3"
+                    " AND i.project_id = ?4 AND i.name = ?5",
+                    "iisis", (int64_t)warning.kind, (int64_t)was->member, warning.entity_url, was->project_id,
+                    over->left);
+}
+
+/* Without lost writes, the warning ends with the restore of the former member: no instance names it as its origin. */
+#define ENDED                                                                                                          \
+    " WHERE type_code = ?1 AND status <> ?2 AND CASE WHEN id IN (SELECT warning_id FROM warnings_lost_copies)"         \
+    " THEN id NOT IN (SELECT l.warning_id FROM warnings_lost_copies l JOIN instances i ON i.id = l.instance_id)"       \
+    " ELSE node_id IN (SELECT id FROM nodes n WHERE state = ?3 AND online AND NOT EXISTS"                              \
+    " (SELECT 1 FROM instances_config WHERE key = '" EVACUATION_ORIGIN "' AND value = n.name)) END"
+
+static int count_ended(struct sql *sql, void *ud, struct error *err)
+{
+    bool known = false;
+    const int status = replica_states_known(sql, &known, err);
+    if (status != STATUS_OK || !known) {
+        return status;
+    }
+    return sql_get_int(sql, ud, err, "SELECT count(*) FROM warnings" ENDED, "iii", (int64_t)WARNING_REPLICA_STARTED,
+                       (int64_t)WARNING_RESOLVED, (int64_t)MEMBER_CREATED);
+}
+
+static int write_ended(struct sql *sql, void *ud, struct buf *result, struct error *err)
+{
+    if (sql_exec(sql, err, "UPDATE warnings SET status = ?2, last_seen_date = ?4" ENDED, "iiii",
+                 (int64_t)WARNING_REPLICA_STARTED, (int64_t)WARNING_RESOLVED, (int64_t)MEMBER_CREATED,
+                 time_unix_ns()) != STATUS_OK) {
+        return (int)err->code;
+    }
+    return sql_exec(sql, err, "DELETE FROM warnings_lost_copies WHERE instance_id NOT IN (SELECT id FROM instances)",
+                    "");
+}
+
+int failover_warnings_resolve(struct error *err)
+{
+    int64_t count = 0;
+    if (daemon_read(the_daemon, DB_LOCAL, count_ended, &count, NULL, err) != STATUS_OK) {
+        return (int)err->code;
+    }
+    return count > 0 ? daemon_write(the_daemon, NULL, write_ended, NULL, NULL, NULL, NULL, err) : STATUS_OK;
+}

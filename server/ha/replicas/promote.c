@@ -1,0 +1,140 @@
+/* The failover of one instance at an administrator's request. It needs no healing threshold and overrides a suspension,
+ * but is fenced like any other: its row keeps the former member from getting a lease. */
+#include "takeover.h"
+
+#include "server/cluster/members.h"
+#include "server/core/base/timestamp.h"
+#include "server/services/instances/run/power.h"
+#include "server/services/pools/rules.h"
+#include "suspension.h"
+
+typedef Covey__V1__PromoteInstanceReplicaRequest Request;
+typedef Covey__Internal__V1__Promotion Promotion;
+
+static int promote_run(struct op *op, struct error *err)
+{
+    const Promotion *request = (const Promotion *)op_request(op, &covey__internal__v1__promotion__descriptor, err);
+    if (request == NULL || lease_await_end(op_member(op), request->host_is_off, err) != STATUS_OK ||
+        (request->uses_shared_pool && shared_fence(op_member(op), false, op_arena(op), err) != STATUS_OK)) {
+        return (int)err->code;
+    }
+    const struct change_over wanted = {.instance = request->instance, .from = op_member(op), .target = request->target};
+    return failover_promote(op, &wanted, err);
+}
+
+static const struct op_kind promote_kind = {
+    .type = KIND_PROMOTE_REPLICA, .description = "Promoting replica", .class = OP_TASK, .run = promote_run};
+
+struct promotion_check {
+    const Request *request;
+    struct arena *arena;
+    struct online_members online;
+    struct instance *instance;
+    Promotion promotion;
+    Covey__V1__ReplicaPromotionPlan plan;
+};
+
+static int check_stopped(struct sql *sql, const struct promotion_check *in, struct error *err)
+{
+    const struct instance *instance = in->instance;
+    struct planned_shutdown shutdown;
+    int64_t lease_ms = 0;
+    if (planned_shutdown_load(sql, instance->member, &shutdown, err) != STATUS_OK ||
+        lease_read_longest(sql, instance->member, &lease_ms, err) != STATUS_OK) {
+        return (int)err->code;
+    }
+    if (shutdown.stopped_ns == 0 && member_online(the_daemon, instance->member)) {
+        return error_set(err, STATUS_FAILED_PRECONDITION,
+                         "The instance's member %s is online; \"covey move\" relocates it without losing data",
+                         instance->member_name);
+    }
+    if (lease_ms == 0 && !in->request->host_is_off) {
+        return error_set(err, STATUS_FAILED_PRECONDITION,
+                         "The instance may still be running on %s, because cluster.healing_threshold was not set. "
+                         "Turn that host off, and confirm it with --host-is-off",
+                         instance->member_name);
+    }
+    return STATUS_OK;
+}
+
+static int choose(struct sql *sql, struct promotion_check *in, struct error *err)
+{
+    struct replica_assessment assessment;
+    const char *location = in->request->location;
+    uint64_t member = 0, turn = placement_turn();
+    if (replicas_assess(sql, in->instance, &in->online, NULL, in->arena, &assessment, err) != STATUS_OK) {
+        return (int)err->code;
+    }
+    for (size_t i = 0; i < assessment.count; i++) {
+        member = str_eq(assessment.items[i].replica->location, location) ? assessment.items[i].replica->member : member;
+    }
+    if (member == 0 && !str_empty(location)) {
+        return error_set(err, STATUS_INVALID_ARGUMENT, "Invalid location: \"%.64s\" has no replica of the instance",
+                         location);
+    }
+    const struct replica_status *chosen = replica_choose(&assessment, member, &turn);
+    if (chosen == NULL) {
+        return error_set(err, STATUS_FAILED_PRECONDITION, "The instance cannot start from a replica: %s",
+                         assessment.problems != NULL ? assessment.problems : "it has none");
+    }
+    in->promotion.instance = in->instance->id;
+    in->promotion.target = chosen->replica->member;
+    in->plan.replica = replica_render(&assessment, chosen, in->arena);
+    in->plan.former_location = (char *)in->instance->member_name;
+    in->plan.starts = power_should_run(in->instance->power.state);
+    return STATUS_OK;
+}
+
+static int check_promotion(struct sql *sql, void *ud, struct error *err)
+{
+    struct promotion_check *in = ud;
+    Covey__Internal__V1__InstanceSpec *spec = NULL;
+    if (instance_load(sql, in->request->project, in->request->instance, in->arena, &in->instance, err) != STATUS_OK ||
+        replica_states_require(sql, err) != STATUS_OK || choose(sql, in, err) != STATUS_OK ||
+        instance_agent_spec(sql, in->instance, in->arena, &spec, err) != STATUS_OK) {
+        return (int)err->code;
+    }
+    for (size_t i = 0; i < spec->n_volumes; i++) {
+        in->promotion.uses_shared_pool |= pool_driver_remote(spec->volumes[i]->volume->pool->driver);
+    }
+    if (in->instance->phase != PHASE_CREATED) {
+        return error_set(err, STATUS_FAILED_PRECONDITION, "The instance is being created or deleted");
+    }
+    return check_stopped(sql, in, err);
+}
+
+/* A restore of the former member then brings the instance back, as after any failover. */
+static int prepare_promotion(struct sql *sql, void *ud, const char *uuid, struct error *err)
+{
+    const struct instance *instance = ud;
+    return failover_prepare(sql, instance->member, err);
+}
+
+int promote_instance_replica(struct rpc_call *call, const Request *request, Covey__V1__Operation **response,
+                             struct error *err, void *ud)
+{
+    struct promotion_check in = {.request = request,
+                                 .arena = rpc_arena(call),
+                                 .promotion = COVEY__INTERNAL__V1__PROMOTION__INIT,
+                                 .plan = COVEY__V1__REPLICA_PROMOTION_PLAN__INIT};
+    const char *project = project_or_default(request->project);
+    in.promotion.host_is_off = request->host_is_off;
+    online_members(&in.online, in.arena);
+    const int checks = daemon_read(the_daemon, DB_LINEARIZABLE, check_promotion, &in, NULL, err);
+    if (request->dry_run) {
+        return checks == STATUS_OK ? op_dry_run(&in.plan.base, in.arena, (ProtobufCMessage **)response, err) : checks;
+    }
+    const struct op_spec op = {.kind = &promote_kind,
+                               .project = project,
+                               .member = in.instance != NULL ? in.instance->member : 0,
+                               .resources_json = instance_resources(in.arena, project, request->instance),
+                               .request = &in.promotion.base,
+                               .prepare = prepare_promotion,
+                               .ud = in.instance};
+    return op_create_checked(call, &op, checks, response, err);
+}
+
+void promote_register(void)
+{
+    op_register(&promote_kind);
+}

@@ -1,0 +1,93 @@
+/* See shutdown.h. */
+#include "shutdown.h"
+
+#include "replicas.h"
+#include "server/core/base/keys.h"
+#include "server/core/scheduler/self_request.h"
+#include <pthread.h>
+#include <stdatomic.h>
+
+enum { SENDERS = 4, MINUTE_MS = 60000, MINUTES_MAX = 24 * 60 };
+
+static int count_replicas(struct sql *sql, void *ud, struct error *err)
+{
+    return sql_get_int(sql, ud, err, "SELECT count(*) FROM instances_replicas", "");
+}
+
+void replicas_shutdown_begin(void)
+{
+    struct error err = ERROR_INIT;
+    int64_t replicas = 0;
+    if (!daemon_clustered(the_daemon)) {
+        return;
+    }
+    /* The replicas of other members matter too, because the quorum may leave with this one. A member without a copy of
+     * the database has no vote. */
+    daemon_read(the_daemon, DB_LOCAL, count_replicas, &replicas, NULL, ERROR_IGNORED);
+    if (guard_announce_shutdown(replicas > 0, &err) != STATUS_OK) {
+        log_warn("replicas.shutdown", "text=\"the shutdown could not be announced\" error=\"%s\"", err.text);
+    }
+}
+
+struct last_updates {
+    Covey__Internal__V1__ReplicatedInstance **instances;
+    size_t count;
+    atomic_size_t next;
+    int64_t until_ms;
+};
+
+static void *send_main(void *ud)
+{
+    struct last_updates *all = ud;
+    struct arena arena;
+    arena_init(&arena);
+    for (size_t i; (i = atomic_fetch_add(&all->next, 1)) < all->count;) {
+        struct error err = ERROR_INIT;
+        const struct self_request request = {.service = "covey.internal.v1.Replicas",
+                                             .method = "SendLastChanges",
+                                             .request = &all->instances[i]->base,
+                                             .wait_ms = all->until_ms - time_mono_ms()};
+        const int status = request.wait_ms > 0
+                               ? self_request_send(&request, &arena, &err)
+                               : error_set(&err, STATUS_DEADLINE_EXCEEDED, "core.shutdown_timeout has passed");
+        arena_clear(&arena);
+        if (status != STATUS_OK && status != STATUS_ALREADY_EXISTS) {
+            log_warn("replicas.shutdown", "instance=%s project=%s error=\"%s\"", all->instances[i]->name,
+                     all->instances[i]->project, err.text);
+        }
+        if (status == STATUS_UNAVAILABLE) { /* there is no leader */
+            break;
+        }
+    }
+    return NULL;
+}
+
+static void send_all(struct last_updates *all)
+{
+    const int64_t minutes = config_int("core.shutdown_timeout");
+    pthread_t threads[SENDERS - 1];
+    size_t started = 0;
+    all->until_ms = time_mono_ms() + (minutes < MINUTES_MAX ? minutes : MINUTES_MAX) * MINUTE_MS;
+    while (started < SENDERS - 1 && started + 1 < all->count &&
+           pthread_create(&threads[started], NULL, send_main, all) == 0) {
+        started++;
+    }
+    send_main(all);
+    while (started > 0) {
+        pthread_join(threads[--started], NULL);
+    }
+}
+
+void replicas_shutdown_end(bool send)
+{
+    struct last_updates all = {0};
+    struct error err = ERROR_INIT;
+    struct arena arena;
+    arena_init(&arena);
+    if (guard_announce_stop(&all.instances, &all.count, &arena, &err) != STATUS_OK) {
+        log_warn("replicas.shutdown", "text=\"the last changes cannot be sent\" error=\"%s\"", err.text);
+    } else if (send) {
+        send_all(&all);
+    }
+    arena_clear(&arena);
+}

@@ -1,0 +1,315 @@
+/* The leader's periodic look at all replicas. It requests the updates that are due, deletes replicas that are no longer
+ * wanted, and keeps their conditions current. */
+#include "takeover.h"
+
+#include "queue.h"
+#include "repair.h"
+#include "server/agent/system/conditions.h"
+#include "server/core/base/keys.h"
+#include "server/core/base/names.h"
+#include "server/core/base/table_watch.h"
+#include "server/core/scheduler/scheduler.h"
+#include "server/core/scheduler/timetable.h"
+#include "server/core/warnings/warnings.h"
+#include "server/model/key_table.h"
+#include "suspension.h"
+#include <stdatomic.h>
+#include <stdlib.h>
+#include <string.h>
+
+enum { SWEEP_MS = 5000 };
+
+struct warned { /* a warning about missing replicas */
+    const char *url, *message;
+    bool applies; /* its instance exists and wants replicas */
+};
+
+struct due {
+    const struct instance *instance;
+    int64_t minute;   /* of its schedule, or 0 */
+    const char *need; /* see repair.h */
+    bool updating;
+};
+
+struct sweep {
+    struct arena arena;
+    const struct timetable_round *round; /* NULL if only the conditions are wanted */
+    struct online_members online;
+    struct warned *warned; /* sorted by URL */
+    size_t warned_count;
+    struct due *due;
+    size_t due_count;
+    int64_t *unwanted; /* instances that have replicas, and want none */
+    size_t unwanted_count;
+    struct condition *conditions;
+    size_t condition_count;
+    int64_t orphans, orphan_parts;
+    bool has_replicas;
+};
+
+static pthread_mutex_t sweep_lock = PTHREAD_MUTEX_INITIALIZER; /* an older result must not replace a newer one */
+static atomic_bool changed;                                    /* since the last round */
+
+/* ---- one instance ---- */
+
+static void add_condition(struct sweep *in, struct condition condition)
+{
+    in->conditions = arena_grow(&in->arena, in->conditions, in->condition_count, sizeof condition);
+    in->conditions[in->condition_count++] = condition;
+}
+
+/* A member that is away has its own condition, so its replica is only reported if no other is usable. */
+static void note_conditions(struct sweep *in, const struct instance *one, const struct replica_assessment *assessment)
+{
+    struct condition condition = {.object = CONDITION_INSTANCE, .project = one->project, .name = one->name};
+    bool faulty = false;
+    for (const struct replica_status *item = assessment->items;
+         item != NULL && item < assessment->items + assessment->count; item++) {
+        faulty = faulty || (item->problem != NULL && (item->needs_update || assessment->usable == 0));
+    }
+    if (faulty) {
+        condition.kind = WARNING_REPLICA_UNUSABLE;
+        condition.cause = arena_printf(&in->arena, "It could not start from %s replica (%s).",
+                                       assessment->usable == 0 ? "any" : "every", assessment->problems);
+        add_condition(in, condition);
+    }
+    if (assessment->suspended) {
+        condition.kind = WARNING_FAILOVER_SUSPENDED;
+        condition.member = one->member;
+        condition.cause = FAILOVER_SUSPENDED_TEXT;
+        add_condition(in, condition);
+    }
+}
+
+/* A warning describes the last update. Unless it names a shortage that still exists, another update is due. */
+static int review_warning(struct sql *sql, const struct sweep *in, const struct warned *warned, struct due *due,
+                          struct arena *scratch, struct error *err)
+{
+    struct replica_shortage shortage;
+    if (replicas_shortage(sql, due->instance, &in->online, &shortage, scratch, err) != STATUS_OK) {
+        return (int)err->code;
+    }
+    if (shortage.reason == NULL || strstr(warned->message, shortage.reason) == NULL) {
+        due->need = shortage.reason != NULL ? shortage.reason : "the last update was incomplete";
+    }
+    return STATUS_OK;
+}
+
+static int by_url(const void *url, const void *warned)
+{
+    return strcmp(url, ((const struct warned *)warned)->url);
+}
+
+static int check_instance(struct sql *sql, struct sweep *in, const struct instance *one, struct arena *scratch,
+                          struct error *err)
+{
+    const char *url = instance_url(scratch, "instances", one->project, one->name);
+    struct warned *warned =
+        in->warned_count > 0 ? bsearch(url, in->warned, in->warned_count, sizeof *warned, by_url) : NULL;
+    struct due due = {.instance = one, .updating = replicas_queue_has(one->id) || name_locked(REPLICAS_LOCK, url)};
+    struct replica_assessment assessment;
+    struct planned_shutdown shutdown;
+    if (warned != NULL) {
+        warned->applies = true;
+    }
+    if (replicas_assess(sql, one, &in->online, NULL, scratch, &assessment, err) != STATUS_OK ||
+        planned_shutdown_load(sql, one->member, &shutdown, err) != STATUS_OK) {
+        return (int)err->code;
+    }
+    in->has_replicas = in->has_replicas || assessment.count > 0;
+    note_conditions(in, one, &assessment);
+    if (in->round == NULL || !members_contain(in->online.ids, in->online.count, one->member) ||
+        !str_empty(shutdown.run)) { /* a member that shuts down requests the last update itself */
+        return STATUS_OK;
+    }
+    const char *schedule = settings_get(&one->expanded.config, REPLICA_SCHEDULE);
+    due.minute =
+        timetable_due(in->round, key_value(&instance_keys, REPLICA_SCHEDULE, schedule), one->id, one->created_ns);
+    if (repair_find(sql, one, &in->online, &assessment, &due.need, scratch, err) != STATUS_OK ||
+        (due.need == NULL && warned != NULL && review_warning(sql, in, warned, &due, scratch, err) != STATUS_OK)) {
+        return (int)err->code;
+    }
+    if (due.need != NULL) { /* a move or a member's return makes a new attempt worthwhile */
+        due.need =
+            arena_printf(&in->arena, "%s %zu %s", one->member_name, in->online.count - in->online.lost_count, due.need);
+    }
+    if (due.minute != 0 || due.need != NULL) {
+        in->due = arena_grow(&in->arena, in->due, in->due_count, sizeof due);
+        in->due[in->due_count++] = due;
+    }
+    return STATUS_OK;
+}
+
+static int check_unwanted(struct sql *sql, struct sweep *in, int64_t instance, struct error *err)
+{
+    int64_t rows = 0;
+    const int status =
+        sql_get_int(sql, &rows, err, "SELECT count(*) FROM instances_replicas WHERE instance_id = ?1", "i", instance);
+    if (rows > 0) {
+        in->unwanted = arena_grow(&in->arena, in->unwanted, in->unwanted_count, sizeof instance);
+        in->unwanted[in->unwanted_count++] = instance;
+    }
+    return status;
+}
+
+/* ---- all instances ---- */
+
+static int load_warned(struct sql *sql, struct sweep *in, struct error *err)
+{
+    struct sql_stmt *s = sql_query(
+        sql, "SELECT entity, last_message FROM warnings WHERE type_code = ?1 AND status <> ?2 GROUP BY 1 ORDER BY 1",
+        "ii", (int64_t)WARNING_REPLICAS_MISSING, (int64_t)WARNING_RESOLVED);
+    while (sql_next(s)) {
+        in->warned = arena_grow(&in->arena, in->warned, in->warned_count, sizeof *in->warned);
+        in->warned[in->warned_count++] = (struct warned){.url = arena_strdup(&in->arena, sql_text(s, 0)),
+                                                         .message = arena_strdup(&in->arena, sql_text(s, 1))};
+    }
+    return sql_done(s, err);
+}
+
+static int read_sweep(struct sql *sql, void *ud, struct error *err)
+{
+    static const char any[] = "SELECT (SELECT count(*) FROM instances_config WHERE key = '" REPLICA_MEMBERS "') +"
+                              " (SELECT count(*) FROM profiles_config WHERE key = '" REPLICA_MEMBERS "') +"
+                              " (SELECT count(*) FROM instances_replicas)";
+    struct sweep *in = ud;
+    struct instance *instances = NULL;
+    size_t count = 0;
+    int64_t used = 0;
+    bool known = false;
+    int status = replicas_known(sql, &known, err);
+    if (status != STATUS_OK || !known) {
+        return status;
+    }
+    if (replica_parts_orphans(sql, &in->orphan_parts, err) != STATUS_OK ||
+        replicas_orphans(sql, &in->orphans, err) != STATUS_OK || load_warned(sql, in, err) != STATUS_OK ||
+        sql_get_int(sql, &used, err, any, "") != STATUS_OK ||
+        (used > 0 &&
+         instances_load(sql, &(struct instance_filter){0}, true, &in->arena, &instances, &count, err) != STATUS_OK)) {
+        return (int)err->code;
+    }
+    for (size_t i = 0; i < count && status == STATUS_OK; i++) {
+        struct arena scratch; /* the facts about all members, for one instance */
+        arena_init(&scratch);
+        if (replicas_wanted(&instances[i]) == 0) {
+            status = check_unwanted(sql, in, instances[i].id, err);
+        } else if (instances[i].phase == PHASE_CREATED) {
+            status = check_instance(sql, in, &instances[i], &scratch, err);
+        }
+        arena_clear(&scratch);
+    }
+    return status;
+}
+
+static int write_cleanup(struct sql *sql, void *ud, struct buf *result, struct error *err)
+{
+    const struct sweep *in = ud;
+    int status = replicas_drop_orphans(sql, err);
+    for (size_t i = 0; i < in->unwanted_count && status == STATUS_OK; i++) {
+        status = replicas_drop(sql, &(struct replica_filter){.instance = in->unwanted[i]}, err);
+    }
+    for (size_t i = 0; i < in->warned_count && status == STATUS_OK; i++) {
+        if (!in->warned[i].applies) {
+            status = warnings_settle(sql, WARNING_REPLICAS_MISSING, in->warned[i].url, time_unix_ns(), err);
+        }
+    }
+    return status;
+}
+
+static int clean_up(struct sweep *in, struct error *err)
+{
+    bool needed = in->orphans + in->orphan_parts > 0 || in->unwanted_count > 0;
+    for (size_t i = 0; i < in->warned_count; i++) {
+        needed = needed || !in->warned[i].applies;
+    }
+    if (needed && daemon_write(the_daemon, NULL, write_cleanup, in, NULL, NULL, NULL, err) != STATUS_OK) {
+        return (int)err->code;
+    }
+    return failover_warnings_resolve(err);
+}
+
+static int look(struct sweep *in, struct error *err)
+{
+    static const enum warning_kind kinds[] = {WARNING_REPLICA_UNUSABLE, WARNING_FAILOVER_SUSPENDED,
+                                              WARNING_FAILOVER_OFF};
+    pthread_mutex_lock(&sweep_lock);
+    online_members(&in->online, &in->arena);
+    const int status = daemon_read(the_daemon, DB_LOCAL, read_sweep, in, NULL, err); /* the operations read again */
+    if (in->has_replicas && config_int("cluster.healing_threshold") == 0) {
+        add_condition(in, (struct condition){.kind = WARNING_FAILOVER_OFF,
+                                             .cause = "Instances have replicas, but none would fail over "
+                                                      "automatically, because cluster.healing_threshold is not set."});
+    }
+    for (size_t i = 0; i < sizeof kinds / sizeof *kinds && status == STATUS_OK; i++) {
+        conditions_replace(kinds[i], true, in->conditions, in->condition_count);
+    }
+    pthread_mutex_unlock(&sweep_lock);
+    return status;
+}
+
+int replicas_check(struct error *err)
+{
+    struct sweep in = {0};
+    arena_init(&in.arena);
+    const int status = look(&in, err);
+    if (status == STATUS_OK) {
+        clean_up(&in, ERROR_IGNORED); /* the doctor also works while nothing can be written */
+    }
+    arena_clear(&in.arena);
+    return status;
+}
+
+static void note_change(void)
+{
+    atomic_store(&changed, true);
+}
+
+static void request_updates(const struct sweep *in)
+{
+    for (size_t i = 0; i < in->due_count; i++) {
+        const struct due *due = &in->due[i];
+        if (due->minute != 0) {
+            replicas_queue_add(due->instance->id, due->instance->project, due->instance->name, due->minute);
+        }
+        if (due->need != NULL) {
+            repair_request(due->instance, due->need, due->updating || due->minute != 0);
+        }
+    }
+    if (repair_end_round()) {
+        note_change();
+    }
+}
+
+static void sweep_replicas(void)
+{
+    static int64_t last_minute;
+    static uint64_t last_term;
+    const int64_t minute_before = last_minute;
+    const struct timetable_round round = timetable_advance(&last_minute, time_unix_ns());
+    if (!atomic_exchange(&changed, false) && last_minute == minute_before && last_term == daemon_term(the_daemon)) {
+        return;
+    }
+    struct error err = ERROR_INIT;
+    struct sweep in = {.round = &round};
+    last_term = daemon_term(the_daemon);
+    arena_init(&in.arena);
+    replicas_review_impossible();
+    if (look(&in, &err) == STATUS_OK && clean_up(&in, &err) == STATUS_OK) {
+        request_updates(&in);
+    } else {
+        log_info("replicas.sweep", "error=\"%s\"", err.text);
+        scheduler_fail(&err);
+        note_change();
+    }
+    arena_clear(&in.arena);
+}
+
+void replicas_sweep_register(void)
+{
+    static const char *const tables[] = {"instances*", "storage_*", "nodes*",   "profiles*",
+                                         "projects*",  "config",    "warnings", NULL};
+    static const struct table_watch watch = {.tables = tables, .changed = note_change};
+    static const struct scheduler_job job = {.name = "replicas", .interval_ms = SWEEP_MS, .run = sweep_replicas};
+    table_watch_add(&watch);
+    scheduler_add(&job);
+}

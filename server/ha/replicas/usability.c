@@ -1,0 +1,192 @@
+/* See usability.h. */
+#include "usability.h"
+
+#include "replicas.h"
+#include "server/core/warnings/warnings.h"
+#include "server/services/volumes/replica_exact.h"
+#include "suspension.h"
+
+struct subject {
+    const struct instance *instance;
+    struct followers followers;
+    struct planned_shutdown shutdown;
+    struct arena *arena;
+    struct replica_assessment *out;
+};
+
+/* `rows` has the creation times of snapshots that the replica lacks. Those since its update wait for the next one. */
+static int count_missing(struct sql_stmt *rows, struct replica_status *status, struct error *err)
+{
+    while (sql_next(rows)) {
+        status->missing_snapshots++;
+        status->needs_update = status->needs_update || sql_int(rows, 0) < status->replica->taken_ns;
+    }
+    return sql_done(rows, err);
+}
+
+static int check_snapshots(struct sql *sql, const struct subject *in, struct replica_status *status, struct error *err)
+{
+    static const char of_root[] =
+        "SELECT creation_date FROM instances_snapshots WHERE instance_id = ?1 AND operation = '' AND id NOT IN"
+        " (SELECT snapshot_id FROM instances_replicas WHERE instance_id = ?1 AND node_id = ?2"
+        " AND storage_pool_id = ?3)";
+    static const char of_volume[] =
+        "SELECT creation_date FROM storage_volumes_snapshots WHERE storage_volume_id = ?3 AND operation = ''"
+        " AND id NOT IN (SELECT snapshot_id FROM instances_replicas_parts WHERE instance_id = ?1 AND node_id = ?2"
+        " AND storage_volume_id = ?3)";
+    const int64_t id = in->instance->id, member = (int64_t)status->replica->member;
+    int result = count_missing(sql_query(sql, of_root, "iii", id, member, in->instance->pool_id), status, err);
+    for (size_t i = 0; i < in->followers.count && result == STATUS_OK; i++) {
+        result = count_missing(sql_query(sql, of_volume, "iii", id, member, in->followers.volumes[i].id), status, err);
+    }
+    return result;
+}
+
+/* Returns a fault that an update repairs, or NULL. */
+static const char *find_data_fault(const struct subject *in, const struct replica *replica)
+{
+    if (replica->state == REPLICA_DAMAGED) {
+        return "the replica differs from its source";
+    }
+    if (replica->pool_id != in->instance->pool_id) {
+        return "the replica is in the instance's former storage pool";
+    }
+    const struct volume *missing = followers_missing(&in->followers, &in->out->parts, replica->member);
+    return missing != NULL ? arena_printf(in->arena, "the replica lacks the volume \"%s\"", missing->name) : NULL;
+}
+
+static int find_pool_fault(struct sql *sql, const struct subject *in, uint64_t member, const char **fault,
+                           struct error *err)
+{
+    const struct device_set *devices = &in->instance->expanded.devices;
+    for (size_t i = 0; i < devices->count && *fault == NULL; i++) {
+        const struct condition pool = {.object = CONDITION_POOL,
+                                       .name = settings_get(&devices->items[i].options, "pool")};
+        if (str_empty(pool.name)) {
+            continue;
+        }
+        int64_t active = 0;
+        if (sql_get_int(sql, &active, err,
+                        "SELECT count(*) FROM warnings WHERE type_code IN (?1, ?2) AND node_id = ?3 AND entity = ?4"
+                        " AND status <> ?5",
+                        "iiisi", (int64_t)WARNING_POOL_UNAVAILABLE, (int64_t)WARNING_POOL_UNWRITABLE, (int64_t)member,
+                        condition_url(&pool, in->arena), (int64_t)WARNING_RESOLVED) != STATUS_OK) {
+            return (int)err->code;
+        }
+        *fault = active > 0 ? arena_printf(in->arena, "the storage pool \"%s\" does not work", pool.name) : NULL;
+    }
+    return STATUS_OK;
+}
+
+static int assess_replica(struct sql *sql, const struct subject *in, struct replica_status *status, struct error *err)
+{
+    const struct replica *replica = status->replica;
+    const char *fault = find_data_fault(in, replica);
+    bool can_be_exact = false, exact = false;
+    if (replicas_exact_known(sql, &can_be_exact, err) != STATUS_OK ||
+        replica_is_exact(sql, replica, &exact, err) != STATUS_OK) {
+        return (int)err->code;
+    }
+    status->needs_update = fault != NULL || replica->state == REPLICA_OUTDATED || (can_be_exact && !exact);
+    /* A failover does not resume a machine's saved state. */
+    status->final =
+        in->shutdown.stopped_ns != 0 && replica->taken_ns > in->shutdown.stopped_ns && !in->instance->stateful;
+    if (check_snapshots(sql, in, status, err) != STATUS_OK ||
+        find_pool_fault(sql, in, replica->member, &fault, err) != STATUS_OK) {
+        return (int)err->code;
+    }
+    if (fault != NULL) {
+        status->problem = arena_printf(in->arena, "%s: %s", replica->location, fault);
+    } else if (placement_member_of(&in->out->place, replica->member)->verdict >= VERDICT_REFUSED) {
+        return replicas_refusal(sql, in->instance, &in->out->place, replica->member, &status->problem, in->arena, err);
+    }
+    return STATUS_OK;
+}
+
+static void summarize(const struct subject *in)
+{
+    struct replica_assessment *out = in->out;
+    out->suspended = in->shutdown.planned;
+    for (const struct replica_status *one = out->items; one < out->items + out->count; one++) {
+        if (one->problem != NULL) {
+            out->problems =
+                out->problems != NULL ? arena_printf(in->arena, "%s; %s", out->problems, one->problem) : one->problem;
+        } else if (out->usable++ == 0) {
+            out->newest_usable_ns = one->replica->taken_ns;
+            out->suspended = out->suspended && !one->final;
+        }
+    }
+}
+
+int replicas_assess(struct sql *sql, const struct instance *instance, const struct online_members *online,
+                    const struct placement_assumptions *assumed, struct arena *arena, struct replica_assessment *out,
+                    struct error *err)
+{
+    struct subject in = {.instance = instance, .arena = arena, .out = out};
+    *out = (struct replica_assessment){0};
+    if (replicas_load(sql, &(struct replica_filter){.instance = instance->id}, arena, &out->rows, &out->row_count,
+                      err) != STATUS_OK) {
+        return (int)err->code;
+    }
+    for (size_t i = 0; i < out->row_count; i++) {
+        if (out->rows[i].snapshot == 0 && out->rows[i].member != instance->member) {
+            out->items = arena_grow(arena, out->items, out->count, sizeof *out->items);
+            out->items[out->count++] = (struct replica_status){.replica = &out->rows[i]};
+        }
+    }
+    if (out->count == 0) {
+        return STATUS_OK;
+    }
+    if (followers_load(sql, instance, arena, &in.followers, err) != STATUS_OK ||
+        replica_parts_load(sql, instance->id, arena, &out->parts, err) != STATUS_OK ||
+        planned_shutdown_load(sql, instance->member, &in.shutdown, err) != STATUS_OK ||
+        failover_query_load(sql, instance, &in.followers, online, assumed, &out->place, arena, err) != STATUS_OK) {
+        return (int)err->code;
+    }
+    placement_decide_in_turn(&out->place, &(uint64_t){0});
+    for (size_t i = 0; i < out->count; i++) {
+        if (assess_replica(sql, &in, &out->items[i], err) != STATUS_OK) {
+            return (int)err->code;
+        }
+    }
+    summarize(&in);
+    return STATUS_OK;
+}
+
+const struct replica_status *replica_status_on(const struct replica_assessment *assessment, uint64_t member)
+{
+    for (size_t i = 0; i < assessment->count; i++) {
+        if (assessment->items[i].replica->member == member) {
+            return &assessment->items[i];
+        }
+    }
+    return NULL;
+}
+
+const struct replica_status *replica_choose(struct replica_assessment *assessment, uint64_t member, uint64_t *turn)
+{
+    struct placement_query *place = &assessment->place;
+    int64_t newest_ns = 0;
+    if (assessment->usable == 0) {
+        return NULL;
+    }
+    placement_decide_in_turn(place, &(uint64_t){0}); /* a forecast has changed the facts */
+    for (size_t i = 0; i < assessment->count && newest_ns == 0; i++) {
+        const struct replica_status *one = &assessment->items[i];
+        if (one->problem == NULL && placement_member_of(place, one->replica->member)->verdict < VERDICT_REFUSED) {
+            newest_ns = one->replica->taken_ns;
+        }
+    }
+    for (size_t i = 0; i < place->count; i++) {
+        const struct replica_status *one = replica_status_on(assessment, place->members[i].id);
+        if (one == NULL || one->problem != NULL) {
+            place->members[i].excluded = VERDICT_NO_REPLICA;
+        } else if (member == 0 && one->replica->taken_ns != newest_ns) {
+            place->members[i].excluded = VERDICT_OLD_REPLICA;
+        }
+    }
+    place->target = member;
+    placement_decide_in_turn(place, turn);
+    const struct replica_status *chosen = replica_status_on(assessment, place->member);
+    return chosen != NULL && chosen->problem == NULL ? chosen : NULL;
+}

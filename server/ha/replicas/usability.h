@@ -1,0 +1,45 @@
+/* Decides whether an instance could start from its replicas. Failover, its forecast, repairs, `cluster wait`, the
+ * doctor, the metrics and the API all use this. Inside transactions; everything lives in the given arena. */
+#ifndef COVEY_SERVER_REPLICAS_USABILITY_H
+#define COVEY_SERVER_REPLICAS_USABILITY_H
+
+#include "server/services/instances/instance.h"
+#include "server/services/placement/turn.h"
+#include "server/services/volumes/replica_parts.h"
+#include "server/services/volumes/replica_rows.h"
+
+#define FAILOVER_SUSPENDED_TEXT                                                                                        \
+    "A planned shutdown has suspended its failover, because no usable replica has its last changes."
+
+struct replica_status {
+    const struct replica *replica; /* of the root volume */
+    const char *problem;           /* "MEMBER: why the instance could not start there"; NULL if it could */
+    bool needs_update;             /* it should not wait for the schedule; it may still be usable */
+    bool final;                    /* it was taken after a planned shutdown had stopped the instance */
+    size_t missing_snapshots;      /* of the instance and its volumes; they would stay with the lost copy */
+};
+
+struct replica_assessment {
+    struct replica_status *items; /* on other members, newest first */
+    size_t count, usable;
+    int64_t newest_usable_ns; /* 0 if none is usable */
+    const char *problems;     /* of all unusable replicas; NULL if there is no such replica */
+    bool suspended;           /* a planned shutdown forbids an automatic failover, because no usable replica is final */
+
+    struct replica *rows; /* including those of snapshots */
+    size_t row_count;
+    struct replica_parts parts;
+    struct placement_query place; /* only loaded if there are items */
+};
+
+/* `online` has the members that may take the instance. `assumed` is NULL, except in a forecast. */
+int replicas_assess(struct sql *sql, const struct instance *instance, const struct online_members *online,
+                    const struct placement_assumptions *assumed, struct arena *arena, struct replica_assessment *out,
+                    struct error *err);
+/* NULL if the member has no replica. */
+const struct replica_status *replica_status_on(const struct replica_assessment *assessment, uint64_t member);
+/* Returns the usable replica on `member`, or with 0 the newest usable one; NULL if there is none. Placement decides
+ * between equally new ones, and `place` then holds the decision. `turn` is NULL, except in a prediction (turn.h). */
+const struct replica_status *replica_choose(struct replica_assessment *assessment, uint64_t member, uint64_t *turn);
+
+#endif

@@ -1,0 +1,339 @@
+/* The operation that verifies an instance's replicas. Each member reads its own volumes, and only digests travel.
+ * The copy of a snapshot is compared with the snapshot. The instance has changed since its last update, so the copy of
+ * its root or of a custom volume is compared with the hidden snapshot that was sent, or with that snapshot's stored
+ * digest. A copy that differs is marked or dropped, and the sweep repairs it. */
+#include "verify.h"
+
+#include "replicas.h"
+#include "server/cluster/members.h"
+#include "server/core/base/names.h"
+#include "server/core/scheduler/self_request.h"
+#include "server/services/transfer/transfer.h"
+#include "usability.h"
+
+typedef Covey__Internal__V1__VolumeSpec VolumeSpec;
+typedef Covey__V1__InstanceReplicasRequest Request;
+
+enum { FAILURES_NAMED_MAX = 3 }; /* in the operation's error; its metadata has all */
+
+enum outcome { OUTCOME_UNCHECKED, OUTCOME_EQUAL, OUTCOME_DIFFERENT };
+
+struct comparison {
+    const struct replica *replica; /* that the copy belongs to */
+    const char *name;
+    bool is_snapshot, is_missing;
+    VolumeSpec *copy;
+    VolumeSpec *source;   /* NULL if it was not kept */
+    const char *expected; /* the source's digest, once it is known */
+    enum outcome outcome;
+    const char *reason; /* for any outcome but EQUAL */
+};
+
+struct verification {
+    struct op *op;
+    const Request *request;
+    struct arena *arena;
+    struct online_members online;
+    struct instance *instance;
+    Covey__Internal__V1__InstanceSpec *spec;
+    struct replica_assessment assessment;
+    struct comparison *items, *current;
+    size_t count;
+};
+
+/* ---- what to compare ---- */
+
+/* Returns a volume like `model`, with another ID. */
+static VolumeSpec *sibling(const VolumeSpec *model, const char *id, bool is_snapshot, struct arena *arena)
+{
+    VolumeSpec *volume = arena_memdup(arena, model, sizeof *model);
+    volume->id = arena_strdup(arena, id);
+    volume->kind = is_snapshot ? VOLUME_SNAPSHOT : model->kind;
+    return volume;
+}
+
+static void add_comparison(struct verification *in, struct comparison one)
+{
+    in->items = arena_grow(in->arena, in->items, in->count, sizeof one);
+    in->items[in->count++] = one;
+}
+
+/* Adds `one`, the copy of the custom volume `of` or (0) of the root, and the copies of its snapshots. */
+static int plan_volume(struct sql *sql, struct verification *in, struct comparison one, int64_t of,
+                       const VolumeSpec *live, struct error *err)
+{
+    static const char of_root[] =
+        "SELECT s.name, s.volume, r.volume FROM instances_replicas r JOIN instances_snapshots s ON s.id = r.snapshot_id"
+        " AND s.instance_id = ?1 WHERE r.instance_id = ?1 AND r.node_id = ?2 AND r.storage_pool_id = ?3 ORDER BY s.id";
+    static const char of_volume[] =
+        "SELECT s.name, s.volume, r.volume FROM instances_replicas_parts r JOIN storage_volumes_snapshots s"
+        " ON s.id = r.snapshot_id WHERE r.instance_id = ?1 AND r.node_id = ?2 AND s.storage_volume_id = ?3"
+        " ORDER BY s.id";
+    const struct replica *replica = one.replica;
+    for (size_t i = 0; i < in->assessment.parts.count; i++) {
+        const struct replica_part *part = &in->assessment.parts.items[i];
+        if (part->kind == PART_SOURCE && part->of == of && part->taken_ns == replica->taken_ns) {
+            one.source = sibling(live, part->volume, true, in->arena);
+        }
+    }
+    struct sql_stmt *s = sql_query(sql,
+                                   "SELECT digest FROM instances_replicas_digests WHERE instance_id = ?1"
+                                   " AND taken_date = ?2 AND storage_volume_id = ?3",
+                                   "iii", replica->instance, replica->taken_ns, of);
+    one.expected = sql_next(s) ? arena_strdup(in->arena, sql_text(s, 0)) : NULL;
+    add_comparison(in, one);
+    if (sql_done(s, err) != STATUS_OK) {
+        return (int)err->code;
+    }
+    s = sql_query(sql, of == 0 ? of_root : of_volume, "iii", replica->instance, (int64_t)replica->member,
+                  of == 0 ? replica->pool_id : of);
+    while (sql_next(s)) {
+        add_comparison(
+            in, (struct comparison){.replica = replica,
+                                    .name = arena_printf(in->arena, "snapshot %s of %s", sql_text(s, 0), one.name),
+                                    .is_snapshot = true,
+                                    .source = sibling(live, sql_text(s, 1), true, in->arena),
+                                    .copy = sibling(one.copy, sql_text(s, 2), true, in->arena)});
+    }
+    return sql_done(s, err);
+}
+
+static int plan_custom(struct sql *sql, struct verification *in, const struct replica *replica,
+                       const struct volume *volume, struct error *err)
+{
+    const struct replica_part *part = replica_parts_find(&in->assessment.parts, replica->member, volume->id, 0);
+    struct comparison one = {.replica = replica,
+                             .name = arena_printf(in->arena, "volume %s/%s", volume->pool, volume->name)};
+    struct volume there = *volume;
+    VolumeSpec *live = NULL;
+    if (part == NULL) {
+        one.reason = "the replica lacks it";
+        add_comparison(in, one);
+        return STATUS_OK;
+    }
+    there.member = replica->member;
+    there.volume = part->volume;
+    if (volume_spec(sql, volume, in->arena, &live, err) != STATUS_OK ||
+        volume_spec(sql, &there, in->arena, &one.copy, err) != STATUS_OK) {
+        return (int)err->code;
+    }
+    return plan_volume(sql, in, one, volume->id, live, err);
+}
+
+static int plan_replica(struct sql *sql, struct verification *in, const struct replica *replica,
+                        const struct followers *followers, struct error *err)
+{
+    struct comparison one = {.replica = replica, .name = "root disk"};
+    struct instance there = *in->instance;
+    Covey__Internal__V1__InstanceSpec *spec = NULL;
+    there.member = replica->member;
+    there.volume = replica->volume;
+    if (replica->pool_id != there.pool_id) {
+        one.reason = "it is in the instance's former storage pool";
+        add_comparison(in, one);
+        return STATUS_OK;
+    }
+    if (instance_agent_spec(sql, &there, in->arena, &spec, err) != STATUS_OK) {
+        return (int)err->code;
+    }
+    spec->project = (char *)default_project;
+    spec->name = arena_printf(in->arena, REPLICA_NAME_PREFIX "%s", replica->volume);
+    one.copy = root_volume(spec, in->arena);
+    int status = plan_volume(sql, in, one, 0, root_volume(in->spec, in->arena), err);
+    for (size_t i = 0; i < followers->count && status == STATUS_OK; i++) {
+        status = plan_custom(sql, in, replica, &followers->volumes[i], err);
+    }
+    return status;
+}
+
+static int read_plan(struct sql *sql, void *ud, struct error *err)
+{
+    struct verification *in = ud;
+    struct followers followers;
+    in->count = 0;
+    if (instance_load(sql, in->request->project, in->request->instance, in->arena, &in->instance, err) != STATUS_OK ||
+        replica_states_require(sql, err) != STATUS_OK ||
+        instance_agent_spec(sql, in->instance, in->arena, &in->spec, err) != STATUS_OK ||
+        followers_load(sql, in->instance, in->arena, &followers, err) != STATUS_OK ||
+        replicas_assess(sql, in->instance, &in->online, NULL, in->arena, &in->assessment, err) != STATUS_OK) {
+        return (int)err->code;
+    }
+    for (size_t i = 0; i < in->assessment.count; i++) {
+        if (plan_replica(sql, in, in->assessment.items[i].replica, &followers, err) != STATUS_OK) {
+            return (int)err->code;
+        }
+    }
+    return in->count > 0 ? STATUS_OK : error_set(err, STATUS_FAILED_PRECONDITION, "The instance has no replicas");
+}
+
+static int plan(struct verification *in, struct error *err)
+{
+    online_members(&in->online, in->arena);
+    return daemon_read(the_daemon, DB_LINEARIZABLE, read_plan, in, NULL, err);
+}
+
+/* ---- comparing ---- */
+
+static int read_source(struct verification *in, struct comparison *one, struct error *err)
+{
+    if (one->source == NULL) {
+        return error_set(err, STATUS_FAILED_PRECONDITION, "nothing is known about its source; update the replicas");
+    }
+    const char *digest = NULL;
+    if (instance_reachable(in->instance, err) != STATUS_OK ||
+        replica_digest(in->instance->member, one->source, &digest, in->arena, err) != STATUS_OK) {
+        return error_prefix(err, "its source cannot be read");
+    }
+    if (str_empty(digest)) {
+        return error_set(err, STATUS_DATA_LOSS, "its source is missing on %s", in->instance->member_name);
+    }
+    for (struct comparison *other = one; other < in->items + in->count; other++) {
+        if (other->source != NULL && str_eq(other->source->id, one->source->id)) {
+            other->expected = digest;
+        }
+    }
+    return STATUS_OK;
+}
+
+/* A volume that was deleted or moved while it was read proves nothing. */
+static int write_difference(struct sql *sql, void *ud, struct buf *result, struct error *err)
+{
+    const struct verification *in = ud;
+    const struct comparison *one = in->current;
+    struct verification now = {.request = in->request, .arena = in->arena, .online = in->online};
+    if (read_plan(sql, &now, err) != STATUS_OK) {
+        return (int)err->code;
+    }
+    for (size_t i = 0; i < now.count && now.instance->member == in->instance->member; i++) {
+        if (now.items[i].copy != NULL && str_eq(now.items[i].copy->id, one->copy->id)) {
+            return one->is_snapshot || one->is_missing
+                       ? replicas_drop_copy(sql, one->replica->instance, one->copy->id, err)
+                       : replicas_mark(sql, &(struct replica_filter){.id = one->replica->id}, REPLICA_DAMAGED, err);
+        }
+    }
+    return error_set(err, STATUS_ABORTED, "it was moved or deleted meanwhile");
+}
+
+static int compare(struct verification *in, struct comparison *one, struct error *err)
+{
+    const char *found = NULL;
+    if (!member_online(the_daemon, one->replica->member)) {
+        return error_set(err, STATUS_UNAVAILABLE, "the member is offline");
+    }
+    if ((one->expected == NULL && read_source(in, one, err) != STATUS_OK) ||
+        replica_digest(one->replica->member, one->copy, &found, in->arena, err) != STATUS_OK) {
+        return (int)err->code;
+    }
+    if (str_eq(found, one->expected)) {
+        one->outcome = OUTCOME_EQUAL;
+        return STATUS_OK;
+    }
+    in->current = one;
+    one->is_missing = str_empty(found);
+    if (daemon_write(the_daemon, NULL, write_difference, in, NULL, NULL, NULL, err) != STATUS_OK) {
+        return (int)err->code;
+    }
+    one->outcome = OUTCOME_DIFFERENT;
+    one->reason = one->is_missing ? "it is missing, and will be sent again"
+                                  : "it differs from its source, and will be sent again";
+    return STATUS_OK;
+}
+
+static int compare_all(struct verification *in, bool snapshots, struct error *err)
+{
+    for (struct comparison *one = in->items; one < in->items + in->count; one++) {
+        struct error why = ERROR_INIT;
+        if (one->is_snapshot == snapshots && one->reason == NULL && compare(in, one, &why) != STATUS_OK) {
+            one->reason = arena_printf(in->arena, "it was not compared: %s", why.text);
+        }
+        if (leads_still(err) != STATUS_OK) {
+            return (int)err->code;
+        }
+    }
+    return STATUS_OK;
+}
+
+/* ---- the operation ---- */
+
+/* A replica that a move or an earlier version has left has no known source. An update gives it one. */
+static void update_if_unknown(struct verification *in)
+{
+    const struct self_request update = {.service = "covey.v1.Replicas",
+                                        .method = "UpdateInstanceReplicas",
+                                        .request = &in->request->base,
+                                        .wait_ms = TRANSFER_MS};
+    for (const struct comparison *one = in->items; one < in->items + in->count; one++) {
+        if (one->source == NULL && one->expected == NULL && member_online(the_daemon, one->replica->member)) {
+            self_request_send(&update, in->arena, ERROR_IGNORED); /* the comparisons show what is still unknown */
+            return;
+        }
+    }
+}
+
+static int report(struct verification *in, struct error *err)
+{
+    static const char *const names[] = {
+        [OUTCOME_UNCHECKED] = "unchecked", [OUTCOME_EQUAL] = "equal", [OUTCOME_DIFFERENT] = "different"};
+    json_t *results = json_array();
+    const char *text = "";
+    size_t failures = 0;
+    for (const struct comparison *one = in->items; one < in->items + in->count; one++) {
+        json_array_append_new(results, json_pack("{s:s, s:s, s:s, s:s}", "location", one->replica->location, "part",
+                                                 one->name, "result", names[one->outcome], "reason",
+                                                 one->reason != NULL ? one->reason : ""));
+        if (one->outcome != OUTCOME_EQUAL && failures++ < FAILURES_NAMED_MAX) {
+            text = arena_printf(in->arena, "%s; %s on %s: %s", text, one->name, one->replica->location, one->reason);
+        }
+    }
+    op_set_metadata(in->op, "comparisons", results);
+    return failures == 0 ? STATUS_OK
+                         : error_set(err, STATUS_FAILED_PRECONDITION, "%zu of %zu copies failed the verification%s",
+                                     failures, in->count, text);
+}
+
+static int verify_run(struct op *op, struct error *err)
+{
+    struct verification in = {
+        .op = op,
+        .arena = op_arena(op),
+        .request = (const Request *)op_request(op, &covey__v1__instance_replicas_request__descriptor, err)};
+    if (in.request == NULL || plan(&in, err) != STATUS_OK) {
+        return (int)err->code;
+    }
+    update_if_unknown(&in);
+    /* An update replaces the copies of the volumes, but not those of their snapshots. */
+    const char *url = instance_url(in.arena, "instances", in.instance->project, in.instance->name);
+    if (name_lock(REPLICAS_LOCK, url, err) != STATUS_OK) {
+        return (int)err->code;
+    }
+    const bool compared = plan(&in, err) == STATUS_OK && compare_all(&in, false, err) == STATUS_OK;
+    name_unlock(REPLICAS_LOCK, url);
+    if (!compared || compare_all(&in, true, err) != STATUS_OK) {
+        return (int)err->code;
+    }
+    return report(&in, err);
+}
+
+static const struct op_kind verify_kind = {.type = KIND_VERIFY_REPLICAS,
+                                           .description = "Verifying replicas",
+                                           .class = OP_TASK,
+                                           .ends_at_stop = true,
+                                           .run = verify_run};
+
+int verify_instance_replicas(struct rpc_call *call, const Request *request, Covey__V1__Operation **response,
+                             struct error *err, void *ud)
+{
+    struct verification in = {.request = request, .arena = rpc_arena(call)};
+    const char *project = project_or_default(request->project);
+    const int checks = plan(&in, err);
+    const struct op_spec op = {.kind = &verify_kind,
+                               .project = project,
+                               .resources_json = instance_resources(in.arena, project, request->instance),
+                               .request = &request->base};
+    return op_create_checked(call, &op, checks, response, err);
+}
+
+void verify_register(void)
+{
+    op_register(&verify_kind);
+}

@@ -1,0 +1,23 @@
+/* Compares the contents of replicas with their sources. On the leader. */
+#ifndef COVEY_SERVER_REPLICAS_VERIFY_H
+#define COVEY_SERVER_REPLICAS_VERIFY_H
+
+#include "covey/v1/replica.rpc.h"
+#include "server/services/transfer/copies.h"
+
+struct sent_volumes;
+
+/* ---- verify.c ---- */
+Api_Replicas_VerifyInstanceReplicas verify_instance_replicas;
+void verify_register(void);
+
+/* ---- digests.c; these block ---- */
+/* Has the member read the volume. *digest lives in `arena`, and is "" if the member has no such volume. */
+int replica_digest(uint64_t member, const Covey__Internal__V1__VolumeSpec *volume, const char **digest,
+                   struct arena *arena, struct error *err);
+/* In an update: stores the digests of the hidden snapshots that will not be kept. `root` is the one of the root volume.
+ * A failure is only logged, because a replica that cannot be verified is better than none. */
+void replica_digests_record(uint64_t member, const Covey__Internal__V1__VolumeSpec *root,
+                            const struct sent_volumes *volumes, int64_t taken_ns);
+
+#endif

@@ -1,0 +1,37 @@
+"""Instances that have replicas, and still would not fail over."""
+from faults import Finding, fault, run_fix
+from harness import wait_until
+from replicated import SECONDS, create, locations, settle
+
+
+@fault("failover-off", "replica-unusable")
+def copy_keeps_a_volume_from_following(cluster):
+    first = cluster[1]
+    first.covey("storage", "volume", "create", "default", "data", "--target", first.name)
+    create(first, "shop", "-c", "volumes.follow=true", count=1)
+    first.covey("storage", "volume", "attach", "default", "data", "shop", "/srv")
+    run_fix(first, (yield Finding("failover-off", "cluster.healing_threshold")))
+    yield
+    first.covey("copy", "shop", "trial", "--target", first.name, "-c", "replica.members=0")
+    yield Finding("replica-unusable", 'instance "trial" attaches it too', url="/1.0/instances/shop")
+    assert "0 of 1 usable replicas" in settle(first)
+    first.covey("delete", "trial")
+    yield
+    first.covey("delete", "shop")
+    first.covey("storage", "volume", "delete", "default", "data")
+    first.covey("config", "unset", "cluster.healing_threshold")
+
+
+@fault("failover-suspended")
+def forced_shutdown_suspends_the_failover(cluster):
+    first, home = cluster[1], cluster[3]
+    create(home, "db", count=1)
+    settle(first)
+    home.expected_down = True
+    home.admin("shutdown", "--force")
+    run_fix(first, (yield Finding("failover-suspended", member=home, url="/1.0/instances/db")), "--force")
+    assert locations(first)["db"] != home.name
+    home.stop().start()
+    wait_until(lambda: "db-lost" in locations(first, "Stopped"), SECONDS, "the old copy")
+    first.covey("delete", "db", "db-lost")
+    first.covey("cluster", "restore", home.name, "--force")

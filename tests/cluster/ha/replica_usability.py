@@ -1,0 +1,118 @@
+"""Replicas that could not be used are reported as such and repaired."""
+import contextlib
+import glob
+import os
+import re
+import shutil
+
+import leftovers
+from harness import main, test, wait_until
+from moving import create_pool
+from replicated import (HEALING, SECONDS, create, fails, forecast, locations, problems, replicas, settle, shell,
+                        start_cluster)
+
+
+@contextlib.contextmanager
+def refusing_copies(members, pool):
+    with contextlib.ExitStack() as stack:
+        for member in members:
+            path = f"{member.dir}/storage-pools/{pool}/containers"
+            os.makedirs(path, exist_ok=True)
+            member.run(["chattr", "+i", path])
+            stack.callback(member.run, ["chattr", "-i", path])
+        yield
+
+
+@test(300)
+def replica_repair_after_a_pool_move():
+    first, second, home = cluster = start_cluster(HEALING)
+    create_pool(cluster, "other", "dir")
+    create(home, "db")
+    first.covey("snapshot", "db", "good")
+    first.covey("replica", "update", "db")
+    with refusing_copies((first, second), "other"):
+        first.covey("move", "db", "--storage", "other")
+        fate = forecast(first, home)["db"]
+        assert not fate["fails_over"] and "former storage pool" in fate["reason"], fate
+        assert [one["usable"] for one in replicas(first, "db").values()] == [False, False]
+        assert "former storage pool" in problems(first, "replica-unusable")[0]
+        assert "keeps failing" in settle(first)
+    wait_until(lambda: all(one["usable"] and not one["missing_snapshots"] for one in replicas(first, "db").values()),
+               SECONDS, "the repair")
+    leftovers.power_off(home)
+    wait_until(lambda: locations(first)["db"] != home.name, SECONDS, "the failover")
+    first.covey("restore", "db", "good")
+    wait_until(lambda: [(one["usable"], one["missing_snapshots"]) for one in replicas(first, "db").values()]
+               == [(True, 0)], SECONDS, "a complete replica after the failover")
+
+
+@test(300)
+def replicas_of_a_strict_group():
+    first, _, home = start_cluster(HEALING)
+    together = ("-c", "placement.together=shop", "-c", "placement.together.strict=true")
+    create(home, "a", *together)
+    create(home, "b", *together, count=1)
+    assert settle(first) == ""
+    target, = replicas(first, "b")
+    first.covey("init", "--empty", "filler", "--target", target)  # alone, "a" would now prefer the other member
+    assert [one["target"] for one in forecast(first, home).values()] == [target, target]
+    leftovers.power_off(home)
+    wait_until(lambda: locations(first).items() >= {("a", target), ("b", target)}, SECONDS, "both on one member")
+
+
+def only_copy(member, pool, kind, name):
+    """Former copies are removed in the background."""
+    def find():
+        found = set(map(os.path.realpath, glob.glob(f"{member.dir}/storage-pools/{pool}/{kind}/*/rootfs/{name}")))
+        return len(found) == 1 and found.pop()
+    return wait_until(find, SECONDS, f"one copy of {name} in {kind}")
+
+
+def flip_a_byte(path):
+    """Keeps the size and the modification time."""
+    before = os.stat(path)
+    with open(path, "r+b") as file:
+        file.write(b"X")
+    os.utime(path, ns=(before.st_atime_ns, before.st_mtime_ns))
+
+
+def finds_and_repairs(member, holder, *parts):
+    printed = fails(member, "of 8 copies", "replica", "verify", "db")
+    assert re.findall(r"^db on (.+): different$", printed, re.M) == [f"{holder.name}: {one}" for one in parts], printed
+    assert settle(member) == ""
+    assert member.covey("replica", "verify", "db").stdout.count(": equal\n") == 8
+
+
+@test(300)
+def replica_verification():
+    """The root is on btrfs, which keeps the snapshot that was sent, and the volume on dir, which does not."""
+    first, holder, home = cluster = start_cluster({})
+    for member in cluster:
+        first.covey("storage", "create", "fast", "btrfs", "size=300MiB", "--target", member.name)
+    first.covey("storage", "create", "fast", "btrfs")
+    create(home, "db", "--storage", "fast", "-c", "volumes.follow=true", count=0)
+    fails(first, "has no replicas", "replica", "verify", "db")
+    first.covey("storage", "volume", "create", "default", "data", "--target", home.name)
+    first.covey("storage", "volume", "attach", "default", "data", "db", "/data")
+    first.covey("start", "db")
+    shell(first, "db", "for to in /in-root /data/in-volume; do echo text >$to; chown 7:8 $to; ln -s $to $to.link;"
+                       " mkfifo $to.pipe; echo end | dd of=$to.sparse bs=1M seek=9; done")
+    first.covey("snapshot", "db", "s0")
+    first.covey("storage", "volume", "snapshot", "default", "data", "v0")
+    first.covey("config", "set", "db", "replica.members=2")
+    settle(first)
+    shell(first, "db", "echo later | tee /later >/data/later")
+    before = replicas(first, "db")
+    assert first.covey("replica", "verify", "db").stdout.count(": equal\n") == 8
+    assert replicas(first, "db") == before
+
+    flip_a_byte(only_copy(holder, "default", "snapshots", "in-volume"))
+    finds_and_repairs(first, holder, "snapshot v0 of volume default/data")
+    flip_a_byte(only_copy(holder, "fast", "containers", "in-root"))
+    flip_a_byte(only_copy(holder, "default", "custom", "in-volume"))
+    finds_and_repairs(first, holder, "root disk", "volume default/data")
+    shutil.rmtree(only_copy(holder, "default", "custom", "in-volume").removesuffix("/rootfs/in-volume"))
+    finds_and_repairs(first, holder, "volume default/data")
+
+
+main()
