@@ -71,7 +71,8 @@ def delete(walk, disk):
 
 
 def attach(walk, instance, volume):
-    walk.covey(f"storage volume attach {volume} {instance} data" + " /data" * (not volume.block))
+    walk.covey(f"config device add {instance} data disk pool={volume.pool} source={volume.name}"
+               + " path=/data" * (not volume.block))
     instance.attached = volume.key
 
 

@@ -65,7 +65,7 @@ def restore_from_member(walk, instance):
 
 def list_bucket(walk):
     return {one["key"]: one["name"] for one in json.loads(walk.covey("backup list offsite --format json"))
-            if one["type"] in ("instance", "volume")}
+            if one["kind"] in ("instance", "volume")}
 
 
 @step(0.7)

@@ -54,8 +54,9 @@ def wrong_records(walk, model):
     """Members that are away are left out, because their lost copies are examined when they return."""
     found, expected = {}, {}
     for name, one in list_instances(walk).items():
-        found[one["location"], name] = (one["project"], one["expanded_devices"]["root"]["pool"], one["status"],
-                                        attached_volume(one))
+        if one["location"] not in walk.away:
+            found[one["location"], name] = (one["project"], one["expanded_devices"]["root"]["pool"], one["status"],
+                                            attached_volume(one))
     for one in model.instances:
         expected[one.member, one.name] = (one.project, one.pool, "Running" if one.running else "Stopped", one.attached)
     for pool in POOLS:

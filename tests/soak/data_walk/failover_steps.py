@@ -235,7 +235,7 @@ def promote_replica(walk, instance):
     target = walk.another(walk.members, instance.member)
     line = f"replica promote {instance} --target {target} --force"
     with without_healing(walk):
-        walk.refused(instance.member, line)
+        walk.refused("is online", line)
         outage = Outage(walk, instance.member)
         walk.hosts.power_off(outage.host)
         checks.eventually(walk, f"{outage.name} is online", lambda: member_status(walk, outage.name) == "Online")

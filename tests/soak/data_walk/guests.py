@@ -31,7 +31,7 @@ LEASE = """#!/bin/sh
 [ "$1" = bound ] && ip address add $ip/24 dev eth0 && ip route add default via $router
 """
 # Unpacks the disk that has no partitions into a new directory, and enters that.
-OPEN_BLOCK_VOLUME = """cd $(mktemp -d -p /run); trap "rm -r $PWD" EXIT; mkdir data; ln -s /work work; disk=
+OPEN_BLOCK_VOLUME = """cd $(mktemp -d -p /run); trap "rm -r $PWD" EXIT; mkdir data; disk=
 for name in /dev/sd?; do [ -e ${name}1 ] || disk=$name; done
 [ -z "$disk" ] || dd if=$disk bs=128k count=1 iflag=direct 2>/dev/null | tar -x 2>/dev/null || true
 """
@@ -39,7 +39,7 @@ CLOSE_BLOCK_VOLUME = 'tar -cf archive data; dd if=archive of="$disk" bs=128k ofl
 REPORT = """#!/bin/sh
 printf 'Content-Type: application/x-tar\\r\\n\\r\\n'
 {}
-tar -c work/ data/
+tar -c work data
 """
 
 
@@ -74,7 +74,8 @@ def _machine_image():
     def run(*command, script=None):
         return subprocess.run(command, input=script, cwd=work, text=True, capture_output=True, check=True).stdout
     work = pathlib.Path(harness.CURRENT.dir)
-    for name, text in (("files", REPORT.format(OPEN_BLOCK_VOLUME)), ("rc.local", "#!/bin/sh\nhttpd -h /www\n")):
+    report = REPORT.format(f"{OPEN_BLOCK_VOLUME}cp -a /work .")
+    for name, text in (("files", report), ("rc.local", "#!/bin/sh\nhttpd -h /www\n")):
         (work / name).write_text(text)
         (work / name).chmod(0o755)
     run("cp", machines.image_file("disk.raw"), "disk.raw")
