@@ -252,8 +252,9 @@ enum relocation_result relocation_run(struct relocation *relocation, struct erro
 
 int relocation_status(enum relocation_result result, const struct error *err)
 {
-    if (result == RELOCATION_FAILED || result == RELOCATION_RESUMES) {
-        return (int)err->code;
+    if (result != RELOCATION_FAILED && result != RELOCATION_RESUMES) {
+        return STATUS_OK;
     }
-    return STATUS_OK;
+    covey_assert(err->code != STATUS_OK);
+    return (int)err->code;
 }
