@@ -264,6 +264,17 @@ static uint64_t other_online_member(uint64_t member)
     return found;
 }
 
+static int read_existing_id(struct sql *sql, void *ud, struct error *err)
+{
+    int64_t *id = ud;
+    return sql_get_int(sql, id, err, "SELECT coalesce(max(id), 0) FROM storage_volumes WHERE id = ?1", "i", *id);
+}
+
+static bool is_deleted(int64_t id)
+{
+    return daemon_read(the_daemon, DB_LINEARIZABLE, read_existing_id, &id, NULL, ERROR_IGNORED) == STATUS_OK && id == 0;
+}
+
 int remote_volumes_hand_on(uint64_t member, struct error *err)
 {
     struct arena arena;
@@ -274,7 +285,7 @@ int remote_volumes_hand_on(uint64_t member, struct error *err)
     for (size_t i = 0; i < leaving.count && status == STATUS_OK && to != 0; i++) {
         struct handover in = {.arena = &arena, .id = leaving.ids[i], .to = to};
         status = hand_over(&in, err);
-        if (status == STATUS_NOT_FOUND) { /* deleted meanwhile */
+        if (status != STATUS_OK && is_deleted(in.id)) {
             *err = (struct error)ERROR_INIT;
             status = STATUS_OK;
         }
