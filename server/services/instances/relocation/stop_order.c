@@ -200,7 +200,7 @@ static int poll_backend(struct held *held, const struct predecessor *backend, st
     pthread_mutex_lock(&queue.lock);
     drop_remains(backend->instance, 0);
     pthread_mutex_unlock(&queue.lock);
-    if (awaited && held->priority == STOP_PLANNED) {
+    if (awaited && !backend->manual && held->priority == STOP_PLANNED) {
         return error_set(err, STATUS_FAILED_PRECONDITION,
                          "\"%s\" of the same load balancer has not answered within %d seconds of its start",
                          backend->name, BACKEND_RECOVERY_MS / 1000);
@@ -252,16 +252,18 @@ static int await_predecessors(struct held *held, struct error *err)
     }
 }
 
-/* An instance that is still starting keeps the mark that it had to reach. */
+/* An instance that is still starting keeps the mark that it had to reach. After a user's request, which may have
+ * changed anything, a backend that was in use is awaited only until one member uses it again. */
 static void note_service(struct stop_ticket *ticket, bool returns)
 {
     struct backend_service before = ticket->before;
-    bool was_starting = ticket->starting;
+    bool was_starting = ticket->starting, was_requested = false;
     pthread_mutex_lock(&queue.lock);
     for (const struct stop_ticket *other = queue.tickets; other != NULL; other = other->next) {
         if (other->expires_ms != 0 && other->instance == ticket->instance) {
             before = other->before;
-            was_starting = true;
+            was_starting = !other->manual;
+            was_requested = other->manual;
         }
     }
     drop_remains(ticket->instance, 0); /* Until now, the instances ahead of this one had to wait for its last start. */
@@ -269,6 +271,9 @@ static void note_service(struct stop_ticket *ticket, bool returns)
     if (returns && ticket->balancer_count > 0 && !was_starting &&
         backends_read_service(ticket->instance, &before, ERROR_IGNORED) != STATUS_OK) {
         before = (struct backend_service){.gaps = 1}; /* An outage of OVN blocks no evacuation. */
+    }
+    if (before.uses > 0 ? ticket->manual : was_requested) {
+        before = (struct backend_service){.uses = 1, .gaps = INT32_MAX};
     }
     pthread_mutex_lock(&queue.lock);
     ticket->before = before;
