@@ -13,25 +13,38 @@ import { repeat, useStore } from "../../data/store";
 
 const POLL_MS = 30_000;
 const ROWS_FIRST = 10;
-const METRIC = /^covey_(replica|backup|volume_backup|database_backup)_age_seconds\{(.*)\} (\S+)$/gm;
+const METRIC = /^covey_(?:(volume|database)_)?(replica|backup|copy)_age_seconds\{(.*)\} (\S+)$/gm;
+const COPIES: Record<string, string> = { replica: "Replica", bucket: "Backup in a bucket", backup: "Backup on a member" };
 
 interface Age {
   kind: string;
+  copy: string;
   labels: Record<string, string>;
+  /** Infinity if such a copy is wanted, but there is none. */
   seconds: number;
 }
 
+function parseLabels(text: string): Record<string, string> {
+  return Object.fromEntries(
+    [...text.matchAll(/(\w+)="((?:\\.|[^"\\])*)"/g)].map(([, name = "", value = ""]) => [
+      name,
+      value.replace(/\\(.)/g, "$1"),
+    ]),
+  );
+}
+
+/** Only the `copy` metrics say what exists. The others say what is wanted, and have a value also without a copy. */
 function parseAges(text: string): Age[] {
-  return [...text.matchAll(METRIC)].map(([, kind = "", labels = "", seconds]) => ({
-    kind,
-    seconds: Number(seconds),
-    labels: Object.fromEntries(
-      [...labels.matchAll(/(\w+)="((?:\\.|[^"\\])*)"/g)].map(([, name = "", value = ""]) => [
-        name,
-        value.replace(/\\(.)/g, "$1"),
-      ]),
-    ),
-  }));
+  const ages = new Map<string, Age>();
+  for (const [, kind = "instance", metric, labelText = "", value] of text.matchAll(METRIC)) {
+    const labels = parseLabels(labelText);
+    const copy = labels.copy ?? (metric === "replica" ? "replica" : "bucket");
+    const key = JSON.stringify([kind, copy, labels.project, labels.pool, labels.name, labels.member]);
+    if (copy in COPIES && (metric === "copy" || !ages.has(key))) {
+      ages.set(key, { kind, copy, labels, seconds: metric === "copy" ? Number(value) : Infinity });
+    }
+  }
+  return [...ages.values()];
 }
 
 function useAges(): Resource<Age[]> {
@@ -40,7 +53,7 @@ function useAges(): Resource<Age[]> {
   const load = async (): Promise<void> => {
     try {
       const text = await (await request(apiUrl("/metrics", { target: leader }))).text();
-      setAges({ value: parseAges(text).sort((a, b) => b.seconds - a.seconds), error: "" });
+      setAges({ value: parseAges(text).sort((a, b) => b.seconds - a.seconds || 0), error: "" });
     } catch (error) {
       setAges({ error: messageOf(error) });
     }
@@ -51,21 +64,28 @@ function useAges(): Resource<Age[]> {
 
 function Subject({ age: { kind, labels } }: { age: Age }): JSX.Element {
   const { project = "", pool = "", name = "" } = labels;
-  if (kind === "database_backup") {
+  if (kind === "database") {
     return <>The cluster's database</>;
   }
-  return kind === "volume_backup" ? (
+  return kind === "volume" ? (
     <a href={link("storage", pool)}>Volume {name}</a>
   ) : (
     <a href={link("instances", project, name, "snapshots")}>{name}</a>
   );
 }
 
+function ageText({ copy, seconds }: Age): string {
+  if (seconds < Infinity) {
+    return formatDuration(seconds);
+  }
+  return copy === "replica" ? "None is usable" : "None";
+}
+
 function Ages({ ages }: { ages: Age[] }): JSX.Element {
   const [limit, setLimit] = useState(ROWS_FIRST);
   const covered = new Set(
     ages
-      .filter(({ kind }) => kind === "replica" || kind === "backup")
+      .filter(({ kind, copy, seconds }) => kind === "instance" && copy !== "backup" && seconds < Infinity)
       .map(({ labels: { project = "", name = "" } }) => instanceKey({ project, name })),
   );
   const uncovered = [...(useStore(instances).value?.keys() ?? [])].filter((key) => !covered.has(key)).length;
@@ -76,12 +96,12 @@ function Ages({ ages }: { ages: Age[] }): JSX.Element {
       )}
       <Table
         rows={ages.slice(0, limit)}
-        empty={["No replicas, and no backups in a bucket", "Schedule them on an instance's Snapshots tab."]}
+        empty={["No replicas or backups", "Schedule them on an instance's Snapshots tab."]}
         columns={[
           ["Object", (age) => <Subject age={age} />],
           ["Project", (age) => age.labels.project],
-          ["Copy", (age) => (age.kind === "replica" ? "Replica" : "Backup")],
-          ["Age of the newest", (age) => formatDuration(age.seconds)],
+          ["Copy", (age) => COPIES[age.copy]],
+          ["Age of the newest", ageText],
         ]}
       />
       {ages.length > limit && <button onClick={() => setLimit(10 * limit)}>Show more ({ages.length - limit})</button>}
