@@ -133,18 +133,26 @@ static int inspect_instance(struct sql *sql, struct inspection *in, struct insta
     return status;
 }
 
+static void add_finding(struct inspection *in, struct readiness_finding finding)
+{
+    Covey__V1__MaintenanceStatus *status = in->status;
+    if (finding.passes) {
+        add_obstacle(in, "", finding.text);
+    } else {
+        status->warnings = arena_grow(in->arena, status->warnings, status->n_warnings, sizeof(void *));
+        status->warnings[status->n_warnings++] = (char *)finding.text;
+    }
+}
+
 static int inspect_replicas(struct sql *sql, struct inspection *in, const struct instance *instance, struct error *err)
 {
-    Covey__V1__MaintenanceStatus *out = in->status;
     struct readiness_finding finding = {0};
     struct arena scratch;
     arena_init(&scratch);
     const int status = check_replicas(sql, instance, &in->online, &finding, &scratch, err);
-    if (finding.text != NULL && finding.passes) {
-        add_obstacle(in, "", describe_instance(instance, finding.text, in->arena));
-    } else if (finding.text != NULL) {
-        out->warnings = arena_grow(in->arena, out->warnings, out->n_warnings, sizeof(void *));
-        out->warnings[out->n_warnings++] = (char *)describe_instance(instance, finding.text, in->arena);
+    if (finding.text != NULL) {
+        finding.text = describe_instance(instance, finding.text, in->arena);
+        add_finding(in, finding);
     }
     arena_clear(&scratch);
     return status;
@@ -199,13 +207,25 @@ void readiness_watch_outages(readiness_list_fn *list)
     list_outages = list;
 }
 
-static int inspect_listed(struct inspection *in, readiness_list_fn *list, struct error *err)
+static int inspect_addresses(struct inspection *in, struct error *err)
 {
     const char **risks = NULL;
     size_t count = 0;
-    const int status = in->status->n_obstacles == 0 ? list(in->arena, &risks, &count, err) : STATUS_OK;
+    const int status =
+        in->status->n_obstacles == 0 ? failover_addresses_list_risks(in->arena, &risks, &count, err) : STATUS_OK;
     for (size_t i = 0; i < count; i++) {
         add_obstacle(in, "", risks[i]);
+    }
+    return status;
+}
+
+static int inspect_outages(struct inspection *in, struct error *err)
+{
+    struct readiness_finding *outages = NULL;
+    size_t count = 0;
+    const int status = in->status->n_obstacles == 0 ? list_outages(in->arena, &outages, &count, err) : STATUS_OK;
+    for (size_t i = 0; i < count; i++) {
+        add_finding(in, outages[i]);
     }
     return status;
 }
@@ -221,9 +241,8 @@ static int get_maintenance_status(struct rpc_call *call, const Covey__V1__GetMai
     covey__v1__maintenance_status__init(in.status);
     online_members(&in.online, in.arena);
     if (daemon_read(the_daemon, DB_LINEARIZABLE, read_obstacles, &in, NULL, err) != STATUS_OK ||
-        inspect_backends(&in, err) != STATUS_OK ||
-        inspect_listed(&in, failover_addresses_list_risks, err) != STATUS_OK ||
-        inspect_listed(&in, list_outages, err) != STATUS_OK) {
+        inspect_backends(&in, err) != STATUS_OK || inspect_addresses(&in, err) != STATUS_OK ||
+        inspect_outages(&in, err) != STATUS_OK) {
         return (int)err->code;
     }
     in.status->ready = in.status->n_obstacles == 0;

@@ -212,6 +212,13 @@ static void write_survey(struct buf *out, struct arena *arena)
         if (ages->replica_s >= 0) {
             cluster_sample(&samples, METRIC_REPLICA_AGE, ages->project, ages->name, (uint64_t)ages->replica_s);
             cluster_sample(&samples, METRIC_REPLICA_STALE, ages->project, ages->name, ages->replica_stale);
+            cluster_sample(&samples, METRIC_REPLICAS_WANTED, ages->project, ages->name, ages->replicas_wanted);
+            cluster_sample(&samples, METRIC_REPLICAS_USABLE, ages->project, ages->name, ages->replicas_usable);
+            cluster_sample(&samples, METRIC_FAILOVER_SUSPENDED, ages->project, ages->name, ages->suspended);
+        }
+        if (ages->replicas_usable > 0) {
+            const char *const labels[CLUSTER_LABELS_MAX] = {"replica", ages->project, ages->name};
+            cluster_labeled_sample(&samples, METRIC_COPY_AGE, labels, (uint64_t)ages->usable_s);
         }
         if (ages->snapshot_s >= 0) {
             cluster_sample(&samples, METRIC_SNAPSHOT_AGE, ages->project, ages->name, (uint64_t)ages->snapshot_s);

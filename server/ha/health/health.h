@@ -39,10 +39,11 @@ void check_certificates(struct findings *findings, bool trusted);
 /* Whether `answering` of the voters are too few, or just enough. The cause lives in `arena`. */
 bool check_quorum(size_t voters, size_t answering, struct condition *out, struct arena *arena);
 
-/* probes.c: on the leader. Both block for ten seconds if a pool hangs. The second describes the findings that keep a
- * member in service from serving. */
+struct readiness_finding;
+/* probes.c: on the leader. Both block for ten seconds if a pool hangs. The second describes the outages on the members
+ * in service, for `cluster wait`. */
 int check_by_probes(struct findings *findings, struct error *err);
-int probes_list_outages(struct arena *arena, const char ***out, size_t *count, struct error *err);
+int probes_list_outages(struct arena *arena, struct readiness_finding **out, size_t *count, struct error *err);
 /* schedule_checks.c: on the leader; may write. */
 int resolve_ended_schedules(struct arena *arena, struct error *err);
 

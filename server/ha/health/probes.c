@@ -5,6 +5,7 @@
 #include "covey/internal/v1/probes.call.h"
 #include "server/cluster/agents.h"
 #include "server/cluster/members.h"
+#include "server/ha/evacuation/readiness.h"
 #include "server/model/sql_values.h"
 #include "server/services/instances/instance.h"
 #include "server/services/networks/addresses/backends.h"
@@ -14,6 +15,7 @@
 #include "server/services/volumes/volumes.h"
 
 #define SHORTAGE(name) COVEY__INTERNAL__V1__VOLUME_SHORTAGE__SHORTAGE_##name
+#define HOST_PART "host" /* begins the part of a condition in which the host itself forwards nothing */
 
 enum { PROBE_CALL_MS = 9000 };
 
@@ -171,6 +173,7 @@ static int check_address(struct sql *sql, struct findings *findings, uint64_t me
                                   .part = arena_printf(arena, "%s %s", fault->listen_address, fault->target),
                                   .member = member};
     if (str_empty(fault->target)) {
+        condition.part = arena_printf(arena, HOST_PART " %s", fault->listen_address);
         condition.cause = arena_printf(arena, "The host forwards no connections to published addresses such as %s: %s.",
                                        fault->listen_address, fault->reason);
         findings_add(findings, condition);
@@ -273,7 +276,7 @@ int check_by_probes(struct findings *findings, struct error *err)
     return daemon_read(the_daemon, DB_LOCAL, check_proxy_ports, findings, NULL, err);
 }
 
-int probes_list_outages(struct arena *arena, const char ***out, size_t *count, struct error *err)
+int probes_list_outages(struct arena *arena, struct readiness_finding **out, size_t *count, struct error *err)
 {
     struct findings findings = {.arena = arena};
     if (run_probes(&findings, true, err) != STATUS_OK) {
@@ -285,8 +288,11 @@ int probes_list_outages(struct arena *arena, const char ***out, size_t *count, s
     for (size_t i = 0; i < findings.count; i++) {
         const struct condition *one = &findings.list[i];
         const Covey__Internal__V1__ViewMember *member = view_member_by_id(view, one->member);
-        (*out)[i] = arena_printf(arena, "%s: %s", member != NULL ? member->name : "a removed member",
-                                 condition_describe(one->kind, condition_url(one, arena), one->cause, arena));
+        /* Only the faults of a host block its maintenance, because any tenant can cause the others. */
+        (*out)[i].passes = one->kind == WARNING_POOL_UNWRITABLE ||
+                           (one->kind == WARNING_FORWARDING && str_prefix(one->part, HOST_PART));
+        (*out)[i].text = arena_printf(arena, "%s: %s", member != NULL ? member->name : "a removed member",
+                                      condition_describe(one->kind, condition_url(one, arena), one->cause, arena));
     }
     view_unref(view);
     return STATUS_OK;

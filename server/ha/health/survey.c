@@ -6,6 +6,7 @@
 #include "server/core/base/identity.h"
 #include "server/core/scheduler/timetable.h"
 #include "server/ha/replicas/replicas.h"
+#include "server/ha/replicas/usability.h"
 #include "server/model/key_table.h"
 #include "server/model/sql_values.h"
 #include "server/model/storage_keys.h"
@@ -25,7 +26,8 @@ enum {
 struct reading {
     struct survey *survey;
     struct agent_get_pool_resources_question *questions; /* one for each element of survey->pools */
-    const struct online_members *online;                 /* NULL unless obstacles are wanted */
+    const struct online_members *online;
+    bool obstacles;
 };
 
 static int read_pools(struct sql *sql, struct reading *reading, struct error *err)
@@ -70,6 +72,21 @@ static int64_t age_s(int64_t unix_ns)
     return age_ns > 0 ? age_ns / NS_PER_S : 0;
 }
 
+static int read_usability(struct sql *sql, const struct reading *reading, const struct instance *instance,
+                          struct instance_ages *ages, struct error *err)
+{
+    struct replica_assessment assessment = {0};
+    struct arena arena;
+    arena_init(&arena);
+    const int status = replicas_assess(sql, instance, reading->online, NULL, &arena, &assessment, err);
+    ages->replicas_wanted = (uint64_t)replicas_wanted(instance);
+    ages->replicas_usable = assessment.usable;
+    ages->usable_s = age_s(assessment.newest_usable_ns);
+    ages->suspended = assessment.suspended;
+    arena_clear(&arena);
+    return status;
+}
+
 static int read_ages(struct sql *sql, const struct reading *reading, const struct instance *instance, struct error *err)
 {
     struct survey *survey = reading->survey;
@@ -84,8 +101,11 @@ static int read_ages(struct sql *sql, const struct reading *reading, const struc
                         "ii", instance->id, instance->created_ns) != STATUS_OK) {
             return (int)err->code;
         }
-        if (reading->online != NULL &&
+        if (reading->obstacles &&
             replicas_shortage(sql, instance, reading->online, &shortage, survey->arena, err) != STATUS_OK) {
+            return (int)err->code;
+        }
+        if (!reading->obstacles && read_usability(sql, reading, instance, &ages, err) != STATUS_OK) {
             return (int)err->code;
         }
         ages.replica_obstacle = shortage.lasting ? shortage.reason : NULL;
@@ -185,7 +205,7 @@ static bool take_answer(struct pool_usage *pool, const struct agent_get_pool_res
 int survey_take(struct survey *out, bool obstacles, struct arena *arena, struct error *err)
 {
     struct online_members online;
-    struct reading reading = {.survey = out, .online = obstacles ? &online : NULL};
+    struct reading reading = {.survey = out, .online = &online, .obstacles = obstacles};
     online_members(&online, arena);
     *out = (struct survey){.arena = arena};
     if (daemon_read(the_daemon, DB_LOCAL, read_survey, &reading, NULL, err) != STATUS_OK) {

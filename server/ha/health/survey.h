@@ -21,6 +21,10 @@ struct instance_ages {
     int64_t replica_s, snapshot_s; /* since the newest one, or else since the creation; -1 if none are wanted */
     int64_t replica_unix_s;        /* the time from which replica_s counts */
     bool replica_stale;
+    /* These four are set only without `obstacles`. */
+    uint64_t replicas_wanted, replicas_usable;
+    int64_t usable_s; /* the age of the newest usable replica, if there is one */
+    bool suspended;
     const char *replica_obstacle; /* why it can never have all its replicas, or NULL */
 };
 struct volume_age {

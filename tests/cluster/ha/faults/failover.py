@@ -4,6 +4,14 @@ from harness import wait_until
 from replicated import SECONDS, create, locations, settle
 
 
+def expect_usable(cluster, count):
+    def match():
+        text = cluster.leader().rest.request("GET", "/1.0/metrics").body.decode()
+        return (f'covey_replicas_usable{{project="default",name="shop"}} {count}' in text
+                and text.count('covey_copy_age_seconds{copy="replica"') == count)
+    wait_until(match, SECONDS, f"{count} usable replicas in the metrics", every=1)
+
+
 @fault("failover-off", "replica-unusable")
 def copy_keeps_a_volume_from_following(cluster):
     first = cluster[1]
@@ -12,9 +20,11 @@ def copy_keeps_a_volume_from_following(cluster):
     first.covey("storage", "volume", "attach", "default", "data", "shop", "/srv")
     run_fix(first, (yield Finding("failover-off", "cluster.healing_threshold")))
     yield
+    expect_usable(cluster, 1)
     first.covey("copy", "shop", "trial", "--target", first.name, "-c", "replica.members=0")
     yield Finding("replica-unusable", 'instance "trial" attaches it too', url="/1.0/instances/shop")
     assert "0 of 1 usable replicas" in settle(first)
+    expect_usable(cluster, 0)
     first.covey("delete", "trial")
     yield
     first.covey("delete", "shop")

@@ -46,7 +46,7 @@ def storage_takes_no_writes(cluster):
     first.covey("exec", "db", "--", "sh", "-c", "for d in /root /srv; do cat /dev/zero >$d/f; done; sync -f /srv")
     yield (Finding("volume-full", "root volume is full", member=broken, url="/1.0/instances/db"),
            Finding("volume-full", "is full", member=broken, url=f"{url}/volumes/custom/data"))
-    expect_wait(first, "is full")
+    assert "is full" in first.covey("cluster", "wait", "--timeout", "50").stderr
     first.covey("storage", "volume", "set", "tank", "data", "size=32MiB")
     first.covey("config", "device", "set", "db", "root", "size=32MiB")
     yield
@@ -63,6 +63,7 @@ def published_address_leads_nowhere(cluster):
     first.covey("network", "forward", "create", "shop0", "198.51.100.9")
     first.covey("network", "forward", "port", "add", "shop0", "198.51.100.9", "tcp", "80,443", "web")
     yield Finding("forwarding", "198.51.100.9 leads to web", "refuses", member=broken, url=url)
+    assert "leads to web" in first.covey("cluster", "wait", "--timeout", "50").stderr
     with inside(Place(f"../../proc/{pid_of(first, 'web')}/ns/net", None)):
         server = socket.create_server(("", 80))
     with server:

@@ -14,7 +14,11 @@ import { repeat, useStore } from "../../data/store";
 const POLL_MS = 30_000;
 const ROWS_FIRST = 10;
 const METRIC = /^covey_(?:(volume|database)_)?(replica|backup|copy)_age_seconds\{(.*)\} (\S+)$/gm;
-const COPIES: Record<string, string> = { replica: "Replica", bucket: "Backup in a bucket", backup: "Backup on a member" };
+const COPIES: Record<string, string> = {
+  replica: "Replica",
+  bucket: "Backup in a bucket",
+  backup: "Backup on a member",
+};
 
 interface Age {
   kind: string;
