@@ -2,9 +2,11 @@
 #include "program.h"
 #include "core.h"
 #include <fcntl.h>
+#include <fnmatch.h>
 #include <limits.h>
 #include <signal.h>
 #include <spawn.h>
+#include <stdio.h>
 #include <stdlib.h>
 #include <string.h>
 #include <unistd.h>
@@ -66,7 +68,7 @@ static int add_descriptors(const struct program *program, posix_spawn_file_actio
             return failed;
         }
     }
-    return program->close_other_fds ? posix_spawn_file_actions_addclosefrom_np(actions, (int)program->fd_count) : 0;
+    return posix_spawn_file_actions_addclosefrom_np(actions, program->fd_count > 3 ? (int)program->fd_count : 3);
 }
 
 static int spawn_with_actions(const struct program *program, const posix_spawn_file_actions_t *actions, pid_t *pid)
@@ -108,4 +110,54 @@ int program_start(const struct program *program, pid_t *pid)
     }
     posix_spawn_file_actions_destroy(&actions);
     return failed;
+}
+
+/* ---- the cause of a failure ---- */
+
+static bool matches_any(const char *line, const char *const *patterns)
+{
+    while (*patterns != NULL && fnmatch(*patterns, line, FNM_CASEFOLD) != 0) {
+        patterns++;
+    }
+    return *patterns != NULL;
+}
+
+const char *program_cause(const char *messages, char out[PROGRAM_CAUSE_BYTES])
+{
+    static const char *const noise[] = {"warning:*",
+                                        "*: warning:*",
+                                        "\\[* WARN *",
+                                        "\\[* INFO *",
+                                        "usage:*",
+                                        "*try *--help*",
+                                        "* [0-9].[0-9]* (*-*-[0-9][0-9][0-9][0-9])", /* the banner of e2fsprogs */
+                                        NULL};
+    static const char *const errors[] = {"*error*",  "*fail*",   "*fatal*",   "*cannot*",
+                                         "*unable*", "*denied*", "*invalid*", NULL};
+    bool has_cause = false;
+    *out = '\0';
+    for (const char *at = messages != NULL ? messages : ""; *(at += strspn(at, " \t\r\n")) != '\0';) {
+        char line[PROGRAM_CAUSE_BYTES];
+        const size_t length = strcspn(at, "\r\n"), kept = length < sizeof line ? length : sizeof line - 1;
+        memcpy(line, at, kept);
+        line[kept] = '\0';
+        at += length;
+        const bool is_noise = matches_any(line, noise), is_error = !is_noise && matches_any(line, errors);
+        const size_t used = strlen(out);
+        if (used == 0 || (!has_cause && !is_noise)) {
+            memcpy(out, line, kept + 1);
+            has_cause = !is_noise;
+        } else if (is_error) {
+            const size_t start = used + 2 + kept < PROGRAM_CAUSE_BYTES ? used + 2 : 0;
+            if (start > 0) {
+                out[used] = ';';
+                out[used + 1] = ' ';
+            }
+            memcpy(out + start, line, kept + 1);
+        }
+        if (is_error) {
+            break;
+        }
+    }
+    return out;
 }

@@ -21,16 +21,22 @@ struct program {
     const char *path; /* NULL searches $PATH for argv[0], unless that contains a slash */
     const char *const *argv;
     const char *const *env; /* NULL passes this process's environment */
-    /* fds[i] becomes the child's descriptor i. They are copied in order, so fds[i] must not be below i. */
+    /* fds[i] becomes the child's descriptor i. They are copied in order, so fds[i] must not be below i. All other
+     * descriptors above 2 are closed, because libraries open some without FD_CLOEXEC. */
     const int *fds;
     size_t fd_count;
-    bool close_other_fds; /* also close descriptors that lack FD_CLOEXEC */
-    bool isolated;        /* start a new process group, and reset ignored signals to their defaults */
-    bool new_session;     /* start a new session, which includes a new process group */
+    bool isolated;    /* start a new process group, and reset ignored signals to their defaults */
+    bool new_session; /* start a new session, which includes a new process group */
 };
 
 /* Starts the program with no signals blocked. Returns 0 or an errno value; the caller waits for *pid. Uses posix_spawn,
  * because a process with gRPC threads must not fork. */
 int program_start(const struct program *program, pid_t *pid);
+
+enum { PROGRAM_CAUSE_BYTES = 400 };
+/* Extracts the cause from the messages of a program that has failed: the first line that is no banner, warning or usage
+ * hint and, unless that reads like an error, the next line that does. `messages` may be NULL. Returns `out`, which is
+ * empty if there is no message. */
+const char *program_cause(const char *messages, char out[PROGRAM_CAUSE_BYTES]);
 
 #endif

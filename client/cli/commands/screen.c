@@ -162,7 +162,7 @@ static void start_viewer(struct screen *screen)
     const char *const viewers[][3] = {{"remote-viewer", uri, NULL}, {"spicy", option, NULL}};
     for (size_t i = 0; i < sizeof viewers / sizeof *viewers && screen->viewer == 0; i++) {
         pid_t pid = 0;
-        if (program_start(&(struct program){.argv = viewers[i], .close_other_fds = true}, &pid) == 0) {
+        if (program_start(&(struct program){.argv = viewers[i]}, &pid) == 0) {
             screen->viewer = pid;
         }
     }

@@ -176,8 +176,7 @@ static struct file_helper *spawn_helper(struct host *host, const char *path, int
     }
     const char *const argv[] = {path, "serve-files", NULL};
     const int fds[] = {ends[1], PROGRAM_FD_NULL, PROGRAM_FD_INHERIT};
-    const struct program program = {
-        .argv = argv, .env = env, .fds = fds, .fd_count = 3, .close_other_fds = true, .isolated = true};
+    const struct program program = {.argv = argv, .env = env, .fds = fds, .fd_count = 3, .isolated = true};
     pid_t pid = 0;
     const int failed = program_start(&program, &pid);
     close(ends[1]);

@@ -2,6 +2,7 @@
 #include "cpu_model.h"
 
 #include "machine.h"
+#include "proto/core/program.h"
 #include "server/agent/devices/devices.h"
 #include "server/agent/system/acceleration.h"
 #include "server/agent/system/step.h"
@@ -181,10 +182,11 @@ static int probe(struct arena *arena, struct machine_model *out, struct error *e
     json_t *machines = find_result(result.out.data, "machines"), *cpu = find_result(result.out.data, "cpu");
     out->cpu = describe_cpu(json_object_get(json_object_get(cpu, "model"), "props"), emulated, arena);
     out->versions = list_versions(machines, arena);
+    char cause[PROGRAM_CAUSE_BYTES];
     const int status = cpu != NULL && machine_list_valid(out->cpu) && machine_list_valid(out->versions)
                            ? STATUS_OK
-                           : error_set(err, STATUS_FAILED_PRECONDITION, "QEMU did not describe its CPU: %.200s",
-                                       result.err.data != NULL ? result.err.data : "");
+                           : error_set(err, STATUS_FAILED_PRECONDITION, "QEMU did not describe its CPU: %s",
+                                       program_cause(result.err.data, cause));
     json_decref(cpu);
     json_decref(machines);
     process_result_free(&result);

@@ -1,5 +1,6 @@
 /* Finds out whether this host has QEMU, and which. */
 #include "machine.h"
+#include "proto/core/program.h"
 #include "server/agent/system/step.h"
 #include <glob.h>
 #include <stdio.h>
@@ -53,9 +54,10 @@ static int read_version(const char *qemu, char out[VERSION_TEXT_BYTES], struct e
         return (int)err->code;
     }
     const bool found = result.out.data != NULL && sscanf(result.out.data, "QEMU emulator version %31[0-9.]", out) == 1;
+    char cause[PROGRAM_CAUSE_BYTES];
     const int status = found ? STATUS_OK
-                             : error_set(err, STATUS_FAILED_PRECONDITION, "%s does not run: %.200s", qemu,
-                                         result.err.data != NULL ? result.err.data : "");
+                             : error_set(err, STATUS_FAILED_PRECONDITION, "%s does not run: %s", qemu,
+                                         program_cause(result.err.data, cause));
     process_result_free(&result);
     return status;
 }

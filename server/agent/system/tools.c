@@ -1,8 +1,8 @@
 /* See tools.h. */
 #include "tools.h"
 
+#include "proto/core/program.h"
 #include "step.h"
-#include <ctype.h>
 #include <errno.h>
 #include <fcntl.h>
 #include <net/if.h>
@@ -14,7 +14,7 @@
 enum {
     TOOL_MS_MAX = 30 * 1000,  /* the default limit, enough for ip and nft */
     TOOL_BYTES_MAX = 4 << 20, /* of a program's output */
-    TOOL_TEXT_MAX = 300,      /* of the command and the message that an error quotes */
+    TOOL_TEXT_MAX = 300,      /* of the command that an error quotes */
 };
 
 bool host__has_tool(const char *name)
@@ -28,22 +28,11 @@ bool host__has_tool(const char *name)
     return found;
 }
 
-/* The programs of e2fsprogs begin with a line such as "resize2fs 1.47.0 (5-Feb-2023)". */
-static const char *skip_version(const char *program, const char *text)
-{
-    const size_t length = strlen(program);
-    const char *end = strchr(text, '\n');
-    const bool is_version =
-        str_prefix(text, program) && text[length] == ' ' && isdigit((unsigned char)text[length + 1]);
-    return is_version && end != NULL && end[1] != '\0' ? end + 1 : text;
-}
-
 int tool__run_for(const char *const argv[], const char *input, struct buf *out, int64_t ms, struct error *err)
 {
     static const char *const env[] = {HOST_TOOLS_ENV, "LC_ALL=C", NULL};
     struct process_result result = {0};
-    const char *program = argv[0];
-    covey_assert(program != NULL);
+    covey_assert(argv[0] != NULL);
     int rc = host__step(err);
     if (!rc)
         rc = process_run(argv, env, input, TOOL_BYTES_MAX, ms * host_patience, &result, err);
@@ -51,10 +40,9 @@ int tool__run_for(const char *const argv[], const char *input, struct buf *out, 
         struct buf command = {0};
         for (size_t i = 0; argv[i] && command.len < TOOL_TEXT_MAX; i++)
             buf_printf(&command, "%s%s", i ? " " : "", argv[i]);
-        const char *reason = skip_version(program, result.err.data);
-        size_t len = strcspn(reason, "\n");
-        rc = error_set(err, STATUS_FAILED_PRECONDITION, "Failed to run: %s: %.*s", command.data,
-                       (int)(len < TOOL_TEXT_MAX ? len : TOOL_TEXT_MAX), reason);
+        char cause[PROGRAM_CAUSE_BYTES];
+        rc = error_set(err, STATUS_FAILED_PRECONDITION, "Failed to run: %s: %s", command.data,
+                       program_cause(result.err.data, cause));
         buf_free(&command);
     }
     if (!rc && out)

@@ -2,6 +2,7 @@
  * without privileges, and with little memory regardless of the number of CPUs. So the same code unpacks it as any other
  * archive, with the same checks and limits. tar2sqfs writes the format. */
 #include "compression.h"
+#include "proto/core/program.h"
 #include "server/helpers/common/confine.h"
 #include <errno.h>
 #include <fcntl.h>
@@ -16,7 +17,7 @@
 enum {
     READER_MEMORY_BYTES_MAX = 512 << 20, /* address space */
     MESSAGES_BYTES_MAX = 64 << 10,       /* the limit on any file that it writes */
-    MESSAGE_BYTES_MAX = 300,             /* of the last line, which says why it failed */
+    MESSAGE_BYTES_MAX = 4096,            /* of the last messages, which say why it failed */
     REST_BYTES_MAX = 1 << 20,            /* the zero padding after the end of an archive */
     EXIT_NO_PROGRAM = 127,
     EXIT_NOT_CONFINED = 126,
@@ -73,23 +74,17 @@ static int start_reader(int image, struct squashfs *out, struct error *err)
     return STATUS_OK;
 }
 
-static void last_line(int messages, char *out, size_t size)
+static void read_cause(int messages, char out[PROGRAM_CAUSE_BYTES])
 {
-    off_t end = lseek(messages, 0, SEEK_END), from = end > (off_t)size - 1 ? end - (off_t)size + 1 : 0;
-    ssize_t n = pread(messages, out, size - 1, from);
-    out[n > 0 ? n : 0] = '\0';
-    for (char *line = strrchr(out, '\n'); line; line = strrchr(out, '\n')) {
-        if (line[1] != '\0') {
-            memmove(out, line + 1, strlen(line + 1) + 1);
-            return;
-        }
-        *line = '\0';
-    }
+    char text[MESSAGE_BYTES_MAX + 1] = "";
+    const off_t end = lseek(messages, 0, SEEK_END), from = end > MESSAGE_BYTES_MAX ? end - MESSAGE_BYTES_MAX : 0;
+    const bool is_read = pread(messages, text, MESSAGE_BYTES_MAX, from) > 0;
+    program_cause(is_read && from > 0 ? strchr(text, '\n') : text, out);
 }
 
 static int end_reader(struct squashfs *squashfs, bool whole, struct error *err)
 {
-    char rest[4096], why[MESSAGE_BYTES_MAX];
+    char rest[4096], why[PROGRAM_CAUSE_BYTES];
     int wait_status = 0;
     size_t count = 0;
     for (ssize_t n = 1; whole && n > 0 && count<REST_BYTES_MAX; count += n> 0 ? (size_t)n : 0) {
@@ -98,7 +93,7 @@ static int end_reader(struct squashfs *squashfs, bool whole, struct error *err)
     close(squashfs->archive); /* this ends a reader that is still writing */
     while (waitpid(squashfs->reader, &wait_status, 0) < 0 && errno == EINTR) {
     }
-    last_line(squashfs->messages, why, sizeof(why));
+    read_cause(squashfs->messages, why);
     close(squashfs->messages);
     if (WIFSIGNALED(wait_status) && WTERMSIG(wait_status) == SIGPIPE) {
         return STATUS_OK; /* the caller stopped reading early */
@@ -149,7 +144,7 @@ static void run_writer(int archive, int file, int messages, int64_t bytes_max, c
 
 int helper__squashfs_write(int archive, int file, int64_t bytes_max, const char *threads, struct error *err)
 {
-    char why[MESSAGE_BYTES_MAX];
+    char why[PROGRAM_CAUSE_BYTES];
     int wait_status = 0;
     const int messages = memfd_create("messages", MFD_CLOEXEC);
     const pid_t writer = messages < 0 ? -1 : fork();
@@ -161,7 +156,7 @@ int helper__squashfs_write(int archive, int file, int64_t bytes_max, const char 
     }
     while (waitpid(writer, &wait_status, 0) < 0 && errno == EINTR) {
     }
-    last_line(messages, why, sizeof(why));
+    read_cause(messages, why);
     close(messages);
     if (WIFEXITED(wait_status) && WEXITSTATUS(wait_status) == 0) {
         for (char rest[4096]; read(archive, rest, sizeof(rest)) > 0;) { /* padding after the end of the archive */

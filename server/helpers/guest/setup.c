@@ -1,6 +1,7 @@
 /* The service `setup`, and the names of NICs. A step that fails does not keep the others from running. */
 #include "agent.h"
 #include "proto/core/file_name.h"
+#include "proto/core/program.h"
 #include "server/helpers/common/interfaces.h"
 #include <errno.h>
 #include <net/if.h>
@@ -19,10 +20,11 @@ int setup__run(const char *const *argv, struct error *err)
     if (process_run(argv, NULL, NULL, PROGRAM_OUTPUT_BYTES_MAX, PROGRAM_MS_MAX, &result, err) != STATUS_OK) {
         return (int)err->code;
     }
-    const char *text = result.err.len > 0 ? result.err.data : "no reason given";
-    const int status = result.exit_code == 0 ? STATUS_OK
-                                             : error_set(err, STATUS_FAILED_PRECONDITION, "%s has failed: %.*s",
-                                                         argv[0], (int)strcspn(text, "\n"), text);
+    char cause[PROGRAM_CAUSE_BYTES];
+    const char *text = result.err.len > 0 ? program_cause(result.err.data, cause) : "no reason given";
+    const int status = result.exit_code == 0
+                           ? STATUS_OK
+                           : error_set(err, STATUS_FAILED_PRECONDITION, "%s has failed: %s", argv[0], text);
     process_result_free(&result);
     return status;
 }

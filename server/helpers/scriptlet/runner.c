@@ -106,13 +106,8 @@ static int start_program(const char *path, struct child *child, struct error *er
         return error_errno(err, errno, "Failed to start a scriptlet");
     }
     const int fds[] = {ends[1], PROGRAM_FD_NULL, PROGRAM_FD_NULL};
-    const struct program program = {.path = path,
-                                    .argv = argv,
-                                    .env = environment,
-                                    .fds = fds,
-                                    .fd_count = 3,
-                                    .close_other_fds = true,
-                                    .isolated = true};
+    const struct program program = {
+        .path = path, .argv = argv, .env = environment, .fds = fds, .fd_count = 3, .isolated = true};
     const int failure = fcntl(ends[0], F_SETFL, O_NONBLOCK) < 0 ? errno : program_start(&program, &child->pid);
     close(ends[1]);
     if (failure != 0) {

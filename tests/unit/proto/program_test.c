@@ -54,13 +54,33 @@ static bool script_succeeds(const char *script, struct program program)
 static void test_descriptors(void **state)
 {
     const int fds[] = {PROGRAM_FD_NULL, PROGRAM_FD_INHERIT, PROGRAM_FD_INHERIT};
-    const struct program keeping = {.fds = fds, .fd_count = 3};
-    const struct program closing = {.fds = fds, .fd_count = 3, .close_other_fds = true};
+    const struct program program = {.fds = fds, .fd_count = 3};
     assert_int_equal(dup2(STDERR_FILENO, 77), 77);
-    assert_true(script_succeeds("test $(readlink /proc/$$/fd/0) = /dev/null", keeping));
-    assert_true(script_succeeds("test -L /proc/$$/fd/77", keeping));
-    assert_false(script_succeeds("test -L /proc/$$/fd/77", closing));
+    assert_true(script_succeeds("test $(readlink /proc/$$/fd/0) = /dev/null", program));
+    assert_false(script_succeeds("test -L /proc/$$/fd/77", program));
+    assert_true(script_succeeds("test -L /proc/$$/fd/2 && ! test -L /proc/$$/fd/77", (struct program){0}));
     close(77);
+}
+
+static void test_cause(void **state)
+{
+    static const char *const cases[][2] = {
+        {NULL, ""},
+        {"[2026-01-01T00:00:00Z WARN  virtiofsd] Use of deprecated option\nerror: Invalid compat argument\n\n"
+         "Usage: virtiofsd\n\nFor more information, try '--help'.\n",
+         "error: Invalid compat argument"},
+        {"resize2fs 1.47.0 (5-Feb-2023)\nresize2fs: Bad magic number\n", "resize2fs: Bad magic number"},
+        {"  WARNING: Failed to connect\n  Volume group not found\n", "Volume group not found"},
+        {"Waiting for a connection\nConnected\nmount failed\nfatal\n", "Waiting for a connection; mount failed"},
+        {"\nUsage: tool FILE", "Usage: tool FILE"},
+    };
+    char cause[PROGRAM_CAUSE_BYTES];
+    for (size_t i = 0; i < sizeof cases / sizeof *cases; i++) {
+        assert_string_equal(program_cause(cases[i][0], cause), cases[i][1]);
+    }
+    char *flood = xasprintf("%01000d\nerror: full", 0);
+    assert_string_equal(program_cause(flood, cause), "error: full");
+    free(flood);
 }
 
 static void test_group_and_session(void **state)
@@ -76,6 +96,6 @@ static void test_group_and_session(void **state)
 int main(void)
 {
     const struct CMUnitTest tests[] = {cmocka_unit_test(test_find), cmocka_unit_test(test_descriptors),
-                                       cmocka_unit_test(test_group_and_session)};
+                                       cmocka_unit_test(test_cause), cmocka_unit_test(test_group_and_session)};
     return cmocka_run_group_tests(tests, NULL, NULL);
 }

@@ -1,6 +1,7 @@
 /* Finds and runs programs; see programs.h. */
 #include "programs.h"
 
+#include "proto/core/program.h"
 #include <stdlib.h>
 #include <string.h>
 #include <unistd.h>
@@ -32,6 +33,6 @@ int form_run_program(const char *argv[], struct process_result *result, struct e
     free(path);
     if (status || result->exit_code == 0)
         return status;
-    const char *reason = result->err.data ? result->err.data : "";
-    return error_set(err, STATUS_FAILED_PRECONDITION, "%s failed: %.*s", name, (int)strcspn(reason, "\n"), reason);
+    char cause[PROGRAM_CAUSE_BYTES];
+    return error_set(err, STATUS_FAILED_PRECONDITION, "%s failed: %s", name, program_cause(result->err.data, cause));
 }
