@@ -64,6 +64,8 @@ enum warning_kind {
     WARNING_REPLICA_UNUSABLE = 57,
     WARNING_FAILOVER_SUSPENDED = 58,
     WARNING_FAILOVER_OFF = 59,
+    WARNING_CEPH = 60,
+    WARNING_MACHINE_STALLED = 61,
     WARNING_PENDING_OPTION = 63, /* an option that has had no effect will apply at the next start */
     WARNING_POOL_UNWRITABLE = 64,
     WARNING_VOLUME_FULL = 65,

@@ -174,6 +174,12 @@ def ceph_cluster():
 
 
 @scenario(HOUR)
+def ceph_fencing():
+    run(script("run"), "--prepare", machine=USER_MODE)
+    run(script("with-ceph"), script("with-rbd-fuse"), script("ceph-fencing"), machine=USER_MODE)
+
+
+@scenario(HOUR)
 def ceph_live_move():
     scenarios = os.path.join(ROOT, "tests", "cluster", "machines", "moving_live.py")
     with_rbd_fuse("env", "COVEY_TEST_HOST=real", sys.executable, scenarios, "machine_moves_live_on_ceph")

@@ -124,6 +124,7 @@ static int check_cluster(struct error *err)
         check_certificates(&findings, true);
         replace_kinds(&findings, true, kinds);
     }
+    check_ceph(&arena);
     pthread_mutex_unlock(&cluster_lock);
     arena_clear(&arena);
     return status;

@@ -46,6 +46,8 @@ int check_by_probes(struct findings *findings, struct error *err);
 int probes_list_outages(struct arena *arena, struct readiness_finding **out, size_t *count, struct error *err);
 /* schedule_checks.c: on the leader; may write. */
 int resolve_ended_schedules(struct arena *arena, struct error *err);
+/* ceph_checks.c: on the leader; replaces the conditions itself, and blocks while it asks Ceph. */
+void check_ceph(struct arena *arena);
 
 /* ---- problems.c: the list of current conditions ---- */
 

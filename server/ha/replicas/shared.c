@@ -71,6 +71,9 @@ static int close_pools(const struct taking *in, struct error *err)
     int status = STATUS_OK;
     for (size_t i = 0; i < in->pool_count && status == STATUS_OK; i++) {
         pool_spec_tell(in->pools[i], "volatile.ceph.gone", member, in->arena);
+        if (in->gone) { /* a forced removal confirms that the host is off */
+            pool_spec_tell(in->pools[i], "volatile.ceph.off", "true", in->arena);
+        }
         status = agent_update_pool(to_agent_as_leader(daemon_id(the_daemon), in->arena, SHUT_OUT_MS), in->pools[i],
                                    NULL, err);
     }

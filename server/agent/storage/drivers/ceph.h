@@ -5,8 +5,8 @@
  * the image and holds a lock on it. It unlocks custom volumes and snapshots that it no longer uses.
  *
  * A member that is known to be dead is *fenced*: the directory marks its lock name as gone. A member that needs one of
- * its images then blocklists its clients and breaks the lock. If the fenced member returns, it takes a new lock name
- * and discards the mounts that it made under the old one.
+ * its images then blocklists its client and breaks the lock (ceph_fence.c). If the fenced member returns, it takes a
+ * new lock name and discards the mounts that it made under the old one.
  *
  * An unpacked image belongs to no member: it has no directory entry, device or lock. Its name identifies it, and all
  * members clone it. The first member that needs it unpacks it under a random name and renames it when it is complete.
@@ -20,6 +20,7 @@
 
 #define CEPH_DIRECTORY "covey-volumes"
 #define CEPH_GONE "gone."     /* prefix of a fenced lock name in the directory */
+#define CEPH_OFF "off."       /* likewise, if an administrator has confirmed that its host is off */
 #define CEPH_MADE "covey-"    /* prefix of all images that covey creates */
 #define CEPH_FORMER "zombie_" /* prefix of deleted images that are kept for their clones */
 /* The prefix of unpacked images. The first 40 digits of the fingerprint and the file system type follow. */
@@ -36,6 +37,7 @@ struct ceph_disk {
     struct ceph_image image;
     struct own_mount mount;      /* its device is NULL until it is known */
     char owner[CEPH_NAME_BYTES]; /* this member's lock name at mount time, or "" if unknown */
+    bool recorded;               /* false if version 0.2 or older has mapped it, without recording the client */
 };
 
 /* ---- ceph_image.c ---- */
@@ -62,11 +64,11 @@ const char *ceph__volume_of(json_t *entries, const struct ceph_image *image);
 int ceph__host(const struct host *host, char id[CEPH_NAME_BYTES], struct error *err);
 /* Replaces this host's lock name if it is still `gone`, which has been fenced. */
 int ceph__rename_host(const struct host *host, const char *gone, struct error *err);
-/* Breaks the lock if its holder has been fenced, and sets *broken. */
-int ceph__break_lock(const struct ceph_image *image, const json_t *lock, bool *broken, struct error *err);
 /* Locks and maps the image. Returns FAILED_PRECONDITION if another member holds it. `fresh` means that the image is
  * new, so it cannot be locked or mapped yet. */
 int ceph__map(const struct host *host, const struct ceph_image *image, bool fresh, char **device, struct error *err);
+/* Records the client of an image that `owner` has locked earlier, like ceph__record_client(). */
+int ceph__record_mapping(const struct ceph_image *image, const char *owner, struct error *err);
 bool ceph__device_is_mounted(const char *device);
 /* Unmaps and unlocks the image. If `device` is NULL, it is looked up and may not exist. `owner` is this host's lock
  * name at mapping time, or "" for the current one. Returns FAILED_PRECONDITION while the device is mounted. */
@@ -77,6 +79,19 @@ int ceph__remove_image(const struct ceph_image *image, struct error *err);
 
 /* Copies the data that a clone shares with its ancestors, so that it has none. */
 int ceph__flatten(const struct ceph_image *image, struct error *err);
+
+/* ---- ceph_fence.c; `holder` is a lock name ---- */
+/* Before taking a lock: records that no client writes under it yet. */
+int ceph__announce_lock(const struct ceph_image *image, const char *holder, struct error *err);
+/* Records the client behind `device`, or with NULL that there is none. ABORTED if `holder` has no lock. */
+int ceph__record_client(const struct ceph_image *image, const char *holder, const char *device, struct error *err);
+/* After the record and before the first write. A member that is fenced later is sure to have its record read. */
+int ceph__check_unfenced(const struct ceph_image *image, const char *holder, struct error *err);
+/* Breaks the lock if its holder has been fenced, and sets *broken. Fails if its client may still write. */
+int ceph__break_lock(const struct ceph_image *image, const json_t *lock, bool *broken, struct error *err);
+/* The driver's tick: in the background, records the clients of the images that an older version has locked here, and
+ * ends the conditions about locks that could not be broken. */
+void ceph__follow_old_locks(struct host *host);
 
 /* ---- ceph_clone.c ---- */
 enum ceph_origin { CEPH_ORIGIN_UNPACKED, CEPH_ORIGIN_SNAPSHOT, CEPH_ORIGIN_VOLUME };

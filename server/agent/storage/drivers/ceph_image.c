@@ -1,6 +1,7 @@
 /* RBD images: their directory, locks, devices and removal; see ceph.h. Any thread; blocks on the network. */
 #include "ceph.h"
 #include "disks.h"
+#include "path_lock.h"
 #include "server/agent/system/host_context.h"
 #include "server/agent/system/kernel_modules.h"
 #include "server/agent/system/tools.h"
@@ -8,8 +9,7 @@
 #include <string.h>
 
 enum { ARGUMENTS_MAX = 24, ID_FILE_BYTES_MAX = 64 };
-#define LOCK "covey-"         /* prefix of covey's locks */
-#define BLOCKLIST_S "2592000" /* longer than a host can have pending writes */
+#define LOCK "covey-" /* prefix of covey's locks */
 
 static int run_with_limit(const struct ceph_image *at, const char *program, struct buf *out, int64_t ms,
                           struct error *err, const char *const argv[])
@@ -140,46 +140,17 @@ int ceph__rename_host(const struct host *host, const char *gone, struct error *e
     return status;
 }
 
-/* Blocklists the dead member's clients of the image, so that they cannot write any more, and removes its lock. */
-static int fence_and_unlock(const struct ceph_image *image, const char *holder, const char *locker, struct error *err)
+static int add_lock(const struct ceph_image *image, const char *id, struct error *err)
 {
-    json_t *state = QUERY(image, "rbd", err, "status", image->path), *one;
-    size_t i;
-    int status = state ? STATUS_OK : (int)err->code;
-    json_array_foreach(json_object_get(state, "watchers"), i, one)
-    {
-        const char *address = json_string_value(json_object_get(one, "address"));
-        if (!status && address)
-            status = CEPH(image, NULL, err, "osd", "blocklist", "add", address, BLOCKLIST_S);
-    }
-    json_decref(state);
-    if (status)
-        return status;
-    return RBD(image, NULL, err, "lock", "rm", "--rbd_blocklist_on_break_lock=false", image->path, holder, locker);
-}
-
-int ceph__break_lock(const struct ceph_image *image, const json_t *lock, bool *broken, struct error *err)
-{
-    const char *holder = json_string_value(json_object_get(lock, "id")),
-               *locker = json_string_value(json_object_get(lock, "locker"));
-    char *gone = xasprintf(CEPH_GONE "%s", holder);
-    json_t *entries = ceph__directory(image, err);
-    int status = entries ? STATUS_OK : (int)err->code;
-    *broken = json_object_get(entries, gone) != NULL;
-    if (*broken)
-        status = fence_and_unlock(image, holder, locker, err);
-    json_decref(entries);
-    free(gone);
-    return status;
-}
-
-static int lock_image(const struct host *host, const struct ceph_image *image, bool fresh, struct error *err)
-{
-    char id[CEPH_NAME_BYTES];
-    if (ceph__host(host, id, err))
+    if (ceph__announce_lock(image, id, err))
         return (int)err->code;
+    return RBD(image, NULL, err, "lock", "add", image->path, id);
+}
+
+static int lock_image(const struct ceph_image *image, const char *id, bool fresh, struct error *err)
+{
     if (fresh)
-        return RBD(image, NULL, err, "lock", "add", image->path, id);
+        return add_lock(image, id, err);
     json_t *locks = QUERY(image, "rbd", err, "lock", "ls", image->path), *first = json_array_get(locks, 0);
     const char *holder = json_string_value(json_object_get(first, "id"));
     bool broken = false;
@@ -189,7 +160,7 @@ static int lock_image(const struct host *host, const struct ceph_image *image, b
     }
     holder = broken ? NULL : holder;
     int status = !locks    ? (int)err->code
-                 : !holder ? RBD(image, NULL, err, "lock", "add", image->path, id)
+                 : !holder ? add_lock(image, id, err)
                  : str_eq(holder, id)
                      ? STATUS_OK
                      : error_set(err, STATUS_FAILED_PRECONDITION,
@@ -248,25 +219,54 @@ static int find_device(const struct ceph_image *image, char **device, struct err
     return list ? STATUS_OK : (int)err->code;
 }
 
-int ceph__map(const struct host *host, const struct ceph_image *image, bool fresh, char **device, struct error *err)
+static int map_device(const struct ceph_image *image, char **device, struct error *err)
 {
     const char *type = device_type();
     struct buf out = {0};
-    *device = NULL;
-    if (lock_image(host, image, fresh, err) || (!fresh && find_device(image, device, err)))
-        return (int)err->code;
-    if (*device)
-        return STATUS_OK;
     /* `noshare` gives the image its own client, so that blocklisting it affects no other image. */
     int status = str_eq(type, "krbd") ? RBD(image, &out, err, "device", "map", "--device-type", type, "--options",
                                             "noshare", image->path)
                                       : RBD(image, &out, err, "device", "map", "--device-type", type, image->path);
     if (!status)
         *device = xasprintf("%.*s", (int)strcspn(out.data, "\n"), out.data);
-    else
-        unlock_image(host, image, "", ERROR_IGNORED);
     buf_free(&out);
     return status;
+}
+
+static int map_locked(const struct host *host, const struct ceph_image *image, bool fresh, char **device,
+                      struct error *err)
+{
+    char id[CEPH_NAME_BYTES];
+    if (ceph__host(host, id, err) || lock_image(image, id, fresh, err) || (!fresh && find_device(image, device, err)))
+        return (int)err->code;
+    if ((*device || !map_device(image, device, err)) && !ceph__record_client(image, id, *device, err) &&
+        !ceph__check_unfenced(image, id, err))
+        return STATUS_OK;
+    ceph__unmap(host, image, *device, id, ERROR_IGNORED); /* the next attempt reuses what stays */
+    free(*device);
+    *device = NULL;
+    return (int)err->code;
+}
+
+int ceph__map(const struct host *host, const struct ceph_image *image, bool fresh, char **device, struct error *err)
+{
+    struct path_lock own; /* keeps ceph__record_mapping() from recording an older state */
+    *device = NULL;
+    path_lock__take(&own, image->path);
+    const int status = map_locked(host, image, fresh, device, err);
+    path_lock__release(&own);
+    return status;
+}
+
+int ceph__record_mapping(const struct ceph_image *image, const char *owner, struct error *err)
+{
+    struct path_lock own;
+    char *device = NULL;
+    path_lock__take(&own, image->path);
+    const bool failed = find_device(image, &device, err) || ceph__record_client(image, owner, device, err);
+    path_lock__release(&own);
+    free(device);
+    return failed ? (int)err->code : STATUS_OK;
 }
 
 bool ceph__device_is_mounted(const char *device)

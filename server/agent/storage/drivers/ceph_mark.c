@@ -11,7 +11,7 @@ enum { MARK_BYTES_MAX = 4096 };
 
 int ceph__read_mark(const char *volume, struct ceph_disk *out, struct error *err)
 {
-    enum { CLUSTER, USER, POOL, IMAGE, TYPE, OPTIONS, OWNER, LINES };
+    enum { CLUSTER, USER, POOL, IMAGE, TYPE, OPTIONS, OWNER, RECORDED, LINES };
     char *path = xasprintf("%s/" CEPH_MARK, volume), *line[LINES] = {0};
     char *const names[] = {out->image.cluster, out->image.user, out->image.pool};
     struct buf text = {0};
@@ -27,6 +27,7 @@ int ceph__read_mark(const char *volume, struct ceph_disk *out, struct error *err
             snprintf(names[i], CEPH_NAME_BYTES, "%s", line[i]);
         ceph__name(&out->image, line[IMAGE]);
         snprintf(out->owner, sizeof(out->owner), "%s", line[OWNER] ? line[OWNER] : "");
+        out->recorded = !str_empty(line[RECORDED]);
         out->mount = (struct own_mount){NULL, xstrdup(line[TYPE]), xstrdup(line[OPTIONS] ? line[OPTIONS] : "")};
     }
     buf_free(&text);
@@ -41,8 +42,8 @@ int ceph__write_mark(const struct host *host, const char *volume, const struct c
     if (ceph__host(host, owner, err))
         return (int)err->code;
     char *path = xasprintf("%s/" CEPH_MARK, volume),
-         *text = xasprintf("%s\n%s\n%s\n%s\n%s\n%s\n%s\n", image->cluster, image->user, image->pool, image->name,
-                           disk->mount.type, disk->mount.options, owner);
+         *text = xasprintf("%s\n%s\n%s\n%s\n%s\n%s\n%s\nrecorded\n", image->cluster, image->user, image->pool,
+                           image->name, disk->mount.type, disk->mount.options, owner);
     int status = file_write_atomic(path, text, strlen(text), 0600, err);
     free(path);
     free(text);
@@ -71,7 +72,7 @@ static int move_to_temporary(const struct pool *pool, const struct ceph_image *i
 
 int ceph__remove_later(const struct pool *pool, const struct ceph_image *image, struct error *err)
 {
-    struct ceph_disk disk = {*image, {NULL, ceph__file_system(pool->spec), ""}, ""};
+    struct ceph_disk disk = {.image = *image, .mount = {NULL, ceph__file_system(pool->spec), ""}};
     ceph__name_new(&disk);
     char *folder =
         xasprintf("%s/%s/" VOLUME_UNFINISHED "%s", pool->folder, volumes__folder(VOLUME_FOLDERS - 1), disk.image.name);

@@ -21,6 +21,7 @@
  * image. */
 #define KEY_MEMBER "volatile.ceph.member"
 #define KEY_GONE "volatile.ceph.gone"
+#define KEY_OFF "volatile.ceph.off" /* with KEY_GONE: an administrator has confirmed that its host is off */
 #define KEY_IMAGE "volatile.ceph.image"
 
 enum {
@@ -277,6 +278,23 @@ static int forget_member(const struct ceph_image *at, const char *key, struct er
     return (int)err->code;
 }
 
+static int confirm_off(const struct ceph_image *at, const char *member, struct error *err)
+{
+    const char *key;
+    json_t *entries = ceph__directory(at, err), *value;
+    int status = entries ? STATUS_OK : (int)err->code;
+    json_object_foreach(entries, key, value)
+    {
+        if (status || !str_prefix(key, CEPH_GONE) || !str_eq(json_string_value(value), member))
+            continue;
+        char *off = xasprintf(CEPH_OFF "%s", key + strlen(CEPH_GONE));
+        status = ceph__directory_set(at, off, "true", err);
+        free(off);
+    }
+    json_decref(entries);
+    return status;
+}
+
 static int fence_member(const struct pool *pool, const char *member, struct error *err)
 {
     const struct ceph_image at = ceph__locate(pool->spec);
@@ -293,8 +311,8 @@ static int fence_member(const struct pool *pool, const char *member, struct erro
         free(gone);
     }
     json_decref(entries);
-    if (status)
-        return status;
+    if (status || (pools__key(pool->spec, KEY_OFF) && confirm_off(&at, member, err)))
+        return (int)err->code;
     return ceph__remove_abandoned(pool, err);
 }
 

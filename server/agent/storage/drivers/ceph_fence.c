@@ -1,0 +1,353 @@
+/* Fencing. A host that is cut off keeps its pending writes, and sends them when its link returns. Ceph forgets a silent
+ * watcher after 30 s, so the holder of a lock records its client in the image's metadata before the first write:
+ *
+ *   covey.client.HOLDER = "pending"            the holder is taking the lock, and has not written
+ *   covey.client.HOLDER = "LOCKER ADDRESS..."  LOCKER is Ceph's ID for the command that took the lock
+ *
+ * LOCKER voids a record that an earlier lock has left, or that a clone has inherited. The whole host is never
+ * blocklisted, because it may run OSDs. Any thread; blocks on the network. */
+#include "ceph.h"
+#include "layout.h"
+#include "server/agent/system/conditions.h"
+#include "server/agent/system/threads.h"
+#include <dirent.h>
+#include <stdlib.h>
+#include <string.h>
+
+#define RECORD "covey.client."
+#define PENDING "pending"
+#define BLOCKLIST_S "2592000" /* longer than a host can have pending writes */
+#define KERNEL_DEVICE "/dev/rbd"
+
+enum { SYSFS_BYTES_MAX = 1 << 16, RETRY_MS = 10 * 1000, REFUSALS_MAX = 64 };
+
+/* A lock that this member has refused to break. It is a condition until it can be broken or is gone. */
+struct refusal {
+    struct ceph_image image;
+    char holder[CEPH_NAME_BYTES];
+};
+
+static struct {
+    pthread_mutex_t lock;                  /* protects all fields */
+    struct refusal refusals[REFUSALS_MAX]; /* one for each pool and holder; any further ones are only errors */
+    size_t refusal_count;
+    bool all_recorded;
+    int64_t next_pass_ms; /* INT64_MAX during a pass */
+} old = {.lock = PTHREAD_MUTEX_INITIALIZER};
+
+static const char *text_at(const json_t *object, const char *key)
+{
+    const char *text = json_string_value(json_object_get(object, key));
+    return text != NULL ? text : "";
+}
+
+static const char *entry_of(const json_t *entries, const char *prefix, const char *holder)
+{
+    char *key = xasprintf("%s%s", prefix, holder);
+    const char *value = text_at(entries, key);
+    free(key);
+    return value;
+}
+
+/* Addresses have the form IP:PORT/NONCE. */
+static bool is_same_host(const char *a, const char *b)
+{
+    return strncmp(a, b, strcspn(a, "/") + 1) == 0;
+}
+
+/* Appends " ADDRESS" for each watcher on the host of the address `beside`, or with NULL for all. */
+static int add_watchers(const struct ceph_image *image, const char *beside, struct buf *out, struct error *err)
+{
+    json_t *state = QUERY(image, "rbd", err, "status", image->path);
+    if (state == NULL) {
+        return (int)err->code;
+    }
+    const json_t *watchers = json_object_get(state, "watchers");
+    for (size_t i = 0; i < json_array_size(watchers); i++) {
+        const char *address = text_at(json_array_get(watchers, i), "address");
+        if (*address != '\0' && (beside == NULL || is_same_host(address, beside))) {
+            buf_printf(out, " %s", address);
+        }
+    }
+    json_decref(state);
+    return STATUS_OK;
+}
+
+/* ---- the holder ---- */
+
+static int write_record(const struct ceph_image *image, const char *holder, const char *value, struct error *err)
+{
+    char *key = xasprintf(RECORD "%s", holder);
+    const int status = RBD(image, NULL, err, "image-meta", "set", image->path, key, value);
+    free(key);
+    return status;
+}
+
+int ceph__announce_lock(const struct ceph_image *image, const char *holder, struct error *err)
+{
+    return write_record(image, holder, PENDING, err);
+}
+
+static int add_client(const struct ceph_image *image, const char *device, struct buf *out, struct error *err)
+{
+    const size_t before = out->len;
+    if (str_prefix(device, KERNEL_DEVICE)) {
+        char *path = xasprintf("/sys/bus/rbd/devices/%s/client_addr", device + strlen(KERNEL_DEVICE));
+        struct buf text = {0};
+        if (file_read(path, SYSFS_BYTES_MAX, &text, ERROR_IGNORED) == STATUS_OK && text.len > 1) {
+            buf_printf(out, " %.*s", (int)strcspn(text.data, "\n"), text.data);
+        }
+        buf_free(&text);
+        free(path);
+    }
+    if (out->len == before && add_watchers(image, NULL, out, err) != STATUS_OK) {
+        return (int)err->code;
+    }
+    return out->len > before
+               ? STATUS_OK
+               : error_set(err, STATUS_FAILED_PRECONDITION, "Ceph does not list the client of image %s", image->path);
+}
+
+int ceph__record_client(const struct ceph_image *image, const char *holder, const char *device, struct error *err)
+{
+    json_t *locks = QUERY(image, "rbd", err, "lock", "ls", image->path);
+    if (locks == NULL) {
+        return (int)err->code;
+    }
+    const json_t *lock = json_array_get(locks, 0);
+    struct buf record = {0};
+    int status = STATUS_OK;
+    buf_puts(&record, text_at(lock, "locker"));
+    if (!str_eq(text_at(lock, "id"), holder)) {
+        status = error_set(err, STATUS_ABORTED, "This member has lost its lock of image %s", image->path);
+    } else if ((device != NULL && add_client(image, device, &record, err) != STATUS_OK) ||
+               write_record(image, holder, record.data, err) != STATUS_OK) {
+        status = (int)err->code;
+    }
+    buf_free(&record);
+    json_decref(locks);
+    return status;
+}
+
+int ceph__check_unfenced(const struct ceph_image *image, const char *holder, struct error *err)
+{
+    json_t *entries = ceph__directory(image, err);
+    if (entries == NULL) {
+        return (int)err->code;
+    }
+    const bool fenced = !str_empty(entry_of(entries, CEPH_GONE, holder));
+    json_decref(entries);
+    return fenced ? error_set(err, STATUS_FAILED_PRECONDITION, "This member was fenced while it mapped image %s",
+                              image->path)
+                  : STATUS_OK;
+}
+
+/* ---- another member ---- */
+
+/* Sets *known if `out` has every client that may write under the lock. */
+static int find_clients(const struct ceph_image *image, const json_t *lock, struct buf *out, bool *known,
+                        struct error *err)
+{
+    if (add_watchers(image, text_at(lock, "address"), out, err) != STATUS_OK) {
+        return (int)err->code;
+    }
+    json_t *metadata = QUERY(image, "rbd", err, "image-meta", "list", image->path);
+    if (metadata == NULL) {
+        return (int)err->code;
+    }
+    const char *record = entry_of(metadata, RECORD, text_at(lock, "id")), *locker = text_at(lock, "locker");
+    const size_t length = strcspn(record, " ");
+    const bool is_current = length > 0 && length == strlen(locker) && str_prefix(record, locker);
+    *known = is_current || out->len > 0 || str_eq(record, PENDING);
+    if (is_current && !str_eq(out->data, record + length)) {
+        buf_puts(out, record + length);
+    }
+    json_decref(metadata);
+    return STATUS_OK;
+}
+
+/* A NULL cause clears the condition. */
+static void report_refusal(const struct refusal *refusal, const char *cause)
+{
+    char *part = xasprintf("%s %s", refusal->image.pool, refusal->holder);
+    const struct condition condition = {
+        .kind = WARNING_CEPH,
+        .part = part,
+        .cause = cause,
+        .fix = "After the confirmation, move the member's instances with \"covey move\", and start them."};
+    (cause != NULL ? condition_set : condition_clear)(&condition);
+    free(part);
+}
+
+static void add_refusal(const struct ceph_image *image, const char *holder, const char *cause)
+{
+    size_t i = 0;
+    pthread_mutex_lock(&old.lock);
+    while (i < old.refusal_count &&
+           !(str_eq(old.refusals[i].holder, holder) && str_eq(old.refusals[i].image.pool, image->pool))) {
+        i++;
+    }
+    if (i == old.refusal_count && i < REFUSALS_MAX) {
+        old.refusals[old.refusal_count++].image = *image;
+        snprintf(old.refusals[i].holder, sizeof old.refusals[i].holder, "%s", holder);
+        report_refusal(&old.refusals[i], cause);
+    }
+    pthread_mutex_unlock(&old.lock);
+}
+
+static int blocklist_clients(const struct ceph_image *image, const json_t *lock, bool is_off, struct error *err)
+{
+    struct buf clients = {0};
+    bool known = false;
+    int status = find_clients(image, lock, &clients, &known, err);
+    if (status == STATUS_OK && !known && !is_off) {
+        status = error_set(err, STATUS_FAILED_PRECONDITION,
+                           "The host at %s cannot be fenced, because an older version of covey has locked image %s "
+                           "there. Bring that member back, or switch its host off and confirm that with \"rbd "
+                           "--cluster %s --id %s image-meta set %s/" CEPH_DIRECTORY " " CEPH_OFF "%s true\"",
+                           text_at(lock, "address"), image->path, image->cluster, image->user, image->pool,
+                           text_at(lock, "id"));
+        add_refusal(image, text_at(lock, "id"), err->text);
+    }
+    for (char *rest = clients.data; rest != NULL && status == STATUS_OK;) {
+        const char *address = strsep(&rest, " ");
+        if (*address != '\0') {
+            status = CEPH(image, NULL, err, "osd", "blocklist", "add", address, BLOCKLIST_S);
+        }
+    }
+    buf_free(&clients);
+    return status;
+}
+
+int ceph__break_lock(const struct ceph_image *image, const json_t *lock, bool *broken, struct error *err)
+{
+    const char *holder = text_at(lock, "id");
+    json_t *entries = ceph__directory(image, err);
+    *broken = false;
+    if (entries == NULL) {
+        return (int)err->code;
+    }
+    const bool is_gone = !str_empty(entry_of(entries, CEPH_GONE, holder));
+    const bool is_off = str_eq(entry_of(entries, CEPH_OFF, holder), "true");
+    json_decref(entries);
+    if (is_gone && (blocklist_clients(image, lock, is_off, err) != STATUS_OK ||
+                    RBD(image, NULL, err, "lock", "rm", "--rbd_blocklist_on_break_lock=false", image->path, holder,
+                        text_at(lock, "locker")) != STATUS_OK)) {
+        return (int)err->code;
+    }
+    *broken = is_gone;
+    return STATUS_OK;
+}
+
+/* ---- locks of older versions ---- */
+
+/* Changes `err` only if the volume has a lock that stays without a record. */
+static void record_volume(const struct host *host, const char *volume, struct error *err)
+{
+    struct ceph_disk disk = {0};
+    struct error why = ERROR_INIT;
+    bool exists = true;
+    if (driver__holds_lock(volume) && ceph__read_mark(volume, &disk, ERROR_IGNORED) == STATUS_OK && !disk.recorded &&
+        (*disk.owner != '\0' || ceph__host(host, disk.owner, err) == STATUS_OK) &&
+        ceph__record_mapping(&disk.image, disk.owner, &why) != STATUS_OK && why.code != STATUS_ABORTED &&
+        (ceph__exists(&disk.image, &exists, ERROR_IGNORED) != STATUS_OK || exists)) {
+        *err = why;
+    }
+    own_mount__free(&disk.mount);
+}
+
+static void record_pool(const struct host *host, const char *pool, struct error *err)
+{
+    for (size_t i = 0; i < VOLUME_FOLDERS; i++) {
+        char *directory = xasprintf("%s/storage-pools/%s/%s", host->state_dir, pool, volumes__folder(i));
+        DIR *dir = opendir(directory);
+        for (const struct dirent *entry; dir != NULL && !host->stopping && (entry = readdir(dir)) != NULL;) {
+            char *volume = xasprintf("%s/%s", directory, entry->d_name);
+            if (entry->d_type != DT_LNK) {
+                record_volume(host, volume, err);
+            }
+            free(volume);
+        }
+        if (dir != NULL) {
+            closedir(dir);
+        }
+        free(directory);
+    }
+}
+
+static bool record_pools(const struct host *host)
+{
+    struct error err = ERROR_INIT;
+    char *pools = xasprintf("%s/storage-pools", host->state_dir);
+    DIR *dir = opendir(pools);
+    for (const struct dirent *entry; dir != NULL && (entry = readdir(dir)) != NULL;) {
+        if (entry->d_name[0] != '.' && entry->d_type != DT_LNK) {
+            record_pool(host, entry->d_name, &err);
+        }
+    }
+    if (dir != NULL) {
+        closedir(dir);
+    }
+    free(pools);
+    const struct condition condition = {
+        .kind = WARNING_CEPH,
+        .cause = "The member has not recorded its Ceph clients yet, so its volumes cannot fail over.",
+        .fix = "Let the member reach Ceph; \"journalctl -u covey\" there has the details."};
+    if (err.code != STATUS_OK) {
+        log_warn("ceph.clients", "text=\"%s\"", err.text);
+    }
+    (err.code != STATUS_OK ? condition_set : condition_clear)(&condition);
+    return err.code == STATUS_OK;
+}
+
+/* Stays true while Ceph does not answer. */
+static bool is_still_refused(const struct refusal *refusal)
+{
+    const struct ceph_image *image = &refusal->image;
+    json_t *entries = ceph__directory(image, ERROR_IGNORED);
+    json_t *locks = QUERY(image, "rbd", ERROR_IGNORED, "lock", "ls", image->path);
+    const json_t *lock = json_array_get(locks, 0);
+    struct buf clients = {0};
+    bool known = false;
+    const bool refused =
+        entries == NULL || (!str_eq(entry_of(entries, CEPH_OFF, refusal->holder), "true") &&
+                            str_eq(text_at(lock, "id"), refusal->holder) &&
+                            (find_clients(image, lock, &clients, &known, ERROR_IGNORED) != STATUS_OK || !known));
+    buf_free(&clients);
+    json_decref(locks);
+    json_decref(entries);
+    return refused;
+}
+
+/* Only this thread removes refusals, and sets `all_recorded`. */
+static void run_pass(struct host *host, void *unused)
+{
+    const bool all_recorded = old.all_recorded || record_pools(host);
+    pthread_mutex_lock(&old.lock);
+    for (size_t i = old.refusal_count; i > 0 && !host->stopping; i--) {
+        const struct refusal refusal = old.refusals[i - 1];
+        pthread_mutex_unlock(&old.lock);
+        const bool stays = is_still_refused(&refusal);
+        pthread_mutex_lock(&old.lock);
+        if (!stays) {
+            report_refusal(&refusal, NULL);
+            old.refusals[i - 1] = old.refusals[--old.refusal_count];
+        }
+    }
+    old.all_recorded = all_recorded;
+    old.next_pass_ms = time_mono_ms() + RETRY_MS;
+    pthread_mutex_unlock(&old.lock);
+}
+
+void ceph__follow_old_locks(struct host *host)
+{
+    pthread_mutex_lock(&old.lock);
+    if (old.next_pass_ms == 0 && old.refusal_count == 0) { /* resolves the warnings of the previous daemon */
+        conditions_replace(WARNING_CEPH, false, NULL, 0);
+    }
+    if ((!old.all_recorded || old.refusal_count > 0) && time_mono_ms() >= old.next_pass_ms &&
+        host__thread(host, run_pass, NULL, ERROR_IGNORED) == STATUS_OK) { /* else the next tick tries again */
+        old.next_pass_ms = INT64_MAX;
+    }
+    pthread_mutex_unlock(&old.lock);
+}

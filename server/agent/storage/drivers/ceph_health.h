@@ -1,0 +1,12 @@
+/* Ceph's own verdict on the cluster behind a pool. Any thread; blocks for at most `timeout_ms`. */
+#ifndef COVEY_SERVER_AGENT_STORAGE_DRIVERS_CEPH_HEALTH_H
+#define COVEY_SERVER_AGENT_STORAGE_DRIVERS_CEPH_HEALTH_H
+
+#include "server/agent/system/specs.h"
+
+/* Whether both pools reach the same cluster as the same user. */
+bool ceph_health_is_shared(const PoolSpec *a, const PoolSpec *b);
+/* Describes the faults that endanger data or service, or why Ceph gave no verdict. Returns NULL if there are none. */
+const char *ceph_health_describe(const PoolSpec *pool, int64_t timeout_ms, struct arena *arena);
+
+#endif
