@@ -7,7 +7,7 @@
 
 /* A UUID that every start replaces. A start uses only state that was saved under the current value. */
 #define MACHINE_RUN_KEY "volatile.vm.run"
-/* Only in the specification of a start: it fails, instead of booting the machine, if the state cannot be used. */
+/* Only in the specification of a start: it fails, instead of booting the machine, if there is no state. */
 #define MACHINE_NEEDS_STATE_KEY "volatile.vm.needs_state"
 
 #endif

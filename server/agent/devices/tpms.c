@@ -114,6 +114,9 @@ static bool is_wanted(const struct device_view *view, const char *folder)
 
 void tpms__tidy(const struct device_view *view)
 {
+    if (devices__is_machine(view)) { /* The state may unlock its disk, and the device may have left with a profile. */
+        return;
+    }
     const char *path = find_states(view, ERROR_IGNORED);
     DIR *volume = path != NULL ? opendir(path) : NULL;
     for (const struct dirent *entry; volume != NULL && (entry = readdir(volume)) != NULL;) {

@@ -73,23 +73,14 @@ int saved_state__start(struct host *host, const InstanceSpec *spec, struct arena
         error_set(err, STATUS_FAILED_PRECONDITION, "The root volume does not have it");
         return refuse_start(err);
     }
-    if (record != NULL) {
-        const struct runtime_arrival arrival = {
-            .layout = json_object_get(record, "layout"), .load = state_file__load, .ud = record};
-        struct error why = ERROR_INIT;
-        const int status = instances__start_from(host, spec, &arrival, arena, out, &why);
-        json_decref(record);
-        if (status == STATUS_OK) {
-            return STATUS_OK;
-        }
-        if (needs_state) {
-            *err = why;
-            return refuse_start(err);
-        }
-        log_warn("machine.state", "instance=%s project=%s text=\"trying a boot instead: %s\"", spec->name,
-                 spec->project, why.text);
+    if (record == NULL) {
+        return instances__start(host, spec, arena, out, err);
     }
-    return instances__start(host, spec, arena, out, err);
+    const struct runtime_arrival arrival = {
+        .layout = json_object_get(record, "layout"), .load = state_file__load, .ud = record};
+    const int status = instances__start_from(host, spec, &arrival, arena, out, err);
+    json_decref(record);
+    return status == STATUS_OK ? STATUS_OK : refuse_start(err);
 }
 
 /* ---- saving ---- */

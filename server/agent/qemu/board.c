@@ -144,3 +144,28 @@ json_t *board__describe(const struct board *board)
     add(sections, "chardev \"console\"", "backend=socket;fd=%d", DESCRIPTION_SERIAL_FD);
     return sections;
 }
+
+static void fill_first_function(const json_t *sections, const char *bus)
+{
+    json_t *first = NULL;
+    for (size_t i = 0; i < json_array_size(sections); i++) {
+        json_t *entries = json_object_get(json_array_get(sections, i), "entries");
+        const char *address = json_string_value(json_object_get(entries, "addr"));
+        if (!str_eq(json_string_value(json_object_get(entries, "bus")), bus)) {
+            continue;
+        }
+        if (address == NULL || address[strspn(address, "0x.")] == '\0') {
+            return;
+        }
+        first = first != NULL ? first : entries;
+    }
+    if (first != NULL) {
+        json_object_update_new(first, json_pack("{s:s, s:s}", "addr", "0.0", "multifunction", "on"));
+    }
+}
+
+void board__fill_first_functions(const json_t *sections)
+{
+    fill_first_function(sections, "port0");
+    fill_first_function(sections, "port1");
+}

@@ -1,13 +1,7 @@
-/* Selects UEFI firmware by the descriptors that distributions install for QEMU, and prepares a machine's variables. */
+/* Selects UEFI firmware by the descriptors that distributions install for QEMU. */
 #include "machine.h"
-#include <errno.h>
 #include <glob.h>
-#include <stdlib.h>
-#include <string.h>
-#include <sys/stat.h>
 #include <unistd.h>
-
-enum { VARIABLES_BYTES_MAX = 64 << 20 };
 
 static const char *text_at(const json_t *object, const char *key)
 {
@@ -78,46 +72,4 @@ int firmware__find(const char *root, bool secure_boot, struct arena *arena, stru
     return error_set(err, STATUS_FAILED_PRECONDITION, "UEFI firmware%s is not installed: install the package ovmf%s",
                      secure_boot ? " with the keys for Secure Boot" : "",
                      secure_boot ? ", or set security.secureboot=false" : "");
-}
-
-/* Whether the variable store has a platform key, which turns Secure Boot on. A variable's header ends with the vendor's
- * GUID, and its name follows. The guest has written the store, so it is only searched. */
-static bool has_platform_key(const char *store, size_t size)
-{
-    static const char guid_and_name[] = "\x61\xdf\xe4\x8b\xca\x93\xd2\x11\xaa\x0d\x00\xe0\x98\x03\x2b\x8c"
-                                        "P\0K\0\0";
-    enum { STATE_BEFORE_GUID = 42, STATE_ADDED = 0x3f, STATE_BEING_REPLACED = 0x3e };
-    for (const char *at = store; (at = memmem(at, size - (size_t)(at - store), guid_and_name, sizeof guid_and_name));
-         at++) {
-        const int state = at - store >= STATE_BEFORE_GUID ? at[-STATE_BEFORE_GUID] : 0;
-        if (state == STATE_ADDED || state == STATE_BEING_REPLACED) {
-            return true;
-        }
-    }
-    return false;
-}
-
-static bool variables_suit(const struct firmware *firmware, int fd, size_t size)
-{
-    enum { SIGNATURE_AT = 40 };
-    struct stat st;
-    char *store = xmalloc(size);
-    const bool suits = fstat(fd, &st) == 0 && (size_t)st.st_size == size && size > SIGNATURE_AT + 4 &&
-                       pread(fd, store, size, 0) == (ssize_t)size && memcmp(store + SIGNATURE_AT, "_FVH", 4) == 0 &&
-                       has_platform_key(store, size) == firmware->secure_boot;
-    free(store);
-    return suits;
-}
-
-int firmware__prepare_variables(const struct firmware *firmware, int fd, struct error *err)
-{
-    struct buf template = {0};
-    int status = file_read(firmware->variables, VARIABLES_BYTES_MAX, &template, err);
-    errno = ENOSPC;
-    if (status == STATUS_OK && !variables_suit(firmware, fd, template.len) &&
-        (ftruncate(fd, 0) < 0 || pwrite(fd, template.data, template.len, 0) != (ssize_t) template.len)) {
-        status = error_errno(err, errno, "Failed to write the firmware's variables");
-    }
-    buf_free(&template);
-    return status;
 }

@@ -1,11 +1,44 @@
 /* See guest_check.h. */
 #include "guest_check.h"
 
+#include "qemu.h"
 #include "server/agent/registry/statuses.h"
 #include "server/agent/runtime/runtime.h"
 #include "server/agent/system/conditions.h"
 #include "server/helpers/machine/guest_commands.h"
 #include <stdlib.h>
+
+enum { STATUS_MS_MAX = 1000, SILENT_MAX = 3 /* supervisors that hang must not delay the doctor for long */ };
+
+/* A file could not report this, because the full disk may also hold the run-time directory. */
+static void check_writes(const struct host *host, InstanceStatus *const *instances, size_t count, struct arena *arena)
+{
+    struct condition *found = arena_alloc(arena, (count + 1) * sizeof *found);
+    size_t found_count = 0, silent = 0;
+    for (size_t i = 0; i < count; i++) {
+        const InstanceStatus *instance = instances[i];
+        if (instance->pid <= 0 || instance->init_pid != 0) {
+            continue;
+        }
+        char *key = host_container_name(instance->project, instance->name);
+        json_t *status = NULL;
+        silent += qemu__call(host, key, json_pack("{s:s}", "command", "status"), -1,
+                             silent < SILENT_MAX ? STATUS_MS_MAX : STATUS_MS_MAX / 50, &status,
+                             ERROR_IGNORED) == STATUS_DEADLINE_EXCEEDED;
+        const char *reason = json_string_value(json_object_get(status, "write_error"));
+        if (!str_empty(reason)) {
+            found[found_count++] = (struct condition){
+                .kind = WARNING_MACHINE_STALLED,
+                .object = CONDITION_INSTANCE,
+                .project = instance->project,
+                .name = instance->name,
+                .cause = arena_printf(arena, "The machine is paused until its disk can be written: %s.", reason)};
+        }
+        json_decref(status);
+        free(key);
+    }
+    conditions_replace(WARNING_MACHINE_STALLED, false, found, found_count);
+}
 
 static json_t *read_faults(const struct host *host, const InstanceStatus *instance)
 {
@@ -45,5 +78,6 @@ void host_check_guests(struct host *host)
         json_decref(faults);
     }
     conditions_replace(WARNING_GUEST_SETUP, false, found, found_count);
+    check_writes(host, instances, count, &arena);
     arena_clear(&arena);
 }

@@ -143,7 +143,6 @@ static int prepare_devices(const struct runtime_start *start, struct qemu_plan *
         return (int)err->code;
     }
     add_ports(view->parts, plan);
-    tpms__tidy(view);
     json_array_foreach(view->parts, i, part)
     {
         if (parts__kind(part) == &machine_tpm_part) {
@@ -392,7 +391,7 @@ void hardware__stop_server(const struct part_owner *owner, const json_t *part)
     free(socket);
 }
 
-int hardware__start_server(const struct part_owner *owner, const json_t *part, const char *command, struct error *err)
+json_t *hardware__describe_server(const struct part_owner *owner, const json_t *part)
 {
     static const char *const files[] = {"lock", "log", "sock"};
     json_t *in = json_copy((json_t *)part);
@@ -401,6 +400,12 @@ int hardware__start_server(const struct part_owner *owner, const json_t *part, c
         json_object_set_new(in, files[i], json_string(path));
         free(path);
     }
+    return in;
+}
+
+int hardware__start_server(const struct part_owner *owner, const json_t *part, const char *command, struct error *err)
+{
+    json_t *in = hardware__describe_server(owner, part);
     hardware__stop_server(owner, part); /* of an interrupted attempt */
     if (host__helper(owner->host, command, in, HELPER_START_MS_MAX, NULL, err) != STATUS_OK) {
         hardware__stop_server(owner, part); /* it may have started after the time limit */

@@ -3,6 +3,7 @@
 #include "drives.h"
 #include "hardware_parts.h"
 #include "iso.h"
+#include "machine.h"
 #include "server/agent/storage/machine_volume.h"
 #include "server/agent/storage/volumes.h"
 #include <errno.h>
@@ -211,6 +212,9 @@ int drives__describe(struct device_view *view, const struct device *device, stru
     if (status == STATUS_OK && json_object_get(part, "source") != NULL) {
         status = complete_drive(view, part, err);
     }
+    if (hardware__flag(part, "of_host") && device_get(device, "path") != NULL) {
+        devices__decide(view, device->name, HARDWARE_DRIVE_KEY, part_text(part, "source"));
+    }
     json_decref(part);
     return status;
 }
@@ -386,7 +390,21 @@ static int remove_back_end(const struct part_owner *owner, const char *id, struc
 
 /* ---- the part ---- */
 
-static json_t *describe_device(const json_t *part, const char *id)
+/* A full pool also shows as EDQUOT or EIO, so any failed write to a volume pauses the guest. The guest may handle the
+ * faults of a host's disk itself. A supervisor that version 0.2 has started would kill a paused guest. */
+static const char *choose_write_error_action(const struct part_owner *owner, const json_t *part)
+{
+    json_t *status = NULL;
+    const bool is_old = machine__status(owner->host, owner->key, &status, ERROR_IGNORED) == STATUS_OK &&
+                        json_object_get(status, "write_error") == NULL;
+    json_decref(status);
+    if (is_old || hardware__flag(part, "readonly")) {
+        return "report";
+    }
+    return hardware__flag(part, "of_host") ? "enospc" : "stop";
+}
+
+static json_t *describe_device(const struct part_owner *owner, const json_t *part, const char *id)
 {
     const char *bus = part_text(part, "bus");
     const bool scsi = str_eq(bus, "virtio-scsi"), nvme = str_eq(bus, "nvme");
@@ -402,8 +420,8 @@ static json_t *describe_device(const json_t *part, const char *id)
                                                  "scsi0.0", "scsi-id", slot % HARDWARE_SCSI_TARGETS, "lun",
                                                  slot / HARDWARE_SCSI_TARGETS, "device_id", serial));
     }
-    if (!nvme) { /* By default, QEMU would pause the machine when the pool is full. */
-        json_object_set_new(device, "werror", json_string("report"));
+    if (!nvme) { /* QEMU's NVMe controller reports every error to the guest. */
+        json_object_set_new(device, "werror", json_string(choose_write_error_action(owner, part)));
     }
     return device;
 }
@@ -458,7 +476,7 @@ static int attach_drive(const struct part_owner *owner, const json_t *part, stru
         drives__add_back_end(owner, part, id, 0, err) != STATUS_OK) {
         return (int)err->code;
     }
-    if (hardware__add_device(owner, part, describe_device(part, id), err) != STATUS_OK ||
+    if (hardware__add_device(owner, part, describe_device(owner, part, id), err) != STATUS_OK ||
         (is_limited(part) && set_limits(owner, part, err) != STATUS_OK)) {
         if (!hardware__flag(part, "at_start")) {
             detach_drive(owner, part, ERROR_IGNORED);

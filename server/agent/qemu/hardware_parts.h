@@ -30,6 +30,9 @@ int cloud_init_disk__write(const struct device_view *view, const char *path, str
 
 /* ---- hardware_slots.c: addresses, names and the boot order. Pure. ---- */
 
+/* volatile.DEVICE.drive has the source of a disk that has a path, but is no directory. Only the host can see that. */
+#define HARDWARE_DRIVE_KEY "drive"
+
 enum {
     HARDWARE_CONFIG_PORT = 2, /* the board leaves it empty */
     HARDWARE_PORTS_MAX = 24,
@@ -86,6 +89,7 @@ int hardware__refuse_change(const struct part_owner *owner, const json_t *part, 
 
 /* Starts a process that serves a part on a socket in the run-time directory. `command` is one of covey-instance. */
 int hardware__start_server(const struct part_owner *owner, const json_t *part, const char *command, struct error *err);
+json_t *hardware__describe_server(const struct part_owner *owner, const json_t *part); /* the command's input */
 void hardware__stop_server(const struct part_owner *owner, const json_t *part);
 const char *hardware__find_server_fault(const struct part_owner *owner, const json_t *part, struct arena *arena);
 /* Returns the path of a part's file in the run-time directory: "sock", "lock" or "log". The caller frees it. */

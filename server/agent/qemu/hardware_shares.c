@@ -1,6 +1,8 @@
 /* Directories that a virtual machine shares with the host, over virtiofs. Each has a virtiofsd, which sees only that
  * directory and exits with QEMU. The guest agent mounts the share. */
 #include "hardware_parts.h"
+#include "proto/core/program.h"
+#include "server/agent/system/host_context.h"
 #include "server/helpers/machine/config_share.h"
 #include <stdlib.h>
 #include <string.h>
@@ -71,6 +73,7 @@ int shares__describe(struct device_view *view, const struct device *device, stru
     if (part == NULL) {
         return STATUS_OK;
     }
+    devices__decide(view, device->name, HARDWARE_DRIVE_KEY, NULL);
     hardware__label(device->name, tag, sizeof tag);
     json_object_update_new(part, json_pack("{s:s, s:s, s:s+, s:s}", "kind", share_part.name, "tag", tag, "path", "/",
                                            part_text(part, "path"), "options", options != NULL ? options : ""));
@@ -123,9 +126,8 @@ static void explain_failure(const struct part_owner *owner, const json_t *part, 
     char *path = hardware__file(owner, part, "log");
     struct buf log = {0};
     if (file_read(path, LOG_BYTES_MAX, &log, ERROR_IGNORED) == STATUS_OK && log.len > 1) {
-        log.data[log.len - 1] = '\0';
-        const char *line = strrchr(log.data, '\n');
-        error_prefix(err, "virtiofsd (%.200s)", line != NULL ? line + 1 : log.data);
+        char cause[PROGRAM_CAUSE_BYTES];
+        error_prefix(err, "virtiofsd (%s)", program_cause(log.data, cause));
     }
     buf_free(&log);
     free(path);
@@ -212,8 +214,10 @@ static int plug_config_share(const struct part_owner *owner, const json_t *part,
     json_t *device = describe_device(part, id);
     json_object_update_new(device, json_pack("{s:s, s:o, s:s}", "id", id, "bus",
                                              json_sprintf("port%d", HARDWARE_CONFIG_PORT), "addr", "00.0"));
-    json_t *request =
-        json_pack("{s:s, s:o, s:b}", "command", CONFIG_SHARE_COMMAND_MANAGE, "device", device, "plugged", boots);
+    json_t *server = hardware__describe_server(owner, part);
+    json_object_set_new(server, "program", json_string(find_program()));
+    json_t *request = json_pack("{s:s, s:o, s:b, s:s, s:o}", "command", CONFIG_SHARE_COMMAND_MANAGE, "device", device,
+                                "plugged", boots, "helper", owner->host->helper, "server", server);
     return qemu__call(owner->host, owner->key, request, -1, QEMU_CALL_MS_MAX, NULL, err);
 }
 

@@ -8,7 +8,8 @@ enum { PORTS_MAX = 24, QUEUES_MAX = 8, CPUS_MAX = 255, MODULES_MAX = 16 };
 
 static const char *const board_keys[] = {"security.secureboot", "security.csm", "raw.qemu", "raw.qemu.conf"};
 static const char *const board_facts[] = {"emulated",       "smm",    "hugepages", "spice",      "virtio_vga",
-                                          "firmware_bytes", "memory", "max_cpus",  "max_memory", "memory_slots"};
+                                          "firmware_bytes", "memory", "max_cpus",  "max_memory", "memory_slots",
+                                          "fills_functions"};
 
 /* The fields of a part that the guest sees, and that the configuration does not decide. */
 static const struct {
@@ -173,8 +174,8 @@ static json_t *choose_new_board(const struct runtime_start *start, bool emulated
     }
     copy_field(facts, limits, "memory");
     copy_field(facts, limits, "hugepages");
-    json_object_update_new(facts, json_pack("{s:b, s:b, s:b}", "emulated", emulated, "spice",
-                                            machine__has_module("ui-spice-core"), "virtio_vga",
+    json_object_update_new(facts, json_pack("{s:b, s:b, s:b, s:b}", "fills_functions", true, "emulated", emulated,
+                                            "spice", machine__has_module("ui-spice-core"), "virtio_vga",
                                             machine__has_module("hw-display-virtio-vga")));
     json_decref(limits);
     return facts;

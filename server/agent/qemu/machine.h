@@ -18,7 +18,7 @@ int machine__freeze(struct host *host, const char *key, struct error *err);
 int machine__thaw(struct host *host, const char *key, struct error *err);
 int machine__list(struct host *host, json_t *keys, struct runtime_status *out, struct error *err);
 int machine__probe(struct host *host, const char *key, int64_t pid, struct runtime_status *out, struct error *err);
-/* Returns the supervisor's "pid", "state", "paused_ms", "booted" and "machine". */
+/* Returns the supervisor's "pid", "state", "paused_ms", "booted", "machine" and "write_error". */
 int machine__status(const struct host *host, const char *key, json_t **out, struct error *err);
 
 /* ---- support.c ---- */
@@ -35,8 +35,10 @@ struct firmware {
 };
 /* `root` is "" except in tests. */
 int firmware__find(const char *root, bool secure_boot, struct arena *arena, struct firmware *out, struct error *err);
-/* Replaces the variables in this file with the template, unless they suit the firmware. */
-int firmware__prepare_variables(const struct firmware *firmware, int fd, struct error *err);
+
+/* ---- variables.c ---- */
+/* Makes the UEFI variables in a root volume suit the firmware. */
+int variables__prepare(const struct firmware *firmware, const char *volume, struct error *err);
 
 /* ---- size.c: limits.cpu and limits.memory ---- */
 /* Returns "cpus", "pinned" (an array of the host's CPUs, or an empty one), "memory" in bytes, and "hugepages". */
@@ -57,9 +59,12 @@ struct board {
     const struct firmware *firmware;
     const char *version; /* such as "pc-q35-7.2" */
     bool emulated, has_spice, has_virtio_vga;
+    bool fills_functions; /* false for a machine that version 0.2 has booted */
 };
 /* Returns the hardware that every machine has, as sections of QEMU's configuration file (server/model/raw_qemu.h). */
 json_t *board__describe(const struct board *board);
+/* A guest sees no function of a PCI slot without function 0. If raw.qemu.conf has removed that, moves another there. */
+void board__fill_first_functions(const json_t *sections);
 
 /* ---- apparmor.c ---- */
 /* Returns the text of the profile with this name. `extra` is the value of raw.apparmor, or NULL. */

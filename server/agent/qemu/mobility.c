@@ -9,6 +9,7 @@
 #include "server/model/key_table.h"
 #include "server/model/machine_cpu.h"
 #include <poll.h>
+#include <stdlib.h>
 #include <string.h>
 
 enum {
@@ -37,11 +38,14 @@ static const char *volume_obstacle(const InstanceSpec *spec, const struct device
                : NULL;
 }
 
-static const char *host_disk_obstacle(const struct device *device, enum mobility use)
+static const char *host_disk_obstacle(const InstanceSpec *spec, const struct device *device, enum mobility use)
 {
     const char *source = device_get(device, "source");
     const size_t length = strlen(source);
-    if (device_get(device, "path") != NULL) {
+    char *key = xasprintf("volatile.%s." HARDWARE_DRIVE_KEY, device->name);
+    const bool is_drive = device_get(device, "path") == NULL || str_eq(config__get(spec, key), source);
+    free(key);
+    if (!is_drive) {
         return "is a shared directory";
     }
     const bool is_cd = length > 4 && strcasecmp(source + length - 4, ".iso") == 0;
@@ -70,7 +74,7 @@ static const char *device_obstacle(const InstanceSpec *spec, const struct device
     if (device_get(device, "pool") != NULL) {
         return volume_obstacle(spec, device, use);
     }
-    return device_source_is_generated(source) ? NULL : host_disk_obstacle(device, use);
+    return device_source_is_generated(source) ? NULL : host_disk_obstacle(spec, device, use);
 }
 
 const char *machine_obstacle(const InstanceSpec *spec, enum mobility use, struct arena *arena)

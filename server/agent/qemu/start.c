@@ -83,19 +83,16 @@ static int add_firmware(const struct runtime_start *start, struct qemu_plan *pla
         return secure_boot ? error_set(err, STATUS_INVALID_ARGUMENT, "security.csm needs security.secureboot=false")
                            : STATUS_OK;
     }
-    int fd = -1;
     if (firmware__find("", secure_boot, start->view->arena, firmware, err) != STATUS_OK ||
-        machine_volume__open_file(start->volume, MACHINE_NVRAM_NAME, &fd, err) != STATUS_OK) {
+        variables__prepare(firmware, start->volume, err) != STATUS_OK) {
         return (int)err->code;
     }
-    const int status = firmware__prepare_variables(firmware, fd, err);
-    close(fd);
     const int code = qemu__add_file(plan, firmware->code, false);
     *variables = qemu__add_file(plan, path_in(start, start->volume, "rootfs/" MACHINE_NVRAM_NAME), true);
     qemu__add_option(plan, "-drive", "if=pflash,unit=0,format=raw,readonly=on,file=/dev/fdset/%d,file.locking=off",
                      code);
     qemu__add_option(plan, "-drive", "if=pflash,unit=1,format=raw,file=/dev/fdset/%d", *variables);
-    return status;
+    return STATUS_OK;
 }
 
 /* Writes qemu.conf among the logs, where users can read it. */
@@ -106,6 +103,9 @@ static int write_board(const struct runtime_start *start, struct qemu_plan *plan
     if (raw_qemu_override(sections, layout__key(start, "raw.qemu.conf"), err) != STATUS_OK) {
         json_decref(sections);
         return error_prefix(err, "Invalid raw.qemu.conf");
+    }
+    if (board->fills_functions) {
+        board__fill_first_functions(sections);
     }
     const char *path = path_in(start, start->logs, "qemu.conf");
     char *text = raw_qemu_format(sections);
@@ -142,6 +142,7 @@ static int add_board(const struct runtime_start *start, struct qemu_plan *plan, 
                                 .firmware = &firmware,
                                 .version = cpu.version,
                                 .emulated = plan->emulated,
+                                .fills_functions = json_is_true(json_object_get(facts, "fills_functions")),
                                 .has_spice = json_is_true(json_object_get(facts, "spice")),
                                 .has_virtio_vga = json_is_true(json_object_get(facts, "virtio_vga"))};
     return write_board(start, plan, &board, err);

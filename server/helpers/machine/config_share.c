@@ -13,7 +13,10 @@ enum {
 };
 
 static struct {
-    json_t *device; /* NULL until the daemon has handed it over */
+    json_t *device;  /* NULL until the daemon has handed it over */
+    json_t *request; /* owns `device` and the fields of `server` */
+    struct share_server server;
+    enum { SERVER_UNUSED, SERVER_USED, SERVER_STARTING } server_state;
     bool plugged, adding;
     bool agent_connected;
     bool arriving; /* the guest has not run here yet */
@@ -34,8 +37,41 @@ static void on_added(struct supervisor *supervisor, const json_t *result)
     share.plugged = result != NULL;
 }
 
+static void retry_later(void)
+{
+    uv_timer_start(&share.retry, on_timer, share.retry_ms, 0);
+    share.retry_ms = 2 * share.retry_ms < RETRY_MS_MAX ? 2 * share.retry_ms : RETRY_MS_MAX;
+}
+
+static void on_renewed(bool connected)
+{
+    share.server_state = connected ? SERVER_UNUSED : SERVER_USED;
+    if (connected) {
+        reconcile();
+    } else {
+        retry_later();
+    }
+}
+
+/* Starts the next server before the device is wanted, because a guest's loader does not wait for it. An older daemon
+ * does not say how. Returns false until the server is ready. */
+static bool prepare_server(void)
+{
+    if (share.plugged || share.adding || share.server.input == NULL) {
+        return true;
+    }
+    if (share.server_state == SERVER_USED && supervisor_guest_runs() && !uv_is_active((uv_handle_t *)&share.hold)) {
+        share.server_state = SERVER_STARTING;
+        share_server__renew(&share.server, on_renewed);
+    }
+    return share.server_state == SERVER_UNUSED;
+}
+
 static void reconcile(void)
 {
+    if (!prepare_server()) {
+        return;
+    }
     const bool lingers = share.plugged && uv_is_active((uv_handle_t *)&share.linger);
     const bool wanted = (!share.agent_connected || lingers) && !uv_is_active((uv_handle_t *)&share.hold);
     if (share.device == NULL || (wanted == share.plugged && !share.adding) || !supervisor_guest_runs()) {
@@ -44,12 +80,12 @@ static void reconcile(void)
     }
     if (wanted && !share.adding) {
         share.adding = true;
+        share.server_state = SERVER_USED;
         monitor__run_with("device_add", json_incref(share.device), on_added);
     } else if (!share.adding) {
         monitor__run_with("device_del", json_pack("{s:s}", "id", helper__text(share.device, "id")), NULL);
     }
-    uv_timer_start(&share.retry, on_timer, share.retry_ms, 0);
-    share.retry_ms = 2 * share.retry_ms < RETRY_MS_MAX ? 2 * share.retry_ms : RETRY_MS_MAX;
+    retry_later();
 }
 
 void config_share__follow_agent(bool connected)
@@ -80,10 +116,15 @@ static void on_event(struct supervisor *supervisor, const char *name, const json
 
 static void handle_manage(struct request *request)
 {
-    json_decref(share.device);
-    share.device = json_incref(json_object_get(request->in.body, "device"));
+    json_decref(share.request);
+    share.request = json_incref(request->in.body);
+    share.device = json_object_get(share.request, "device");
+    share.server = (struct share_server){.chardev = helper__text(share.device, "chardev"),
+                                         .helper = helper__text(share.request, "helper"),
+                                         .input = json_object_get(share.request, "server")};
     share.plugged = json_is_true(json_object_get(request->in.body, "plugged"));
     share.arriving = !share.plugged;
+    share.server_state = share.plugged ? SERVER_USED : SERVER_UNUSED;
     request_answer(request, NULL);
 }
 

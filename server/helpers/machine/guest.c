@@ -18,7 +18,7 @@ int guest__check_ready(struct error *err)
     if (!guest_setup__is_done()) {
         return error_set(err, STATUS_FAILED_PRECONDITION, "VM agent isn't currently running");
     }
-    return supervisor_guest_runs() ? STATUS_OK : error_set(err, STATUS_FAILED_PRECONDITION, "Instance is frozen");
+    return power__check_running(err);
 }
 
 int guest__open(const char *service, const int *sockets, size_t count, struct error *err)

@@ -13,6 +13,7 @@ struct command {
     struct command *next;
     char *line;
     size_t sent;
+    int fd;                  /* of the supervisor's own command, or -1 */
     struct request *request; /* NULL for the supervisor's own commands, and when the client has left */
     void (*done)(struct supervisor *supervisor, const json_t *result);
 };
@@ -34,10 +35,11 @@ static void send_first(void)
         return;
     }
     if (first != NULL && first->line[first->sent] != '\0') {
-        const struct control_message *in = first->request != NULL && first->sent == 0 ? &first->request->in : NULL;
-        const ssize_t count = control_send_bytes(monitor.supervisor->monitor_fd, first->line + first->sent,
-                                                 strlen(first->line + first->sent), in != NULL ? in->fds : NULL,
-                                                 in != NULL ? in->fd_count : 0);
+        const struct control_message own = {.fds = {first->fd}, .fd_count = first->fd >= 0 ? 1 : 0};
+        const struct control_message *in = first->request != NULL ? &first->request->in : &own;
+        const ssize_t count =
+            control_send_bytes(monitor.supervisor->monitor_fd, first->line + first->sent,
+                               strlen(first->line + first->sent), in->fds, first->sent == 0 ? in->fd_count : 0);
         first->sent += count > 0 ? (size_t)count : 0;
     }
     const bool has_more = first != NULL && first->line[first->sent] != '\0';
@@ -48,6 +50,7 @@ static struct command *enqueue(const char *execute, json_t *arguments)
 {
     json_t *message = json_pack("{s:s, s:O*}", "execute", execute, "arguments", arguments);
     struct command *command = xcalloc(1, sizeof *command), **end = &monitor.queue;
+    command->fd = -1;
     command->line = json_dumps(message, JSON_COMPACT);
     json_decref(message);
     if (command->line == NULL) {
@@ -82,6 +85,14 @@ void monitor__run_with(const char *execute, json_t *arguments,
 void monitor__run(const char *execute, void (*done)(struct supervisor *supervisor, const json_t *result))
 {
     monitor__run_with(execute, NULL, done);
+}
+
+void monitor__pass(const char *name, int fd)
+{
+    json_t *arguments = json_pack("{s:s}", "fdname", name);
+    enqueue("getfd", arguments)->fd = fd;
+    json_decref(arguments);
+    send_first();
 }
 
 static void finish_first(const json_t *message)
@@ -173,6 +184,7 @@ static void cancel_command(struct request *request)
 static void handle_qmp(struct request *request)
 {
     const json_t *in = request->in.body;
+    power__follow_command(helper__text(in, "execute"));
     struct command *command = enqueue(helper__text(in, "execute"), json_object_get(in, "arguments"));
     command->request = request;
     request->ud = command;

@@ -24,6 +24,16 @@ void monitor__run(const char *execute, void (*done)(struct supervisor *superviso
 /* The same with arguments, which it takes. */
 void monitor__run_with(const char *execute, json_t *arguments,
                        void (*done)(struct supervisor *supervisor, const json_t *result));
+/* Gives QEMU a descriptor under this name. It must stay open until a later command has completed. */
+void monitor__pass(const char *name, int fd);
+
+/* ---- share_server.c ---- */
+struct share_server {
+    const char *chardev, *helper;
+    const json_t *input; /* of the helper's command serve-share */
+};
+/* Borrows `server` until it calls `done`. One replacement at a time, while no device uses the character device. */
+void share_server__renew(const struct share_server *server, void (*done)(bool connected));
 
 /* ---- config_share.c ---- */
 extern const struct supervisor_module config_share_module;
@@ -32,6 +42,10 @@ void config_share__follow_agent(bool connected);
 /* ---- power.c: follows the machine's run state ---- */
 extern const struct supervisor_module power_module;
 bool power__was_terminated(void);
+/* Called with each QMP command of the daemon, before it is queued. */
+void power__follow_command(const char *execute);
+/* FAILED_PRECONDITION with the reason, unless the guest's CPUs are running. */
+int power__check_running(struct error *err);
 
 /* ---- console.c: the serial line ---- */
 extern const struct supervisor_module console_module;

@@ -1,9 +1,17 @@
 /* Follows whether the guest's CPUs run, and why QEMU exits. QEMU pauses a guest after a fatal error. It is then killed,
- * so that the machine counts as crashed. Nothing here lets a paused guest continue: only the daemon does. */
+ * so that the machine counts as crashed. After a failed write, the guest is resumed periodically, which repeats the
+ * write. Only the daemon ends any other pause. */
 #include "guest.h"
 #include "parts.h"
 #include "server/helpers/common/command.h"
+#include <stdio.h>
 #include <stdlib.h>
+
+enum {
+    RETRY_MS_FIRST = 1000,
+    RETRY_MS_MAX = 8000, /* each attempt advances the guest's clock a little toward its own I/O timeout */
+    REASON_BYTES = 80,
+};
 
 static struct {
     bool has_run, runs;
@@ -11,7 +19,64 @@ static struct {
     int64_t changes;        /* of the status of a migration or a mirror */
     struct request *waiter; /* for the next of those */
     bool terminated;        /* a signal has made QEMU exit, although with the status 0 */
+    bool held;              /* the daemon has paused the guest or is migrating it, so only the daemon may resume it */
 } power;
+
+/* Lasts from a failed write until the guest has run for a while. */
+static struct {
+    uint64_t retry_ms; /* 0 if there is none */
+    uv_timer_t timer;
+    char reason[REASON_BYTES];
+} stall = {.reason = "Input/output error"};
+
+static bool is_stalled(void)
+{
+    return stall.retry_ms > 0 && !power.held;
+}
+
+static void on_stall_timer(uv_timer_t *timer)
+{
+    if (power.runs) {
+        stall.retry_ms = 0;
+        uv_timer_stop(timer);
+    } else if (!power.held) {
+        monitor__run("cont", NULL);
+    }
+}
+
+static void retry_write_later(void)
+{
+    stall.retry_ms = stall.retry_ms == 0 ? RETRY_MS_FIRST : 2 * stall.retry_ms;
+    stall.retry_ms = stall.retry_ms < RETRY_MS_MAX ? stall.retry_ms : RETRY_MS_MAX;
+    uv_timer_start(&stall.timer, on_stall_timer, stall.retry_ms, RETRY_MS_FIRST);
+}
+
+static void note_write_error(const char *reason)
+{
+    snprintf(stall.reason, sizeof stall.reason, "%s", reason);
+    for (char *c = stall.reason; *c != '\0'; c++) {
+        *c = (char)(*c >= ' ' && *c <= '~' ? *c : '?');
+    }
+}
+
+void power__follow_command(const char *execute)
+{
+    if (str_eq(execute, "stop") || str_eq(execute, "migrate")) {
+        power.held = true;
+    } else if (str_eq(execute, "cont")) {
+        power.held = false;
+    }
+}
+
+int power__check_running(struct error *err)
+{
+    if (power.runs) {
+        return STATUS_OK;
+    }
+    return is_stalled() ? error_set(err, STATUS_FAILED_PRECONDITION,
+                                    "Instance is paused until its disk can be written: %s", stall.reason)
+                        : error_set(err, STATUS_FAILED_PRECONDITION, "Instance is frozen");
+}
 
 bool supervisor_guest_runs(void)
 {
@@ -26,7 +91,9 @@ bool power__was_terminated(void)
 static void handle_pause_reason(struct supervisor *supervisor, const json_t *result)
 {
     const char *reason = helper__text(result, "status");
-    if (str_eq(reason, "internal-error") || str_eq(reason, "guest-panicked") || str_eq(reason, "io-error")) {
+    if (str_eq(reason, "io-error")) {
+        retry_write_later();
+    } else if (str_eq(reason, "internal-error") || str_eq(reason, "guest-panicked")) {
         char *text = xasprintf("QEMU cannot continue to run the guest: %s", reason);
         supervisor__abort(supervisor, text);
         free(text);
@@ -72,26 +139,36 @@ static void on_event(struct supervisor *supervisor, const char *name, const json
         power.runs = false;
         power.paused_at = uv_now(supervisor->loop);
         monitor__run("query-status", handle_pause_reason);
+    } else if (str_eq(name, "BLOCK_IO_ERROR") && str_eq(helper__text(data, "action"), "stop")) {
+        note_write_error(helper__text(data, "reason"));
     } else if (str_eq(name, "SHUTDOWN")) {
         power.terminated = str_eq(helper__text(data, "reason"), "host-signal");
     }
 }
 
-/* Answers {"pid", "state", "paused_ms", "booted", "machine"} without asking QEMU. */
+/* Answers {"pid", "state", "paused_ms", "booted", "machine", "write_error"} without asking QEMU. A guest that waits
+ * only for its storage counts as running, because it continues without the daemon. */
 static void handle_status(struct request *request)
 {
     const char *state = "starting";
     if (power.has_run) {
-        state = power.runs ? "running" : "paused";
+        state = power.runs || is_stalled() ? "running" : "paused";
     }
     const struct supervisor *supervisor = request->supervisor;
     const uint64_t paused_ms = power.has_run && !power.runs ? uv_now(supervisor->loop) - power.paused_at : 0;
-    request_answer(request, json_pack("{s:i, s:s, s:I, s:b, s:O*}", "pid", supervisor->qemu_pid, "state", state,
+    request_answer(request, json_pack("{s:i, s:s, s:I, s:b, s:O*, s:s}", "pid", supervisor->qemu_pid, "state", state,
                                       "paused_ms", (json_int_t)paused_ms, "booted", guest_setup__has_booted(),
-                                      "machine", json_object_get(supervisor->description, "machine")));
+                                      "machine", json_object_get(supervisor->description, "machine"), "write_error",
+                                      stall.retry_ms > 0 ? stall.reason : ""));
+}
+
+static int start(struct supervisor *supervisor, struct error *err)
+{
+    uv_timer_init(supervisor->loop, &stall.timer);
+    return STATUS_OK;
 }
 
 static const struct supervisor_command commands[] = {
     {"status", handle_status}, {"await-change", handle_await_change}, {NULL, NULL}};
 
-const struct supervisor_module power_module = {.commands = commands, .event = on_event};
+const struct supervisor_module power_module = {.commands = commands, .start = start, .event = on_event};

@@ -109,7 +109,7 @@ def change_hardware(member):
     member.covey(*device, "eth1", "nic", "nictype=p2p", "mtu=1400")
     member.covey(*device, "seed", "disk", "source=cloud-init:config")
     host_file("manual").write_bytes(bytes(16 << 20) + b"last page".ljust(512))
-    member.covey(*device, "manual", "disk", f"source={host_file('manual')}", "readonly=true")
+    member.covey(*device, "manual", "disk", f"source={host_file('manual')}", "readonly=true", "path=/manual")
     member.covey("config", "set", "v1", "limits.cpu=2", "security.csm=true")
     wait_until(lambda: {"0-1", "vda", "sdb", "sdc", "sr0"} <= set(
         machines.shell(member, "v1", "cat /sys/devices/system/cpu/online; ls /sys/block").split()), SECONDS,

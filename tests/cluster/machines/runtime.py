@@ -174,7 +174,7 @@ def machine_reboots():
 
 @test(1200)
 def machine_firmware():
-    """Secure Boot is the default. The firmware's variables persist until security.secureboot changes."""
+    """Secure Boot is the default. The firmware's variables persist, also when security.secureboot changes."""
     cluster = Cluster(1)
     member = cluster[1]
     machines.prepare(cluster)
@@ -183,21 +183,23 @@ def machine_firmware():
     assert "Secure boot enabled" in shell(member, "v1", "dmesg")
     refused(400, "Secure Boot under emulation", configure, member, "v1", {"limits.cpu": "2"})
 
+    mount = "modprobe efivarfs; mount -t efivarfs none /sys/firmware/efi/efivars"
+
     def restart(config):
         member.covey("stop", "v1", "--force")
         configure(member, "v1", config)
         start(member, "v1")
         machines.wait_for_agent(member, "v1")
-        shell(member, "v1", "modprobe efivarfs; mount -t efivarfs none /sys/firmware/efi/efivars")
+        assert shell(member, "v1", f"{mount}; tail -c 4 {variable}") == "kept"
 
     variable = "/sys/firmware/efi/efivars/Test-12345678-1234-1234-1234-123456789abc"
+    shell(member, "v1", rf"{mount}; printf '\7\0\0\0kept' >/run/value; cat /run/value >{variable}")
     restart({"security.secureboot": "false"})
     assert "Secure boot enabled" not in shell(member, "v1", "dmesg")
-    shell(member, "v1", rf"printf '\7\0\0\0kept' >/run/value; cat /run/value >{variable}")
-    restart({})
-    assert shell(member, "v1", f"tail -c 4 {variable}") == "kept"
     configure(member, "v1", {"limits.cpu": "2"})
     wait_for_cpus(member, "v1", 2)
+    restart({"security.secureboot": "true", "limits.cpu": "1"})
+    assert "Secure boot enabled" in shell(member, "v1", "dmesg")
 
 
 def check_confinement(member):

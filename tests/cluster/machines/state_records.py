@@ -97,6 +97,17 @@ def check_failover(host, other):
     assert get(other, "v1")["status"] == "Running" and counted_states(other) == 1
 
 
+def check_snapshots_of_lost_copy(host, other):
+    host.start()
+    restore = "restore", "v1-lost", "unsent", "--stateful"
+    assert "stop that instance first" in other.covey(*restore, check=False).stderr
+    other.covey("delete", *NAMES, "--force")
+    wait_until(lambda: other.covey("cluster", "restore", host.name, "--force", check=False).returncode == 0, SECONDS,
+               "the restore of the member", every=1)
+    other.covey(*restore)
+    assert get(other, "v1-lost")["status"] == "Running"
+
+
 @test(600)
 def saved_state_through_shutdowns_and_failover():
     speed_up()
@@ -114,6 +125,7 @@ def saved_state_through_shutdowns_and_failover():
     check_shutdown_with_leader(cluster, host, other)
     check_shutdown_without_leader(cluster, host, other)
     check_failover(host, other)
+    check_snapshots_of_lost_copy(host, other)
 
 
 @test(600)

@@ -6,7 +6,6 @@
 #include <stddef.h>
 #include <stdlib.h>
 #include <string.h>
-#include <sys/mman.h>
 #include <unistd.h>
 /* cmocka needs the headers above */
 #include <cmocka.h>
@@ -88,15 +87,34 @@ static void test_missing_firmware(void **state)
     arena_clear(&arena);
 }
 
-/* Marks the last byte of the variables, prepares them for the firmware, and returns whether the mark has survived. */
-static bool keeps_variables(const struct firmware *firmware, int fd)
+static char volume[] = "/tmp/covey-variables-XXXXXX";
+static const char platform_key[] = "\x03\x2b\x8cP\0K\0\0", own_variable[] = "X\0\0\0mine";
+
+static void prepare(const struct firmware *firmware, struct buf *store)
 {
     struct error err = ERROR_INIT;
-    const off_t last = lseek(fd, 0, SEEK_END) - 1;
-    char mark = 'm';
-    assert_int_equal(pwrite(fd, &mark, 1, last), 1);
-    assert_int_equal(firmware__prepare_variables(firmware, fd, &err), STATUS_OK);
-    return pread(fd, &mark, 1, last) == 1 && mark == 'm';
+    if (store->len > 0) {
+        assert_int_equal(file_write_atomic("./qemu.nvram", store->data, store->len, 0600, &err), STATUS_OK);
+    }
+    buf_free(store);
+    assert_int_equal(variables__prepare(firmware, volume, &err), STATUS_OK);
+    assert_int_equal(file_read("qemu.nvram", 1 << 20, store, &err), STATUS_OK);
+}
+
+static void expect_variables(const struct buf *store, bool with_key)
+{
+    assert_non_null(memmem(store->data, store->len, own_variable, sizeof own_variable - 1));
+    assert_int_equal(memmem(store->data, store->len, platform_key, sizeof platform_key) != NULL, with_key);
+}
+
+/* Turns an empty store into that of a 2 MB firmware, with one variable. */
+static void shrink_and_fill(struct buf *store)
+{
+    const unsigned char header[60] = {0xaa, 0x55, 0x3f, [4] = 7, [36] = 4, [40] = 4}, size[4] = {0xb8, 0xdf};
+    store->len = 128 << 10;
+    memcpy(store->data + 88, size, sizeof size);
+    memcpy(store->data + 100, header, sizeof header);
+    memcpy(store->data + 160, own_variable, sizeof own_variable - 1);
 }
 
 /* Uses the distribution's firmware. */
@@ -104,20 +122,39 @@ static void test_variables(void **state)
 {
     struct error err = ERROR_INIT;
     struct firmware secure, plain;
+    struct buf store = {0}, enrolled = {0};
     struct arena arena;
     arena_init(&arena);
     assert_int_equal(firmware__find("", true, &arena, &secure, &err), STATUS_OK);
     assert_int_equal(firmware__find("", false, &arena, &plain, &err), STATUS_OK);
     assert_true(secure.secure_boot && secure.needs_smm && !plain.secure_boot && !plain.needs_smm);
-    const int fd = memfd_create("variables", 0);
-    assert_int_equal(firmware__prepare_variables(&secure, fd, &err), STATUS_OK);
-    assert_true(keeps_variables(&secure, fd));
-    assert_false(keeps_variables(&plain, fd));
-    assert_true(keeps_variables(&plain, fd));
-    assert_false(keeps_variables(&secure, fd));
-    assert_int_equal(ftruncate(fd, 128 << 10), 0); /* the size for an older firmware */
-    assert_false(keeps_variables(&secure, fd));
-    close(fd);
+    assert_non_null(mkdtemp(volume));
+    const char *rootfs = arena_printf(&arena, "%s/rootfs", volume);
+    assert_true(dir_make(rootfs, 0700, &err) == STATUS_OK && chdir(rootfs) == 0);
+    prepare(&plain, &store);
+    const size_t size = store.len;
+    shrink_and_fill(&store);
+    prepare(&plain, &store);
+    assert_int_equal(store.len, size);
+    assert_int_equal(access("qemu.nvram.previous", F_OK), 0);
+    expect_variables(&store, false);
+    prepare(&secure, &enrolled);
+    expect_variables(&enrolled, true);
+    buf_free(&store);
+    prepare(&plain, &store);
+    expect_variables(&store, false);
+    prepare(&plain, &enrolled); /* as if the guest had enrolled the keys */
+    expect_variables(&enrolled, true);
+
+    memset(store.data + 136, 0xff, 8); /* the lengths of the first variable */
+    prepare(&secure, &store);
+    store.len = 50;
+    prepare(&plain, &store);
+    assert_int_equal(store.len, size);
+    assert_int_equal(access("qemu.nvram.damaged", F_OK), 0);
+    assert_true(chdir("/") == 0 && dir_remove_all(volume, &err) == STATUS_OK);
+    buf_free(&store);
+    buf_free(&enrolled);
     arena_clear(&arena);
 }
 

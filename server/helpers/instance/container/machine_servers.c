@@ -109,8 +109,10 @@ static void become_virtiofsd(const json_t *in, int listener, struct error *err)
         return;
     }
     snprintf(option, sizeof option, "--fd=%d", listener);
+    /* The virtiofsd of QEMU 7 and its successor have no common option for the log level. */
+    setenv("RUST_LOG", "error", 1);
     execl(helper__text(in, "program"), "virtiofsd", option, "--rlimit-nofile=0", "-o", "source=" SHARE_PATH, "-o",
-          "xattr", "-o", "log_level=err", (char *)NULL);
+          "xattr", (char *)NULL);
     error_errno(err, errno, "Failed to run %s", helper__text(in, "program"));
 }
 

@@ -92,7 +92,10 @@ int saved_state_pass_snapshot(struct sql *sql, const struct instance *instance, 
     if (instance->type != INSTANCE_TYPE_MACHINE) {
         return STATUS_OK;
     }
-    return sql_exec(sql, err, "UPDATE saved_states SET snapshot_id = ?2 WHERE snapshot_id = ?1", "ii", from, to);
+    return sql_exec(sql, err,
+                    "INSERT INTO saved_states (instance_id, snapshot_id, bytes)"
+                    " SELECT instance_id, ?2, bytes FROM saved_states WHERE snapshot_id = ?1",
+                    "ii", from, to);
 }
 
 int saved_state_fail_over(struct sql *sql, const struct instance *instance, struct error *err)
@@ -101,12 +104,33 @@ int saved_state_fail_over(struct sql *sql, const struct instance *instance, stru
         return STATUS_OK;
     }
     if (sql_exec(sql, err,
-                 "DELETE FROM saved_states WHERE instance_id = ?1 AND snapshot_id IS NOT NULL"
-                 " AND snapshot_id NOT IN (SELECT id FROM instances_snapshots WHERE instance_id = ?1)",
+                 "UPDATE saved_states SET instance_id = (SELECT s.instance_id FROM instances_snapshots s"
+                 " WHERE s.id = snapshot_id) WHERE instance_id = ?1 AND snapshot_id IS NOT NULL",
                  "i", instance->id) != STATUS_OK) {
         return (int)err->code;
     }
     return sql_exec(sql, err, "UPDATE instances SET stateful = 0 WHERE id = ?1 AND stateful", "i", instance->id);
+}
+
+int saved_state_check_identity(struct sql *sql, const struct instance *instance,
+                               const Covey__V1__InstanceSnapshot *snapshot, struct error *err)
+{
+    const char *uuid = "";
+    int64_t count = 0;
+    for (size_t i = 0; i < snapshot->n_config; i++) {
+        uuid = str_eq(snapshot->config[i]->key, "volatile.uuid") ? snapshot->config[i]->value : uuid;
+    }
+    if (sql_get_int(sql, &count, err,
+                    "SELECT count(*) FROM instances i JOIN instances_config c ON c.instance_id = i.id"
+                    " WHERE i.id <> ?1 AND i.power NOT IN ('off', 'stopped')"
+                    " AND c.key = 'volatile.uuid' AND c.value = ?2",
+                    "is", instance->id, uuid) != STATUS_OK) {
+        return (int)err->code;
+    }
+    return count == 0 ? STATUS_OK
+                      : error_set(err, STATUS_FAILED_PRECONDITION,
+                                  "The guest in this snapshot has the addresses of the instance that took over in a "
+                                  "failover: stop that instance first");
 }
 
 struct stop {

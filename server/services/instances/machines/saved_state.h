@@ -29,12 +29,15 @@ int saved_state_record(struct sql *sql, const struct instance *instance, int64_t
 int saved_state_check_quota(struct sql *sql, const struct instance *instance, struct error *err);
 /* Records that the machine has no state of a stop, or no longer. Does nothing for a container. */
 int saved_state_forget(struct sql *sql, const struct instance *instance, struct error *err);
-/* In a failover: the state of the snapshot `from` is that of its replica `to` from now on. */
+/* In a failover: the replica `to` of the snapshot `from` has its state too. */
 int saved_state_pass_snapshot(struct sql *sql, const struct instance *instance, int64_t from, int64_t to,
                               struct error *err);
-/* After that: forgets the snapshots that stay on the lost member. The replica may be older than the last stop, so the
+/* After that: the snapshots on the lost member keep their state. The replica may be older than the last stop, so the
  * machine is not stateful until state_files.h has found its state. */
 int saved_state_fail_over(struct sql *sql, const struct instance *instance, struct error *err);
+/* Such a snapshot holds a guest with the addresses of the instance that took over. Fails unless that one is stopped. */
+int saved_state_check_identity(struct sql *sql, const struct instance *instance,
+                               const Covey__V1__InstanceSnapshot *snapshot, struct error *err);
 
 /* ---- outside a transaction; the caller holds the instance ---- */
 

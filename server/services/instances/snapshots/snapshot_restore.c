@@ -291,6 +291,9 @@ static int check_request(struct sql *sql, void *ud, struct error *err)
         return error_set(err, STATUS_FAILED_PRECONDITION,
                          "Snapshot \"%s\" is not stateful: restore it without \"stateful\"", in->snapshot);
     }
+    if (in->stateful && saved_state_check_identity(sql, in->found, in->found_snapshot->was, err) != STATUS_OK) {
+        return (int)err->code;
+    }
     if (in->stateful && in->found->member_state == MEMBER_EVACUATED) {
         return error_set(err, STATUS_PERMISSION_DENIED, "Cluster member is evacuated");
     }
