@@ -61,12 +61,22 @@ static int enter_new_root(int tree, const struct stat *owner, struct error *err)
     return mount_state(tree, err);
 }
 
+void helper__skip_swtpm_profile(void)
+{
+    const int fd = open("/proc/self/attr/apparmor/exec", O_WRONLY | O_CLOEXEC);
+    if (fd >= 0) {
+        dprintf(fd, "exec unconfined"); /* fails without AppArmor, or if the daemon is confined itself */
+        close(fd);
+    }
+}
+
 void helper__become_swtpm(const json_t *in, int listener, struct error *err)
 {
     struct stat owner;
     char control[48];
     const int tree = open_state(helper__text(in, "state"), &owner, err);
     const mode_t mask = umask(022);
+    helper__skip_swtpm_profile();
     if (tree < 0 || enter_new_root(tree, &owner, err) != STATUS_OK) {
         return;
     }

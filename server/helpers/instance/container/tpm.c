@@ -4,6 +4,7 @@
  * first answers. The relay runs until it is killed, which also ends swtpm and removes the device. */
 #include "background.h"
 #include "commands.h"
+#include "machine_tpm.h"
 #include <errno.h>
 #include <fcntl.h>
 #include <grp.h>
@@ -75,6 +76,7 @@ static int start_tpm(const json_t *in, struct error *err)
     tpm.pid = fork();
     if (tpm.pid == 0) {
         char *end = xasprintf("%d", sockets[1]), *state = xasprintf("dir=/proc/self/fd/%d", folder);
+        helper__skip_swtpm_profile();
         if (fcntl(sockets[1], F_SETFD, 0) == 0 && drop_privileges(in)) {
             execlp("swtpm", "swtpm", "chardev", "--tpm2", "--fd", end, "--tpmstate", state, "--locality",
                    "allow-set-locality", "--flags", "not-need-init,startup-clear", (char *)NULL);
