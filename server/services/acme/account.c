@@ -8,9 +8,17 @@
 
 enum { COORDINATE_BYTES = 32, DIGEST_BYTES = 32 };
 
-int acme__create_key(const char **key_pem, struct arena *arena, struct error *err)
+static EVP_PKEY *read_key(const char *pem)
 {
-    EVP_PKEY *key = EVP_EC_gen("P-256");
+    BIO *input = BIO_new_mem_buf(pem, -1);
+    EVP_PKEY *key = input != NULL ? PEM_read_bio_PrivateKey(input, NULL, NULL, NULL) : NULL;
+    BIO_free(input);
+    return key;
+}
+
+/* Frees the key, which may be NULL. */
+static int write_key(EVP_PKEY *key, const char **key_pem, struct arena *arena, struct error *err)
+{
     BIO *out = BIO_new(BIO_s_mem());
     /* lego 4.9 does not read PKCS #8. */
     const bool created =
@@ -23,6 +31,16 @@ int acme__create_key(const char **key_pem, struct arena *arena, struct error *er
     BIO_free(out);
     EVP_PKEY_free(key);
     return created ? STATUS_OK : error_set(err, STATUS_INTERNAL, "Cannot create the key of the ACME account");
+}
+
+int acme__create_key(const char **key_pem, struct arena *arena, struct error *err)
+{
+    return write_key(EVP_EC_gen("P-256"), key_pem, arena, err);
+}
+
+int acme__import_key(const char *pem, const char **key_pem, struct arena *arena, struct error *err)
+{
+    return write_key(read_key(pem), key_pem, arena, err);
 }
 
 static const char *encode_for_url(const uint8_t *data, size_t length, struct arena *arena)
@@ -39,12 +57,10 @@ int acme__thumbprint(const char *key_pem, const char **thumbprint, struct arena 
 {
     uint8_t point[1 + 2 * COORDINATE_BYTES], digest[DIGEST_BYTES];
     size_t length = 0;
-    BIO *input = BIO_new_mem_buf(key_pem, -1);
-    EVP_PKEY *key = input != NULL ? PEM_read_bio_PrivateKey(input, NULL, NULL, NULL) : NULL;
+    EVP_PKEY *key = read_key(key_pem);
     const bool read = key != NULL && EVP_PKEY_get_octet_string_param(key, OSSL_PKEY_PARAM_ENCODED_PUBLIC_KEY, point,
                                                                      sizeof point, &length) == 1;
     EVP_PKEY_free(key);
-    BIO_free(input);
     if (!read || length != sizeof point) {
         return error_set(err, STATUS_INTERNAL, "The stored key of the ACME account is invalid");
     }

@@ -7,7 +7,10 @@
 #include "server/core/base/daemon.h"
 #include "server/core/base/settings.h"
 
-enum { ACME_ORDER_MS = 15 * 60 * 1000 }; /* some DNS providers need ten minutes to publish a record */
+enum {
+    ACME_ORDER_MS = 15 * 60 * 1000,
+    ACME_PROPAGATION_MS = 60 * 60 * 1000, /* in addition for each domain: lego waits this long for slow DNS providers */
+};
 
 /* ---- settings.c ---- */
 struct acme_settings { /* no text is NULL */
@@ -32,10 +35,13 @@ int64_t acme__next_order_s(const struct acme_row *row, const struct acme_setting
 
 /* ---- account.c ---- */
 int acme__create_key(const char **key_pem, struct arena *arena, struct error *err);
+int acme__import_key(const char *pem, const char **key_pem, struct arena *arena, struct error *err);
 int acme__thumbprint(const char *key_pem, const char **thumbprint, struct arena *arena, struct error *err);
 
 /* ---- lego.c ---- */
 int acme__check_lego(const struct acme_settings *settings, struct error *err);
+/* lego 5 registers only a key of its own, so this sets the row's account and its key. With lego 4, it does nothing. */
+int acme__register(const struct acme_settings *settings, struct acme_row *row, struct arena *arena, struct error *err);
 /* Sets the row's account once it is registered, and after a success its certificate and key. */
 int acme__run_lego(const struct acme_settings *settings, struct acme_row *row, struct arena *arena, struct error *err);
 

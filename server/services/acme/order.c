@@ -20,6 +20,9 @@ static int obtain_certificate(const struct acme_settings *settings, struct acme_
                               struct error *err)
 {
     const char *thumbprint = NULL;
+    if (*row->account == '\0' && acme__register(settings, row, arena, err) != STATUS_OK) {
+        return (int)err->code;
+    }
     if (settings->uses_dns) {
         return acme__run_lego(settings, row, arena, err);
     }
