@@ -3,7 +3,11 @@
 
 #include "covey/internal/v1/recovery.pb-c.h"
 #include "covey/v1/operation.pb-c.h"
+#include "identifiers.h"
 #include "proto/rpc/call_observer.h"
+#include "server/model/bucket_rules.h"
+#include "server/model/key_table.h"
+#include "server/model/oci_rules.h"
 #include <ctype.h>
 #include <stdio.h>
 #include <string.h>
@@ -13,6 +17,8 @@ enum {
     KEY_BYTES_MAX = 128,
     FIELD_NAME_BYTES_MAX = 64,
 };
+
+static struct audit_identifiers *identifiers; /* by the method's index; set once */
 
 /* Reads that hand out the contents of files, logs, images, backups or the database. */
 static bool reads_data(const struct method *method)
@@ -33,13 +39,17 @@ static bool is_refusal(int status)
     return status == STATUS_PERMISSION_DENIED || status == STATUS_UNAUTHENTICATED;
 }
 
+static bool is_recorded(const struct method *method)
+{
+    return method->access != RPC_ACCESS_MEMBER && (method->write || reads_data(method) || changes_member(method));
+}
+
 static bool wants(const struct method *method, int status)
 {
     if (!audit__is_on() || str_eq(method->service, "covey.internal.v1.Bunches")) {
         return false; /* the calls in a batch are observed one by one */
     }
-    return is_refusal(status) ||
-           (method->access != RPC_ACCESS_MEMBER && (method->write || reads_data(method) || changes_member(method)));
+    return is_refusal(status) || is_recorded(method);
 }
 
 static bool wants_response(const struct method *method)
@@ -54,11 +64,6 @@ static const char *public_text(const ProtobufCMessage *request, const char *name
         return "";
     }
     return codec_get_string(request, name);
-}
-
-static bool creates_object(const struct method *method)
-{
-    return str_prefix(method->name, "Create") || str_prefix(method->name, "Import");
 }
 
 /* The method's REST path with the request's fields. A creation names the new object. */
@@ -82,8 +87,9 @@ static void add_object(struct buf *out, const struct method *method, const Proto
             at += name_length + 2;
         }
     }
-    const char *name = creates_object(method) ? public_text(request, "name") : "";
-    if (*name != '\0' && strstr(path, "{name}") == NULL) {
+    const char *created = identifiers[method->index].created;
+    const char *name = created != NULL ? public_text(request, created) : "";
+    if (*name != '\0') {
         buf_printf(&object, "/%s", name);
     }
     audit__add_text(out, "object", object.data);
@@ -133,6 +139,20 @@ static void add_origin(struct buf *detail, const struct method *method, const Pr
     }
 }
 
+/* The bucket to which a backup is sent. */
+static void add_upload(struct buf *detail, const ProtobufCMessage *request, struct arena *arena)
+{
+    const ProtobufCMessage *upload = message_field(request, "upload");
+    if (upload != NULL) {
+        char *url = url_without_credentials(public_text(upload, "url"), arena);
+        url[strcspn(url, "?#")] = '\0';
+        add_pair(detail, "backup_target", public_text(upload, "name"));
+        add_pair(detail, "url", url);
+        add_pair(detail, "bucket", public_text(upload, "bucket_name"));
+        add_pair(detail, "key", public_text(upload, "path"));
+    }
+}
+
 /* The groups and permissions that a request assigns. */
 static void add_grants(struct buf *detail, const ProtobufCMessage *request)
 {
@@ -148,11 +168,13 @@ static void add_grants(struct buf *detail, const ProtobufCMessage *request)
 }
 
 /* Arguments often hold passwords, so only the program's name is kept. */
-static void add_detail(struct buf *out, const struct method *method, const ProtobufCMessage *request)
+static void add_detail(struct buf *out, const struct method *method, const ProtobufCMessage *request,
+                       struct arena *arena)
 {
-    static const char *const names[] = {"action", "path", "restore", "new_name", "target"};
+    static const char actions[] = "action path restore new_name server_name target";
     struct buf detail = {0};
     size_t count = 0;
+    add_pair(&detail, "dry_run", codec_get_int(request, "dry_run") != 0 ? "true" : "");
     const void *const *command = repeated_field(request, "command", PROTOBUF_C_TYPE_STRING, &count);
     if (count > 0) {
         buf_printf(&detail, "program=%.*s", (int)strcspn(command[0], " \t\n"), (const char *)command[0]);
@@ -161,9 +183,17 @@ static void add_detail(struct buf *out, const struct method *method, const Proto
     if (*old_name != '\0' && !str_eq(old_name, name)) {
         add_pair(&detail, "new_name", name);
     }
-    for (size_t i = 0; i < sizeof names / sizeof *names; i++) {
-        add_pair(&detail, names[i], public_text(request, names[i]));
+    char field[WORD_BYTES_MAX];
+    for (const char *rest = actions; words_next(&rest, field);) {
+        add_pair(&detail, field, public_text(request, field));
     }
+    for (size_t i = 0; i < identifiers[method->index].other_count; i++) {
+        const char *other = identifiers[method->index].others[i];
+        if (!words_contain(actions, other) && !(*old_name != '\0' && str_eq(other, "name"))) {
+            add_pair(&detail, other, public_text(request, other));
+        }
+    }
+    add_upload(&detail, request, arena);
     add_origin(&detail, method, request);
     add_grants(&detail, request);
     audit__add_text(out, "detail", detail.data);
@@ -212,9 +242,17 @@ static char *describe(const struct method *method, const ProtobufCMessage *reque
     if (*project == '\0' && str_eq(method->service, "covey.v1.Projects")) {
         project = codec_get_string(request, codec_has_field(request->descriptor, "old_name") ? "old_name" : "name");
     }
+    struct arena arena;
+    struct stored_name backup;
+    arena_init(&arena);
+    if (!has_project && str_eq(method->service, "covey.v1.BackupTargets") &&
+        stored_parse(public_text(request, "key"), &arena, &backup) && backup.project != NULL) {
+        project = backup.project;
+    }
     audit__add_text(&out, "project", *project == '\0' && has_project ? "default" : project);
     add_object(&out, method, request);
-    add_detail(&out, method, request);
+    add_detail(&out, method, request, &arena);
+    arena_clear(&arena);
     add_keys(&out, request);
     return buf_take(&out);
 }
@@ -249,5 +287,11 @@ void audit__observe_calls(void)
 {
     static const struct call_observer observer = {
         .wants = wants, .describe = describe, .report = report, .wants_response = wants_response};
+    static struct arena arena;
+    arena_init(&arena);
+    identifiers = arena_alloc(&arena, registry_method_count() * sizeof *identifiers);
+    for (unsigned i = 0; i < registry_method_count(); i++) {
+        identifiers[i] = audit__find_identifiers(registry_method(i), is_recorded, &arena);
+    }
     call_observer_set(&observer);
 }

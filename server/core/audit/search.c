@@ -2,6 +2,8 @@
  * parsed. */
 #include "audit_private.h"
 
+#include "server/core/base/view.h"
+#include "server/core/base/view_roles.h"
 #include <errno.h>
 #include <stdlib.h>
 #include <string.h>
@@ -13,9 +15,16 @@ enum {
     TIME_BYTES = AUDIT_TIME_SIZE - 1
 };
 
+struct user {
+    const char *name;
+    struct buf json;
+};
+
 struct search {
     const struct audit_query *query;
-    struct buf project, user; /* as JSON strings; empty if not requested */
+    struct buf project; /* as a JSON string; empty if not requested */
+    struct user *users; /* the requested name, and the subjects that are listed under it */
+    size_t user_count;
     Covey__V1__ListAuditRecordsResponse *out;
     struct arena *arena;
 };
@@ -23,6 +32,15 @@ struct search {
 static bool contains(const char *line, size_t length, const struct buf *text)
 {
     return text->len == 0 || memmem(line, length, text->data, text->len) != NULL;
+}
+
+static bool contains_user(const struct search *search, const char *line, size_t length)
+{
+    bool found = search->user_count == 0;
+    for (size_t i = 0; i < search->user_count && !found; i++) {
+        found = contains(line, length, &search->users[i].json);
+    }
+    return found;
 }
 
 static bool may_match(const struct search *search, const char *line, size_t length)
@@ -35,7 +53,7 @@ static bool may_match(const struct search *search, const char *line, size_t leng
         return false;
     }
     return memcmp(line + TIME_OFFSET + TIME_BYTES, gap, sizeof gap - 1) == 0 ||
-           (contains(line, length, &search->project) && contains(line, length, &search->user));
+           (contains(line, length, &search->project) && contains_user(search, line, length));
 }
 
 static bool has_text(const json_t *record, const char *field, const char *text)
@@ -43,12 +61,16 @@ static bool has_text(const json_t *record, const char *field, const char *text)
     return str_eq(json_string_value(json_object_get(record, field)), text);
 }
 
-static bool matches(const struct audit_query *query, const json_t *record)
+static bool matches(const struct search *search, const json_t *record)
 {
+    const struct audit_query *query = search->query;
+    bool by_user =
+        *query->user == '\0' || has_text(record, "identity", query->user) || has_text(record, "name", query->user);
+    for (size_t i = 1; i < search->user_count && !by_user; i++) {
+        by_user = has_text(record, "protocol", "oidc") && has_text(record, "identity", search->users[i].name);
+    }
     return has_text(record, "method", AUDIT_GAP) ||
-           ((*query->project == '\0' || has_text(record, "project", query->project)) &&
-            (*query->user == '\0' || has_text(record, "identity", query->user) ||
-             has_text(record, "name", query->user)));
+           (by_user && (*query->project == '\0' || has_text(record, "project", query->project)));
 }
 
 /* A line that a crash has damaged is skipped; the gap after it is recorded. */
@@ -56,7 +78,7 @@ static void search_line(struct search *search, const char *line, size_t length)
 {
     Covey__V1__ListAuditRecordsResponse *out = search->out;
     json_t *object = may_match(search, line, length) ? json_loadb(line, length, 0, NULL) : NULL;
-    if (object != NULL && matches(search->query, object)) {
+    if (object != NULL && matches(search, object)) {
         out->more = out->n_records == search->query->limit;
         ProtobufCMessage *record =
             out->more ? NULL
@@ -97,6 +119,28 @@ static int search_file(struct search *search, const struct audit_file *file, cha
     return STATUS_OK;
 }
 
+static void add_user(struct search *search, const char *name)
+{
+    search->users = arena_grow(search->arena, search->users, search->user_count, sizeof *search->users);
+    struct user *user = &search->users[search->user_count++];
+    *user = (struct user){.name = name};
+    buf_json_string(&user->json, name);
+}
+
+/* A token may lack the label, so its records have only the subject. */
+static void find_users(struct search *search)
+{
+    add_user(search, search->query->user);
+    const struct view *view = view_get();
+    for (size_t i = 0; i < view->message->n_principals; i++) {
+        const view_principal *one = view->message->principals[i];
+        if (one->key[0] == PRINCIPAL_USER && str_eq(one->label, search->query->user)) {
+            add_user(search, arena_strndup(search->arena, one->key + 1, strcspn(one->key + 1, "\n")));
+        }
+    }
+    view_unref(view);
+}
+
 int audit_search(const struct audit_query *query, Covey__V1__ListAuditRecordsResponse *out, struct arena *arena,
                  struct error *err)
 {
@@ -109,7 +153,7 @@ int audit_search(const struct audit_query *query, Covey__V1__ListAuditRecordsRes
         buf_json_string(&search.project, query->project);
     }
     if (*query->user != '\0') {
-        buf_json_string(&search.user, query->user);
+        find_users(&search);
     }
     int status = audit__snapshot(&files, &count, &unwritten, err);
     search_lines(&search, unwritten.data, unwritten.len);
@@ -123,6 +167,8 @@ int audit_search(const struct audit_query *query, Covey__V1__ListAuditRecordsRes
     free(chunk);
     buf_free(&unwritten);
     buf_free(&search.project);
-    buf_free(&search.user);
+    for (size_t i = 0; i < search.user_count; i++) {
+        buf_free(&search.users[i].json);
+    }
     return status;
 }

@@ -69,6 +69,24 @@ def act_as_tenant(cluster):
     return entry, holder
 
 
+def check_objects(member):
+    """Objects that the method's path does not name. The record does not depend on the request's success."""
+    upload = {"protocol": "s3", "url": f"https://user:{SECRET}@127.0.0.1:9?{SECRET}", "bucket_name": "b", "path": "k",
+              "secret_key": SECRET}
+    for verb, path, body, expected in (
+            ("DELETE", "/1.0/backup-targets/off/backups?key=k1", None, {"detail": "key=k1"}),
+            ("GET", "/1.0/backup-targets/off/export?key=k2", None, {"detail": "key=k2"}),
+            ("POST", "/1.0/backup-targets/off/import", {"key": "k3"}, {"detail": "key=k3"}),
+            ("POST", "/1.0/instances/absent/backups", {"target": upload},
+             {"detail": "url=https://127.0.0.1:9 bucket=b key=k"}),
+            ("POST", "/1.0/networks/absent/forwards", {"listen_address": "192.0.2.1"},
+             {"object": "/1.0/networks/absent/forwards/192.0.2.1"}),
+            ("POST", "/1.0/instances?dry-run=true", {"name": "planned", "source": {"type": "none"}},
+             {"detail": "dry_run=true"})):
+        member.rest.request(verb, path, body)
+        only(records(member), **expected)
+
+
 def check_details(member):
     """Renames, copies between projects, and grants."""
     member.covey("project", "create", "before")
@@ -130,6 +148,7 @@ def audit_records_requests():
     refused(400, "at least 1MiB", entry.rest.patch, "/1.0", {"config": {"audit.max_size": "1kB"}})
 
     check_details(entry)
+    check_objects(entry)
 
     holder.kill()
     cluster.leader().stop()
