@@ -59,14 +59,13 @@ static char *record_path(const struct host *host, const char *key)
 
 static void set_condition(const struct entry *entry, bool unhealthy)
 {
-    char *cause = xasprintf("Its health check fails. %s", entry->detail);
+    /* Viewers read conditions, but not the check's output. */
     const struct condition condition = {.kind = WARNING_APPLICATION_UNHEALTHY,
                                         .object = CONDITION_INSTANCE,
                                         .project = entry->project,
                                         .name = entry->name,
-                                        .cause = cause};
+                                        .cause = "Its health check fails; \"covey info\" shows the output."};
     (unhealthy ? condition_set : condition_clear)(&condition);
-    free(cause);
 }
 
 /* Call this when the state or the settings have changed. */

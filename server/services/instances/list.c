@@ -2,6 +2,7 @@
  * because that may have to wait. Members are asked in parallel and for a bounded time; one that does not answer costs its own
  * instances' state only. Handlers run on the leader, on worker threads; several threads read a long list. */
 #include "handlers.h"
+#include "proto/rpc/roles.h"
 #include "server/model/oci_rules.h"
 #include "server/services/instances/run/ready.h"
 #include "server/services/instances/read/record.h"
@@ -65,6 +66,14 @@ static int64_t shown_code(bool ready, int64_t code)
 {
     enum { CODE_READY = 113 };
     return code == CODE_RUNNING && ready ? CODE_READY : code;
+}
+
+/* The output of a health check is like a log, which viewers cannot read. */
+static void conceal_health(const struct caller *caller, const char *project, Covey__V1__InstanceState *state)
+{
+    if (rpc_role_in(caller, project) < RPC_ROLE_OPERATOR) {
+        state->health_detail = (char *)"";
+    }
 }
 
 static void show_ready(bool ready, Covey__V1__InstanceState *state)
@@ -212,6 +221,7 @@ static void add_states(struct listing *in)
     for (size_t i = 0; i < count; i++) {
         if (alive[i]->state != NULL) {
             show_ready(alive[i]->ready, alive[i]->state);
+            conceal_health(in->caller, alive[i]->summary.project, alive[i]->state);
         } else if (code_alive(alive[i]->summary.code)) {
             set_unreachable(alive[i]);
         }
@@ -552,7 +562,7 @@ static int read_one(struct sql *sql, void *ud, struct error *err)
 int get_instance(struct rpc_call *call, const Covey__V1__GetInstanceRequest *request,
                  Covey__V1__Instance **response, struct error *err, void *ud)
 {
-    struct finding in = {.request = request, .listing = {.settings = true, .full = request->recursion != 0}};
+    struct finding in = {.request = request, .listing = {.settings = true, .full = request->recursion != 0, .caller = rpc_caller(call)}};
     struct listing *listing = &in.listing;
     listing_init(listing);
     int status = daemon_read(the_daemon, DB_LINEARIZABLE, read_one, &in, NULL, err);
@@ -586,5 +596,6 @@ int get_instance_state(struct rpc_call *call, const Covey__V1__GetInstanceStateR
     }
     *response = (Covey__V1__InstanceState *)answer;
     show_ready(instance_is_ready(one), *response);
+    conceal_health(rpc_caller(call), project, *response);
     return STATUS_OK;
 }
