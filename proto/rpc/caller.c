@@ -4,6 +4,7 @@
  * Thread: queue threads (build) and any (the rest); nothing blocks. What may fail: claims that make no sense are refused, never guessed. */
 #include "account.h"
 #include "name_list.h"
+#include "proxied.h"
 #include "relay.h"
 #include "rpc_private.h"
 #include <grpc/support/alloc.h>
@@ -98,6 +99,7 @@ static void from_certificate(struct rpc_call *call)
     const char *port = strrchr(caller->address, ':');
     call->peer_port = port != NULL ? (uint16_t)atoi(port + 1) : 0;
     snprintf(call->peer_address, sizeof(call->peer_address), "%s", caller->address);
+    proxied_resolve(caller->address, sizeof(caller->address));
     call->auth = grpc_call_auth_context(call->call);
     if (call->auth == NULL)
         return;

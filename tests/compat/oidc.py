@@ -448,6 +448,73 @@ def oidc_clients():
     provider.close()
 
 
+@test(180)
+def oidc_two_subjects():
+    """As at Okta, an access token's subject is the login name, and an ID token's is the user's ID."""
+    cluster, provider = set_up(2)
+    member = cluster[1]
+    provider.configure(member)
+    configure(member, scopes="openid,email")  # Only the access token has the groups.
+
+    def token(user):
+        return provider.token(user, ["dev"], sub=f"login-{user}", email=None)
+
+    def browser(user):
+        provider.set(accessToken=provider.token(user, ["dev"], sub=f"login-{user}"))
+        return log_in(cluster, provider, user)
+
+    def codes(user, cookie):
+        return [member.tls().request("GET", "/1.0/profiles?project=shop", headers=headers).code
+                for headers in (cookie, {"Authorization": f"Bearer {token(user)}"})]
+    cookie = browser("alice")
+    for name in ("alice", "login-alice", "alice@example.org"):
+        for action, code in (("block", 403), ("unblock", 200)):
+            member.covey("auth", "identity", action, f"oidc/{name}")
+            assert codes("alice", cookie) == [code, code], (action, name)
+    member.covey("auth", "identity", "group", "add", "oidc/alice@example.org", "web")
+    assert [one["groups"] for one in member.rest.get("/1.0/auth/identities/oidc?recursion=1")] == [["web"]] * 2
+    BearerClient(member, token("alice")).post("/1.0/instances?project=shop", {"name": "c1", "source": {"type": "none"}})
+    assert "/1.0/instances/c1" in member.covey("audit", "--user", "alice@example.org", "-f", "json").stdout
+
+    # A block outlasts the first browser login, and an equal address links nobody.
+    name_of(member, provider.token("login-bob", email="alice@example.org"))
+    assert wait_until(lambda: member.rest.get("/1.0/auth/identities/oidc/login-bob"), 30, "the record")["groups"] == []
+    member.covey("auth", "identity", "block", "oidc/login-bob")
+    assert codes("bob", browser("bob")) == [403, 403] and codes("alice", cookie) == [200, 200]
+    provider.close()
+
+
+@test(180)
+def oidc_behind_haproxy():
+    """The manual's configuration works, and a proxy that ends TLS is named as the cause."""
+    cluster, provider = set_up(1)
+    member, directory = cluster[1], pathlib.Path(harness.CURRENT.dir)
+    provider.configure(member)
+    provider.set_groups("alice", "dev")
+    proxy_host = f"{cluster.prefix}.5"
+    member.covey("config", "set", f"core.https_trusted_proxy={proxy_host}", "core.https_address=[::]:8444")
+    manual = pathlib.Path(harness.ROOT, "docs/guide/clients.md").read_text(encoding="utf-8")
+    recipe = manual[manual.index("listen covey"):].split("```")[0]
+    (directory / "proxy.pem").write_text("".join((directory / f"provider.{end}").read_text() for end in ("crt", "key")))
+    (directory / "proxy.cfg").write_text(
+        recipe.replace(":443", f"{proxy_host}:443").replace("192.0.2.11:8443", f"{member.host}:8444")
+        + f"source {proxy_host}\nlisten http\nmode http\nserver a {member.core_address} ssl verify none\n"
+        + f"bind {proxy_host}:444 ssl crt {directory}/proxy.pem alpn h2,http/1.1\n")
+    with subprocess.Popen(["haproxy", "-q", "-db", "-n", "100", "-f", directory / "proxy.cfg"]) as proxy:
+        try:
+            wait_until(lambda: member.tls(address=f"{proxy_host}:443").get("/1.0"), 30, "the proxy")
+            user = User(member, provider, program("covey"), "alice")
+            user.log_in("remote", "add", "cloud", f"{proxy_host}:443", "--accept-certificate")
+            user.run("init", "--empty", "cloud:c1")
+            record = json.loads(member.covey("audit", "--user", "alice", "-f", "json").stdout)[0]
+            assert record["address"].startswith("127.") and proxy_host not in record["address"], record
+            refusal = user.run("remote", "add", "http", f"{proxy_host}:444", "--accept-certificate", check=False)
+            assert "answers REST but not gRPC" in refusal.stderr, refusal
+        finally:
+            proxy.terminate()
+    provider.close()
+
+
 @test(900, real_network=True)
 def oidc_incus_7():
     """This version adds PKCE, and requests the scopes that the server names."""

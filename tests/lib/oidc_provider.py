@@ -100,7 +100,7 @@ class Provider:
 
     def set(self, **values):
         """`opaque`: the kind of access tokens; `lifetime`: theirs, in seconds; `interval`: of the device flow, or None;
-        `hangs`: requests get no response."""
+        `hangs`: requests get no response; `accessToken`: replaces the access token of each login."""
         self.call("set", values)
 
     def publish(self, *keys):

@@ -5,6 +5,7 @@
 #include "server/model/oidc_rules.h"
 
 #include <pthread.h>
+#include <stdlib.h>
 #include <string.h>
 #include <unistd.h>
 
@@ -126,6 +127,13 @@ static const char *scopes_of(struct flow *flow)
     return text;
 }
 
+/* Google requires a secret even from clients on users' devices. An empty field is not sent. */
+static const char *client_secret(void)
+{
+    const char *secret = getenv("COVEY_OIDC_CLIENT_SECRET");
+    return secret != NULL ? secret : "";
+}
+
 static int request_code(struct flow *flow, const char *verifier, json_t **code, struct error *err)
 {
     // clang-format off
@@ -148,6 +156,7 @@ static void print_code(const json_t *code, FILE *prompt)
 {
     const char *url = json_text(code, "verification_uri_complete");
     url = *url != '\0' ? url : json_text(code, "verification_uri");
+    url = *url != '\0' ? url : json_text(code, "verification_url"); /* Google's name */
     fprintf(prompt, "URL: %s\nCode: %s\n\n", url, json_text(code, "user_code"));
     (void)fflush(prompt); /* the wait ends with an error if the user never sees the code */
 }
@@ -160,6 +169,7 @@ static int wait_for_grant(struct flow *flow, const json_t *code, const char *ver
     const char *const fields[] = {
         "grant_type", "urn:ietf:params:oauth:grant-type:device_code",
         "client_id", json_text(flow->provider, "client_id"),
+        "client_secret", client_secret(),
         "device_code", json_text(code, "device_code"),
         "code_verifier", verifier,
         NULL};
@@ -209,8 +219,9 @@ int oidc_flow_device(const json_t *provider, FILE *prompt, json_t **grant, struc
 int oidc_flow_refresh(const json_t *provider, const char *refresh_token, json_t **grant, struct error *err)
 {
     *grant = NULL;
-    const char *const fields[] = {"grant_type",    "refresh_token", "client_id", json_text(provider, "client_id"),
-                                  "refresh_token", refresh_token,   NULL};
+    const char *const fields[] = {
+        "grant_type",    "refresh_token", "client_id", json_text(provider, "client_id"), "refresh_token", refresh_token,
+        "client_secret", client_secret(), NULL};
     struct flow flow;
     struct oidc_response response = {0};
     int status = flow_begin(&flow, provider, err);

@@ -151,6 +151,8 @@ static int pinned_certificate(const char *name, struct buf *pem, struct error *e
     return status;
 }
 
+#define PROXY_HINT "a proxy in front of it must pass TCP connections on without ending TLS"
+
 static bool uses_oidc(const json_t *remote) { return str_eq(json_text(remote, "auth_type"), "oidc"); }
 
 static int pinned_fingerprint(const char *name, char fingerprint[FINGERPRINT_SIZE], struct error *err)
@@ -176,7 +178,7 @@ static int connect_remote(struct cli *cli, const char *name, struct covey_client
     }
     if (str_eq(json_text(remote, "protocol"), "rest"))
         return error_set(err, STATUS_FAILED_PRECONDITION,
-                         "The remote \"%s\" is an LXD or Incus server: only \"admin migrate-from\" and \"query\" can use it", name);
+                         "The remote \"%s\" is an LXD or Incus server: only \"admin migrate-from\" and \"query\" can use it; if it is covey, " PROXY_HINT, name);
     char fingerprint[FINGERPRINT_SIZE];
     if (pinned_fingerprint(name, fingerprint, err) != STATUS_OK)
         return (int)err->code;
@@ -465,6 +467,9 @@ static int log_in(struct cli *cli, struct new_server *server, const char *addres
         status = server->rest ? is_trusted(server, &trusted, err) : (int)err->code;
     }
     const char *wanted = cli_flag(cli, "auth-type");
+    const bool needs_oidc = wanted ? str_eq(wanted, "oidc") : !status && !trusted && str_empty(secret);
+    if (!status && server->rest && needs_oidc && rest_call(server->rest, NULL, "/1.0/auth/oidc", NULL, NULL, ERROR_IGNORED) == STATUS_OK)
+        return error_set(err, STATUS_FAILED_PRECONDITION, "This covey server answers REST but not gRPC; " PROXY_HINT);
     if (!status && str_eq(wanted, "oidc") && !server->offers_oidc)
         return error_set(err, STATUS_FAILED_PRECONDITION, server->rest ? "OIDC logins require a covey server" : "Authentication type 'oidc' not supported by server");
     server->uses_oidc = server->offers_oidc && (wanted ? str_eq(wanted, "oidc") : !trusted && str_empty(secret));
@@ -516,7 +521,7 @@ static int add_address(struct cli *cli, const char *name, const char *address, c
     char fingerprint[FINGERPRINT_SIZE];
     int status = client_server_certificate(address, CERTIFICATE_TIMEOUT_MS, &pem, fingerprint, err);
     if (status)
-        return status;
+        return status == STATUS_UNAVAILABLE ? error_hint(err, "if the server is running, " PROXY_HINT) : status;
     status = accept_certificate(cli, address, fingerprint, token, err);
     struct identity identity = {0};
     struct new_server server = {0};

@@ -8,6 +8,7 @@
 #include "client_hello.h"
 #include "gateway_socket.h"
 #include "proxy_header.h"
+#include "proto/rpc/proxied.h"
 #include "server/core/base/keys.h"
 #include <arpa/inet.h>
 #include <errno.h>
@@ -52,6 +53,7 @@ struct hello {
     bool metrics; /* it came by core.metrics_address: never gRPC */
     bool waits; /* its first bytes are there, the gateway is not: it is starting again */
     char peer[PROXY_PEER_BYTES];
+    char socket_peer[PROXY_PEER_BYTES]; /* `peer` before a proxy has replaced it */
     struct hello *prev, *next;
 };
 
@@ -174,6 +176,7 @@ static void hello_run(struct hello *hello)
     }
     wait_for(fd, 1);
     if (!hello->metrics && client_hello_is_grpc(data, (size_t)n)) {
+        proxied_note(hello->socket_peer, hello->peer);
         hello_end(hello);
         rpc_server_take(listener.grpc, fd);
     } else if (pass_to_gateway(hello)) {
@@ -216,6 +219,7 @@ static void accept_one(struct listening *listening)
     hello->deadline_ms = time_mono_ms() + LISTENER_HELLO_TIMEOUT_MS;
     hello->metrics = listening == listener.metrics;
     peer_text(&peer, hello->peer, sizeof hello->peer);
+    memcpy(hello->socket_peer, hello->peer, sizeof hello->peer);
     char proxies[PROXIES_BYTES];
     config_text("core.https_trusted_proxy", proxies, sizeof proxies);
     hello->proxied = proxies[0] != '\0' && proxy_is_listed(proxies, &peer);

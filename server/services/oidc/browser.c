@@ -4,6 +4,7 @@
 
 #include "server/core/base/daemon.h"
 #include "server/services/auth/logins.h"
+#include "server/services/roles/links.h"
 #include "tokens.h"
 
 #include <stdlib.h>
@@ -119,6 +120,7 @@ struct attempt {
     struct provider *provider;
     const char *secret, *callback, *code;
     const char *client_secret; /* "" for a public client */
+    const char *token_subject; /* of the access token, if covey accepts that token; else NULL */
 };
 
 static const char *attempt_secret(const char *cookies, struct arena *arena)
@@ -204,32 +206,67 @@ static bool has_wanted_claims(const json_t *claims, const struct claim_names *na
            (*names->groups == '\0' || claims_find(claims, names->groups) != NULL);
 }
 
+static void merge_claims(json_t *claims, json_t *more)
+{
+    json_t *verified = json_object_get(more, "email_verified");
+    if (json_object_get(claims, "email") == NULL && verified != NULL) {
+        json_object_set(claims, "email_verified", verified); /* it belongs to the address */
+    }
+    json_object_update_missing(claims, more);
+}
+
+/* The access token came with the ID token, so it describes the same person, whatever its subject. */
+static int add_token_claims(struct attempt *attempt, const char *access_token, json_t *claims, struct error *err)
+{
+    struct error why = ERROR_INIT;
+    struct verified_jwt verified;
+    const char *audience = arena_strdup(attempt->arena, attempt->provider->settings.audience);
+    const int status = tokens_verify_jwt(&attempt->provider, access_token, audience, true, &verified, &why);
+    const struct oidc_settings *settings = &attempt->provider->settings;
+    if (status == STATUS_OK) {
+        merge_claims(claims, verified.jwt.claims);
+        const struct account *account = claims_account(verified.jwt.claims, &settings->claims, settings->issuer,
+                                                       verified.expires_at, attempt->arena, ERROR_IGNORED);
+        if (account != NULL && !settings->asks_userinfo && !str_eq(account->subject, settings->client_id)) {
+            attempt->token_subject = account->subject;
+        }
+    }
+    jwt_clear(&verified.jwt);
+    if (status == STATUS_UNAVAILABLE) {
+        *err = why;
+        return status;
+    }
+    return STATUS_OK;
+}
+
 /* Providers may leave the label and the groups out of the ID token. They are then taken from where a program's would
  * come from, or else from the userinfo endpoint. An account may really lack them, so only an outage is an error. */
 static int add_missing_claims(struct attempt *attempt, const char *access_token, json_t *claims, struct error *err)
 {
-    if (access_token == NULL || has_wanted_claims(claims, &attempt->provider->settings.claims)) {
+    if (access_token == NULL) {
         return STATUS_OK;
     }
-    struct error why = ERROR_INIT;
-    struct verified_jwt verified;
-    json_t *more = NULL;
-    const char *audience = arena_strdup(attempt->arena, attempt->provider->settings.audience);
-    if (tokens_verify_jwt(&attempt->provider, access_token, audience, true, &verified, &why) == STATUS_OK) {
-        more = json_incref(verified.jwt.claims);
-    }
-    jwt_clear(&verified.jwt);
-    const bool has_userinfo = json_object_get(attempt->provider->discovery, "userinfo_endpoint") != NULL;
-    if (more == NULL && has_userinfo &&
-        tokens_ask_userinfo(attempt->provider, access_token, &more, &why) == STATUS_UNAVAILABLE) {
-        *err = why;
+    if (!attempt->provider->settings.asks_userinfo &&
+        add_token_claims(attempt, access_token, claims, err) != STATUS_OK) {
         return (int)err->code;
     }
-    if (json_equal(json_object_get(more, "sub"), json_object_get(claims, "sub"))) {
-        json_object_update_missing(claims, more);
+    if (attempt->token_subject == NULL && !has_wanted_claims(claims, &attempt->provider->settings.claims) &&
+        json_object_get(attempt->provider->discovery, "userinfo_endpoint") != NULL) {
+        struct error why = ERROR_INIT;
+        json_t *more = NULL;
+        if (tokens_ask_userinfo(attempt->provider, access_token, &more, &why) == STATUS_UNAVAILABLE) {
+            *err = why;
+            return (int)err->code;
+        }
+        if (json_equal(json_object_get(more, "sub"), json_object_get(claims, "sub"))) {
+            merge_claims(claims, more);
+        }
+        json_decref(more);
     }
-    json_decref(more);
-    return STATUS_OK;
+    const struct oidc_settings *settings = &attempt->provider->settings;
+    return settings->asks_userinfo && !has_wanted_claims(claims, &settings->claims)
+               ? add_token_claims(attempt, access_token, claims, err)
+               : STATUS_OK;
 }
 
 static int check_id_token(struct attempt *attempt, const char *id_token, struct verified_jwt *verified,
@@ -297,7 +334,10 @@ int oidc__finish_login(struct rpc_call *call, const Covey__V1__FinishLoginReques
     const struct account *account = account_of(&attempt, err);
     provider_unref(attempt.provider);
     char *cookie = NULL;
-    if (account == NULL || logins_start(call, account, &cookie, err) != STATUS_OK) {
+    if (account == NULL ||
+        (attempt.token_subject != NULL && !str_eq(attempt.token_subject, account->subject) &&
+         roles_link_subject(account, attempt.token_subject, err) != STATUS_OK) ||
+        logins_start(call, account, &cookie, err) != STATUS_OK) {
         return (int)err->code;
     }
     *response = redirect_to(UI_PATH, arena);

@@ -2,6 +2,7 @@
  * when it is first changed here. */
 #include "private.h"
 
+#include "links.h"
 #include "proto/core/hint.h"
 #include "proto/rpc/account.h"
 #include "server/core/base/etag.h"
@@ -18,7 +19,7 @@ static const struct group_links links = {
 };
 
 /* Both queries return these columns. A lookup prefers a match of the ID to one of the name, and then a user of the
- * configured issuer; two best rows of the same rank are ambiguous. */
+ * configured issuer; two best rows of the same rank are ambiguous, unless they are linked. */
 enum { COLUMN_ROW, COLUMN_ID, COLUMN_NAME, COLUMN_BLOCKED, COLUMN_RESTRICTED, COLUMN_ISSUER, COLUMN_RANK };
 #define USERS                                                                                                          \
     "SELECT id, subject, label, blocked, 1, issuer, (subject IS NOT ?1) +"                                             \
@@ -30,7 +31,7 @@ enum { COLUMN_ROW, COLUMN_ID, COLUMN_NAME, COLUMN_BLOCKED, COLUMN_RESTRICTED, CO
 static const struct authentication {
     const char *method, *list, *find;
 } authentications[] = {
-    {"oidc", USERS " ORDER BY label, subject", USERS " AND (subject = ?1 OR label = ?1) ORDER BY rank LIMIT 2"},
+    {"oidc", USERS " ORDER BY label, subject", USERS " AND (subject = ?1 OR label = ?1) ORDER BY rank LIMIT 3"},
     {"tls", CERTIFICATES " ORDER BY name, fingerprint",
      CERTIFICATES " AND (fingerprint = ?1 OR name = ?1 OR (length(?1) >= 12 AND instr(fingerprint, ?1) = 1))"
                   " ORDER BY rank LIMIT 2"},
@@ -41,7 +42,8 @@ struct identity_work {
     const char *method, *id;
     auth_identity **found;
     size_t count;
-    int64_t row; /* of the identity that was looked up; 0 if it has none yet */
+    int64_t row;        /* of the identity that was looked up; 0 if it has none yet */
+    int64_t linked_row; /* 0 if there is none */
     bool restricted;
     const Covey__V1__UpdateIdentityRequest *update;
     bool replaces, blocks;
@@ -105,11 +107,14 @@ static int read_identity(struct sql *sql, void *ud, struct error *err)
     struct sql_stmt *rows = sql_query(sql, authentication->find, "s", work->id);
     if (sql_next(rows)) {
         const int64_t rank = sql_int(rows, COLUMN_RANK);
-        if (add_identity(sql, work, authentication->method, rows, err) != STATUS_OK) {
+        if (add_identity(sql, work, authentication->method, rows, err) != STATUS_OK ||
+            roles__linked_row(sql, work->row, &work->linked_row, err) != STATUS_OK) {
             sql_done(rows, ERROR_IGNORED);
             return (int)err->code;
         }
-        ambiguous = sql_next(rows) && sql_int(rows, COLUMN_RANK) == rank;
+        while (!ambiguous && sql_next(rows) && sql_int(rows, COLUMN_RANK) == rank) {
+            ambiguous = work->linked_row == 0 || sql_int(rows, COLUMN_ROW) != work->linked_row;
+        }
     }
     if (sql_done(rows, err) != STATUS_OK) {
         return (int)err->code;
@@ -228,19 +233,32 @@ static int write_groups(struct sql *sql, void *ud, struct buf *result, struct er
         return error_set(err, STATUS_INVALID_ARGUMENT,
                          "groups: an unrestricted certificate administers the server; restrict it first");
     }
-    if (roles__link(sql, &links, work->row, request->groups, request->n_groups, work->replaces, err) != STATUS_OK) {
+    if (roles__link(sql, &links, work->row, request->groups, request->n_groups, work->replaces, err) != STATUS_OK ||
+        (work->linked_row != 0 && roles__link(sql, &links, work->linked_row, request->groups, request->n_groups,
+                                              work->replaces, err) != STATUS_OK)) {
         return (int)err->code;
     }
     emit(work, "updated");
     return STATUS_OK;
 }
 
-static bool is_caller(const auth_identity *identity, const struct caller *caller)
+/* A block also covers the users that are listed under the given name, whose link may not be known yet. */
+#define COVERED "(id IN (?1, ?2) OR (?3 AND label = ?4 AND issuer = ?5))"
+
+static int check_not_caller(struct sql *sql, const struct identity_work *work, struct error *err)
 {
-    if (caller->account != NULL) {
-        return str_eq(identity->id, caller->account->subject) && str_eq(identity->issuer, caller->account->issuer);
+    const struct caller *caller = rpc_caller(work->call);
+    const struct account *account = caller->account;
+    const auth_identity *identity = work->found[0];
+    int64_t is_caller = !is_user(identity) && str_eq(identity->id, caller->username);
+    if (account != NULL &&
+        sql_get_int(sql, &is_caller, err,
+                    "SELECT count(*) FROM identities WHERE subject = ?6 AND issuer = ?7 AND " COVERED, "iiissss",
+                    work->row, work->linked_row, INT64_C(1), work->id, identity->issuer, account->subject,
+                    account->issuer) != STATUS_OK) {
+        return (int)err->code;
     }
-    return !is_user(identity) && str_eq(identity->id, caller->username);
+    return is_caller ? error_set(err, STATUS_FAILED_PRECONDITION, "An identity cannot block itself") : STATUS_OK;
 }
 
 static int write_state(struct sql *sql, void *ud, struct buf *result, struct error *err)
@@ -249,12 +267,12 @@ static int write_state(struct sql *sql, void *ud, struct buf *result, struct err
     if (load_for_write(sql, work, err) != STATUS_OK) {
         return (int)err->code;
     }
-    if (work->blocks && is_caller(work->found[0], rpc_caller(work->call))) {
-        return error_set(err, STATUS_FAILED_PRECONDITION, "An identity cannot block itself");
+    if (work->blocks && check_not_caller(sql, work, err) != STATUS_OK) {
+        return (int)err->code;
     }
     emit(work, work->blocks ? "blocked" : "unblocked");
-    return sql_exec(sql, err, "UPDATE identities SET blocked = ?2 WHERE id = ?1", "ii", work->row,
-                    (int64_t)work->blocks);
+    return sql_exec(sql, err, "UPDATE identities SET blocked = ?3 WHERE " COVERED, "iiiss", work->row, work->linked_row,
+                    (int64_t)work->blocks, work->id, work->found[0]->issuer);
 }
 
 static int write_deletion(struct sql *sql, void *ud, struct buf *result, struct error *err)
@@ -273,7 +291,7 @@ static int write_deletion(struct sql *sql, void *ud, struct buf *result, struct 
                          "Deleting a blocked identity would let it log in again; unblock it first");
     }
     emit(work, "deleted");
-    return sql_exec(sql, err, "DELETE FROM identities WHERE id = ?1", "i", work->row);
+    return sql_exec(sql, err, "DELETE FROM identities WHERE id IN (?1, ?2)", "ii", work->row, work->linked_row);
 }
 
 static int change_groups(struct rpc_call *call, const Covey__V1__UpdateIdentityRequest *request, bool replaces,

@@ -3,6 +3,7 @@
 #include "private.h"
 
 #include "covey/internal/v1/roles.rpc.h"
+#include "links.h"
 #include "proto/rpc/account.h"
 #include "server/core/base/background_task.h"
 #include "server/core/base/cluster_calls.h"
@@ -133,11 +134,27 @@ static int write_record(struct sql *sql, struct rpc_call *call, const identity_r
     return id == 0 ? insert_user(sql, call, record, err) : STATUS_OK;
 }
 
+static int write_link(struct sql *sql, struct rpc_call *call, const identity_record *record, struct error *err)
+{
+    int64_t stored = 0;
+    const int status = *record->token_subject != '\0' ? roles__links_stored(sql, &stored, err) : STATUS_OK;
+    if (status != STATUS_OK || !stored) {
+        return status;
+    }
+    identity_record other = *record;
+    other.subject = record->token_subject;
+    if (write_record(sql, call, &other, err) != STATUS_OK) {
+        return (int)err->code;
+    }
+    return roles__link_users(sql, record->issuer, record->subject, other.subject, err);
+}
+
 static int write_records(struct sql *sql, void *ud, struct buf *result, struct error *err)
 {
     const struct record_work *work = ud;
     for (size_t i = 0; i < work->request->n_identities; i++) {
-        if (write_record(sql, work->call, work->request->identities[i], err) != STATUS_OK) {
+        if (write_record(sql, work->call, work->request->identities[i], err) != STATUS_OK ||
+            write_link(sql, work->call, work->request->identities[i], err) != STATUS_OK) {
             return (int)err->code;
         }
     }

@@ -42,6 +42,8 @@ async function adjustResponse(context, next) {
   await next();
   if (context.oidc?.route === "device_authorization" && state.interval) {
     context.body.interval = state.interval;
+  } else if (context.oidc?.route === "token" && state.accessToken) {
+    context.body.access_token = state.accessToken;
   } else if (typeof context.body === "string") {
     context.body = context.body.replaceAll(/@import url\(.*?\);/g, ""); // a font from the internet
   }
