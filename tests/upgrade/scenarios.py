@@ -179,10 +179,10 @@ def moves_under_earlier_leader():
 
 def resume_relocation(point, path, body, evacuated=False):
     """The earlier leader dies when it has stopped the instance, and returns with the current version."""
-    cluster = Hosts(2)
+    cluster = Hosts(2, formed=False)
     leader, other = cluster
     allow_crashes(leader).restart()
-    cluster.wait_online()
+    cluster.form()
     cluster.import_image()
     assert cluster.leader() is leader
     launch(leader if evacuated else other, "c", {"boot.autostart": "false"})
