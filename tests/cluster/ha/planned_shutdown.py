@@ -1,5 +1,6 @@
 """A planned shutdown never rolls an instance back, and an administrator can promote a replica."""
 import signal
+import time
 
 import leftovers
 from harness import Cluster, main, test, wait_until
@@ -31,17 +32,15 @@ def shutdown_sends_last_changes():
     assert "with all its data" in problems(first, "failover")[0] and not problems(first, "failover-suspended")
 
 
-def boot_one_late(cluster, decisions=2):
+def boot_one_late(cluster, delay_s=20):
     first, second, late = cluster
-    seen = [one.log_tail(100000).count("healing.spared") for one in (first, second)]
     first.start(wait=False)
     second.start()
     first.wait_ready()
-    # The leader logs this when the threshold has passed, and then every ten seconds.
-    wait_until(lambda: sum(one.log_tail(100000).count("healing.spared") for one in (first, second))
-               >= sum(seen) + decisions or "db-lost" in locations(first), SECONDS + 10 * decisions,
+    due = time.monotonic() + delay_s  # A suspended failover causes no event to wait for.
+    wait_until(lambda: time.monotonic() > due or locations(first)["db"] != late.name, delay_s + SECONDS,
                "the time of a failover", every=1)
-    if "db-lost" not in locations(first):
+    if locations(first)["db"] == late.name:
         assert problems(first, "failover-suspended") and "suspended" in forecast(first, late)["db"]["reason"]
     late.start()
     assert data(first) == "last"
@@ -69,7 +68,7 @@ def shutdown_with_boots_minutes_apart():
     cluster = Cluster(3, config={"cluster.healing_threshold": "60"})
     cluster.import_image()
     shut_down_together(cluster)
-    boot_one_late(cluster, decisions=7)
+    boot_one_late(cluster, delay_s=120)
 
 
 @test(400)
