@@ -13,6 +13,7 @@ import type { Config, Image, Instance } from "../../data/types";
 import { imageChoices } from "../images";
 import { MoveButton } from "./move";
 import { setState } from "./power";
+import { NewVersionButton } from "./version";
 
 const EXPORT_KEPT_MS = 24 * 3600 * 1000;
 /** The keys that describe an instance's files, and so stay true for a copy. */
@@ -125,6 +126,7 @@ export function ManageActions({ instance }: Props): JSX.Element {
       />
       <Action run={() => exportInstance(instance)}>Export</Action>
       <RebuildButton instance={instance} />
+      {instance.config["volatile.container.oci"] && <NewVersionButton instance={instance} />}
     </>
   );
 }

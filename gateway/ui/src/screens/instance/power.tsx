@@ -71,7 +71,7 @@ async function stopAndDelete(listed: Instance): Promise<void> {
 }
 
 /** An application that has exited, and that boot.autorestart will start again. */
-function isBetweenRuns({ status, expanded_config: config }: Instance): boolean {
+export function isBetweenRuns({ status, expanded_config: config }: Instance): boolean {
   return (
     status === "Stopped" &&
     config["volatile.last_state.power"] === "RUNNING" &&

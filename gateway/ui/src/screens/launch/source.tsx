@@ -45,8 +45,16 @@ function chosenImage({ image }: Choice, images: Image[]): string {
   return image || (images[0]?.fingerprint ?? SERVER);
 }
 
+export type RegistryChoice = Pick<Choice, "registry" | "alias" | "user" | "password" | "certificate">;
+
+export function registrySource({ registry, alias, user, password, certificate }: RegistryChoice): object {
+  const credentials = user && `${encodeURIComponent(user)}:${encodeURIComponent(password)}@`;
+  const server = registry.replace(/^(\w+:\/\/)?/, (scheme) => (scheme || "https://") + credentials);
+  return { type: "image", protocol: "oci", server, alias, certificate };
+}
+
 export function sourceOf(choice: Choice, images: Image[]): Source {
-  const { type, server, alias, user, password, certificate } = choice;
+  const { type, server, alias } = choice;
   const image = chosenImage(choice, images);
   const none = { type: "none" };
   if (image === SERVER) {
@@ -59,9 +67,7 @@ export function sourceOf(choice: Choice, images: Image[]): Source {
     };
   }
   if (image === REGISTRY) {
-    const credentials = user && `${encodeURIComponent(user)}:${encodeURIComponent(password)}@`;
-    const url = choice.registry.replace(/^(\w+:\/\/)?/, (scheme) => (scheme || "https://") + credentials);
-    const request = { type: "image", protocol: "oci", server: url, alias, certificate };
+    const request = registrySource(choice);
     return { type: "container", request, localRequest: none, word: `REGISTRY:${alias}` };
   }
   if (image === EMPTY) {
