@@ -137,11 +137,12 @@ static int add_kernel_mounts(struct config_builder *b, struct error *err)
     for (size_t i = 0; i < sizeof(places) / sizeof(places[0]); i++)
         if (bind_host_path(b, places[i], err))
             return err->code;
-    if (real_root) {
+    if (real_root || config__is_application(b)) {
         CONFIG_LINE("name", "lxc.mount.entry = mqueue dev/mqueue mqueue rw,relatime,create=dir,optional 0 0");
-    } else {
-        if (bind_host_path(b, "/dev/mqueue", err))
-            return err->code;
+    } else if (bind_host_path(b, "/dev/mqueue", err) != STATUS_OK) {
+        return (int)err->code;
+    }
+    if (!real_root) {
         /* A private binfmt_misc, if the kernel supports it (6.7). Never bind the host's, because systemd clears all
          * formats when it stops. */
         CONFIG_LINE(

@@ -11,6 +11,7 @@
 #include <stdlib.h>
 #include <string.h>
 #include <sys/stat.h>
+#include <sys/syscall.h>
 #include <sys/wait.h>
 #include <unistd.h>
 
@@ -85,7 +86,8 @@ static _Noreturn void execute(const struct plan *plan, char **arguments)
     }
     become_user(plan_next(plan, "user", NULL));
     for (int signo = 1; signo < NSIG; signo++) {
-        signal(signo, SIG_DFL);
+        static const struct sigaction default_action; /* all zero, also in the layout of the kernel */
+        syscall(SYS_rt_sigaction, signo, &default_action, NULL, NSIG / 8); /* signal() skips those of the C library */
     }
     sigemptyset(&none);
     sigprocmask(SIG_SETMASK, &none, NULL);
