@@ -1,9 +1,11 @@
 """Applications: pulling compared with skopeo and umoci, and launching compared with a small system container."""
 import itertools
 import os
+import pathlib
 import random
 import shutil
 import statistics
+import subprocess
 import time
 
 import harness
@@ -14,6 +16,7 @@ from oci_images import base_layer, directory, entry, layer
 from oci_registry import Registry
 
 LAYERS = 4
+LOG_LINES, LOG_LINE_BYTES, LOG_BATCHES = 10000, 100, 100
 FILE_BYTES = 32 << 10
 PULL_ROUNDS, LAUNCH_ROUNDS = 3, 15
 
@@ -71,6 +74,28 @@ def launch_rows(member, registry):
             "launching an application, relative to that (target: 120)": (100 * application / system, "%", False)}
 
 
+def log_rows(member):
+    """The program writes 1 MB about every 0.1 s."""
+    def resident_kib():
+        return int(pathlib.Path(f"/proc/{member.process.pid}/status").read_text().split("VmRSS:")[1].split()[0])
+    script = (f"busybox yes {'x' * (LOG_LINE_BYTES - 1)} | busybox head -n {LOG_LINES} >/batch; echo ready;"
+              f"until test -e /go; do sleep 0.1; done; for i in $(seq {LOG_BATCHES});"
+              "do sleep 0.09 & cat /batch; wait; done; echo end; exec sleep 1000")
+    member.covey("launch", "hub:small:1", "loud", "-c", f"oci.cmd=sh -c '{script}'")
+    with subprocess.Popen([harness.program("covey"), "logs", "loud", "--follow"], stdout=subprocess.PIPE,
+                          env=member.environment()) as follower:
+        follower.stdout.readline()
+        member.covey("exec", "loud", "--", "touch", "/go")
+        before, started = resident_kib(), time.monotonic()
+        lines = sum(1 for _ in itertools.takewhile(lambda line: b"end" not in line, follower.stdout))
+        seconds, grown = time.monotonic() - started, resident_kib() - before
+        follower.kill()
+    member.covey("delete", "--force", "loud")
+    return {"following a log": (lines * LOG_LINE_BYTES / seconds / 1e6, "MB/s", True),
+            "lines that the follower received (target: 100)": (100 * lines / LOG_LINES / LOG_BATCHES, "%", True),
+            "the daemon's memory afterwards, relative to before": (100 + 100 * grown / before, "%", False)}
+
+
 def part_applications(kind, options):
     """pulling an OCI image compared with skopeo and umoci, and launching it compared with a system container"""
     if kind != "covey":
@@ -80,7 +105,9 @@ def part_applications(kind, options):
         member = HostCluster(1)[1]
         with Registry(place=member) as registry:
             registry.add_remote(member, "hub")
-            return pull_rows(member, registry, options.image_mib) | launch_rows(member, registry)
+            rows = pull_rows(member, registry, options.image_mib) | launch_rows(member, registry)
+            has_logs = "--tail" in member.covey("logs", "--help", check=False).stdout  # Version 0.2 lacks the command.
+            return rows | (log_rows(member) if has_logs else {})
     finally:
         loads.end_test()
 
