@@ -50,3 +50,9 @@ foreach(tool newuidmap newgidmap)
   file(CREATE_LINK ../covey-instance "${uidmap_dir}/${tool}" SYMBOLIC)
 endforeach()
 install(DIRECTORY "${uidmap_dir}" DESTINATION ${CMAKE_INSTALL_LIBEXECDIR}/covey)
+
+# Adjusts liblxc's AppArmor profile for nested containers (container.c).
+configure_file("${CMAKE_CURRENT_LIST_DIR}/instance/nesting/apparmor_parser"
+  "${PROJECT_BINARY_DIR}/libexec/covey/nesting/apparmor_parser" COPYONLY)
+install(PROGRAMS "${CMAKE_CURRENT_LIST_DIR}/instance/nesting/apparmor_parser"
+  DESTINATION ${CMAKE_INSTALL_LIBEXECDIR}/covey/nesting)

@@ -139,6 +139,10 @@ int container__start(struct runtime_start *start, struct error *err)
     json_object_set_new(in, "syscalls", json_string(state->syscalls != NULL ? state->syscalls : ""));
     json_object_set_new(in, "syscall_rules", seccomp__rules(view->spec));
     json_object_set_new(in, "deny_compat", json_boolean(seccomp__denies_compat(view->spec)));
+    json_object_set_new(in, "nesting_profile",
+                        json_boolean(view->host->kernel.apparmor == APPARMOR_ON &&
+                                     config__bool(view->spec, "security.nesting") &&
+                                     !config__bool(view->spec, "security.privileged")));
     json_object_set_new(in, "groups_file", json_string(groups));
     const int status = host__helper(view->host, "start", in, HELPER_START_MS_MAX, &answer, err);
     start->pid = json_integer_value(json_object_get(answer, "pid"));

@@ -41,7 +41,7 @@ struct lxc_container *helper__container(const json_t *in, struct error *err)
 
 /* liblxc leaves id maps to newuidmap where PATH shows one with rights of its own, which takes four processes and insists on entries of root in
  * /etc/subuid. The first one in PATH is from now on one without rights, in the folder UIDMAP_FOLDER beside this program: so it writes the maps itself, as root. */
-static int map_ids_directly(struct error *err)
+static int prefer_own_programs(const char *folder, struct error *err)
 {
     char program[HELPER_PATH_BYTES_MAX];
     ssize_t len = readlink("/proc/self/exe", program, sizeof(program) - 1);
@@ -50,7 +50,7 @@ static int map_ids_directly(struct error *err)
     program[len] = 0;
     *strrchr(program, '/') = 0;
     const char *before = getenv("PATH");
-    char *path = xasprintf("%s/" UIDMAP_FOLDER ":%s", program, before ? before : "");
+    char *path = xasprintf("%s/%s:%s", program, folder, before ? before : "");
     setenv("PATH", path, 1);
     free(path);
     return STATUS_OK;
@@ -77,7 +77,9 @@ static void list_monitor_groups(const char *file)
 
 int helper__start(const json_t *in, json_t *out, struct error *err)
 {
-    if (map_ids_directly(err) || helper__begin_syscalls(in, err) || helper__own_mounts(in, err) ||
+    if (prefer_own_programs(UIDMAP_FOLDER, err) ||
+        (json_is_true(json_object_get(in, "nesting_profile")) && prefer_own_programs("nesting", err)) || /* must be first in PATH */
+        helper__begin_syscalls(in, err) || helper__own_mounts(in, err) ||
         (json_is_true(json_object_get(in, "deny_compat")) && helper__deny_compat(err)))
         return err->code;
     struct lxc_container *c = helper__container(in, err);
