@@ -11,6 +11,7 @@ from application_host import log, wait_for_log
 from grants import holder
 from harness import main, program, refused, test, wait_until
 from host_cluster import HostCluster, pid_of, run_inside
+from namespaces import inside
 from oci_images import base_layer, busybox, directory, entry, layer, runtime_config, shell
 from oci_registry import Registry
 
@@ -179,7 +180,9 @@ def check_health(member, registry):
     for role in ("viewer", "operator"):
         client = holder(member, role, {"default": role}).client(member)
         for path in ("/checked/state", "/checked?recursion=1", "?recursion=2"):
-            assert ("No such file" in str(client.get(f"/1.0/instances{path}"))) == (role == "operator"), (role, path)
+            with inside(member):
+                shown = str(client.get(f"/1.0/instances{path}"))
+            assert ("No such file" in shown) == (role == "operator"), (role, path)
     member.covey("config", "set", "checked", "healthcheck.command=sleep 100", "healthcheck.timeout=100ms")
     wait_until(lambda: "did not end within" in state(member, "checked")["health_detail"], SECONDS, "a timeout")
     fails(member, "Must be a duration", "config", "set", "checked", "healthcheck.interval=5")
