@@ -271,8 +271,7 @@ def wrong_replica_is_corrected():
     cluster.import_image()
     launch(first, "c1", {"replica.members": "1", "replica.schedule": "0 0 1 1 *"})
 
-    def update_gives(text, count):
-        first.rest.post("/1.0/instances/c1/replicas", {})
+    def await_copies(text, count):
         pattern = f"{second.dir}/storage-pools/default/*/????????-*/rootfs/root/release"
         wait_until(lambda: [read_if_there(path) for path in glob.glob(pattern)] == [text] * count, SECONDS, text)
 
@@ -280,12 +279,14 @@ def wrong_replica_is_corrected():
         execute(first.rest, "c1", ["sh", "-c", f"echo {number} >/root/release; touch -t 202001010000 /root/release"])
         first.rest.post("/1.0/instances/c1/replicas", {})
     first.rest.post("/1.0/instances/c1/snapshots", {"name": "s0"})
-    update_gives("1\n", 2)
+    first.rest.post("/1.0/instances/c1/replicas", {})
+    await_copies("1\n", 2)
     for member in (second, first):
+        first.rest.post("/1.0/instances/c1/replicas", {})
         member.upgrade()
         cluster.wait_online()
-        first.rest.post("/1.0/instances/c1/replicas", {})
-    update_gives("2\n", 2)
+    await_copies("2\n", 2)  # without a request
+    first.covey("replica", "verify", "c1")
 
 
 @test()

@@ -26,9 +26,11 @@ def data(member, name="db"):
 def shutdown_sends_last_changes():
     first, _, home = start_cluster(HEALING)
     launch_with_unsent_write(home)
+    first.covey("config", "set", "db", "boot.host_shutdown_timeout=60")  # The stop takes longer than a lease lasts.
+    shell(first, "db", """echo '::shutdown:/bin/sh -c "sleep 10; echo stopped >>/data"' >>/etc/inittab; kill -HUP 1""")
     home.stop(signal.SIGPWR, SECONDS)
     wait_until(lambda: locations(first)["db"] != home.name, SECONDS, "the failover")
-    assert data(first) == "last"
+    assert data(first) == "last\nstopped"
     assert "with all its data" in problems(first, "failover")[0] and not problems(first, "failover-suspended")
 
 
