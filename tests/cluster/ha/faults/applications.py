@@ -20,8 +20,9 @@ def unhealthy_application(cluster):
 def root_becomes_read_only(cluster):
     member = cluster[2]
     member.covey("launch", "busybox", "sealed", "--target", member.name)
+    member.covey("stop", "--force", "sealed")
     member.covey("config", "device", "override", "sealed", "root", "readonly=true")
     yield Finding("pending-option", "readonly=true", url="/1.0/instances/sealed")
-    member.covey("restart", "--force", "sealed")
+    member.covey("start", "sealed")
     yield
     member.covey("delete", "--force", "sealed")
