@@ -93,6 +93,7 @@ def update_repairs_a_replica():
     check_update()
     assert "/storage-pools/default/" in subject.replica(second, "early")[0]
     wait_for_empty(cluster, "own", ["containers"])
+    subject.replicate()  # after the automatic update that the move has caused
     shutil.rmtree(subject.replica(second)[0].partition("/rootfs/")[0])
     check_update()
 
