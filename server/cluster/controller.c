@@ -360,7 +360,7 @@ int controller_rebalance(struct daemon *daemon, struct error *err)
 static void sweep(void)
 {
     joins_sweep(the_daemon);
-    tokens_sweep(the_daemon);
+    tokens_sweep(the_daemon, scheduler_error());
 }
 
 /* ---- digests ---- */
@@ -383,11 +383,10 @@ static void check_digest(void)
     uint64_t revision = 0;
     struct error err = ERROR_INIT;
     int64_t ignored = 0;
-    if (daemon_read(daemon, DB_LOCAL, has_member, &ignored, &revision, &err) != STATUS_OK || revision == last) {
-        return;
-    }
-    if (state_with_db(daemon, digest_round, &last, &err) != STATUS_OK) {
+    if (daemon_read(daemon, DB_LOCAL, has_member, &ignored, &revision, &err) != STATUS_OK ||
+        (revision != last && state_with_db(daemon, digest_round, &last, &err) != STATUS_OK)) {
         log_warn("digest", "error=\"%s\"", err.text);
+        scheduler_fail(&err);
     }
 }
 

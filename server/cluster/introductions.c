@@ -1,5 +1,6 @@
 /* See introductions.h. */
 #include "introductions.h"
+#include "server/core/scheduler/scheduler.h"
 #include "server/model/sql_values.h"
 
 #include "cluster.h"
@@ -104,6 +105,7 @@ void introductions_sweep(struct daemon *daemon)
     }
     if (status != STATUS_OK) {
         log_info("join.sweep", "error=\"%s\"", err.text);
+        scheduler_fail(&err);
     }
     free(expired);
 }

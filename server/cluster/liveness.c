@@ -3,6 +3,7 @@
 #include "cluster.h"
 #include "introductions.h"
 
+#include "server/core/scheduler/scheduler.h"
 #include "server/core/warnings/warnings.h"
 #include <inttypes.h>
 #include <stdlib.h>
@@ -143,6 +144,7 @@ void joins_sweep(struct daemon *daemon)
     int64_t now_ms = time_mono_ms();
     introductions_sweep(daemon);
     if (daemon_read(daemon, DB_LOCAL, read_pending, read, NULL, &err) != STATUS_OK) {
+        scheduler_fail(&err);
         free(read);
         return;
     }
@@ -153,6 +155,7 @@ void joins_sweep(struct daemon *daemon)
         }
         if (now_ms - now[i].since_ms >= (int64_t)PENDING_MEMBER_KEEP_S * 1000 && daemon_write(daemon, NULL, drop_join, &now[i].id, NULL, NULL, NULL, &err) != STATUS_OK) {
             log_warn("join.sweep", "member=%" PRIu64 " error=\"%s\"", now[i].id, err.text);
+            scheduler_fail(&err);
         }
     }
     known_count = read->count;

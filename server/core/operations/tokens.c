@@ -112,22 +112,22 @@ static int drop_expired(struct sql *sql, void *ud, struct buf *result, struct er
     return status;
 }
 
-void tokens_sweep(struct daemon *daemon)
+int tokens_sweep(struct daemon *daemon, struct error *err)
 {
     struct sweep *sweep = xcalloc(1, sizeof *sweep);
-    struct error err = ERROR_INIT;
     sweep->now_ns = time_unix_ns();
-    int status = daemon_read(daemon, DB_LOCAL, find_expired, sweep, NULL, &err);
+    int status = daemon_read(daemon, DB_LOCAL, find_expired, sweep, NULL, err);
     if (status == STATUS_OK && sweep->count > 0) { /* an idle cluster writes nothing; more than SWEEP_MAX wait for the next sweep */
-        status = daemon_write(daemon, NULL, drop_expired, sweep, NULL, NULL, NULL, &err);
+        status = daemon_write(daemon, NULL, drop_expired, sweep, NULL, NULL, NULL, err);
         for (size_t i = 0; i < sweep->count && status == STATUS_OK; i++) {
             op_token_ended(sweep->uuids[i], OP_CANCELLED);
         }
     }
     if (status != STATUS_OK) {
-        log_info("tokens.sweep", "error=\"%s\"", err.text);
+        log_info("tokens.sweep", "error=\"%s\"", err->text);
     }
     free(sweep);
+    return status;
 }
 
 /* ---- text ---- */

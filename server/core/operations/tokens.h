@@ -18,7 +18,7 @@ int token_take(struct sql *sql, enum token_kind kind, const char *name, const ch
 /* It ends with its operation: used or revoked. */
 int token_drop(struct sql *sql, const char *uuid, bool used, struct error *err);
 /* Leader: removes expired tokens and ends their operations. */
-void tokens_sweep(struct daemon *daemon);
+int tokens_sweep(struct daemon *daemon, struct error *err);
 
 /* Raw token text: Base64 of the JSON object (spec/cluster.md 4.2, api.md 2.2). All strings malloc'ed; name is server_name or client_name. */
 struct token_text {

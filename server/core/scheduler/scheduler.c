@@ -23,12 +23,20 @@ static struct job_state jobs[SCHEDULER_JOBS_MAX];
 static size_t job_count;
 
 static _Thread_local struct error *run_failure;
+static _Thread_local struct error step_failure; /* the last result of scheduler_error() */
 
 void scheduler_fail(const struct error *failure)
 {
     if (run_failure != NULL && run_failure->code == STATUS_OK && !failure->not_leader) {
         *run_failure = *failure;
     }
+}
+
+struct error *scheduler_error(void)
+{
+    scheduler_fail(&step_failure);
+    step_failure = (struct error)ERROR_INIT;
+    return &step_failure;
 }
 
 static void report_run(struct job_state *state, const struct error *failure)
@@ -56,6 +64,7 @@ static int64_t run_job(void *ud)
     struct error failure = ERROR_INIT;
     run_failure = &failure;
     state->job->run();
+    scheduler_error(); /* collects the last step */
     run_failure = NULL;
     report_run(state, &failure);
     return BACKGROUND_DONE;

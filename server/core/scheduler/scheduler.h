@@ -31,6 +31,9 @@ void scheduler_add(const struct scheduler_job *job);
 /* Marks the current run of this thread's job as failed. A job whose runs have all failed for SCHEDULER_RETRY_MS is a
  * condition. Does nothing on other threads. */
 void scheduler_fail(const struct error *failure);
+/* Jobs pass this instead of ERROR_IGNORED: a failure stored in it goes to scheduler_fail(). Valid until the thread's
+ * next call. */
+struct error *scheduler_error(void);
 
 /* Starts the jobs that are due. The leader's controller thread calls this at least once a second. `serves` is false
  * while an upgrade blocks the leader; `now_ms` is monotonic time. Never blocks. */

@@ -98,7 +98,9 @@ void timetable_run(struct timetable *timetable, int64_t now_ns)
         STATUS_OK) {
         log_warn(timetable->event, "error=\"%s\"", err.text);
         scheduler_fail(&err);
-        round.count = 0;
+        timetable->last_minute = round.first_minute - 1; /* the next round covers these minutes */
+        arena_clear(&arena);
+        return;
     }
     timetable->retries = xrealloc(timetable->retries, (round.count + 1) * sizeof *timetable->retries);
     timetable->retry_count = 0;

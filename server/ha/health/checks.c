@@ -206,7 +206,7 @@ static bool state_job_is_due(int64_t elapsed_ms)
 
 static void run_state_job(void)
 {
-    check_state(false, ERROR_IGNORED); /* a failed check is repeated */
+    check_state(false, scheduler_error());
 }
 
 void checks_register(void)

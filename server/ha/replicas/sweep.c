@@ -299,6 +299,7 @@ static void sweep_replicas(void)
     } else {
         log_info("replicas.sweep", "error=\"%s\"", err.text);
         scheduler_fail(&err);
+        last_minute = minute_before; /* the next round covers these minutes */
         note_change();
     }
     arena_clear(&in.arena);

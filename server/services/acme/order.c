@@ -146,6 +146,7 @@ static void run_job(void)
     pthread_mutex_lock(&working);
     if (reconcile(false, &arena, &err) != STATUS_OK) {
         log_info("acme.failed", "error=\"%s\"", err.text);
+        scheduler_fail(&err);
     }
     pthread_mutex_unlock(&working);
     arena_clear(&arena);

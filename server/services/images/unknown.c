@@ -5,6 +5,7 @@
 #include "server/cluster/agents.h"
 #include "server/cluster/cluster.h"
 #include "server/cluster/members.h"
+#include "server/core/scheduler/scheduler.h"
 
 struct known_files {
     struct arena *arena;
@@ -51,11 +52,14 @@ void images_remove_unknown(struct daemon *daemon)
                 STATUS_OK &&
             refused.code != STATUS_UNIMPLEMENTED) { /* earlier versions lack the method */
             log_warn("images.unknown", "member=%s error=\"%s\"", member->name, refused.text);
+            error_prefix(&refused, "Member %s", member->name);
+            scheduler_fail(&refused);
         }
     }
     view_unref(view);
     if (status != STATUS_OK) {
         log_info("images.unknown", "error=\"%s\"", err.text);
+        scheduler_fail(&err);
     }
     arena_clear(&arena);
 }

@@ -112,11 +112,11 @@ static void run_sweep(void)
 {
     static struct sweep sweep;
     struct error err = ERROR_INIT;
-    if (daemon_read(the_daemon, DB_LINEARIZABLE, look, &sweep, NULL, &err) != STATUS_OK) {
+    if (daemon_read(the_daemon, DB_LINEARIZABLE, look, &sweep, NULL, scheduler_error()) != STATUS_OK) {
         return;
     }
     instances_settle_halted();
-    if (instances_check_power(ERROR_IGNORED) == STATUS_OK) { /* the next sweep tries both again */
+    if (instances_check_power(scheduler_error()) == STATUS_OK) { /* the next sweep tries both again */
         instances_repeat_stops(ERROR_IGNORED);
     }
     if (sweep.orphans && daemon_write(the_daemon, NULL, settle_orphans, NULL, NULL, NULL, NULL, &err) != STATUS_OK) {

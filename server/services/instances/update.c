@@ -2,6 +2,7 @@
  * operation, so that refusals come at once; for a merge (PATCH) a plain one. Before it, the instance's host judges the change, puts limits in force and
  * gives a running instance its devices (apply.h), all or nothing; the rest is read by the next start. */
 #include "handlers.h"
+#include "server/core/scheduler/scheduler.h"
 #include "server/services/instances/admission/admission.h"
 #include "server/services/instances/change/apply.h"
 #include "server/services/instances/change/apply_order.h"
@@ -441,7 +442,7 @@ void instances_settle_devices(void)
         return;
     }
     arena_init(&in.arena);
-    bool done = daemon_read(the_daemon, DB_LINEARIZABLE, read_unsettled, &in, NULL, ERROR_IGNORED) == STATUS_OK;
+    bool done = daemon_read(the_daemon, DB_LINEARIZABLE, read_unsettled, &in, NULL, scheduler_error()) == STATUS_OK;
     for (size_t i = 0; i < in.count; i++) {
         done = settle(&in.items[i], &in.arena) && done;
     }

@@ -315,6 +315,7 @@ static void run_job(void)
     maas_client_init_leading(&pass.client);
     if (run_pass(&pass, reviews, &err) != STATUS_OK) {
         log_info("maas.queue", "error=\"%s\"", err.text);
+        scheduler_fail(&err);
         atomic_store(&work_left, true);
         if (reviews) {
             atomic_store(&review_due, true);

@@ -10,6 +10,7 @@
 #include "covey/internal/v1/agent.pb-c.h"
 #include "server/cluster/agents.h"
 #include "server/cluster/members.h"
+#include "server/core/scheduler/scheduler.h"
 #include "server/services/pools/pools.h"
 #include <stdlib.h>
 #include <string.h>
@@ -136,6 +137,8 @@ static void remove_one(struct copy *copy, struct arena *arena)
         daemon_write(the_daemon, NULL, write_removed, &copy->id, NULL, NULL, NULL, &err) != STATUS_OK) {
         /* The next round tries again. */
         log_info("volume.copy", "volume=%s error=\"%s\"", copy->spec->id, err.text);
+        error_prefix(&err, "Failed to free the deleted volume or snapshot %s", copy->spec->id);
+        scheduler_fail(&err);
     }
 }
 
@@ -171,6 +174,7 @@ static bool remove_copies(const char *uuid, uint64_t member, int64_t pool)
     }
     if (status != STATUS_OK) {
         log_debug("volume.copies", "error=\"%s\"", err.text); /* the next round tries again */
+        scheduler_fail(&err);
     }
     const bool earlier = status == STATUS_OK && in->earlier;
     free(in);

@@ -13,6 +13,7 @@
 #include "server/core/base/keys.h"
 #include "server/core/base/project.h"
 #include "server/core/events/events.h"
+#include "server/core/scheduler/scheduler.h"
 #include "server/model/spelling.h"
 #include "server/model/sql_values.h"
 #include "server/services/pools/pools.h"
@@ -533,7 +534,7 @@ static void mark_abandoned(void)
     abandoned.ids = NULL;
     pthread_mutex_unlock(&abandoned.lock);
     if (ids != NULL &&
-        daemon_write(the_daemon, NULL, write_abandoned, ids, NULL, NULL, NULL, ERROR_IGNORED) != STATUS_OK) {
+        daemon_write(the_daemon, NULL, write_abandoned, ids, NULL, NULL, NULL, scheduler_error()) != STATUS_OK) {
         for (size_t i = 0; i < json_array_size(ids); i++) {
             drop_later(json_string_value(json_array_get(ids, i)));
         }
@@ -555,6 +556,7 @@ void volumes_sweep(void)
     }
     if (status != STATUS_OK) {
         log_info("volumes.sweep", "error=\"%s\"", err.text); /* the next round tries again */
+        scheduler_fail(&err);
     }
     arena_clear(&arena);
 }

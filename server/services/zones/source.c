@@ -92,6 +92,7 @@ static void publish_or_log(const char *name, enum db_consistency consistency)
     const int status = zone_publish(name, consistency, &err);
     if (status != STATUS_OK && status != STATUS_NOT_FOUND && daemon_leads(the_daemon)) {
         log_warn("zone.publish", "zone=%s error=\"%s\"", name, err.text);
+        scheduler_fail(&err);
     }
 }
 
@@ -189,6 +190,7 @@ static void publish_all(void)
          (zones.n_zones > 0 && zone_leases_collect(&err) != STATUS_OK)) &&
         daemon_leads(the_daemon)) {
         log_warn("zone.leases", "error=\"%s\"", err.text);
+        scheduler_fail(&err);
     }
     for (size_t i = 0; i < zones.n_zones && daemon_leads(the_daemon) && background_pause(0); i++) {
         publish_or_log(zones.zones[i]->name, DB_LOCAL);

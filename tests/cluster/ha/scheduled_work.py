@@ -65,6 +65,22 @@ def scheduled_failures_are_conditions():
 
 
 @test(300)
+def failing_cleanup_is_a_condition():
+    """The snapshot has expired and is no longer listed, but its files still use disk space."""
+    _, server, clock = create_server()
+
+    def reported():
+        return any("Failed to free" in one["description"] for one in server.rest.get("/1.0/cluster/problems"))
+    server.covey("config", "set", "c1", "snapshots.expiry=1H")
+    server.covey("snapshot", "create", "c1")
+    with immutable(f"{server.dir}/storage-pools/default/snapshots"):
+        clock.next_hour()
+        clock.next_hour()
+        wait_until(reported, SECONDS, "the condition", every=2)
+    wait_until(lambda: not reported(), SECONDS, "the cleanup", every=1)
+
+
+@test(300)
 def metrics_show_the_copies_that_exist():
     cluster, server, _ = create_server()
 

@@ -118,8 +118,10 @@ static bool fails = true;
 
 static void run_failing(void)
 {
-    if (fails) {
+    if (fails && clock_ms == 0) {
         scheduler_fail(&(struct error){.code = STATUS_INTERNAL, .text = "disk I/O error"});
+    } else if (fails) {
+        error_set(scheduler_error(), STATUS_INTERNAL, "disk I/O error");
     }
 }
 
@@ -148,14 +150,14 @@ static struct {
     int64_t created_ns;
 } objects[OBJECTS + 1];
 static int64_t busy_object;
-static int answer;
+static int answer, read_status;
 static unsigned reads;
 
 int __wrap_daemon_read(struct daemon *daemon, enum db_consistency consistency, db_read_fn fn, void *ud,
                        uint64_t *revision, struct error *err)
 {
     reads++;
-    return fn(NULL, ud, err);
+    return read_status != STATUS_OK ? read_status : fn(NULL, ud, err);
 }
 
 int __wrap_self_request_send(const struct self_request *request, struct arena *arena, struct error *err)
@@ -214,6 +216,12 @@ static void timetables_catch_up_and_retry(void **state)
     expect_round(MINUTE(181) + 2, "k 2 180;refused;");
     expect_round(MINUTE(181) + 3, "");
     expect_round(MINUTE(175), ""); /* the clock was set back */
+
+    answer = STATUS_OK;
+    read_status = STATUS_UNAVAILABLE;
+    expect_round(MINUTE(240), "");
+    read_status = STATUS_OK;
+    expect_round(MINUTE(240) + 1, "k 1 240;k 2 240;k 3 240;"); /* a failed read skips nothing */
 }
 
 int main(void)

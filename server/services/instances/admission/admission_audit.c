@@ -7,6 +7,7 @@
 #include "server/cluster/members.h"
 #include "server/core/base/keys.h"
 #include "server/core/base/quota.h"
+#include "server/core/scheduler/scheduler.h"
 #include "server/core/warnings/warnings.h"
 #include "server/services/instances/policy/restricted.h"
 #include "server/services/volumes/admission.h"
@@ -265,6 +266,7 @@ void admission_audit_sweep(void)
     arena_clear(&audit.arena);
     if (!done) {
         log_info("admission.audit", "error=\"%s\"", err.text);
+        scheduler_fail(&err);
     }
     audited_term = done ? term : 0;
     audited_ms = time_mono_ms();

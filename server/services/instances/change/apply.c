@@ -5,6 +5,7 @@
 #include "server/cluster/agents.h"
 #include "server/cluster/members.h"
 #include "server/core/base/repair_round.h"
+#include "server/core/scheduler/scheduler.h"
 #include "server/model/device_rules.h"
 #include "server/services/instances/read/ovn_nics.h"
 #include "server/services/instances/rules.h"
@@ -491,6 +492,8 @@ void apply_sweep(void)
         last.changes = now;
         last.repair = repair;
         last.missed_count = 0;
+    } else {
+        scheduler_fail(&err);
     }
     for (size_t i = 0; i < round.count; i++) {
         const struct member_work *work = &round.members[i];

@@ -6,6 +6,7 @@
 #include "server/cluster/agents.h"
 #include "server/cluster/cluster.h"
 #include "server/cluster/members.h"
+#include "server/core/scheduler/scheduler.h"
 
 enum {
     STEP_SAVED_STATES = 33, /* storage/schema/033_machine_state.sql */
@@ -108,7 +109,7 @@ void state_files_sweep(void)
 {
     struct unconfirmed in = {0};
     arena_init(&in.arena);
-    if (daemon_read(the_daemon, DB_LOCAL, read_unconfirmed, &in, NULL, ERROR_IGNORED) == STATUS_OK) {
+    if (daemon_read(the_daemon, DB_LOCAL, read_unconfirmed, &in, NULL, scheduler_error()) == STATUS_OK) {
         for (size_t i = 0; i < in.count; i++) {
             confirm(in.instances[i], &in.arena);
         }

@@ -123,7 +123,8 @@ struct settlement {
     const char *project, *name;
     struct side kept, obsolete;
     const char *source_address;
-    bool current; /* the instance still has the kept copy: it has neither failed over nor been deleted since */
+    bool current;          /* the instance still has the kept copy: it has neither failed over nor been deleted since */
+    struct error leftover; /* why the obsolete copy or the row remains, unless its member is offline */
 };
 
 static int read_row(struct sql *sql, void *ud, struct error *err)
@@ -264,6 +265,7 @@ static int settle(struct settlement *in, struct live_outcome *out, struct error 
     struct error why = ERROR_INIT;
     *out = (struct live_outcome){.status_code = CODE_STOPPED};
     if (load_decision(in, err) != STATUS_OK) {
+        in->leftover = *err;
         atomic_store(&moves.urgent, true);
         return (int)err->code;
     }
@@ -286,6 +288,9 @@ static int settle(struct settlement *in, struct live_outcome *out, struct error 
         log_debug("live.unsettled", "instance=%s move=%s error=\"%s\"", in->name, in->id,
                   out->delivered ? why.text : err->text);
         atomic_store(!out->delivered && in->current ? &moves.urgent : &moves.pending, true);
+        if (discarded || member_online(the_daemon, in->obsolete.member)) {
+            in->leftover = why;
+        }
     }
     return status;
 }
@@ -305,6 +310,7 @@ struct listing {
     int64_t instance; /* 0 = all */
     struct arena arena;
     const char **ids;
+    struct error *failures; /* one for each ID */
     size_t count;
 };
 
@@ -332,16 +338,22 @@ static int read_unowned(struct sql *sql, void *ud, struct error *err)
 static void settle_listed(void *ud, size_t index, struct arena *arena)
 {
     struct live_outcome outcome;
-    struct settlement in = {.id = ((const struct listing *)ud)->ids[index], .arena = arena};
+    const struct listing *listing = ud;
+    struct settlement in = {.id = listing->ids[index], .arena = arena};
     settle(&in, &outcome, ERROR_IGNORED); /* it requests the next try itself */
+    listing->failures[index] = in.leftover;
 }
 
 static void settle_unowned(int64_t instance)
 {
     struct listing listing = {.instance = instance};
     arena_init(&listing.arena);
-    if (daemon_read(the_daemon, DB_LINEARIZABLE, read_unowned, &listing, NULL, ERROR_IGNORED) == STATUS_OK) {
+    if (daemon_read(the_daemon, DB_LINEARIZABLE, read_unowned, &listing, NULL, scheduler_error()) == STATUS_OK) {
+        listing.failures = arena_alloc(&listing.arena, (listing.count + 1) * sizeof *listing.failures);
         members_each(listing.count, settle_listed, &listing);
+        for (size_t i = 0; i < listing.count; i++) {
+            scheduler_fail(&listing.failures[i]);
+        }
     } else {
         atomic_store(&moves.urgent, true);
     }

@@ -197,7 +197,7 @@ static void check_addresses(void)
     struct arena arena;
     arena_init(&arena);
     struct survey survey = {.arena = &arena};
-    if (take_survey(&survey, ERROR_IGNORED) == STATUS_OK) { /* The next check repeats it. */
+    if (take_survey(&survey, scheduler_error()) == STATUS_OK) {
         struct condition *conditions = arena_alloc(&arena, (survey.count + 1) * sizeof *conditions);
         json_t *found = json_object();
         size_t count = 0;
