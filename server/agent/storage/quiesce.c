@@ -4,13 +4,14 @@
 
 #include "owners.h"
 #include "server/agent/registry/registry.h"
+#include "server/helpers/common/markers.h"
 #include <errno.h>
 #include <stdlib.h>
 #include <unistd.h>
 
 static char *mark_path(const struct host *host, const char *key)
 {
-    return runtime_file(host, key, "resting");
+    return runtime_file(host, key, QUIESCE_MARKER);
 }
 
 /* Logs a failure, and keeps the marker in that case. */

@@ -1,10 +1,11 @@
 """Snapshots, backups, copies and a move of a machine that is writing to its root disk and to a block volume."""
 import os
 
+import crashes
 import disks
 import harness
 import machines
-from harness import Cluster, main, test, wait_until
+from harness import Cluster, main, refused, test, wait_until
 from machines import shell
 
 VOLUME = "/dev/$(grep -l '^4194304$' /sys/block/*/size | cut -d / -f 4)"  # the kernel names disks in any order
@@ -29,6 +30,17 @@ def wait_for_writes(member):
     return before + 1
 
 
+def snapshot_during_command(member):
+    """A command waits while the machine is paused for the copy."""
+    def begin(path, body):
+        return "/1.0/operations/" + member.rest.post(f"/1.0/instances/v1/{path}", body, wait=False)["id"]
+    with crashes.waiting_at(member, "volume:filled", lambda: begin("snapshots", {"name": "s0"})) as snapshot:
+        command = begin("exec", {"command": ["true"]})
+        refused((103, 105), "still", member.rest.wait, command, 2)
+    member.rest.wait(snapshot)
+    assert member.rest.wait(command)["metadata"]["return"] == 0
+
+
 def check_backups(one, two):
     """Returns a number that the imported machine must have."""
     backup = os.path.join(harness.CURRENT.dir, "backup.tar")
@@ -50,6 +62,8 @@ def running_machine_disks():
     machines.need_machines()
     cluster = Cluster(2)
     one, two = cluster
+    crashes.allow_crashes(one).restart()
+    cluster.wait_online()
     machines.prepare(cluster)
     one.covey("storage", "volume", "create", "default", "data", "--type", "block", "size=2GiB", "--target", one.name)
     machines.init(one, "v1", "--target", one.name, config={"volumes.follow": "true"})
@@ -61,7 +75,7 @@ def running_machine_disks():
 
     boot = machines.boot_id(one, "v1")
     in_snapshot = wait_for_writes(one)
-    one.covey("snapshot", "v1", "s0")
+    snapshot_during_command(one)
     one.covey("storage", "volume", "snapshot", "default", "data", "s0")
     after_snapshot = wait_for_writes(one)
     in_backup = check_backups(one, two)
