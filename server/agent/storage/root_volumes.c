@@ -9,9 +9,10 @@
 #include <errno.h>
 #include <stdio.h>
 #include <stdlib.h>
+#include <sys/stat.h>
 #include <unistd.h>
 
-/* Renames a volume that an older version named after its container. */
+/* Renames a volume that an older version named after its container. A link of that name leads to another volume. */
 static int find_root_path(const struct pool *pool, const InstanceSpec *spec, enum volume_need need, char **path,
                           struct error *err)
 {
@@ -19,8 +20,10 @@ static int find_root_path(const struct pool *pool, const InstanceSpec *spec, enu
     char *former = xasprintf("%s/containers/%s", pool->folder, key);
     *path = xasprintf("%s/containers/%s", pool->folder, id);
     int status = STATUS_OK;
+    struct stat file;
     if (!str_empty(spec->volume) && str_eq(spec->volume, spec->uuid) && access(*path, F_OK) < 0 &&
-        volumes__owner(former, spec->uuid) == OWNER_SAME && rename(former, *path) < 0)
+        lstat(former, &file) == 0 && S_ISDIR(file.st_mode) && volumes__owner(former, spec->uuid) == OWNER_SAME &&
+        rename(former, *path) < 0)
         status = error_errno(err, errno, "Failed to rename the volume");
     else
         status = volumes__find(pool, *path, need, err);

@@ -4,9 +4,11 @@
 #include "disks.h"
 #include "drivers.h"
 #include "server/model/storage_keys.h"
+#include <errno.h>
 #include <pthread.h>
 #include <stdio.h>
 #include <stdlib.h>
+#include <sys/stat.h>
 #include <unistd.h>
 
 enum { PROBE_INTERVAL_MS = 30 * 1000 }; /* tools may be installed while the daemon runs */
@@ -53,6 +55,10 @@ void inner_volumes_free(struct inner_volumes *inner)
 
 int driver__remove_volume(struct host *host, const char *path, struct error *err)
 {
+    struct stat file;
+    if (lstat(path, &file) == 0 && S_ISLNK(file.st_mode)) { /* 0.2 could drop a link to a volume that is in use */
+        return unlink(path) == 0 ? STATUS_OK : error_errno(err, errno, "Failed to remove %s", path);
+    }
     int status = STATUS_UNIMPLEMENTED;
     for (size_t i = 0; i < DRIVERS && status == STATUS_UNIMPLEMENTED; i++)
         if (!drivers[i]->unbuilt)
