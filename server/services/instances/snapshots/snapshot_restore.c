@@ -60,6 +60,11 @@ static int compose_restored(struct sql *sql, const struct instance *now, const C
     devices_from_map(&out->own.devices, was->devices, was->n_devices, arena);
     const char *former = settings_get(config, owners);
     settings_set(config, "volatile.last_state.power", "STOPPED", arena);
+    /* The instance stays where it is, and keeps the member to which it returns. */
+    static const char *const placement[] = {"volatile.evacuate.origin", "volatile.cluster.group"};
+    for (size_t i = 0; i < sizeof placement / sizeof *placement; i++) {
+        settings_set(config, placement[i], settings_get(&now->own.config, placement[i]), arena);
+    }
     /* The snapshots of a copy have the MAC addresses of the original. */
     if (instance_keep_own_macs(sql, now->id, &now->own.config, config, arena, err) != STATUS_OK) {
         return (int)err->code;
