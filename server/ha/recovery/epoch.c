@@ -21,6 +21,7 @@ enum { LOOK_MS = 3000, SPLIT_LOG_MS = 60000 };
 static struct {
     pthread_mutex_t acting; /* held while the database is exchanged; `stopping` under it */
     bool stopping;
+    atomic_bool starting; /* during epoch_check_start() */
 } epochs = {.acting = PTHREAD_MUTEX_INITIALIZER};
 
 /* ---- questions ---- */
@@ -35,6 +36,7 @@ static void ask_round(struct daemon *daemon, uint64_t own, bool absent, struct e
     request.cluster_id = cluster != NULL ? cluster : (char *)"";
     request.id = daemon_id(daemon);
     request.epoch = own;
+    request.starting = atomic_load(&epochs.starting);
     arena_init(&arena);
     size_t count = positions_ask(daemon, "Standing", &request.base, absent, &arena, &peers);
     epoch_judge(finding, own, cluster, peers, count);
@@ -103,7 +105,9 @@ int epoch_check_start(struct daemon *daemon, struct error *err)
     if (!daemon_clustered(daemon) || joining) {
         return STATUS_OK;
     }
+    atomic_store(&epochs.starting, true);
     struct epoch_finding finding = ask(daemon, own, EPOCH_WAIT_MS);
+    atomic_store(&epochs.starting, false);
     finding.removed = removed > finding.removed ? removed : finding.removed;
     state_was_led(finding.led); /* this process was not there, they were */
     switch (decide(daemon, &finding, own)) {
@@ -228,6 +232,9 @@ static void locate_caller(struct daemon *daemon, const struct caller *caller, co
     view_unref(view);
     if (itself) {
         member_located(daemon, request->id, request->address);
+    }
+    if (itself && request->starting) { /* after a power loss, an idle connection to it looks open and fails the next call */
+        member_reconnect(request->id);
     }
 }
 
