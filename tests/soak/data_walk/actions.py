@@ -16,15 +16,16 @@ def start(walk, instance):
     if not instance.port:
         checks.publish(walk, instance)
     if not instance.running:
-        walk.covey(f"start {instance}")
+        walk.request("PUT", instance.url("/state"), {"action": "start"})
         instance.running = True
         checks.check_files(walk, instance)
 
 
-def stop(walk, instance):
+def stop(walk, instance, force=False):
     if instance.running:
         wait_for_agent(walk, instance)
-        walk.covey(f"stop {instance}" + walk.dice.choice(["", " --force"]))
+        walk.request("PUT", instance.url("/state"), {"action": "stop", "force": force or walk.dice.random() < 0.5,
+                                                     "timeout": checks.MACHINE_SECONDS})
         instance.running = False
 
 
@@ -62,10 +63,11 @@ def create_volume(walk, volume):
 
 def delete(walk, disk):
     if isinstance(disk, Volume):
-        walk.covey(f"storage volume delete {disk}")
+        walk.request("DELETE", disk.url())
         walk.model.volumes.remove(disk)
         return
-    walk.covey(f"delete --force {disk}")
+    stop(walk, disk, force=True)
+    walk.request("DELETE", disk.url())
     walk.model.instances.remove(disk)
     checks.withdraw(walk, disk)
 
@@ -82,10 +84,15 @@ def detach(walk, instance):
         instance.attached = None
 
 
+def run_script(walk, instance, script):
+    wait_for_agent(walk, instance)
+    status = walk.request("POST", instance.url("/exec"), {"command": ["sh", "-ec", script]})["metadata"]["return"]
+    assert status == 0, f"the script in {instance.name} has exited with {status}"
+
+
 def write(walk, instance):
     """The guest changes a file on each of its disks, and syncs them."""
     start(walk, instance)
-    wait_for_agent(walk, instance)
     machine = instance.kind == guests.MACHINE
     parent = "work" if instance.attached or machine else walk.dice.choice(["work", "data"])
     command, files = guests.choose_change(walk.dice, instance.files, parent, guests.STAGE, walk.new_name("t"))
@@ -96,7 +103,7 @@ def write(walk, instance):
         script += (f"; {guests.OPEN_BLOCK_VOLUME}{command}; {guests.CLOSE_BLOCK_VOLUME}" if machine
                    else f"; {command}; sync -f data")
         results.append(files)
-    walk.covey(f"exec {instance} -- sh -ec", script)
+    run_script(walk, instance, script)
     for disk, files in zip(walk.model.disks(instance), results):
         disk.store(files)
 

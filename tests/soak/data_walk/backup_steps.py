@@ -54,7 +54,7 @@ def import_from_member(walk, disk, name):
     return import_backup(walk, disk.backups[name])
 
 
-@step(2)
+@step(6)
 def restore_from_member(walk, instance):
     disk = walk.dice.choice(require([one for one in walk.model.disks(instance) if one.backups]))
     name = min(disk.backups)

@@ -1,7 +1,5 @@
 """Runs the walk of one seed inside a scenario of the harness."""
 import contextlib
-import math
-import time
 
 from . import actions, backup_steps, checks, failover_steps, fault_steps, instance_steps, volume_steps
 from .session import Walk
@@ -31,15 +29,15 @@ def finish(walk):
     checks.check_everything_is_freed(walk)
 
 
-def run(seed, steps, seconds=math.inf, weights=None, then=()):
-    """Takes random steps until either limit, and then the steps named in `then`. Returns the names of all."""
+def run(seed, steps, weights=None, then=()):
+    """Takes random steps and then those named in `then`. Returns the names of all."""
     walk = Walk(seed, seed % MACHINE_SEEDS == 0, weights or {})
-    deadline, remaining = time.monotonic() + seconds, list(then)
+    remaining = list(then)
     try:
-        while (random := len(walk.taken) < steps and time.monotonic() < deadline) or remaining:
+        while len(walk.taken) < steps or remaining:
             if instance_steps.missing_kinds(walk):
                 walk.take("launch", None)
-            elif random:
+            elif len(walk.taken) < steps:
                 walk.take_any(walk.model.instances)
             else:
                 walk.take(remaining.pop(0), walk.dice.choice(walk.model.instances))

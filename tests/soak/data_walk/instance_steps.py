@@ -45,7 +45,7 @@ def push_file(walk, instance):
     token, path = walk.new_name("t"), f"work/{guests.STAGE}"
     walk.covey(f"file push --uid 7 --gid 7 --mode 0640 - {instance}/{path}", stdin=token)
     actions.start(walk, instance)
-    walk.covey(f"exec {instance} -- sh -ec", f"mv /{path} /work/pushed; sync -f /work")
+    actions.run_script(walk, instance, f"mv /{path} /work/pushed; sync -f /work")
     instance.store(instance.files | {"work/pushed": guests.File(token.encode(), 0o640, 7)})
 
 
@@ -59,8 +59,9 @@ def save_state(walk, instance):
     require(instance.kind == guests.MACHINE and instance.running)
     walk.covey(f"stop --stateful {instance}")
     instance.running = False
-    walk.dice.choice([move, move_to_pool])(walk, instance)
-    actions.start(walk, instance)
+    walk.take(walk.dice.choice(["move", "move_to_pool"]), instance)
+    walk.covey(f"start {instance}")
+    instance.running = True
 
 
 @step(1)
@@ -79,7 +80,13 @@ def rename(walk, instance):
         instance.name = name
 
 
+def destinations(walk, instance):
+    """A manual backup keeps its instance on the member."""
+    return [instance.member] if instance.backups else walk.members
+
+
 def relocate(walk, instance, member, pool):
+    require(member in destinations(walk, instance))
     live = instance.kind == guests.MACHINE and (walk.dice.random() < 0.8 or not instance.running)
     walk.covey(f"move {instance}" + " --stateless" * (not live) + f" --target {member}" * (member != instance.member)
                + f" --storage {pool}" * (pool != instance.pool))
@@ -89,7 +96,7 @@ def relocate(walk, instance, member, pool):
 
 @step(5, atomic=True)
 def move(walk, instance):
-    relocate(walk, instance, walk.another([one.name for one in walk.hosts], instance.member), instance.pool)
+    relocate(walk, instance, walk.another(walk.members, instance.member), instance.pool)
 
 
 @step(4, atomic=True)
@@ -99,7 +106,7 @@ def move_to_pool(walk, instance):
 
 @step(1.5)
 def move_to_project(walk, instance):
-    project, member = walk.another(PROJECTS, instance.project), walk.dice.choice(walk.members)
+    project, member = walk.another(PROJECTS, instance.project), walk.dice.choice(destinations(walk, instance))
     with actions.stopped(walk, instance):
         walk.covey(f"move {instance} --target-project {project}" + f" --target {member}" * (member != instance.member))
         instance.project = project

@@ -119,6 +119,12 @@ class Walk:
             self.failures.append(line)
         return result.stdout
 
+    def request(self, method, url, body=None):
+        """For the most frequent actions, because a request costs a fraction of the client's start."""
+        member = self.dice.choice(self.members)
+        self.note(f"  {member}: {method} {url} {body or ''}")
+        return self.hosts.named(member).rest.call(method, url, body, timeout=COMMAND_SECONDS)
+
     def refused(self, reason, line):
         result = self.attempt(line)
         assert result.returncode and reason in result.stderr, f"covey {line} was not refused with {reason!r}"

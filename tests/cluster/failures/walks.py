@@ -1,0 +1,27 @@
+"""Fixed seeds of tests/soak/walk. Faults that strike at a random moment are left to the long runs."""
+import os
+import sys
+
+from harness import ROOT, main, test
+
+STEPS = 40
+FAULTS = "kill_daemon reset_host restart_all_hosts fill_pool lose_power partition shut_down promote_replica".split()
+
+
+def walk(seed, *then):
+    sys.path.insert(0, os.path.join(ROOT, "tests", "soak"))
+    from data_walk import driver
+    driver.run(seed, STEPS, weights=dict.fromkeys(FAULTS, 0), then=then)
+
+
+@test(900)
+def data_walk_with_power_loss():
+    walk(1, "lose_power", "evacuate")
+
+
+@test(900)
+def data_walk_with_shutdown():
+    walk(2, "shut_down", "promote_replica")
+
+
+main()
