@@ -468,9 +468,11 @@ static bool is_affected(const struct instance *one, const void *ud)
     const int64_t code = instance_status(the_daemon, one->member, one->project, one->name, NULL);
     /* An instance in an unknown state is not skipped silently, unless it should be in the wanted state already. */
     const bool may_differ = code == CODE_ERROR && power_should_run(one->power.state) != (strcmp(action, "start") == 0);
+    /* An application in a restart loop may be starting or stopping at this moment. */
+    const bool loops = strcmp(action, "restart") == 0 && code_alive(code) && code != CODE_FROZEN && instance_restarts_itself(one);
     /* Stopping deletes an ephemeral instance, so one that does not run must be named. */
     return one->phase == PHASE_CREATED && refuse_evacuated(one, action, ERROR_IGNORED) == STATUS_OK &&
-           (wanted(action, code) || may_differ || (!one->ephemeral && stops_stopped(action, one, code)));
+           (wanted(action, code) || may_differ || loops || (!one->ephemeral && stops_stopped(action, one, code)));
 }
 
 static void *all_worker(void *ud)

@@ -91,7 +91,7 @@ def check_exits(member, registry):
     wait_for_state(member, "static", status="Stopped", exit_status=127)
     assert "cannot run /missing" in log(member, "static")
 
-    script = f"cat /proc/uptime; echo >>/runs; test $(grep -c '' /runs) = 4 || exit 3; echo stays; {IDLE}"
+    script = f"cat /proc/uptime; echo >>/runs; test $(grep -c '' /runs) -ge 4 || exit 3; echo stays; {IDLE}"
     registry.push("app:flaky", [base_layer()], shell(script))
     member.covey("launch", "hub:app:flaky", "flaky", "-c", "boot.autorestart=true",
                  "-c", "boot.autorestart.condition=on-failure")
