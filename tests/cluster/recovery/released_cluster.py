@@ -87,6 +87,18 @@ def released_replica_takes_over():
     check_database(cluster[1])
 
 
+@test(180)
+def released_replica_is_corrected():
+    """The replica has old contents in a file whose size and time are right. Nobody requests an update."""
+    cluster = StoredCluster()
+    pool = pathlib.Path(cluster[1].dir, "storage-pools", "default")
+    wait_until(lambda: {path.read_text() for path in pool.glob("containers/*/rootfs/version")} == {"1.0.2\n"}, SECONDS,
+               "the repair")
+    cluster.lose_database_host()
+    assert read(cluster[1], "db/version") == "1.0.2"
+    check_database(cluster[1])
+
+
 @test(300)
 def released_saved_state_continues():
     """The guest writes a greeting when it boots, and then only dots."""

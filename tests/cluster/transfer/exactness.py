@@ -1,6 +1,7 @@
 """Copies equal their sources, and moves and repairs never cost the last usable replica."""
 import os
 import shutil
+import subprocess
 
 from crashes import allow_crashes, crash_during, waiting_at
 from exact_copies import Subject, check_every_way, sql
@@ -59,6 +60,27 @@ def evacuation_of_a_full_pool():
     subject.covey("delete", "--force", "c1")
     subject.covey("storage", "volume", "delete", "own", "data")
     wait_for_empty(cluster, "own")
+
+
+@test(300)
+def evacuation_of_a_full_dir_pool():
+    """On dir, a snapshot or a replica update needs a second copy, so an instance that fills 70 % has neither."""
+    cluster = start_cluster("dir")
+    for member in cluster:
+        disk = f"{member.dir}/storage-pools/small"
+        os.mkdir(disk)
+        subprocess.run(["mkfs.ext4", "-q", "-b", "4096", f"{member.dir}.img", "200M"], check=True)
+        subprocess.run(["mount", f"{member.dir}.img", disk], check=True)
+        os.rmdir(f"{disk}/lost+found")
+    create_pool(cluster, "small", "dir")
+    subject = Subject(cluster, "small")
+    size = shutil.disk_usage(disk).total * 7 // 10
+    subject.covey("exec", "c1", "--", "sh", "-c", f"head -c {size} /dev/urandom >/root/bulk")
+    for action, member in (("evacuate", "node2"), ("restore", "node1")):
+        wanted = subject.change()
+        subject.covey("cluster", action, "node1", "--force")
+        assert cluster[1].rest.get("/1.0/instances/c1")["location"] == member
+        subject.check(wanted)
 
 
 @test(300)
