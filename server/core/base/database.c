@@ -59,7 +59,11 @@ int daemon_read(struct daemon *daemon, enum db_consistency consistency, db_read_
     if (db == NULL) {
         return (int)err->code;
     }
-    int status = db_read(db, consistency, fn, ud, revision, err);
+    struct error why = ERROR_INIT; /* a read that succeeds may have handled an error, such as a missing row */
+    const int status = db_read(db, consistency, fn, ud, revision, &why);
+    if (status != STATUS_OK) {
+        *err = why;
+    }
     state_leave_db();
     return status;
 }
