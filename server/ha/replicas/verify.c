@@ -25,6 +25,7 @@ struct comparison {
     VolumeSpec *copy;
     VolumeSpec *source;   /* NULL if it was not kept */
     const char *expected; /* the source's digest, once it is known */
+    const char *found;    /* the same for the copy */
     enum outcome outcome;
     const char *reason; /* for any outcome but EQUAL */
 };
@@ -214,22 +215,47 @@ static int write_difference(struct sql *sql, void *ud, struct buf *result, struc
     return error_set(err, STATUS_ABORTED, "it was moved or deleted meanwhile");
 }
 
-static int compare(struct verification *in, struct comparison *one, struct error *err)
+static int read_copy(struct verification *in, struct comparison *one, struct error *err)
 {
-    const char *found = NULL;
     if (!member_online(the_daemon, one->replica->member)) {
         return error_set(err, STATUS_UNAVAILABLE, "the member is offline");
     }
-    if ((one->expected == NULL && read_source(in, one, err) != STATUS_OK) ||
-        replica_digest(one->replica->member, one->copy, &found, in->arena, err) != STATUS_OK) {
+    return one->found != NULL ? STATUS_OK : replica_digest(one->replica->member, one->copy, &one->found, in->arena, err);
+}
+
+/* If two copies of a snapshot agree and none equals it, the snapshot itself is probably damaged. */
+static bool outvotes_source(struct verification *in, const struct comparison *one)
+{
+    size_t agreeing = 0;
+    for (struct comparison *other = in->items; other < in->items + in->count; other++) {
+        if (other->is_snapshot && str_eq(other->source->id, one->source->id) &&
+            read_copy(in, other, ERROR_IGNORED) == STATUS_OK) {
+            if (str_eq(other->found, one->expected)) {
+                return false;
+            }
+            agreeing += str_eq(other->found, one->found);
+        }
+    }
+    return agreeing >= 2;
+}
+
+static int compare(struct verification *in, struct comparison *one, struct error *err)
+{
+    if ((one->expected == NULL && read_source(in, one, err) != STATUS_OK) || read_copy(in, one, err) != STATUS_OK) {
         return (int)err->code;
     }
-    if (str_eq(found, one->expected)) {
+    if (str_eq(one->found, one->expected)) {
         one->outcome = OUTCOME_EQUAL;
         return STATUS_OK;
     }
+    if (one->is_snapshot && !str_empty(one->found) && outvotes_source(in, one)) {
+        one->outcome = OUTCOME_DIFFERENT;
+        one->reason = arena_printf(in->arena, "it equals another copy and is kept; the snapshot on %s may be damaged",
+                                   in->instance->member_name);
+        return STATUS_OK;
+    }
     in->current = one;
-    one->is_missing = str_empty(found);
+    one->is_missing = str_empty(one->found);
     if (daemon_write(the_daemon, NULL, write_difference, in, NULL, NULL, NULL, err) != STATUS_OK) {
         return (int)err->code;
     }

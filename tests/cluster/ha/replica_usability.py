@@ -2,6 +2,7 @@
 import contextlib
 import glob
 import os
+import pathlib
 import re
 import shutil
 
@@ -113,6 +114,44 @@ def replica_verification():
     finds_and_repairs(first, holder, "root disk", "volume default/data")
     shutil.rmtree(only_copy(holder, "default", "custom", "in-volume").removesuffix("/rootfs/in-volume"))
     finds_and_repairs(first, holder, "volume default/data")
+
+
+def replicate_after_a_snapshot(home):
+    home.covey("launch", "busybox", "db", "--target", home.name, "-c", "boot.host_shutdown_timeout=1")
+    shell(home, "db", "echo good >/early")
+    home.covey("snapshot", "db", "s0")
+    shell(home, "db", "rm /early")
+    home.covey("config", "set", "db", "replica.members=2", "replica.schedule=0 0 1 1 *")
+    settle(home)
+
+
+@test(300)
+def restore_keeps_the_replicas():
+    first, _, home = start_cluster({})
+    replicate_after_a_snapshot(home)
+    first.covey("restore", "db", "s0")
+    first.covey("replica", "update", "db")
+    assert [one["usable"] for one in replicas(first, "db").values()] == [True, True]
+
+
+@test(300)
+def damaged_snapshot_does_not_spread():
+    """A move does not adopt a damaged copy, and a verification does not replace good copies."""
+    first, holder, home = start_cluster({})
+    replicate_after_a_snapshot(home)
+
+    def path(member):
+        return pathlib.Path(only_copy(member, "default", "snapshots", "early"))
+    flip_a_byte(path(holder))
+    first.covey("move", "db", "--target", holder.name, "--stateless")
+    assert path(holder).read_text() == "good\n"
+    intact = path(home)
+    first.covey("move", "db", "--target", home.name, "--stateless")
+    assert path(home) == intact, "an equal copy is not sent again"
+    flip_a_byte(intact)
+    fails(first, f"the snapshot on {home.name} may be damaged", "replica", "verify", "db")
+    settle(first)
+    assert path(first).read_text() == path(holder).read_text() == "good\n"
 
 
 main()

@@ -247,6 +247,9 @@ int cargo_copy_in_use(struct cargo *cargo, struct transfer *root, struct error *
     struct transfer **transfers = NULL;
     const size_t count = list_transfers(cargo, root, &transfers);
     cargo->in_passes = true;
+    if (replica_swap_check_snapshots(&cargo->swap, err) != STATUS_OK) {
+        return (int)err->code;
+    }
     return transfers_run_in_use(transfers, count, err);
 }
 
@@ -254,6 +257,9 @@ int cargo_copy(struct cargo *cargo, struct transfer *root, struct error *err)
 {
     struct transfer **transfers = NULL;
     const size_t count = list_transfers(cargo, root, &transfers);
+    if (!cargo->in_passes && replica_swap_check_snapshots(&cargo->swap, err) != STATUS_OK) {
+        return (int)err->code;
+    }
     for (size_t i = 0; i < count; i++) {
         if ((cargo->in_passes ? transfer_run_last_pass : transfer_run)(transfers[i], err) != STATUS_OK) {
             return (int)err->code;

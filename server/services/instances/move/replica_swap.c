@@ -2,6 +2,7 @@
 #include "replica_swap.h"
 
 #include "server/cluster/agents.h"
+#include "server/services/transfer/route.h"
 #include "server/services/volumes/replica_exact.h"
 #include "server/services/volumes/volumes.h"
 
@@ -84,6 +85,62 @@ void replica_swap_plan_volume(struct replica_swap *swap, int64_t row, struct tra
             take_over_snapshot(&transfer->snapshots[i], copy->volume);
         }
     }
+}
+
+/* ---- checking the snapshots ---- */
+
+/* Returns "" if the volume is missing or cannot be read. */
+static const char *read_digest(const struct transfer *transfer, uint64_t member,
+                               const Covey__Internal__V1__VolumeSpec *volume)
+{
+    Covey__Internal__V1__VolumeDigest *answer = NULL;
+    const struct agent_route route = to_agent_until_cancelled(transfer->op, member, TRANSFER_MS);
+    return agent_digest_volume(route, volume, &answer, ERROR_IGNORED) == STATUS_OK ? answer->digest : "";
+}
+
+struct replacement {
+    const struct transfer *transfer;
+    char id[37];
+};
+
+static int write_replacement(struct sql *sql, void *ud, struct buf *result, struct error *err)
+{
+    const struct replacement *in = ud;
+    const struct transfer *transfer = in->transfer;
+    return copy_add(sql, transfer->owner, VOLUME_SNAPSHOT, transfer->member, in->id, op_uuid(transfer->op), err);
+}
+
+static int check_snapshot(const struct transfer *transfer, struct transfer_part *snapshot, struct error *err)
+{
+    struct replacement replacement = {.transfer = transfer};
+    Covey__Internal__V1__VolumeSpec copy = *snapshot->source;
+    copy.pool = snapshot->target->pool;
+    copy.id = snapshot->target->id;
+    const char *found = read_digest(transfer, transfer->member, &copy);
+    if (!str_empty(found) && str_eq(found, read_digest(transfer, transfer->from, snapshot->source))) {
+        return STATUS_OK;
+    }
+    log_warn("instance.move", "volume=%s text=\"the replica's snapshot is sent again\"", copy.id);
+    uuid_new(replacement.id);
+    snapshot->target->id = arena_strdup(op_arena(transfer->op), replacement.id);
+    snapshot->recorded = true;
+    return op_write(transfer->op, replacement.id, write_replacement, &replacement, NULL, err);
+}
+
+int replica_swap_check_snapshots(const struct replica_swap *swap, struct error *err)
+{
+    for (size_t i = 0; i < swap->count; i++) {
+        const struct transfer *transfer = swap->volumes[i].transfer;
+        const char *driver = transfer->volume.target->pool->driver;
+        const bool has_checksums = str_eq(driver, "btrfs") || str_eq(driver, "zfs");
+        for (size_t k = 0; k < transfer->snapshot_count && !has_checksums; k++) {
+            struct transfer_part *snapshot = &transfer->snapshots[k];
+            if (!snapshot->recorded && check_snapshot(transfer, snapshot, err) != STATUS_OK) {
+                return (int)err->code;
+            }
+        }
+    }
+    return STATUS_OK;
 }
 
 /* ---- the switch ---- */

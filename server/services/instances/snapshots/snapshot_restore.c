@@ -45,6 +45,28 @@ static int choose_profiles(struct sql *sql, const struct instance *now, const Co
     return status;
 }
 
+/* A snapshot from before the instance had replicas would otherwise delete them, and end its failover unnoticed. */
+static int keep_replication(struct sql *sql, const struct instance *now, struct restored *out, struct arena *arena,
+                            struct error *err)
+{
+    static const char *const keys[] = {"replica.members", "replica.schedule", "volumes.follow"};
+    const char *members = settings_get(&now->expanded.config, keys[0]);
+    struct spec then = {0};
+    if (str_empty(members) || str_eq(members, "0")) {
+        return STATUS_OK;
+    }
+    const int status = instance_expand(sql, out->profiles, out->profile_count, &out->own, &then, arena, err);
+    if (status != STATUS_OK || settings_get(&then.config, keys[0]) != NULL) {
+        return status;
+    }
+    for (size_t i = 0; i < sizeof keys / sizeof *keys; i++) {
+        if (settings_get(&then.config, keys[i]) == NULL) {
+            settings_set(&out->own.config, keys[i], settings_get(&now->expanded.config, keys[i]), arena);
+        }
+    }
+    return STATUS_OK;
+}
+
 /* The instance keeps its identity, and takes the ID map of its files from the snapshot. The result must pass admission
  * under today's rules. The operation passes `admin`, because the request was admitted for its caller. */
 static int compose_restored(struct sql *sql, const struct instance *now, const Covey__V1__InstanceSnapshot *was,
@@ -66,7 +88,8 @@ static int compose_restored(struct sql *sql, const struct instance *now, const C
         settings_set(config, placement[i], settings_get(&now->own.config, placement[i]), arena);
     }
     /* The snapshots of a copy have the MAC addresses of the original. */
-    if (instance_keep_own_macs(sql, now->id, &now->own.config, config, arena, err) != STATUS_OK) {
+    if (instance_keep_own_macs(sql, now->id, &now->own.config, config, arena, err) != STATUS_OK ||
+        keep_replication(sql, now, out, arena, err) != STATUS_OK) {
         return (int)err->code;
     }
     struct instance then = *now;
