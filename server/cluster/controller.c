@@ -360,7 +360,10 @@ int controller_rebalance(struct daemon *daemon, struct error *err)
 static void sweep(void)
 {
     joins_sweep(the_daemon);
-    tokens_sweep(the_daemon, scheduler_error());
+    struct error err = ERROR_INIT;
+    if (tokens_sweep(the_daemon, &err) != STATUS_OK) {
+        scheduler_fail(&err);
+    }
 }
 
 /* ---- digests ---- */

@@ -4,6 +4,7 @@
 #include "proto/core/speedup.h"
 #include "server/agent/system/conditions.h"
 #include "server/core/base/background_task.h"
+#include "server/core/base/daemon.h"
 #include "server/core/base/phase.h"
 
 #include <stdlib.h>
@@ -23,7 +24,6 @@ static struct job_state jobs[SCHEDULER_JOBS_MAX];
 static size_t job_count;
 
 static _Thread_local struct error *run_failure;
-static _Thread_local struct error step_failure; /* the last result of scheduler_error() */
 
 void scheduler_fail(const struct error *failure)
 {
@@ -32,11 +32,14 @@ void scheduler_fail(const struct error *failure)
     }
 }
 
-struct error *scheduler_error(void)
+int scheduler_read(enum db_consistency consistency, db_read_fn fn, void *ud)
 {
-    scheduler_fail(&step_failure);
-    step_failure = (struct error)ERROR_INIT;
-    return &step_failure;
+    struct error err = ERROR_INIT;
+    const int status = daemon_read(the_daemon, consistency, fn, ud, NULL, &err);
+    if (status != STATUS_OK) {
+        scheduler_fail(&err);
+    }
+    return status;
 }
 
 static void report_run(struct job_state *state, const struct error *failure)
@@ -64,7 +67,6 @@ static int64_t run_job(void *ud)
     struct error failure = ERROR_INIT;
     run_failure = &failure;
     state->job->run();
-    scheduler_error(); /* collects the last step */
     run_failure = NULL;
     report_run(state, &failure);
     return BACKGROUND_DONE;

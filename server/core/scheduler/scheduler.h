@@ -4,6 +4,7 @@
 #define COVEY_SERVER_SCHEDULER_SCHEDULER_H
 
 #include "proto/core/error.h"
+#include "storage/db.h"
 
 #include <stdbool.h>
 #include <stdint.h>
@@ -31,9 +32,8 @@ void scheduler_add(const struct scheduler_job *job);
 /* Marks the current run of this thread's job as failed. A job whose runs have all failed for SCHEDULER_RETRY_MS is a
  * condition. Does nothing on other threads. */
 void scheduler_fail(const struct error *failure);
-/* Jobs pass this instead of ERROR_IGNORED: a failure stored in it goes to scheduler_fail(). Valid until the thread's
- * next call. */
-struct error *scheduler_error(void);
+/* Reads the database, and passes a failure to scheduler_fail(). Blocks. */
+int scheduler_read(enum db_consistency consistency, db_read_fn fn, void *ud);
 
 /* Starts the jobs that are due. The leader's controller thread calls this at least once a second. `serves` is false
  * while an upgrade blocks the leader; `now_ms` is monotonic time. Never blocks. */

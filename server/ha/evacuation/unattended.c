@@ -313,7 +313,7 @@ static void watch_healed(void)
         watch.count = 0;
     }
     arena_init(&look.arena);
-    if (daemon_read(the_daemon, DB_LOCAL, read_returned, &look, NULL, scheduler_error()) != STATUS_OK) {
+    if (scheduler_read(DB_LOCAL, read_returned, &look) != STATUS_OK) {
         look.count = 0; /* the delay begins again */
     }
     watch.list = xrealloc(watch.list, (look.count + 1) * sizeof *watch.list);

@@ -206,7 +206,10 @@ static bool state_job_is_due(int64_t elapsed_ms)
 
 static void run_state_job(void)
 {
-    check_state(false, scheduler_error());
+    struct error err = ERROR_INIT;
+    if (check_state(false, &err) != STATUS_OK) {
+        scheduler_fail(&err);
+    }
 }
 
 void checks_register(void)

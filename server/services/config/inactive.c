@@ -122,7 +122,7 @@ static void review_global(void)
     bool raised = false;
     if (!str_empty(warning.message)) {
         warnings_raise(the_daemon, &warning);
-    } else if (daemon_read(the_daemon, DB_LINEARIZABLE, read_warning, &raised, NULL, scheduler_error()) != STATUS_OK) {
+    } else if (scheduler_read(DB_LINEARIZABLE, read_warning, &raised) != STATUS_OK) {
         server__review_inactive();
     } else if (raised) {
         warnings_resolve(the_daemon, &warning);

@@ -112,11 +112,13 @@ static void run_sweep(void)
 {
     static struct sweep sweep;
     struct error err = ERROR_INIT;
-    if (daemon_read(the_daemon, DB_LINEARIZABLE, look, &sweep, NULL, scheduler_error()) != STATUS_OK) {
+    if (scheduler_read(DB_LINEARIZABLE, look, &sweep) != STATUS_OK) {
         return;
     }
     instances_settle_halted();
-    if (instances_check_power(scheduler_error()) == STATUS_OK) { /* the next sweep tries both again */
+    if (instances_check_power(&err) != STATUS_OK) { /* the next sweep tries both again */
+        scheduler_fail(&err);
+    } else {
         instances_repeat_stops(ERROR_IGNORED);
     }
     if (sweep.orphans && daemon_write(the_daemon, NULL, settle_orphans, NULL, NULL, NULL, NULL, &err) != STATUS_OK) {

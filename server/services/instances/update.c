@@ -442,7 +442,7 @@ void instances_settle_devices(void)
         return;
     }
     arena_init(&in.arena);
-    bool done = daemon_read(the_daemon, DB_LINEARIZABLE, read_unsettled, &in, NULL, scheduler_error()) == STATUS_OK;
+    bool done = scheduler_read(DB_LINEARIZABLE, read_unsettled, &in) == STATUS_OK;
     for (size_t i = 0; i < in.count; i++) {
         done = settle(&in.items[i], &in.arena) && done;
     }

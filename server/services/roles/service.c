@@ -61,7 +61,7 @@ static void check_projects(void)
 {
     struct findings found = {0};
     arena_init(&found.arena);
-    if (daemon_read(the_daemon, DB_LOCAL, read_findings, &found, NULL, scheduler_error()) == STATUS_OK) {
+    if (scheduler_read(DB_LOCAL, read_findings, &found) == STATUS_OK) {
         conditions_replace(WARNING_UNRESTRICTED_OPERATORS, true, found.list, found.count);
     } else {
         atomic_store(&tables_changed, true);

@@ -533,8 +533,9 @@ static void mark_abandoned(void)
     json_t *ids = abandoned.ids;
     abandoned.ids = NULL;
     pthread_mutex_unlock(&abandoned.lock);
-    if (ids != NULL &&
-        daemon_write(the_daemon, NULL, write_abandoned, ids, NULL, NULL, NULL, scheduler_error()) != STATUS_OK) {
+    struct error err = ERROR_INIT;
+    if (ids != NULL && daemon_write(the_daemon, NULL, write_abandoned, ids, NULL, NULL, NULL, &err) != STATUS_OK) {
+        scheduler_fail(&err);
         for (size_t i = 0; i < json_array_size(ids); i++) {
             drop_later(json_string_value(json_array_get(ids, i)));
         }

@@ -301,7 +301,7 @@ static void adopt_from(uint64_t member)
     struct arena arena;
     arena_init(&arena);
     struct leaving leaving = {.arena = &arena, .member = member};
-    const int status = daemon_read(the_daemon, DB_LINEARIZABLE, read_leaving, &leaving, NULL, scheduler_error());
+    const int status = scheduler_read(DB_LINEARIZABLE, read_leaving, &leaving);
     for (size_t i = 0; i < leaving.count && status == STATUS_OK && !member_online(the_daemon, member); i++) {
         struct handover in = {.arena = &arena, .id = leaving.ids[i], .to = daemon_id(the_daemon)};
         hand_over(&in, ERROR_IGNORED); /* a volume that is still locked stays with its member */

@@ -78,6 +78,7 @@ def failing_cleanup_is_a_condition():
         clock.next_hour()
         wait_until(reported, SECONDS, "the condition", every=2)
     wait_until(lambda: not reported(), SECONDS, "the cleanup", every=1)
+    assert not [one for one in server.rest.get("/1.0/cluster/problems") if one["check"] == "schedule"]
 
 
 @test(300)

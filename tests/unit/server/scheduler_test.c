@@ -116,13 +116,16 @@ static void jobs_run_when_due_and_never_twice_at_once(void **state)
 
 static bool fails = true;
 
+/* Some functions leave an error that they have handled in `err`. */
+static int read_failing(struct sql *sql, void *ud, struct error *err)
+{
+    error_set(err, STATUS_INTERNAL, "disk I/O error");
+    return fails ? STATUS_INTERNAL : STATUS_OK;
+}
+
 static void run_failing(void)
 {
-    if (fails && clock_ms == 0) {
-        scheduler_fail(&(struct error){.code = STATUS_INTERNAL, .text = "disk I/O error"});
-    } else if (fails) {
-        error_set(scheduler_error(), STATUS_INTERNAL, "disk I/O error");
-    }
+    scheduler_read(DB_LOCAL, read_failing, NULL);
 }
 
 static void a_job_that_keeps_failing_is_a_condition(void **state)
@@ -197,6 +200,7 @@ static void expect_round(int64_t now_ns, const char *keys)
 
 static void timetables_catch_up_and_retry(void **state)
 {
+    reads = 0;
     objects[1].schedule = "*/5 * * * *";
     objects[2].schedule = "0 * * * *";
     objects[3].schedule = "0 * * * *";

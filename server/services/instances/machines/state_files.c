@@ -109,7 +109,7 @@ void state_files_sweep(void)
 {
     struct unconfirmed in = {0};
     arena_init(&in.arena);
-    if (daemon_read(the_daemon, DB_LOCAL, read_unconfirmed, &in, NULL, scheduler_error()) == STATUS_OK) {
+    if (scheduler_read(DB_LOCAL, read_unconfirmed, &in) == STATUS_OK) {
         for (size_t i = 0; i < in.count; i++) {
             confirm(in.instances[i], &in.arena);
         }

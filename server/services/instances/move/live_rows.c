@@ -288,7 +288,7 @@ static int settle(struct settlement *in, struct live_outcome *out, struct error 
         log_debug("live.unsettled", "instance=%s move=%s error=\"%s\"", in->name, in->id,
                   out->delivered ? why.text : err->text);
         atomic_store(!out->delivered && in->current ? &moves.urgent : &moves.pending, true);
-        if (discarded || member_online(the_daemon, in->obsolete.member)) {
+        if (discarded ? out->delivered : member_online(the_daemon, in->obsolete.member)) {
             in->leftover = why;
         }
     }
@@ -348,7 +348,7 @@ static void settle_unowned(int64_t instance)
 {
     struct listing listing = {.instance = instance};
     arena_init(&listing.arena);
-    if (daemon_read(the_daemon, DB_LINEARIZABLE, read_unowned, &listing, NULL, scheduler_error()) == STATUS_OK) {
+    if (scheduler_read(DB_LINEARIZABLE, read_unowned, &listing) == STATUS_OK) {
         listing.failures = arena_alloc(&listing.arena, (listing.count + 1) * sizeof *listing.failures);
         members_each(listing.count, settle_listed, &listing);
         for (size_t i = 0; i < listing.count; i++) {

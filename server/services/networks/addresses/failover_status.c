@@ -197,7 +197,10 @@ static void check_addresses(void)
     struct arena arena;
     arena_init(&arena);
     struct survey survey = {.arena = &arena};
-    if (take_survey(&survey, scheduler_error()) == STATUS_OK) {
+    struct error err = ERROR_INIT;
+    if (take_survey(&survey, &err) != STATUS_OK) {
+        scheduler_fail(&err);
+    } else {
         struct condition *conditions = arena_alloc(&arena, (survey.count + 1) * sizeof *conditions);
         json_t *found = json_object();
         size_t count = 0;
