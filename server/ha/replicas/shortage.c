@@ -97,6 +97,7 @@ int replicas_shortage(struct sql *sql, const struct instance *instance, const st
         later.members = arena_memdup(&scratch, now.members, now.count * sizeof *now.members);
         for (size_t i = 0; i < later.count; i++) {
             later.members[i].online = true;
+            later.members[i].lost = false;
             later.members[i].state = MEMBER_CREATED;
         }
         out->lasting = count_suitable(&later, &scratch) < wanted;

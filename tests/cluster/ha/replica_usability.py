@@ -154,4 +154,19 @@ def damaged_snapshot_does_not_spread():
     assert path(first).read_text() == path(holder).read_text() == "good\n"
 
 
+@test(300)
+def absent_holder_is_a_passing_shortage():
+    """The doctor must not advise turning replicas off while a member is silent but not yet offline."""
+    first, holder, home = start_cluster({"cluster.offline_threshold": "300"})
+    create(home, "db")
+    settle(first)
+    holder.kill()
+
+    def reported():
+        first.covey("replica", "update", "db", check=False)
+        assert not problems(first, "replica-impossible")
+        return any("can be placed" in one for one in problems(first, "replica-missing"))
+    wait_until(reported, SECONDS, "the shortage", every=1)
+
+
 main()
