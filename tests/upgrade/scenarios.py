@@ -290,6 +290,21 @@ def wrong_replica_is_corrected():
 
 
 @test()
+def shutdown_under_earlier_leader():
+    """The replica gets the last changes, because that leader would fail over in any case."""
+    leader, host = cluster = Hosts(2)
+    cluster.import_image()
+    host.upgrade()
+    cluster.wait_online()
+    launch(host, "c1", {"replica.members": "1", "replica.schedule": "0 0 1 1 *", "boot.host_shutdown_timeout": "1"})
+    leader.rest.post("/1.0/instances/c1/replicas", {})
+    execute(leader.rest, "c1", ["sh", "-c", "echo last >/root/last"])
+    host.stop(signal.SIGPWR, SECONDS)
+    pattern = f"{leader.dir}/storage-pools/default/containers/????????-*/rootfs/root/last"
+    assert [read_if_there(path) for path in glob.glob(pattern)] == ["last\n"]
+
+
+@test()
 def replicas_under_new_leader():
     replicas_across_versions(upgraded=1)
 

@@ -34,7 +34,8 @@ int self_request_send(const struct self_request *request, struct arena *arena, s
     const struct rpc_options options = {.request_id = request->key != NULL ? request_id(request->key, arena) : NULL,
                                         .metadata = request->scheduled ? scheduler : NULL};
     ProtobufCMessage *answer = NULL;
-    struct rpc_channel *self = member_channel(the_daemon, daemon_id(the_daemon), err);
+    struct rpc_channel *self =
+        member_channel(the_daemon, request->via != 0 ? request->via : daemon_id(the_daemon), err);
     if (self == NULL) {
         return (int)err->code;
     }

@@ -14,6 +14,7 @@ struct self_request {
     const char *key;
     bool scheduled;  /* the failure of its operation is a condition; see results.h */
     int64_t wait_ms; /* for the end of the operation that the method returns; 0: do not wait */
+    uint64_t via;    /* the member that receives it; 0: this one, which refuses public changes while it stops */
 };
 
 /* Blocks. If the awaited operation fails, the result is FAILED_PRECONDITION with its error text. */

@@ -2,6 +2,7 @@
 #include "shutdown.h"
 
 #include "replicas.h"
+#include "server/cluster/cluster.h"
 #include "server/core/base/keys.h"
 #include "server/core/scheduler/self_request.h"
 #include <pthread.h>
@@ -36,6 +37,32 @@ struct last_updates {
     int64_t until_ms;
 };
 
+static int send_one(const Covey__Internal__V1__ReplicatedInstance *instance, int64_t wait_ms, struct arena *arena,
+                    struct error *err)
+{
+    struct self_request request = {.service = "covey.internal.v1.Replicas",
+                                   .method = "SendLastChanges",
+                                   .request = &instance->base,
+                                   .wait_ms = wait_ms};
+    if (wait_ms <= 0) {
+        return error_set(err, STATUS_DEADLINE_EXCEEDED, "core.shutdown_timeout has passed");
+    }
+    const int status = self_request_send(&request, arena, err);
+    if (status != STATUS_UNIMPLEMENTED) {
+        return status;
+    }
+    /* A leader of version 0.2 suspends no failover, so only an ordinary update saves the last changes. */
+    Covey__V1__InstanceReplicasRequest update = COVEY__V1__INSTANCE_REPLICAS_REQUEST__INIT;
+    update.project = instance->project;
+    update.instance = instance->name;
+    request.service = "covey.v1.Replicas";
+    request.method = "UpdateInstanceReplicas";
+    request.request = &update.base;
+    request.via = daemon_leader_id(the_daemon) != 0 ? daemon_leader_id(the_daemon) : attach_known_leader();
+    *err = (struct error)ERROR_INIT;
+    return self_request_send(&request, arena, err);
+}
+
 static void *send_main(void *ud)
 {
     struct last_updates *all = ud;
@@ -43,13 +70,7 @@ static void *send_main(void *ud)
     arena_init(&arena);
     for (size_t i; (i = atomic_fetch_add(&all->next, 1)) < all->count;) {
         struct error err = ERROR_INIT;
-        const struct self_request request = {.service = "covey.internal.v1.Replicas",
-                                             .method = "SendLastChanges",
-                                             .request = &all->instances[i]->base,
-                                             .wait_ms = all->until_ms - time_mono_ms()};
-        const int status = request.wait_ms > 0
-                               ? self_request_send(&request, &arena, &err)
-                               : error_set(&err, STATUS_DEADLINE_EXCEEDED, "core.shutdown_timeout has passed");
+        const int status = send_one(all->instances[i], all->until_ms - time_mono_ms(), &arena, &err);
         arena_clear(&arena);
         if (status != STATUS_OK && status != STATUS_ALREADY_EXISTS) {
             log_warn("replicas.shutdown", "instance=%s project=%s error=\"%s\"", all->instances[i]->name,

@@ -220,7 +220,8 @@ static int read_copy(struct verification *in, struct comparison *one, struct err
     if (!member_online(the_daemon, one->replica->member)) {
         return error_set(err, STATUS_UNAVAILABLE, "the member is offline");
     }
-    return one->found != NULL ? STATUS_OK : replica_digest(one->replica->member, one->copy, &one->found, in->arena, err);
+    return one->found != NULL ? STATUS_OK
+                              : replica_digest(one->replica->member, one->copy, &one->found, in->arena, err);
 }
 
 /* If two copies of a snapshot agree and none equals it, the snapshot itself is probably damaged. */
