@@ -69,7 +69,8 @@ def evacuation_of_a_full_dir_pool():
     for member in cluster:
         disk = f"{member.dir}/storage-pools/small"
         os.mkdir(disk)
-        subprocess.run(["mkfs.ext4", "-q", "-b", "4096", f"{member.dir}.img", "200M"], check=True)
+        # A copy leaves 128 MiB free, which must fit into the other 30 %.
+        subprocess.run(["mkfs.ext4", "-q", "-m", "0", "-b", "4096", f"{member.dir}.img", "600M"], check=True)
         subprocess.run(["mount", f"{member.dir}.img", disk], check=True)
         os.rmdir(f"{disk}/lost+found")
     create_pool(cluster, "small", "dir")
