@@ -72,6 +72,14 @@ def wrong_records(walk, model):
                        {(disk.name, kind): sorted(getattr(disk, kind)) for disk, kind in lists})
 
 
+def check_volumes_of_snapshots(walk):
+    """After a volume has got another name or pool."""
+    for instance in walk.model.instances:
+        for name, saved in instance.snapshots.items() if instance.member not in walk.away else ():
+            found = attached_volume(walk.rest.get(instance.url(f"/snapshots/{name}")))
+            assert found == saved.attached, f"{instance.name}/{name} attaches {found}, expected {saved.attached}"
+
+
 def publish(walk, instance):
     """The forward names the instance once, and must follow it from then on."""
     instance.port = 1024 + next(walk.numbers)

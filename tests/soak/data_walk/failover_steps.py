@@ -160,6 +160,7 @@ class Outage:
         wait_for_members(walk)
         restore_member(walk, self.name, self.moved)
         checks.check_all(walk)
+        checks.check_volumes_of_snapshots(walk)
         for instance in self.lost.instances:
             actions.start(walk, instance)
         for disk in self.lost.instances + self.lost.volumes:

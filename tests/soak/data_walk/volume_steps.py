@@ -53,6 +53,7 @@ def rename_volume(walk, instance):
     with actions.stopped(walk, *walk.model.users(volume)):
         walk.covey(f"storage volume rename {volume} {name}")
         walk.model.rename_volume(volume, volume.pool, name)
+    checks.check_volumes_of_snapshots(walk)
 
 
 @step(2, degraded=True)
@@ -62,6 +63,7 @@ def move_volume_to_pool(walk, instance):
     with actions.stopped(walk, *walk.model.users(volume)):
         walk.covey(f"storage volume move {transfer_arguments(volume, volume.copy(pool=pool))}")
         walk.model.rename_volume(volume, pool, volume.name)
+    checks.check_volumes_of_snapshots(walk)
 
 
 @step(1, degraded=True)
