@@ -23,12 +23,12 @@ struct job_state {
 static struct job_state jobs[SCHEDULER_JOBS_MAX];
 static size_t job_count;
 
-static _Thread_local struct error *run_failure;
+static _Thread_local struct error run_failure; /* the first one of the job that this thread runs */
 
 void scheduler_fail(const struct error *failure)
 {
-    if (run_failure != NULL && run_failure->code == STATUS_OK && !failure->not_leader) {
-        *run_failure = *failure;
+    if (run_failure.code == STATUS_OK && !failure->not_leader) {
+        run_failure = *failure;
     }
 }
 
@@ -64,10 +64,9 @@ static void report_run(struct job_state *state, const struct error *failure)
 static int64_t run_job(void *ud)
 {
     struct job_state *state = ud;
-    struct error failure = ERROR_INIT;
-    run_failure = &failure;
+    run_failure = (struct error)ERROR_INIT;
     state->job->run();
-    run_failure = NULL;
+    struct error failure = run_failure;
     report_run(state, &failure);
     return BACKGROUND_DONE;
 }

@@ -172,14 +172,15 @@ static int s3_send(const json_t *in, struct s3_call *call, struct error *err)
     if (json_is_true(json_object_get(in, "patient"))) {
         web_be_patient(-1);
     }
-    for (struct retry retry = web_retry_begin(); send_once(in, call, err) != STATUS_OK;) {
-        if (call->answer.transient ? !web_retry_wait(&retry, &call->answer) : !adopt_region(in, call)) {
-            return (int)err->code;
-        }
+    struct retry retry = web_retry_begin();
+    int status = send_once(in, call, err);
+    while (status != STATUS_OK &&
+           (call->answer.transient ? web_retry_wait(&retry, &call->answer) : adopt_region(in, call))) {
         buf_free(&call->response);
         *err = (struct error)ERROR_INIT;
+        status = send_once(in, call, err);
     }
-    return STATUS_OK;
+    return status;
 }
 
 static void add_parameter(struct buf *query, const char *name, const char *value)
