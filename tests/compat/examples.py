@@ -119,7 +119,7 @@ def library():
         shutil.copy(os.path.join(folder, "ten.c"), project)
         with open(os.path.join(project, "CMakeLists.txt"), "w", encoding="ascii") as file:
             file.write(PROJECT % line)
-        run("cmake", "-G", "Ninja", "-B", "build", f"-DCMAKE_PREFIX_PATH={installed()}", cwd=project)
+        run("cmake", "-G", "Ninja", "-B", "build", f"-DCMAKE_PREFIX_PATH={installed()}", cwd=project, seconds=600)
         run("cmake", "--build", "build", cwd=project, seconds=600)
         programs.append(os.path.join(project, "build", "ten"))
     for program in programs:

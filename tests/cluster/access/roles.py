@@ -344,7 +344,7 @@ def roles_wait_for_upgrade():
     cluster = Cluster(0, formed=False)
     for _ in range(2):
         member = cluster.add(start=False)
-        member.extra_environment["COVEY_TEST_API_LEVEL_BUMP"] = "-1"
+        member.extra_environment["COVEY_TEST_API_LEVEL_BUMP"] = "-2"  # level 5, before version 0.2
         member.start()
     cluster.form()
     admin = cluster[1].rest

@@ -260,7 +260,7 @@ def machines_wait_for_the_upgrade():
     cluster = Cluster(0, formed=False)
     for _ in range(2):
         member = cluster.add(start=False)
-        member.extra_environment["COVEY_TEST_API_LEVEL_BUMP"] = "-1"
+        member.extra_environment["COVEY_TEST_API_LEVEL_BUMP"] = "-2"  # level 5, before version 0.2
         member.start()
     cluster.form()
     for member in cluster:
