@@ -103,7 +103,8 @@ def token_expiry():
     assert 20 <= left("30S") <= 31
     assert 3 * 3600 - 20 <= left("") <= 3 * 3600 + 1
     assert 95 * 60 - 20 <= left("1H 35M") <= 95 * 60 + 1
-    for wrong in ("5H30M", "5h", "1H 2H", "soon"):
+    assert 5 * 3600 - 20 <= left("5h") <= 5 * 3600 + 1
+    for wrong in ("5H30M", "5x", "1H 2H", "soon"):
         refused(400, f"cannot set 'cluster.join_token_expiry' to '{wrong}': Invalid expiry expression", member.rest.patch, "/1.0",
                 {"config": {"cluster.join_token_expiry": wrong}})
     member.rest.patch("/1.0", {"config": {"cluster.join_token_expiry": "30S"}})
