@@ -293,7 +293,7 @@ class EventStream:
     def _run(self):
         while True:
             try:
-                kind, payload = self.socket.receive(30)
+                kind, payload = self.socket.receive(30 * worlds.CURRENT.wait_factor)
             except (OSError, ConnectionError, ValueError) as error:
                 with self.changed:
                     self.error = error
