@@ -6,7 +6,7 @@
 #include <stdint.h>
 
 enum {
-    RETRY_LOOKUP_MS = 3000,     /* somebody waits for the answer, and a failure loses no work */
+    RETRY_LOOKUP_MS = 3000,     /* a client waits for the answer, and a failure loses no work */
     RETRY_TRANSFER_MS = 120000, /* outlasts the restart of a server */
     RETRY_PAUSE_MS_MIN = 250,
     RETRY_PAUSE_MS_MAX = 8000,
