@@ -129,9 +129,10 @@ const char *stored_key(const struct stored_name *name, struct arena *arena)
     char date[32] = "";
     gmtime_r(&seconds, &parts);
     strftime(date, sizeof date, "%Y%m%dT%H%M%S", &parts);
+    const char *encryption = name->encrypted ? ".enc" : "";
     return arena_printf(arena, "%s%s.%03dZ_%" PRIu64 "_%" PRId64 ".%s%s", stored_directory(name, arena), date,
                         (int)(name->created_ms % 1000), name->epoch, name->id, name->scheduled ? "scheduled" : "manual",
-                        name->encrypted ? ".enc" : "");
+                        name->restic ? ".restic" : encryption);
 }
 
 /* Lenient: the caller compares the key with the one that the result gives. */
@@ -152,7 +153,8 @@ static bool read_file_name(const char *file, struct stored_name *out)
     }
     out->id = strtoll(at + 1, &at, 10);
     out->scheduled = str_prefix(at, ".scheduled");
-    out->encrypted = strstr(at, ".enc") != NULL;
+    out->restic = strstr(at, ".restic") != NULL;
+    out->encrypted = out->restic || strstr(at, ".enc") != NULL;
     return true;
 }
 

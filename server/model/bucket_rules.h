@@ -13,7 +13,7 @@ int bucket_encryption_keys_check(const char *value, struct error *err);
 enum stored_kind { STORED_INSTANCE, STORED_VOLUME, STORED_DATABASE, STORED_CONFIGURATION, STORED_KINDS };
 const char *stored_kind_name(enum stored_kind kind);
 
-/* What a backup's key says: CLUSTER/KIND/[PROJECT/[POOL/]NAME/]TIME_EPOCH_ID.scheduled|manual[.enc] */
+/* What a backup's key says: CLUSTER/KIND/[PROJECT/[POOL/]NAME/]TIME_EPOCH_ID.scheduled|manual[.enc|.restic] */
 struct stored_name {
     const char *cluster;
     enum stored_kind kind;
@@ -22,6 +22,7 @@ struct stored_name {
     uint64_t epoch;
     int64_t id; /* the row of the instance or volume; a digest of the configuration; 0 for the database */
     bool scheduled, encrypted;
+    bool restic; /* the object is the record of a restic snapshot, and always encrypted */
 };
 
 /* The part of the key before TIME. */

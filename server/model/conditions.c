@@ -74,6 +74,21 @@ static const struct condition_kind kinds[WARNING_KIND_END] = {
                              .fix = "Remove the cause, and run \"covey backup create\" or wait for the next backup.",
                              .severity = WARNING_HIGH,
                              .periodic = true},
+    [WARNING_BACKUP_DAMAGED] = {.check = "backup-damage",
+                                .name = "Backups are damaged",
+                                .fix =
+                                    "Check the target's storage, create new backups, and run \"covey backup verify\". "
+                                    "Delete the backups that remain damaged.",
+                                .severity = WARNING_HIGH,
+                                .names_object = true,
+                                .periodic = true},
+    [WARNING_BACKUP_MAINTENANCE] = {.check = "backup-maintenance",
+                                    .name = "Verification or pruning of backups is overdue or has failed",
+                                    .fix =
+                                        "Remove the cause, and run \"covey backup verify\" or \"covey backup prune\".",
+                                    .severity = WARNING_MODERATE,
+                                    .names_object = true,
+                                    .periodic = true},
     [WARNING_SCHEDULE] = {.check = "schedule",
                           .name = "Scheduled work has failed",
                           .fix =

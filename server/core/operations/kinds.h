@@ -80,7 +80,9 @@
     KIND(KIND_REPLICATE, 130)                                                                                          \
     KIND(KIND_TAKEOVER, 131)                                                                                           \
     KIND(KIND_VERIFY_REPLICAS, 132)                                                                                    \
-    KIND(KIND_PROMOTE_REPLICA, 133)
+    KIND(KIND_PROMOTE_REPLICA, 133)                                                                                    \
+    KIND(KIND_BACKUP_VERIFY, 140)                                                                                      \
+    KIND(KIND_BACKUP_PRUNE, 141)
 
 #define OPERATION_KIND_MEMBER(name, number) name = (number),
 enum operation_kind { OPERATION_KINDS(OPERATION_KIND_MEMBER) };

@@ -16,7 +16,8 @@ static Covey__V1__StoredBackup *show_stored(const struct stored *one, struct are
     out->pool = (char *)one->name.pool;
     out->name = (char *)one->name.name;
     out->created_at = timestamp_make(one->name.created_ms * 1000000, arena);
-    out->size = one->size;
+    out->format = one->name.restic ? "restic" : "archive";
+    out->size = one->name.restic ? 0 : one->size;
     out->scheduled = one->name.scheduled;
     out->encrypted = one->name.encrypted;
     out->epoch = one->name.epoch;

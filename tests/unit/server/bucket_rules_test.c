@@ -20,6 +20,9 @@ static void any_name_survives(void **state)
     assert_string_equal(read.pool, volume.pool);
     assert_string_equal(read.name, volume.name);
     assert_int_equal(read.created_ms, volume.created_ms);
+    assert_false(read.restic);
+    assert_true(stored_parse("id/instance/p/c1/20231114T221320.123Z_1_1.manual.restic", &arena, &read));
+    assert_true(read.restic && read.encrypted);
     arena_clear(&arena);
 }
 
