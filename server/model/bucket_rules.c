@@ -1,6 +1,7 @@
 /* See bucket_rules.h. */
 #include "bucket_rules.h"
 
+#include "proto/core/size.h"
 #include <inttypes.h>
 #include <stdio.h>
 #include <stdlib.h>
@@ -12,6 +13,7 @@ enum {
     WORD_BYTES_MAX = 128,
     KEY_DIGITS = 64,
     SEGMENTS_MAX = 6,
+    BYTES_PER_SECOND_MIN = 100000, /* the largest part of an upload must fit into the time limit of its request */
 };
 
 #define ALPHANUMERIC "abcdefghijklmnopqrstuvwxyzABCDEFGHIJKLMNOPQRSTUVWXYZ0123456789"
@@ -72,6 +74,73 @@ int bucket_encryption_keys_check(const char *value, struct error *err)
                      "Value must be %d lower-case hexadecimal digits, as \"openssl rand -hex 32\" prints them, or "
                      "several such keys separated by commas",
                      KEY_DIGITS);
+}
+
+int bucket_directory_check(const char *value, struct error *err)
+{
+    const size_t len = strlen(value);
+    char *inner = xasprintf("%.*s", len > 1 ? (int)len - 1 - (value[len - 1] == '/') : 0, value + (len > 0));
+    const bool valid = value[0] == '/' && bucket_path_check(inner, ERROR_IGNORED) == STATUS_OK;
+    free(inner);
+    return valid ? STATUS_OK
+                 : error_set(err, STATUS_INVALID_ARGUMENT,
+                             "Value must be an absolute path of at most %d bytes, such as /mnt/backups, without "
+                             "empty, \".\" or \"..\" parts",
+                             PATH_BYTES_MAX);
+}
+
+static bool cut_suffix(char *text, const char *suffix)
+{
+    const size_t len = strlen(text), cut = strlen(suffix);
+    const bool has = len > cut && str_eq(text + len - cut, suffix);
+    if (has) {
+        text[len - cut] = '\0';
+    }
+    return has;
+}
+
+int64_t bucket_bandwidth(const char *value)
+{
+    char *text = xstrdup(value);
+    int64_t amount = 0;
+    cut_suffix(text, "/s");
+    const bool is_bits = cut_suffix(text, "bit");
+    char *size = xasprintf("%s%s", text, is_bits ? "B" : "");
+    const bool valid = *value == '\0' || size_parse(size, &amount) == 0;
+    free(size);
+    free(text);
+    if (!valid || amount < 0) {
+        return -1;
+    }
+    return is_bits ? amount / 8 + (amount % 8 != 0) : amount;
+}
+
+int bucket_bandwidth_check(const char *value, struct error *err)
+{
+    const int64_t rate = bucket_bandwidth(value);
+    return rate == 0 || rate >= BYTES_PER_SECOND_MIN
+               ? STATUS_OK
+               : error_set(
+                     err, STATUS_INVALID_ARGUMENT,
+                     "Value must be a size per second of at least 100kB, such as 10MiB, or a bit rate such as 100Mbit");
+}
+
+bool bucket_key_is_new(const char *row)
+{
+    static const char *const fields[] = {"session_token",  "format",         "directory",      "bandwidth_limit",
+                                         "prune_schedule", "verify_percent", "verify_schedule"};
+    static const char prefix[] = "backups.target.*.";
+    for (size_t i = 0; i < sizeof fields / sizeof *fields && str_prefix(row, prefix); i++) {
+        if (str_eq(row + strlen(prefix), fields[i])) {
+            return true;
+        }
+    }
+    return str_prefix(row, "backups.database.keep.");
+}
+
+const char *backup_format_name(enum backup_format format)
+{
+    return format == BACKUP_FORMAT_RESTIC ? "restic" : "archive";
 }
 
 /* ---- names ---- */

@@ -1,14 +1,27 @@
-/* The settings of an S3 bucket, and the names of the backups in it (docs/guide/backups.md). Pure. */
+/* The settings of a backup target, and the names of the backups in it (docs/reference/backup-format.md). Pure. */
 #ifndef COVEY_SERVER_MODEL_BUCKET_RULES_H
 #define COVEY_SERVER_MODEL_BUCKET_RULES_H
 
 #include "proto/core/core.h"
+
+#define BUCKET_MARKER "covey-backup-target" /* a file; without it, a target's directory counts as not mounted */
+#define BUCKET_RESTIC_DIRECTORY "restic/"   /* below the target's path; has all of its repositories */
+
+/* How a target stores instances and volumes. The database and the configuration are single objects in both. */
+enum backup_format { BACKUP_FORMAT_ARCHIVE, BACKUP_FORMAT_RESTIC };
+const char *backup_format_name(enum backup_format format);
 
 /* Each returns INVALID_ARGUMENT with the rule. */
 int bucket_name_check(const char *value, struct error *err);
 int bucket_path_check(const char *value, struct error *err);
 int bucket_word_check(const char *value, struct error *err); /* an access key or a region */
 int bucket_encryption_keys_check(const char *value, struct error *err);
+int bucket_directory_check(const char *value, struct error *err);
+int bucket_bandwidth_check(const char *value, struct error *err);
+/* The bytes per second of "10MiB", "10MB/s" or "100Mbit". 0 for "" and "0", and -1 for an invalid text. */
+int64_t bucket_bandwidth(const char *value);
+/* Whether a member of version 0.2 would ignore or reveal this row of the server's keys. */
+bool bucket_key_is_new(const char *row);
 
 enum stored_kind { STORED_INSTANCE, STORED_VOLUME, STORED_DATABASE, STORED_CONFIGURATION, STORED_KINDS };
 const char *stored_kind_name(enum stored_kind kind);

@@ -258,6 +258,7 @@ static const struct value_type boolean = {VALUE_BOOL, "Invalid value for a boole
 static const struct value_type integer = {VALUE_INTEGER, INVALID_INTEGER, .min = INT64_MIN, .max = INT64_MAX};
 static const struct value_type uint32 = {VALUE_INTEGER, INVALID_INTEGER, .max = UINT32_MAX};
 static const struct value_type backup_count = {VALUE_INTEGER, INVALID_INTEGER, .min = 1, .max = 1000};
+static const struct value_type backup_periods = {VALUE_INTEGER, INVALID_INTEGER, .max = 1000};
 static const struct value_type replica_count = {VALUE_INTEGER, INVALID_INTEGER, .max = 16};
 static const struct value_type process_limit = {VALUE_INTEGER, INVALID_INTEGER, is_process_limit, .min = -1,
                                                 .max = INT32_MAX};
@@ -304,10 +305,16 @@ static const struct config_key rows[] = {
     {"agent.nic_config", &boolean, "false", KEY_NEXT_START, "Let the guest agent apply the `name` and `mtu` of NICs.",
      MACHINES},
     {"backups.keep", &backup_count, "3", KEY_LIVE, "Number of backups from `backups.schedule` to keep."},
+    {"backups.keep.daily", &backup_periods, "0", KEY_LIVE,
+     "Also keep the last scheduled backup from each of this many days."},
+    {"backups.keep.monthly", &backup_periods, "0", KEY_LIVE,
+     "Also keep the last scheduled backup from each of this many months."},
+    {"backups.keep.weekly", &backup_periods, "0", KEY_LIVE,
+     "Also keep the last scheduled backup from each of this many weeks."},
     {"backups.schedule", &backup_schedule, NULL, KEY_LIVE,
      "When to create backups: an alias such as `@daily`, or a five-field cron expression."},
     {"backups.target", &backup_target, NULL, KEY_LIVE,
-     "Name of the S3 target that receives the scheduled backups; they stay on the member if empty."},
+     "Name of the backup target that receives the scheduled backups; they stay on the member if empty."},
     {"boot.autorestart", &boolean, "false", KEY_LIVE, "Restart the instance automatically when it exits unexpectedly."},
     {"boot.autorestart.condition", &restart_condition, "always", KEY_LIVE,
      "Whether `boot.autorestart` applies `always`, or only `on-failure`: after a crash or an exit status "

@@ -246,6 +246,13 @@ static const struct value_type oidc_scopes = {VALUE_STRING, .check = oidc_scopes
 static const struct value_type oidc_tokens = {VALUE_STRING, "Value must be jwt or userinfo", .choices = "jwt userinfo"};
 static const struct value_type backup_count = {VALUE_INTEGER, "Value must be between 1 and 1000", .min = 1,
                                                .max = 1000};
+static const struct value_type backup_periods = {VALUE_INTEGER, "Value must be between 0 and 1000", .max = 1000};
+static const struct value_type backup_format = {VALUE_STRING, "Value must be archive or restic",
+                                                .choices = "archive restic"};
+static const struct value_type backup_directory = {VALUE_STRING, .check = bucket_directory_check};
+static const struct value_type backup_bandwidth = {VALUE_STRING, .check = bucket_bandwidth_check};
+static const struct value_type backup_percent = {VALUE_INTEGER, "Value must be between 1 and 100", .min = 1,
+                                                 .max = 100};
 static const struct value_type backup_schedule = {VALUE_STRING, .check = schedule_check_backups};
 static const struct value_type bucket_name = {VALUE_STRING, .check = bucket_name_check};
 static const struct value_type bucket_path = {VALUE_STRING, .check = bucket_path_check};
@@ -308,22 +315,39 @@ static const struct config_key server_rows[] = {
      "Refuse to send the database to a target without an `encryption_key`.", .later = true},
     {"backups.database.keep", &backup_count, "7", KEY_LIVE, "Number of scheduled backups of the database to keep.",
      .later = true},
+    {"backups.database.keep.daily", &backup_periods, "0", KEY_LIVE,
+     "Also keep the last scheduled backup of the database from each of this many days.", .later = true},
+    {"backups.database.keep.monthly", &backup_periods, "0", KEY_LIVE,
+     "Also keep the last scheduled backup of the database from each of this many months.", .later = true},
+    {"backups.database.keep.weekly", &backup_periods, "0", KEY_LIVE,
+     "Also keep the last scheduled backup of the database from each of this many weeks.", .later = true},
     {"backups.database.schedule", &backup_schedule, "@daily", KEY_LIVE,
      "When to send the database to `backups.database.target`: an alias or a five-field cron expression.",
      .later = true},
     {"backups.database.target", &bucket_name, NULL, KEY_LIVE,
      "Name of the target that receives scheduled backups of the database; none are made if empty.", .later = true},
     {"backups.target.*.access_key", &bucket_word, NULL, KEY_LIVE, "Access key for the target's bucket.", .later = true},
+    {"backups.target.*.bandwidth_limit", &backup_bandwidth, NULL, KEY_LIVE,
+     "Highest speed of each upload and download, such as `10MiB` (per second) or `100Mbit`.", .later = true},
     {"backups.target.*.bucket", &bucket_name, NULL, KEY_LIVE, "Name of the target's S3 bucket, which must exist.",
      .later = true},
     {"backups.target.*.ca_cert", &pem_certificates, NULL, KEY_LIVE,
      "Authority that signed the S3 server's certificate, in PEM; by default the host's authorities.", .later = true},
+    {"backups.target.*.directory", &backup_directory, NULL, KEY_LIVE,
+     "Directory that holds the backups instead of a bucket. It must be mounted on every member, and prepared by `covey "
+     "backup target add`.",
+     .later = true},
     {"backups.target.*.encryption_key", &bucket_keys, NULL, KEY_LIVE,
      "Key that encrypts the target's backups, as 64 hexadecimal digits. Former keys may follow after commas.",
      .later = true},
+    {"backups.target.*.format", &backup_format, "archive", KEY_LIVE,
+     "Format of new backups: `archive` for complete files, or `restic` for incremental backups.", .later = true},
     {"backups.target.*.grace_period", &server_count, "60", KEY_LIVE,
      "Minutes that a scheduled backup may take before it is reported as missing.", .later = true},
-    {"backups.target.*.path", &bucket_path, NULL, KEY_LIVE, "Directory in the bucket that holds the backups.",
+    {"backups.target.*.path", &bucket_path, NULL, KEY_LIVE,
+     "Subdirectory of the bucket or directory that holds the backups.", .later = true},
+    {"backups.target.*.prune_schedule", &backup_schedule, "@weekly", KEY_LIVE,
+     "When restic frees the space of deleted backups: an alias, a five-field cron expression, or `@never`.",
      .later = true},
     {"backups.target.*.region", &bucket_word, "us-east-1", KEY_LIVE, "Region of the target's bucket.", .later = true},
     {"backups.target.*.secret_key", &any_string, NULL, KEY_LIVE, "Secret key for the target's bucket.", .later = true},
@@ -331,6 +355,10 @@ static const struct config_key server_rows[] = {
      "Session token, if the target's keys are temporary.", .later = true},
     {"backups.target.*.url", &http_url, NULL, KEY_LIVE,
      "URL of the target's S3 server, without the bucket, such as `https://s3.example.net`.", .later = true},
+    {"backups.target.*.verify_percent", &backup_percent, "10", KEY_LIVE,
+     "Percentage of the data that each scheduled verification reads.", .later = true},
+    {"backups.target.*.verify_schedule", &backup_schedule, "@weekly", KEY_LIVE,
+     "When restic verifies the backups: an alias, a five-field cron expression, or `@never`.", .later = true},
     {"backups.unconfirmed_restore", &any_string, NULL, KEY_LIVE,
      "What `covey backup restore` has left for `covey backup confirm`. While it is set, no schedule runs and restored "
      "instances do not start automatically.",

@@ -168,7 +168,8 @@ static bool is_valid(const struct key_table *table, const char *name, const char
 const char *spelling_normalize(const struct key_table *table, const char *name, const char *value, struct arena *arena)
 {
     const char *trimmed = spelling_trim(value, arena);
-    const bool is_named_schedule = strstr(name, ".schedule") != NULL && *trimmed >= 'a' && *trimmed <= 'z';
+    const bool is_schedule = strstr(name, ".schedule") != NULL || strstr(name, "_schedule") != NULL;
+    const bool is_named_schedule = is_schedule && *trimmed >= 'a' && *trimmed <= 'z';
     if (*trimmed == '\0' || (trimmed == value && !is_named_schedule && strspn(value, DIGITS) == 0)) {
         return value;
     }

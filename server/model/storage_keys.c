@@ -211,6 +211,7 @@ static const struct value_type volume_schedule = {VALUE_STRING, "@startup is onl
                                                   schedule_check};
 static const struct value_type volume_record_size = {VALUE_SIZE, .check = check_record_size};
 static const struct value_type volume_backup_target = {VALUE_STRING, .check = bucket_name_check};
+static const struct value_type volume_backup_periods = {VALUE_INTEGER, "not a number from 0 to 1000", .max = 1000};
 static const struct value_type volume_backup_count = {VALUE_INTEGER, "not a number from 1 to 1000", .min = 1,
                                                       .max = 1000};
 
@@ -219,11 +220,17 @@ static const struct value_type volume_mode = {VALUE_STRING, "not an octal mode s
 
 static const struct config_key volume_rows[] = {
     {"backups.keep", &volume_backup_count, "3", KEY_LIVE, "Number of backups from `backups.schedule` to keep."},
+    {"backups.keep.daily", &volume_backup_periods, "0", KEY_LIVE,
+     "Also keep the last scheduled backup from each of this many days."},
+    {"backups.keep.monthly", &volume_backup_periods, "0", KEY_LIVE,
+     "Also keep the last scheduled backup from each of this many months."},
+    {"backups.keep.weekly", &volume_backup_periods, "0", KEY_LIVE,
+     "Also keep the last scheduled backup from each of this many weeks."},
     {"backups.schedule", &volume_schedule, NULL, KEY_LIVE,
      "When to create backups: an alias such as `@daily`, or a five-field cron expression. Default: together with an "
      "instance that attaches the volume and has a `backups.target`."},
     {"backups.target", &volume_backup_target, NULL, KEY_LIVE,
-     "Name of the S3 target that receives the scheduled backups; they stay on the member if empty."},
+     "Name of the backup target that receives the scheduled backups; they stay on the member if empty."},
     {"initial.gid", &volume_id, "0", KEY_AT_CREATION, "Group of the root directory of a new, empty volume."},
     {"initial.mode", &volume_mode, "0711", KEY_AT_CREATION, "Mode of the root directory of a new, empty volume."},
     {"initial.uid", &volume_id, "0", KEY_AT_CREATION, "Owner of the root directory of a new, empty volume."},

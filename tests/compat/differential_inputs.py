@@ -84,6 +84,12 @@ SERVER = {
     **each(("off", "a/b"), "backups.database.target backups.target.off.bucket backups.target.off.access_key "
                            "backups.target.off.region"),
     **each(("7", "seven"), "backups.database.keep backups.target.off.grace_period"),
+    **each(("7", "seven"), "backups.database.keep.daily backups.database.keep.weekly backups.database.keep.monthly "
+                           "backups.target.off.verify_percent"),
+    **each(("@weekly", "sometimes"), "backups.target.off.prune_schedule backups.target.off.verify_schedule"),
+    "backups.target.off.bandwidth_limit": ("10MiB", "fast"),
+    "backups.target.off.directory": ("/mnt/backups", "backups"),
+    "backups.target.off.format": ("restic", "zip"),
     "backups.database.encrypted": ("false", "maybe"),
     "backups.database.schedule": ("@weekly", "sometimes"),
     "backups.target.off.ca_cert": ("text",),  # Both refuse it.
@@ -164,6 +170,7 @@ PROFILE = {
     "oci.init": BOOL[:2],
     "oci.streams": ("pipes", "some"),
     "security.csm": BOOL[:2],
+    **each(("7", "-1"), "backups.keep.daily backups.keep.weekly backups.keep.monthly"),
     "backups.target": ("off", "a/b"),
     "boot.host_shutdown_action": ("force-stop", "halt"),
     "cloud-init.network-config": ("version: 2\nethernets: {eth0: {dhcp4: true}}\n", "a: [\n"),
@@ -245,6 +252,7 @@ VOLUME = {
     "backups.keep": ("7", "0"),
     "backups.schedule": ("@daily", "@startup"),
     **each(("700", "some"), "initial.gid initial.mode initial.uid"),
+    **each(("7", "-1"), "backups.keep.daily backups.keep.weekly backups.keep.monthly"),
     "backups.target": ("off", "a/b"),
     "size": SIZE,
     "snapshots.expiry": EXPIRY,

@@ -60,6 +60,7 @@ int host_run_downloader(struct host *host, const char *command, json_t *in, int6
 
 enum {
     BUCKET_MS_MAX = 60 * 60 * 1000, /* the helper gives up much sooner on a silent server */
+    DIRECTORY_LOOKUP_MS_MAX = 60 * 1000,
     BUCKET_STOPPING_MS_MAX = 3000,
 };
 
@@ -82,11 +83,20 @@ static bool bucket_request_may_continue(int64_t started_ms)
 
 int host_run_bucket_request(const char *command, json_t *in, json_t **out, struct error *err)
 {
-    const struct process_limit limit = {BUCKET_MS_MAX, bucket_request_may_continue};
+    /* A hung mount gives no error, so only the time limit ends a request to a directory. */
+    const bool is_lookup =
+        json_string_length(json_object_get(in, "directory")) > 0 && !json_is_true(json_object_get(in, "patient"));
+    const struct process_limit limit = {is_lookup ? DIRECTORY_LOOKUP_MS_MAX : BUCKET_MS_MAX,
+                                        bucket_request_may_continue};
     const int status = run_downloader(command, in, limit, out, err);
     return status == STATUS_CANCELLED
                ? error_set(err, STATUS_UNKNOWN, "The request was interrupted because the daemon is stopping")
                : status;
+}
+
+int host_check_backup_directory(const char *directory, struct error *err)
+{
+    return host_run_bucket_request("directory-check", json_pack("{s:s}", "directory", directory), NULL, err);
 }
 
 /* ---- image servers ---- */

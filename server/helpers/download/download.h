@@ -79,6 +79,7 @@ struct web_signed {
     const char *range;          /* "FIRST-LAST", or NULL */
     const struct buf *body;     /* or NULL */
     int64_t bytes_max;          /* of the response */
+    int64_t bytes_per_second;   /* 0 means no limit */
 };
 /* Sends one request with an AWS signature for S3, over HTTP or HTTPS, without redirects. Any response is a success, and
  * its body is appended to `response`. */

@@ -505,6 +505,8 @@ int web_send_signed(const struct web_signed *request, struct buf *response, stru
     curl_easy_setopt(curl, CURLOPT_FOLLOWLOCATION, 0L);
     curl_easy_setopt(curl, CURLOPT_CUSTOMREQUEST, request->method);
     curl_easy_setopt(curl, CURLOPT_RANGE, request->range);
+    curl_easy_setopt(curl, CURLOPT_MAX_SEND_SPEED_LARGE, (curl_off_t)request->bytes_per_second);
+    curl_easy_setopt(curl, CURLOPT_MAX_RECV_SPEED_LARGE, (curl_off_t)request->bytes_per_second);
     if (str_eq(request->method, "POST")) { /* a server may be silent while it joins the parts of a large object */
         curl_easy_setopt(curl, CURLOPT_LOW_SPEED_TIME, (long)(len > 0 ? JOINING_S_MAX : SILENCE_S_MAX));
     }

@@ -3,13 +3,15 @@
  * authorities are opened before that. */
 #include "download.h"
 #include "registry.h"
-#include "s3.h"
+#include "store.h"
 #include <errno.h>
 #include <fcntl.h>
 #include <grp.h>
 #include <signal.h>
 #include <stdio.h>
+#include <stdlib.h>
 #include <string.h>
+#include <sys/mman.h>
 #include <sys/prctl.h>
 #include <sys/resource.h>
 #include <sys/stat.h>
@@ -17,13 +19,15 @@
 
 enum {
     NOBODYS_ID = 65533, /* as in covey-instance; no service runs as this user */
-    INPUT_BYTES_MAX = 1 << 20,
+    INPUT_BYTES_MAX = 4 << 20,
     MEMORY_BYTES_MAX = 1 << 30, /* address space; the product list of a large server needs a part of it */
 };
 #define FILE_BYTES_MAX (INT64_C(64) << 30)
 
-static int drop_privileges(bool writes_file, struct error *err)
+/* A backup directory belongs to root, so its commands keep that user. They reach no server, and parse no file. */
+static int drop_privileges(const json_t *in, struct error *err)
 {
+    const bool keeps_user = store_is_directory(in), writes_file = keeps_user || *text_of(in, "append_to") != '\0';
     const struct rlimit none = {0, 0};
 #if !defined(__SANITIZE_ADDRESS__) && !defined(__SANITIZE_THREAD__)
     const struct rlimit memory = {MEMORY_BYTES_MAX, MEMORY_BYTES_MAX};
@@ -32,8 +36,9 @@ static int drop_privileges(bool writes_file, struct error *err)
     }
 #endif
     if (setrlimit(RLIMIT_CORE, &none) < 0 || (!writes_file && setrlimit(RLIMIT_FSIZE, &none) < 0) ||
-        (geteuid() == 0 && (setgroups(0, NULL) < 0 || setresgid(NOBODYS_ID, NOBODYS_ID, NOBODYS_ID) < 0 ||
-                            setresuid(NOBODYS_ID, NOBODYS_ID, NOBODYS_ID) < 0)) ||
+        (geteuid() == 0 && !keeps_user &&
+         (setgroups(0, NULL) < 0 || setresgid(NOBODYS_ID, NOBODYS_ID, NOBODYS_ID) < 0 ||
+          setresuid(NOBODYS_ID, NOBODYS_ID, NOBODYS_ID) < 0)) ||
         prctl(PR_SET_NO_NEW_PRIVS, 1, 0, 0, 0) < 0 || prctl(PR_SET_PDEATHSIG, SIGKILL) < 0) {
         return error_errno(err, errno, "Failed to drop root privileges");
     }
@@ -231,6 +236,21 @@ static int push_image(const json_t *in, json_t *out, struct error *err)
     return lxd_push(in, files, count, err);
 }
 
+/* Replaces "data", which is in base64, by a file in memory. */
+static int open_data(json_t *in, struct error *err)
+{
+    size_t len = 0;
+    uint8_t *data = base64_decode(text_of(in, "data"), &len);
+    const int fd = memfd_create("data", MFD_CLOEXEC);
+    const int status = data != NULL && fd >= 0 && write(fd, data, len) == (ssize_t)len
+                           ? STATUS_OK
+                           : error_errno(err, errno, "Failed to buffer the object");
+    json_object_set_new(in, "fd", json_integer(fd));
+    json_object_del(in, "data");
+    free(data);
+    return status;
+}
+
 /* Opens the local files while the process is still root, and replaces their paths by descriptors. */
 static int open_files(json_t *in, struct error *err)
 {
@@ -260,7 +280,7 @@ static int open_files(json_t *in, struct error *err)
         }
         json_object_set_new(one, "fd", json_integer(fd));
     }
-    return STATUS_OK;
+    return *text_of(in, "data") != '\0' ? open_data(in, err) : STATUS_OK;
 }
 
 static json_t *read_command(struct error *err)
@@ -285,10 +305,24 @@ int main(int argc, char **argv)
     static const struct {
         const char *name;
         int (*run)(const json_t *in, json_t *out, struct error *err);
-    } commands[] = {{"resolve", resolve_image},    {"catalog", list_catalog}, {"fetch", fetch_image},
-                    {"push", push_image},          {"request", web_request},  {"s3-list", s3_list},
-                    {"s3-delete", s3_delete},      {"s3-begin", s3_begin},    {"s3-put-part", s3_put_part},
-                    {"s3-complete", s3_complete},  {"s3-abort", s3_abort},    {"s3-get-part", s3_get_part},
+    } commands[] = {{"resolve", resolve_image},
+                    {"catalog", list_catalog},
+                    {"fetch", fetch_image},
+                    {"push", push_image},
+                    {"request", web_request},
+                    {"s3-list", store_list},
+                    {"s3-delete", store_delete},
+                    {"s3-begin", store_begin},
+                    {"s3-put-part", store_put_part},
+                    {"s3-complete", store_complete},
+                    {"s3-abort", store_abort},
+                    {"s3-get-part", store_get_part},
+                    {"s3-put", store_put},
+                    {"s3-get", store_get},
+                    {"s3-probe", store_probe},
+                    {"s3-check-key", store_check_key},
+                    {"directory-check", directory_check},
+                    {"directory-mark", directory_mark},
                     {"fetch-layers", fetch_layers}};
     struct error err = ERROR_INIT;
     size_t command = 0;
@@ -304,8 +338,7 @@ int main(int argc, char **argv)
     }
     json_t *in = read_command(&err), *out = json_object();
     if (err.code == STATUS_OK && open_files(in, &err) == STATUS_OK && web_init(in, &err) == STATUS_OK &&
-        drop_privileges(*text_of(in, "append_to") != '\0', &err) == STATUS_OK &&
-        commands[command].run(in, out, &err) == STATUS_OK) {
+        drop_privileges(in, &err) == STATUS_OK && commands[command].run(in, out, &err) == STATUS_OK) {
         json_object_set_new(out, "ok", json_true());
     } else {
         json_decref(out);

@@ -1,27 +1,12 @@
-/* See s3.h. The bucket is addressed in the path, which all S3 servers accept. Every parameter of a query has an "=",
- * and they are sorted, because the query is signed as it is. */
-#include "s3.h"
+/* The store in an S3 bucket; see store.h. The bucket is addressed in the path, which all S3 servers accept. Every
+ * parameter of a query has an "=", and they are sorted, because the query is signed as it is. */
+#include "store.h"
 
-#include "cipher.h"
 #include "signature.h"
-#include <errno.h>
 #include <inttypes.h>
 #include <openssl/evp.h>
 #include <stdlib.h>
 #include <string.h>
-#include <sys/stat.h>
-#include <sys/statvfs.h>
-#include <unistd.h>
-
-enum {
-    BATCH_MS = 5000,                /* a command begins no further part after this time */
-    BATCH_FREE_BYTES_MIN = 1 << 30, /* with less disk space, the daemon checks it after each part */
-    MIB = 1 << 20,
-    PART_BYTES_MIN = 16 * MIB,
-    PART_BYTES_MAX = 256 * MIB, /* a part is held in memory */
-    PARTS_MAX = 10000,          /* S3's limit */
-    RANGE_CHUNKS = 512,         /* of the cipher, in one part of a download */
-};
 
 /* ---- XML: S3's responses have no attributes where it matters, and no nested elements of one name ---- */
 
@@ -105,6 +90,7 @@ struct s3_call {
     const struct buf *body;
     struct web_answer answer;
     struct buf response; /* the caller frees it, also after an error */
+    bool resumable;      /* a response that is cut off after some data is returned with its error, and not repeated */
 };
 
 static char named_region[64]; /* by the server, when it refused the command's */
@@ -152,7 +138,8 @@ static int send_once(const json_t *in, struct s3_call *call, struct error *err)
                                        .headers = signature_headers(&signing, &arena),
                                        .range = call->range,
                                        .body = call->body,
-                                       .bytes_max = (int64_t)RANGE_CHUNKS * CIPHER_CHUNK_BYTES};
+                                       .bytes_max = STORE_READ_BYTES_MAX,
+                                       .bytes_per_second = number_of(in, "bytes_per_second")};
     const int status = web_send_signed(&request, &call->response, &call->answer, err);
     free(url);
     arena_clear(&arena);
@@ -167,6 +154,11 @@ static int send_once(const json_t *in, struct s3_call *call, struct error *err)
     return explain(&call->answer, &call->response, err);
 }
 
+static bool can_resume(const struct s3_call *call)
+{
+    return call->resumable && call->answer.transient && call->answer.status == 206 && call->response.len > 0;
+}
+
 static int s3_send(const json_t *in, struct s3_call *call, struct error *err)
 {
     if (json_is_true(json_object_get(in, "patient"))) {
@@ -174,7 +166,7 @@ static int s3_send(const json_t *in, struct s3_call *call, struct error *err)
     }
     struct retry retry = web_retry_begin();
     int status = send_once(in, call, err);
-    while (status != STATUS_OK &&
+    while (status != STATUS_OK && !can_resume(call) &&
            (call->answer.transient ? web_retry_wait(&retry, &call->answer) : adopt_region(in, call))) {
         buf_free(&call->response);
         *err = (struct error)ERROR_INIT;
@@ -221,7 +213,7 @@ static int read_page(const struct s3_call *call, json_t *out, struct error *err)
     return expect(call, "NextContinuationToken", err);
 }
 
-int s3_list(const json_t *in, json_t *out, struct error *err)
+static int s3_list(const json_t *in, json_t *out, struct error *err)
 {
     struct buf query = {0};
     if (*text_of(in, "next") != '\0') {
@@ -229,6 +221,9 @@ int s3_list(const json_t *in, json_t *out, struct error *err)
     }
     add_parameter(&query, "list-type", "2");
     add_parameter(&query, "prefix", text_of(in, "object"));
+    if (*text_of(in, "after") != '\0') {
+        add_parameter(&query, "start-after", text_of(in, "after"));
+    }
     struct s3_call call = {.method = "GET", .object = "", .query = query.data};
     const int status = s3_send(in, &call, err) == STATUS_OK ? read_page(&call, out, err) : (int)err->code;
     buf_free(&call.response);
@@ -249,14 +244,14 @@ static int send_delete(const json_t *in, const char *upload, struct error *err)
     return status;
 }
 
-int s3_delete(const json_t *in, json_t *out, struct error *err)
+static int s3_delete(const json_t *in, json_t *out, struct error *err)
 {
     return send_delete(in, NULL, err);
 }
 
 /* ---- uploads ---- */
 
-int s3_begin(const json_t *in, json_t *out, struct error *err)
+static int s3_begin(const json_t *in, json_t *out, struct error *err)
 {
     const struct buf nothing = {0};
     struct s3_call call = {.method = "POST", .object = text_of(in, "object"), .query = "uploads=", .body = &nothing};
@@ -267,83 +262,28 @@ int s3_begin(const json_t *in, json_t *out, struct error *err)
     return status;
 }
 
-static int64_t number_of(const json_t *in, const char *key)
+static int s3_write(const json_t *in, const struct store_part *part, struct buf *etags, struct error *err)
 {
-    return json_integer_value(json_object_get(in, key));
-}
-
-static bool is_encrypted(const json_t *in)
-{
-    return *text_of(in, "encryption_keys") != '\0';
-}
-
-/* Reads the part's bytes, and sets "bytes" and "last". All parts but the last have one size, as some servers demand. */
-static int read_part(const json_t *in, int64_t number, struct buf *part, json_t *out, struct error *err)
-{
-    const int fd = (int)number_of(in, "fd");
-    struct stat st;
-    if (fstat(fd, &st) < 0) {
-        return error_errno(err, errno, "Failed to read the backup's file");
-    }
-    const int64_t size = is_encrypted(in) ? cipher_encrypted_size(st.st_size) : st.st_size;
-    const int64_t needed = (size / PARTS_MAX / MIB + 1) * MIB, each = needed > PART_BYTES_MIN ? needed : PART_BYTES_MIN;
-    if (each > PART_BYTES_MAX) {
-        return error_set(err, STATUS_RESOURCE_EXHAUSTED, "A backup in a bucket can have at most %d GiB",
-                         PART_BYTES_MAX / MIB * PARTS_MAX / 1024);
-    }
-    const int64_t from = (number - 1) * each, len = size - from < each ? size - from : each;
-    if (from < 0 || len < 0) {
-        return error_set(err, STATUS_INVALID_ARGUMENT, "The backup has no such part");
-    }
-    json_object_set_new(out, "bytes", json_integer(from + len));
-    json_object_set_new(out, "last", json_boolean(from + len == size));
-    if (!is_encrypted(in)) {
-        return pread(fd, buf_grow(part, (size_t)len), (size_t)len, from) == len
-                   ? STATUS_OK
-                   : error_set(err, STATUS_DATA_LOSS, "Failed to read the backup's file");
-    }
-    struct cipher cipher;
-    if (cipher_create(text_of(in, "encryption_keys"), text_of(in, "salt"), text_of(in, "name"), &cipher, err) !=
-        STATUS_OK) {
-        return (int)err->code;
-    }
-    return cipher_encrypt(&cipher, fd, st.st_size, from, (size_t)len, part, err);
-}
-
-static int put_part(const json_t *in, int64_t number, struct buf *etags, json_t *out, struct error *err)
-{
-    struct buf part = {0}, query = {0};
-    buf_printf(&query, "partNumber=%" PRId64, number);
+    struct buf query = {0};
+    buf_printf(&query, "partNumber=%" PRId64, part->number);
     add_parameter(&query, "uploadId", text_of(in, "upload"));
-    struct s3_call call = {.method = "PUT", .object = text_of(in, "object"), .query = query.data, .body = &part};
-    int status = read_part(in, number, &part, out, err) == STATUS_OK ? s3_send(in, &call, err) : (int)err->code;
+    struct s3_call call = {.method = "PUT", .object = text_of(in, "object"), .query = query.data, .body = &part->data};
+    int status = s3_send(in, &call, err);
     const char *etag = call.answer.etag;
     if (status == STATUS_OK && (*etag == '\0' || strpbrk(etag, "<&") != NULL || !utf8_valid(etag, strlen(etag)))) {
         status = error_set(err, STATUS_FAILED_PRECONDITION, "The server's response is not S3's: it has no valid ETag");
     }
-    buf_printf(etags, "%s%s", etags->len > 0 ? "\n" : "", etag);
+    buf_puts(etags, etag);
     buf_free(&call.response);
     buf_free(&query);
-    buf_free(&part);
     return status;
 }
 
-static bool batch_continues(const json_t *in, const json_t *out, int64_t since_ms)
+static int s3_put(const json_t *in, const struct store_part *whole, struct error *err)
 {
-    return json_is_true(json_object_get(in, "batch")) && !json_is_true(json_object_get(out, "last")) &&
-           time_mono_ms() - since_ms < BATCH_MS;
-}
-
-int s3_put_part(const json_t *in, json_t *out, struct error *err)
-{
-    const int64_t since_ms = time_mono_ms();
-    int64_t number = number_of(in, "number");
-    struct buf etags = {0};
-    int status;
-    do {
-        status = put_part(in, number++, &etags, out, err);
-    } while (status == STATUS_OK && batch_continues(in, out, since_ms));
-    set_text(out, "etag", buf_take(&etags));
+    struct s3_call call = {.method = "PUT", .object = text_of(in, "object"), .body = &whole->data};
+    const int status = s3_send(in, &call, err);
+    buf_free(&call.response);
     return status;
 }
 
@@ -378,7 +318,7 @@ static bool is_stored(const json_t *in)
             has_etag_of_parts(call.answer.etag, json_object_get(in, "etags")));
 }
 
-int s3_complete(const json_t *in, json_t *out, struct error *err)
+static int s3_complete(const json_t *in, json_t *out, struct error *err)
 {
     const json_t *etags = json_object_get(in, "etags");
     struct buf body = {0}, query = {0};
@@ -401,7 +341,7 @@ int s3_complete(const json_t *in, json_t *out, struct error *err)
     return status;
 }
 
-int s3_abort(const json_t *in, json_t *out, struct error *err)
+static int s3_abort(const json_t *in, json_t *out, struct error *err)
 {
     if (*text_of(in, "upload") != '\0') {
         return send_delete(in, text_of(in, "upload"), err);
@@ -427,68 +367,32 @@ int s3_abort(const json_t *in, json_t *out, struct error *err)
 
 /* ---- downloads ---- */
 
-/* The caller frees *out, also after an error. */
-static int get_range(const json_t *in, int64_t from, int64_t len, struct buf *out, struct error *err)
+static int s3_read(const json_t *in, int64_t from, int64_t len, struct buf *out, struct error *err)
 {
-    char *range = xasprintf("%" PRId64 "-%" PRId64, from, from + len - 1);
-    struct s3_call call = {.method = "GET", .object = text_of(in, "object"), .range = range};
-    const int status = len > 0 ? s3_send(in, &call, err) : STATUS_OK;
-    free(range);
-    *out = call.response;
-    if (status == STATUS_OK && (int64_t)out->len != len) {
-        return error_set(err, STATUS_DATA_LOSS, "The backup is incomplete, or has changed during the download");
-    }
-    return status;
-}
-
-static int decrypt_part(const json_t *in, int64_t number, bool last, struct buf *data, struct error *err)
-{
-    struct buf header = {0}, plain = {0};
-    struct cipher cipher;
-    int status = get_range(in, 0, CIPHER_HEADER_BYTES, &header, err);
-    if (status == STATUS_OK) {
-        status = cipher_open(text_of(in, "encryption_keys"), (uint8_t *)header.data, text_of(in, "name"), &cipher, err);
-    }
-    if (status == STATUS_OK) {
-        status = cipher_decrypt(&cipher, (uint64_t)(number - 1) * RANGE_CHUNKS, data, last, &plain, err);
-    }
-    buf_free(&header);
-    buf_free(data);
-    *data = plain;
-    return status;
-}
-
-static int get_part(const json_t *in, int64_t number, json_t *out, struct error *err)
-{
-    const int64_t each = (int64_t)RANGE_CHUNKS * CIPHER_CHUNK_BYTES;
-    const int64_t from = (is_encrypted(in) ? CIPHER_HEADER_BYTES : 0) + (number - 1) * each;
-    const int64_t left = number_of(in, "size") - from;
-    struct buf data = {0};
-    int status = get_range(in, from, left < each ? left : each, &data, err);
-    if (status == STATUS_OK && is_encrypted(in)) {
-        status = decrypt_part(in, number, left <= each, &data, err);
-    }
-    for (size_t done = 0; status == STATUS_OK && done < data.len;) {
-        const ssize_t n = write((int)number_of(in, "fd"), data.data + done, data.len - done);
-        status = n >= 0 ? STATUS_OK : error_errno(err, errno, "Failed to write the backup");
-        done += n > 0 ? (size_t)n : 0;
-    }
-    json_object_set_new(out, "last", json_boolean(left <= each));
-    buf_free(&data);
-    return status;
-}
-
-int s3_get_part(const json_t *in, json_t *out, struct error *err)
-{
-    const int64_t since_ms = time_mono_ms();
-    int64_t number = number_of(in, "number");
-    struct statvfs disk;
-    do {
-        if (get_part(in, number++, out, err) != STATUS_OK) {
-            return (int)err->code;
+    for (;;) {
+        char *range = xasprintf("%" PRId64 "-%" PRId64, from + (int64_t)out->len, from + len - 1);
+        struct s3_call call = {.method = "GET", .object = text_of(in, "object"), .range = range, .resumable = true};
+        const int status = s3_send(in, &call, err);
+        const bool resumes = status != STATUS_OK && can_resume(&call);
+        free(range);
+        if (out->data == NULL) {
+            *out = call.response;
+        } else {
+            buf_add(out, call.response.len > 0 ? call.response.data : "", call.response.len);
+            buf_free(&call.response);
         }
-    } while (batch_continues(in, out, since_ms) && fstatvfs((int)number_of(in, "fd"), &disk) == 0 &&
-             disk.f_bavail * disk.f_frsize >= BATCH_FREE_BYTES_MIN);
-    json_object_set_new(out, "next", json_integer(number));
-    return STATUS_OK;
+        if (!resumes || (int64_t)out->len >= len) {
+            return status;
+        }
+        *err = (struct error)ERROR_INIT;
+    }
 }
+
+const struct store s3_store = {.list = s3_list,
+                               .remove = s3_delete,
+                               .begin = s3_begin,
+                               .write = s3_write,
+                               .complete = s3_complete,
+                               .abort = s3_abort,
+                               .read = s3_read,
+                               .put = s3_put};

@@ -5,6 +5,7 @@
 #include "covey/internal/v1/backup.rpc.h"
 #include "covey/v1/backup.rpc.h"
 #include "covey/v1/backup_target.rpc.h"
+#include "server/model/retention.h"
 #include "server/services/instances/read/snapshots.h"
 #include "server/services/volumes/backup_rows.h"
 #include "server/services/volumes/volumes.h"
@@ -70,7 +71,7 @@ int backup_check_driver(struct sql *sql, const char *pool, const char *needed, s
 void backups_scheduled(void);      /* each round of the sweep */
 struct backup_plan {               /* the backups.* keys that apply to an instance or a volume */
     const char *schedule, *target; /* NULL if not set */
-    int64_t keep;
+    struct retention keep;
     int64_t timing; /* the ID from which timetable_due() derives the time of "@daily" */
 };
 struct backup_plan backup_plan_of_instance(const struct instance *instance);

@@ -6,6 +6,7 @@
 #include "server/model/server_keys.h"
 #include <stdlib.h>
 #include <string.h>
+#include <sys/stat.h>
 
 enum { LIST_PAGES_MAX = 1000 }; /* of up to 1,000 objects each */
 
@@ -19,9 +20,52 @@ const char *bucket_server_setting(const char *key, struct arena *arena)
     return value != NULL ? value : "";
 }
 
-static const char *target_setting(const char *name, const char *field, struct arena *arena)
+#define TARGET_PREFIX "backups.target."
+
+/* Returns the name of the target that has this key, or NULL. */
+static const char *target_of_key(const char *key, struct arena *arena)
 {
-    return bucket_server_setting(arena_printf(arena, "backups.target.%s.%s", name, field), arena);
+    const char *name = str_prefix(key, TARGET_PREFIX) ? key + strlen(TARGET_PREFIX) : "", *dot = strrchr(name, '.');
+    return dot != NULL ? arena_strndup(arena, name, (size_t)(dot - name)) : NULL;
+}
+
+struct settings bucket_settings(const char *name, struct arena *arena)
+{
+    struct settings keys = {0};
+    const struct view *view = view_get();
+    for (size_t i = 0; i < view->message->n_config; i++) {
+        const char *key = view->message->config[i]->key, *target = target_of_key(key, arena);
+        if (target != NULL && str_eq(target, name)) {
+            settings_set(&keys, strrchr(key, '.') + 1, view->message->config[i]->value, arena);
+        }
+    }
+    view_unref(view);
+    return keys;
+}
+
+size_t bucket_target_names(struct arena *arena, const char ***out)
+{
+    struct settings sorted = {0};
+    const struct view *view = view_get();
+    for (size_t i = 0; i < view->message->n_config; i++) {
+        const char *target = target_of_key(view->message->config[i]->key, arena);
+        if (target != NULL) {
+            settings_set(&sorted, target, target, arena);
+        }
+    }
+    view_unref(view);
+    *out = arena_alloc(arena, (sorted.count + 1) * sizeof **out);
+    for (size_t i = 0; i < sorted.count; i++) {
+        (*out)[i] = sorted.items[i].key;
+    }
+    return sorted.count;
+}
+
+static const char *setting(const struct settings *keys, const char *field, struct arena *arena)
+{
+    const char *value =
+        key_value(&server_keys, arena_printf(arena, TARGET_PREFIX "*.%s", field), settings_get(keys, field));
+    return value != NULL ? value : "";
 }
 
 static const char *join_url(const char *server, const char *bucket, struct arena *arena)
@@ -29,34 +73,66 @@ static const char *join_url(const char *server, const char *bucket, struct arena
     return arena_printf(arena, "%s%s%s", server, server[strlen(server) - 1] == '/' ? "" : "/", bucket);
 }
 
+static int check_complete(const char *name, const struct settings *keys, struct error *err)
+{
+    static const char *const of_s3[] = {"url", "bucket", "access_key", "secret_key"};
+    const bool is_directory = !str_empty(settings_get(keys, "directory"));
+    for (size_t i = 0; i < sizeof of_s3 / sizeof *of_s3; i++) {
+        const bool is_set = !str_empty(settings_get(keys, of_s3[i]));
+        if (!is_directory && !is_set) {
+            return error_set(err, STATUS_NOT_FOUND,
+                             "Backup target \"%.64s\" is not configured: the server lacks backups.target.%.64s.%s",
+                             name, name, of_s3[i]);
+        }
+        if (is_directory && is_set) {
+            return error_set(err, STATUS_INVALID_ARGUMENT, "Backup target \"%.64s\" cannot have both directory and %s",
+                             name, of_s3[i]);
+        }
+    }
+    if (str_eq(settings_get(keys, "format"), "restic") && str_empty(settings_get(keys, "encryption_key"))) {
+        return error_set(err, STATUS_INVALID_ARGUMENT,
+                         "Backup target \"%.64s\" needs an encryption_key for format=restic", name);
+    }
+    return STATUS_OK;
+}
+
+int bucket_of_settings(const char *name, const struct settings *keys, struct arena *arena, struct bucket *out,
+                       struct error *err)
+{
+    if (check_complete(name, keys, err) != STATUS_OK) {
+        return (int)err->code;
+    }
+    const char *path = setting(keys, "path", arena), *url = setting(keys, "url", arena);
+    const char *directory = setting(keys, "directory", arena);
+    const size_t length = strlen(directory);
+    *out = (struct bucket){
+        .label = arena_printf(arena, "Backup target \"%.64s\"", name),
+        .name = arena_strdup(arena, name),
+        .format = str_eq(settings_get(keys, "format"), "restic") ? BACKUP_FORMAT_RESTIC : BACKUP_FORMAT_ARCHIVE,
+        .url = *url != '\0' ? join_url(url, setting(keys, "bucket", arena), arena) : "",
+        .directory = arena_strndup(arena, directory, length - (length > 0 && directory[length - 1] == '/')),
+        .path = *path != '\0' ? arena_printf(arena, "%s/", path) : "",
+        .region = setting(keys, "region", arena),
+        .access_key = setting(keys, "access_key", arena),
+        .secret_key = setting(keys, "secret_key", arena),
+        .session_token = setting(keys, "session_token", arena),
+        .authorities = setting(keys, "ca_cert", arena),
+        .encryption_keys = setting(keys, "encryption_key", arena),
+        .verify_schedule = setting(keys, "verify_schedule", arena),
+        .prune_schedule = setting(keys, "prune_schedule", arena),
+        .verify_percent = strtoll(setting(keys, "verify_percent", arena), NULL, 10),
+        .bytes_per_second = bucket_bandwidth(setting(keys, "bandwidth_limit", arena)),
+        .grace_minutes = strtoll(setting(keys, "grace_period", arena), NULL, 10)};
+    return STATUS_OK;
+}
+
 int bucket_of_target(const char *name, struct arena *arena, struct bucket *out, struct error *err)
 {
-    static const char *const required[] = {"url", "bucket", "access_key", "secret_key"};
     if (str_empty(name)) {
         return error_set(err, STATUS_INVALID_ARGUMENT, "The name of the backup target must not be empty");
     }
-    for (size_t i = 0; i < sizeof required / sizeof *required; i++) {
-        if (*target_setting(name, required[i], arena) == '\0') {
-            return error_set(err, STATUS_NOT_FOUND,
-                             "Backup target \"%.64s\" is not configured: the server lacks backups.target.%.64s.%s",
-                             name, name, required[i]);
-        }
-    }
-    const char *path = target_setting(name, "path", arena), *url = target_setting(name, "url", arena);
-    if (*url == '\0') {
-        return error_set(err, STATUS_NOT_FOUND, "Backup target \"%.64s\" has just been removed", name);
-    }
-    *out = (struct bucket){.label = arena_printf(arena, "Backup target \"%.64s\"", name),
-                           .url = join_url(url, target_setting(name, "bucket", arena), arena),
-                           .path = *path != '\0' ? arena_printf(arena, "%s/", path) : "",
-                           .region = target_setting(name, "region", arena),
-                           .access_key = target_setting(name, "access_key", arena),
-                           .secret_key = target_setting(name, "secret_key", arena),
-                           .session_token = target_setting(name, "session_token", arena),
-                           .authorities = target_setting(name, "ca_cert", arena),
-                           .encryption_keys = target_setting(name, "encryption_key", arena),
-                           .grace_minutes = strtoll(target_setting(name, "grace_period", arena), NULL, 10)};
-    return STATUS_OK;
+    const struct settings keys = bucket_settings(name, arena);
+    return bucket_of_settings(name, &keys, arena, out, err);
 }
 
 int bucket_of_request(const Covey__V1__BackupUpload *upload, struct arena *arena, struct bucket *out, struct error *err)
@@ -86,7 +162,11 @@ int bucket_of_request(const Covey__V1__BackupUpload *upload, struct arena *arena
     }
     *out = (struct bucket){.label = arena_printf(arena, "Bucket \"%s\"", upload->bucket_name),
                            .url = join_url(upload->url, upload->bucket_name, arena),
+                           .name = "",
+                           .directory = "",
                            .path = "",
+                           .verify_schedule = "",
+                           .prune_schedule = "",
                            .region = key_value(&server_keys, "backups.target.*.region", NULL),
                            .access_key = upload->access_key,
                            .secret_key = upload->secret_key,
@@ -100,13 +180,17 @@ int bucket_of_request(const Covey__V1__BackupUpload *upload, struct arena *arena
 
 json_t *bucket_command(const struct bucket *bucket, const char *key, struct arena *arena)
 {
-    return json_pack("{s:b, s:b, s:s, s:s, s:s, s:s, s:s, s:s, s:s, s:s+, s:s, s:s, s:{s:s, s:s}}", "batch", true,
-                     "patient", bucket->patient, "session_token", bucket->session_token, "label", bucket->label, "url",
-                     bucket->url, "region", bucket->region, "access_key", bucket->access_key, "secret_key",
-                     bucket->secret_key, "authorities", bucket->authorities, "object", bucket->path, key, "name", key,
-                     "encryption_keys", bucket->encryption_keys, "proxies", "https",
-                     bucket_server_setting("core.proxy_https", arena), "ignore",
-                     bucket_server_setting("core.proxy_ignore_hosts", arena));
+    json_t *command = json_pack(
+        "{s:b, s:b, s:s, s:s, s:s, s:s, s:s, s:s, s:s, s:s+, s:s, s:s, s:{s:s, s:s}}", "batch", true, "patient",
+        bucket->patient, "session_token", bucket->session_token, "label", bucket->label, "url", bucket->url, "region",
+        bucket->region, "access_key", bucket->access_key, "secret_key", bucket->secret_key, "authorities",
+        bucket->authorities, "object", bucket->path, key, "name", key, "encryption_keys", bucket->encryption_keys,
+        "proxies", "https", bucket_server_setting("core.proxy_https", arena), "ignore",
+        bucket_server_setting("core.proxy_ignore_hosts", arena));
+    json_object_update_new(command,
+                           json_pack("{s:s, s:b, s:I}", "directory", bucket->directory, "unmarked", bucket->unmarked,
+                                     "bytes_per_second", (json_int_t)bucket->bytes_per_second));
+    return command;
 }
 
 int bucket_run(const char *verb, json_t *command, json_t **out, struct error *err)
@@ -124,6 +208,7 @@ static int compare_keys(const void *a, const void *b)
     return strcmp(((const struct stored *)a)->key, ((const struct stored *)b)->key);
 }
 
+/* Appends the page's objects, with only `key` and `size`. */
 static void add_page(const struct bucket *bucket, const char *prefix, const json_t *page, struct arena *arena,
                      struct stored **list, size_t *count)
 {
@@ -132,38 +217,112 @@ static void add_page(const struct bucket *bucket, const char *prefix, const json
     json_array_foreach(json_object_get(page, "objects"), i, object)
     {
         const char *name = backup_text(object, "key");
-        struct stored one = {.size = json_integer_value(json_object_get(object, "size"))};
-        one.key = str_prefix(name, bucket->path) ? arena_strdup(arena, name + strlen(bucket->path)) : "";
-        if (str_prefix(one.key, prefix) && stored_parse(one.key, arena, &one.name)) {
-            *list = arena_grow(arena, *list, *count, sizeof one);
-            (*list)[(*count)++] = one;
+        if (str_prefix(name, bucket->path) && str_prefix(name + strlen(bucket->path), prefix)) {
+            *list = arena_grow(arena, *list, *count, sizeof **list);
+            (*list)[(*count)++] = (struct stored){arena_strdup(arena, name + strlen(bucket->path)),
+                                                  json_integer_value(json_object_get(object, "size"))};
         }
     }
 }
 
-int bucket_list(const struct bucket *bucket, const char *prefix, struct arena *arena, struct stored **out,
-                size_t *count, struct error *err)
+static int list_objects(const struct bucket *bucket, const char *prefix, struct arena *arena, struct stored **out,
+                        size_t *count, struct error *err)
 {
-    const char *next = "";
+    const char *next = "", *after = "";
+    bool may_skip = *prefix == '\0'; /* the repositories, which can have millions of objects */
     *out = NULL;
     *count = 0;
-    for (unsigned pages = 0; pages == 0 || *next != '\0'; pages++) {
+    for (unsigned pages = 0; pages == 0 || *next != '\0' || *after != '\0'; pages++) {
         if (pages == LIST_PAGES_MAX) {
             return error_set(err, STATUS_RESOURCE_EXHAUSTED, "%s: The list has more than %d pages", bucket->label,
                              LIST_PAGES_MAX);
         }
         json_t *command = bucket_command(bucket, prefix, arena), *page = NULL;
-        json_object_set_new(command, "next", json_string(next));
+        json_object_update_new(command, json_pack("{s:s, s:s}", "next", next, "after", after));
         if (bucket_run("s3-list", command, &page, err) != STATUS_OK) {
             return (int)err->code;
         }
         add_page(bucket, prefix, page, arena, out, count);
         next = arena_strdup(arena, backup_text(page, "next"));
+        after = "";
         json_decref(page);
+        if (may_skip && *next != '\0' && *count > 0 && str_prefix((*out)[*count - 1].key, BUCKET_RESTIC_DIRECTORY)) {
+            may_skip = false;
+            next = "";
+            after = arena_printf(arena, "%s" BUCKET_RESTIC_DIRECTORY "~", bucket->path);
+        }
     }
     if (*count > 1) {
         qsort(*out, *count, sizeof **out, compare_keys);
     }
+    return STATUS_OK;
+}
+
+int bucket_list(const struct bucket *bucket, const char *prefix, struct arena *arena, struct stored **out,
+                size_t *count, struct error *err)
+{
+    size_t all = 0;
+    *count = 0;
+    if (list_objects(bucket, prefix, arena, out, &all, err) != STATUS_OK) {
+        return (int)err->code;
+    }
+    for (size_t i = 0; i < all; i++) {
+        struct stored one = (*out)[i];
+        if (stored_parse(one.key, arena, &one.name)) {
+            (*out)[(*count)++] = one;
+        }
+    }
+    return STATUS_OK;
+}
+
+int bucket_list_names(const struct bucket *bucket, const char *prefix, struct arena *arena, const char ***names,
+                      size_t *count, struct error *err)
+{
+    struct stored *list = NULL;
+    if (list_objects(bucket, prefix, arena, &list, count, err) != STATUS_OK) {
+        return (int)err->code;
+    }
+    *names = arena_alloc(arena, (*count + 1) * sizeof **names);
+    for (size_t i = 0; i < *count; i++) {
+        (*names)[i] = list[i].key;
+    }
+    return STATUS_OK;
+}
+
+int bucket_put(const struct bucket *bucket, const char *key, const void *data, size_t size, struct error *err)
+{
+    if (size == 0 || size > BUCKET_SMALL_BYTES_MAX) {
+        return error_set(err, STATUS_RESOURCE_EXHAUSTED, "%s: \"%s\" must have 1 to %d bytes", bucket->label, key,
+                         BUCKET_SMALL_BYTES_MAX);
+    }
+    struct arena arena;
+    char salt[2 * BUCKET_SALT_BYTES + 1], *encoded = base64_encode(data, size);
+    arena_init(&arena);
+    random_hex(salt, BUCKET_SALT_BYTES);
+    json_t *command = bucket_command(bucket, key, &arena);
+    json_object_update_new(command, json_pack("{s:s, s:s}", "data", encoded, "salt", salt));
+    free(encoded);
+    arena_clear(&arena);
+    return bucket_run("s3-put", command, NULL, err);
+}
+
+int bucket_get(const struct bucket *bucket, const char *key, struct buf *out, struct error *err)
+{
+    struct arena arena;
+    arena_init(&arena);
+    json_t *command = bucket_command(bucket, key, &arena), *answer = NULL;
+    arena_clear(&arena);
+    json_object_set_new(command, "size", json_integer(BUCKET_SMALL_BYTES_MAX));
+    if (bucket_run("s3-get", command, &answer, err) != STATUS_OK) {
+        return (int)err->code;
+    }
+    size_t size = 0;
+    uint8_t *data = base64_decode(backup_text(answer, "data"), &size);
+    if (data != NULL) {
+        buf_add(out, data, size);
+    }
+    free(data);
+    json_decref(answer);
     return STATUS_OK;
 }
 
@@ -191,22 +350,27 @@ int bucket_delete(const struct bucket *bucket, const char *key, struct arena *ar
     return bucket_run("s3-delete", bucket_command(bucket, key, arena), NULL, err);
 }
 
-static int download_parts(const struct bucket *bucket, const struct stored *backup, struct rpc_call *call,
+static int download_parts(const struct bucket *bucket, const struct stored *backup,
+                          const struct bucket_progress *progress, struct arena *arena,
                           const struct host_backup_upload *file, struct error *err)
 {
     char *path = host_backup_path(the_daemon->host, file->id, err);
     int status = path != NULL ? STATUS_OK : (int)err->code;
     bool last = false;
     for (json_int_t number = 1; status == STATUS_OK && !last;) {
-        status = rpc_call_cancelled(call) ? error_set(err, STATUS_CANCELLED, "The download was interrupted")
-                                          : host_backup_check_space(file, err);
+        status = host_backup_check_space(file, err);
         if (status != STATUS_OK) {
             break;
         }
-        json_t *command = bucket_command(bucket, backup->key, rpc_arena(call)), *answer = NULL;
+        json_t *command = bucket_command(bucket, backup->key, arena), *answer = NULL;
         json_object_update_new(command, json_pack("{s:b, s:s, s:I, s:I}", "patient", true, "append_to", path, "number",
                                                   number, "size", (json_int_t)backup->size));
+        json_object_set_new(command, "batch", json_boolean(!progress->single_parts));
         status = bucket_run("s3-get-part", command, &answer, err);
+        if (status == STATUS_OK) {
+            struct stat st = {0};
+            status = progress->report(progress->ud, fstat(file->fd, &st) == 0 ? st.st_size : 0, err);
+        }
         number = json_integer_value(json_object_get(answer, "next"));
         last = json_is_true(json_object_get(answer, "last"));
         json_decref(answer);
@@ -215,8 +379,20 @@ static int download_parts(const struct bucket *bucket, const struct stored *back
     return status;
 }
 
+static int check_call(void *call, int64_t bytes, struct error *err)
+{
+    return rpc_call_cancelled(call) ? error_set(err, STATUS_CANCELLED, "The download was interrupted") : STATUS_OK;
+}
+
 int bucket_download(const struct bucket *bucket, const struct stored *backup, struct rpc_call *call,
                     struct host_backup_upload *out, struct error *err)
+{
+    return bucket_download_with(bucket, backup, &(struct bucket_progress){check_call, call}, rpc_arena(call), out, err);
+}
+
+int bucket_download_with(const struct bucket *bucket, const struct stored *backup,
+                         const struct bucket_progress *progress, struct arena *arena, struct host_backup_upload *out,
+                         struct error *err)
 {
     /* Whoever can write to the bucket could otherwise put an unencrypted backup in the place of an encrypted one. */
     if (backup->name.encrypted != (*bucket->encryption_keys != '\0')) {
@@ -227,7 +403,7 @@ int bucket_download(const struct bucket *bucket, const struct stored *backup, st
     }
     int status = host_backup_begin(the_daemon->host, out, err);
     if (status == STATUS_OK) {
-        status = download_parts(bucket, backup, call, out, err);
+        status = download_parts(bucket, backup, progress, arena, out, err);
     }
     host_backup_end(the_daemon->host, out, status == STATUS_OK);
     return status;

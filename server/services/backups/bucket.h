@@ -1,5 +1,6 @@
-/* S3 buckets. covey-download makes the requests, so the functions that reach a bucket block and must not run
- * inside a transaction. Results live in the given arena. A `key` is an object's name below the bucket's path. */
+/* The storage of a backup target: an S3 bucket, or a directory that is used like one. covey-download makes the
+ * requests, so the functions that reach a bucket block and must not run inside a transaction. Results live in the given
+ * arena. A `key` is an object's name below the bucket's path. */
 #ifndef COVEY_SERVER_BACKUPS_BUCKET_H
 #define COVEY_SERVER_BACKUPS_BUCKET_H
 
@@ -8,14 +9,23 @@
 #include "server/core/operations/operations.h"
 #include "server/model/bucket_rules.h"
 
+enum { BUCKET_SALT_BYTES = 32 }; /* of an encrypted object */
+
 struct bucket {        /* no text is NULL */
     const char *label; /* for errors */
-    const char *url;   /* with the bucket's name */
-    const char *path;  /* "", or with a final slash */
+    const char *name;  /* of the target; "" for a bucket that a request describes */
+    enum backup_format format;
+    const char *url;       /* with the bucket's name; "" for a directory */
+    const char *directory; /* without a final slash; "" for S3 */
+    const char *path;      /* "", or with a final slash */
     const char *region, *access_key, *secret_key, *authorities, *encryption_keys;
     const char *session_token;
+    const char *verify_schedule, *prune_schedule;
+    int64_t verify_percent;
+    int64_t bytes_per_second; /* 0 means no limit */
     int64_t grace_minutes;
-    bool patient; /* its requests outlast an outage, because a failure would discard work */
+    bool unmarked; /* the directory is being added, and need not have BUCKET_MARKER yet */
+    bool patient;  /* its requests outlast an outage, because a failure would discard work */
 };
 
 struct stored {
@@ -29,6 +39,13 @@ struct stored {
 const char *bucket_server_setting(const char *key, struct arena *arena);
 /* Reads the server's backups.target.NAME.* keys. Never blocks. */
 int bucket_of_target(const char *name, struct arena *arena, struct bucket *out, struct error *err);
+/* The same for keys that need not be stored, named without "backups.target.NAME.". */
+int bucket_of_settings(const char *name, const struct settings *keys, struct arena *arena, struct bucket *out,
+                       struct error *err);
+/* The keys that are set for a target, in that form. Never blocks. */
+struct settings bucket_settings(const char *name, struct arena *arena);
+/* The names of all targets that have a key, in order. Never blocks. */
+size_t bucket_target_names(struct arena *arena, const char ***out);
 /* Validates the `target` of a backup request, which names a target or describes a bucket. */
 int bucket_of_request(const Covey__V1__BackupUpload *upload, struct arena *arena, struct bucket *out,
                       struct error *err);
@@ -39,12 +56,29 @@ int bucket_run(const char *verb, json_t *command, json_t **out, struct error *er
 /* Lists the backups whose keys begin with `prefix`, ordered by key. Objects with other names are left out. */
 int bucket_list(const struct bucket *bucket, const char *prefix, struct arena *arena, struct stored **out,
                 size_t *count, struct error *err);
+/* Lists the keys of all objects that begin with `prefix`, whatever they are. */
+int bucket_list_names(const struct bucket *bucket, const char *prefix, struct arena *arena, const char ***names,
+                      size_t *count, struct error *err);
+/* Store and read an object of 1 to BUCKET_SMALL_BYTES_MAX bytes with one request, encrypted like the backups. The
+ * second appends to *out, or returns NOT_FOUND. */
+enum { BUCKET_SMALL_BYTES_MAX = 2 << 20 };
+int bucket_put(const struct bucket *bucket, const char *key, const void *data, size_t size, struct error *err);
+int bucket_get(const struct bucket *bucket, const char *key, struct buf *out, struct error *err);
 int bucket_find(const struct bucket *bucket, const char *key, struct arena *arena, struct stored *out,
                 struct error *err);
 int bucket_delete(const struct bucket *bucket, const char *key, struct arena *arena, struct error *err);
 /* Downloads and decrypts a backup into a new upload of this member, which the caller removes after a success. */
 int bucket_download(const struct bucket *bucket, const struct stored *backup, struct rpc_call *call,
                     struct host_backup_upload *out, struct error *err);
+struct bucket_progress {
+    /* Runs after each step, when the upload's file has `bytes`. An error ends the download. */
+    int (*report)(void *ud, int64_t bytes, struct error *err);
+    void *ud;
+    bool single_parts; /* a step is one part, instead of all that a few seconds allow */
+};
+int bucket_download_with(const struct bucket *bucket, const struct stored *backup,
+                         const struct bucket_progress *progress, struct arena *arena, struct host_backup_upload *out,
+                         struct error *err);
 
 /* ---- upload.c: on the leader ---- */
 struct upload {
@@ -60,8 +94,6 @@ int upload_file(const struct upload *upload, const char *key, int64_t *size, str
 int upload_identify(struct stored_name *name, struct arena *arena, struct error *err);
 /* Sends the file under this name, and checks that the bucket lists it. */
 int upload_named(const struct upload *upload, const struct stored_name *name, struct error *err);
-/* After upload_named(): deletes the older backups that compete with this one, so that `keep` remain. */
-int upload_prune(const struct upload *upload, const struct stored_name *name, int64_t keep, struct error *err);
 
 /* ---- catalog.c: on the leader ---- */
 /* Makes sure that the bucket has the cluster's configuration as of `since_ns` or later. */
@@ -82,8 +114,8 @@ int backup_upload(struct op *op, const ProtobufCMessage *request, const struct b
 /* Passes the failure of a scheduled backup on to backup_watch_failure(). */
 void backup_upload_failed(const ProtobufCMessage *request, const struct backup *backup, const struct error *failure);
 /* Completes `name`, stores the file under it, and then applies retention if it is scheduled. */
-int backup_send_to_target(const struct upload *upload, const char *target, struct stored_name *name, int64_t keep,
-                          struct error *err);
+int backup_send_to_target(const struct upload *upload, const char *target, struct stored_name *name,
+                          const struct retention *keep, struct error *err);
 
 /* ---- database.c ---- */
 /* bucket_of_target(), unless the database must not be sent there. */

@@ -4,6 +4,7 @@
 #include "bucket.h"
 #include "covey/internal/v1/recovery.pb-c.h"
 #include "covey/v1/common.pb-c.h"
+#include "retention.h"
 #include "server/core/base/keys.h"
 #include "server/core/scheduler/timetable.h"
 #include "server/services/volumes/admission.h"
@@ -97,8 +98,8 @@ static int send_database(struct op *op, const Request *request, struct error *er
         status = write_database(&file, err);
     }
     if (status == STATUS_OK) {
-        status =
-            backup_send_to_target(&upload, request->backup_target, &name, config_int("backups.database.keep"), err);
+        const struct retention keep = retention_of_database();
+        status = backup_send_to_target(&upload, request->backup_target, &name, &keep, err);
     }
     host_backup_end(the_daemon->host, &file, false);
     return status;

@@ -1,6 +1,7 @@
 /* Requests the backups that backups.schedule asks for, and keeps the newest backups.keep of those on members. */
 #include "backups.h"
 
+#include "retention.h"
 #include "server/core/base/restrictions.h"
 #include "server/model/key_table.h"
 #include "server/model/storage_keys.h"
@@ -12,7 +13,7 @@ static struct backup_plan read_keys(const struct settings *config, const struct 
 {
     return (struct backup_plan){.schedule = settings_get(config, "backups.schedule"),
                                 .target = settings_get(config, "backups.target"),
-                                .keep = key_integer(table, "backups.keep", settings_get(config, "backups.keep")),
+                                .keep = retention_of_config(config, table),
                                 .timing = id};
 }
 
@@ -50,13 +51,12 @@ static int plan_volume(struct sql *sql, const struct volume *volume, struct aren
             out->schedule = plan.schedule;
             out->timing = plan.timing;
             out->target = !str_empty(out->target) ? out->target : plan.target;
-            out->keep = settings_get(&volume->config, "backups.keep") != NULL ? out->keep : plan.keep;
+            out->keep = retention_override(&plan.keep, &volume->config);
         }
     }
     /* The schedule may have ended during a backup, and the default may be far less than its instance had kept. */
-    if ((str_empty(out->schedule) || str_eq(out->schedule, "@never")) &&
-        settings_get(&volume->config, "backups.keep") == NULL) {
-        out->keep = INT64_MAX;
+    if ((str_empty(out->schedule) || str_eq(out->schedule, "@never")) && !retention_is_set(&volume->config)) {
+        out->keep.last = INT64_MAX;
     }
     return STATUS_OK;
 }
@@ -188,25 +188,9 @@ void backups_scheduled(void)
 
 int backups_keep_newest(struct sql *sql, const struct backup_owner *owner, struct arena *arena, struct error *err)
 {
-    const struct backup_filter filter = backup_filter_of(owner);
     struct backup_plan plan = {0};
-    int64_t *old = NULL;
-    size_t count = 0;
     if (backup_plan_of(sql, owner, arena, &plan, err) != STATUS_OK) {
         return (int)err->code;
     }
-    struct sql_stmt *s = sql_query(sql,
-                                   "SELECT id FROM backups WHERE (instance_id = ?1 OR storage_volume_id = ?2)"
-                                   " AND scheduled = 1 AND operation = ''"
-                                   " ORDER BY creation_date DESC, id DESC LIMIT -1 OFFSET ?3",
-                                   "iii", filter.instance, filter.volume, plan.keep);
-    while (sql_next(s)) {
-        old = arena_grow(arena, old, count, sizeof *old);
-        old[count++] = sql_int(s, 0);
-    }
-    int status = sql_done(s, err);
-    for (size_t i = 0; i < count && status == STATUS_OK; i++) {
-        status = backups_drop(sql, &(struct backup_filter){.id = old[i]}, err);
-    }
-    return status;
+    return retention_apply_to_rows(sql, owner, &plan.keep, arena, err);
 }

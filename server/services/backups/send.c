@@ -1,6 +1,7 @@
 /* The steps that create.c adds for a backup of an instance or a volume that goes to a bucket. See bucket.h. */
 #include "bucket.h"
 
+#include "retention.h"
 #include "server/services/volumes/admission.h"
 
 const Covey__V1__BackupUpload *backup_upload_of(const ProtobufCMessage *request)
@@ -61,8 +62,8 @@ int backup_prepare_upload(struct op *op, const ProtobufCMessage *request, const 
     return catalog_store(op, &bucket, backup->created_ns, err);
 }
 
-int backup_send_to_target(const struct upload *upload, const char *target, struct stored_name *name, int64_t keep,
-                          struct error *err)
+int backup_send_to_target(const struct upload *upload, const char *target, struct stored_name *name,
+                          const struct retention *keep, struct error *err)
 {
     name->encrypted = *upload->bucket->encryption_keys != '\0';
     if (upload_identify(name, op_arena(upload->op), err) != STATUS_OK || upload_named(upload, name, err) != STATUS_OK) {
@@ -71,7 +72,7 @@ int backup_send_to_target(const struct upload *upload, const char *target, struc
     op_set_metadata(upload->op, "key", json_string(stored_key(name, op_arena(upload->op))));
     backup_watch_success(target, name);
     crash_point("backup:stored");
-    if (name->scheduled && upload_prune(upload, name, keep, err) != STATUS_OK) {
+    if (name->scheduled && retention_apply(upload->op, upload->bucket, name, keep, err) != STATUS_OK) {
         return error_prefix(err, "The backup was stored, but older ones were not deleted");
     }
     return STATUS_OK;
@@ -112,7 +113,7 @@ int backup_upload(struct op *op, const ProtobufCMessage *request, const struct b
                                .created_ms = backup->created_ns / 1000000,
                                .id = owner->volume != NULL ? backup->volume : backup->instance,
                                .scheduled = backup->scheduled};
-    return backup_send_to_target(&upload, target->name, &name, planning.plan.keep, err);
+    return backup_send_to_target(&upload, target->name, &name, &planning.plan.keep, err);
 }
 
 void backup_upload_failed(const ProtobufCMessage *request, const struct backup *backup, const struct error *failure)

@@ -1,4 +1,4 @@
-/* Sends a member's file to a bucket, and applies retention. The leader directs the multipart upload, so it can discard
+/* Sends a member's file to a bucket. The leader directs the multipart upload, so it can discard
  * the parts if the member dies. The data goes from the member to the bucket. See bucket.h. */
 #include "bucket.h"
 
@@ -9,7 +9,6 @@
 #include <string.h>
 
 enum {
-    SALT_BYTES = 32,
     SERVER_ID_DIGITS = 16,
 };
 
@@ -68,7 +67,7 @@ static void discard_parts(json_t *command)
 
 int upload_file(const struct upload *upload, const char *key, int64_t *size, struct error *err)
 {
-    char salt[2 * SALT_BYTES + 1];
+    char salt[2 * BUCKET_SALT_BYTES + 1];
     json_t *command = bucket_command(upload->bucket, key, op_arena(upload->op)), *begun = NULL;
     if (op_taken_up(upload->op)) {
         discard_parts(json_incref(command));
@@ -78,7 +77,7 @@ int upload_file(const struct upload *upload, const char *key, int64_t *size, str
         json_decref(command);
         return (int)err->code;
     }
-    random_hex(salt, SALT_BYTES);
+    random_hex(salt, BUCKET_SALT_BYTES);
     json_object_update_new(command, json_pack("{s:s, s:s}", "upload", backup_text(begun, "upload"), "salt", salt));
     json_object_set(command, "region", json_object_get(begun, "region"));
     json_decref(begun);
@@ -139,25 +138,6 @@ int upload_named(const struct upload *upload, const struct stored_name *name, st
         }
         return error_set(err, STATUS_DATA_LOSS, "%s has stored %" PRId64 " of the backup's %" PRId64 " bytes",
                          upload->bucket->label, found.size, size);
-    }
-    return STATUS_OK;
-}
-
-int upload_prune(const struct upload *upload, const struct stored_name *name, int64_t keep, struct error *err)
-{
-    struct arena *arena = op_arena(upload->op);
-    struct stored *list = NULL;
-    size_t count = 0;
-    int64_t kept = 1;
-    if (bucket_list(upload->bucket, stored_directory(name, arena), arena, &list, &count, err) != STATUS_OK) {
-        return (int)err->code;
-    }
-    /* Newer backups neither count nor are deleted, so two overlapping runs cannot delete each other's. */
-    for (size_t i = count; i-- > 0;) {
-        if (stored_competes(name, &list[i].name) && list[i].name.created_ms < name->created_ms && ++kept > keep &&
-            bucket_delete(upload->bucket, list[i].key, arena, err) != STATUS_OK) {
-            return (int)err->code;
-        }
     }
     return STATUS_OK;
 }

@@ -212,20 +212,14 @@ static const json_t *list_of(struct round *round, const char *target, const stru
 /* Users also send backups to targets that no schedule names. */
 static void list_all_targets(struct round *round)
 {
-    static const char prefix[] = "backups.target.";
-    const struct view *view = view_get();
-    for (size_t i = 0; i < view->message->n_config; i++) {
-        const char *key = view->message->config[i]->key, *field = strrchr(key, '.');
+    const char **names = NULL;
+    const size_t count = bucket_target_names(round->arena, &names);
+    for (size_t i = 0; i < count; i++) {
         struct bucket bucket;
-        if (!str_prefix(key, prefix) || !str_eq(field, ".url") || field < key + strlen(prefix)) {
-            continue;
-        }
-        const char *target = arena_strndup(round->arena, key + strlen(prefix), (size_t)(field - key) - strlen(prefix));
-        if (bucket_of_target(target, round->arena, &bucket, ERROR_IGNORED) == STATUS_OK) {
-            list_of(round, target, &bucket);
+        if (bucket_of_target(names[i], round->arena, &bucket, ERROR_IGNORED) == STATUS_OK) {
+            list_of(round, names[i], &bucket);
         }
     }
-    view_unref(view);
 }
 
 static void keep_newer(json_t *times, const char *name, int64_t created_ms)

@@ -9,6 +9,7 @@
 #include "server/core/events/events.h"
 #include "server/core/operations/operations.h"
 #include "server/cluster/members.h"
+#include "server/model/bucket_rules.h"
 #include "server/model/server_keys.h"
 #include <stdlib.h>
 #include <string.h>
@@ -138,7 +139,7 @@ static int check_request(Covey__Internal__V1__SetConfigRequest *request, struct 
         const struct view *view = view_get();
         const bool mixed = view->message->n_members > 1 && view->message->api_extensions < COVEY_API_0_3;
         view_unref(view);
-        if (mixed && str_eq(key->name, "backups.target.*.session_token") && entry->value[0] != '\0') { /* others would show it */
+        if (mixed && bucket_key_is_new(key->name) && entry->value[0] != '\0') {
             return error_set(err, STATUS_FAILED_PRECONDITION, "Cannot set %s until all members are upgraded", entry->key);
         }
         if (key->hidden && !key->unhashed && entry->value[0] != '\0') {

@@ -321,6 +321,9 @@ static int check_initial(struct sql *sql, const struct check *check, struct erro
         if (str_prefix(key, "initial.") && volume_require_level(sql, COVEY_API_APPLICATIONS, err) != STATUS_OK) {
             return error_prefix(err, "Cannot set %s yet", key);
         }
+        if (str_prefix(key, "backups.keep.") && volume_require_level(sql, COVEY_API_0_3, err) != STATUS_OK) {
+            return error_prefix(err, "Cannot set %s yet", key);
+        }
     }
     return STATUS_OK;
 }

@@ -67,9 +67,35 @@ static void retention_spares_what_is_not_its_own(void **state)
     assert_false(stored_competes(&volume, &namesake));
 }
 
+static void directories_are_absolute(void **state)
+{
+    static const char *const good[] = {"/mnt", "/mnt/my backups/", "/a/.b"};
+    static const char *const bad[] = {"", "/", "//", "mnt", "/a//", "/a/../b", "/a\n"};
+    for (size_t i = 0; i < sizeof good / sizeof *good; i++) {
+        assert_int_equal(bucket_directory_check(good[i], ERROR_IGNORED), STATUS_OK);
+    }
+    for (size_t i = 0; i < sizeof bad / sizeof *bad; i++) {
+        assert_int_equal(bucket_directory_check(bad[i], ERROR_IGNORED), STATUS_INVALID_ARGUMENT);
+    }
+}
+
+static void bandwidth_has_bytes_or_bits(void **state)
+{
+    static const char *const bad[] = {"10", "1bit", "fast", "-1MB", "bit", "/s", "10MB/h", "99999EB"};
+    assert_int_equal(bucket_bandwidth(""), 0);
+    assert_int_equal(bucket_bandwidth("10MiB"), 10 << 20);
+    assert_int_equal(bucket_bandwidth("2MB/s"), 2000000);
+    assert_int_equal(bucket_bandwidth("100Mbit"), 12500000);
+    for (size_t i = 0; i < sizeof bad / sizeof *bad; i++) {
+        assert_int_equal(bucket_bandwidth_check(bad[i], ERROR_IGNORED), STATUS_INVALID_ARGUMENT);
+    }
+}
+
 int main(void)
 {
     const struct CMUnitTest tests[] = {
+        cmocka_unit_test(directories_are_absolute),
+        cmocka_unit_test(bandwidth_has_bytes_or_bits),
         cmocka_unit_test(any_name_survives),
         cmocka_unit_test(other_objects_are_no_backups),
         cmocka_unit_test(retention_spares_what_is_not_its_own),
