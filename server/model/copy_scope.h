@@ -8,4 +8,6 @@ enum copy_scope {
     COPY_MIRROR_ALL, /* also all other marker files, as in a stream of the pool's driver */
 };
 
+#define COPY_SEGMENT_PREFIX "changes." /* after VOLUME_MARKS: the files in which covey-archive records changes */
+
 #endif

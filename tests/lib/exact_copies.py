@@ -101,6 +101,11 @@ class Subject:
         for one, found in zip(wanted, harness.wait_until(read, 60, f"the replica on {member.name}"), strict=True):
             assert_same(one, found)
 
+    def check_merged_replica(self, wanted: State, member: Member) -> None:
+        """In a full pool, the new replica has its files once the former one is deleted."""
+        harness.wait_until(lambda: not sql(self.asked, "SELECT id FROM volume_copies"), 120, "the merge")
+        self.check_replica(wanted, member)
+
     def check(self, wanted: State, name: str = "c1", unit_ns: int = 1) -> None:
         def rounded(files: dict[str, Any]) -> dict[str, Any]:
             return {path: [*facts[:3], facts[3] // unit_ns, *facts[4:]] for path, facts in files.items()}

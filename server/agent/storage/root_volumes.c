@@ -1,6 +1,7 @@
 /* The root volumes of instances; see volumes.h. */
 #include "volumes.h"
 
+#include "deltas.h"
 #include "disk.h"
 #include "machine_volume.h"
 #include "server/agent/registry/registry.h"
@@ -97,7 +98,7 @@ int volumes__root_make(struct host *host, const InstanceSpec *spec, const struct
 {
     struct pool pool;
     char *path = NULL;
-    int status = open_root(host, spec, VOLUME_FILES, &pool, &path, err);
+    int status = open_root(host, spec, VOLUME_TARGET, &pool, &path, err);
     if (!status && access(path, F_OK) == 0) { /* from an earlier attempt, or another instance's */
         status = volumes__owner(path, spec->uuid) == OWNER_SAME
                      ? STATUS_OK
@@ -171,6 +172,9 @@ int volumes__root_delete(struct host *host, const InstanceSpec *spec, struct err
     int status = open_root(host, spec, VOLUME_DIRECTORY, &pool, &path, err);
     if (status == STATUS_OK) {
         status = volumes__check_mounted(&pool, path, err);
+    }
+    if (status == STATUS_OK) {
+        status = deltas__release_base(&pool, path, err);
     }
     pool__close(&pool);
     /* A volume named after its instance may belong to a later instance of that name. IDs are never reused. */

@@ -3,6 +3,7 @@
 
 #include "disk.h"
 #include "empty_root.h"
+#include "held_volumes.h"
 #include "idmaps.h"
 #include "quiesce.h"
 #include "server/agent/registry/registry.h"
@@ -120,6 +121,11 @@ int volume__open_existing(struct host *host, const VolumeSpec *spec, enum volume
     if (status != STATUS_OK) {
         return status;
     }
+    char *held = spec->kind == COVEY__INTERNAL__V1__VOLUME_KIND__VOLUME_SNAPSHOT ? held_volumes__find(spec->id) : NULL;
+    if (held != NULL) {
+        free(out->path);
+        out->path = held;
+    }
     return volume__check_exists(out, err);
 }
 
@@ -204,7 +210,7 @@ static int create_if_missing(const struct opened_volume *volume, const struct vo
 int volumes__receive(struct host *host, const VolumeSpec *spec, const struct volume_content *content, struct error *err)
 {
     struct opened_volume volume;
-    int status = volume__open(host, spec, VOLUME_FILES, &volume, err);
+    int status = volume__open(host, spec, VOLUME_TARGET, &volume, err);
     if (status == STATUS_OK) {
         status = create_if_missing(&volume, content, err);
     }

@@ -2,6 +2,7 @@
 #include "volumes.h"
 
 #include "bases.h"
+#include "deltas.h"
 #include "image_volumes.h"
 #include "links.h"
 #include "machine_volume.h"
@@ -24,13 +25,12 @@ enum {
     READ_WAIT_MS = 3000, /* enough for a cancelled backup to end */
     READ_POLL_MS = 50,
 };
-#define VOLUME_MARK "instance.uuid" /* in a root volume: the UUID of its instance */
 
 /* ---- creating ---- */
 
 enum volume_owner volumes__owner(const char *path, const char *uuid)
 {
-    char *mark = xasprintf("%s/" VOLUME_MARK, path);
+    char *mark = xasprintf("%s/" VOLUME_OWNER_MARK, path);
     struct buf text = {0};
     bool known = !str_empty(uuid) && file_read(mark, MARK_BYTES_MAX, &text, ERROR_IGNORED) == STATUS_OK;
     enum volume_owner owner = !known ? OWNER_UNKNOWN : str_eq(text.data, uuid) ? OWNER_SAME : OWNER_OTHER;
@@ -47,7 +47,7 @@ static char *temporary_path(const char *path, const char *prefix)
 }
 
 /* Without quota support the volume has no limit, as in LXD; its size then only counts for its project. */
-static int set_limit(const struct pool *pool, const char *path, int64_t size, struct error *err)
+int volumes__set_limit(const struct pool *pool, const char *path, int64_t size, struct error *err)
 {
     struct error why = ERROR_INIT;
     int status =
@@ -70,7 +70,7 @@ int volumes__limit(const struct pool *pool, const char *path, int64_t size, stru
         return error_set(err, STATUS_FAILED_PRECONDITION,
                          "The volume holds %lld bytes, more than a size of %lld allows", (long long)used,
                          (long long)size);
-    return set_limit(pool, path, size, err);
+    return volumes__set_limit(pool, path, size, err);
 }
 
 static int limit_new(const struct volume_plan *plan, const char *folder, struct error *err)
@@ -78,9 +78,10 @@ static int limit_new(const struct volume_plan *plan, const char *folder, struct 
     if (plan->machine) {
         return plan->grows_disk ? machine_volume__size_new(plan->pool, folder, plan->size, err) : STATUS_OK;
     }
-    return !plan->size                ? STATUS_OK
-           : plan->content->is_volume ? set_limit(plan->pool, folder, plan->size, err) /* even if it is already full */
-                                      : volumes__limit(plan->pool, folder, plan->size, err);
+    return !plan->size ? STATUS_OK
+           : plan->content->is_volume
+               ? volumes__set_limit(plan->pool, folder, plan->size, err) /* even if it is already full */
+               : volumes__limit(plan->pool, folder, plan->size, err);
 }
 
 /* Updates a clone to the volume's final content. */
@@ -110,7 +111,7 @@ static int create_as_clone(const struct volume_plan *plan, const char *original,
 }
 
 /* The file system must hold the source's disk, which may be larger than the plan says. */
-static int create_for_machine(const struct volume_plan *plan, const char *folder, struct error *err)
+static int measure_capacity(const struct volume_plan *plan, int64_t *capacity, struct error *err)
 {
     const struct volume_content *content = plan->content;
     const struct pool *pool = plan->pool;
@@ -119,8 +120,16 @@ static int create_for_machine(const struct volume_plan *plan, const char *folder
         return (int)err->code;
     }
     bytes = bytes > plan->size ? bytes : plan->size;
-    const int64_t capacity = machine_volume__capacity(pool, bytes > 0 ? bytes : MACHINE_DEFAULT_DISK_BYTES);
-    if (pool->driver->volume_make(pool, folder, capacity, err) != STATUS_OK) {
+    *capacity = machine_volume__capacity(pool, bytes > 0 ? bytes : MACHINE_DEFAULT_DISK_BYTES);
+    return STATUS_OK;
+}
+
+static int create_for_machine(const struct volume_plan *plan, const char *folder, struct error *err)
+{
+    const struct volume_content *content = plan->content;
+    int64_t capacity = 0;
+    if (measure_capacity(plan, &capacity, err) != STATUS_OK ||
+        plan->pool->driver->volume_make(plan->pool, folder, capacity, err) != STATUS_OK) {
         return (int)err->code;
     }
     machine_volume__prepare(folder);
@@ -145,9 +154,22 @@ static int create_and_fill(const struct volume_plan *plan, const char *folder, s
     return plan->content->fill(plan->content->ud, folder, err);
 }
 
+static int create_as_delta(const struct volume_plan *plan, const char *folder, struct error *err)
+{
+    int64_t limit = plan->size;
+    if ((plan->machine && measure_capacity(plan, &limit, err) != STATUS_OK) ||
+        deltas__begin(plan, folder, limit, err) != STATUS_OK) {
+        return (int)err->code;
+    }
+    return plan->content->fill(plan->content->ud, folder, err);
+}
+
 static int fill_volume(const struct volume_plan *plan, const char *folder, struct error *err)
 {
     const struct volume_content *content = plan->content;
+    if (content->delta_of != NULL) {
+        return create_as_delta(plan, folder, err);
+    }
     char *original = NULL;
     int status = content->original != NULL && pool__clones(plan->pool)
                      ? content->original(content->ud, plan->pool, &original, err)
@@ -187,6 +209,22 @@ static int rename_into_place(const char *folder, const char *path, bool replace)
     if (result < 0 && errno == ENOTEMPTY) /* a volume is never empty */
         errno = EEXIST;
     return result;
+}
+
+static int sync_parent(const char *path, struct error *err)
+{
+    char *parent = xasprintf("%.*s", (int)(strrchr(path, '/') - path), path);
+    const int status = host__sync_dir(parent, err);
+    free(parent);
+    return status;
+}
+
+int volumes__exchange(const char *next, const char *path, struct error *err)
+{
+    if (rename_into_place(next, path, true) < 0) {
+        return error_errno(err, errno, "Failed to move the volume into place");
+    }
+    return sync_parent(path, err);
 }
 
 /* The paths of permanently removed volumes, whose IDs are never reused. A former leader that was stalled may still
@@ -355,7 +393,7 @@ static int put_shared(const struct volume_plan *plan, const char *folder, struct
 
 static int write_owner(const char *folder, const char *uuid, struct error *err)
 {
-    char *mark = xasprintf("%s/" VOLUME_MARK, folder);
+    char *mark = xasprintf("%s/" VOLUME_OWNER_MARK, folder);
     const int status = file_write_atomic(mark, uuid, strlen(uuid), 0600, err);
     free(mark);
     return status;
@@ -371,20 +409,18 @@ static int finish_volume(const struct volume_plan *plan, const char *folder, str
     if (chmod(folder, 0100) < 0) {
         return error_errno(err, errno, "Failed to set the mode of %s", folder);
     }
-    if (plan->content->is_volume && limit_new(plan, folder, err) != STATUS_OK) {
+    if (plan->content->is_volume && plan->content->delta_of == NULL && limit_new(plan, folder, err) != STATUS_OK) {
         return (int)err->code;
     }
-    struct path_lock lock; /* no request may mount or discard the replaced volume meanwhile */
+    (void)utimensat(AT_FDCWD, folder, NULL, 0); /* for volume_scan__is_unchanged(); an earlier time only costs speed */
+    struct path_lock lock;                      /* no request may mount or discard the replaced volume meanwhile */
     path_lock__take(&lock, plan->path);
     const int put = put_shared(plan, folder, err);
     path_lock__release(&lock);
     if (put != STATUS_OK) {
         return put;
     }
-    char *parent = xasprintf("%.*s", (int)(strrchr(plan->path, '/') - plan->path), plan->path);
-    const int status = host__sync_dir(parent, err);
-    free(parent);
-    return status;
+    return sync_parent(plan->path, err);
 }
 
 int volumes__make(const struct volume_plan *plan, struct error *err)
@@ -540,7 +576,9 @@ static void finish_replacement(struct host *host, const char *folder, const char
 {
     char *next = xasprintf("%s/%s", folder, name), *path = xasprintf("%s/%s", folder, name + strlen(VOLUME_NEXT));
     struct error err = ERROR_INIT;
-    if (access(path, F_OK) == 0 ? volumes__drop(host, next, &err) != STATUS_OK : rename(next, path) < 0)
+    if (deltas__is_delta(path) && volumes__drop(host, path, &err) != STATUS_OK) /* `next` is its merged base */
+        log_warn("volume.clean", "path=%s text=\"%s\"", path, err.text);
+    else if (access(path, F_OK) == 0 ? volumes__drop(host, next, &err) != STATUS_OK : rename(next, path) < 0)
         log_warn("volume.clean", "path=%s text=\"%s\"", next, err.code ? err.text : strerror(errno));
     free(next);
     free(path);
@@ -582,11 +620,14 @@ int volumes__find(const struct pool *pool, const char *path, enum volume_need ne
 {
     const struct storage_driver *driver = pool->driver;
     struct error why = ERROR_INIT;
-    if (need == VOLUME_FILES && access(path, F_OK) < 0 && pool__there(pool, err) != STATUS_OK) {
+    if (need != VOLUME_DIRECTORY && access(path, F_OK) < 0 && pool__there(pool, err) != STATUS_OK) {
         return (int)err->code;
     }
+    if (!pool__clones(pool) && deltas__is_delta(path)) {
+        return need == VOLUME_FILES ? deltas__merge(pool, path, err) : STATUS_OK;
+    }
     int status = driver->volume_find != NULL ? driver->volume_find(pool, path, &why) : STATUS_OK;
-    if (status == STATUS_OK && need == VOLUME_FILES && driver->volume_mount != NULL) {
+    if (status == STATUS_OK && need != VOLUME_DIRECTORY && driver->volume_mount != NULL) {
         status = driver->volume_mount(path, &why);
     }
     if (status == STATUS_OK || (status == VOLUME_UNMOUNTED && need == VOLUME_DIRECTORY)) {

@@ -7,7 +7,10 @@
 
 #include "pools.h"
 #include "server/agent/storage/drivers/layout.h"
+#include "server/model/copy_scope.h"
 #include "server/model/id_ranges.h"
+
+#define VOLUME_OWNER_MARK "instance.uuid" /* in a root volume: the UUID of its instance */
 
 /* The source of a new volume's files. */
 struct volume_content {
@@ -23,6 +26,8 @@ struct volume_content {
     /* Returns the size of a machine's disk in the source, or 0 if it is unknown. Called only if the pool needs it
      * before `fill`. May be NULL. */
     int (*measure)(void *ud, int64_t *disk_bytes, struct error *err);
+    const char *delta_of; /* optional: the new volume is a delta of this one (deltas.h), and `fill` records changes */
+    enum copy_scope delta_scope;
 };
 
 struct volume_plan {
@@ -53,6 +58,7 @@ bool volumes__was_removed(const char *path);
 enum volume_need {
     VOLUME_FILES,     /* its files, so the call fails with FAILED_PRECONDITION if it cannot be mounted */
     VOLUME_DIRECTORY, /* only the directory around `rootfs`: to delete, replace, describe or measure it */
+    VOLUME_TARGET,    /* as VOLUME_FILES, for a request that creates the volume: a delta is not merged */
 };
 /* Makes the volume available here if it exists. Every use of an existing volume begins with this call. */
 int volumes__find(const struct pool *pool, const char *path, enum volume_need need, struct error *err);
@@ -60,6 +66,11 @@ int volumes__find(const struct pool *pool, const char *path, enum volume_need ne
 int volumes__release_all(struct host *host, const PoolSpec *spec, struct error *err);
 /* Applies a size limit. Does nothing if the driver or the file system has no quotas. */
 int volumes__limit(const struct pool *pool, const char *path, int64_t size, struct error *err);
+
+/* The same even if the volume holds more. */
+int volumes__set_limit(const struct pool *pool, const char *path, int64_t size, struct error *err);
+/* Exchanges the names of two volumes in one directory. */
+int volumes__exchange(const char *next, const char *path, struct error *err);
 
 /* While a volume is being read, removing it fails with UNAVAILABLE and replacing it with FAILED_PRECONDITION. */
 struct volume_reading {

@@ -83,7 +83,7 @@ static bool is_archive_command(const char *command)
         "unpack",        "pack",          "restore",        "receive",         "publish",       "backup",
         "backup-index",  "backup-stream", "metadata",       "describe",        "describe-anew", "templates",
         "template-list", "template-read", "template-write", "template-remove", "send-changes",  "apply-changes",
-        "flatten",       "volume-data",   "write-iso",      "digest"};
+        "flatten",       "volume-data",   "write-iso",      "digest",          "record-changes"};
     for (size_t i = 0; i < sizeof(names) / sizeof(names[0]); i++)
         if (str_eq(command, names[i]))
             return true;

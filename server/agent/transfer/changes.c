@@ -2,6 +2,7 @@
 #include "changes.h"
 
 #include "proto/rpc/bytes.h"
+#include "server/agent/storage/deltas.h"
 #include "server/agent/system/helper.h"
 #include "server/agent/system/host_context.h"
 #include "server/agent/system/limits.h"
@@ -77,6 +78,11 @@ int changes__receive_data(struct rpc_call *call, int fd, bool *refused, struct e
 
 /* ---- the target ---- */
 
+static const char *apply_command(const struct change_target *target)
+{
+    return deltas__is_delta(target->folder) ? "record-changes" : "apply-changes";
+}
+
 /* NULL if a path is not UTF-8. */
 static json_t *apply_arguments(const struct change_target *target)
 {
@@ -107,7 +113,7 @@ static int apply_from_pipe(struct change_target *target, int pipe, struct error 
 {
     json_t *answer = NULL;
     const int status =
-        run_helper(target->host, "apply-changes", apply_arguments(target), descriptor_path(pipe), &answer, err);
+        run_helper(target->host, apply_command(target), apply_arguments(target), descriptor_path(pipe), &answer, err);
     note_result(target, answer);
     return status;
 }
@@ -123,7 +129,8 @@ int changes__fetch(void *ud, struct rpc_call *stream, struct error *err)
         return (int)err->code;
     }
     rpc_half_close(stream);
-    if (worker__start(&receiver, target->host, "apply-changes", apply_arguments(target), false, err) != STATUS_OK) {
+    if (worker__start(&receiver, target->host, apply_command(target), apply_arguments(target), false, err) !=
+        STATUS_OK) {
         return (int)err->code;
     }
     int status = changes__receive_data(stream, receiver.ours, &refused, err);
@@ -146,8 +153,8 @@ int changes__describe(struct host *host, const char *folder, enum copy_scope sco
     return run_helper(host, "send-changes", arguments, json_string(to), NULL, err);
 }
 
-int changes__mirror(struct host *host, const char *folder, enum copy_scope scope, struct rpc_call *stream,
-                    struct error *err)
+int changes__mirror(struct host *host, const char *folder, const char *content, enum copy_scope scope,
+                    struct rpc_call *stream, struct error *err)
 {
     struct change_target target = {.host = host, .folder = folder, .scope = scope};
     covey_assert(scope != COPY_MAPPED);
@@ -155,7 +162,7 @@ int changes__mirror(struct host *host, const char *folder, enum copy_scope scope
         return (int)err->code;
     }
     json_t *path = descriptor_path(target.manifest);
-    int status = changes__describe(host, folder, scope, json_string_value(path), err);
+    int status = changes__describe(host, content, scope, json_string_value(path), err);
     if (status == STATUS_OK) {
         status = changes__fetch(&target, stream, err);
     }

@@ -11,7 +11,7 @@
 
 struct change_target {
     struct host *host;
-    const char *folder;
+    const char *folder; /* a delta (deltas.h) records the changes */
     enum copy_scope scope;
     struct id_ranges ids;   /* for COPY_MAPPED; borrowed */
     int manifest;           /* of the folder; -1 if that is empty */
@@ -41,9 +41,10 @@ int changes__send(void *ud, const char *path, struct error *err);
 int changes__describe(struct host *host, const char *folder, enum copy_scope scope, const char *to, struct error *err);
 /* Runs the exchange to the end of the call. `ud` is a struct change_target, as transfer__call() passes it. */
 int changes__fetch(void *ud, struct rpc_call *stream, struct error *err);
-/* Both steps: makes `folder` equal to the source, whatever it contains now. */
-int changes__mirror(struct host *host, const char *folder, enum copy_scope scope, struct rpc_call *stream,
-                    struct error *err);
+/* Both steps: makes `folder` equal to the source. It has the files of `content`, which is the folder itself or the base
+ * of that delta. */
+int changes__mirror(struct host *host, const char *folder, const char *content, enum copy_scope scope,
+                    struct rpc_call *stream, struct error *err);
 
 /* ---- bytes on such a call ---- */
 

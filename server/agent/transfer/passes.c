@@ -2,13 +2,14 @@
  * with the difference to it. Otherwise the first pass creates the volume, from a replica if there is one, and the
  * others update it in place (changes.h). The manifest of its content is a file in the volume, which the target sends at
  * the start of each pass, so the source keeps no state. The last pass removes that file, and a volume without it is
- * never changed again. */
+ * never changed again. In a pool without space for a second copy, the volume is a delta of the replica. */
 #include "passes.h"
 
 #include "changes.h"
 #include "server/agent/devices/devices.h"
 #include "server/agent/instance/instance.h"
 #include "server/agent/registry/registry.h"
+#include "server/agent/storage/deltas.h"
 #include "server/agent/storage/idmaps.h"
 #include "server/agent/storage/volume_access.h"
 #include "server/agent/storage/volume_ids.h"
@@ -267,11 +268,36 @@ static int fill_from_replica(void *ud, const char *folder, struct error *err)
     return status;
 }
 
+/* The same for a delta, which keeps the replica's UID/GID map. The next start shifts the files if necessary. */
+static int describe_replica(void *ud, const char *folder, struct error *err)
+{
+    const struct pass *pass = ud;
+    struct id_ranges ids = {0};
+    char *manifest = xasprintf("%s/" MANIFEST, folder);
+    int status = id_ranges_of_volume(pass->replica, pass->host->map.size, &ids, err);
+    if (status == STATUS_OK && !idmap__has(pass->host, pass->replica, &ids)) {
+        status = error_set(err, STATUS_FAILED_PRECONDITION, "The owners of the replica's files are partly shifted");
+    }
+    if (status == STATUS_OK &&
+        (idmap__record(pass->host, folder, &ids, err) != STATUS_OK ||
+         changes__describe(pass->host, pass->replica, COPY_MAPPED, manifest, err) != STATUS_OK)) {
+        status = (int)err->code;
+    }
+    free(manifest);
+    id_ranges_free(&ids);
+    return status;
+}
+
 static int create_from_replica(struct pass *pass, struct error *err)
 {
-    const struct volume_content content = {
+    struct volume_content content = {
         offer_replica,       fill_from_replica,        pass, .is_volume = true, .fills_clone = true,
         .locks_inner = true, .measure = measure_source};
+    if (deltas__are_needed(pass->host, pass->request->like->pool, pass->replica)) {
+        content.fill = describe_replica;
+        content.delta_of = pass->replica;
+        content.delta_scope = COPY_MAPPED;
+    }
     if (make_target(pass, &content, err) != STATUS_OK) {
         return (int)err->code;
     }
@@ -383,7 +409,7 @@ int passes__copy(struct host *host, const Covey__Internal__V1__CopyPassRequest *
         volume__is_root(request->target) != (request->instance != NULL)) {
         return error_set(err, STATUS_INVALID_ARGUMENT, "A pass needs a source, a target, and the instance of a root");
     }
-    int status = volume__open(host, request->target, VOLUME_FILES, &pass.target, err);
+    int status = volume__open(host, request->target, VOLUME_TARGET, &pass.target, err);
     if (status == STATUS_OK) {
         status = run_pass(&pass, err);
     }
@@ -392,6 +418,9 @@ int passes__copy(struct host *host, const Covey__Internal__V1__CopyPassRequest *
          status != STATUS_OK && !request->last && pass.target.path != NULL &&
          transfer__goes_on(host, call, until_ms, err);) {
         status = run_pass(&pass, err);
+    }
+    if (status == STATUS_OK && request->last) {
+        status = deltas__complete(pass.target.path, err);
     }
     if (status == STATUS_OK && request->last && request->instance != NULL) {
         status = register_instance(&pass, err);

@@ -451,7 +451,7 @@ static int receive_files(struct stream_target *in, const char *path, const char 
     if (driver->volume_make(&in->pool, in->folder, 0, err) != STATUS_OK ||
         driver->volume_clone(&in->pool, like, path, err) != STATUS_OK ||
         driver->volume_open(like, path, true, err) != STATUS_OK ||
-        changes__mirror(in->pool.host, path, COPY_MIRROR_ALL, in->talk.call, err) != STATUS_OK) {
+        changes__mirror(in->pool.host, path, path, COPY_MIRROR_ALL, in->talk.call, err) != STATUS_OK) {
         return (int)err->code;
     }
     return driver->stream_adopt(path, identity, err);

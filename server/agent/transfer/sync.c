@@ -5,6 +5,7 @@
 #include "changes.h"
 #include "disk_users.h"
 #include "rsync.h"
+#include "server/agent/storage/deltas.h"
 #include "server/agent/storage/volume_access.h"
 #include "server/agent/system/host_context.h"
 #include "streams.h"
@@ -190,10 +191,12 @@ int sync__receive(struct host *host, struct rpc_call *stream, const char *folder
     arena_init(&talk.arena);
     const int status = sync__read_frame(&talk, &accepted, err);
     arena_clear(&talk.arena);
-    if (status != STATUS_OK || (!is_clone && volumes__copy_files(host, former, folder, NULL, true, err) != STATUS_OK)) {
+    const bool is_delta = deltas__is_delta(folder);
+    if (status != STATUS_OK ||
+        (!is_clone && !is_delta && volumes__copy_files(host, former, folder, NULL, true, err) != STATUS_OK)) {
         return (int)err->code;
     }
-    return changes__mirror(host, folder, COPY_MIRROR, stream, err);
+    return changes__mirror(host, folder, is_delta ? former : folder, COPY_MIRROR, stream, err);
 }
 
 /* The similar volume may be missing, damaged or too small, or the source may run an earlier version. */

@@ -11,6 +11,7 @@
 #include "server/agent/instance/instance.h"
 #include "server/agent/instance/logs.h"
 #include "server/agent/registry/registry.h"
+#include "server/agent/storage/deltas.h"
 #include "server/agent/storage/idmaps.h"
 #include "server/agent/storage/owners.h"
 #include "server/agent/storage/volume_access.h"
@@ -326,9 +327,17 @@ static int fill_like(void *ud, const char *folder, struct error *err)
 
 static int make_like(struct pull *in, struct error *err)
 {
-    const struct volume_content content = {clone_like, fill_like, in, .is_volume = true, .fills_clone = true, .locks_inner = true, .measure = measure_source};
-    return in->spec ? instances__make_beside(in->host, in->spec, &content, err)
-                    : volumes__receive(in->host, in->volume, &content, err);
+    const bool is_delta = in->streamed.keep_base && deltas__are_needed(in->host, in->streamed.like->pool, in->like);
+    const struct volume_content content = {clone_like, fill_like, in, .is_volume = true, .fills_clone = true, .locks_inner = true, .measure = measure_source,
+                                           .delta_of = is_delta ? in->like : NULL, .delta_scope = COPY_MIRROR};
+    const int status = in->spec ? instances__make_beside(in->host, in->spec, &content, err)
+                                : volumes__receive(in->host, in->volume, &content, err);
+    if (status != STATUS_OK || !is_delta)
+        return status;
+    char *path = xasprintf("%.*s/%s", (int)(strrchr(in->like, '/') - in->like), in->like, in->spec ? in->spec->volume : in->volume->id);
+    const int completed = deltas__complete(path, err);
+    free(path);
+    return completed;
 }
 
 /* ---- by the pools' own streams ---- */

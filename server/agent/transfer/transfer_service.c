@@ -8,6 +8,7 @@
 #include "machine_roots.h"
 #include "migrate.h"
 #include "passes.h"
+#include "replica_service.h"
 #include "server/agent/application/application.h"
 #include "server/agent/instance/instance.h"
 #include "server/agent/registry/registry.h"
@@ -235,4 +236,5 @@ void transfers__bind(struct host *host)
     rpc_bind("covey.internal.v1.Agent", bindings, sizeof bindings / sizeof *bindings, host);
     machine_move__bind(host);
     live_service__bind(host);
+    replica_service__bind(host);
 }

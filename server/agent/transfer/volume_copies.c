@@ -253,9 +253,14 @@ int volumes__snapshot(struct host *host, const SnapshotRequest *request, struct 
     return status;
 }
 
-static int snapshot_paused(struct host *host, const void *request, struct error *err)
+int volumes__snapshot_frozen(struct host *host, const SnapshotRequest *request, struct error *err)
 {
     return take_snapshot(host, request, COPY_SNAPSHOT_OF_FROZEN, err);
+}
+
+static int snapshot_paused(struct host *host, const void *request, struct error *err)
+{
+    return volumes__snapshot_frozen(host, request, err);
 }
 
 int volumes__snapshot_machine(struct host *host, const Covey__Internal__V1__SnapshotMachineRequest *request,

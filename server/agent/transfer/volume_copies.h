@@ -6,6 +6,9 @@
 #include "server/agent/system/specs.h"
 
 int volumes__snapshot(struct host *host, const Covey__Internal__V1__SnapshotVolumeRequest *request, struct error *err);
+/* The same without `others`, while the caller keeps the instance frozen. */
+int volumes__snapshot_frozen(struct host *host, const Covey__Internal__V1__SnapshotVolumeRequest *request,
+                             struct error *err);
 int volumes__snapshot_machine(struct host *host, const Covey__Internal__V1__SnapshotMachineRequest *request,
                               struct error *err);
 int volumes__restore(struct host *host, const Covey__Internal__V1__RestoreVolumeRequest *request, struct error *err);

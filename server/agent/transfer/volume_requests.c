@@ -4,6 +4,7 @@
 #include "backup_files.h"
 #include "server/agent/devices/devices.h"
 #include "server/agent/instance/instance.h"
+#include "server/agent/storage/deltas.h"
 #include "server/agent/storage/disk.h"
 #include "server/agent/storage/links.h"
 #include "server/agent/storage/volume_access.h"
@@ -15,7 +16,8 @@ static int delete_opened(struct host *host, const struct opened_volume *volume, 
     if (volume__is_root(volume->spec)) {
         return error_set(err, STATUS_INVALID_ARGUMENT, "A root volume can only be deleted together with its instance");
     }
-    if (volumes__check_mounted(&volume->pool, volume->path, err) != STATUS_OK) {
+    if (volumes__check_mounted(&volume->pool, volume->path, err) != STATUS_OK ||
+        deltas__release_base(&volume->pool, volume->path, err) != STATUS_OK) {
         return (int)err->code;
     }
     return volumes__remove(host, volume->path, err);

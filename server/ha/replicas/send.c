@@ -5,6 +5,7 @@
  * A repeated run discards what the earlier one has fetched. Thread: an operation's. */
 #include "replicas.h"
 
+#include "send_hold.h"
 #include "send_repair.h"
 #include "send_volumes.h"
 #include "server/agent/system/conditions.h"
@@ -45,8 +46,10 @@ struct sending {
     char source[37];                  /* the snapshot that is sent */
     int64_t taken_ns;
     struct sent_volumes volumes;
-    bool has_parts;    /* all members have the table for them */
-    bool sources_kept; /* a replica was stored, and with it the hidden snapshots */
+    Covey__Internal__V1__SnapshotVolumeRequest snapshot;
+    struct source_hold hold; /* while it lasts, so does the instance's lock */
+    bool has_parts;          /* all members have the table for them */
+    bool sources_kept;       /* a replica was stored, and with it the hidden snapshots */
     bool may_repeat;
     bool repeat; /* it has failed, because another operation has changed the instance */
 };
@@ -179,19 +182,24 @@ static int read_root(struct sql *sql, void *ud, struct error *err)
 static int snapshot_locked(struct sending *in, struct error *err)
 {
     struct arena *arena = op_arena(in->op);
-    Covey__Internal__V1__SnapshotVolumeRequest request = COVEY__INTERNAL__V1__SNAPSHOT_VOLUME_REQUEST__INIT;
+    Covey__Internal__V1__SnapshotVolumeRequest *request = &in->snapshot;
+    covey__internal__v1__snapshot_volume_request__init(request);
     if (daemon_read(the_daemon, DB_LINEARIZABLE, read_root, in, NULL, err) != STATUS_OK) {
         return (int)err->code;
     }
-    request.volume = root_volume(in->spec, arena);
-    request.snapshot = snapshot_volume(in->source, in->spec, arena);
-    sent_volumes_add_to(&in->volumes, &request);
+    request->volume = root_volume(in->spec, arena);
+    request->snapshot = snapshot_volume(in->source, in->spec, arena);
+    sent_volumes_add_to(&in->volumes, request);
     in->taken_ns = time_unix_ns();
     /* the time identifies the newest replica, even if clocks were set back */
     for (size_t i = 0; i < in->replica_count; i++) {
         in->taken_ns = in->replicas[i].taken_ns >= in->taken_ns ? in->replicas[i].taken_ns + 1 : in->taken_ns;
     }
-    return agent_snapshot_volume(to_agent_as_leader(in->instance->member, arena, INSTANCE_CREATE_MS), &request, NULL,
+    const int status = source_hold_begin(&in->hold, in->instance->member, request, arena, err);
+    if (status != STATUS_OK || in->hold.call != NULL) {
+        return status;
+    }
+    return agent_snapshot_volume(to_agent_as_leader(in->instance->member, arena, INSTANCE_CREATE_MS), request, NULL,
                                  err);
 }
 
@@ -218,7 +226,9 @@ static int snapshot_source(struct sending *in, struct error *err)
         return (int)err->code;
     }
     const int status = snapshot_locked(in, err);
-    instance_leave(id);
+    if (in->hold.call == NULL) {
+        instance_leave(id);
+    }
     if (status == STATUS_OK) {
         replica_digests_record(in->instance->member, snapshot_volume(in->source, in->spec, op_arena(in->op)),
                                &in->volumes, in->taken_ns);
@@ -262,7 +272,7 @@ static int write_begin(struct sql *sql, void *ud, struct buf *result, struct err
     transfer_to_root(transfer, to->there.member, owner, spec, root_volume(spec, arena));
     transfer->like = to->former != NULL ? replica_volume(transfer, to->former->volume) : NULL;
     transfer->compare = to->repairs = to->exact && !trusted;
-    transfer->keep_base = in->has_parts && replica_keeps_base(spec->pool->driver);
+    transfer->keep_base = replica_keeps_base(spec->pool->driver) ? in->has_parts : to->exact;
     for (size_t i = 0; i < in->snapshot_count; i++) {
         if (replica_on(in, to->there.member, in->snapshots[i].id) == NULL) {
             transfer_add_snapshot(transfer, root_transfer_snapshot(&in->snapshots[i], in->spec, arena));
@@ -308,8 +318,9 @@ static int keep_sources(struct sql *sql, const struct arriving *to, struct error
                                       .pool_id = in->instance->pool_id,
                                       .volume = in->source,
                                       .taken_ns = in->taken_ns};
-    if (to->transfer.keep_base && (copy_claim(sql, in->source, op_uuid(in->op), err) != STATUS_OK ||
-                                   replica_part_add(sql, &root, err) != STATUS_OK)) {
+    if (to->transfer.keep_base && replica_keeps_base(in->spec->pool->driver) &&
+        (copy_claim(sql, in->source, op_uuid(in->op), err) != STATUS_OK ||
+         replica_part_add(sql, &root, err) != STATUS_OK)) {
         return (int)err->code;
     }
     return sent_volumes_keep_sources(sql, &in->volumes, in->taken_ns, err);
@@ -386,7 +397,7 @@ static int send_to(struct sending *in, uint64_t member, struct error *err)
         return (int)err->code;
     }
     crash_point("replica:fetched");
-    if (require_lease(in, err) != STATUS_OK) {
+    if (source_hold_check(&in->hold, op_arena(in->op), err) != STATUS_OK || require_lease(in, err) != STATUS_OK) {
         return (int)err->code;
     }
     if (transfer_write(&to.transfer, "arrived", write_arrived, &to, err) != STATUS_OK) {
@@ -473,6 +484,10 @@ static int send_all(struct sending *in, struct error *err)
         if (send_to(in, in->targets[i], &why) != STATUS_OK && (first.code == STATUS_OK || transfer_will_resume(&why))) {
             first = why;
         }
+    }
+    if (in->hold.call != NULL) {
+        source_hold_end(&in->hold);
+        instance_leave(in->instance->id);
     }
     if (transfer_will_resume(&first)) {
         *err = first;

@@ -138,7 +138,10 @@ static int begin_volume(struct sql *sql, const struct sent_volumes *volumes, str
     }
     transfer_to_custom(transfer, member, owner_of(volumes, one), target);
     transfer->like = former_copy(volumes, one);
-    transfer->keep_base = replica_keeps_base(target->pool->driver);
+    if (replicas_exact_known(sql, &transfer->keep_base, err) != STATUS_OK) { /* version 0.2 cannot read a delta */
+        return (int)err->code;
+    }
+    transfer->keep_base = transfer->keep_base || replica_keeps_base(target->pool->driver);
     for (size_t i = 0; i < one->snapshot_count; i++) {
         const struct volume_snapshot *snapshot = &one->snapshots[i];
         if (replica_parts_find(&volumes->parts, member, one->volume->id, snapshot->id) == NULL) {

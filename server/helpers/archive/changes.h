@@ -28,6 +28,7 @@ enum change {
     CHANGE_LINK = 9,      /* name, whether it is a device node, path of the file's first name */
     CHANGE_MANIFEST = 10, /* bytes of the new manifest, which the receiver stores for the next pass */
     CHANGE_END = 11,      /* in a mirror: metadata of the top directory */
+    CHANGE_SKIP = 12,     /* only in recorded segments: replaces a CLOSE, LEAVE or END, and sets nothing */
 };
 
 /* ---- changes_format.c ---- */
@@ -93,5 +94,19 @@ bool metadata__read(struct file_reference file, const struct stat *st, struct ar
 bool metadata__apply(struct file_reference file, const struct file_metadata *wanted, bool btrfs, struct arena *arena);
 void metadata__put(FILE *out, const struct file_metadata *metadata);
 bool metadata__get(FILE *in, struct arena *arena, struct file_metadata *out);
+
+/* ---- changes_receive.c ---- */
+
+struct confined;
+int changes__damaged(struct error *err);
+/* Opens "target", "stream" and "manifest" (-1 without one) until the exit. */
+int changes__open_receiver(const json_t *in, struct confined *to, FILE **stream, int *manifest, struct error *err);
+/* Reads the number of the next change, and stores the parts of the manifest that come before it. */
+int changes__get_change(FILE *in, int manifest, char buffer[PIECE_BYTES], uint64_t *change, struct error *err);
+/* Reads a name, and appends it to `path`. Returns false if it is not valid there. */
+bool changes__get_name(FILE *in, enum copy_scope scope, char name[NAME_MAX + 1], char path[HELPER_PATH_BYTES_MAX]);
+/* metadata__get() for the file `path`, whose owner must exist in `to`. */
+int metadata__receive(FILE *in, const struct confined *to, const char *path, struct arena *arena,
+                      struct file_metadata *out, struct error *err);
 
 #endif

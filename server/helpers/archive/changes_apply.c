@@ -20,6 +20,8 @@ struct receiver {
     FILE *in;
     int manifest; /* -1 in the last pass */
     bool btrfs;
+    bool recorded; /* the stream is a segment of `record-changes`, which has checked the disk space */
+    bool skips;    /* the last change was CHANGE_SKIP */
     enum copy_scope scope;
     int64_t unchecked;    /* see helper__check_space() */
     struct arena scratch; /* for one file */
@@ -28,42 +30,23 @@ struct receiver {
     char data[PIECE_BYTES];
 };
 
-static int damaged(struct error *err)
-{
-    return error_set(err, STATUS_DATA_LOSS, "The transfer is damaged or ended early");
-}
-
 static int write_failed(const struct receiver *receiver, struct error *err)
 {
     return error_errno(err, errno, "Failed to update \"%.200s\"", receiver->path);
 }
 
-/* Stores the parts of the manifest that come before the next change. */
 static int read_change(struct receiver *receiver, uint64_t *change, struct error *err)
 {
-    while ((*change = changes__get_number(receiver->in)) == CHANGE_MANIFEST) {
-        size_t size = 0;
-        if (!changes__get_bytes(receiver->in, receiver->data, sizeof receiver->data, &size)) {
-            return damaged(err);
-        }
-        if (helper__write_all(receiver->manifest, receiver->data, size) < 0) {
-            return error_errno(err, errno, "Failed to write the manifest");
-        }
+    if (changes__get_change(receiver->in, receiver->manifest, receiver->data, change, err) != STATUS_OK) {
+        return (int)err->code;
     }
+    receiver->skips = receiver->recorded && *change == CHANGE_SKIP;
     return STATUS_OK;
 }
 
 static int read_metadata(struct receiver *receiver, struct file_metadata *out, struct error *err)
 {
-    if (!metadata__get(receiver->in, &receiver->scratch, out)) {
-        return damaged(err);
-    }
-    if (!helper__has_owner(&receiver->to, out->uid, out->gid)) {
-        return error_set(err, STATUS_FAILED_PRECONDITION,
-                         "\"%.200s\" belongs to %u:%u, which is outside the instance's UID/GID map on this member",
-                         receiver->path, out->uid, out->gid);
-    }
-    return STATUS_OK;
+    return metadata__receive(receiver->in, &receiver->to, receiver->path, &receiver->scratch, out, err);
 }
 
 static int finish_file(struct receiver *receiver, int fd, struct error *err)
@@ -84,7 +67,7 @@ static int write_data(struct receiver *receiver, int fd, off_t offset, size_t si
     if (lseek(fd, offset, SEEK_SET) < 0 || helper__write_all(fd, receiver->data, size) < 0) {
         return write_failed(receiver, err);
     }
-    return helper__check_space(&receiver->unchecked, (int64_t)size, err);
+    return receiver->recorded ? STATUS_OK : helper__check_space(&receiver->unchecked, (int64_t)size, err);
 }
 
 static int apply_piece(struct receiver *receiver, int fd, uint64_t change, struct error *err)
@@ -97,7 +80,7 @@ static int apply_piece(struct receiver *receiver, int fd, uint64_t change, struc
     }
     size = change == CHANGE_HOLE ? changes__get_number(receiver->in) : 0;
     if (size == 0 || size > sizeof receiver->data) {
-        return damaged(err);
+        return changes__damaged(err);
     }
     if (fallocate(fd, FALLOC_FL_PUNCH_HOLE | FALLOC_FL_KEEP_SIZE, offset, (off_t)size) == 0) {
         return STATUS_OK;
@@ -113,8 +96,11 @@ static int apply_content(struct receiver *receiver, int fd, struct error *err)
 {
     for (uint64_t change = 0; change != CHANGE_CLOSE;) {
         if (read_change(receiver, &change, err) != STATUS_OK ||
-            (change != CHANGE_CLOSE && apply_piece(receiver, fd, change, err) != STATUS_OK)) {
+            (change != CHANGE_CLOSE && !receiver->skips && apply_piece(receiver, fd, change, err) != STATUS_OK)) {
             return (int)err->code;
+        }
+        if (receiver->skips) {
+            return STATUS_OK;
         }
     }
     const off_t size = (off_t)changes__get_number(receiver->in);
@@ -142,7 +128,7 @@ static int apply_special(struct receiver *receiver, int parent, const char *name
     struct file_metadata metadata;
     const dev_t device = changes__get_number(receiver->in);
     if (!changes__get_text(receiver->in, receiver->data, PATH_MAX + 1)) {
-        return damaged(err);
+        return changes__damaged(err);
     }
     if (read_metadata(receiver, &metadata, err) != STATUS_OK) {
         return (int)err->code;
@@ -163,7 +149,7 @@ static int apply_link(struct receiver *receiver, int parent, const char *name, s
 {
     const bool device = changes__get_number(receiver->in) != 0;
     if (!changes__get_text(receiver->in, receiver->data, HELPER_PATH_BYTES_MAX)) {
-        return damaged(err);
+        return changes__damaged(err);
     }
     if (device && receiver->to.uid >= 0) {
         return STATUS_OK;
@@ -194,7 +180,11 @@ static int fill_directory(struct receiver *receiver, int fd, struct error *err)
 {
     struct stat st;
     bool read_only = false;
-    if (apply_changes(receiver, fd, CHANGE_LEAVE, err) != STATUS_OK || finish_file(receiver, fd, err) != STATUS_OK) {
+    const int status = apply_changes(receiver, fd, CHANGE_LEAVE, err);
+    if (status != STATUS_OK || receiver->skips) {
+        return status;
+    }
+    if (finish_file(receiver, fd, err) != STATUS_OK) {
         return (int)err->code;
     }
     if (changes__get_number(receiver->in) != 0 &&
@@ -235,33 +225,26 @@ static int apply_named(struct receiver *receiver, int parent, uint64_t change, c
     case CHANGE_LINK:
         return apply_link(receiver, parent, name, err);
     default:
-        return damaged(err);
+        return changes__damaged(err);
     }
-}
-
-static bool is_valid_name(const struct receiver *receiver, const char *name, bool top)
-{
-    return *name != '\0' && strchr(name, '/') == NULL && !str_eq(name, ".") && !str_eq(name, "..") &&
-           (!top || changes__covers(receiver->scope, name));
 }
 
 static int apply_changes(struct receiver *receiver, int directory, uint64_t end, struct error *err)
 {
-    const size_t length = strlen(receiver->path), room = sizeof receiver->path - length;
+    const size_t length = strlen(receiver->path);
     for (;;) {
         char name[NAME_MAX + 1];
         uint64_t change = 0;
         const int status = read_change(receiver, &change, err);
-        if (status != STATUS_OK || change == end) {
+        if (status != STATUS_OK || change == end || receiver->skips) {
             return status;
         }
-        if (!changes__get_text(receiver->in, name, sizeof name) || !is_valid_name(receiver, name, length == 0) ||
-            (size_t)snprintf(receiver->path + length, room, "/%s", name) >= room) {
-            return damaged(err);
+        if (!changes__get_name(receiver->in, receiver->scope, name, receiver->path)) {
+            return changes__damaged(err);
         }
         const bool writes = change != CHANGE_ENTER && change != CHANGE_REMOVE;
         receiver->result->entries += writes;
-        if ((writes && helper__count_entry(&receiver->unchecked, err) != STATUS_OK) ||
+        if ((writes && !receiver->recorded && helper__count_entry(&receiver->unchecked, err) != STATUS_OK) ||
             apply_named(receiver, directory, change, name, err) != STATUS_OK) {
             return (int)err->code;
         }
@@ -284,7 +267,7 @@ static int apply_confined(void *ud, struct confined_result *result, struct error
         return write_failed(receiver, err);
     }
     int status = apply_changes(receiver, top, CHANGE_END, err);
-    if (status == STATUS_OK && receiver->scope != COPY_MAPPED) {
+    if (status == STATUS_OK && !receiver->skips && receiver->scope != COPY_MAPPED) {
         status = finish_file(receiver, top, err);
     }
     close(top);
@@ -292,31 +275,16 @@ static int apply_confined(void *ud, struct confined_result *result, struct error
 }
 
 /* "target" (the copy), "empty" (this is the first pass), "scope", the ID map, "manifest" (the file to create; absent in
- * the last pass), "stream" (a pipe to read from) -> "entries" and "bytes" that were written. The copy is on disk
- * afterwards. */
+ * the last pass), "stream" (a pipe to read from), "recorded" -> "entries" and "bytes" that were written. The copy is
+ * on disk afterwards. */
 int helper__apply_changes(const json_t *in, json_t *out, struct error *err)
 {
     static struct receiver receiver; /* the exit releases everything */
-    static char buffer[CHANGES_BUFFER_BYTES];
     struct confined_result result = {0};
-    const char *manifest = helper__text(in, "manifest");
-    receiver.to = helper__map(in, err);
-    if (err->code != STATUS_OK) {
-        return (int)err->code;
-    }
-    receiver.to.attributes = true;
     receiver.scope = (enum copy_scope)helper__number(in, "scope", COPY_MAPPED);
-    receiver.to.folder = open(helper__text(in, "target"), O_RDONLY | O_DIRECTORY | O_CLOEXEC | O_NOFOLLOW);
-    if (receiver.to.folder < 0) {
-        return error_errno(err, errno, "Failed to open the target directory");
-    }
-    receiver.manifest = *manifest != '\0' ? open(manifest, O_WRONLY | O_CREAT | O_EXCL | O_CLOEXEC, 0600) : -1;
-    if (*manifest != '\0' && receiver.manifest < 0) {
-        return error_errno(err, errno, "Failed to create the manifest");
-    }
-    receiver.in = fopen(helper__text(in, "stream"), "re");
-    if (receiver.in == NULL || setvbuf(receiver.in, buffer, _IOFBF, sizeof buffer) != 0) {
-        return error_errno(err, errno, "Failed to open the transfer");
+    receiver.recorded = json_is_true(json_object_get(in, "recorded"));
+    if (changes__open_receiver(in, &receiver.to, &receiver.in, &receiver.manifest, err) != STATUS_OK) {
+        return (int)err->code;
     }
     receiver.btrfs = helper__is_btrfs(receiver.to.folder);
     arena_init(&receiver.scratch);

@@ -10,6 +10,7 @@ int helper__pack(const json_t *in, json_t *out, struct error *err);
 int helper__restore(const json_t *in, json_t *out, struct error *err);
 int helper__send_changes(const json_t *in, json_t *out, struct error *err);
 int helper__apply_changes(const json_t *in, json_t *out, struct error *err);
+int helper__record_changes(const json_t *in, json_t *out, struct error *err);
 int helper__digest(const json_t *in, json_t *out, struct error *err);
 int helper__publish(const json_t *in, json_t *out, struct error *err);
 int helper__flatten(const json_t *in, json_t *out, struct error *err);

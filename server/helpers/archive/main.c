@@ -8,6 +8,7 @@ static const struct helper_entry commands[] = {
     {"restore", helper__restore, true},
     {"send-changes", helper__send_changes, true},
     {"apply-changes", helper__apply_changes, true},
+    {"record-changes", helper__record_changes, true},
     {"digest", helper__digest, true},
     {"receive", helper__receive, true},
     {"publish", helper__publish, true},

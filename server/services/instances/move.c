@@ -370,6 +370,7 @@ int move_switch(struct move *move, struct error *err)
         return (int)err->code;
     }
     crash_point("move:over");
+    replica_swap_merge(&move->cargo.swap);
     finish_move(move);
     instance_nics_publish(move->instance->id);
     return STATUS_OK;

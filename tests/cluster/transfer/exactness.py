@@ -1,4 +1,5 @@
 """Copies equal their sources, and moves and repairs never cost the last usable replica."""
+import contextlib
 import os
 import shutil
 import subprocess
@@ -6,6 +7,7 @@ import subprocess
 from crashes import allow_crashes, crash_during, waiting_at
 from exact_copies import Subject, check_every_way, sql
 from harness import Cluster, main, needs_covey, test, volumes_in, wait_until
+from hostile_writer import describe
 from moving import MOVE, create_pool, sent_bytes
 from rest import RestError
 
@@ -62,9 +64,8 @@ def evacuation_of_a_full_pool():
     wait_for_empty(cluster, "own")
 
 
-@test(300)
-def evacuation_of_a_full_dir_pool():
-    """On dir, a snapshot or a replica update needs a second copy, so an instance that fills 70 % has neither."""
+def fill_dir_pool():
+    """Returns two members, and a subject that has grown to 70 % of their pools since its last replica update."""
     cluster = start_cluster("dir")
     for member in cluster:
         disk = f"{member.dir}/storage-pools/small"
@@ -75,13 +76,89 @@ def evacuation_of_a_full_dir_pool():
         os.rmdir(f"{disk}/lost+found")
     create_pool(cluster, "small", "dir")
     subject = Subject(cluster, "small")
-    size = shutil.disk_usage(disk).total * 7 // 10
-    subject.covey("exec", "c1", "--", "sh", "-c", f"head -c {size} /dev/urandom >/root/bulk")
+    for share in (4, 3):
+        size = shutil.disk_usage(disk).total * share // 10
+        subject.covey("exec", "c1", "--", "sh", "-c", f"yes {share} | head -c {size} >>/root/bulk")
+        if share == 4:
+            subject.change()
+            subject.replicate()
+    return cluster, subject
+
+
+def bulk_checksum(subject):
+    return subject.covey("exec", "c1", "--", "md5sum", "/root/bulk")
+
+
+@test(400)
+def evacuation_of_a_full_dir_pool():
+    """No member has space for a second copy. The first move starts from a replica that lacks 30 % of the pool."""
+    cluster, subject = fill_dir_pool()
+    checksum = bulk_checksum(subject)
     for action, member in (("evacuate", "node2"), ("restore", "node1")):
         wanted = subject.change()
         subject.covey("cluster", action, "node1", "--force")
         assert cluster[1].rest.get("/1.0/instances/c1")["location"] == member
         subject.check(wanted)
+    wanted = subject.change()
+    subject.replicate()
+    subject.check_merged_replica(wanted, cluster[2])
+    subject.covey("replica", "verify", "c1")
+    assert bulk_checksum(subject) == checksum
+    subject.covey("delete", "--force", "c1")
+    subject.covey("storage", "volume", "delete", "small", "data")
+    wait_for_empty(cluster, "small")
+
+
+@test(600)
+def interruptions_in_a_full_dir_pool():
+    """The former replica stays whole until the switch, and the new one is whole after a crash in its merge."""
+    cluster, subject = fill_dir_pool()
+    first, second = cluster
+    former, checksum = [describe(top) for top in subject.replica(second)], bulk_checksum(subject)
+    wanted = subject.change()
+
+    def restart_second():
+        second.start()
+        cluster.wait_online()
+
+    def wait_for_cleanup():
+        wait_until(lambda: not sql(first, "SELECT id FROM volume_copies"), 120, "the removal of unused copies")
+
+    with waiting_at(first, "move:copied",
+                    lambda: first.rest.post("/1.0/instances/c1?target=node2", MOVE, wait=False)) as operation:
+        sql(first, "UPDATE volume_copies SET operation = ''")  # as a new leader does, which abandons the copy
+        wait_for_cleanup()
+    with contextlib.suppress(RestError):
+        first.rest.wait(f"/1.0/operations/{operation['id']}", 120)
+    assert first.rest.get("/1.0/instances/c1")["location"] == first.name
+    subject.check_replica(former, second)
+
+    crash_during(second, "delta:applied", first.rest.post, "/1.0/instances/c1/replicas", {})
+    restart_second()
+    subject.check_merged_replica(wanted, second)
+    subject.move(second)
+    subject.check(wanted)
+    assert bulk_checksum(subject) == checksum
+
+
+@test(300)
+def move_replaces_an_altered_snapshot():
+    """On btrfs, a move takes the snapshots of a replica over without reading their contents."""
+    _, second = cluster = start_cluster("btrfs")
+    subject = Subject(cluster, "own")
+    snapshots = {name: subject.snapshot(name) for name in ("altered", "intact")}
+    subject.replicate()
+    for top in subject.replica(second, "altered"):
+        before = os.stat(f"{top}/release")
+        with open(f"{top}/release", "rb+") as file:
+            file.write(b"wrong")
+        os.utime(f"{top}/release", ns=(before.st_atime_ns, before.st_mtime_ns))
+    intact = subject.replica(second, "intact")
+    subject.move(second)
+    assert all(sql(cluster[1], f"SELECT 1 FROM {table} WHERE instr('{top}', volume)")
+               for table, top in zip(("instances_snapshots", "storage_volumes_snapshots"), intact))
+    for name, wanted in snapshots.items():
+        subject.check_restored(wanted, name)
 
 
 @test(300)

@@ -1,5 +1,6 @@
 """A running container is copied while it runs, stops only for the last changes, and takes its volumes along."""
 import contextlib
+import glob
 import json
 import os
 import pathlib
@@ -58,6 +59,24 @@ class Copy:
 
     def check(self):
         assert_same(describe(f"{self.source}/rootfs"), describe(f"{self.path}/rootfs"))
+
+
+class RecordedCopy(Copy):
+    """Records each pass first, and applies each of its segments twice, as after an interruption."""
+
+    def apply(self, last=False):
+        if self.count == 0:
+            return super().apply(last)
+        self.count += 1
+        self.manifest, delta = "" if last else f"{self.path}.{self.count}", f"{self.path}.delta{self.count}"
+        os.mkdir(delta)
+        result = self.helper("record-changes", {"target": delta, "ids": self.ids, "manifest": self.manifest,
+                                                "stream": self.stream})
+        for segment in sorted(2 * glob.glob(f"{delta}/instance.changes.*")):
+            applied = self.helper("apply-changes", {"target": self.path, "ids": self.ids, "stream": segment,
+                                                    "recorded": True})
+            assert "entries" in applied, applied
+        return result
 
 
 def write_at(path, offset, data):
@@ -157,7 +176,7 @@ def run_passes(source):
     for name in ("large", "sparse"):
         os.unlink(f"{top}/{name}")
     for number in range(int(os.environ.get("COVEY_ROUNDS", "4"))):
-        copy = Copy(source, f"random{number}")
+        copy = (RecordedCopy if number % 2 else Copy)(source, f"random{number}")
         with writing(writer):
             for _ in range(3):
                 copy.update()

@@ -1,6 +1,7 @@
 /* See replica_swap.h. */
 #include "replica_swap.h"
 
+#include "covey/internal/v1/replica_copies.call.h"
 #include "server/cluster/agents.h"
 #include "server/services/transfer/route.h"
 #include "server/services/volumes/replica_exact.h"
@@ -89,6 +90,12 @@ void replica_swap_plan_volume(struct replica_swap *swap, int64_t row, struct tra
 
 /* ---- checking the snapshots ---- */
 
+static bool has_checksums(const struct transfer *transfer)
+{
+    const char *driver = transfer->volume.target->pool->driver;
+    return str_eq(driver, "btrfs") || str_eq(driver, "zfs");
+}
+
 /* Returns "" if the volume is missing or cannot be read. */
 static const char *read_digest(const struct transfer *transfer, uint64_t member,
                                const Covey__Internal__V1__VolumeSpec *volume)
@@ -110,12 +117,24 @@ static int write_replacement(struct sql *sql, void *ud, struct buf *result, stru
     return copy_add(sql, transfer->owner, VOLUME_SNAPSHOT, transfer->member, in->id, op_uuid(transfer->op), err);
 }
 
+/* With checksums, damage cannot pass as data, so contents can only differ after a write. Reading every snapshot would
+ * cost far more than sending them, because they share their data. */
+static bool is_known_unchanged(const struct transfer *transfer, const Covey__Internal__V1__VolumeSpec *copy)
+{
+    const struct agent_route route = to_agent_until_cancelled(transfer->op, transfer->member, TRANSFER_MS);
+    return has_checksums(transfer) &&
+           replica_agent_check_snapshot_unchanged(route, copy, NULL, ERROR_IGNORED) == STATUS_OK;
+}
+
 static int check_snapshot(const struct transfer *transfer, struct transfer_part *snapshot, struct error *err)
 {
     struct replacement replacement = {.transfer = transfer};
     Covey__Internal__V1__VolumeSpec copy = *snapshot->source;
     copy.pool = snapshot->target->pool;
     copy.id = snapshot->target->id;
+    if (is_known_unchanged(transfer, &copy)) {
+        return STATUS_OK;
+    }
     const char *found = read_digest(transfer, transfer->member, &copy);
     if (!str_empty(found) && str_eq(found, read_digest(transfer, transfer->from, snapshot->source))) {
         return STATUS_OK;
@@ -131,9 +150,7 @@ int replica_swap_check_snapshots(const struct replica_swap *swap, struct error *
 {
     for (size_t i = 0; i < swap->count; i++) {
         const struct transfer *transfer = swap->volumes[i].transfer;
-        const char *driver = transfer->volume.target->pool->driver;
-        const bool has_checksums = str_eq(driver, "btrfs") || str_eq(driver, "zfs");
-        for (size_t k = 0; k < transfer->snapshot_count && !has_checksums; k++) {
+        for (size_t k = 0; k < transfer->snapshot_count; k++) {
             struct transfer_part *snapshot = &transfer->snapshots[k];
             if (!snapshot->recorded && check_snapshot(transfer, snapshot, err) != STATUS_OK) {
                 return (int)err->code;
@@ -227,6 +244,19 @@ int replica_swap_switch(struct sql *sql, const struct replica_swap *swap, struct
         }
     }
     return replicas_drop(sql, &(struct replica_filter){.instance = swap->instance, .member = root->member}, err);
+}
+
+void replica_swap_merge(const struct replica_swap *swap)
+{
+    for (size_t i = 0; i < swap->count; i++) {
+        const struct transfer *transfer = swap->volumes[i].transfer;
+        const struct agent_route route = to_agent(transfer->member, op_arena(transfer->op), TRANSFER_MS);
+        struct error why = ERROR_INIT; /* the next use of the volume tries again, and reports a failure */
+        if (!has_checksums(transfer) &&
+            replica_agent_merge_volume(route, transfer->volume.target, NULL, &why) != STATUS_OK) {
+            log_warn("instance.move", "volume=%s error=\"%s\"", transfer->id, why.text);
+        }
+    }
 }
 
 void replica_swap_finish(const struct replica_swap *swap)

@@ -20,13 +20,14 @@ struct replica_swap { /* starts zeroed; its memory belongs to the operation's ar
 int replica_swap_plan_root(struct sql *sql, struct replica_swap *swap, const struct instance *now,
                            struct transfer *root, struct error *err);
 void replica_swap_plan_volume(struct replica_swap *swap, int64_t row, struct transfer *transfer);
-/* Before the first pass: a snapshot whose copy differs is sent instead of taken over. Pools whose file system has
- * checksums are not read, because damage there cannot pass as data. Blocks. */
+/* Before the first pass: a snapshot whose copy differs is sent instead of taken over. Blocks. */
 int replica_swap_check_snapshots(const struct replica_swap *swap, struct error *err);
 /* After the last pass: makes the source forget the instance, as the removal of its root would. Blocks. */
 void replica_swap_release_source(const struct replica_swap *swap);
 /* At the end of the write that switches. ABORTED if a snapshot that the move takes over was dropped meanwhile. */
 int replica_swap_switch(struct sql *sql, const struct replica_swap *swap, struct error *err);
+/* After the switch: completes volumes that have arrived as deltas, which may take longer than a start may. Blocks. */
+void replica_swap_merge(const struct replica_swap *swap);
 /* After the switch: removes the source's links by name. Blocks. */
 void replica_swap_finish(const struct replica_swap *swap);
 

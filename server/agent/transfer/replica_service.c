@@ -1,0 +1,161 @@
+/* See replica_service.h. The handlers run on the agent's worker threads, and block. */
+#include "replica_service.h"
+
+#include "covey/internal/v1/replica_copies.rpc.h"
+#include "server/agent/storage/held_volumes.h"
+#include "server/agent/storage/quiesce.h"
+#include "server/agent/storage/volume_access.h"
+#include "server/agent/storage/volume_scan.h"
+#include "server/agent/system/host_context.h"
+#include "volume_copies.h"
+#include <unistd.h>
+
+typedef Covey__Internal__V1__SnapshotVolumeRequest SnapshotRequest;
+
+enum {
+    GROWTH_PERCENT = 10, /* of a volume between its measurement and its copy */
+    /* A stalled target must not keep the instance frozen. Each byte is read several times, or sent to every target. */
+    HOLD_MS_MIN = 5 * 60 * 1000,
+    HOLD_BYTES_PER_MS = 2000,
+    HOLD_POLL_MS = 20,
+};
+
+/* ---- HoldVolumes ---- */
+
+struct hold_part {
+    const SnapshotRequest *request;
+    struct opened_volume volume;
+    int64_t bytes; /* that a copy takes; 0 if the pool clones */
+    struct volume_reading reading;
+    struct held_volume held;
+};
+
+struct hold {
+    struct host *host;
+    struct hold_part *parts; /* the root first */
+    size_t count;
+    int64_t bytes;
+};
+
+static int open_parts(struct hold *hold, const SnapshotRequest *request, struct error *err)
+{
+    while (hold->count <= request->n_others) {
+        struct hold_part *part = &hold->parts[hold->count];
+        *part = (struct hold_part){.request = hold->count == 0 ? request : request->others[hold->count - 1]};
+        hold->count++;
+        if (volume__open_existing(hold->host, part->request->volume, VOLUME_FILES, &part->volume, err) != STATUS_OK) {
+            return (int)err->code;
+        }
+        if (part->request->snapshot == NULL || volume__is_root(part->volume.spec) != (part == hold->parts)) {
+            return error_set(err, STATUS_INVALID_ARGUMENT, "The request needs one root, and a snapshot of each volume");
+        }
+        const struct pool *pool = &part->volume.pool;
+        part->bytes = pool__clones(pool) ? 0 : volume_scan__copy_bytes(pool, part->volume.path);
+        hold->bytes += part->bytes;
+    }
+    return STATUS_OK;
+}
+
+static bool copies_fit(const struct hold *hold)
+{
+    for (size_t i = 0; i < hold->count; i++) {
+        const struct pool *pool = &hold->parts[i].volume.pool;
+        int64_t bytes = 0;
+        for (size_t k = 0; k < hold->count; k++) {
+            bytes += str_eq(hold->parts[k].volume.pool.folder, pool->folder) ? hold->parts[k].bytes : 0;
+        }
+        if (!pool__clones(pool) && !volume_scan__fits(pool, bytes, GROWTH_PERCENT)) {
+            return false;
+        }
+    }
+    return true;
+}
+
+static int hold_part(struct host *host, struct hold_part *part, struct error *err)
+{
+    if (pool__clones(&part->volume.pool)) {
+        return volumes__snapshot_frozen(host, part->request, err);
+    }
+    if (volumes__read_begin(part->volume.path, &part->reading, err) != STATUS_OK) {
+        return (int)err->code;
+    }
+    part->held = (struct held_volume){.snapshot = part->request->snapshot->id, .path = part->volume.path};
+    held_volumes__add(&part->held);
+    return STATUS_OK;
+}
+
+static int hold_frozen(const struct hold *hold, struct rpc_call *call, struct error *err)
+{
+    static const Covey__V1__Empty begun = COVEY__V1__EMPTY__INIT;
+    const int64_t until_ms = time_mono_ms() + HOLD_MS_MIN + hold->bytes / HOLD_BYTES_PER_MS;
+    for (size_t i = 0; i < hold->count; i++) {
+        if (hold_part(hold->host, &hold->parts[i], err) != STATUS_OK) {
+            return (int)err->code;
+        }
+    }
+    log_info("volume.hold", "instance=%s bytes=%lld", hold->parts[0].volume.instance.name, (long long)hold->bytes);
+    if (rpc_send(call, &begun.base, err) != STATUS_OK) {
+        return (int)err->code;
+    }
+    while (!rpc_call_cancelled(call) && !hold->host->stopping && time_mono_ms() < until_ms) {
+        usleep(HOLD_POLL_MS * 1000);
+    }
+    return STATUS_OK;
+}
+
+static int hold_volumes(struct rpc_call *call, const SnapshotRequest *request, Covey__V1__Empty **response,
+                        struct error *err, void *ud)
+{
+    struct hold hold = {.host = ud,
+                        .parts = arena_alloc(rpc_arena(call), (request->n_others + 1) * sizeof *hold.parts)};
+    struct quiesce quiesce = {0};
+    int status = open_parts(&hold, request, err);
+    if (status == STATUS_OK && !copies_fit(&hold)) {
+        status = quiesce__begin(ud, &hold.parts[0].volume.instance, true, &quiesce, err) == STATUS_OK
+                     ? hold_frozen(&hold, call, err)
+                     : (int)err->code;
+    }
+    for (size_t i = 0; i < hold.count; i++) { /* before the thaw: a volume that is still held has not changed */
+        held_volumes__remove(&hold.parts[i].held);
+        volumes__read_end(&hold.parts[i].reading);
+    }
+    quiesce__end(&quiesce);
+    for (size_t i = 0; i < hold.count; i++) {
+        volume__close(&hold.parts[i].volume);
+    }
+    return status;
+}
+
+/* ---- the other methods ---- */
+
+static int merge_volume(struct rpc_call *call, const VolumeSpec *request, Covey__V1__Empty **response,
+                        struct error *err, void *ud)
+{
+    struct opened_volume volume;
+    const int status = volume__open_existing(ud, request, VOLUME_FILES, &volume, err);
+    volume__close(&volume);
+    return status;
+}
+
+static int check_unchanged(void *ud, const char *path, struct error *err)
+{
+    return volume_scan__is_unchanged(path)
+               ? STATUS_OK
+               : error_set(err, STATUS_FAILED_PRECONDITION, "The snapshot may have been changed on its host");
+}
+
+static int check_snapshot_unchanged(struct rpc_call *call, const VolumeSpec *request, Covey__V1__Empty **response,
+                                    struct error *err, void *ud)
+{
+    return volumes__read_live(ud, request, check_unchanged, NULL, err);
+}
+
+void replica_service__bind(struct host *host)
+{
+    static const struct rpc_binding bindings[] = {
+        RPC_METHOD(Internal_ReplicaAgent, HoldVolumes, hold_volumes),
+        RPC_METHOD(Internal_ReplicaAgent, MergeVolume, merge_volume),
+        RPC_METHOD(Internal_ReplicaAgent, CheckSnapshotUnchanged, check_snapshot_unchanged),
+    };
+    rpc_bind("covey.internal.v1.ReplicaAgent", bindings, sizeof bindings / sizeof *bindings, host);
+}
