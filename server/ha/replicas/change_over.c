@@ -10,6 +10,7 @@
 #include "server/services/instances/machines/saved_state.h"
 #include "server/services/instances/move/relocate.h"
 #include "server/services/instances/run/power.h"
+#include "server/services/snapshots/references.h"
 #include <stdlib.h>
 #include <string.h>
 
@@ -121,8 +122,12 @@ static int take_snapshots(struct sql *sql, const struct switchover *work, struct
                           " instance, volume_settings) SELECT ?1, name, ?3, creation_date, expiry_date, instance,"
                           " volume_settings FROM instances_snapshots WHERE id = ?2",
                           "iis", work->now->id, one->snapshot, one->volume);
+        const int64_t copy = sql_last_id(sql);
         if (status == STATUS_OK) {
-            status = saved_state_pass_snapshot(sql, work->now, one->snapshot, sql_last_id(sql), err);
+            status = references_copy_pending(sql, one->snapshot, copy, err);
+        }
+        if (status == STATUS_OK) {
+            status = saved_state_pass_snapshot(sql, work->now, one->snapshot, copy, err);
         }
         if (status == STATUS_OK) {
             status = sql_exec(sql, err, "DELETE FROM instances_replicas WHERE id = ?1", "i", one->id);

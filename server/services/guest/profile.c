@@ -1,6 +1,8 @@
 /* Applies a profile's change to the guests of its instances: renews cloud-init's instance ID, changes devices, emits
  * events, and opens or closes the socket. Runs on the leader and may block. */
 #include "guest.h"
+
+#include "deferred_events.h"
 #include "server/cluster/members.h"
 #include "server/services/instances/change/apply.h"
 #include "server/services/instances/guest/guest_changes.h"
@@ -9,7 +11,7 @@
 #include "server/services/volumes/admission.h"
 #include <string.h>
 
-enum { WRITE_EVENT_BYTES_MAX = 2 << 20, EVENT_OVERHEAD_BYTES = 100 };
+enum { EVENT_OVERHEAD_BYTES = 100 };
 
 /* Guests that see the same changes of keys. They share each event, so a value is in the log only once. */
 struct audience {
@@ -26,7 +28,8 @@ struct profile_change {
     struct instance *before, *after; /* in the same order */
     size_t count;
     struct audience *audiences;
-    bool emits; /* the events were too large for the transaction */
+    bool too_large; /* the events do not fit into the transaction */
+    bool defers;    /* all members know deferred_events.h */
 };
 
 /* Loads the instances with the former and with the current profile, from one state of the database, so that only
@@ -106,16 +109,16 @@ static int plan_events(struct sql *sql, void *ud, struct error *err)
     struct profile_change *change = ud;
     const bool shares = volume_require_level(sql, COVEY_API_0_3, ERROR_IGNORED) == STATUS_OK;
     size_t bytes = 0;
-    if (read_users(sql, change, err) != STATUS_OK) {
+    if (read_users(sql, change, err) != STATUS_OK || deferred_events_known(sql, &change->defers, err) != STATUS_OK) {
         return (int)err->code;
     }
-    for (size_t i = 0; i < change->count && bytes <= WRITE_EVENT_BYTES_MAX; i++) {
+    for (size_t i = 0; i < change->count && bytes <= GUEST_WRITE_BYTES_MAX; i++) {
         bytes += join_audience(change, i, shares);
         if (apply_follows(&change->before[i].expanded, &change->after[i].expanded)) {
             bytes += device_bytes(&change->before[i].expanded.devices);
         }
     }
-    change->emits = bytes > WRITE_EVENT_BYTES_MAX;
+    change->too_large = bytes > GUEST_WRITE_BYTES_MAX;
     return STATUS_OK;
 }
 
@@ -158,9 +161,11 @@ int guest_profile_stored(struct sql *sql, int64_t profile, const struct spec *fo
     arena_init(&arena);
     struct profile_change change = {.arena = &arena, .profile = profile, .former = former};
     int status = plan_events(sql, &change, err);
-    const bool emits = status == STATUS_OK && !change.emits;
+    const bool emits = status == STATUS_OK && !change.too_large;
     if (emits) {
         emit_to_audiences(&change);
+    } else if (status == STATUS_OK && change.defers) {
+        status = deferred_events_store(sql, profile, former, err);
     }
     for (size_t i = 0; i < change.count && status == STATUS_OK; i++) {
         status = store_effects(sql, &change.before[i], &change.after[i], emits, &arena, err);
@@ -180,7 +185,7 @@ static void notify_guest(void *ud, size_t index, struct arena *arena)
     if (!code_alive(instance_status(the_daemon, after->member, after->project, after->name, NULL))) {
         return;
     }
-    if (change->emits) {
+    if (change->too_large && !change->defers) {
         guest_emit_keys(after->project, after->name, &before->expanded.config, &after->expanded.config);
         guest_emit_devices(after->project, after->name, &before->expanded.devices, &after->expanded.devices);
     }
@@ -193,12 +198,16 @@ void guest_profile_changed(struct rpc_call *call, int64_t profile, const struct 
 {
     struct error err = ERROR_INIT;
     struct profile_change change = {.arena = rpc_arena(call), .profile = profile, .former = former};
-    const int status = daemon_read(the_daemon, DB_LINEARIZABLE, plan_events, &change, NULL, &err);
-    if (status != STATUS_OK) { /* the change itself has been committed */
-        log_warn("guest.profile", "profile=%lld error=\"%s\"", (long long)profile, err.text);
-        return;
+    deferred_events_hold(true);
+    int status = daemon_read(the_daemon, DB_LINEARIZABLE, plan_events, &change, NULL, &err);
+    if (status == STATUS_OK) {
+        members_each(change.count, notify_guest, &change);
+        status = deferred_events_emit(&err);
     }
-    members_each(change.count, notify_guest, &change);
+    deferred_events_hold(false);
+    if (status != STATUS_OK) { /* the change itself has been committed, and periodic jobs do the rest */
+        log_warn("guest.profile", "profile=%lld error=\"%s\"", (long long)profile, err.text);
+    }
 }
 
 /* The keys that a guest can notice. */

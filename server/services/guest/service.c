@@ -1,5 +1,6 @@
 /* covey.internal.v1.Guests: what an instance can learn about itself. GetGuest and SetGuestState run on the leader,
  * and the other methods on the instance's member. */
+#include "deferred_events.h"
 #include "guest.h"
 #include "server/cluster/noun.h"
 #include "server/core/base/project.h"
@@ -112,6 +113,7 @@ static const struct rpc_binding bindings[] = {
 
 static void bind(struct daemon *daemon)
 {
+    deferred_events_register();
     rpc_bind("covey.internal.v1.Guests", bindings, sizeof bindings / sizeof *bindings, NULL);
 }
 

@@ -1,17 +1,19 @@
 /* See references.h. */
 #include "references.h"
 
-#include "covey/v1/instance.pb-c.h"
 #include "proto/rpc/codec.h"
+#include "server/core/base/daemon.h"
 #include "server/model/syntax.h"
 #include "server/model/volume_source.h"
 #include "storage/db.h"
 #include <string.h>
 
 enum {
-    SCHEMA_STEP = 7, /* storage/schema/007_snapshots.sql */
+    SCHEMA_STEP = 7,   /* storage/schema/007_snapshots.sql */
+    PENDING_STEP = 38, /* storage/schema/038_deferred_work.sql */
     /* The log has each record before and after its change, and one write is limited to 7 MiB. */
     RECORDS_BYTES_MAX = 3 << 20,
+    BATCH_BYTES_MAX = 512 << 10, /* leaves space for pending renames, and for several renames in one write */
 };
 
 static void (*change_observer)(int64_t instance);
@@ -122,57 +124,158 @@ static bool rename_in_record(Covey__V1__InstanceSnapshot *record, const struct r
     return changed;
 }
 
+/* ---- pending renames ---- */
+
+int references_are_pending(struct sql *sql, bool *pending, struct error *err)
+{
+    int64_t exists = 0;
+    int status = db_schema_has(sql, PENDING_STEP, pending, err);
+    if (status == STATUS_OK && *pending) {
+        status = sql_get_int(sql, &exists, err, "SELECT EXISTS (SELECT 1 FROM snapshot_renames)", "");
+    }
+    *pending = exists != 0;
+    return status;
+}
+
+int references_apply_pending(struct sql *sql, int64_t snapshot, Covey__V1__InstanceSnapshot *record,
+                             struct arena *arena, struct error *err)
+{
+    struct sql_stmt *s = sql_query(sql,
+                                   "SELECT kind, name, new_name, pool, new_pool FROM snapshot_renames_pending"
+                                   " JOIN snapshot_renames ON id = rename_id WHERE snapshot_id = ?1 ORDER BY rename_id",
+                                   "i", snapshot);
+    while (sql_next(s)) {
+        const struct reference_rename rename = {.kind = (enum reference_kind)sql_int(s, 0),
+                                                .name = arena_strdup(arena, sql_text(s, 1)),
+                                                .new_name = arena_strdup(arena, sql_text(s, 2)),
+                                                .pool = arena_strdup(arena, sql_text(s, 3)),
+                                                .new_pool = arena_strdup(arena, sql_text(s, 4))};
+        rename_in_record(record, &rename, arena);
+    }
+    return sql_done(s, err);
+}
+
+int references_copy_pending(struct sql *sql, int64_t from, int64_t to, struct error *err)
+{
+    bool pending = false;
+    const int status = references_are_pending(sql, &pending, err);
+    if (status != STATUS_OK || !pending) {
+        return status;
+    }
+    return sql_exec(sql, err,
+                    "INSERT INTO snapshot_renames_pending (snapshot_id, rename_id)"
+                    " SELECT ?2, rename_id FROM snapshot_renames_pending WHERE snapshot_id = ?1",
+                    "ii", from, to);
+}
+
 /* ---- rows ---- */
 
 struct cursor {
     int64_t row; /* 0 at the end */
     size_t written_bytes;
+    bool can_defer;   /* the schema has the tables */
+    bool pending;     /* they had rows when this write began */
+    int64_t deferred; /* the row of this rename, or 0 */
 };
 
-/* Updates the next older snapshot whose record contains the name. */
+#define SELECT_RECORD                                                                                                  \
+    "SELECT s.id, s.instance, i.id, i.node_id, p.id, p.name FROM instances_snapshots s"                                \
+    " CROSS JOIN instances i ON i.id = s.instance_id JOIN projects p ON p.id = i.project_id"
+#define NEXT_RECORD(condition)                                                                                         \
+    SELECT_RECORD " WHERE s.id < ?1 AND ?2 IN (0, s.instance_id) AND (" condition ") ORDER BY s.id DESC LIMIT 1"
+
+/* Ends the query, and moves the cursor to its row. *record is NULL without one, and if it cannot be read: such a record
+ * names nothing. */
+static int read_record(struct sql *sql, struct sql_stmt *s, struct cursor *cursor, struct reference_holder *holder,
+                       Covey__V1__InstanceSnapshot **record, struct arena *arena, struct error *err)
+{
+    size_t length = 0;
+    cursor->row = 0;
+    *record = NULL;
+    if (sql_next(s)) {
+        cursor->row = sql_int(s, 0);
+        const void *data = sql_blob(s, 1, &length);
+        *record = (Covey__V1__InstanceSnapshot *)codec_unpack(&covey__v1__instance_snapshot__descriptor, data, length,
+                                                              arena, ERROR_IGNORED);
+        *holder = (struct reference_holder){.instance = sql_int(s, 2),
+                                            .member = (uint64_t)sql_int(s, 3),
+                                            .project_id = sql_int(s, 4),
+                                            .project = arena_strdup(arena, sql_text(s, 5))};
+    }
+    const int status = sql_done(s, err);
+    if (status != STATUS_OK || *record == NULL || !cursor->pending) {
+        return status;
+    }
+    return references_apply_pending(sql, cursor->row, *record, arena, err);
+}
+
+static int drop_pending(struct sql *sql, int64_t snapshot, struct error *err)
+{
+    return sql_exec(sql, err, "DELETE FROM snapshot_renames_pending WHERE snapshot_id = ?1", "i", snapshot);
+}
+
+static int store_record(struct sql *sql, struct cursor *cursor, const Covey__V1__InstanceSnapshot *record,
+                        struct arena *arena, struct error *err)
+{
+    uint8_t *packed = arena_alloc(arena, protobuf_c_message_get_packed_size(&record->base) + 1);
+    const size_t length = protobuf_c_message_pack(&record->base, packed);
+    cursor->written_bytes += length;
+    if (cursor->pending && drop_pending(sql, cursor->row, err) != STATUS_OK) {
+        return (int)err->code;
+    }
+    return sql_exec(sql, err, "UPDATE instances_snapshots SET instance = ?2 WHERE id = ?1", "ib", cursor->row, packed,
+                    length);
+}
+
+static int defer_rename(struct sql *sql, const struct reference_rename *rename, struct cursor *cursor,
+                        struct error *err)
+{
+    if (cursor->deferred == 0) {
+        if (sql_exec(sql, err,
+                     "INSERT INTO snapshot_renames (kind, name, new_name, pool, new_pool) VALUES (?1, ?2, ?3, ?4, ?5)",
+                     "issss", (int64_t)rename->kind, rename->name, rename->new_name,
+                     rename->pool != NULL ? rename->pool : "",
+                     rename->new_pool != NULL ? rename->new_pool : "") != STATUS_OK) {
+            return (int)err->code;
+        }
+        cursor->deferred = sql_last_id(sql);
+    }
+    return sql_exec(sql, err, "INSERT INTO snapshot_renames_pending (snapshot_id, rename_id) VALUES (?1, ?2)", "ii",
+                    cursor->row, cursor->deferred);
+}
+
+/* Updates the next older snapshot whose record may contain the name. */
 static int rename_in_next(struct sql *sql, const struct reference_rename *rename, struct cursor *cursor,
                           struct arena *arena, struct error *err)
 {
     struct reference_holder holder = {0};
-    ProtobufCMessage *record = NULL;
-    size_t length = 0;
-    struct sql_stmt *s =
-        sql_query(sql,
-                  "SELECT s.id, s.instance, i.id, i.node_id, p.id, p.name FROM instances_snapshots s"
-                  " CROSS JOIN instances i ON i.id = s.instance_id JOIN projects p ON p.id = i.project_id"
-                  " WHERE s.id < ?1 AND ?2 IN (0, s.instance_id) AND instr(s.instance, ?3) > 0"
-                  " ORDER BY s.id DESC LIMIT 1",
-                  "iib", cursor->row, rename->instance, rename->name, strlen(rename->name));
-    cursor->row = 0;
-    if (sql_next(s)) {
-        cursor->row = sql_int(s, 0);
-        const void *data = sql_blob(s, 1, &length);
-        /* A record that cannot be read names nothing. */
-        record = codec_unpack(&covey__v1__instance_snapshot__descriptor, data, length, arena, ERROR_IGNORED);
-        holder = (struct reference_holder){.instance = sql_int(s, 2),
-                                           .member = (uint64_t)sql_int(s, 3),
-                                           .project_id = sql_int(s, 4),
-                                           .project = arena_strdup(arena, sql_text(s, 5))};
+    Covey__V1__InstanceSnapshot *record = NULL;
+    const char *text = cursor->pending
+                           ? NEXT_RECORD("instr(s.instance, ?3) > 0"
+                                         " OR EXISTS (SELECT 1 FROM snapshot_renames_pending WHERE snapshot_id = s.id)")
+                           : NEXT_RECORD("instr(s.instance, ?3) > 0");
+    struct sql_stmt *s = sql_query(sql, text, "iib", cursor->row, rename->instance, rename->name, strlen(rename->name));
+    if (read_record(sql, s, cursor, &holder, &record, arena, err) != STATUS_OK) {
+        return (int)err->code;
     }
-    bool same = record != NULL && rename_in_record((Covey__V1__InstanceSnapshot *)record, rename, arena);
-    if (sql_done(s, err) != STATUS_OK ||
-        (same && rename->resolves != NULL && rename->resolves(sql, &holder, rename->ud, &same, err) != STATUS_OK)) {
+    bool same = record != NULL && rename_in_record(record, rename, arena);
+    if (same && rename->resolves != NULL && rename->resolves(sql, &holder, rename->ud, &same, err) != STATUS_OK) {
         return (int)err->code;
     }
     if (!same) {
         return STATUS_OK;
     }
-    uint8_t *packed = arena_alloc(arena, protobuf_c_message_get_packed_size(record));
-    length = protobuf_c_message_pack(record, packed);
-    cursor->written_bytes += length;
-    if (cursor->written_bytes > RECORDS_BYTES_MAX) {
-        log_warn("snapshots.rename", "name=%s error=\"Too many snapshots: the oldest keep this name\"", rename->name);
-        cursor->row = 0;
-        return STATUS_OK;
-    }
     references_note_change(holder.instance);
-    return sql_exec(sql, err, "UPDATE instances_snapshots SET instance = ?2 WHERE id = ?1", "ib", cursor->row, packed,
-                    length);
+    const size_t bytes = cursor->written_bytes + protobuf_c_message_get_packed_size(&record->base);
+    if (bytes <= (cursor->can_defer ? BATCH_BYTES_MAX : RECORDS_BYTES_MAX)) {
+        return store_record(sql, cursor, record, arena, err);
+    }
+    if (cursor->can_defer) {
+        return defer_rename(sql, rename, cursor, err);
+    }
+    log_warn("snapshots.rename", "name=%s error=\"Too many snapshots: the oldest keep this name\"", rename->name);
+    cursor->row = 0;
+    return STATUS_OK;
 }
 
 int references_rename(struct sql *sql, const struct reference_rename *rename, struct error *err)
@@ -180,7 +283,12 @@ int references_rename(struct sql *sql, const struct reference_rename *rename, st
     covey_assert((rename->kind == REFERENCE_VOLUME) == (rename->pool != NULL && rename->new_pool != NULL));
     struct cursor cursor = {.row = INT64_MAX};
     bool known = false;
-    int status = db_schema_has(sql, SCHEMA_STEP, &known, err);
+    if (db_schema_has(sql, SCHEMA_STEP, &known, err) != STATUS_OK ||
+        db_schema_has(sql, PENDING_STEP, &cursor.can_defer, err) != STATUS_OK ||
+        references_are_pending(sql, &cursor.pending, err) != STATUS_OK) {
+        return (int)err->code;
+    }
+    int status = STATUS_OK;
     while (status == STATUS_OK && known && cursor.row != 0) {
         struct arena arena;
         arena_init(&arena);
@@ -188,4 +296,49 @@ int references_rename(struct sql *sql, const struct reference_rename *rename, st
         arena_clear(&arena);
     }
     return status;
+}
+
+/* ---- the sweep ---- */
+
+static int store_next_pending(struct sql *sql, struct cursor *cursor, struct arena *arena, struct error *err)
+{
+    struct reference_holder holder;
+    Covey__V1__InstanceSnapshot *record = NULL;
+    struct sql_stmt *s =
+        sql_query(sql, SELECT_RECORD " WHERE s.id = (SELECT max(snapshot_id) FROM snapshot_renames_pending)", "");
+    if (read_record(sql, s, cursor, &holder, &record, arena, err) != STATUS_OK) {
+        return (int)err->code;
+    }
+    return record != NULL ? store_record(sql, cursor, record, arena, err) : drop_pending(sql, cursor->row, err);
+}
+
+static int write_pending(struct sql *sql, void *ud, struct buf *result, struct error *err)
+{
+    struct cursor cursor = {.row = INT64_MAX, .pending = true};
+    int status = STATUS_OK;
+    while (status == STATUS_OK && cursor.row != 0 && cursor.written_bytes < BATCH_BYTES_MAX) {
+        struct arena arena;
+        arena_init(&arena);
+        status = store_next_pending(sql, &cursor, &arena, err);
+        arena_clear(&arena);
+    }
+    if (status != STATUS_OK || cursor.row != 0) {
+        return status;
+    }
+    return sql_exec(sql, err, "DELETE FROM snapshot_renames", "");
+}
+
+static int read_pending(struct sql *sql, void *ud, struct error *err)
+{
+    return references_are_pending(sql, ud, err);
+}
+
+int references_sweep(struct error *err)
+{
+    bool pending = false;
+    const int status = daemon_read(the_daemon, DB_LOCAL, read_pending, &pending, NULL, err);
+    if (status != STATUS_OK || !pending) {
+        return status;
+    }
+    return daemon_write(the_daemon, NULL, write_pending, NULL, NULL, NULL, NULL, err);
 }

@@ -118,16 +118,33 @@ def check_large_profile(member):
     member.covey("stop", "--force", "c1", "own")
 
 
+def check_oversized_profile(member):
+    """Each guest overrides another key, so they share no event, and together these exceed a write."""
+    values = {f"user.k{number}": f"{number:2}" * 30_000 for number in range(14)}
+    listeners = [Guest(member, f"c{number}", {f"user.k{number}": "own"}).listen(seconds=120) for number in range(3)]
+    try:
+        commit_late(member, "late-one", "PATCH", "/1.0/profiles/default",
+                    {"config": values | {"user.late": "late-one"}})
+        for number, listener in enumerate(listeners):
+            wanted = {key: value for key, value in values.items() if key != f"user.k{number}"}
+            assert {event["key"]: event["value"] for _, event in events(listener, 14)} == wanted | {
+                "user.late": "late-one"}
+    finally:
+        for listener in listeners:
+            stop(listener)
+    member.covey("stop", "--force", "c0", "c1", "c2")
+
+
 @test(240)
 def late_commits():
     """Each check waits for the time limit of a write, so they run together, on separate servers."""
     needs_covey("holds a write in coveyd")
     os.environ["COVEY_PREFIX"] = planted_tree()
     checks = (check_task, check_new_token, check_revoked_token, check_volume, check_acl, check_device, check_profile,
-              check_large_profile)
+              check_large_profile, check_oversized_profile)
     cluster = Cluster(len(checks), formed=False)
     servers = [member.bootstrap() for member in cluster]
-    for server in servers[-3:]:
+    for server in servers[-4:]:
         cluster.import_image(member=server)
     with concurrent.futures.ThreadPoolExecutor(len(checks)) as pool:
         results = {check.__name__: pool.submit(check, server) for check, server in zip(checks, servers)}

@@ -1,6 +1,8 @@
 """What snapshots and recovery descriptions record by name follows a rename."""
 import pathlib
 
+from background import speed_up
+from exact_copies import sql
 from harness import main, test, wait_until
 from host_cluster import HostCluster
 from ovn_lab import OvnCluster
@@ -39,6 +41,31 @@ def snapshots_follow_renames():
         == [("second", "sales/part"), ("default", "data2")], devices
     assert devices["eth0"]["network"] == "net2", devices
     assert member.rest.get("/1.0/instances/c1/snapshots/disks?project=apart") == untouched
+
+
+@test(240)
+def renames_reach_records_beyond_one_write():
+    """The records have 8 MB. Two renames and a copy follow each other before the sweep has stored the first."""
+    speed_up(4)
+    member = HostCluster(1, formed=False)[1]
+    run(member, "storage create default dir", "storage volume create default data", "init --empty c1 -s default",
+        "storage volume attach default data c1 data /data")
+    member.rest.patch("/1.0/instances/c1", {"config": {f"user.k{number}": "x" * 50_000 for number in range(8)}})
+    for number in range(10):
+        member.rest.post("/1.0/instances/c1/snapshots", {"name": f"s{number}"})
+
+    def sources(name):
+        return {one["devices"]["data"]["source"]
+                for one in member.rest.get(f"/1.0/instances/{name}/snapshots?recursion=1")}
+    run(member, "storage volume rename default data orders", "storage volume rename default orders sales",
+        "storage volume create default data")
+    assert sources("c1") == {"sales"}
+    for number in range(4, 10):
+        member.rest.delete(f"/1.0/instances/c1/snapshots/s{number}")
+    run(member, "copy c1 c2", "restore c1 s0")
+    assert member.rest.get("/1.0/instances/c1")["devices"]["data"]["source"] == "sales"
+    wait_until(lambda: not sql(member, "SELECT id FROM snapshot_renames"), 120, "the sweep", every=0.5)
+    assert sources("c1") == sources("c2") == {"sales"}
 
 
 @test(240)

@@ -6,6 +6,7 @@
 #include "server/core/base/project.h"
 #include "server/services/instances/move/root_transfer.h"
 #include "server/services/instances/run/disk_size.h"
+#include "server/services/snapshots/references.h"
 #include <string.h>
 
 enum { VOLUME_SETTINGS_STEP = 11 }; /* storage/schema/011_volume_snapshots.sql */
@@ -159,7 +160,8 @@ static int insert_snapshots(struct sql *sql, struct creation *creation, int64_t 
                      "operation, source_id, instance)"
                      " SELECT ?1, name, ?2, creation_date, expiry_date, ?3, id, instance FROM instances_snapshots "
                      "WHERE id = ?4",
-                     "issi", id, volume, operation, from->others[i].id) != STATUS_OK) {
+                     "issi", id, volume, operation, from->others[i].id) != STATUS_OK ||
+            references_copy_pending(sql, from->others[i].id, sql_last_id(sql), err) != STATUS_OK) {
             return (int)err->code;
         }
     }

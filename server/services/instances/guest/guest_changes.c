@@ -20,7 +20,7 @@ static void emit_key_change(const char *project, const char *instance, const cha
     }
 }
 
-static json_t *options_to_json(const struct device_settings *device)
+json_t *guest_device_to_json(const struct device_settings *device)
 {
     json_t *config = json_object();
     for (size_t i = 0; i < device->options.count; i++) {
@@ -29,12 +29,25 @@ static json_t *options_to_json(const struct device_settings *device)
     return config;
 }
 
+void guest_devices_from_json(struct device_set *out, json_t *devices, struct arena *arena)
+{
+    const char *name = NULL, *key = NULL;
+    json_t *options = NULL, *value = NULL;
+    json_object_foreach(devices, name, options)
+    {
+        json_object_foreach(options, key, value)
+        {
+            settings_set(&devices_add(out, name, arena)->options, key, json_string_value(value), arena);
+        }
+    }
+}
+
 static void emit_device_change(const char *project, const char *instance, const char *action,
                                const struct device_settings *device)
 {
     events_guest(
         "device", project, instance,
-        json_pack("{s:s, s:s, s:o}", "action", action, "name", device->name, "config", options_to_json(device)));
+        json_pack("{s:s, s:s, s:o}", "action", action, "name", device->name, "config", guest_device_to_json(device)));
 }
 
 void guest_emit_keys(const char *project, const char *instance, const struct settings *old, const struct settings *now)
@@ -71,13 +84,40 @@ void guest_emit_devices(const char *project, const char *instance, const struct 
     }
 }
 
+/* Counts what `listed` has and `other` lacks or has differently. */
+static size_t count_differences(const struct spec *listed, const struct spec *other)
+{
+    enum { OVERHEAD_BYTES = 200 }; /* of an event or an option */
+    size_t bytes = 0;
+    for (size_t i = 0; i < listed->config.count; i++) {
+        const struct setting *one = &listed->config.items[i];
+        if (str_prefix(one->key, "user.") && !str_eq(one->value, settings_get(&other->config, one->key))) {
+            bytes += OVERHEAD_BYTES + strlen(one->key) + strlen(one->value);
+        }
+    }
+    for (size_t i = 0; i < listed->devices.count; i++) {
+        const struct settings *options = &listed->devices.items[i].options;
+        const struct device_settings *twin = devices_find(&other->devices, listed->devices.items[i].name);
+        const bool differs = twin == NULL || !settings_same(options, &twin->options);
+        for (size_t k = 0; k < options->count && differs; k++) {
+            bytes += OVERHEAD_BYTES + strlen(options->items[k].key) + strlen(options->items[k].value);
+        }
+    }
+    return bytes;
+}
+
+size_t guest_events_bytes(const struct spec *before, const struct spec *after)
+{
+    return count_differences(before, after) + count_differences(after, before);
+}
+
 /* ---- FOLLOWS_KEY is "true", or a JSON object with the devices that the guest knows ---- */
 
 int guest_devices_mark(struct sql *sql, int64_t id, const struct device_set *known, struct error *err)
 {
     json_t *devices = json_object();
     for (size_t i = 0; known != NULL && i < known->count; i++) {
-        json_object_set_new(devices, known->items[i].name, options_to_json(&known->items[i]));
+        json_object_set_new(devices, known->items[i].name, guest_device_to_json(&known->items[i]));
     }
     char *text = json_dumps(devices, JSON_COMPACT);
     json_decref(devices);
@@ -103,20 +143,13 @@ int guest_devices_read_mark(struct sql *sql, int64_t id, struct arena *arena, co
 
 int guest_devices_followed(struct sql *sql, const struct instance *instance, struct arena *arena, struct error *err)
 {
-    const char *mark = NULL, *name = NULL, *key = NULL;
+    const char *mark = NULL;
     if (guest_devices_read_mark(sql, instance->id, arena, &mark, err) != STATUS_OK) {
         return (int)err->code;
     }
-    json_t *devices = mark != NULL ? json_loads(mark, 0, NULL) : NULL, *options = NULL, *value = NULL;
+    json_t *devices = mark != NULL ? json_loads(mark, 0, NULL) : NULL;
     struct device_set known = {0};
-    json_object_foreach(devices, name, options)
-    {
-        struct device_settings *device = devices_add(&known, name, arena);
-        json_object_foreach(options, key, value)
-        {
-            settings_set(&device->options, key, json_string_value(value), arena);
-        }
-    }
+    guest_devices_from_json(&known, devices, arena);
     if (devices != NULL) {
         guest_emit_devices(instance->project, instance->name, &known, &instance->expanded.devices);
     }

@@ -3,6 +3,7 @@
 #define COVEY_SERVER_SERVICES_INSTANCES_GUEST_GUEST_CHANGES_H
 
 #include "server/core/base/settings.h"
+#include <jansson.h>
 
 struct instance;
 
@@ -11,6 +12,14 @@ struct instance;
 void guest_emit_keys(const char *project, const char *instance, const struct settings *old, const struct settings *now);
 void guest_emit_devices(const char *project, const char *instance, const struct device_set *before,
                         const struct device_set *after);
+
+/* Estimates the size of both kinds of events for one guest. */
+size_t guest_events_bytes(const struct spec *before, const struct spec *after);
+
+/* Returns a new object with the device's options. */
+json_t *guest_device_to_json(const struct device_settings *device);
+/* Adds the devices of an object that has such values, by their names. Skips null values. */
+void guest_devices_from_json(struct device_set *out, json_t *devices, struct arena *arena);
 
 /* Inside a transaction: marks an instance whose host may not have the stored devices. If the guest's events must wait
  * for the host, `known` has the devices that the guest knows; otherwise it is NULL. An earlier `known` stays. */

@@ -7,6 +7,7 @@
 #include "server/core/base/timestamp.h"
 #include "server/model/machine_state_keys.h"
 #include "server/model/sql_values.h"
+#include "server/services/snapshots/references.h"
 #include <stdlib.h>
 
 /* ---- rows ---- */
@@ -90,11 +91,15 @@ int snapshots_load(struct sql *sql, const struct snapshot_filter *filter, struct
                    size_t *count, struct error *err)
 {
     void *list = NULL;
-    const int status =
-        snapshot_rows_load(sql, &instance_snapshot_table, selection_of(filter), arena, &list, count, err);
+    bool pending = false;
+    int status = snapshot_rows_load(sql, &instance_snapshot_table, selection_of(filter), arena, &list, count, err);
     *out = list;
+    if (status == STATUS_OK && *count > 0) {
+        status = references_are_pending(sql, &pending, err);
+    }
     for (size_t i = 0; status == STATUS_OK && i < *count; i++) {
         check_stateful(sql, &(*out)[i]);
+        status = pending ? references_apply_pending(sql, (*out)[i].id, (*out)[i].was, arena, err) : STATUS_OK;
     }
     return status;
 }

@@ -1,0 +1,232 @@
+/* See deferred_events.h. Events lead from the recorded values to the current ones, so after several changes every guest
+ * ends with what is stored. */
+#include "deferred_events.h"
+
+#include "server/core/scheduler/scheduler.h"
+#include "server/services/instances/guest/guest_changes.h"
+#include "server/services/instances/instance.h"
+#include "server/services/instances/run/power.h"
+#include <stdatomic.h>
+#include <stdlib.h>
+
+enum {
+    STEP_DEFERRED_WORK = 38, /* storage/schema/038_deferred_work.sql */
+    SWEEP_MS = 5000,
+};
+
+static atomic_int holds;
+
+int deferred_events_known(struct sql *sql, bool *known, struct error *err)
+{
+    return db_schema_has(sql, STEP_DEFERRED_WORK, known, err);
+}
+
+/* ---- the record: {"config": {KEY: VALUE or null}, "devices": {NAME: OPTIONS or null}} ---- */
+
+/* Records the former state of whatever `listed` has, if the two states differ in it. */
+static void add_differences(json_t *record, const struct spec *listed, const struct spec *former,
+                            const struct spec *now)
+{
+    for (size_t i = 0; i < listed->config.count; i++) {
+        const char *key = listed->config.items[i].key, *value = settings_get(&former->config, key);
+        if (str_prefix(key, "user.") && !str_eq(value, settings_get(&now->config, key))) {
+            json_object_set_new(json_object_get(record, "config"), key,
+                                value != NULL ? json_string(value) : json_null());
+        }
+    }
+    for (size_t i = 0; i < listed->devices.count; i++) {
+        const char *name = listed->devices.items[i].name;
+        const struct device_settings *before = devices_find(&former->devices, name),
+                                     *after = devices_find(&now->devices, name);
+        if (before == NULL || after == NULL || !settings_same(&before->options, &after->options)) {
+            json_object_set_new(json_object_get(record, "devices"), name,
+                                before != NULL ? guest_device_to_json(before) : json_null());
+        }
+    }
+}
+
+int deferred_events_store(struct sql *sql, int64_t profile, const struct spec *former, struct error *err)
+{
+    struct arena arena;
+    struct spec now = {0};
+    arena_init(&arena);
+    int status = spec_load(sql, "profile", profile, &now, &arena, err);
+    if (status == STATUS_OK) {
+        json_t *record = json_pack("{s:{}, s:{}}", "config", "devices");
+        add_differences(record, former, former, &now);
+        add_differences(record, &now, former, &now);
+        char *text = json_dumps(record, JSON_COMPACT);
+        json_decref(record);
+        status =
+            sql_exec(sql, err, "INSERT INTO guest_changes (profile_id, former) VALUES (?1, ?2)", "is", profile, text);
+        free(text);
+    }
+    arena_clear(&arena);
+    return status;
+}
+
+static void undo_change(struct spec *spec, const char *text, struct arena *arena)
+{
+    json_t *record = json_loads(text, 0, NULL), *value = NULL;
+    const char *key = NULL;
+    json_object_foreach(json_object_get(record, "config"), key, value)
+    {
+        settings_set(&spec->config, key, json_string_value(value), arena);
+    }
+    json_object_foreach(json_object_get(record, "devices"), key, value)
+    {
+        devices_remove(&spec->devices, key);
+    }
+    guest_devices_from_json(&spec->devices, json_object_get(record, "devices"), arena);
+    json_decref(record);
+}
+
+/* ---- emitting ---- */
+
+struct batch {
+    struct arena arena;
+    int64_t id, last_instance; /* of the oldest record; id is 0 if there is none */
+    struct instance *before, *after;
+    size_t count;
+    size_t oversized; /* the index of an instance whose events exceed a write; otherwise `count` */
+    int64_t emitted;  /* the ID of such an instance, if the caller has emitted its events */
+};
+
+static int by_id(const void *a, const void *b)
+{
+    const struct instance *x = a, *y = b;
+    return (x->id > y->id) - (x->id < y->id);
+}
+
+static int load_oldest(struct sql *sql, struct batch *batch, struct error *err)
+{
+    struct arena *arena = &batch->arena;
+    struct spec former = {0};
+    struct instance_filter now = {0};
+    const char *text = "";
+    struct sql_stmt *row =
+        sql_query(sql, "SELECT id, last_instance_id, profile_id, former FROM guest_changes ORDER BY id LIMIT 1", "");
+    if (sql_next(row)) {
+        batch->id = sql_int(row, 0);
+        batch->last_instance = sql_int(row, 1);
+        now.profile = sql_int(row, 2);
+        text = arena_strdup(arena, sql_text(row, 3));
+    }
+    const int status = sql_done(row, err);
+    if (status != STATUS_OK || batch->id == 0) {
+        return status;
+    }
+    if (spec_load(sql, "profile", now.profile, &former, arena, err) != STATUS_OK) {
+        return (int)err->code;
+    }
+    undo_change(&former, text, arena);
+    const struct instance_filter then = {.profile = now.profile, .profile_as = &former};
+    if (instances_load(sql, &then, true, arena, &batch->before, &batch->count, err) != STATUS_OK ||
+        instances_load(sql, &now, true, arena, &batch->after, &batch->count, err) != STATUS_OK) {
+        return (int)err->code;
+    }
+    if (batch->count > 0) {
+        qsort(batch->before, batch->count, sizeof *batch->before, by_id);
+        qsort(batch->after, batch->count, sizeof *batch->after, by_id);
+    }
+    batch->oversized = batch->count;
+    return STATUS_OK;
+}
+
+static void emit_for(const struct batch *batch, size_t index)
+{
+    const struct instance *after = &batch->after[index];
+    const struct spec *before = &batch->before[index].expanded;
+    guest_emit_keys(after->project, after->name, &before->config, &after->expanded.config);
+    guest_emit_devices(after->project, after->name, &before->devices, &after->expanded.devices);
+}
+
+static int write_batch(struct sql *sql, void *ud, struct buf *result, struct error *err)
+{
+    struct batch *batch = ud;
+    size_t bytes = 0;
+    if (load_oldest(sql, batch, err) != STATUS_OK) {
+        return (int)err->code;
+    }
+    for (size_t i = 0; i < batch->count; i++) {
+        const struct instance *after = &batch->after[i];
+        struct power power;
+        if (after->id <= batch->last_instance || after->id == batch->emitted) {
+            continue;
+        }
+        if (power_read(sql, after->id, &batch->arena, &power, err) != STATUS_OK) {
+            return (int)err->code;
+        }
+        if (!power_should_run(power.state) && !power_awaits_exit(power.state)) {
+            continue;
+        }
+        const size_t own = guest_events_bytes(&batch->before[i].expanded, &after->expanded);
+        bytes += own;
+        if (bytes > GUEST_WRITE_BYTES_MAX) {
+            batch->oversized = own > GUEST_WRITE_BYTES_MAX ? i : batch->count;
+            return sql_exec(sql, err, "UPDATE guest_changes SET last_instance_id = ?2 WHERE id = ?1", "ii", batch->id,
+                            after->id - 1);
+        }
+        emit_for(batch, i);
+    }
+    return sql_exec(sql, err, "DELETE FROM guest_changes WHERE id = ?1", "i", batch->id);
+}
+
+static int count_records(struct sql *sql, void *ud, struct error *err)
+{
+    bool known = false;
+    const int status = deferred_events_known(sql, &known, err);
+    if (status != STATUS_OK || !known) {
+        return status;
+    }
+    return sql_get_int(sql, ud, err, "SELECT count(*) FROM guest_changes", "");
+}
+
+/* Events that no write can hold are emitted before the write that passes their instance. They may then arrive twice. */
+static int emit_locked(struct error *err)
+{
+    int64_t records = 0, emitted = 0;
+    int status = daemon_read(the_daemon, DB_LOCAL, count_records, &records, NULL, err);
+    for (bool more = records > 0; more && status == STATUS_OK;) {
+        struct batch batch = {.emitted = emitted};
+        arena_init(&batch.arena);
+        status = daemon_write(the_daemon, NULL, write_batch, &batch, NULL, NULL, NULL, err);
+        more = batch.id != 0;
+        emitted = 0;
+        if (status == STATUS_OK && batch.oversized < batch.count) {
+            emit_for(&batch, batch.oversized);
+            emitted = batch.after[batch.oversized].id;
+        }
+        arena_clear(&batch.arena);
+    }
+    return status;
+}
+
+int deferred_events_emit(struct error *err)
+{
+    static pthread_mutex_t lock = PTHREAD_MUTEX_INITIALIZER; /* one thread works on the oldest record */
+    pthread_mutex_lock(&lock);
+    const int status = emit_locked(err);
+    pthread_mutex_unlock(&lock);
+    return status;
+}
+
+void deferred_events_hold(bool hold)
+{
+    atomic_fetch_add(&holds, hold ? 1 : -1);
+}
+
+static void emit_left_over(void)
+{
+    struct error err = ERROR_INIT;
+    if (atomic_load(&holds) == 0 && deferred_events_emit(&err) != STATUS_OK) {
+        scheduler_fail(&err);
+    }
+}
+
+void deferred_events_register(void)
+{
+    static const struct scheduler_job job = {
+        .name = "guest.events", .interval_ms = SWEEP_MS, .run = emit_left_over, .settles = true};
+    scheduler_add(&job);
+}
