@@ -450,6 +450,33 @@ static bool is_limited(const json_t *part)
     return false;
 }
 
+/* The supervisor pauses the guest before the pool is full, because QEMU cannot do that after a failed write. One that
+ * version 0.2 has started lacks the command. */
+static int watch_space(const struct part_owner *owner, const json_t *part, bool begin, struct error *err)
+{
+    char id[HARDWARE_ID_BYTES];
+    struct error why = ERROR_INIT;
+    int fd = -1;
+    if (!str_eq(part_text(part, "bus"), "nvme") || hardware__flag(part, "readonly") ||
+        json_object_get(part, "directory") == NULL) {
+        return STATUS_OK;
+    }
+    if (begin && drives__open(part, false, &fd, err) != STATUS_OK) {
+        return (int)err->code;
+    }
+    hardware__id(part, id);
+    const int status = qemu__call(owner->host, owner->key, json_pack("{s:s, s:s}", "command", "watch-space", "id", id),
+                                  fd, QEMU_CALL_MS_MAX, NULL, &why);
+    if (fd >= 0) {
+        close(fd);
+    }
+    if (status == STATUS_OK || status == STATUS_UNIMPLEMENTED) {
+        return STATUS_OK;
+    }
+    *err = why;
+    return status;
+}
+
 static int detach_drive(const struct part_owner *owner, const json_t *part, struct error *err)
 {
     char id[HARDWARE_ID_BYTES];
@@ -457,7 +484,10 @@ static int detach_drive(const struct part_owner *owner, const json_t *part, stru
     if (hardware__flag(part, "root")) {
         return hardware__refuse_change(owner, part, err);
     }
-    return hardware__remove_device(owner, part, err) == STATUS_OK ? remove_back_end(owner, id, err) : (int)err->code;
+    if (hardware__remove_device(owner, part, err) != STATUS_OK || remove_back_end(owner, id, err) != STATUS_OK) {
+        return (int)err->code;
+    }
+    return watch_space(owner, part, false, err);
 }
 
 static int attach_drive(const struct part_owner *owner, const json_t *part, struct error *err)
@@ -476,7 +506,8 @@ static int attach_drive(const struct part_owner *owner, const json_t *part, stru
         drives__add_back_end(owner, part, id, 0, err) != STATUS_OK) {
         return (int)err->code;
     }
-    if (hardware__add_device(owner, part, describe_device(owner, part, id), err) != STATUS_OK ||
+    if (watch_space(owner, part, true, err) != STATUS_OK ||
+        hardware__add_device(owner, part, describe_device(owner, part, id), err) != STATUS_OK ||
         (is_limited(part) && set_limits(owner, part, err) != STATUS_OK)) {
         if (!hardware__flag(part, "at_start")) {
             detach_drive(owner, part, ERROR_IGNORED);

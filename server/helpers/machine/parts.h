@@ -46,6 +46,11 @@ bool power__was_terminated(void);
 void power__follow_command(const char *execute);
 /* FAILED_PRECONDITION with the reason, unless the guest's CPUs are running. */
 int power__check_running(struct error *err);
+/* Pauses the guest while a disk lacks space, and resumes it afterwards. Returns whether the pause lasts. */
+bool power__follow_space(bool lacks);
+
+/* ---- disk_space.c: must follow power.c in the list of modules ---- */
+extern const struct supervisor_module disk_space_module;
 
 /* ---- console.c: the serial line ---- */
 extern const struct supervisor_module console_module;

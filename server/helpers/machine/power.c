@@ -29,9 +29,48 @@ static struct {
     char reason[REASON_BYTES];
 } stall = {.reason = "Input/output error"};
 
+/* The pause that disk_space.c requests. */
+static struct {
+    bool lacks;
+    bool paused;  /* by this supervisor, and not resumed since */
+    bool pending; /* QEMU has not answered the last command */
+} space;
+
+static const char *describe_stall(void)
+{
+    return space.paused ? "The storage pool is almost full" : stall.retry_ms > 0 ? stall.reason : "";
+}
+
 static bool is_stalled(void)
 {
-    return stall.retry_ms > 0 && !power.held;
+    return (stall.retry_ms > 0 || space.paused) && !power.held;
+}
+
+/* A RESUME of an earlier command may have cleared the flag. */
+static void on_stopped_for_space(struct supervisor *supervisor, const json_t *result)
+{
+    space.pending = false;
+    space.paused = !power.runs;
+}
+
+static void on_resumed_for_space(struct supervisor *supervisor, const json_t *result)
+{
+    space.pending = false;
+}
+
+bool power__follow_space(bool lacks)
+{
+    space.lacks = lacks;
+    if (!space.pending && lacks && power.runs) {
+        space.pending = space.paused = true;
+        monitor__run("stop", on_stopped_for_space);
+    } else if (!space.pending && !lacks && space.paused && power.held) {
+        space.paused = false;
+    } else if (!space.pending && !lacks && space.paused) {
+        space.pending = true;
+        monitor__run("cont", on_resumed_for_space);
+    }
+    return space.paused;
 }
 
 static void on_stall_timer(uv_timer_t *timer)
@@ -39,7 +78,7 @@ static void on_stall_timer(uv_timer_t *timer)
     if (power.runs) {
         stall.retry_ms = 0;
         uv_timer_stop(timer);
-    } else if (!power.held) {
+    } else if (!power.held && !space.lacks) {
         monitor__run("cont", NULL);
     }
 }
@@ -74,7 +113,7 @@ int power__check_running(struct error *err)
         return STATUS_OK;
     }
     return is_stalled() ? error_set(err, STATUS_FAILED_PRECONDITION,
-                                    "Instance is paused until its disk can be written: %s", stall.reason)
+                                    "Instance is paused until its disk can be written: %s", describe_stall())
                         : error_set(err, STATUS_FAILED_PRECONDITION, "Instance is frozen");
 }
 
@@ -135,6 +174,7 @@ static void on_event(struct supervisor *supervisor, const char *name, const json
         answer_waiter();
     } else if (str_eq(name, "RESUME")) {
         power.has_run = power.runs = true;
+        space.paused = false;
     } else if (str_eq(name, "STOP")) {
         power.runs = false;
         power.paused_at = uv_now(supervisor->loop);
@@ -156,10 +196,10 @@ static void handle_status(struct request *request)
     }
     const struct supervisor *supervisor = request->supervisor;
     const uint64_t paused_ms = power.has_run && !power.runs ? uv_now(supervisor->loop) - power.paused_at : 0;
-    request_answer(request, json_pack("{s:i, s:s, s:I, s:b, s:O*, s:s}", "pid", supervisor->qemu_pid, "state", state,
-                                      "paused_ms", (json_int_t)paused_ms, "booted", guest_setup__has_booted(),
-                                      "machine", json_object_get(supervisor->description, "machine"), "write_error",
-                                      stall.retry_ms > 0 ? stall.reason : ""));
+    request_answer(request,
+                   json_pack("{s:i, s:s, s:I, s:b, s:O*, s:s}", "pid", supervisor->qemu_pid, "state", state,
+                             "paused_ms", (json_int_t)paused_ms, "booted", guest_setup__has_booted(), "machine",
+                             json_object_get(supervisor->description, "machine"), "write_error", describe_stall()));
 }
 
 static int start(struct supervisor *supervisor, struct error *err)

@@ -20,8 +20,9 @@
 
 enum { OUTPUT_CHUNK_BYTES = 4096 };
 
-static const struct supervisor_module *const modules[] = {
-    &monitor_module, &power_module, &console_module, &guest_module, &config_share_module, &requests_module, NULL};
+static const struct supervisor_module *const modules[] = {&monitor_module,  &power_module, &disk_space_module,
+                                                          &console_module,  &guest_module, &config_share_module,
+                                                          &requests_module, NULL};
 
 static struct {
     struct supervisor shared;
