@@ -461,6 +461,10 @@ static const struct config_key rows[] = {
     {"security.protection.delete", &boolean, "false", KEY_LIVE, "Prevent deletion of the instance."},
     {"security.protection.shift", &boolean, "false", KEY_LIVE,
      "Refuse a start that would have to change the owners of the instance's files.", CONTAINERS},
+    {"security.protection.state", &boolean, "false", KEY_LIVE,
+     "Keep the state of a removed TPM, and fail an automatic start that cannot load the saved state instead of "
+     "booting.",
+     MACHINES},
     {"security.secureboot", &boolean, "true", KEY_NEXT_START, "Enforce UEFI Secure Boot with Microsoft's keys.",
      MACHINES},
     {"security.syscalls.allow", &syscall_lines, NULL, KEY_NEXT_START,

@@ -7,7 +7,9 @@
 
 /* A UUID that every start replaces. A start uses only state that was saved under the current value. */
 #define MACHINE_RUN_KEY "volatile.vm.run"
-/* Only in the specification of a start: it fails, instead of booting the machine, if there is no state. */
+/* Only in the specification of a start: it fails, instead of booting the machine, if the state cannot be used. */
 #define MACHINE_NEEDS_STATE_KEY "volatile.vm.needs_state"
+/* Set by users: only an explicit request discards saved state, and a removed TPM keeps its state. */
+#define MACHINE_PROTECTS_STATE_KEY "security.protection.state"
 
 #endif

@@ -10,6 +10,7 @@
 #include "server/agent/system/step.h"
 #include "server/agent/system/tools.h"
 #include "server/model/device_rules.h"
+#include "server/model/machine_state_keys.h"
 #include <dirent.h>
 #include <errno.h>
 #include <fcntl.h>
@@ -114,7 +115,7 @@ static bool is_wanted(const struct device_view *view, const char *folder)
 
 void tpms__tidy(const struct device_view *view)
 {
-    if (devices__is_machine(view)) { /* The state may unlock its disk, and the device may have left with a profile. */
+    if (config__bool(view->spec, MACHINE_PROTECTS_STATE_KEY)) {
         return;
     }
     const char *path = find_states(view, ERROR_IGNORED);

@@ -78,9 +78,19 @@ int saved_state__start(struct host *host, const InstanceSpec *spec, struct arena
     }
     const struct runtime_arrival arrival = {
         .layout = json_object_get(record, "layout"), .load = state_file__load, .ud = record};
-    const int status = instances__start_from(host, spec, &arrival, arena, out, err);
+    struct error why = ERROR_INIT;
+    const int status = instances__start_from(host, spec, &arrival, arena, out, &why);
     json_decref(record);
-    return status == STATUS_OK ? STATUS_OK : refuse_start(err);
+    if (status == STATUS_OK) {
+        return STATUS_OK;
+    }
+    if (needs_state || config__bool(spec, MACHINE_PROTECTS_STATE_KEY)) {
+        *err = why;
+        return refuse_start(err);
+    }
+    log_warn("machine.state", "instance=%s project=%s text=\"trying a boot instead: %s\"", spec->name, spec->project,
+             why.text);
+    return instances__start(host, spec, arena, out, err);
 }
 
 /* ---- saving ---- */

@@ -143,6 +143,7 @@ static int prepare_devices(const struct runtime_start *start, struct qemu_plan *
         return (int)err->code;
     }
     add_ports(view->parts, plan);
+    tpms__tidy(view);
     json_array_foreach(view->parts, i, part)
     {
         if (parts__kind(part) == &machine_tpm_part) {

@@ -95,6 +95,7 @@ def stops_within_quota(one, boot):
     assert disk_used(one) == 512 * MIB and state_files(one)
     one.covey("config", "set", "v1", "limits.memory=384MiB")
     fails(one, "--stateless", "start", "v1")
+    one.covey("config", "set", "v1", "security.protection.state=true")
     one.covey("start", "--all", check=False)
     assert instance(one)["stateful"] and state_files(one)
     one.covey("config", "set", "v1", "limits.memory=256MiB")

@@ -66,10 +66,15 @@ static int check_keys_known(struct sql *sql, const struct settings *before, cons
     static const struct {
         const char *key;
         int64_t level;
-    } newer[] = {{"backups.target", COVEY_API_BUCKETS},   {"backups.keep.daily", COVEY_API_0_3},
-                 {"backups.keep.monthly", COVEY_API_0_3}, {"backups.keep.weekly", COVEY_API_0_3},
-                 {VOLUMES_FOLLOW, COVEY_API_BUCKETS},     {"oci.environment", COVEY_API_0_3},
-                 {"oci.streams", COVEY_API_0_3},          {"security.csm", COVEY_API_MACHINES}};
+    } newer[] = {{"backups.target", COVEY_API_BUCKETS},
+                 {"backups.keep.daily", COVEY_API_0_3},
+                 {"backups.keep.monthly", COVEY_API_0_3},
+                 {"backups.keep.weekly", COVEY_API_0_3},
+                 {VOLUMES_FOLLOW, COVEY_API_BUCKETS},
+                 {"oci.environment", COVEY_API_0_3},
+                 {"oci.streams", COVEY_API_0_3},
+                 {"security.csm", COVEY_API_MACHINES},
+                 {"security.protection.state", COVEY_API_0_3}};
     for (size_t i = 0; i < after->count; i++) {
         const char *key = after->items[i].key;
         if ((str_prefix(key, "oci.") || str_prefix(key, "healthcheck.") || str_prefix(key, "boot.autorestart.")) &&
