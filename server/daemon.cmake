@@ -47,7 +47,8 @@ target_link_options(test_server_operation_load PRIVATE "LINKER:--wrap=daemon_rea
 target_link_options(test_server_remote_volumes PRIVATE "LINKER:--wrap=daemon_read")
 target_link_options(test_server_rehearsal PRIVATE "LINKER:--wrap=daemon_read")
 target_link_options(test_server_health_checks PRIVATE
-  "LINKER:--wrap=survey_take,--wrap=time_mono_ms,--wrap=checks_run,--wrap=daemon_leads,--wrap=daemon_name,--wrap=rpc_arena")
+  "LINKER:--wrap=survey_take,--wrap=survey_take_pools,--wrap=background_task_request"
+  "LINKER:--wrap=checks_run,--wrap=daemon_leads,--wrap=daemon_name,--wrap=rpc_arena")
 target_link_options(test_server_scheduler PRIVATE
   "LINKER:--wrap=background_start,--wrap=daemon_read,--wrap=self_request_send"
   "LINKER:--wrap=schedule_refusal_store,--wrap=time_mono_ms")

@@ -20,6 +20,7 @@ typedef Covey__Internal__V1__AddressFault Fault;
 enum {
     BATCH_MAX = 256, /* attempts at a time; well below the size of the kernel's neighbor table */
     BATCH_MS = 1500, /* includes one retransmission */
+    UDP_MS = 200,    /* for the error that a closed port returns; an open one need not answer */
     BATCHES_MS = 5000,
     PORTS_MAX = 16, /* of one port specification */
 };
@@ -27,6 +28,7 @@ enum {
 struct attempt {
     const char *network, *listen, *target; /* the attempts of one listen address share the first two pointers */
     int port;
+    bool udp;
     int error; /* 0 if it has succeeded or could not be made */
 };
 
@@ -80,11 +82,13 @@ static void list_forward(struct round *round, const json_t *local, const struct 
         const Covey__V1__NetworkForwardPort *one = forward->ports[i];
         const char *ports = str_empty(one->target_port) ? one->listen_port : one->target_port;
         struct port_walk walk = port_walk_begin(ports);
-        if (!str_eq(one->protocol, "tcp") || port_list_count(ports) > PORTS_MAX) {
+        if (port_list_count(ports) > PORTS_MAX) {
             continue; /* services open the ports of a large range on demand */
         }
         for (int64_t port = port_walk_next(&walk); port >= 0; port = port_walk_next(&walk)) {
-            add_attempt(round, local, (struct attempt){at->network, at->listen, one->target_address, (int)port, 0});
+            add_attempt(round, local,
+                        (struct attempt){at->network, at->listen, one->target_address, (int)port,
+                                         str_eq(one->protocol, "udp"), 0});
         }
     }
 }
@@ -94,8 +98,8 @@ static void list_balancer(struct round *round, const json_t *local, const struct
                           const struct balancer_state *balancer)
 {
     for (const struct backend *one = balancer->backends; one != NULL; one = one->hh.next) {
-        if (!balancer->settings.checks_health && one->state == BACKEND_ONLINE && !one->udp) {
-            add_attempt(round, local, (struct attempt){at->network, at->listen, one->address, one->port, 0});
+        if (!balancer->settings.checks_health && one->state == BACKEND_ONLINE) {
+            add_attempt(round, local, (struct attempt){at->network, at->listen, one->address, one->port, one->udp, 0});
         }
     }
 }
@@ -145,12 +149,25 @@ static void check_entrances(struct round *round)
                 arena_printf(round->arena, "net.%s.conf.%s.forwarding is 0", family, interface);
         } else if (chain != NULL) {
             add_fault(round, one->network, one->listen)->reason =
-                arena_printf(round->arena, "another firewall drops them in the nftables chain \"%s\"", chain);
+                arena_printf(round->arena, "another firewall drops them in the chain \"%s\"", chain);
         }
     }
 }
 
 /* ---- the targets ---- */
+
+/* Returns a socket that has sent an empty datagram, or -1. */
+static int begin_datagram(const struct attempt *attempt)
+{
+    struct sockaddr_storage address;
+    const socklen_t length = overlay__socket_address(attempt->target, attempt->port, &address);
+    const int fd = backends__open_socket(attempt->network, address.ss_family, SOCK_DGRAM);
+    if (fd >= 0 && (connect(fd, (const struct sockaddr *)&address, length) != 0 || send(fd, "", 0, 0) != 0)) {
+        close(fd);
+        return -1;
+    }
+    return fd;
+}
 
 /* Returns a socket that is connecting, or -1. It delays the last packet of the handshake and is closed with a reset, so
  * the service sees no connection. Some, such as MySQL, would block a host that often connects and sends nothing. */
@@ -181,16 +198,17 @@ static void try_batch(struct attempt *attempts, size_t count)
     size_t pending = 0;
     covey_assert(count <= BATCH_MAX);
     for (size_t i = 0; i < count; i++) {
-        fds[i] = (struct pollfd){.fd = begin_attempt(&attempts[i]), .events = POLLOUT};
+        fds[i] = attempts[i].udp ? (struct pollfd){.fd = begin_datagram(&attempts[i]), .events = POLLIN}
+                                 : (struct pollfd){.fd = begin_attempt(&attempts[i]), .events = POLLOUT};
         pending += fds[i].fd >= 0;
     }
-    for (const int64_t until_ms = time_mono_ms() + BATCH_MS; pending > 0;) {
-        const int64_t left_ms = until_ms - time_mono_ms();
-        const bool ready = poll(fds, count, left_ms > 0 ? (int)left_ms : 0) > 0;
+    for (const int64_t begun_ms = time_mono_ms(); pending > 0;) {
+        const bool ready = poll(fds, count, UDP_MS) > 0;
+        const int64_t waited_ms = time_mono_ms() - begun_ms;
         for (size_t i = 0; i < count; i++) {
-            const bool ended = ready && fds[i].revents != 0;
-            if (fds[i].fd >= 0 && (ended || left_ms <= 0)) {
-                attempts[i].error = ended ? backends__socket_error(fds[i].fd) : ETIMEDOUT;
+            const bool ended = ready && fds[i].revents != 0, udp = attempts[i].udp;
+            if (fds[i].fd >= 0 && (ended || waited_ms >= (udp ? UDP_MS : BATCH_MS))) {
+                attempts[i].error = ended ? backends__socket_error(fds[i].fd) : udp ? 0 : ETIMEDOUT;
                 close(fds[i].fd);
                 fds[i].fd = -1;
                 pending--;
@@ -206,7 +224,8 @@ static int by_target(const void *a, const void *b)
     return order != 0 ? order : strcmp(x->target, y->target);
 }
 
-/* Ports are often forwarded before they are used, so a target is faulty only if it accepts none. */
+/* Ports are often forwarded before they are used, so a target is faulty only if it accepts none. A silent
+ * UDP port proves little, so those count only for a target without TCP ports. */
 static void check_targets(struct round *round)
 {
     struct attempt *attempts = round->attempts;
@@ -223,10 +242,13 @@ static void check_targets(struct round *round)
         try_batch(attempts + done, count - done < BATCH_MAX ? count - done : BATCH_MAX);
     }
     for (size_t first = 0, next = 0; first < count; first = next) {
-        bool accepted = false, refused = false;
+        bool accepted = false, refused = false, has_tcp = false;
         for (; next < count && by_target(&attempts[first], &attempts[next]) == 0; next++) {
-            accepted = accepted || attempts[next].error == 0;
-            refused = refused || attempts[next].error == ECONNREFUSED;
+            has_tcp = has_tcp || !attempts[next].udp;
+        }
+        for (const struct attempt *one = attempts + first; one < attempts + next; one++) {
+            accepted = accepted || (one->udp != has_tcp && one->error == 0);
+            refused = refused || (one->udp != has_tcp && one->error == ECONNREFUSED);
         }
         if (!accepted) {
             Fault *fault = add_fault(round, attempts[first].network, attempts[first].listen);

@@ -151,6 +151,7 @@ int backend_sockets_inspect(int64_t pid, const Covey__Internal__V1__InspectBacke
         read_ports(&in, true, request->udp_ports, request->n_udp_ports, &udp.all, &udp.any, err) == STATUS_OK;
     free(in.ports);
     out->listens = in.has_address && (tcp.all & udp.all & PORT_RECEIVES) != 0;
+    out->refuses = !in.has_address || ((tcp.any | udp.any) & PORT_RECEIVES) == 0;
     out->has_connections = (tcp.any & PORT_CONNECTED) != 0;
     return read ? STATUS_OK : (int)err->code;
 }

@@ -3,10 +3,11 @@
 
 #include "server/agent/system/tools.h"
 
+#include <ctype.h>
 #include <fnmatch.h>
 #include <string.h>
 
-enum { LIST_MS = 3000 };
+enum { LIST_MS = 3000, TABLE_NAMES_BYTES_MAX = 4096 };
 
 enum outcome { OUTCOME_UNKNOWN, OUTCOME_RETURNS, OUTCOME_MAY_ACCEPT, OUTCOME_DROPS };
 
@@ -61,9 +62,124 @@ void foreign_firewall_parse(struct foreign_firewall *firewall, const char *listi
     }
 }
 
+static struct foreign_chain *find_chain(const struct foreign_firewall *firewall, const char *table, const char *name)
+{
+    for (size_t i = 0; i < firewall->count; i++) {
+        if (firewall->chains[i].table == table && str_eq(firewall->chains[i].name, name)) {
+            return &firewall->chains[i];
+        }
+    }
+    return NULL;
+}
+
+/* ---- iptables-legacy, whose rules nft does not show; they are rewritten in its words ---- */
+
+/* Returns the next word or quoted text, or "" at the end. */
+static char *next_word(char **rest)
+{
+    char *word = *rest + strspn(*rest, " "), *end = word;
+    for (bool quoted = false; *end != '\0' && (quoted || *end != ' '); end++) {
+        quoted = *end == '"' ? !quoted : quoted;
+        end += *end == '\\' && end[1] != '\0';
+    }
+    *rest = *end != '\0' ? end + 1 : end;
+    *end = '\0';
+    return word;
+}
+
+static char *to_lower(char *text)
+{
+    for (char *c = text; *c != '\0'; c++) {
+        *c = (char)tolower((unsigned char)*c);
+    }
+    return text;
+}
+
+static void translate_option(struct buf *out, const char *option, char **rest, bool is_chain_next)
+{
+    if (str_eq(option, "-i") || str_eq(option, "-o")) {
+        char *name = next_word(rest), *wildcard = strchr(name, '+');
+        if (wildcard != NULL) {
+            *wildcard = '*';
+        }
+        buf_printf(out, " %cifname \"%s\"", option[1], name);
+    } else if (str_eq(option, "--ctstate") || str_eq(option, "--state")) {
+        const char *states = to_lower(next_word(rest));
+        buf_printf(out, " ct state %s", strstr(states, "dnat") != NULL ? "new" : states);
+    } else if (str_eq(option, "-p")) {
+        buf_printf(out, " meta l4proto %s", next_word(rest));
+    } else if (str_eq(option, "-g") || (str_eq(option, "-j") && is_chain_next)) {
+        buf_printf(out, " %s %s", option[1] == 'g' ? "goto" : "jump", next_word(rest));
+    } else if (str_eq(option, "-j")) {
+        const char *target = to_lower(next_word(rest));
+        buf_printf(out, " %s", str_eq(target, "nfqueue") ? "queue" : target);
+    } else if (str_eq(option, "-m") || str_eq(option, "--comment")) {
+        const char *module = next_word(rest); /* most restrict the rule even without options */
+        buf_puts(out, option[1] == '-' || str_eq(module, "comment") ? "" : " match");
+    } else {
+        buf_puts(out, " match");
+        if (str_eq(option, "!")) { /* a negated match is neither certain nor impossible */
+            next_word(rest);
+        }
+    }
+}
+
+static void add_legacy_rule(const struct foreign_firewall *firewall, const char *table, char *rest, struct arena *arena)
+{
+    struct foreign_chain *chain = find_chain(firewall, table, next_word(&rest));
+    struct buf rule = {0};
+    for (const char *option; *(option = next_word(&rest)) != '\0';) {
+        const char *next = arena_strndup(arena, rest, strcspn(rest, " "));
+        translate_option(&rule, option, &rest, find_chain(firewall, table, next) != NULL);
+    }
+    if (chain != NULL && rule.len > 0) {
+        add_line(chain, rule.data + 1, arena);
+    }
+    buf_free(&rule);
+}
+
+void foreign_firewall_parse_legacy(struct foreign_firewall *firewall, const char *listing, bool ipv6,
+                                   struct arena *arena)
+{
+    const char *table = ipv6 ? "ip6 legacy-filter" : "ip legacy-filter";
+    for (char *rest = arena_strdup(arena, listing), *line; (line = strsep(&rest, "\n")) != NULL;) {
+        if (*line == ':') {
+            const char *name = next_word(&line) + 1;
+            firewall->chains = arena_grow(arena, firewall->chains, firewall->count, sizeof *firewall->chains);
+            firewall->chains[firewall->count++] =
+                (struct foreign_chain){.table = table,
+                                       .name = name,
+                                       .forwards = str_eq(name, "FORWARD"),
+                                       .drops_by_policy = str_eq(next_word(&line), "DROP")};
+        } else if (str_prefix(line, "-A ")) {
+            add_legacy_rule(firewall, table, line + strlen("-A "), arena);
+        }
+    }
+}
+
+/* Asking for a table that does not exist would create it. */
+static int read_legacy(struct foreign_firewall *firewall, bool ipv6, struct arena *arena, struct error *err)
+{
+    const char *const command[] = {ipv6 ? "ip6tables-legacy-save" : "iptables-legacy-save", "-t", "filter", NULL};
+    struct buf names = {0}, listing = {0};
+    const bool exists = file_read(ipv6 ? "/proc/net/ip6_tables_names" : "/proc/net/ip_tables_names",
+                                  TABLE_NAMES_BYTES_MAX, &names, ERROR_IGNORED) == STATUS_OK &&
+                        names.len > 0 && strstr(names.data, "filter\n") != NULL && host__has_tool(command[0]);
+    const int status = exists ? tool__run_for(command, NULL, &listing, LIST_MS, err) : STATUS_OK;
+    if (status == STATUS_OK && listing.len > 0) {
+        foreign_firewall_parse_legacy(firewall, listing.data, ipv6, arena);
+    }
+    buf_free(&names);
+    buf_free(&listing);
+    return status;
+}
+
 int foreign_firewall_read(struct foreign_firewall *firewall, struct arena *arena, struct error *err)
 {
     struct buf tables = {0};
+    if (read_legacy(firewall, false, arena, err) != STATUS_OK || read_legacy(firewall, true, arena, err) != STATUS_OK) {
+        return (int)err->code;
+    }
     int status = tool__run_for((const char *const[]){"nft", "list", "tables", NULL}, NULL, &tables, LIST_MS, err);
     for (char *rest = tables.data, *line; status == STATUS_OK && (line = strsep(&rest, "\n")) != NULL;) {
         struct buf listing = {0};
@@ -128,16 +244,6 @@ static bool may_accept(const char *rule)
         }
     }
     return false;
-}
-
-static struct foreign_chain *find_chain(const struct foreign_firewall *firewall, const char *table, const char *name)
-{
-    for (size_t i = 0; i < firewall->count; i++) {
-        if (firewall->chains[i].table == table && str_eq(firewall->chains[i].name, name)) {
-            return &firewall->chains[i];
-        }
-    }
-    return NULL;
 }
 
 /* Each chain is followed once, and the kernel limits the depth of jumps to 16. */

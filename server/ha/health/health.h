@@ -72,4 +72,11 @@ void cluster_metrics_write(struct buf *out);
 /* copy_metrics.c: a db_read_fn that adds to a struct cluster_samples. */
 int copy_metrics_read(struct sql *sql, void *samples, struct error *err);
 
+/* ---- slow_pools.c ---- */
+/* Replaces a result that has timed out by that of a patient question. Returns false while there is none. */
+bool slow_pool_resolve(struct pool_usage *pool, struct arena *arena);
+
+/* ---- ovn_targets.c ---- */
+int check_ovn_targets(struct findings *findings, struct error *err);
+
 #endif

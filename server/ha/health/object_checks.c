@@ -72,58 +72,6 @@ static void check_pool(struct findings *findings, const struct pool_usage *pool)
     }
 }
 
-/* One late answer may be due to load, so a pool is reported only if it has not answered for this long. */
-enum { POOL_SILENCE_MS = 10000 };
-
-struct silent_pool {
-    const char *name;
-    uint64_t member;
-    int64_t since_ms;
-};
-
-/* The pools that timed out in the last round. The caller of check_pools_and_replicas() serializes the rounds. */
-static struct {
-    struct arena arena;
-    struct silent_pool *list;
-    size_t count;
-} silent;
-
-static int64_t silent_since(const struct pool_usage *pool, int64_t now_ms)
-{
-    for (size_t i = 0; i < silent.count; i++) {
-        if (silent.list[i].member == pool->member_id && str_eq(silent.list[i].name, pool->pool)) {
-            return silent.list[i].since_ms;
-        }
-    }
-    return now_ms;
-}
-
-static void check_pools(struct findings *findings, struct survey *survey)
-{
-    const int64_t now_ms = time_mono_ms();
-    struct silent_pool *found = arena_alloc(findings->arena, (survey->pool_count + 1) * sizeof *found);
-    size_t count = 0;
-    for (size_t i = 0; i < survey->pool_count; i++) {
-        struct pool_usage *pool = &survey->pools[i];
-        if (pool->timed_out) {
-            found[count++] = (struct silent_pool){pool->pool, pool->member_id, silent_since(pool, now_ms)};
-            pool->failure = "Its storage does not answer in time.";
-        }
-        if (!pool->timed_out || now_ms - found[count - 1].since_ms >= POOL_SILENCE_MS) {
-            check_pool(findings, pool);
-        }
-    }
-    if (silent.list != NULL) {
-        arena_clear(&silent.arena);
-    }
-    arena_init(&silent.arena);
-    silent.list = arena_alloc(&silent.arena, (count + 1) * sizeof *silent.list);
-    for (silent.count = 0; silent.count < count; silent.count++) {
-        silent.list[silent.count] = found[silent.count];
-        silent.list[silent.count].name = arena_strdup(&silent.arena, found[silent.count].name);
-    }
-}
-
 static void check_replicas(struct findings *findings, const struct instance_ages *ages)
 {
     char date[40];
@@ -146,7 +94,11 @@ int check_pools_and_replicas(struct findings *findings, struct error *err)
     if (survey_take(&survey, true, findings->arena, err) != STATUS_OK) {
         return (int)err->code;
     }
-    check_pools(findings, &survey);
+    for (size_t i = 0; i < survey.pool_count; i++) {
+        if (slow_pool_resolve(&survey.pools[i], findings->arena)) {
+            check_pool(findings, &survey.pools[i]);
+        }
+    }
     for (size_t i = 0; i < survey.instance_count; i++) {
         check_replicas(findings, &survey.instances[i]);
     }

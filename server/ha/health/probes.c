@@ -189,7 +189,7 @@ static int check_address(struct sql *sql, struct findings *findings, uint64_t me
     /* A stopped instance is as a user wants it, or has a condition of its own. */
     if (fault->refused || (holder.member == member &&
                            instance_status(the_daemon, member, holder.project, holder.name, NULL) == CODE_RUNNING)) {
-        condition.cause = arena_printf(arena, "The address %s leads to %s, which %s on all its forwarded TCP ports.",
+        condition.cause = arena_printf(arena, "The address %s leads to %s, which %s on all its forwarded ports.",
                                        fault->listen_address, holder.member != 0 ? holder.name : fault->target,
                                        fault->refused ? "refuses connections" : "is silent");
         condition.fix = "Start the service in the instance, or correct the forward or load balancer.";
@@ -265,7 +265,10 @@ static int run_probes(struct findings *findings, bool only_outages, struct error
     for (size_t i = 0; i < round.count; i++) {
         arena_clear(&round.probes[i].arena);
     }
-    return status;
+    if (status != STATUS_OK) {
+        return status;
+    }
+    return check_ovn_targets(findings, err);
 }
 
 int check_by_probes(struct findings *findings, struct error *err)

@@ -30,8 +30,9 @@ struct reading {
     bool obstacles;
 };
 
-static int read_pools(struct sql *sql, struct reading *reading, struct error *err)
+static int read_pools(struct sql *sql, void *ud, struct error *err)
 {
+    struct reading *reading = ud;
     struct survey *survey = reading->survey;
     struct arena *arena = survey->arena;
     struct sql_stmt *s = sql_query(sql,
@@ -202,6 +203,19 @@ static bool take_answer(struct pool_usage *pool, const struct agent_get_pool_res
     return true;
 }
 
+static void ask_pools(const struct reading *reading, int64_t timeout_ms)
+{
+    struct survey *out = reading->survey;
+    const size_t asked = out->pool_count;
+    agent_get_pool_resources_each(to_agents(out->arena, timeout_ms), reading->questions, asked);
+    out->pool_count = 0;
+    for (size_t i = 0; i < asked; i++) {
+        if (take_answer(&out->pools[i], &reading->questions[i], out->arena)) {
+            out->pools[out->pool_count++] = out->pools[i];
+        }
+    }
+}
+
 int survey_take(struct survey *out, bool obstacles, struct arena *arena, struct error *err)
 {
     struct online_members online;
@@ -211,14 +225,18 @@ int survey_take(struct survey *out, bool obstacles, struct arena *arena, struct 
     if (daemon_read(the_daemon, DB_LOCAL, read_survey, &reading, NULL, err) != STATUS_OK) {
         return (int)err->code;
     }
-    const size_t asked = out->pool_count;
-    agent_get_pool_resources_each(to_agents(arena, POOL_ANSWER_MS), reading.questions, asked);
-    out->pool_count = 0;
-    for (size_t i = 0; i < asked; i++) {
-        if (take_answer(&out->pools[i], &reading.questions[i], arena)) {
-            out->pools[out->pool_count++] = out->pools[i];
-        }
+    ask_pools(&reading, POOL_ANSWER_MS);
+    return STATUS_OK;
+}
+
+int survey_take_pools(struct survey *out, int64_t timeout_ms, struct arena *arena, struct error *err)
+{
+    struct reading reading = {.survey = out};
+    *out = (struct survey){.arena = arena};
+    if (daemon_read(the_daemon, DB_LOCAL, read_pools, &reading, NULL, err) != STATUS_OK) {
+        return (int)err->code;
     }
+    ask_pools(&reading, timeout_ms);
     return STATUS_OK;
 }
 

@@ -49,6 +49,8 @@ struct survey {
 /* On the leader: reads its own copy of the database and asks the members for their pools. Blocks for a few seconds at
  * most. Only with `obstacles` does it look for replica_obstacle. */
 int survey_take(struct survey *out, bool obstacles, struct arena *arena, struct error *err);
+/* The same for only the pools, with another time limit. */
+int survey_take_pools(struct survey *out, int64_t timeout_ms, struct arena *arena, struct error *err);
 /* Lists this member's certificates and, with `trusted`, those of the trust store, named by short fingerprint. */
 size_t survey_certificates(bool trusted, struct certificate_expiry **out, struct arena *arena);
 

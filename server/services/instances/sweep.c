@@ -87,7 +87,7 @@ static void sweep_one(struct sweep *sweep, const struct leftover *one)
         }
         if (err.code != STATUS_OK) {
             log_info("instances.sweep", "instance=%s project=%s error=\"%s\"", one->name, one->project, err.text);
-            scheduler_fail(&err);
+            scheduler_fail_instance(one->project, one->name, &err);
         }
     }
     if (remove && instance_enter(one->id, "delete", false, &err) == STATUS_OK) {
@@ -101,7 +101,7 @@ static void sweep_one(struct sweep *sweep, const struct leftover *one)
             instance_event("instance-deleted", instance, NULL, NULL);
         } else if (status != STATUS_OK) {
             log_warn("instances.sweep", "instance=%s project=%s error=\"%s\"", one->name, one->project, err.text);
-            scheduler_fail(&err);
+            scheduler_fail_instance(one->project, one->name, &err);
         }
         instance_leave(one->id);
     }
@@ -119,7 +119,7 @@ static void run_sweep(void)
     if (instances_check_power(&err) != STATUS_OK) { /* the next sweep tries both again */
         scheduler_fail(&err);
     } else {
-        instances_repeat_stops(ERROR_IGNORED);
+        instances_repeat_stops();
     }
     if (sweep.orphans && daemon_write(the_daemon, NULL, settle_orphans, NULL, NULL, NULL, NULL, &err) != STATUS_OK) {
         log_info("instances.sweep", "error=\"%s\"", err.text);

@@ -425,6 +425,7 @@ static bool settle(const struct unsettled_one *one, struct arena *arena)
     const int status = instance_follow_devices(one->project, one->name, arena, &err);
     if (status != STATUS_OK && status != STATUS_NOT_FOUND) {
         log_info("instance.devices", "instance=%s project=%s error=\"%s\"", one->name, one->project, err.text);
+        scheduler_fail_instance(one->project, one->name, &err);
     }
     instance_leave(one->id);
     return status == STATUS_OK || status == STATUS_NOT_FOUND;

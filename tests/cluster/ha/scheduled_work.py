@@ -6,6 +6,7 @@ import subprocess
 
 from background import speed_up
 from clock import Clock
+from exact_copies import sql
 from harness import Cluster, main, needs_covey, test, wait_until
 from s3_server import S3Server
 
@@ -79,6 +80,31 @@ def failing_cleanup_is_a_condition():
         wait_until(reported, SECONDS, "the condition", every=2)
     wait_until(lambda: not reported(), SECONDS, "the cleanup", every=1)
     assert not [one for one in server.rest.get("/1.0/cluster/problems") if one["check"] == "schedule"]
+
+
+@test(300)
+def failing_retry_for_an_instance_is_a_condition():
+    """A profile's device has not reached a running instance, and its source has vanished since."""
+    cluster, server, _ = create_server()
+    source = f"{server.dir}.share"
+    cluster.import_image(member=server)
+    server.covey("launch", "busybox", "web", "-s", "default")
+    sql(server, "INSERT INTO instances_devices (instance_id, name) SELECT id, 'share' FROM instances"
+                " WHERE name = 'web'")
+    for key, value in (("type", "disk"), ("source", source), ("path", "/share")):
+        sql(server, "INSERT INTO instances_devices_config (instance_device_id, key, value)"
+                    f" SELECT id, '{key}', '{value}' FROM instances_devices WHERE name = 'share'")
+    sql(server, "INSERT INTO instances_config (instance_id, key, value) SELECT id, 'volatile.devices.follow', 'true'"
+                " FROM instances WHERE name = 'web'")
+    server.restart()
+
+    def reported():
+        return any(one["check"] == "schedule" and 'Instance "web"' in one["description"]
+                   for one in server.rest.get("/1.0/cluster/problems"))
+    wait_until(reported, SECONDS, "the condition", every=2)
+    os.mkdir(source)
+    wait_until(lambda: not reported(), SECONDS, "the retry to succeed", every=1)
+    server.covey("exec", "web", "--", "test", "-d", "/share")
 
 
 @test(300)

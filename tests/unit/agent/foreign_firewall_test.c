@@ -50,8 +50,47 @@ static void only_certain_drops_are_found(void **state)
     arena_clear(&arena);
 }
 
+static void legacy_rules_are_read_in_the_same_way(void **state)
+{
+    static const struct {
+        const char *policy, *rule;
+        bool drops;
+    } cases[] = {
+        {"DROP", "-A user -j RETURN", true},
+        {"ACCEPT", "-A user -j RETURN", false},
+        {"DROP", "-A FORWARD -m conntrack --ctstate RELATED,ESTABLISHED -j ACCEPT", true},
+        {"DROP", "-A FORWARD -m conntrack --ctstate ESTABLISHED,DNAT -j ACCEPT", false},
+        {"DROP", "-A FORWARD -m state ! --state ESTABLISHED -j ACCEPT", false},
+        {"DROP", "-A FORWARD -i docker0 ! -o docker0 -j ACCEPT", true},
+        {"DROP", "-A FORWARD ! -o docker0 -j ACCEPT", false},
+        {"DROP", "-A FORWARD -p icmp -j ACCEPT", true},
+        {"DROP", "-A user -o net+ -j ACCEPT", false},
+        {"DROP", "-A user -j LOG --log-prefix \"a \\\" -j ACCEPT \"", true},
+        {"DROP", "-A user -j NFQUEUE --queue-num 0", false},
+        {"ACCEPT", "-A user -o net0 -m comment --comment \"-j ACCEPT\" -j DROP", true},
+        {"ACCEPT", "-A FORWARD -j REJECT --reject-with icmp-port-unreachable", true},
+        {"ACCEPT", "-A FORWARD -s 192.0.2.7/32 -j DROP", false},
+    };
+    struct arena arena;
+    arena_init(&arena);
+    for (size_t i = 0; i < sizeof cases / sizeof *cases; i++) {
+        struct foreign_firewall firewall = {0};
+        const char *listing = arena_printf(
+            &arena, "*filter\n:INPUT DROP [0:0]\n:FORWARD %s [0:0]\n:user - [0:0]\n-A FORWARD -j user\n%s\nCOMMIT\n",
+            cases[i].policy, cases[i].rule);
+        foreign_firewall_parse_legacy(&firewall, listing, false, &arena);
+        if (!str_eq(foreign_firewall_find_drop(&firewall, "net0", false, &arena),
+                    cases[i].drops ? "ip legacy-filter FORWARD" : "")) {
+            fail_msg("%s", listing);
+        }
+        assert_null(foreign_firewall_find_drop(&firewall, "net0", true, &arena));
+    }
+    arena_clear(&arena);
+}
+
 int main(void)
 {
-    const struct CMUnitTest tests[] = {cmocka_unit_test(only_certain_drops_are_found)};
+    const struct CMUnitTest tests[] = {cmocka_unit_test(only_certain_drops_are_found),
+                                       cmocka_unit_test(legacy_rules_are_read_in_the_same_way)};
     return cmocka_run_group_tests(tests, NULL, NULL);
 }

@@ -1,4 +1,4 @@
-/* A pool that does not answer, and a check that fails. The survey, the clock and the checks' result are mocked. */
+/* A pool that does not answer, and a check that fails. The surveys and the checks' result are mocked. */
 #include <setjmp.h>
 #include <stdarg.h>
 #include <stddef.h>
@@ -7,38 +7,45 @@
 #include <cmocka.h>
 
 #include "server/agent/system/conditions.h"
+#include "server/core/base/background_task.h"
 #include "server/ha/health/health.h"
 #include <stdio.h>
 #include <string.h>
 
 struct daemon *the_daemon;
 static struct arena arena;
-static int64_t now_ms;
-static uint64_t silent_member; /* of the members 1 and 2; 0 if both answer */
+static int64_t answer_ms[2]; /* how long the pool takes on the members 1 and 2 */
+static struct background_task *requested;
 static bool checks_fail;
 
 int __wrap_survey_take(struct survey *out, bool obstacles, struct arena *memory, struct error *err);
-int64_t __wrap_time_mono_ms(void);
+int __wrap_survey_take_pools(struct survey *out, int64_t timeout_ms, struct arena *memory, struct error *err);
+bool __wrap_background_task_request(struct background_task *task);
 int __wrap_checks_run(bool leads, struct error *err);
 bool __wrap_daemon_leads(struct daemon *daemon);
 void __wrap_daemon_name(struct daemon *daemon, char *out, size_t size);
 struct arena *__wrap_rpc_arena(struct rpc_call *call);
 
-int __wrap_survey_take(struct survey *out, bool obstacles, struct arena *memory, struct error *err)
+int __wrap_survey_take_pools(struct survey *out, int64_t timeout_ms, struct arena *memory, struct error *err)
 {
     *out = (struct survey){.arena = memory, .pools = arena_alloc(memory, 2 * sizeof *out->pools), .pool_count = 2};
-    for (uint64_t member = 1; member <= 2; member++) {
-        out->pools[member - 1] = (struct pool_usage){.pool = "slow",
-                                                     .member_id = member,
-                                                     .timed_out = member == silent_member,
-                                                     .failure = member == silent_member ? "Deadline Exceeded" : NULL};
+    for (size_t i = 0; i < 2; i++) {
+        const bool late = answer_ms[i] > timeout_ms;
+        out->pools[i] = (struct pool_usage){
+            .pool = "slow", .member_id = i + 1, .timed_out = late, .failure = late ? "Deadline Exceeded" : NULL};
     }
     return STATUS_OK;
 }
 
-int64_t __wrap_time_mono_ms(void)
+int __wrap_survey_take(struct survey *out, bool obstacles, struct arena *memory, struct error *err)
 {
-    return now_ms;
+    return __wrap_survey_take_pools(out, 2000, memory, err);
+}
+
+bool __wrap_background_task_request(struct background_task *task)
+{
+    requested = task;
+    return true;
 }
 
 int __wrap_checks_run(bool leads, struct error *err)
@@ -61,27 +68,30 @@ struct arena *__wrap_rpc_arena(struct rpc_call *call)
     return &arena;
 }
 
-static void a_pool_is_reported_after_ten_seconds_of_silence(void **state)
+static void only_a_pool_that_never_answers_is_reported(void **state)
 {
+    enum { SLOW = 15000, HUNG = 3600000 };
     static const struct {
-        int64_t at_ms;
-        uint64_t silent;
-        bool reported;
+        int64_t first_ms, second_ms;
+        uint64_t reported;
     } rounds[] = {
-        {1000, 1, false},  {10999, 1, false}, {11000, 1, true},
-        {70000, 1, true},  {71000, 2, false}, /* each member has its own silence */
-        {72000, 0, false},                    /* an answer ends it */
-        {90000, 2, false}, {100000, 2, true}, {100001, 0, false},
+        {SLOW, 0, 0}, {SLOW, 0, 0},    {SLOW, 0, 0}, {HUNG, 0, 0},
+        {HUNG, 0, 1}, {HUNG, HUNG, 1}, {0, HUNG, 2}, {0, 0, 0}, /* an answer ends it */
+        {0, SLOW, 0},                                           /* and no earlier result returns */
     };
     for (size_t i = 0; i < sizeof rounds / sizeof *rounds; i++) {
         struct findings findings = {.arena = &arena};
-        now_ms = rounds[i].at_ms;
-        silent_member = rounds[i].silent;
+        if (requested != NULL) {
+            requested->run(NULL);
+            requested = NULL;
+        }
+        answer_ms[0] = rounds[i].first_ms;
+        answer_ms[1] = rounds[i].second_ms;
         assert_int_equal(check_pools_and_replicas(&findings, ERROR_IGNORED), STATUS_OK);
-        assert_int_equal(findings.count, rounds[i].reported);
+        assert_int_equal(findings.count, rounds[i].reported != 0);
         if (findings.count > 0) {
             assert_int_equal(findings.list[0].kind, WARNING_POOL_UNAVAILABLE);
-            assert_int_equal(findings.list[0].member, rounds[i].silent);
+            assert_int_equal(findings.list[0].member, rounds[i].reported);
             assert_string_equal(findings.list[0].name, "slow");
             assert_string_equal(findings.list[0].cause, "Its storage does not answer in time.");
         }
@@ -114,7 +124,7 @@ static void a_failed_check_is_a_problem_and_hides_no_other(void **state)
 
 int main(void)
 {
-    const struct CMUnitTest tests[] = {cmocka_unit_test(a_pool_is_reported_after_ten_seconds_of_silence),
+    const struct CMUnitTest tests[] = {cmocka_unit_test(only_a_pool_that_never_answers_is_reported),
                                        cmocka_unit_test(a_failed_check_is_a_problem_and_hides_no_other)};
     arena_init(&arena);
     const int failed = cmocka_run_group_tests(tests, NULL, NULL);

@@ -56,6 +56,7 @@ void state_files_check(struct instance *instance, const Covey__Internal__V1__Ins
     struct error err = ERROR_INIT;
     if (instance->type == INSTANCE_TYPE_MACHINE && check_root(instance, spec, arena, &err) != STATUS_OK) {
         log_info("machine.state", "instance=%s project=%s error=\"%s\"", instance->name, instance->project, err.text);
+        scheduler_fail_instance(instance->project, instance->name, &err);
     }
 }
 

@@ -7,6 +7,7 @@
 #include "server/agent/system/conditions.h"
 #include "server/cluster/cluster.h"
 #include "server/cluster/members.h"
+#include "server/core/scheduler/scheduler.h"
 #include "server/core/warnings/warnings.h"
 #include "server/services/instances/instance.h"
 #include <pthread.h>
@@ -268,8 +269,9 @@ static void list_unfinished_stops(struct round *out)
     pthread_mutex_unlock(&checks.lock);
 }
 
-int instances_repeat_stops(struct error *err)
+void instances_repeat_stops(void)
 {
+    struct error err = ERROR_INIT;
     struct round stops = {0};
     int status = STATUS_OK;
     arena_init(&stops.arena);
@@ -277,10 +279,12 @@ int instances_repeat_stops(struct error *err)
     for (size_t i = 0; i < stops.count && status == STATUS_OK; i++) {
         const struct mismatch *one = &stops.list[i];
         status = instance_repeat_stop(one->project, one->name, one->power.generation, time_mono_ms() - one->since_ms,
-                                      &stops.arena, err);
+                                      &stops.arena, &err);
+        if (status != STATUS_OK && status != STATUS_NOT_FOUND) {
+            scheduler_fail_instance(one->project, one->name, &err);
+        }
     }
     arena_clear(&stops.arena);
-    return status;
 }
 
 static void *devices_main(void *ud)

@@ -9,7 +9,7 @@
 int instances_check_power(struct error *err);
 /* After that check: carries out the stops that are still recorded although their operations have failed. Ends at the
  * first member that does not answer. Blocks. */
-int instances_repeat_stops(struct error *err);
+void instances_repeat_stops(void);
 /* At the daemon's start: checks the devices of this member's instances from now on. */
 void instances_watch_devices(void);
 

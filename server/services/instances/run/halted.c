@@ -11,6 +11,7 @@
 #include "server/cluster/members.h"
 #include "server/core/base/background_task.h"
 #include "server/core/base/cluster_calls.h"
+#include "server/core/scheduler/scheduler.h"
 #include "server/model/oci_rules.h"
 #include "server/services/instances/machines/state_files.h"
 #include <inttypes.h>
@@ -399,6 +400,7 @@ static bool handle_report(struct report *report)
     arena_clear(&arena);
     if (status != STATUS_OK && status != STATUS_NOT_FOUND) {
         log_info("instance.halted", "instance=%s project=%s error=\"%s\"", report->name, report->project, err.text);
+        scheduler_fail_instance(report->project, report->name, &err);
     }
     return !waits && (status == STATUS_OK || status == STATUS_NOT_FOUND);
 }
@@ -482,6 +484,7 @@ static bool run_round(void)
     if (leads && halted.reports != NULL &&
         daemon_read(the_daemon, DB_LINEARIZABLE, read_rows, NULL, NULL, &err) != STATUS_OK) {
         log_info("instance.halted", "error=\"%s\"", err.text);
+        scheduler_fail(&err);
         return true;
     }
     HASH_ITER(hh, halted.reports, report, next)

@@ -1,6 +1,7 @@
 """Faults of OVN and of its uplinks. The lab "ovn" is in ovn_property.py."""
 import json
 import os
+import socket
 
 from faults import SECONDS, Finding, fault
 from harness import wait_until
@@ -9,6 +10,19 @@ from ovn_lab import SCHEMAS, UPLINK, UPLINK_PARENT
 
 def reaches_outside(cluster):
     cluster.instance("app").reach(cluster.outside)
+
+
+@fault("forwarding", lab="ovn")
+def ovn_address_leads_nowhere(cluster):
+    member, app = cluster[1], cluster.instance("app")
+    member.covey("network", "forward", "create", "net", "203.0.113.7")
+    member.covey("network", "forward", "port", "add", "net", "203.0.113.7", "tcp", "8080,8081", app.ipv4)
+    yield Finding("forwarding", "203.0.113.7 leads to app", member=member, url="/1.0/networks/net")
+    with app.socket(socket.SOCK_STREAM, app.ipv4) as server:
+        server.bind(("0.0.0.0", 8080))
+        server.listen()
+        yield
+    member.covey("network", "forward", "delete", "net", "203.0.113.7")
 
 
 @fault("uplink", lab="ovn")

@@ -73,10 +73,21 @@ def published_address_leads_nowhere(cluster):
         yield Finding("forwarding", "198.51.100.9", '"ip other routed"', member=broken, url=url)
         expect_wait(first, broken.name, "another firewall")
         broken.shell("nft", "add rule ip other routed oifname shop0 accept")
+        broken.shell("iptables-legacy", "-P", "FORWARD", "DROP")
+        yield Finding("forwarding", "198.51.100.9", '"ip legacy-filter FORWARD"', member=broken, url=url)
+        broken.shell("iptables-legacy", "-P", "FORWARD", "ACCEPT")
         broken.shell("sh", "-c", "echo 0 >/proc/sys/net/ipv4/ip_forward")
         yield
         assert broken.shell("cat", "/proc/sys/net/ipv4/ip_forward").strip() == "1"
-        first.covey("stop", "--force", "web")
+        first.covey("network", "forward", "create", "shop0", "198.51.100.10")
+        first.covey("network", "forward", "port", "add", "shop0", "198.51.100.10", "udp", "53", "web")
+        yield Finding("forwarding", "198.51.100.10 leads to web", "refuses", member=broken, url=url, warning=False)
+        with inside(Place(f"../../proc/{pid_of(first, 'web')}/ns/net", None)):
+            resolver = socket.socket(type=socket.SOCK_DGRAM)
+        with resolver:
+            resolver.bind(("", 53))
+            yield
+            first.covey("stop", "--force", "web")
     yield  # A stopped target is no fault.
     broken.shell("nft", "delete table ip other")
     first.covey("delete", "web")
