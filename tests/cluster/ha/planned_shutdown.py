@@ -1,4 +1,5 @@
 """A planned shutdown never rolls an instance back, and an administrator can promote a replica."""
+import os
 import signal
 import time
 
@@ -32,6 +33,25 @@ def shutdown_sends_last_changes():
     wait_until(lambda: locations(first)["db"] != home.name, SECONDS, "the failover")
     assert data(first) == "last\nstopped"
     assert "with all its data" in problems(first, "failover")[0] and not problems(first, "failover-suspended")
+
+
+@test(300)
+def shutdown_cut_short_by_a_power_loss():
+    """The host's disk has newer data than any replica, so only an administrator gives it up."""
+    first, _, home = start_cluster(HEALING | {"cluster.shutdown_action": "evacuate"})
+    launch_with_unsent_write(home)
+    first.covey("config", "set", "db", "boot.host_shutdown_timeout=600")
+    shell(first, "db", """echo '::shutdown:/bin/sh -c "touch /stopping; sleep 600"' >>/etc/inittab; kill -HUP 1""")
+    pid = first.rest.get("/1.0/instances/db/state")["pid"]
+    home.expected_down = True
+    home.process.send_signal(signal.SIGPWR)
+    wait_until(lambda: os.path.exists(f"/proc/{pid}/root/stopping"), SECONDS, "the evacuation to stop the instance")
+    leftovers.power_off(home)
+    wait_until(lambda: problems(first, "failover-suspended") and not first.rest.get("/1.0/operations").get("running"),
+               SECONDS, "the condition, and the end of the evacuation", every=1)
+    assert "suspended" in forecast(first, home)["db"]["reason"] and locations(first) == {"db": home.name}
+    first.covey("replica", "promote", "db", "--force", seconds=2 * SECONDS)
+    assert data(first) == "sent"
 
 
 def boot_one_late(cluster, delay_s=20):
