@@ -22,6 +22,7 @@ static const struct {
     {"covey.v1.Networks", "CreateNetwork"},         {"covey.v1.Profiles", "CreateProfile"},
     {"covey.v1.Profiles", "UpdateProfile"},         {"covey.v1.Projects", "CreateProject"},
     {"covey.v1.Projects", "UpdateProject"},         {"covey.v1.StorageVolumes", "CreateStorageVolume"},
+    {"covey.v1.BackupRecovery", "RecoverBackup"},
 };
 
 static const struct method *find_method(const char *name)
@@ -44,6 +45,9 @@ static int check_variant(const struct method *method, const json_t *request, str
     }
     if (str_eq(method->name, "CreateStorageVolume") && str_empty(source)) {
         return error_set(err, STATUS_INVALID_ARGUMENT, "source.type: a rehearsal needs a volume with a source");
+    }
+    if (str_eq(method->name, "RecoverBackup") && !json_is_true(json_object_get(request, "dry_run"))) {
+        return error_set(err, STATUS_INVALID_ARGUMENT, "dry_run: the rehearsal of a recovery must set it");
     }
     return STATUS_OK;
 }
@@ -68,7 +72,11 @@ static int run_handler(const struct rehearsed_call *in, const json_t *json, stru
     }
     const int status = rpc_here(method->service, method->name, request, &response, arena, CALL_TIMEOUT_MS, err);
     if (status == STATUS_OK && response != NULL && response->descriptor == &covey__v1__operation__descriptor) {
+        struct buf metadata = {0};
+        codec_field_to_json(response, "metadata", &metadata);
         in->result->location = arena_strdup(in->arena, ((const Covey__V1__Operation *)response)->location);
+        in->result->metadata = arena_strdup(in->arena, str_prefix(metadata.data, "{") ? metadata.data : "");
+        buf_free(&metadata);
     }
     return status;
 }

@@ -8,7 +8,5 @@
  * request. */
 int backup_download(struct cli *cli, struct covey_client *client, const char *method, json_t *request, const char *path,
                     struct error *err);
-/* Calls ImportStoredBackup and waits for its operation. Consumes the request. */
-int backup_import_stored(struct cli *cli, struct covey_client *client, json_t *request, struct error *err);
 
 #endif

@@ -8,8 +8,6 @@
 #include <stdlib.h>
 #include <string.h>
 
-enum { DOWNLOAD_MS_MAX = 7 * 24 * 3600 * 1000 }; /* the server itself gives up on a silent bucket */
-
 /* Returns a new request that names the target of the first argument and the key of the second, or NULL. */
 static json_t *begin_request(struct cli *cli, bool with_key, struct covey_client **client, struct error *err)
 {
@@ -166,7 +164,7 @@ int run_backup_create(struct cli *cli, struct error *err)
     return status;
 }
 
-/* ---- export, import and delete ---- */
+/* ---- export and delete ---- */
 
 int run_backup_export(struct cli *cli, struct error *err)
 {
@@ -175,33 +173,6 @@ int run_backup_export(struct cli *cli, struct error *err)
     return request != NULL
                ? backup_download(cli, client, "BackupTargets/ExportStoredBackup", request, cli->argv[2], err)
                : (int)err->code;
-}
-
-int backup_import_stored(struct cli *cli, struct covey_client *client, json_t *request, struct error *err)
-{
-    const struct covey_options options = {.timeout_ms = DOWNLOAD_MS_MAX};
-    json_t *operation = NULL;
-    int status =
-        client_call_options(client, "BackupTargets/ImportStoredBackup", request, &operation, NULL, &options, err);
-    if (status == STATUS_OK) {
-        status = cli_wait(cli, client, operation, NULL, err);
-    }
-    json_decref(operation);
-    return status;
-}
-
-int run_backup_import(struct cli *cli, struct error *err)
-{
-    struct covey_client *client = NULL;
-    json_t *request = begin_request(cli, true, &client, err);
-    if (request == NULL) {
-        return (int)err->code;
-    }
-    json_t *place =
-        json_pack("{s:s, s:s*, s:s*, s:s*}", "project", cli_project(cli, client), "target", cli_flag(cli, "target"),
-                  "pool", cli_flag(cli, "storage"), "name", cli->argc > 2 ? cli->argv[2] : NULL);
-    json_object_update_new(request, place);
-    return backup_import_stored(cli, client, request, err);
 }
 
 int run_backup_delete(struct cli *cli, struct error *err)

@@ -1,10 +1,77 @@
 /* `covey backup restore`: the order of the work, and the instances and volumes. See restore.h. */
 #include "client/cli/commands/restore.h"
 
-#include "client/cli/commands/backup.h"
 #include "client/cli/commands/commands.h"
+#include "client/cli/commands/recover.h"
+#include <string.h>
 
-/* Imports an instance or a volume of the plan, unless `get` finds it. Consumes that method's request. */
+/* Whether the restore of a profile, network or volume of this name has failed in this run. */
+static bool has_failed(const struct restore *run, const char *kind, const char *name)
+{
+    const json_t *one = NULL;
+    size_t i = 0;
+    json_array_foreach(run->failed, i, one)
+    {
+        const char *label = json_string_value(one);
+        const size_t start = strlen(label) > strlen(name) ? strlen(label) - strlen(name) : 0;
+        if (start > 0 && str_prefix(label, kind) && str_eq(label + start, name) &&
+            strchr(" /", label[start - 1]) != NULL) {
+            return true;
+        }
+    }
+    return false;
+}
+
+/* The server would restore the instance without the failed object, and a repetition would not add it. */
+static int check_dependencies(struct restore *run, const json_t *request, struct error *err)
+{
+    json_t *trial = json_deep_copy(request), *plan = NULL, *note = NULL;
+    size_t i = 0;
+    json_object_set_new(trial, "dry_run", json_true());
+    if (recover_run(run->cli, run->client, trial, &plan, err) != STATUS_OK) {
+        return (int)err->code;
+    }
+    json_array_foreach(json_object_get(restore_own(run, plan), "notes"), i, note)
+    {
+        const char *kind = json_text(note, "missing_kind"), *name = json_text(note, "missing_name");
+        if (*kind != '\0' && has_failed(run, kind, name)) {
+            return error_set(err, STATUS_FAILED_PRECONDITION, "It needs %s %s, which has not been restored", kind,
+                             name);
+        }
+    }
+    return STATUS_OK;
+}
+
+static int recover_object(struct restore *run, const json_t *object, const char *label, struct error *err)
+{
+    const json_t *backup = json_object_get(object, "backup"), *note = NULL;
+    const bool is_instance = str_eq(json_text(backup, "kind"), "instance");
+    json_t *request = restore_own(run, json_pack("{s:s, s:s, s:s, s:s, s:s, s:s, s:O*, s:b, s:b, s:b}", "backup_target",
+                                                 run->target, "key", json_text(backup, "key"), "to_project",
+                                                 json_text(object, "project"), "target", json_text(object, "member"),
+                                                 "pool", json_text(object, "parent"), "name", json_text(object, "name"),
+                                                 "profiles", json_object_get(object, "profiles"), "keep_volumes",
+                                                 is_instance, "allow_incomplete", true, "dry_run", run->calls != NULL));
+    json_t *plan = NULL;
+    size_t i = 0;
+    if (run->calls != NULL) {
+        run->label = label;
+        return restore_change(run, "BackupRecovery/RecoverBackup", json_incref(request), err);
+    }
+    cli_say(run->cli, "Restoring %s\n", label);
+    if ((is_instance && run->failures > 0 && check_dependencies(run, request, err) != STATUS_OK) ||
+        recover_run(run->cli, run->client, json_incref(request), &plan, err) != STATUS_OK) {
+        return (int)err->code;
+    }
+    const size_t omitted = json_object_size(json_object_get(run->state, "omitted"));
+    json_array_foreach(json_object_get(restore_own(run, plan), "notes"), i, note)
+    {
+        restore_note(run, label, note);
+    }
+    return json_object_size(json_object_get(run->state, "omitted")) > omitted ? restore_save(run, err) : STATUS_OK;
+}
+
+/* Restores an instance or a volume of the plan, unless `get` finds it. Consumes that method's request. */
 static int import_missing(struct restore *run, const json_t *object, const char *label, const char *get,
                           json_t *request, struct error *err)
 {
@@ -16,13 +83,7 @@ static int import_missing(struct restore *run, const json_t *object, const char 
         *err = absence;
         return (int)err->code;
     }
-    cli_say(run->cli, "Restoring %s\n", label);
-    return backup_import_stored(run->cli, run->client,
-                                json_pack("{s:s, s:s, s:s, s:s, s:s, s:s}", "backup_target", run->target, "key",
-                                          json_text(json_object_get(object, "backup"), "key"), "project",
-                                          json_text(object, "project"), "target", json_text(object, "member"), "pool",
-                                          json_text(object, "parent"), "name", json_text(object, "name")),
-                                err);
+    return recover_object(run, object, label, err);
 }
 
 static int restore_volume(struct restore *run, const json_t *volume, const char *label, struct error *err)
@@ -75,6 +136,9 @@ static int restore_instance(struct restore *run, const json_t *instance, const c
     if (import_missing(run, instance, label, "Instances/GetInstance", instance_request(instance), err) != STATUS_OK) {
         return (int)err->code;
     }
+    if (run->calls != NULL) {
+        return STATUS_OK;
+    }
     crash_point("restore:imported");
     return regain_addresses(run, instance, err);
 }
@@ -126,9 +190,35 @@ static int restore_all(struct restore *run, struct error *err)
     restore_profiles(run);
     restore_each(run, "instances", "instance", restore_instance);
     restore_settings(run);
+    restore_roles(run);
     json_object_set(run->state, "unreplaced", run->unreplaced);
     json_object_set_new(run->state, "complete", json_boolean(run->failures == 0));
     return restore_save(run, err);
+}
+
+/* Returns how many things the restored instances lack. */
+static size_t print_omissions(const struct restore *run)
+{
+    json_t *omitted = json_object_get(run->state, "omitted");
+    for (void *at = json_object_iter(omitted); at != NULL; at = json_object_iter_next(omitted, at)) {
+        fprintf(stderr, "Incomplete: %s\n", json_object_iter_key(at));
+    }
+    return json_object_size(omitted);
+}
+
+static int check_only(struct restore *run, struct error *err)
+{
+    run->calls = restore_own(run, json_array());
+    run->call_labels = restore_own(run, json_array());
+    run->recorded = restore_own(run, json_object());
+    if (restore_all(run, err) != STATUS_OK || restore_rehearse(run, err) != STATUS_OK) {
+        return (int)err->code;
+    }
+    print_omissions(run);
+    cli_say(run->cli, "Dry run: nothing was changed.\n");
+    return run->failures == 0
+               ? STATUS_OK
+               : error_set(err, STATUS_FAILED_PRECONDITION, "The restore would have failures: %zu", run->failures);
 }
 
 static int restore(struct restore *run, struct error *err)
@@ -138,12 +228,12 @@ static int restore(struct restore *run, struct error *err)
     }
     const size_t missing = restore_print_plan(run);
     if (cli_switch(run->cli, "dry-run")) {
-        cli_say(run->cli, "Dry run: nothing was changed.\n");
-        return STATUS_OK;
+        return check_only(run, err);
     }
     if (restore_all(run, err) != STATUS_OK) {
         return (int)err->code;
     }
+    const size_t omitted = print_omissions(run);
     if (missing > 0) {
         fprintf(stderr, "Instances and volumes that were not restored, because they have no backup: %zu\n", missing);
     }
@@ -154,7 +244,9 @@ static int restore(struct restore *run, struct error *err)
     }
     cli_say(run->cli, "The instances are stopped, and schedules and published addresses are paused.\n"
                       "Make sure that the old cluster is off, and run \"covey backup confirm\".\n");
-    return STATUS_OK;
+    return missing + omitted == 0 ? STATUS_OK
+                                  : error_set(err, STATUS_FAILED_PRECONDITION,
+                                              "The restore is incomplete, but has used all that the target has");
 }
 
 int run_backup_restore(struct cli *cli, struct error *err)

@@ -7,6 +7,7 @@
  *   configuration, before, members   the catalog's key in the bucket, --before, and new members by old name
  *   unreplaced   after a whole run: the labels of existing objects that still have to be replaced
  *   complete     the last run has restored everything
+ *   omitted      what the restored instances lack, as an object whose keys are the texts
  *   start        the instances to start
  *   publish      {"kind", "label", "request"} for all that would make the cluster answer at the old one's addresses
  *
@@ -30,6 +31,10 @@ struct restore {
     json_t *catalog;              /* the plan adds "backup" and "member" to its volumes and instances */
     json_t *publish, *unreplaced; /* of this run */
     size_t failures;
+    json_t *failed;              /* their labels */
+    const char *label;           /* of the object that is being written */
+    json_t *calls, *call_labels; /* the requests that a dry run has recorded; NULL in a real run */
+    json_t *recorded;            /* the objects that those write, by label */
 };
 
 /* ---- restore_state.c ---- */
@@ -42,12 +47,14 @@ int restore_save(struct restore *run, struct error *err);
 json_t *restore_own(struct restore *run, json_t *value);
 /* Consumes the request. Returns the response, or NULL. */
 json_t *restore_call(struct restore *run, const char *method, json_t *request, struct error *err);
-/* The same, and waits for the operation that the method may return. */
+/* The same, and waits for the operation that the method may return. A dry run only records the call. */
 int restore_change(struct restore *run, const char *method, json_t *request, struct error *err);
 /* Such as "volume team/local/data". */
 const char *restore_label(struct restore *run, const char *kind, const json_t *record);
 /* Prints and counts the failure of one object, and clears `err`. */
 void restore_report(struct restore *run, const char *label, struct error *err);
+/* Prints a RecoveryNote about an object, and remembers one that makes the restore incomplete. */
+void restore_note(struct restore *run, const char *label, const json_t *note);
 /* This cluster's member for one of the old cluster; "" for none, and on a standalone server. */
 const char *restore_member(const struct restore *run, const char *old);
 
@@ -65,5 +72,13 @@ void restore_foundations(struct restore *run);
 void restore_profiles(struct restore *run);
 /* The projects' restrictions and limits, and the server's settings. */
 void restore_settings(struct restore *run);
+/* Groups with their roles, provider groups, and the identities that are in groups or blocked. */
+void restore_roles(struct restore *run);
+
+/* ---- restore_check.c ---- */
+/* Consumes the request. */
+void restore_record(struct restore *run, const char *method, json_t *request);
+/* Has the server check the recorded requests, and reports those that it would refuse. */
+int restore_rehearse(struct restore *run, struct error *err);
 
 #endif

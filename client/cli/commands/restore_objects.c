@@ -66,10 +66,17 @@ static int write_object(struct restore *run, const struct kind *kind, const json
     const bool replaces = earlier == NULL || json_object_get(earlier, label) != NULL;
     json_t *request = restore_own(run, request_of(record, kind->parent_field));
     struct error absence = ERROR_INIT;
-    const json_t *present = restore_call(run, method_of(run, kind, "Get"), json_incref(request), &absence);
+    const json_t *present = json_object_get(run->recorded, label);
+    if (present == NULL) {
+        present = restore_call(run, method_of(run, kind, "Get"), json_incref(request), &absence);
+    }
+    run->label = label;
     if (present == NULL && absence.code != STATUS_NOT_FOUND) {
         *err = absence;
     } else if (write_adapted(run, kind, request, present, replaces, err) == STATUS_OK) {
+        if (run->recorded != NULL && present == NULL) {
+            json_object_set(run->recorded, label, request);
+        }
         return STATUS_OK;
     }
     if (replaces && absence.code != STATUS_NOT_FOUND) {
@@ -342,9 +349,16 @@ void restore_foundations(struct restore *run)
     defer_addresses(run, "load_balancers", "load balancer");
 }
 
+/* A project's creation adds its default profile. */
+static int write_profile(struct restore *run, json_t *request, const json_t *present, struct error *err)
+{
+    const bool exists = present != NULL || (run->calls != NULL && str_eq(json_text(request, "name"), "default"));
+    return restore_change(run, exists ? "Profiles/UpdateProfile" : "Profiles/CreateProfile", request, err);
+}
+
 void restore_profiles(struct restore *run)
 {
-    static const struct kind profiles = {"profile", "profiles", "Profiles", "Profile"};
+    static const struct kind profiles = {"profile", "profiles", "Profiles", "Profile", .write = write_profile};
     write_objects(run, &profiles, NULL);
 }
 
@@ -364,5 +378,57 @@ void restore_settings(struct restore *run)
     if (restore_change(run, "Server/UpdateServer", json_pack("{s:o, s:s}", "config", config, "update_mask", "config"),
                        &err) != STATUS_OK) {
         restore_report(run, "server configuration", &err);
+    }
+}
+
+/* ---- roles ---- */
+
+/* Like other objects, an identity is written only once. */
+static int restore_identity(struct restore *run, const json_t *identity, const char *label, struct error *err)
+{
+    const json_t *earlier = json_object_get(run->state, "unreplaced");
+    const char *method = json_text(identity, "authentication_method"), *id = json_text(identity, "id");
+    if (earlier != NULL && json_object_get(earlier, label) == NULL) {
+        return STATUS_OK;
+    }
+    if (restore_change(run, "Identities/ExtendIdentity",
+                       json_pack("{s:s, s:s, s:O*, s:s, s:s}", "authentication_method", method, "id", id, "groups",
+                                 json_object_get(identity, "groups"), "issuer", json_text(identity, "issuer"), "name",
+                                 json_text(identity, "name")),
+                       err) != STATUS_OK) {
+        return (int)err->code;
+    }
+    if (!json_is_true(json_object_get(identity, "blocked"))) {
+        return STATUS_OK;
+    }
+    return restore_change(run, "Identities/UpdateIdentityState",
+                          json_pack("{s:s, s:s, s:s}", "authentication_method", method, "id", id, "action", "block"),
+                          err);
+}
+
+void restore_roles(struct restore *run)
+{
+    static const struct kind groups = {"group", "auth_groups", "AuthGroups", "AuthGroup"};
+    static const struct kind provider_groups = {"provider group", "provider_groups", "ProviderGroups", "ProviderGroup"};
+    const json_t *identity = NULL;
+    size_t i = 0;
+    write_objects(run, &groups, NULL);
+    write_objects(run, &provider_groups, NULL);
+    json_array_foreach(json_object_get(run->catalog, "identities"), i, identity)
+    {
+        struct error err = ERROR_INIT;
+        const char *method = json_text(identity, "authentication_method");
+        const char *label = arena_printf(&run->arena, "identity %s/%s", method, json_text(identity, "name"));
+        if (restore_identity(run, identity, label, &err) == STATUS_OK) {
+            continue;
+        }
+        json_object_set_new(run->unreplaced, label, json_true());
+        if (err.code == STATUS_NOT_FOUND && str_eq(method, "tls")) {
+            fprintf(stderr,
+                    "Warning: %s: This cluster does not trust the certificate, so its groups are not restored\n",
+                    label);
+        } else {
+            restore_report(run, label, &err);
+        }
     }
 }

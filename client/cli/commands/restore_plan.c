@@ -100,7 +100,7 @@ static int check_empty(struct restore *run, struct error *err)
     return json_array_size(json_object_get(instances, "urls")) == 0
                ? STATUS_OK
                : error_set(err, STATUS_FAILED_PRECONDITION,
-                           "This cluster has instances. Restore into a new cluster, or use \"covey backup import\"");
+                           "This cluster has instances. Restore into a new cluster, or use \"covey backup recover\"");
 }
 
 static int check_pools(struct restore *run, struct error *err)
@@ -337,10 +337,18 @@ size_t restore_print_plan(struct restore *run)
                                            {"acls", "ACLs"},
                                            {"zones", "DNS zones"},
                                            {"forwards", "Forwards"},
-                                           {"load_balancers", "Load balancers"}};
+                                           {"load_balancers", "Load balancers"},
+                                           {"auth_groups", "Groups with roles"}};
     cli_say(run->cli, "Configuration: %s\n", json_text(run->state, "configuration"));
     for (size_t i = 0; i < sizeof lists / sizeof *lists; i++) {
-        cli_say(run->cli, "  %s: %zu\n", lists[i][1], json_array_size(json_object_get(run->catalog, lists[i][0])));
+        const json_t *list = json_object_get(run->catalog, lists[i][0]);
+        if (list != NULL) {
+            cli_say(run->cli, "  %s: %zu\n", lists[i][1], json_array_size(list));
+        }
+    }
+    if (json_object_get(run->catalog, "auth_groups") == NULL) {
+        fprintf(stderr,
+                "Warning: version 0.2 has stored this configuration without groups and roles; create them again\n");
     }
     cli_say(run->cli, "Volumes and instances:\n");
     const size_t volumes = print_objects(run, "volumes", "volume");

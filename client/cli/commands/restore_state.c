@@ -19,6 +19,10 @@ json_t *restore_call(struct restore *run, const char *method, json_t *request, s
 
 int restore_change(struct restore *run, const char *method, json_t *request, struct error *err)
 {
+    if (run->calls != NULL) {
+        restore_record(run, method, request);
+        return STATUS_OK;
+    }
     const json_t *response = restore_call(run, method, request, err);
     if (response == NULL) {
         return (int)err->code;
@@ -32,6 +36,7 @@ int restore_open(struct cli *cli, struct restore *run, struct error *err)
     char *target = NULL;
     *run = (struct restore){.cli = cli, .owned = json_array()};
     arena_init(&run->arena);
+    run->failed = restore_own(run, json_array());
     if (cli_resolve(cli, cli->argc > 0 ? cli->argv[0] : NULL, &run->client, &target, err) != STATUS_OK) {
         return (int)err->code;
     }
@@ -77,7 +82,21 @@ void restore_report(struct restore *run, const char *label, struct error *err)
 {
     fprintf(stderr, "Failed: %s: %s\n", label, err->text);
     run->failures++;
+    json_array_append_new(run->failed, json_string(label));
     *err = (struct error)ERROR_INIT;
+}
+
+void restore_note(struct restore *run, const char *label, const json_t *note)
+{
+    const char *text = arena_printf(&run->arena, "%s: %s", label, json_text(note, "text"));
+    if (!json_is_true(json_object_get(note, "incomplete"))) {
+        fprintf(stderr, "Warning: %s\n", text);
+        return;
+    }
+    if (json_object_get(run->state, "omitted") == NULL) {
+        json_object_set_new(run->state, "omitted", json_object());
+    }
+    json_object_set_new(json_object_get(run->state, "omitted"), text, json_true());
 }
 
 const char *restore_member(const struct restore *run, const char *old)

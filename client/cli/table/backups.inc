@@ -19,14 +19,26 @@
  .examples = "covey backup export offsite KEY cluster.backup"},
 {"backup import", "", "[<remote>:]<backup-target> <backup-key> [<name>]", 2, 3, "storage,target",
  "Create an instance or a volume from a backup in a target", run_backup_import,
- .description = "The profiles, networks and volumes that an instance uses must exist.",
+ .description = "The result goes into the current project, and an instance attaches the same volumes as its original. "
+                "Its profiles, networks and volumes must exist. \"covey backup recover\" also restores the volumes.",
  .examples = "covey backup import offsite KEY web2"},
+{"backup recover", "", "[<remote>:]<backup-target> <name> [<new-name>]", 2, 3,
+ "recover-in-place,recover-keep-volumes,recover-disk,recover-start,backup-before,backup-cluster,target,target-project,"
+ "storage,instance-only,dry-run",
+ "Restore an instance with its volumes, or a volume", run_backup_recover,
+ .description = "The name is an instance or POOL/VOLUME, whose newest backup is restored, or the key of a backup. With a "
+                "new name, the result is a copy, which gets volumes of its own.\n"
+                "With --in-place, the instance keeps running until all data has arrived, and keeps its snapshots. "
+                "The exit status is 1 if the result lacks a volume or a device.",
+ .examples = "covey backup recover offsite web web-copy\n"
+             "covey backup recover offsite web --in-place --before 2026-03-01T12:00:00Z\n"
+             "covey backup recover offsite vm1 old-disk --disk"},
 {"backup delete", "rm", "[<remote>:]<backup-target> <backup-key>", 2, 2, "",
  "Delete a backup from a target", run_backup_delete,
  .examples = "covey backup delete offsite KEY"},
 {"backup restore", "", "[<remote>:]<backup-target>", 1, 1, "backup-cluster,backup-before,backup-member,dry-run",
  "Rebuild a lost cluster from a target", run_backup_restore,
- .description = "Creates the projects, profiles, networks, ACLs, zones, volumes and instances of the cluster that "
+ .description = "Creates the projects, profiles, networks, ACLs, zones, roles, volumes and instances of the cluster that "
                 "wrote the backups. This cluster must have no instances, and storage pools of the same names. Objects "
                 "that it already has under those names are replaced.\n"
                 "Instances stay stopped, and schedules and published addresses paused, until \"covey backup confirm\". "

@@ -18,6 +18,8 @@ int host_backup_write(struct host_backup_upload *upload, const void *data, size_
 void host_backup_end(struct host *host, struct host_backup_upload *upload, bool keep);
 /* Returns the backup's index.yaml, with all values as strings. The caller releases *index. */
 int host_backup_index(struct host *host, const char *id, json_t **index, struct error *err);
+/* The same for an upload that may end after index.yaml. The result lacks "disk_bytes". */
+int host_backup_head_index(struct host *host, const char *id, json_t **index, struct error *err);
 /* Opens the file for reading. The caller closes it. */
 int host_backup_open(struct host *host, const char *id, int *fd, int64_t *size, struct error *err);
 /* Returns the file's path for a helper program, or NULL with NOT_FOUND. The caller frees it. */

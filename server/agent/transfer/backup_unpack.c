@@ -54,7 +54,10 @@ json_t *backups__owners(const json_t *index, const struct unpacking *in)
 
 char *backups__archive_path(const struct unpacking *in, const char *snapshot, const char *suffix)
 {
-    const char *kind = in->custom ? "volume" : in->machine ? "virtual-machine" : "container";
+    /* A custom volume from the backup of a machine is its root disk. */
+    const bool machine =
+        in->machine || (in->custom && instance_type_is_machine(json_string_value(json_object_get(in->index, "type"))));
+    const char *kind = machine ? "virtual-machine" : in->custom ? "volume" : "container";
     if (str_empty(snapshot)) {
         return xasprintf("backup/%s%s", kind, suffix);
     }

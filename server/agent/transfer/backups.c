@@ -199,3 +199,19 @@ int host_backup_index(struct host *host, const char *id, json_t **index, struct 
     free(path);
     return status;
 }
+
+int host_backup_head_index(struct host *host, const char *id, json_t **index, struct error *err)
+{
+    json_t *answer = NULL;
+    char *path = host_backup_path(host, id, err);
+    *index = NULL;
+    if (path == NULL) {
+        return (int)err->code;
+    }
+    const int status = host__helper(host, "backup-index", json_pack("{s:s, s:b}", "file", path, "head", true),
+                                    HELPER_TRANSFER_MS_MAX, &answer, err);
+    *index = json_incref(json_object_get(answer, "index"));
+    json_decref(answer);
+    free(path);
+    return status;
+}

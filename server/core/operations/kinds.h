@@ -72,6 +72,7 @@
     KIND(KIND_VOLUME_MIGRATE_PUSHING, 116)                                                                             \
     KIND(KIND_VOLUME_RECEIVE, 117)                                                                                     \
     KIND(KIND_VOLUME_RECEIVE_PUSHED, 118)                                                                              \
+    KIND(KIND_BACKUP_RECOVER, 119)                                                                                     \
     KIND(KIND_REFRESH, 120)                                                                                            \
     KIND(KIND_REFRESH_PUSHED, 121)                                                                                     \
     KIND(KIND_CREATE_PUSHED, 122)                                                                                      \

@@ -21,6 +21,7 @@ enum {
 
 struct scan {
     struct archive *archive;
+    bool head; /* the file may end after index.yaml */
     json_t *index, *config, *header;
     char config_digest[65];
     int64_t disk_bytes; /* of a machine; 0 until its disk is found */
@@ -92,7 +93,6 @@ static void prune_config(json_t *config)
     json_t *one;
     size_t i;
     json_object_del(config, "profiles");
-    json_object_del(json_object_get(config, "container"), "expanded_config");
     json_array_foreach(json_object_get(config, "snapshots"), i, one)
     {
         json_object_del(one, "expanded_config");
@@ -161,11 +161,14 @@ static bool needs_layout(const struct scan *scan)
 
 static bool lacks_header(const struct scan *scan)
 {
-    return !scan->header && index_has_value(scan, "optimized_header", "true");
+    return !scan->head && !scan->header && index_has_value(scan, "optimized_header", "true");
 }
 
 static bool may_stop(const struct scan *scan)
 {
+    if (scan->head) {
+        return scan->index != NULL;
+    }
     const bool only_index = index_has_value(scan, "optimized", "true") || index_has_value(scan, "type", "custom");
     return scan->index && (scan->config || (only_index && json_object_get(scan->index, "config"))) &&
            !lacks_header(scan) && !needs_layout(scan) && (!has_disks(scan) || scan->disk_bytes > 0);
@@ -243,13 +246,14 @@ struct read_job {
     helper_query work;
     int archive;
     int stream; /* the output of backup-stream */
+    bool head;
     json_t *out;
 };
 
 static int read_index(void *ud, json_t *out, struct error *err)
 {
     const struct read_job *reading = ud;
-    struct scan scan = {.archive = helper__archive_open(reading->archive, NULL, err)};
+    struct scan scan = {.archive = helper__archive_open(reading->archive, NULL, err), .head = reading->head};
     if (!scan.archive) {
         return (int)err->code;
     }
@@ -315,10 +319,11 @@ static int read_file(const json_t *in, struct read_job *reading, struct error *e
 
 /* Input: "file". Output: "index", in version 1 of the format, with only strings, lists and maps as values. It also has
  * "header" (for an optimized backup), "layout" (see struct scan; null unless it is needed) and the number "disk_bytes"
- * (of a machine in an ordinary backup, or 0). */
+ * (of a machine in an ordinary backup, or 0). With the input "head", only index.yaml is read, and those three lack. */
 int helper__backup_index(const json_t *in, json_t *out, struct error *err)
 {
-    return read_file(in, &(struct read_job){.work = read_index, .out = out}, err);
+    const bool head = json_is_true(json_object_get(in, "head"));
+    return read_file(in, &(struct read_job){.work = read_index, .head = head, .out = out}, err);
 }
 
 /* Input: "file" and "stream" (a pipe to write to). */

@@ -1,23 +1,14 @@
 /* On the leader: creates an instance from an uploaded backup. The index is untrusted, so it is converted into a request
  * for a new instance and admitted like one. */
+#include "restore.h"
+
 #include "backups.h"
 
 #include "server/core/base/project.h"
 #include "server/core/base/timestamp.h"
-#include "server/services/instances/create/backup_source.h"
 #include <jansson.h>
 #include <stdlib.h>
 #include <string.h>
-
-typedef Covey__Internal__V1__RestoreInstanceRequest Request;
-
-struct restoring {
-    const Request *request;
-    struct arena *arena;
-    const char *pool, *backend; /* as the backup names them */
-    bool optimized;
-    struct backup_source from;
-};
 
 const char *backup_text(const json_t *object, const char *key)
 {
@@ -43,11 +34,11 @@ static ProtobufCMessage *read_message(const ProtobufCMessageDescriptor *descript
 /* ---- the pool ---- */
 
 /* Uses the pool of the root disk in the project's default profile. */
-static int use_default_pool(struct sql *sql, struct restoring *in, struct error *err)
+static int use_default_pool(struct sql *sql, struct backup_instance *in, const char *project_name, struct error *err)
 {
     int64_t project = 0, profile = 0;
     struct spec spec = {0};
-    if (project_using(sql, in->request->project, "features.profiles", &project, err) != STATUS_OK ||
+    if (project_using(sql, project_name, "features.profiles", &project, err) != STATUS_OK ||
         sql_get_int(sql, &profile, err, "SELECT id FROM profiles WHERE project_id = ?1 AND name = 'default'", "i",
                     project) != STATUS_OK ||
         spec_load(sql, "profile", profile, &spec, in->arena, err) != STATUS_OK) {
@@ -79,18 +70,6 @@ int backup_check_driver(struct sql *sql, const char *pool, const char *needed, s
     return status;
 }
 
-static int read_pool(struct sql *sql, void *ud, struct error *err)
-{
-    struct restoring *in = ud;
-    in->from.pool = !str_empty(in->request->pool) ? in->request->pool : in->pool;
-    const int status = backup_check_driver(sql, in->from.pool, in->optimized ? in->backend : NULL, err);
-    if (status == STATUS_NOT_FOUND && !in->optimized && str_empty(in->request->pool)) {
-        *err = (struct error)ERROR_INIT;
-        return use_default_pool(sql, in, err);
-    }
-    return status;
-}
-
 /* ---- the instance ---- */
 
 /* A restore of the snapshot brings back its devices, so its root disk must name the new pool too. */
@@ -113,6 +92,21 @@ static void move_root(Covey__V1__InstanceSnapshot *snapshot, const char *pool, s
                        &snapshot->n_expanded_devices, arena);
 }
 
+int backup_instance_choose_pool(struct sql *sql, struct backup_instance *in, const char *project, const char *pool,
+                                struct error *err)
+{
+    in->from.pool = !str_empty(pool) ? pool : in->pool;
+    int status = backup_check_driver(sql, in->from.pool, in->driver, err);
+    if (status == STATUS_NOT_FOUND && in->driver == NULL && str_empty(pool)) {
+        *err = (struct error)ERROR_INIT;
+        status = use_default_pool(sql, in, project, err);
+    }
+    for (size_t i = 0; i < in->from.count && status == STATUS_OK; i++) {
+        move_root(in->from.snapshots[i], in->from.pool, in->arena);
+    }
+    return status;
+}
+
 /* The archive contains only the snapshots that the index lists. The configuration may name more. */
 static bool is_listed(const json_t *index, const char *name)
 {
@@ -127,7 +121,7 @@ static bool is_listed(const json_t *index, const char *name)
     return false;
 }
 
-static int read_snapshots(struct restoring *in, const json_t *index, struct error *err)
+static int read_snapshots(struct backup_instance *in, const json_t *index, struct error *err)
 {
     json_t *config = json_object_get(index, "config"), *one;
     size_t i;
@@ -147,14 +141,13 @@ static int read_snapshots(struct restoring *in, const json_t *index, struct erro
         if (!is_listed(index, snapshot->name)) {
             continue;
         }
-        move_root(snapshot, in->from.pool, in->arena);
         in->from.snapshots[in->from.count++] = snapshot;
     }
     return STATUS_OK;
 }
 
 /* Reads the description and the user.* keys of a volume. Its other keys belong to the pool. */
-static void read_volume(struct restoring *in, const json_t *volume, const char *snapshot)
+static void read_volume(struct backup_instance *in, const json_t *volume, const char *snapshot)
 {
     json_t *value;
     const char *key;
@@ -172,7 +165,7 @@ static void read_volume(struct restoring *in, const json_t *volume, const char *
     }
 }
 
-static void read_volumes(struct restoring *in, const json_t *config)
+static void read_volumes(struct backup_instance *in, const json_t *config)
 {
     json_t *one;
     size_t i;
@@ -188,68 +181,99 @@ static void read_volumes(struct restoring *in, const json_t *config)
     }
 }
 
-static int restore_from_index(struct rpc_call *call, struct restoring *in, json_t *index, Covey__V1__Operation **out,
-                              struct error *err)
+const char *backup_needed_driver(const json_t *index, struct arena *arena)
 {
-    Covey__V1__InstanceSource source = COVEY__V1__INSTANCE_SOURCE__INIT;
-    Covey__V1__StringList profiles = COVEY__V1__STRING_LIST__INIT;
-    Covey__V1__CreateInstanceRequest create = COVEY__V1__CREATE_INSTANCE_REQUEST__INIT;
-    struct settings config = {0};
-    const char *type = backup_text(index, "type");
-    if (!instance_type_valid(type)) {
-        return error_set(err, STATUS_INVALID_ARGUMENT, "The backup is of type \"%.64s\", not of an instance", type);
+    return str_eq(backup_text(index, "optimized"), "true") ? arena_strdup(arena, backup_text(index, "backend")) : NULL;
+}
+
+int backup_instance_read(json_t *index, struct arena *arena, struct backup_instance *out, struct error *err)
+{
+    json_t *config = json_object_get(index, "config");
+    *out = (struct backup_instance){.arena = arena,
+                                    .name = arena_strdup(arena, backup_text(index, "name")),
+                                    .type = arena_strdup(arena, backup_text(index, "type")),
+                                    .pool = arena_strdup(arena, backup_text(index, "pool")),
+                                    .driver = backup_needed_driver(index, arena),
+                                    .from.disk_bytes = json_integer_value(json_object_get(index, "disk_bytes"))};
+    if (!instance_type_valid(out->type)) {
+        error_set(err, STATUS_INVALID_ARGUMENT, "The backup is of type \"%.64s\", not of an instance", out->type);
+        return STATUS_INVALID_ARGUMENT;
     }
-    in->from.disk_bytes = json_integer_value(json_object_get(index, "disk_bytes"));
-    in->pool = backup_text(index, "pool");
-    in->backend = backup_text(index, "backend");
-    in->optimized = strcmp(backup_text(index, "optimized"), "true") == 0;
-    Covey__V1__Instance *was = (Covey__V1__Instance *)read_message(
-        &covey__v1__instance__descriptor, json_object_get(json_object_get(index, "config"), "container"), in->arena,
-        err);
-    if (was == NULL || daemon_read(the_daemon, DB_LINEARIZABLE, read_pool, in, NULL, err) != STATUS_OK) {
+    out->was = (Covey__V1__Instance *)read_message(&covey__v1__instance__descriptor,
+                                                   json_object_get(config, "container"), arena, err);
+    if (out->was == NULL || read_snapshots(out, index, err) != STATUS_OK ||
+        timestamp_read(out->was->created_at, "created_at", &out->from.created_ns, err) != STATUS_OK) {
         return (int)err->code;
     }
-    if (read_snapshots(in, index, err) != STATUS_OK ||
-        timestamp_read(was->created_at, "created_at", &in->from.created_ns, err) != STATUS_OK) {
+    if (spec_check_maps(out->was->n_config, out->was->devices, out->was->n_devices, err) != STATUS_OK) {
         return (int)err->code;
     }
-    read_volumes(in, json_object_get(index, "config"));
-    settings_from_map(&in->from.was, was->config, was->n_config, in->arena);
-    for (size_t i = 0; i < in->from.was.count; i++) {
-        if (!str_prefix(in->from.was.items[i].key, "volatile.")) {
-            settings_set(&config, in->from.was.items[i].key, in->from.was.items[i].value, in->arena);
+    read_volumes(out, config);
+    settings_from_map(&out->from.was, out->was->config, out->was->n_config, arena);
+    devices_from_map(&out->own.devices, out->was->devices, out->was->n_devices, arena);
+    for (size_t i = 0; i < out->from.was.count; i++) {
+        if (!str_prefix(out->from.was.items[i].key, "volatile.")) {
+            settings_set(&out->own.config, out->from.was.items[i].key, out->from.was.items[i].value, arena);
         }
     }
-    source.type = "none";
-    profiles.values = was->profiles;
-    profiles.n_values = was->n_profiles;
-    create.name = !str_empty(in->request->name) ? in->request->name : (char *)backup_text(index, "name");
-    create.type = (char *)type;
-    create.project = in->request->project;
-    create.architecture = was->architecture;
-    create.description = was->description;
-    create.ephemeral = was->ephemeral;
-    create.config = settings_to_map(&config, &covey__v1__create_instance_request__config_entry__descriptor,
-                                    &create.n_config, in->arena);
-    create.devices = (void *)was->devices; /* the entries of all device maps have the same layout */
-    create.n_devices = was->n_devices;
-    create.profiles = &profiles;
-    create.source = &source;
-    in->from.renamed = strcmp(create.name, was->name) != 0;
-    return create_from_backup(call, &create, &in->from, out, err);
+    covey__v1__string_list__init(&out->profiles);
+    out->profiles.values = out->was->profiles;
+    out->profiles.n_values = out->was->n_profiles;
+    return STATUS_OK;
+}
+
+Covey__V1__CreateInstanceRequest *backup_instance_request(struct backup_instance *in, const char *project,
+                                                          const char *name)
+{
+    Covey__V1__CreateInstanceRequest *out = arena_alloc(in->arena, sizeof *out);
+    covey__v1__create_instance_request__init(out);
+    out->source = arena_alloc(in->arena, sizeof *out->source);
+    covey__v1__instance_source__init(out->source);
+    out->source->type = "none";
+    out->name = (char *)(!str_empty(name) ? name : in->name);
+    out->type = (char *)in->type;
+    out->project = (char *)project;
+    out->architecture = in->was->architecture;
+    out->description = in->was->description;
+    out->ephemeral = in->was->ephemeral;
+    out->config = settings_to_map(&in->own.config, &covey__v1__create_instance_request__config_entry__descriptor,
+                                  &out->n_config, in->arena);
+    out->devices = devices_to_map(&in->own.devices, &covey__v1__create_instance_request__devices_entry__descriptor,
+                                  &out->n_devices, in->arena);
+    out->profiles = &in->profiles;
+    in->from.renamed = !str_eq(out->name, in->was->name);
+    return out;
+}
+
+/* ---- the import of an upload ---- */
+
+struct importing {
+    const Covey__Internal__V1__RestoreInstanceRequest *request;
+    struct backup_instance instance;
+};
+
+static int read_pool(struct sql *sql, void *ud, struct error *err)
+{
+    struct importing *in = ud;
+    return backup_instance_choose_pool(sql, &in->instance, in->request->project, in->request->pool, err);
 }
 
 int restore_instance(struct rpc_call *call, const Covey__Internal__V1__RestoreInstanceRequest *request,
                      Covey__V1__Operation **response, struct error *err, void *ud)
 {
-    struct restoring in = {.request = request, .arena = rpc_arena(call)};
-    json_t *index = json_loads(in.request->index, 0, NULL);
-    in.from.file = in.request->file;
-    in.from.member = in.request->member;
-    in.from.targeted = in.request->targeted;
-    int status = json_is_object(index)
-                     ? restore_from_index(call, &in, index, response, err)
-                     : error_set(err, STATUS_INVALID_ARGUMENT, "The backup's index.yaml is not a map");
+    struct importing in = {.request = request};
+    json_t *index = json_loads(request->index, 0, NULL);
+    const int status = json_is_object(index)
+                           ? backup_instance_read(index, rpc_arena(call), &in.instance, err)
+                           : error_set(err, STATUS_INVALID_ARGUMENT, "The backup's index.yaml is not a map");
     json_decref(index);
-    return status;
+    if (status != STATUS_OK || daemon_read(the_daemon, DB_LINEARIZABLE, read_pool, &in, NULL, err) != STATUS_OK) {
+        return (int)err->code;
+    }
+    struct backup_source *from = &in.instance.from;
+    from->file = request->file;
+    from->member = request->member;
+    from->targeted = request->targeted;
+    return create_from_backup(call, backup_instance_request(&in.instance, request->project, request->name), from,
+                              response, err);
 }

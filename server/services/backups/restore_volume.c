@@ -3,8 +3,8 @@
 #include "backups.h"
 
 #include "proto/core/url.h"
+#include "restore.h"
 #include "server/core/base/project.h"
-#include "server/services/volumes/import.h"
 #include <stdlib.h>
 #include <string.h>
 
@@ -17,7 +17,7 @@ struct volume_restore {
     struct volume_import import;
 };
 
-static int read_index(const Request *request, const json_t *index, struct volume_restore *out, struct error *err)
+int backup_volume_read(const json_t *index, struct arena *arena, struct volume_import *out, struct error *err)
 {
     const json_t *config = json_object_get(index, "config");
     const char *content = backup_text(json_object_get(config, "volume"), "content_type");
@@ -30,13 +30,7 @@ static int read_index(const Request *request, const json_t *index, struct volume
         return error_set(err, STATUS_INVALID_ARGUMENT, "The backup is of a volume with unknown content: \"%.64s\"",
                          content);
     }
-    if (strcmp(backup_text(index, "optimized"), "true") == 0) {
-        out->driver = arena_strdup(out->arena, backup_text(index, "backend"));
-    }
-    if (str_empty(request->name)) {
-        out->import.place.name = arena_strdup(out->arena, backup_text(index, "name"));
-    }
-    return volume_import_read(config, out->arena, &out->import, err);
+    return volume_import_read(config, arena, out, err);
 }
 
 static int read_request(const Request *request, struct volume_restore *out, struct error *err)
@@ -47,7 +41,11 @@ static int read_request(const Request *request, struct volume_restore *out, stru
     out->import.targeted = request->targeted;
     json_t *index = json_loads(request->index, 0, NULL);
     const int status = request->iso_bytes > 0 ? volume_import_iso(request->iso_bytes, out->arena, &out->import, err)
-                                              : read_index(request, index, out, err);
+                                              : backup_volume_read(index, out->arena, &out->import, err);
+    out->driver = backup_needed_driver(index, out->arena);
+    if (str_empty(request->name)) {
+        out->import.place.name = arena_strdup(out->arena, backup_text(index, "name"));
+    }
     json_decref(index);
     if (status != STATUS_OK) {
         return status;

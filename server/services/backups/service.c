@@ -1,6 +1,7 @@
 /* Binds covey.v1.Backups, covey.v1.BackupTargets and their internal counterpart. */
 #include "backups.h"
 
+#include "recover.h"
 #include "server/cluster/noun.h"
 
 static const struct rpc_binding bindings[] = {
@@ -39,6 +40,7 @@ static void bind(struct daemon *daemon)
     backups_sweep_register();
     backup_holder_register();
     volume_restore_register();
+    backup_recovery_bind();
     backup_database_register();
     backup_watch_register();
     rpc_bind("covey.v1.BackupTargets", of_targets, sizeof of_targets / sizeof *of_targets, NULL);

@@ -1,8 +1,11 @@
 /* The handlers that list, export, import and delete the backups in a bucket. They need no row of the database, and may
  * wait for the bucket and for the disk. */
-#include "backups.h"
+#include "stored.h"
 
-#include "bucket.h"
+#include "covey/v1/backup_recovery.pb-c.h"
+#include "server/cluster/members.h"
+#include "server/core/base/cluster_calls.h"
+#include "server/core/base/project.h"
 #include "server/core/base/timestamp.h"
 
 static Covey__V1__StoredBackup *show_stored(const struct stored *one, struct arena *arena)
@@ -70,6 +73,145 @@ int export_stored_backup(struct rpc_call *call, const Covey__V1__StoredBackupReq
     return status;
 }
 
+/* ---- for recoveries ---- */
+
+struct index_reading {
+    struct host_backup_upload file;
+    json_t *index;
+    bool tried;
+};
+
+/* The index is the first entry of an archive. In a squashfs it cannot be read before the rest. */
+static int read_head(void *ud, int64_t bytes, struct error *err)
+{
+    struct index_reading *in = ud;
+    const bool found =
+        !in->tried && host_backup_head_index(the_daemon->host, in->file.id, &in->index, ERROR_IGNORED) == STATUS_OK;
+    in->tried = true;
+    return found ? error_set(err, STATUS_CANCELLED, "The rest of the backup is not needed") : STATUS_OK;
+}
+
+int stored_read_index(const struct bucket *bucket, const struct stored *backup, struct arena *arena, json_t **index,
+                      struct error *err)
+{
+    struct index_reading in = {.tried = backup->name.restic}; /* its object is only a small record */
+    const struct bucket_progress progress = {.report = read_head, .ud = &in, .single_parts = true};
+    struct error why = ERROR_INIT;
+    int status = bucket_download_with(bucket, backup, &progress, arena, &in.file, &why);
+    *index = in.index;
+    if (in.index != NULL) {
+        return STATUS_OK;
+    }
+    if (status != STATUS_OK) {
+        *err = why;
+        return status;
+    }
+    status = host_backup_index(the_daemon->host, in.file.id, index, err);
+    host_backup_remove(the_daemon->host, in.file.id);
+    return status;
+}
+
+static int send_progress(void *call, int64_t bytes, struct error *err)
+{
+    Covey__Internal__V1__FetchBackupResponse step = COVEY__INTERNAL__V1__FETCH_BACKUP_RESPONSE__INIT;
+    step.bytes = bytes;
+    return rpc_call_cancelled(call) ? error_set(err, STATUS_CANCELLED, "The download was interrupted")
+                                    : rpc_send(call, &step.base, err);
+}
+
+int fetch_backup(struct rpc_call *call, const Covey__Internal__V1__FetchBackupRequest *request,
+                 Covey__Internal__V1__FetchBackupResponse **response, struct error *err, void *ud)
+{
+    Covey__Internal__V1__FetchBackupResponse last = COVEY__INTERNAL__V1__FETCH_BACKUP_RESPONSE__INIT;
+    const struct bucket_progress progress = {.report = send_progress, .ud = call};
+    struct bucket bucket;
+    struct stored backup = {0};
+    struct host_backup_upload file;
+    json_t *index = NULL;
+    if (find_stored(call, request->backup_target, request->key, &bucket, &backup, err) != STATUS_OK ||
+        bucket_download_with(&bucket, &backup, &progress, rpc_arena(call), &file, err) != STATUS_OK) {
+        return (int)err->code;
+    }
+    int status = host_backup_index(the_daemon->host, file.id, &index, err);
+    last.file = file.id;
+    last.disk_bytes = json_integer_value(json_object_get(index, "disk_bytes"));
+    json_decref(index);
+    if (status == STATUS_OK) {
+        status = rpc_call_cancelled(call) ? error_set(err, STATUS_CANCELLED, "The download was interrupted")
+                                          : rpc_send(call, &last.base, err);
+    }
+    if (status != STATUS_OK) {
+        host_backup_remove(the_daemon->host, file.id);
+    }
+    return status;
+}
+
+/* ---- import and deletion ---- */
+
+/* Returns the member on which the instance finds all the volumes that it attaches, or 0. `target` may name one. */
+static uint64_t member_with_volumes(struct rpc_call *call, const Covey__V1__ImportStoredBackupRequest *import,
+                                    const char *target)
+{
+    Covey__V1__RecoverBackupRequest request = COVEY__V1__RECOVER_BACKUP_REQUEST__INIT;
+    ProtobufCMessage *operation = NULL;
+    struct buf text = {0};
+    uint64_t member = 0;
+    request.backup_target = import->backup_target;
+    request.key = import->key;
+    request.name = import->name;
+    request.pool = import->pool;
+    request.to_project = (char *)project_or_default(import->project);
+    request.target = (char *)target;
+    request.keep_volumes = request.dry_run = true;
+    if (ask_cluster(call, "covey.v1.BackupRecovery", "RecoverBackup", &request.base, &operation, rpc_arena(call),
+                    ERROR_IGNORED) != STATUS_OK) {
+        return 0; /* the import reports what concerns it */
+    }
+    codec_field_to_json(operation, "metadata", &text);
+    json_t *metadata = json_loadb(text.data, text.len, 0, NULL), *plan = json_object_get(metadata, "plan"),
+           *note = NULL;
+    bool finds_all = json_array_size(json_object_get(plan, "objects")) > 1;
+    size_t i = 0;
+    json_array_foreach(json_object_get(plan, "notes"), i, note)
+    {
+        finds_all = finds_all && !str_eq(backup_text(note, "missing_kind"), "volume");
+    }
+    if (!finds_all || target_resolve(the_daemon, backup_text(plan, "location"), &member, ERROR_IGNORED) != STATUS_OK) {
+        member = 0;
+    }
+    json_decref(metadata);
+    buf_free(&text);
+    return member;
+}
+
+/* An instance stays on the member that has received the request, unless its volumes are elsewhere. 0 means here. */
+static uint64_t choose_importer(struct rpc_call *call, const Covey__V1__ImportStoredBackupRequest *request)
+{
+    if (!str_empty(request->target) || !daemon_clustered(the_daemon) || rpc_call_forwarded(call) > 0) {
+        return 0;
+    }
+    const uint64_t holder = member_with_volumes(call, request, "");
+    if (holder == 0 || holder == daemon_id(the_daemon)) {
+        return 0;
+    }
+    const struct view *view = view_get();
+    const Covey__Internal__V1__ViewMember *self = view_member_by_id(view, daemon_id(the_daemon));
+    const char *name = arena_strdup(rpc_arena(call), self != NULL ? self->name : "");
+    view_unref(view);
+    return member_with_volumes(call, request, name) != 0 ? 0 : holder;
+}
+
+static int forward_import(struct rpc_call *call, uint64_t member, struct error *err)
+{
+    struct rpc_channel *channel = member_channel(the_daemon, member, err);
+    if (channel == NULL) {
+        return (int)err->code;
+    }
+    const int status = rpc_forward(call, channel, err);
+    rpc_channel_unref(channel);
+    return status;
+}
+
 int import_stored_backup(struct rpc_call *call, const Covey__V1__ImportStoredBackupRequest *request,
                          Covey__V1__Operation **response, struct error *err, void *ud)
 {
@@ -84,6 +226,10 @@ int import_stored_backup(struct rpc_call *call, const Covey__V1__ImportStoredBac
         return error_set(err, STATUS_INVALID_ARGUMENT,
                          "key: must be the backup of an instance or a volume, not of the %s",
                          stored_kind_name(backup.name.kind));
+    }
+    const uint64_t importer = is_volume ? 0 : choose_importer(call, request);
+    if (importer != 0) {
+        return forward_import(call, importer, err);
     }
     if (bucket_download(&bucket, &backup, call, &file, err) != STATUS_OK) {
         return (int)err->code;

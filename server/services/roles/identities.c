@@ -225,7 +225,8 @@ static int write_groups(struct sql *sql, void *ud, struct buf *result, struct er
 {
     struct identity_work *work = ud;
     const Covey__V1__UpdateIdentityRequest *request = work->update;
-    if (load_for_write(sql, work, err) != STATUS_OK ||
+    if ((!str_empty(request->issuer) && roles__create_user(sql, work->call, request, err) != STATUS_OK) ||
+        load_for_write(sql, work, err) != STATUS_OK ||
         etag_check(request->if_match, work->found[0]->etag, err) != STATUS_OK) {
         return (int)err->code;
     }

@@ -74,6 +74,9 @@ const struct named_kind *roles__identity_kind(bool user); /* only for URLs and e
 bool roles__needs_label(const char *label, int64_t labelled_at, const struct account *account);
 /* Has the leader store an OIDC user or its new label, in the background. Never blocks. */
 void roles__record_later(const struct account *account);
+/* Inside a write: stores the user that the request describes, who need not have logged in yet. */
+int roles__create_user(struct sql *sql, struct rpc_call *call, const Covey__V1__UpdateIdentityRequest *request,
+                       struct error *err);
 
 /* ---- at startup ---- */
 

@@ -134,6 +134,27 @@ static int write_record(struct sql *sql, struct rpc_call *call, const identity_r
     return id == 0 ? insert_user(sql, call, record, err) : STATUS_OK;
 }
 
+int roles__create_user(struct sql *sql, struct rpc_call *call, const Covey__V1__UpdateIdentityRequest *request,
+                       struct error *err)
+{
+    enum { TEXT_BYTES_MAX = 1024 };
+    const char *const texts[] = {request->id, request->issuer, request->name};
+    identity_record record = COVEY__INTERNAL__V1__IDENTITY_RECORD__INIT;
+    if (!str_eq(request->authentication_method, "oidc") || str_empty(request->id)) {
+        return error_set(err, STATUS_INVALID_ARGUMENT, "issuer: needs the subject of an OIDC user as the ID");
+    }
+    for (size_t i = 0; i < sizeof texts / sizeof *texts; i++) {
+        if (strlen(texts[i]) > TEXT_BYTES_MAX || !str_plain(texts[i])) {
+            return error_set(err, STATUS_INVALID_ARGUMENT,
+                             "id, issuer and name must be single lines of at most %d bytes", TEXT_BYTES_MAX);
+        }
+    }
+    record.issuer = request->issuer;
+    record.subject = request->id;
+    record.label = !str_empty(request->name) ? request->name : request->id;
+    return roles__require_upgrade(sql, err) == STATUS_OK ? write_record(sql, call, &record, err) : (int)err->code;
+}
+
 static int write_link(struct sql *sql, struct rpc_call *call, const identity_record *record, struct error *err)
 {
     int64_t stored = 0;

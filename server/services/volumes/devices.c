@@ -8,8 +8,7 @@
 #include <stdlib.h>
 #include <string.h>
 
-/* The name of the volume that the device attaches, or NULL. */
-static const char *volume_of(const struct device_settings *device, struct arena *arena)
+const char *volume_of_device(const struct device_settings *device, struct arena *arena)
 {
     const struct settings *options = &device->options;
     const char *source = settings_get(options, "source");
@@ -31,7 +30,7 @@ static int find_device_volume(struct sql *sql, int64_t project, uint64_t member,
     }
     struct volume_filter filter = {.pool = settings_get(&device->options, "pool"),
                                    .project = arena_strdup(arena, name),
-                                   .name = volume_of(device, arena),
+                                   .name = volume_of_device(device, arena),
                                    .member = member};
     free(name);
     status = volumes_load(sql, &filter, arena, out, &count, err);
@@ -79,7 +78,7 @@ int volumes_check_devices(struct sql *sql, int64_t project, uint64_t member, con
     arena_init(&arena);
     for (size_t i = 0; i < devices->count && status == STATUS_OK; i++) {
         const struct device_settings *device = &devices->items[i];
-        const char *name = volume_of(device, &arena);
+        const char *name = volume_of_device(device, &arena);
         struct volume *volume = NULL;
         bool serves = false;
         status = name != NULL ? find_device_volume(sql, project, member, device, &arena, &volume, err) : STATUS_OK;
@@ -111,14 +110,14 @@ int volumes_check_devices(struct sql *sql, int64_t project, uint64_t member, con
 static const struct device_settings *find_twin(const struct device_set *all, const struct device_settings *device,
                                                struct arena *arena)
 {
-    const char *name = volume_of(device, arena), *pool = settings_get(&device->options, "pool");
+    const char *name = volume_of_device(device, arena), *pool = settings_get(&device->options, "pool");
     if (name == NULL || settings_get(&device->options, "path") != NULL) {
         return NULL;
     }
     for (size_t i = 0; i < all->count; i++) {
         const struct device_settings *other = &all->items[i];
         if (!str_eq(other->name, device->name) && str_eq(settings_get(&other->options, "pool"), pool) &&
-            str_eq(volume_of(other, arena), name)) {
+            str_eq(volume_of_device(other, arena), name)) {
             return other;
         }
     }
@@ -152,7 +151,7 @@ int volumes_of_devices(struct sql *sql, int64_t project, uint64_t member, const 
     for (size_t i = 0; i < devices->count && status == STATUS_OK; i++) {
         const struct device_settings *device = &devices->items[i];
         struct volume *volume = NULL;
-        if (volume_of(device, arena) == NULL ||
+        if (volume_of_device(device, arena) == NULL ||
             (status = find_device_volume(sql, project, member, device, arena, &volume, err)) != STATUS_OK ||
             volume == NULL) {
             continue;
@@ -186,7 +185,7 @@ int volumes_lacking(struct sql *sql, int64_t project, uint64_t member, const str
     int status = STATUS_OK;
     *name = NULL;
     for (size_t i = 0; i < devices->count && status == STATUS_OK && *name == NULL; i++) {
-        const char *wanted = volume_of(&devices->items[i], arena);
+        const char *wanted = volume_of_device(&devices->items[i], arena);
         struct volume *volume = NULL;
         if (wanted != NULL) {
             status = find_device_volume(sql, project, member, &devices->items[i], arena, &volume, err);
@@ -201,7 +200,7 @@ int volumes_device_users(struct sql *sql, int64_t project, uint64_t member, cons
 {
     struct volume *volume = NULL;
     *count = 0;
-    if (volume_of(device, arena) != NULL &&
+    if (volume_of_device(device, arena) != NULL &&
         find_device_volume(sql, project, member, device, arena, &volume, err) != STATUS_OK) {
         return (int)err->code;
     }
@@ -251,7 +250,7 @@ int volumes_following(struct sql *sql, int64_t project, int64_t instance, uint64
         struct volume *volume = NULL;
         bool follows = false;
         const bool is_disk = settings_get(&device->options, "path") == NULL; /* containers have none */
-        int status = (all || is_disk) && volume_of(device, arena) != NULL
+        int status = (all || is_disk) && volume_of_device(device, arena) != NULL
                          ? find_device_volume(sql, project, member, device, arena, &volume, err)
                          : STATUS_OK;
         if (status == STATUS_OK && volume != NULL && !volume->remote && !is_listed(*out, *count, volume->id)) {
@@ -275,7 +274,7 @@ int volumes_add_shared(struct sql *sql, int64_t project, int64_t instance, uint6
     for (size_t i = 0; i < devices->count; i++) {
         struct volume *volume = NULL;
         bool only = false;
-        if (volume_of(&devices->items[i], arena) != NULL &&
+        if (volume_of_device(&devices->items[i], arena) != NULL &&
             find_device_volume(sql, project, member, &devices->items[i], arena, &volume, err) != STATUS_OK) {
             return (int)err->code;
         }
@@ -307,7 +306,7 @@ struct device_set volumes_other_devices(const struct device_set *devices, const 
         const struct device_settings *device = &devices->items[i];
         bool attaches = false;
         for (size_t k = 0; k < count && !attaches; k++) {
-            attaches = str_eq(volume_of(device, arena), volumes[k].name) &&
+            attaches = str_eq(volume_of_device(device, arena), volumes[k].name) &&
                        str_eq(settings_get(&device->options, "pool"), volumes[k].pool);
         }
         if (!attaches) {
@@ -350,7 +349,7 @@ int volumes_find_sharers(struct sql *sql, int64_t project, int64_t instance, con
     *out = NULL;
     *count = 0;
     for (size_t i = 0; i < devices->count; i++) {
-        const char *name = volume_of(&devices->items[i], arena);
+        const char *name = volume_of_device(&devices->items[i], arena);
         struct volume *volume = NULL;
         struct volume_user *users = NULL;
         size_t user_count = 0;

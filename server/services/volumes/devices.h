@@ -7,6 +7,9 @@
 #include "server/core/base/settings.h"
 #include "server/model/instance_type.h"
 
+/* The name of the volume that the device attaches, or NULL. Pure. */
+const char *volume_of_device(const struct device_settings *device, struct arena *arena);
+
 /* Refuses a device in `changed` whose block volume another device in `all` attaches too. */
 int volumes_check_twins(struct sql *sql, int64_t project, uint64_t member, const struct device_set *changed,
                         const struct device_set *all, struct arena *arena, struct error *err);

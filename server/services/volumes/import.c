@@ -150,10 +150,28 @@ int volume_import_prepare(struct sql *sql, const struct volume_import *import, c
     return copy_add(sql, owner, VOLUME_BACKUP, import->place.member, import->upload, operation, err);
 }
 
+int volume_import_compose(struct sql *sql, struct volume_import *import, struct arena *arena, struct volume *out,
+                          struct error *err)
+{
+    struct imported_volume next;
+    if (compose_volume(sql, import, true, arena, &next, err) != STATUS_OK) {
+        return (int)err->code;
+    }
+    *out = next.volume;
+    out->description = import->description;
+    if (out->block && !str_eq(settings_get(&out->config, "size"), settings_get(&import->config, "size"))) {
+        settings_set(&out->config, "size", NULL, arena); /* the disk in the file decides, not a default */
+    }
+    for (size_t i = 0; i < import->snapshot_count; i++) {
+        import->snapshots[i].config = select_keys(&import->snapshots[i].config, next.driver, true, arena);
+    }
+    return STATUS_OK;
+}
+
 /* ---- the run ---- */
 
 struct import_run {
-    const struct volume_import *import;
+    struct volume_import *import;
     struct arena *arena;
     struct imported_volume next;
     Covey__Internal__V1__VolumeTask request;
@@ -164,11 +182,8 @@ static int load_request(struct sql *sql, void *ud, struct error *err)
     struct volume_task *task = ud;
     struct import_run *run = task->ud;
     struct volume *volume = &run->next.volume;
-    if (compose_volume(sql, run->import, true, run->arena, &run->next, err) != STATUS_OK) {
+    if (volume_import_compose(sql, run->import, run->arena, volume, err) != STATUS_OK) {
         return (int)err->code;
-    }
-    if (volume->block && !str_eq(settings_get(&volume->config, "size"), settings_get(&run->import->config, "size"))) {
-        settings_set(&volume->config, "size", NULL, run->arena); /* the disk in the file decides, not a default */
     }
     covey__internal__v1__volume_task__init(&run->request);
     run->request.pool = volume->pool_id;
@@ -193,7 +208,6 @@ static int plan_import(struct sql *sql, struct volume_task *task, struct error *
     (run->import->raw ? transfer_from_raw_upload : transfer_from_backup)(transfer, run->import->upload);
     for (size_t i = 0; i < run->import->snapshot_count; i++) {
         struct volume_snapshot snapshot = run->import->snapshots[i];
-        snapshot.config = select_keys(&snapshot.config, run->next.driver, true, task->arena);
         struct transfer_part *part =
             transfer_add_snapshot(transfer, volume_task_snapshot(&snapshot, NULL, task->arena));
         snapshot.volume = part->target->id;
@@ -249,7 +263,7 @@ static int resume_earlier_version(struct op *op, struct import_run *run, struct 
     return created ? op_write(op, "unfilled", write_unfilled_dropped, run, NULL, err) : STATUS_OK;
 }
 
-int volume_import_run(struct op *op, const struct volume_import *import, struct error *err)
+int volume_import_run(struct op *op, struct volume_import *import, struct error *err)
 {
     static const struct volume_task_steps steps = {.load = load_request,
                                                    .plan = plan_import,

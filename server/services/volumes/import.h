@@ -29,7 +29,12 @@ int volume_import_iso(int64_t bytes, struct arena *arena, struct volume_import *
 int volume_import_prepare(struct sql *sql, const struct volume_import *import, const struct caller *caller,
                           const char *operation, struct arena *arena, struct error *err);
 
+/* Inside a transaction: describes the volume that an admitted import creates, without its ID. It and the import's
+ * snapshots keep only the keys that the pool supports. */
+int volume_import_compose(struct sql *sql, struct volume_import *import, struct arena *arena, struct volume *out,
+                          struct error *err);
+
 /* The run of the operation. */
-int volume_import_run(struct op *op, const struct volume_import *import, struct error *err);
+int volume_import_run(struct op *op, struct volume_import *import, struct error *err);
 
 #endif

@@ -117,11 +117,14 @@ def s3_backups_of_release_restore():
     unpack("bucket.tar.xz", server.bucket)
     server.start()
     member = Cluster(1, config=server.config("off"))[1]
-    member.covey("backup", "restore", "off")
+    assert "without groups and roles" in member.covey("backup", "restore", "off").stderr
     member.covey("backup", "confirm")
     assert read(member, "db/version") == "1.0.2"
     check_database(member)
     check_application(member)
+    member.covey("backup", "recover", "off", "db", "--in-place")
+    assert read(member, "db/version") == "1.0.2"
+    check_database(member)
 
 
 main()

@@ -112,7 +112,7 @@ def restore_with_interruptions(new, server):
     server.put(key, whole[:-1])
     fails(new, "Failed: instance web", "restore", "off")
     server.put(key, whole)
-    assert "no backup: 1" in new.covey("backup", "restore", "off").stderr
+    fails(new, "no backup: 1", "restore", "off")
 
 
 @test(600)

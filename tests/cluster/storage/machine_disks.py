@@ -219,6 +219,12 @@ def s3_backups_of_machines():
     assert (server.bucket / key).stat().st_size < 4 * MIB
     member.covey("backup", "import", "off", key, "v2")
     check_copy(member, "v2", history)
+    saved = disks.digest(disks.root_of(member, "v1") / "root.img")
+    disks.change(disks.root_of(member, "v1"))
+    member.covey("backup", "recover", "off", "v1", "old-disk", "--disk")
+    assert disks.digest(disks.volume_disk(member, "old-disk")) == saved
+    member.covey("backup", "recover", "off", "v1", "--in-place")
+    check_copy(member, "v1", history)
 
 
 @test(600)

@@ -53,10 +53,13 @@ interface Props {
   hasMemory?: boolean;
   url: OwnerUrl;
   /** Creates a new instance or volume from a backup's file. */
-  restoreBackup: (archive: Blob, name: string) => Promise<unknown>;
+  restoreBackup: (archive: Blob, name: string, member?: string) => Promise<unknown>;
+  /** Lets the user choose the member for that. */
+  memberField?: FieldSpec;
+  restoreWarning?: string;
 }
 
-export function SavedStates({ url, restoreBackup, hasMemory }: Props): JSX.Element {
+export function SavedStates({ url, restoreBackup, hasMemory, memberField, restoreWarning = "" }: Props): JSX.Element {
   const snapshots = useResource<SavedState[]>(url("/snapshots", { recursion: "1" }), /-snapshot-/);
   const backups = useResource<SavedState[]>(url("/backups", { recursion: "1" }), /-backup-/);
   const writable = useWritable();
@@ -113,10 +116,19 @@ export function SavedStates({ url, restoreBackup, hasMemory }: Props): JSX.Eleme
               <AskButton
                 label="Restore"
                 title={`Restore ${nameOf(backup)} under a new name`}
-                text="The backup passes through this browser, so keep the page open."
-                fields={{ name: { ...NAME_FIELD, label: "New name" } }}
-                submit={async ({ name }) =>
-                  restoreBackup(await (await request(url(segments`/backups/${nameOf(backup)}/export`))).blob(), name)
+                text={`The backup passes through this browser, so keep the page open. ${restoreWarning}`}
+                fields={
+                  { name: { ...NAME_FIELD, label: "New name" }, ...(memberField && { member: memberField }) } as Record<
+                    string,
+                    FieldSpec
+                  >
+                }
+                submit={async ({ name = "", member }) =>
+                  restoreBackup(
+                    await (await request(url(segments`/backups/${nameOf(backup)}/export`))).blob(),
+                    name,
+                    member,
+                  )
                 }
               />
               {writable && (

@@ -5,11 +5,12 @@ import { useState } from "preact/hooks";
 import { Card, Empty, Loaded, Page, Search, Table } from "../components/basics";
 import { NAME_FIELD } from "../components/collection";
 import { AskButton, DeleteButton, type FieldSpec } from "../components/dialog";
-import { Action, notify } from "../components/feedback";
+import { Action } from "../components/feedback";
 import { apiUrl, change, get, segments } from "../data/api";
 import { formatBytes, formatTime } from "../data/format";
 import { useResource } from "../data/resource";
 import type { Config } from "../data/types";
+import { RecoverButton } from "./recover";
 
 const ROWS_PER_PAGE = 100;
 const TARGET_URL = /^backups\.target\.(.+)\.url$/;
@@ -64,25 +65,12 @@ function AddTarget(): JSX.Element {
   );
 }
 
-function BackupActions({ path, backup }: { path: string; backup: StoredBackup }): JSX.Element {
-  const { key, kind, project } = backup;
+function BackupActions({ target, backup }: { target: string; backup: StoredBackup }): JSX.Element {
+  const { key, kind } = backup;
+  const path = segments`/backup-targets/${target}`;
   return (
     <>
-      {(kind === "instance" || kind === "volume") && (
-        <AskButton
-          label="Restore"
-          title={`Restore ${backup.name} as a new ${kind}`}
-          fields={{
-            name: { ...NAME_FIELD, initial: backup.name },
-            pool: { label: "Pool", hint: "Empty means the pool in the backup." },
-          }}
-          submit={(options) =>
-            change("POST", apiUrl(`${path}/import`, { project }), { key, ...options }).then(() =>
-              notify(`The ${kind} ${options.name} was restored in the project ${project}.`),
-            )
-          }
-        />
-      )}
+      {(kind === "instance" || kind === "volume") && <RecoverButton target={target} backup={backup} />}
       <DeleteButton what={`backup ${key}`} url={apiUrl(`${path}/backups`, { key })} />
     </>
   );
@@ -118,7 +106,7 @@ function Target({ name }: { name: string }): JSX.Element {
               ["Project", (backup) => backup.project],
               ["Size", (backup) => formatBytes(backup.size) + (backup.encrypted ? ", encrypted" : "")],
             ]}
-            actions={(backup) => <BackupActions path={path} backup={backup} />}
+            actions={(backup) => <BackupActions target={name} backup={backup} />}
           />
         )}
       </Loaded>

@@ -36,32 +36,34 @@ static bool fit_size(struct settings *options, int64_t disk_bytes, struct arena 
     return true;
 }
 
-/* Puts the root disk into the backup's pool, with a device of the instance's own if the profiles say otherwise. */
-static int place_root_disk(struct sql *sql, struct creation *creation, struct error *err)
+void backup_source_place_root(const struct backup_source *from, const struct device_set *expanded,
+                              struct device_set *own, struct arena *arena)
 {
-    const struct backup_source *from = creation->backup;
-    struct arena *arena = creation->arena;
-    struct spec expanded = {0};
-    creation->snapshot_count = from->count;
-    creation->created_ns = from->created_ns;
-    if (instance_expand(sql, creation->profile_ids, creation->profile_count, &creation->own, &expanded, arena, err) !=
-        STATUS_OK) {
-        return (int)err->code;
-    }
-    const struct device_settings *root = root_device(&expanded.devices);
+    const struct device_settings *root = root_device(expanded);
     struct settings options = {0};
     if (root == NULL) {
         settings_set(&options, "type", "disk", arena);
         settings_set(&options, "path", "/", arena);
-        set_pool(&creation->own.devices, "root", &options, from->pool, arena);
-        return STATUS_OK;
+        set_pool(own, "root", &options, from->pool, arena);
+        return;
     }
-    for (size_t i = 0; i < root->options.count; i++) {
-        settings_set(&options, root->options.items[i].key, root->options.items[i].value, arena);
-    }
+    settings_overlay(&options, &root->options, arena);
     if (fit_size(&options, from->disk_bytes, arena) || !str_eq(settings_get(&options, "pool"), from->pool)) {
-        set_pool(&creation->own.devices, root->name, &options, from->pool, arena);
+        set_pool(own, root->name, &options, from->pool, arena);
     }
+}
+
+static int place_root_disk(struct sql *sql, struct creation *creation, struct error *err)
+{
+    const struct backup_source *from = creation->backup;
+    struct spec expanded = {0};
+    creation->snapshot_count = from->count;
+    creation->created_ns = from->created_ns;
+    if (instance_expand(sql, creation->profile_ids, creation->profile_count, &creation->own, &expanded, creation->arena,
+                        err) != STATUS_OK) {
+        return (int)err->code;
+    }
+    backup_source_place_root(from, &expanded.devices, &creation->own.devices, creation->arena);
     return STATUS_OK;
 }
 

@@ -25,6 +25,10 @@ struct backup_source {
     size_t volume_count;
 };
 
+/* Puts the root disk into from->pool, with a device in `own` if the profiles say otherwise. */
+void backup_source_place_root(const struct backup_source *from, const struct device_set *expanded,
+                              struct device_set *own, struct arena *arena);
+
 /* Starts the operation. The request describes the instance; its source must be of type "none". */
 int create_from_backup(struct rpc_call *call, const Covey__V1__CreateInstanceRequest *request,
                        const struct backup_source *from, Covey__V1__Operation **out, struct error *err);

@@ -20,9 +20,10 @@ struct creation {
     const char *default_architecture;
     struct placement_query place;
     struct scriptlet_trial trial;
-    bool unsuitable;     /* the member that the scriptlet chose has become unsuitable */
-    bool target_blocked; /* by an upgrade */
-    struct op_spec *op;  /* its member is set once it is chosen */
+    bool unsuitable;      /* the member that the scriptlet chose has become unsuitable */
+    bool target_blocked;  /* by an upgrade */
+    bool waives_affinity; /* strict rules between instances are only preferences */
+    struct op_spec *op;   /* its member is set once it is chosen */
 
     /* The transaction sets the rest. The source may change the defaults. */
     int64_t project_id, pool_id, created_ns;

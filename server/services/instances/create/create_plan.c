@@ -74,6 +74,9 @@ static int choose_member(struct sql *sql, struct creation *work, struct error *e
         instance_avoid_namesakes(sql, &who, query, work->arena, err) != STATUS_OK) {
         return (int)err->code;
     }
+    for (size_t i = 0; i < query->count && work->waives_affinity; i++) {
+        query->members[i].spread_forbids = query->members[i].together_forbids = false;
+    }
     if ((query->group != NULL || query->target != 0) &&
         restriction_check_target(sql, &query->limits, query->group, work->admin || query->uploaded, err) != STATUS_OK) {
         return (int)err->code;

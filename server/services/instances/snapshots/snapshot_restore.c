@@ -1,5 +1,7 @@
 /* Restores an instance's root and configuration from a snapshot. A running instance is stopped and started again. Every
  * step can be repeated, because the snapshot does not change. */
+#include "snapshot_restore.h"
+
 #include "server/services/instances/admission/admission.h"
 #include "server/services/instances/admission/nics.h"
 #include "server/services/instances/change/apply_order.h"
@@ -151,25 +153,32 @@ static int read_allowed(struct sql *sql, void *ud, struct error *err)
     return compose_restored(sql, in->instance, in->snapshot->was, true, op_arena(in->op), &in->next, err);
 }
 
-static int write_restored(struct sql *sql, void *ud, struct buf *result, struct error *err)
+int instance_restore_settings(struct sql *sql, const struct instance *now, const Covey__V1__InstanceSnapshot *was,
+                              struct arena *arena, struct error *err)
 {
-    struct restoring *in = ud;
-    struct arena *arena = op_arena(in->op);
-    const Covey__V1__InstanceSnapshot *was = in->snapshot->was;
-    struct instance *now = NULL;
     struct restored next;
-    if (instance_load_id(sql, in->instance_id, arena, &now, err) != STATUS_OK ||
-        compose_restored(sql, now, was, true, arena, &next, err) != STATUS_OK ||
+    if (compose_restored(sql, now, was, true, arena, &next, err) != STATUS_OK ||
         instance_fill_volatile(sql, &next.own, &next.expanded.devices, arena, err) != STATUS_OK ||
         spec_store(sql, "instance", now->id, &next.own, arena, err) != STATUS_OK ||
         instance_store_profiles(sql, now, next.profiles, next.profile_count, err) != STATUS_OK ||
         instance_nics_hook(sql, NIC_COPY, now->id, err) != STATUS_OK ||
-        volume_settings_restore(sql, now->id, in->snapshot_id, err) != STATUS_OK ||
         saved_state_forget(sql, now, err) != STATUS_OK) {
         return err->code;
     }
     return sql_exec(sql, err, "UPDATE instances SET ephemeral = ?2, architecture = ?3 WHERE id = ?1", "iii", now->id,
                     (int64_t)was->ephemeral, (int64_t)architecture_id(was->architecture));
+}
+
+static int write_restored(struct sql *sql, void *ud, struct buf *result, struct error *err)
+{
+    struct restoring *in = ud;
+    struct arena *arena = op_arena(in->op);
+    struct instance *now = NULL;
+    if (instance_load_id(sql, in->instance_id, arena, &now, err) != STATUS_OK ||
+        instance_restore_settings(sql, now, in->snapshot->was, arena, err) != STATUS_OK) {
+        return err->code;
+    }
+    return volume_settings_restore(sql, now->id, in->snapshot_id, err);
 }
 
 static int stop_instance(struct restoring *in, struct error *err)

@@ -3,32 +3,42 @@ import type { JSX } from "preact";
 import { useState } from "preact/hooks";
 
 import { NAME_WORDS } from "../../components/collection";
-import { Dialog, Field, openDialog } from "../../components/dialog";
+import { Dialog, Field, type FieldSpec, openDialog } from "../../components/dialog";
 import { apiUrl, change, createdInstance } from "../../data/api";
 import { useResource } from "../../data/resource";
 import { navigate } from "../../data/route";
-import { useProject } from "../../data/session";
+import { isClustered, members, useProject } from "../../data/session";
+import { useStore } from "../../data/store";
 import type { Pool } from "../../data/types";
 
 /** Empty options mean those in the backup. Shows the new instance. */
 export async function importInstance(
   project: string,
   archive: Blob,
-  { name, pool = "" }: { name: string; pool?: string },
+  { name, pool = "", target }: { name: string; pool?: string; target?: string },
 ): Promise<void> {
   if (/[^ -~]/.test(name)) {
     throw new Error("The name may contain only letters, digits and hyphens"); // a header cannot carry the others
   }
   const headers = { "X-LXD-name": name, "X-LXD-pool": pool };
-  const operation = await change("POST", apiUrl("/instances", { project }), archive, headers);
+  const operation = await change("POST", apiUrl("/instances", { project, target }), archive, headers);
   navigate("instances", project, name || createdInstance(operation));
+}
+
+/** An instance must be on the member that has its volumes. A standalone server has no such field. */
+export function useMemberField(initial = ""): FieldSpec | undefined {
+  const names = useStore(members).map(({ server_name }) => server_name);
+  return isClustered()
+    ? { label: "Member", initial, choices: [["", "The one that serves this page"], ...names] }
+    : undefined;
 }
 
 function ImportDialog(): JSX.Element {
   const project = useProject();
   const pools = useResource<Pool[]>(apiUrl("/storage-pools", { recursion: 1 })).value ?? [];
   const [file, setFile] = useState<File>();
-  const [options, setOptions] = useState({ name: "", pool: "" });
+  const [options, setOptions] = useState({ name: "", pool: "", target: "" });
+  const memberField = useMemberField();
   return (
     <Dialog
       title={`Import an instance into ${project}`}
@@ -52,6 +62,9 @@ function ImportDialog(): JSX.Element {
         value={options.pool}
         onChange={(pool) => setOptions({ ...options, pool })}
       />
+      {memberField && (
+        <Field {...memberField} value={options.target} onChange={(target) => setOptions({ ...options, target })} />
+      )}
     </Dialog>
   );
 }

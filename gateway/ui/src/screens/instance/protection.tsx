@@ -12,7 +12,8 @@ import { withValue } from "../../data/keys";
 import { useResource } from "../../data/resource";
 import { isClustered } from "../../data/session";
 import type { Instance } from "../../data/types";
-import { importInstance } from "./import";
+import { RecoverButton } from "../recover";
+import { importInstance, useMemberField } from "./import";
 
 const REPLICAS_POLL_MS = 15_000;
 const SCHEDULE = "@hourly, @daily, @weekly, or a cron expression. Empty means the profiles' value, or none.";
@@ -90,12 +91,18 @@ function Replicas({ instance }: { instance: Instance }): JSX.Element {
 
 export function Protection({ instance }: { instance: Instance }): JSX.Element {
   const target = instance.expanded_config["backups.target"];
+  const attaches = Object.values(instance.expanded_devices).some(
+    ({ type, pool, source }) => type === "disk" && pool && source,
+  );
+  const memberField = useMemberField(attaches ? instance.location : "");
   return (
     <>
       <SavedStates
         hasMemory={instance.type === MACHINE && instance.status !== "Stopped"}
         url={(suffix, query) => instanceUrl(instance, suffix, query)}
-        restoreBackup={(archive, name) => importInstance(instance.project, archive, { name })}
+        restoreBackup={(archive, name, member) => importInstance(instance.project, archive, { name, target: member })}
+        memberField={memberField}
+        restoreWarning={attaches ? "The copy attaches the same volumes as the original, with their present data." : ""}
       />
       {isClustered() && <Replicas instance={instance} />}
       <Card
@@ -106,6 +113,13 @@ export function Protection({ instance }: { instance: Instance }): JSX.Element {
               <Action run={() => change("POST", instanceUrl(instance, "/backups"), { target: { name: target } })}>
                 Back up to {target} now
               </Action>
+            )}
+            {target && (
+              <RecoverButton
+                label={`Recover from ${target}`}
+                target={target}
+                backup={{ kind: "instance", project: instance.project, name: instance.name }}
+              />
             )}
             <KeysButton instance={instance} label="Set schedules" keys={SCHEDULE_FIELDS} />
           </>

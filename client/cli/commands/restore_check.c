@@ -1,0 +1,89 @@
+/* `covey backup restore --dry-run`: the restore records its requests instead of sending them, and the server rehearses
+ * them all on a copy of its database. See restore.h. */
+#include "client/cli/commands/restore.h"
+
+#include "client/cli/commands/recover.h"
+#include <stdlib.h>
+#include <string.h>
+
+/* A rehearsal cannot create an OVN network, so the NICs in those stay unchecked. */
+static bool is_ovn_network(const struct restore *run, const char *name)
+{
+    const json_t *network = NULL;
+    size_t i = 0;
+    json_array_foreach(json_object_get(run->catalog, "networks"), i, network)
+    {
+        if (str_eq(json_text(network, "name"), name) && str_eq(json_text(network, "type"), "ovn")) {
+            return true;
+        }
+    }
+    return false;
+}
+
+static bool can_rehearse(const char *method, const json_t *request)
+{
+    static const char *const methods[] = {"CreateClusterGroup",      "CreateNetworkAcl", "CreateNetworkZone",
+                                          "CreateNetworkZoneRecord", "CreateProfile",    "CreateProject",
+                                          "UpdateProfile",           "UpdateProject",    "RecoverBackup"};
+    for (size_t i = 0; i < sizeof methods / sizeof *methods; i++) {
+        if (str_eq(methods[i], method)) {
+            return true;
+        }
+    }
+    return str_eq(method, "CreateNetwork") && !str_eq(json_text(request, "type"), "ovn");
+}
+
+void restore_record(struct restore *run, const char *method, json_t *request)
+{
+    const char *bare = strchr(method, '/') + 1, *name = NULL;
+    json_t *copy = restore_own(run, json_deep_copy(restore_own(run, request))), *device = NULL;
+    json_t *devices = json_object_get(copy, "devices");
+    void *next = NULL;
+    if (!can_rehearse(bare, copy)) {
+        return;
+    }
+    json_object_foreach_safe(devices, next, name, device)
+    {
+        if (is_ovn_network(run, json_text(device, "network"))) {
+            json_object_del(devices, name);
+        }
+    }
+    char *text = json_dumps(copy, JSON_COMPACT);
+    json_array_append_new(run->calls, json_pack("{s:s, s:s}", "method", bare, "request", text));
+    json_array_append_new(run->call_labels, json_string(run->label));
+    free(text);
+}
+
+static void report_result(struct restore *run, const json_t *call, const char *label, const json_t *result)
+{
+    const int code = (int)json_integer_value(json_object_get(result, "code"));
+    if (code != STATUS_OK && !(code == STATUS_ALREADY_EXISTS && str_eq(json_text(call, "method"), "CreateNetwork"))) {
+        fprintf(stderr, "Would fail: %s: %s\n", label, json_text(result, "error"));
+        run->failures++;
+    }
+    const json_t *metadata = restore_own(run, json_loads(json_text(result, "metadata"), 0, NULL)), *note = NULL;
+    size_t i = 0;
+    json_array_foreach(json_object_get(json_object_get(metadata, "plan"), "notes"), i, note)
+    {
+        if (!str_eq(json_text(note, "missing_kind"), "network") ||
+            !is_ovn_network(run, json_text(note, "missing_name"))) {
+            restore_note(run, label, note);
+        }
+    }
+}
+
+int restore_rehearse(struct restore *run, struct error *err)
+{
+    json_t *response = NULL, *result = NULL;
+    size_t i = 0;
+    if (recover_call(run->client, "Rehearsals/Rehearse", json_pack("{s:O}", "calls", run->calls), &response, err) !=
+        STATUS_OK) {
+        return (int)err->code;
+    }
+    json_array_foreach(json_object_get(restore_own(run, response), "results"), i, result)
+    {
+        report_result(run, json_array_get(run->calls, i), json_string_value(json_array_get(run->call_labels, i)),
+                      result);
+    }
+    return STATUS_OK;
+}

@@ -1,0 +1,152 @@
+/** Restores an instance with its volumes, or a volume, from a backup target. The server's dry run is the preview. */
+import type { JSX } from "preact";
+import { useEffect, useState } from "preact/hooks";
+
+import { Notice, Table } from "../components/basics";
+import { NAME_FIELD } from "../components/collection";
+import { Dialog, Field, openDialog } from "../components/dialog";
+import { notify } from "../components/feedback";
+import { useWritable } from "../components/writable";
+import { apiUrl, change, messageOf, post, segments } from "../data/api";
+import { formatTime } from "../data/format";
+import { type Resource, useResource } from "../data/resource";
+import { isAdministrator, isClustered, members } from "../data/session";
+import { useStore } from "../data/store";
+import type { Pool } from "../data/types";
+
+const PREVIEW_DELAY_MS = 500;
+const ACTIONS: Record<string, string> = { create: "New", replace: "Replaced", keep: "Attached as it is" };
+
+/** Without a key, the newest backup of the instance. */
+interface Backup {
+  key?: string;
+  kind: string;
+  project: string;
+  name: string;
+}
+
+interface Plan {
+  location: string;
+  objects: { kind: string; pool: string; name: string; action: string; key: string; created_at: string }[];
+  notes: { text: string; incomplete: boolean }[];
+}
+
+function usePlan(url: string, request: object): Resource<Plan> {
+  const body = JSON.stringify({ ...request, dry_run: true });
+  const [plan, setPlan] = useState<Resource<Plan> & { body: string }>();
+  useEffect(() => {
+    let current = true;
+    const timer = setTimeout(() => {
+      post<{ metadata: { plan: Plan } }>(url, JSON.parse(body)).then(
+        ({ metadata }) => current && setPlan({ body, value: metadata.plan, error: "" }),
+        (error: unknown) => current && setPlan({ body, error: messageOf(error) }),
+      );
+    }, PREVIEW_DELAY_MS);
+    return () => {
+      current = false;
+      clearTimeout(timer);
+    };
+  }, [url, body]);
+  return plan?.body === body ? plan : { error: "" };
+}
+
+function Preview({ plan: { value, error } }: { plan: Resource<Plan> }): JSX.Element {
+  if (!value) {
+    return error ? <Notice tone="warn">{error}</Notice> : <p>Checking the backup…</p>;
+  }
+  return (
+    <>
+      <Table
+        rows={value.objects}
+        empty={["Nothing to restore", ""]}
+        columns={[
+          ["Object", ({ kind, pool, name }) => (kind === "volume" ? `Volume ${pool}/${name}` : `Instance ${name}`)],
+          ["Result", ({ action }) => `${ACTIONS[action]}${isClustered() ? `, on ${value.location}` : ""}`],
+          ["Backup", ({ key, created_at }) => (key ? formatTime(created_at) : "")],
+        ]}
+      />
+      {value.notes.map(({ text, incomplete }) => (
+        <Notice key={text} tone={incomplete ? "bad" : "warn"}>
+          {text}
+        </Notice>
+      ))}
+    </>
+  );
+}
+
+function RecoverDialog({ target, backup }: { target: string; backup: Backup }): JSX.Element {
+  const { key, kind, project } = backup;
+  const url = apiUrl(segments`/backup-targets/${target}/recover`, { project });
+  const pools = useResource<Pool[]>(apiUrl("/storage-pools", { recursion: 1 })).value ?? [];
+  const memberNames = useStore(members).map(({ server_name }) => server_name);
+  const [mode, setMode] = useState("copy");
+  const [copy, setCopy] = useState(`${backup.name}-copy`);
+  const [place, setPlace] = useState({ target: "", pool: "" });
+  const inPlace = mode === "original";
+  const name = inPlace ? backup.name : copy;
+  const request = {
+    ...(key ? { key } : { source: backup.name }),
+    ...(inPlace ? { in_place: true } : { name, ...place, disk: mode === "disk" }),
+  };
+  const plan = usePlan(url, request);
+  // The user accepts only the omissions that the preview has shown.
+  const incomplete = plan.value?.notes.some((note) => note.incomplete) ?? false;
+  const submit = async (): Promise<void> => {
+    await change("POST", url, { ...request, allow_incomplete: incomplete });
+    notify(`${name} was restored in the project ${project}${incomplete ? ", but is incomplete" : ""}.`);
+  };
+  const modes: [string, string][] = [
+    ["copy", "A copy beside the original"],
+    ["original", "The original, in place"],
+    ["disk", "A block volume with a virtual machine's root disk"],
+  ];
+  return (
+    <Dialog
+      title={key ? `Restore ${backup.name}` : `Restore the newest backup of ${backup.name}`}
+      button="Restore"
+      danger={inPlace}
+      wide
+      submit={submit}
+    >
+      <Field
+        label="Restore as"
+        choices={kind === "instance" ? modes : modes.slice(0, 2)}
+        value={mode}
+        onChange={setMode}
+      />
+      {inPlace ? (
+        <p>
+          All changes since the backup are lost, except snapshots. The present data stays until the backup has arrived.
+        </p>
+      ) : (
+        <>
+          <Field {...NAME_FIELD} value={copy} onChange={setCopy} />
+          {isClustered() && (
+            <Field
+              label="Member"
+              choices={[["", "Automatic"], ...memberNames]}
+              value={place.target}
+              onChange={(member) => setPlace({ ...place, target: member })}
+            />
+          )}
+          <Field
+            label="Pool"
+            choices={[["", "As in the backup"], ...pools.map((pool) => pool.name)]}
+            value={place.pool}
+            onChange={(pool) => setPlace({ ...place, pool })}
+          />
+        </>
+      )}
+      <Preview plan={plan} />
+    </Dialog>
+  );
+}
+
+export function RecoverButton(props: { target: string; backup: Backup; label?: string }): JSX.Element | null {
+  const { target, backup, label = "Restore" } = props;
+  return useWritable() && isAdministrator() ? (
+    <button type="button" onClick={() => openDialog(<RecoverDialog target={target} backup={backup} />)}>
+      {label}
+    </button>
+  ) : null;
+}

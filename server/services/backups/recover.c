@@ -1,0 +1,75 @@
+/* Serves covey.v1.BackupRecovery, on the leader. The handler blocks on the target. See recover.h. */
+#include "recover.h"
+
+#include "server/cluster/members.h"
+#include "stored.h"
+
+static int check_request(const Covey__V1__RecoverBackupRequest *request, struct error *err)
+{
+    if (str_empty(request->key) == str_empty(request->source)) {
+        return error_set(err, STATUS_INVALID_ARGUMENT, "Exactly one of key and source must be set");
+    }
+    if (request->disk && (str_empty(request->name) || request->in_place || request->keep_volumes || request->start)) {
+        return error_set(err, STATUS_INVALID_ARGUMENT,
+                         "disk: needs a name for the new volume, and excludes in_place, keep_volumes and start");
+    }
+    return STATUS_OK;
+}
+
+static char *metadata_of(const struct recovery *recovery)
+{
+    struct buf text = {0};
+    buf_puts(&text, "{\"plan\":");
+    codec_to_json(&recovery__show(recovery)->base, &text);
+    buf_puts(&text, "}");
+    char *out = arena_strdup(recovery->arena, text.data);
+    buf_free(&text);
+    return out;
+}
+
+static int answer_dry_run(const struct recovery *recovery, Covey__V1__Operation **response, struct error *err)
+{
+    const Covey__V1__Empty nothing = COVEY__V1__EMPTY__INIT;
+    if (op_dry_run(&nothing.base, recovery->arena, (ProtobufCMessage **)response, err) != STATUS_OK) {
+        return (int)err->code;
+    }
+    (*response)->location = (char *)recovery->member_name;
+    (*response)->metadata = codec_struct_from_json(metadata_of(recovery), recovery->arena, err);
+    return (*response)->metadata != NULL ? STATUS_OK : (int)err->code;
+}
+
+static int recover_backup(struct rpc_call *call, const Covey__V1__RecoverBackupRequest *request,
+                          Covey__V1__Operation **response, struct error *err, void *ud)
+{
+    struct recovery recovery = {.arena = rpc_arena(call), .request = request};
+    Covey__V1__RecoverBackupRequest stored = *request;
+    struct op_spec op = {.kind = &recovery__kind, .request = &stored.base};
+    if (check_request(request, err) != STATUS_OK) {
+        return (int)err->code;
+    }
+    int checks = recovery__choose(&recovery, err);
+    if (checks == STATUS_OK) {
+        checks = recovery__plan(&recovery, err);
+    }
+    if (request->dry_run) {
+        return checks == STATUS_OK ? answer_dry_run(&recovery, response, err) : checks;
+    }
+    if (checks == STATUS_OK) {
+        stored.key = (char *)recovery.backup->key; /* a newer backup may arrive before the operation runs again */
+        op.project = recovery.project;
+        op.member = recovery.member;
+        op.metadata_json = metadata_of(&recovery);
+        op.resources_json = recovery.root != NULL ? instance_resources(recovery.arena, recovery.project, recovery.name)
+                                                  : volume_resources(&recovery.volumes[0].import.place, recovery.arena);
+    }
+    return op_create_checked(call, &op, checks, response, err);
+}
+
+void backup_recovery_bind(void)
+{
+    static const struct rpc_binding bindings[] = {RPC_METHOD(Api_BackupRecovery, RecoverBackup, recover_backup)};
+    static const struct rpc_binding between_members[] = {RPC_METHOD(Internal_BackupFetches, FetchBackup, fetch_backup)};
+    op_register(&recovery__kind);
+    rpc_bind("covey.v1.BackupRecovery", bindings, 1, NULL);
+    rpc_bind("covey.internal.v1.BackupFetches", between_members, 1, NULL);
+}

@@ -1,0 +1,134 @@
+/* A recovery restores an instance with its volumes, or one volume, from a backup target. On the leader.
+ *
+ *   recover_choose.c    chooses the backups, and reads their indexes
+ *   recover_plan.c      decides the member, and what happens to each object
+ *   recover_settings.c  adapts the instance's settings to the cluster as it is now
+ *   recover_store.c     the one transaction that creates or replaces all objects
+ *   recover_run.c       the operation, which fills new volumes and then commits that transaction
+ *
+ * A plan runs that same transaction and rolls it back, so it meets the real checks. Until the commit, only
+ * volume_copies names the new volumes, and a failure at any moment leaves the old objects as they were.
+ * All memory belongs to the recovery's arena. */
+#ifndef COVEY_SERVER_BACKUPS_RECOVER_H
+#define COVEY_SERVER_BACKUPS_RECOVER_H
+
+#include "bucket.h"
+#include "covey/v1/backup_recovery.rpc.h"
+#include "restore.h"
+#include "server/services/instances/create/create.h"
+
+enum recovery_action {
+    RECOVERY_OMIT, /* the instance loses the devices that attach the volume */
+    RECOVERY_KEEP, /* the instance attaches the existing volume */
+    RECOVERY_CREATE,
+    RECOVERY_REPLACE,
+};
+
+struct recovery_volume {
+    const char *former_pool, *former_name; /* as in the backup */
+    const struct stored *backup;           /* NULL if there is none */
+    int64_t data_bytes;                    /* 0 if unknown */
+    const char *driver;                    /* see backup_needed_driver() */
+    struct volume_import import; /* the plan sets `place`, and leaves out the snapshots that are not restored */
+
+    /* The plan. */
+    enum recovery_action action;
+    struct volume *present; /* NULL if the place is free */
+    struct volume next;     /* with a new ID on disk */
+    Covey__Internal__V1__VolumeSpec *spec;
+    struct transfer transfer;
+};
+
+struct carried_profile { /* as it was at the time of the backup; only the names matter */
+    const char *name;
+    struct settings keys, devices;
+};
+
+struct recovery_instance {
+    const struct stored *backup;
+    int64_t data_bytes;         /* 0 if unknown */
+    struct backup_instance old; /* the plan leaves out the snapshots that are not restored */
+    struct spec own, expanded;  /* in the backup; `old` gets the adapted settings */
+    struct carried_profile *profiles;
+    size_t profile_count;
+
+    /* The plan. */
+    struct instance *present; /* the one to replace, or NULL */
+    const char *volume, **snapshot_volumes;
+    struct creation creation;
+    struct instance *next;
+    Covey__Internal__V1__InstanceSpec *spec;
+    struct transfer transfer;
+};
+
+struct recovery {
+    struct arena *arena;
+    const Covey__V1__RecoverBackupRequest *request;
+    struct op *op; /* NULL before the operation */
+    struct bucket bucket;
+    const char *project, *name;     /* of the result */
+    const char *source_name;        /* of the original */
+    const char *former_member;      /* its name in the backup */
+    bool is_copy;                   /* the original may exist beside the result */
+    const struct stored *backup;    /* the requested one */
+    struct recovery_instance *root; /* NULL if the result is one volume */
+    struct recovery_volume *volumes;
+    size_t volume_count;
+
+    /* The plan. */
+    uint64_t member;
+    const char *member_name;
+    struct online_members online;
+    Covey__V1__RecoveryNote **notes;
+    size_t note_count;
+    size_t decided_notes; /* these stay when recovery__store() runs again */
+};
+
+static inline bool recovery__restores(const struct recovery_volume *volume)
+{
+    return volume->action == RECOVERY_CREATE || volume->action == RECOVERY_REPLACE;
+}
+
+/* Whether the result may use volumes that exist. */
+static inline bool recovery__may_attach(const struct recovery *recovery)
+{
+    return !recovery->is_copy || recovery->request->keep_volumes;
+}
+
+/* ---- recover_choose.c ---- */
+/* Sets everything above "The plan" from `arena` and `request`. Blocks on the target. */
+int recovery__choose(struct recovery *recovery, struct error *err);
+
+/* ---- recover_plan.c ---- */
+/* Decides the rest, and tries recovery__store(). Changes nothing, except the copy of an active rehearsal. Blocks. */
+int recovery__plan(struct recovery *recovery, struct error *err);
+/* Tries recovery__store() again with the same decisions, after the size of a disk has become known. */
+int recovery__try_again(struct recovery *recovery, struct error *err);
+/* Adds a note, whose other fields the caller may set. */
+Covey__V1__RecoveryNote *recovery__note(struct recovery *recovery, const char *fmt, ...)
+    __attribute__((format(printf, 2, 3)));
+Covey__V1__RecoveryPlan *recovery__show(const struct recovery *recovery);
+
+/* ---- recover_settings.c: inside a transaction ---- */
+/* Sets root->old.own and root->old.profiles. */
+int recovery__adapt_settings(struct sql *sql, struct recovery *recovery, struct error *err);
+/* Returns a snapshot of the backup whose devices name the volumes that the instance gets. */
+Covey__V1__InstanceSnapshot *recovery__adapt_snapshot(const struct recovery *recovery,
+                                                      const Covey__V1__InstanceSnapshot *was);
+
+/* ---- recover_store.c: inside a write ---- */
+/* Admits a new instance, and chooses its member unless the recovery has one. Writes nothing. */
+int recovery__admit_instance(struct sql *sql, struct recovery *recovery, struct error *err);
+/* Admits and stores all objects, and sets their `spec`. The former volumes are marked for removal. */
+int recovery__store(struct sql *sql, struct recovery *recovery, struct error *err);
+/* Sets *out to the URL of an instance other than `instance` that attaches the volume, or to NULL. */
+int recovery__other_user(struct sql *sql, const struct volume *volume, const struct instance *instance,
+                         struct arena *arena, const char **out, struct error *err);
+
+/* ---- recover_run.c ---- */
+extern const struct op_kind recovery__kind;
+
+/* ---- recover.c ---- */
+void backup_recovery_bind(void);
+
+#endif

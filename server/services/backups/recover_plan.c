@@ -1,0 +1,503 @@
+/* Decides the member of a recovery and what happens to each object, and tries the result. See recover.h. */
+#include "recover.h"
+
+#include "proto/core/hint.h"
+#include "server/cluster/members.h"
+#include "server/core/base/rehearsal.h"
+#include "server/core/base/timestamp.h"
+#include "server/services/instances/admission/admission.h"
+#include "server/services/instances/rules.h"
+#include "server/services/instances/run/lifecycle.h"
+#include "server/services/volumes/admission.h"
+#include <stdarg.h>
+#include <string.h>
+
+enum {
+    NOTE_BYTES_MAX = 512,
+    SUFFIX_BYTES = 4, /* "-99" and the final NUL */
+    SUFFIX_MAX = 99,
+    SECOND_NS = 1000000000,
+};
+
+Covey__V1__RecoveryNote *recovery__note(struct recovery *recovery, const char *fmt, ...)
+{
+    Covey__V1__RecoveryNote *note = arena_alloc(recovery->arena, sizeof *note);
+    va_list arguments;
+    covey__v1__recovery_note__init(note);
+    note->text = arena_alloc(recovery->arena, NOTE_BYTES_MAX);
+    va_start(arguments, fmt);
+    vsnprintf(note->text, NOTE_BYTES_MAX, fmt, arguments);
+    va_end(arguments);
+    recovery->notes = arena_grow(recovery->arena, recovery->notes, recovery->note_count, sizeof(void *));
+    recovery->notes[recovery->note_count++] = note;
+    return note;
+}
+
+static const char *new_id(struct arena *arena)
+{
+    char id[37];
+    uuid_new(id);
+    return arena_strdup(arena, id);
+}
+
+static bool has_id(const uint64_t *ids, size_t count, uint64_t id)
+{
+    for (size_t i = 0; i < count; i++) {
+        if (ids[i] == id) {
+            return true;
+        }
+    }
+    return false;
+}
+
+/* Lists the volumes of this name on the member (0: on any). A missing pool has none. */
+static int find_volumes(struct sql *sql, const struct recovery *recovery, struct volume_filter filter,
+                        struct volume **out, size_t *count, struct error *err)
+{
+    struct error why = ERROR_INIT;
+    filter.project = recovery->project;
+    const int status = volumes_load(sql, &filter, recovery->arena, out, count, &why);
+    if (status == STATUS_OK || status == STATUS_NOT_FOUND) {
+        return STATUS_OK;
+    }
+    *err = why;
+    return status;
+}
+
+struct planning {
+    struct recovery *recovery;
+    uint64_t target, former; /* the requested member, and the one in the backup; 0 if there is none */
+    bool decides, passed;
+};
+
+/* ---- the instance ---- */
+
+static int find_present(struct sql *sql, struct recovery *recovery, struct error *err)
+{
+    struct recovery_instance *root = recovery->root;
+    struct instance *found = NULL;
+    struct error why = ERROR_INIT;
+    const int status = instance_load(sql, recovery->project, recovery->name, recovery->arena, &found, &why);
+    if (status == STATUS_NOT_FOUND) {
+        return STATUS_OK;
+    }
+    if (status != STATUS_OK) {
+        *err = why;
+        return status;
+    }
+    if (!recovery->request->in_place || found->phase != PHASE_CREATED) {
+        error_set(err, STATUS_ALREADY_EXISTS, "Instance \"%s\" already exists", recovery->name);
+        return found->phase != PHASE_CREATED ? instance_hint_leftover(sql, found->id, err)
+               : recovery->is_copy           ? (int)err->code
+                                             : error_hint(err, "give the copy another name, or restore in place");
+    }
+    root->present = found;
+    return STATUS_OK;
+}
+
+static int choose_root_pool(struct sql *sql, struct recovery *recovery, struct error *err)
+{
+    struct recovery_instance *root = recovery->root;
+    const char *pool = recovery->request->pool;
+    if (root->present != NULL) {
+        const struct device_settings *disk = root_device(&root->present->expanded.devices);
+        const char *own = disk != NULL ? settings_get(&disk->options, "pool") : NULL;
+        if (!str_empty(pool) && !str_eq(pool, own)) {
+            return error_set(err, STATUS_INVALID_ARGUMENT, "pool: an instance that is replaced stays in its pool");
+        }
+        pool = own;
+    }
+    if (backup_instance_choose_pool(sql, &root->old, recovery->project, pool, err) != STATUS_OK) {
+        return (int)err->code;
+    }
+    if (str_empty(pool) && !str_eq(root->old.from.pool, root->old.pool)) {
+        recovery__note(recovery, "Pool %s does not exist, so the instance is restored into %s", root->old.pool,
+                       root->old.from.pool);
+    }
+    return STATUS_OK;
+}
+
+/* An instance that is replaced keeps its snapshots, and gets back those that it has lost. */
+static int choose_root_snapshots(struct sql *sql, struct recovery *recovery, struct error *err)
+{
+    struct recovery_instance *root = recovery->root;
+    struct backup_source *from = &root->old.from;
+    size_t count = 0;
+    root->volume = new_id(recovery->arena);
+    root->snapshot_volumes = arena_alloc(recovery->arena, (from->count + 1) * sizeof *root->snapshot_volumes);
+    for (size_t i = 0; i < from->count; i++) {
+        int64_t taken = 0;
+        if (root->present != NULL &&
+            sql_get_int(sql, &taken, err,
+                        "SELECT count(*) FROM instances_snapshots WHERE instance_id = ?1 AND name = ?2", "is",
+                        root->present->id, from->snapshots[i]->name) != STATUS_OK) {
+            return (int)err->code;
+        }
+        if (taken == 0) {
+            root->snapshot_volumes[count] = new_id(recovery->arena);
+            from->snapshots[count++] = from->snapshots[i];
+        }
+    }
+    from->count = count;
+    return STATUS_OK;
+}
+
+/* ---- the member ---- */
+
+/* Finds the member that has a volume which the recovery would attach or replace; 0 if there is none. */
+static int find_holder(struct sql *sql, const struct planning *in, uint64_t *member, struct error *err)
+{
+    const struct recovery *recovery = in->recovery;
+    *member = 0;
+    for (size_t i = 0; i < recovery->volume_count && *member == 0 && recovery__may_attach(recovery); i++) {
+        const struct recovery_volume *part = &recovery->volumes[i];
+        struct volume *found = NULL;
+        size_t count = 0;
+        if (find_volumes(sql, recovery, (struct volume_filter){.pool = part->former_pool, .name = part->former_name},
+                         &found, &count, err) != STATUS_OK) {
+            return (int)err->code;
+        }
+        /* Unless the user asks for them, only a volume on the former member can be the instance's own. */
+        const bool anywhere = recovery->request->keep_volumes || recovery->request->in_place;
+        for (size_t k = 0; k < count; k++) {
+            if (!found[k].remote && (found[k].member == in->former || (anywhere && count == 1))) {
+                *member = found[k].member;
+            }
+        }
+    }
+    return STATUS_OK;
+}
+
+static bool answers(const struct online_members *online, uint64_t member)
+{
+    return has_id(online->ids, online->count, member) && !has_id(online->lost, online->lost_count, member);
+}
+
+/* The former member comes first, because a standard bridge ends at its host. All volumes are still left out. */
+static int place_instance(struct sql *sql, const struct planning *in, struct error *err)
+{
+    struct recovery *recovery = in->recovery;
+    const size_t notes = recovery->note_count;
+    if (recovery__adapt_settings(sql, recovery, err) != STATUS_OK ||
+        recovery__admit_instance(sql, recovery, err) != STATUS_OK) {
+        return (int)err->code;
+    }
+    const struct placement_query *place = &recovery->root->creation.place;
+    const struct placement_member *former = placement_member_of(place, in->former);
+    const bool returns = former != NULL && former->verdict < VERDICT_REFUSED && answers(&recovery->online, in->former);
+    recovery->member = returns ? in->former : place->member;
+    recovery->note_count = notes; /* the transaction adds them again */
+    return STATUS_OK;
+}
+
+static int choose_member(struct sql *sql, const struct planning *in, struct error *err)
+{
+    struct recovery *recovery = in->recovery;
+    const struct instance *present = recovery->root != NULL ? recovery->root->present : NULL;
+    recovery->member = present != NULL ? present->member : in->target;
+    if (in->target != 0 && in->target != recovery->member) {
+        return error_set(err, STATUS_INVALID_ARGUMENT, "target: an instance that is replaced stays on its member");
+    }
+    if (recovery->member == 0 && find_holder(sql, in, &recovery->member, err) != STATUS_OK) {
+        return (int)err->code;
+    }
+    if (recovery->member == 0 && recovery->root != NULL) {
+        return place_instance(sql, in, err);
+    }
+    if (recovery->member == 0) {
+        recovery->member = answers(&recovery->online, in->former) ? in->former : daemon_id(the_daemon);
+    }
+    if (!has_id(recovery->online.ids, recovery->online.count, recovery->member)) {
+        error_set(err, STATUS_UNAVAILABLE, "The cluster member for the recovery is offline");
+        return in->target != 0 ? (int)err->code : error_hint(err, "a copy under another name can go to another member");
+    }
+    return STATUS_OK;
+}
+
+/* ---- volumes ---- */
+
+/* The copy web2 gets web2-data for data or web-data. In a project with other volumes, the name can stay. */
+static int name_copy(struct sql *sql, struct recovery *recovery, struct recovery_volume *part, struct error *err)
+{
+    struct volume_filter *place = &part->import.place;
+    const char *prefix = arena_printf(recovery->arena, "%s-", recovery->source_name), *stem = part->former_name;
+    if (!str_eq(recovery->name, recovery->source_name)) {
+        stem = arena_printf(recovery->arena, "%s-%s", recovery->name,
+                            stem + (str_prefix(stem, prefix) ? strlen(prefix) : 0));
+    }
+    size_t fits = strnlen(stem, VOLUME_NAME_BYTES_MAX + 1 - SUFFIX_BYTES);
+    while (fits > 0 && (stem[fits] & 0xC0) == 0x80) { /* not inside a UTF-8 sequence */
+        fits--;
+    }
+    for (int number = 1; number <= SUFFIX_MAX; number++) {
+        struct volume *found = NULL;
+        size_t count = 0;
+        place->name = number == 1 && strlen(stem) <= VOLUME_NAME_BYTES_MAX
+                          ? stem
+                          : arena_printf(recovery->arena, "%.*s-%d", (int)fits, stem, number);
+        if (find_volumes(sql, recovery, (struct volume_filter){.pool = place->pool, .name = place->name}, &found,
+                         &count, err) != STATUS_OK) {
+            return (int)err->code;
+        }
+        if (count == 0) {
+            break;
+        }
+    }
+    return STATUS_OK;
+}
+
+static int choose_place(struct sql *sql, struct recovery *recovery, struct recovery_volume *part, struct error *err)
+{
+    const bool alone = recovery->root == NULL, requested = !str_empty(recovery->request->pool);
+    struct volume_filter *place = &part->import.place;
+    struct volume *found = NULL;
+    size_t count = 0;
+    *place = (struct volume_filter){.pool = alone && requested ? recovery->request->pool : part->former_pool,
+                                    .project = recovery->project,
+                                    .name = alone ? recovery->name : part->former_name,
+                                    .member = recovery->member};
+    if ((alone || recovery__may_attach(recovery)) &&
+        find_volumes(sql, recovery, *place, &found, &count, err) != STATUS_OK) {
+        return (int)err->code;
+    }
+    part->present = count > 0 ? found : NULL;
+    if (alone || part->present != NULL || part->backup == NULL) {
+        return STATUS_OK;
+    }
+    if (requested || backup_check_driver(sql, place->pool, NULL, ERROR_IGNORED) == STATUS_NOT_FOUND) {
+        place->pool = recovery->root->old.from.pool;
+    }
+    return recovery->is_copy ? name_copy(sql, recovery, part, err) : STATUS_OK;
+}
+
+static void decide_without_backup(struct recovery *recovery, struct recovery_volume *part)
+{
+    const char *name = arena_printf(recovery->arena, "%s/%s", part->former_pool, part->former_name);
+    part->action = part->present != NULL ? RECOVERY_KEEP : RECOVERY_OMIT;
+    if (part->present == NULL) {
+        Covey__V1__RecoveryNote *note =
+            recovery__note(recovery, "Volume %s %s, so the devices that attach it are left out", name,
+                           recovery->request->keep_volumes ? "does not exist on the member" : "has no backup");
+        note->incomplete = true;
+        note->missing_kind = "volume";
+        note->missing_name = (char *)name;
+    } else if (!recovery->request->keep_volumes) {
+        recovery__note(recovery, "Volume %s has no backup, and keeps its present data", name)->incomplete =
+            !part->present->iso && !str_eq(settings_get(&part->present->config, "backups.schedule"), "@never");
+    }
+}
+
+/* A volume that is replaced keeps its snapshots, like an instance. */
+static int compose_volume(struct sql *sql, struct recovery *recovery, struct recovery_volume *part, struct error *err)
+{
+    struct volume_import *import = &part->import;
+    size_t count = 0;
+    for (size_t i = 0; i < import->snapshot_count; i++) {
+        int64_t taken = 0;
+        if (part->present != NULL &&
+            sql_get_int(sql, &taken, err,
+                        "SELECT count(*) FROM storage_volumes_snapshots WHERE storage_volume_id = ?1 AND name = ?2",
+                        "is", part->present->id, import->snapshots[i].name) != STATUS_OK) {
+            return (int)err->code;
+        }
+        if (taken == 0) {
+            import->snapshots[count] = import->snapshots[i];
+            import->snapshots[count++].volume = new_id(recovery->arena);
+        }
+    }
+    import->snapshot_count = count;
+    if (volume_import_compose(sql, import, recovery->arena, &part->next, err) != STATUS_OK) {
+        return (int)err->code;
+    }
+    part->next.volume = new_id(recovery->arena);
+    return STATUS_OK;
+}
+
+static int decide_volume(struct sql *sql, struct recovery *recovery, struct recovery_volume *part, struct error *err)
+{
+    const struct volume_filter *place = &part->import.place;
+    const char *other = NULL;
+    if (choose_place(sql, recovery, part, err) != STATUS_OK ||
+        (part->present != NULL && recovery->root != NULL &&
+         recovery__other_user(sql, part->present, recovery->root->present, recovery->arena, &other, err) !=
+             STATUS_OK)) {
+        return (int)err->code;
+    }
+    if (part->backup == NULL) {
+        decide_without_backup(recovery, part);
+        return STATUS_OK;
+    }
+    if (part->present != NULL && !recovery->request->in_place) {
+        error_set(err, STATUS_ALREADY_EXISTS, "Volume %s/%s already exists", place->pool, place->name);
+        return error_hint(err, "give the copy another name, %sor restore in place",
+                          recovery->root != NULL ? "keep the volumes, " : "");
+    }
+    if (other != NULL) {
+        part->action = RECOVERY_KEEP;
+        recovery__note(recovery, "Volume %s/%s keeps its present data, because %s uses it too", place->pool,
+                       place->name, other)
+            ->incomplete = true;
+        return STATUS_OK;
+    }
+    part->action = part->present != NULL ? RECOVERY_REPLACE : RECOVERY_CREATE;
+    if (part->backup->name.created_ms != recovery->backup->name.created_ms) {
+        char time[40];
+        time_rfc3339(part->backup->name.created_ms / 1000 * SECOND_NS, time, sizeof time);
+        recovery__note(recovery, "Volume %s/%s was backed up separately, at %s", part->former_pool, part->former_name,
+                       time);
+    }
+    return compose_volume(sql, recovery, part, err);
+}
+
+/* ---- the trial ---- */
+
+static int decide(struct sql *sql, const struct planning *in, struct error *err)
+{
+    struct recovery *recovery = in->recovery;
+    int64_t project = 0;
+    if (volume_require_level(sql, COVEY_API_0_3, err) != STATUS_OK) {
+        return (int)err->code;
+    }
+    if (project_id(sql, recovery->project, &project, err) != STATUS_OK) {
+        return error_hint(err, "create the project \"%.64s\", or restore into another one", recovery->project);
+    }
+    if ((recovery->root != NULL &&
+         (find_present(sql, recovery, err) != STATUS_OK || choose_root_pool(sql, recovery, err) != STATUS_OK ||
+          choose_root_snapshots(sql, recovery, err) != STATUS_OK)) ||
+        choose_member(sql, in, err) != STATUS_OK) {
+        return (int)err->code;
+    }
+    for (size_t i = 0; i < recovery->volume_count; i++) {
+        if (decide_volume(sql, recovery, &recovery->volumes[i], err) != STATUS_OK) {
+            return (int)err->code;
+        }
+    }
+    recovery->decided_notes = recovery->note_count;
+    struct sql_stmt *s = sql_query(sql, "SELECT name FROM nodes WHERE id = ?1", "i", (int64_t)recovery->member);
+    recovery->member_name = sql_next(s) ? arena_strdup(recovery->arena, sql_text(s, 0)) : "";
+    return sql_done(s, err);
+}
+
+/* Fails on purpose, which rolls the write back. A rehearsal keeps the objects for its later calls. */
+static int write_trial(struct sql *sql, void *ud, struct buf *result, struct error *err)
+{
+    struct planning *in = ud;
+    if ((in->decides && decide(sql, in, err) != STATUS_OK) || recovery__store(sql, in->recovery, err) != STATUS_OK) {
+        return (int)err->code;
+    }
+    in->passed = true;
+    return rehearsal_active() ? STATUS_OK : error_set(err, STATUS_ABORTED, "The trial has passed");
+}
+
+static int run_trial(struct planning *in, struct error *err)
+{
+    struct error why = ERROR_INIT;
+    const int status = daemon_write(the_daemon, NULL, write_trial, in, NULL, NULL, NULL, &why);
+    if (status == STATUS_OK || (in->passed && status == STATUS_ABORTED)) {
+        return STATUS_OK;
+    }
+    *err = why;
+    return status;
+}
+
+/* Collects what a transaction cannot: the members' states, and the server's configuration. */
+static int prepare_creation(struct recovery *recovery, struct error *err)
+{
+    struct recovery_instance *root = recovery->root;
+    const Covey__V1__Instance *was = root->old.was;
+    if (instance_name_check(recovery->name, err) != STATUS_OK ||
+        admission_check_size(was->n_config, was->devices, was->n_devices, was->n_profiles, err) != STATUS_OK) {
+        return (int)err->code;
+    }
+    root->creation = (struct creation){.arena = recovery->arena,
+                                       .source = &source_backup,
+                                       .backup = &root->old.from,
+                                       .project = recovery->project,
+                                       .clustered = daemon_clustered(the_daemon),
+                                       .admin = true,
+                                       .place.uploaded = str_empty(recovery->request->target)};
+    snprintf(root->creation.name, sizeof root->creation.name, "%s", recovery->name);
+    creation_note_members(&root->creation);
+    return STATUS_OK;
+}
+
+/* Finds out before the transfer that a running instance uses the volume. */
+static int check_volume_idle(const struct recovery *recovery, struct error *err)
+{
+    const struct volume *present = recovery->root == NULL ? recovery->volumes[0].present : NULL;
+    if (present == NULL || rehearsal_active()) {
+        return STATUS_OK;
+    }
+    if (volume_hold_for_change(present, "recover", err) != STATUS_OK) {
+        return (int)err->code;
+    }
+    volume_release(present);
+    return STATUS_OK;
+}
+
+int recovery__plan(struct recovery *recovery, struct error *err)
+{
+    struct planning in = {.recovery = recovery, .decides = true};
+    online_members(&recovery->online, recovery->arena);
+    if (target_resolve(the_daemon, recovery->former_member, &in.former, ERROR_IGNORED) != STATUS_OK || in.former == 0) {
+        in.former = daemon_clustered(the_daemon) ? 0 : daemon_id(the_daemon);
+    }
+    if (target_resolve(the_daemon, recovery->request->target, &in.target, err) != STATUS_OK ||
+        (recovery->root != NULL ? prepare_creation(recovery, err) : volume_name_check(recovery->name, err)) !=
+            STATUS_OK ||
+        run_trial(&in, err) != STATUS_OK) {
+        return (int)err->code;
+    }
+    return check_volume_idle(recovery, err);
+}
+
+int recovery__try_again(struct recovery *recovery, struct error *err)
+{
+    return run_trial(&(struct planning){.recovery = recovery}, err);
+}
+
+/* ---- for clients ---- */
+
+static void show_object(const struct recovery *recovery, Covey__V1__RecoveryPlan *plan, const char *kind,
+                        struct volume_filter place, const char *action, const struct stored *backup, int64_t data_bytes)
+{
+    Covey__V1__RecoveredObject *out = plan->objects[plan->n_objects++] = arena_alloc(recovery->arena, sizeof *out);
+    covey__v1__recovered_object__init(out);
+    out->kind = (char *)kind;
+    out->pool = (char *)place.pool;
+    out->name = (char *)place.name;
+    out->action = (char *)action;
+    if (backup != NULL) {
+        out->key = (char *)backup->key;
+        out->created_at = timestamp_make(backup->name.created_ms * 1000000, recovery->arena);
+        out->size = backup->size;
+        out->data_bytes = data_bytes;
+    }
+}
+
+Covey__V1__RecoveryPlan *recovery__show(const struct recovery *recovery)
+{
+    static const char *const actions[] = {
+        [RECOVERY_KEEP] = "keep", [RECOVERY_CREATE] = "create", [RECOVERY_REPLACE] = "replace"};
+    const struct recovery_instance *root = recovery->root;
+    Covey__V1__RecoveryPlan *plan = arena_alloc(recovery->arena, sizeof *plan);
+    covey__v1__recovery_plan__init(plan);
+    plan->project = (char *)recovery->project;
+    plan->location = (char *)recovery->member_name;
+    plan->notes = recovery->notes;
+    plan->n_notes = recovery->note_count;
+    plan->objects = arena_alloc(recovery->arena, (recovery->volume_count + 1) * sizeof(void *));
+    if (root != NULL) {
+        show_object(
+            recovery, plan, "instance", (struct volume_filter){.pool = root->old.from.pool, .name = recovery->name},
+            actions[root->present != NULL ? RECOVERY_REPLACE : RECOVERY_CREATE], root->backup, root->data_bytes);
+    }
+    for (size_t i = 0; i < recovery->volume_count; i++) {
+        const struct recovery_volume *part = &recovery->volumes[i];
+        if (part->action != RECOVERY_OMIT) {
+            show_object(recovery, plan, "volume", part->import.place, actions[part->action],
+                        recovery__restores(part) ? part->backup : NULL, part->data_bytes);
+        }
+    }
+    return plan;
+}

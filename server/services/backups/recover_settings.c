@@ -1,0 +1,270 @@
+/* Adapts the settings in an instance's backup to the profiles, networks and volumes that exist now. Each change becomes
+ * a note. See recover.h. */
+#include "recover.h"
+
+#include "server/model/volume_source.h"
+#include "server/services/networks/read/nic_networks.h"
+#include "server/services/volumes/devices.h"
+
+static void put_device(struct device_set *devices, const struct device_settings *device, struct arena *arena)
+{
+    struct settings options = {0};
+    settings_overlay(&options, &device->options, arena);
+    devices_add(devices, device->name, arena)->options = options;
+}
+
+/* A device of type "none" hides one that a profile provides. */
+static void remove_device(struct device_set *own, const char *name, bool inherited, struct arena *arena)
+{
+    devices_remove(own, name);
+    if (inherited) {
+        settings_set(&devices_add(own, name, arena)->options, "type", "none", arena);
+    }
+}
+
+static bool has_device(const struct device_set *devices, const struct device_settings *device)
+{
+    const struct device_settings *found = devices_find(devices, device->name);
+    return found != NULL && settings_same(&found->options, &device->options);
+}
+
+struct adaptation {
+    struct recovery *recovery;
+    int64_t project;
+    struct spec own, inherited; /* `inherited` is the sum of the profiles */
+    char **missing;             /* the backup's profiles that no longer exist */
+    size_t missing_count;
+};
+
+/* ---- profiles ---- */
+
+/* Whether a missing profile may have provided this key or device. A backup of version 0.2 does not say. */
+static bool was_provided(const struct adaptation *in, const char *name, bool is_device)
+{
+    const struct recovery_instance *root = in->recovery->root;
+    for (size_t i = 0; i < root->profile_count; i++) {
+        const struct carried_profile *profile = &root->profiles[i];
+        for (size_t k = 0; k < in->missing_count; k++) {
+            if (str_eq(profile->name, in->missing[k]) &&
+                settings_get(is_device ? &profile->devices : &profile->keys, name) != NULL) {
+                return true;
+            }
+        }
+    }
+    return root->profile_count == 0;
+}
+
+static void copy_missing_profiles(struct adaptation *in)
+{
+    const struct spec *was = &in->recovery->root->expanded;
+    struct arena *arena = in->recovery->arena;
+    for (size_t i = 0; i < was->config.count; i++) {
+        const struct setting *one = &was->config.items[i];
+        if (!str_prefix(one->key, "volatile.") && was_provided(in, one->key, false) &&
+            !str_eq(settings_get(&in->inherited.config, one->key), one->value)) {
+            settings_set(&in->own.config, one->key, one->value, arena);
+        }
+    }
+    for (size_t i = 0; i < was->devices.count; i++) {
+        const struct device_settings *device = &was->devices.items[i];
+        if (was_provided(in, device->name, true) && !has_device(&in->inherited.devices, device)) {
+            put_device(&in->own.devices, device, arena);
+        }
+    }
+}
+
+static int keep_existing_profiles(struct sql *sql, struct adaptation *in, struct error *err)
+{
+    struct backup_instance *old = &in->recovery->root->old;
+    const size_t count = old->was->n_profiles;
+    in->missing = arena_alloc(old->arena, (count + 1) * sizeof *in->missing);
+    old->profiles.values = arena_alloc(old->arena, (count + 1) * sizeof *old->profiles.values);
+    old->profiles.n_values = 0;
+    for (size_t i = 0; i < count; i++) {
+        struct error absence = ERROR_INIT;
+        int64_t id = 0;
+        const int status = profiles_resolve(sql, in->project, &old->was->profiles[i], 1, &id, &absence);
+        if (status == STATUS_OK) {
+            old->profiles.values[old->profiles.n_values++] = old->was->profiles[i];
+        } else if (status == STATUS_INVALID_ARGUMENT) {
+            in->missing[in->missing_count++] = old->was->profiles[i];
+        } else {
+            *err = absence;
+            return status;
+        }
+    }
+    return STATUS_OK;
+}
+
+/* After a rename of a profile, the instance's newest list has the right names. */
+static int adapt_profiles(struct sql *sql, struct adaptation *in, struct error *err)
+{
+    struct recovery *recovery = in->recovery;
+    const struct instance *present = recovery->root->present;
+    const Covey__V1__StringList *requested = recovery->request->profiles;
+    Covey__V1__StringList *profiles = &recovery->root->old.profiles;
+    int64_t ids[INSTANCE_PROFILES_MAX];
+    if (keep_existing_profiles(sql, in, err) != STATUS_OK) {
+        return (int)err->code;
+    }
+    const bool has_newer = requested != NULL || present != NULL;
+    if (in->missing_count > 0 && has_newer) {
+        profiles->values = requested != NULL ? requested->values : present->profiles;
+        profiles->n_values = requested != NULL ? requested->n_values : present->profile_count;
+    }
+    if (profiles_resolve(sql, in->project, profiles->values, profiles->n_values, ids, err) != STATUS_OK ||
+        instance_expand(sql, ids, profiles->n_values, &(struct spec){0}, &in->inherited, recovery->arena, err) !=
+            STATUS_OK) {
+        return (int)err->code;
+    }
+    if (in->missing_count > 0 && !has_newer) {
+        copy_missing_profiles(in);
+    }
+    for (size_t i = 0; i < in->missing_count; i++) {
+        Covey__V1__RecoveryNote *note = recovery__note(
+            recovery, "Profile %s does not exist, so the instance %s", in->missing[i],
+            has_newer ? "gets its latest list of profiles" : "gets the settings of that profile as its own");
+        note->missing_kind = "profile";
+        note->missing_name = in->missing[i];
+    }
+    return STATUS_OK;
+}
+
+/* ---- devices ---- */
+
+static struct device_set expand_devices(const struct adaptation *in)
+{
+    struct spec expanded = {0};
+    spec_overlay(&expanded, &(struct spec){.devices = in->inherited.devices}, in->recovery->arena);
+    spec_overlay(&expanded, &(struct spec){.devices = in->own.devices}, in->recovery->arena);
+    spec_finish_expansion(&expanded);
+    return expanded.devices;
+}
+
+static const struct recovery_volume *find_volume(const struct recovery *recovery, const struct device_settings *device)
+{
+    const char *name = volume_of_device(device, recovery->arena);
+    for (size_t i = 0; i < recovery->volume_count && name != NULL; i++) {
+        const struct recovery_volume *volume = &recovery->volumes[i];
+        if (str_eq(volume->former_name, name) && str_eq(volume->former_pool, settings_get(&device->options, "pool"))) {
+            return volume;
+        }
+    }
+    return NULL;
+}
+
+/* Returns a copy of the device that attaches the volume at its new place. */
+static struct device_settings redirect(const struct device_settings *device, const struct recovery_volume *volume,
+                                       struct arena *arena)
+{
+    struct device_settings out = {.name = device->name};
+    const char *subpath = volume_source_subpath(settings_get(&device->options, "source"));
+    settings_overlay(&out.options, &device->options, arena);
+    settings_set(&out.options, "pool", volume->import.place.pool, arena);
+    settings_set(&out.options, "source", arena_printf(arena, "%s%s", volume->import.place.name, subpath), arena);
+    return out;
+}
+
+/* The plan has the notes for the volumes of the backup. */
+static void adapt_volume_devices(struct adaptation *in)
+{
+    struct recovery *recovery = in->recovery;
+    const struct device_set *was = &recovery->root->expanded.devices, now = expand_devices(in);
+    for (size_t i = 0; i < now.count; i++) {
+        const struct device_settings *device = &now.items[i];
+        const struct recovery_volume *volume = find_volume(recovery, device);
+        if (volume != NULL && recovery__restores(volume)) {
+            const struct device_settings redirected = redirect(device, volume, recovery->arena);
+            if (!has_device(&now, &redirected)) {
+                put_device(&in->own.devices, &redirected, recovery->arena);
+            }
+        } else if (volume != NULL
+                       ? volume->action == RECOVERY_OMIT
+                       : volume_of_device(device, recovery->arena) != NULL && !recovery__may_attach(recovery)) {
+            remove_device(&in->own.devices, device->name, devices_find(&in->inherited.devices, device->name) != NULL,
+                          recovery->arena);
+        }
+    }
+    for (size_t i = 0; i < was->count; i++) { /* a profile may have lost the device since */
+        const struct recovery_volume *volume = find_volume(recovery, &was->items[i]);
+        const struct device_settings *device = devices_find(&now, was->items[i].name);
+        if (volume != NULL && recovery__restores(volume) &&
+            (device == NULL || find_volume(recovery, device) != volume)) {
+            const struct device_settings redirected = redirect(&was->items[i], volume, recovery->arena);
+            put_device(&in->own.devices, &redirected, recovery->arena);
+        }
+    }
+}
+
+static int adapt_nics(struct sql *sql, struct adaptation *in, struct error *err)
+{
+    const struct device_set now = expand_devices(in);
+    for (size_t i = 0; i < now.count; i++) {
+        const struct device_settings *device = &now.items[i];
+        const char *network = settings_get(&device->options, "network");
+        int64_t id = 0;
+        if (network == NULL || !str_eq(settings_get(&device->options, "type"), "nic")) {
+            continue;
+        }
+        if (networks_find_named(sql, in->project, network, &id, err) != STATUS_OK) {
+            return (int)err->code;
+        }
+        if (id == 0) {
+            Covey__V1__RecoveryNote *note = recovery__note(
+                in->recovery, "Network %s does not exist, so device %s is left out", network, device->name);
+            note->incomplete = true;
+            note->missing_kind = "network";
+            note->missing_name = (char *)network;
+            remove_device(&in->own.devices, device->name, devices_find(&in->inherited.devices, device->name) != NULL,
+                          in->recovery->arena);
+        }
+    }
+    return STATUS_OK;
+}
+
+int recovery__adapt_settings(struct sql *sql, struct recovery *recovery, struct error *err)
+{
+    struct backup_instance *old = &recovery->root->old;
+    struct adaptation in = {.recovery = recovery};
+    spec_overlay(&in.own, &recovery->root->own, recovery->arena);
+    if (project_id(sql, recovery->project, &in.project, err) != STATUS_OK ||
+        adapt_profiles(sql, &in, err) != STATUS_OK || adapt_nics(sql, &in, err) != STATUS_OK) {
+        return (int)err->code;
+    }
+    adapt_volume_devices(&in);
+    const struct device_set expanded = expand_devices(&in);
+    backup_source_place_root(&old->from, &expanded, &in.own.devices, recovery->arena);
+    old->own = in.own;
+    return STATUS_OK;
+}
+
+/* Otherwise the restore of a copy's snapshot would attach the original's volumes. */
+Covey__V1__InstanceSnapshot *recovery__adapt_snapshot(const struct recovery *recovery,
+                                                      const Covey__V1__InstanceSnapshot *was)
+{
+    struct arena *arena = recovery->arena;
+    Covey__V1__InstanceSnapshot *out = arena_memdup(arena, was, sizeof *was);
+    struct device_set own = {0}, expanded = {0}, before = {0};
+    devices_from_map(&own, was->devices, was->n_devices, arena);
+    devices_from_map(&expanded, was->expanded_devices, was->n_expanded_devices, arena);
+    devices_from_map(&before, was->expanded_devices, was->n_expanded_devices, arena);
+    for (size_t i = 0; i < before.count; i++) {
+        const struct device_settings *device = &before.items[i];
+        const struct recovery_volume *volume = find_volume(recovery, device);
+        if (volume != NULL && recovery__restores(volume)) {
+            const struct device_settings redirected = redirect(device, volume, arena);
+            if (!has_device(&before, &redirected)) {
+                put_device(&own, &redirected, arena);
+                put_device(&expanded, &redirected, arena);
+            }
+        } else if (volume_of_device(device, arena) != NULL && !recovery__may_attach(recovery)) {
+            remove_device(&own, device->name, true, arena);
+            devices_remove(&expanded, device->name);
+        }
+    }
+    out->devices =
+        devices_to_map(&own, &covey__v1__instance_snapshot__devices_entry__descriptor, &out->n_devices, arena);
+    out->expanded_devices = devices_to_map(&expanded, &covey__v1__instance_snapshot__expanded_devices_entry__descriptor,
+                                           &out->n_expanded_devices, arena);
+    return out;
+}

@@ -1,0 +1,14 @@
+/* Reads single backups of a target, on any member. Blocks. */
+#ifndef COVEY_SERVER_BACKUPS_STORED_H
+#define COVEY_SERVER_BACKUPS_STORED_H
+
+#include "bucket.h"
+#include "covey/internal/v1/backup_fetch.rpc.h"
+
+/* Reads the index, and as little else as possible. It may lack "disk_bytes". The caller releases *index. */
+int stored_read_index(const struct bucket *bucket, const struct stored *backup, struct arena *arena, json_t **index,
+                      struct error *err);
+
+Internal_BackupFetches_FetchBackup fetch_backup;
+
+#endif

@@ -1,0 +1,12 @@
+/* The part of a snapshot restore that the restore of a backup shares. */
+#ifndef COVEY_SERVER_SERVICES_INSTANCES_SNAPSHOTS_SNAPSHOT_RESTORE_H
+#define COVEY_SERVER_SERVICES_INSTANCES_SNAPSHOTS_SNAPSHOT_RESTORE_H
+
+#include "server/services/instances/instance.h"
+
+/* Inside a write: admits and stores the earlier configuration, devices and profiles in `was`. The instance keeps its
+ * identity, its pool and its replicas, and loses its saved state. */
+int instance_restore_settings(struct sql *sql, const struct instance *now, const Covey__V1__InstanceSnapshot *was,
+                              struct arena *arena, struct error *err);
+
+#endif
