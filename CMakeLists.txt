@@ -17,7 +17,10 @@ endif()
 
 include(GNUInstallDirs)
 find_package(PkgConfig REQUIRED)
+# pkgconf 1.8 needs half a minute for every path through Abseil's packages. covey links none of the deeper ones.
+set(ENV{PKG_CONFIG_MAXIMUM_TRAVERSE_DEPTH} 4)
 pkg_check_modules(GRPC REQUIRED IMPORTED_TARGET grpc)
+unset(ENV{PKG_CONFIG_MAXIMUM_TRAVERSE_DEPTH})
 pkg_check_modules(PROTOBUF_C REQUIRED IMPORTED_TARGET libprotobuf-c)
 pkg_check_modules(JANSSON REQUIRED IMPORTED_TARGET jansson)
 pkg_check_modules(OPENSSL REQUIRED IMPORTED_TARGET libcrypto)
