@@ -133,6 +133,11 @@ def check_doctor_names(walk, word, *kinds):
     eventually(walk, f"the doctor does not name {word} as {kinds}", missing)
 
 
+def check_pools_work(walk):
+    """A pool's condition lasts until the next health check, and makes the replicas in that pool unusable."""
+    eventually(walk, "the doctor still names a pool", lambda: [one for one in problems(walk) if one["check"] == "pool"])
+
+
 def check_everything_is_freed(walk):
     def left():
         directories = [path for member in walk.hosts for pool in POOLS

@@ -97,6 +97,7 @@ def fill_pool(walk, instance):
         down = walk.rest.get(instance.url())["status"] == "Stopped"
         if down:
             checks.check_doctor_names(walk, instance.name, "instance")
+    checks.check_pools_work(walk)
     if down:
         walk.attempt(f"start {instance}")  # the cluster may have started it already
     adopt_outcome(walk, models)
@@ -113,6 +114,7 @@ def fill_pool_of_machine(walk, instance):
         writing = writer.enter_context(in_background(walk.covey, f"exec {instance} -- sh -ec", script))
         checks.eventually(walk, f"{instance.name} neither writes nor is in the doctor's report", lambda: not (
             writing.done() or any(one["check"] == "machine-paused" for one in checks.problems(walk))))
+    checks.check_pools_work(walk)
 
 
 @step(0.5)
