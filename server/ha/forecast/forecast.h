@@ -3,7 +3,7 @@
 #define COVEY_SERVER_FORECAST_H
 
 #include "covey/v1/forecast.rpc.h"
-#include "server/services/placement/turn.h"
+#include "server/services/placement/candidates.h"
 
 struct forecast_member {
     uint64_t id;
@@ -20,7 +20,6 @@ struct forecast {
     struct forecast_member *members; /* without pending ones */
     size_t member_count;
     struct online_members survivors;    /* the members that may receive instances */
-    uint64_t turn;                      /* the member that this forecast chose last */
     struct placement_assumptions moves; /* the failovers that it has predicted so far */
     bool healing;                       /* cluster.healing_threshold is set */
     bool majority;                      /* more than half of all members survive, as healing requires */

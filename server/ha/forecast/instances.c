@@ -113,7 +113,7 @@ static const char *predict_shared(struct forecast *forecast, const struct subjec
         return device != NULL ? arena_printf(forecast->arena, "Its device \"%s\" works only on this member.", device)
                               : "Its cluster.evacuate setting keeps it on this member.";
     }
-    placement_decide_in_turn(query, &forecast->turn);
+    placement_decide(query);
     if (query->member == 0) {
         return "No surviving member may run it.";
     }
@@ -131,7 +131,7 @@ static const char *predict_replicated(struct forecast *forecast, const struct su
     if (replicas->suspended) {
         return FAILOVER_SUSPENDED_TEXT;
     }
-    const struct replica_status *chosen = replica_choose(replicas, 0, &forecast->turn);
+    const struct replica_status *chosen = replica_choose(replicas, 0);
     if (chosen == NULL) {
         return arena_printf(forecast->arena, "No surviving member that has a replica may run it (%s).",
                             replicas->usable == 0 ? replicas->problems : "earlier failovers would take the memory");

@@ -133,7 +133,6 @@ static int get_failure_forecast(struct rpc_call *call, const Covey__V1__GetFailu
     }
     forecast.answer = arena_alloc(forecast.arena, sizeof *forecast.answer);
     covey__v1__failure_forecast__init(forecast.answer);
-    forecast.turn = placement_turn();
     load_members(&forecast);
     if (mark_listed_members(&forecast, err) != STATUS_OK ||
         daemon_read(the_daemon, DB_LINEARIZABLE, read_forecast, &forecast, NULL, err) != STATUS_OK) {

@@ -179,7 +179,7 @@ int change_over_write(struct sql *sql, void *ud, struct buf *result, struct erro
     if (work.replicas.suspended && !ordered) {
         return STATUS_OK;
     }
-    const struct replica_status *chosen = replica_choose(&work.replicas, in->target, NULL);
+    const struct replica_status *chosen = replica_choose(&work.replicas, in->target);
     if (chosen == NULL) {
         return error_set(err, STATUS_FAILED_PRECONDITION,
                          "No member that has a replica of instance \"%s\" can run it at the moment (%s)",

@@ -61,7 +61,7 @@ static int choose(struct sql *sql, struct promotion_check *in, struct error *err
 {
     struct replica_assessment assessment;
     const char *location = in->request->location;
-    uint64_t member = 0, turn = placement_turn();
+    uint64_t member = 0;
     if (replicas_assess(sql, in->instance, &in->online, NULL, in->arena, &assessment, err) != STATUS_OK) {
         return (int)err->code;
     }
@@ -72,7 +72,7 @@ static int choose(struct sql *sql, struct promotion_check *in, struct error *err
         return error_set(err, STATUS_INVALID_ARGUMENT, "Invalid location: \"%.64s\" has no replica of the instance",
                          location);
     }
-    const struct replica_status *chosen = replica_choose(&assessment, member, &turn);
+    const struct replica_status *chosen = replica_choose(&assessment, member);
     if (chosen == NULL) {
         return error_set(err, STATUS_FAILED_PRECONDITION, "The instance cannot start from a replica: %s",
                          assessment.problems != NULL ? assessment.problems : "it has none");

@@ -143,7 +143,7 @@ int replicas_assess(struct sql *sql, const struct instance *instance, const stru
         failover_query_load(sql, instance, &in.followers, online, assumed, &out->place, arena, err) != STATUS_OK) {
         return (int)err->code;
     }
-    placement_decide_in_turn(&out->place, &(uint64_t){0});
+    placement_decide(&out->place);
     for (size_t i = 0; i < out->count; i++) {
         if (assess_replica(sql, &in, &out->items[i], err) != STATUS_OK) {
             return (int)err->code;
@@ -163,14 +163,14 @@ const struct replica_status *replica_status_on(const struct replica_assessment *
     return NULL;
 }
 
-const struct replica_status *replica_choose(struct replica_assessment *assessment, uint64_t member, uint64_t *turn)
+const struct replica_status *replica_choose(struct replica_assessment *assessment, uint64_t member)
 {
     struct placement_query *place = &assessment->place;
     int64_t newest_ns = 0;
     if (assessment->usable == 0) {
         return NULL;
     }
-    placement_decide_in_turn(place, &(uint64_t){0}); /* a forecast has changed the facts */
+    placement_decide(place); /* a forecast has changed the facts */
     for (size_t i = 0; i < assessment->count && newest_ns == 0; i++) {
         const struct replica_status *one = &assessment->items[i];
         if (one->problem == NULL && placement_member_of(place, one->replica->member)->verdict < VERDICT_REFUSED) {
@@ -186,7 +186,7 @@ const struct replica_status *replica_choose(struct replica_assessment *assessmen
         }
     }
     place->target = member;
-    placement_decide_in_turn(place, turn);
+    placement_decide(place);
     const struct replica_status *chosen = replica_status_on(assessment, place->member);
     return chosen != NULL && chosen->problem == NULL ? chosen : NULL;
 }

@@ -39,7 +39,7 @@ int replicas_assess(struct sql *sql, const struct instance *instance, const stru
 /* NULL if the member has no replica. */
 const struct replica_status *replica_status_on(const struct replica_assessment *assessment, uint64_t member);
 /* Returns the usable replica on `member`, or with 0 the newest usable one; NULL if there is none. Placement decides
- * between equally new ones, and `place` then holds the decision. `turn` is NULL, except in a prediction (turn.h). */
-const struct replica_status *replica_choose(struct replica_assessment *assessment, uint64_t member, uint64_t *turn);
+ * between equally new ones, and `place` then holds the decision. */
+const struct replica_status *replica_choose(struct replica_assessment *assessment, uint64_t member);
 
 #endif

@@ -365,6 +365,9 @@ void placement_decide(struct placement_query *query)
 
 void placement_decide_in_turn(struct placement_query *query, uint64_t *turn)
 {
+    /* `last_chosen` is lost with its leader, so a failover that depended on it could not be predicted. */
+    uint64_t leaves = query->leaves;
+    turn = query->reason == REASON_FAILOVER ? &leaves : turn;
     /* Admission refuses a new instance's taken name with a better message, and a failover must not fail for it. */
     const struct placement_wish wish = {.group = query->group != NULL,
                                         .needs_name = query->reason != REASON_NEW && query->reason != REASON_FAILOVER,

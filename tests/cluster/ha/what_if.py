@@ -115,6 +115,12 @@ def what_if_on_shared_storage():
     assert not fates["pinned"]["fails_over"] and "cluster.evacuate" in fates["pinned"]["reason"], fates
     assert not fates["proxied"]["fails_over"] and '"http"' in fates["proxied"]["reason"], fates
 
+    # A new leader does not know which member was chosen last, so that must not decide between equal members.
+    for _ in range(2):
+        first.rest.post("/1.0/instances", {"name": "passing", "source": {"type": "none"}})
+        first.rest.delete("/1.0/instances/passing")
+        assert forecast(first, "members=node3")[1]["a"]["target"] == fates["a"]["target"]
+
     # A local volume cannot follow from a lost member. Only a member with a volume of that name can take the instance.
     assert not fates["with-volume"]["fails_over"], fates
     first.rest.post("/1.0/storage-pools/local/volumes/custom?target=node2", {"name": "data"})
