@@ -124,6 +124,8 @@ const struct flag flag_table[] = {
     {"refresh", "refresh", 0, NULL, "Update an existing copy incrementally"},
     {"no-expiry", "no-expiry", 0, NULL, "Ignore snapshots.expiry, so that the snapshot never expires"},
     {"reuse", "reuse", 0, NULL, "Replace an existing snapshot or image alias of the same name"},
+    {"backup-percent", "percent", 0, "number", "Read only this percentage of the data"},
+    {"backup-snapshot", "snapshot", 0, "name", "Read this snapshot in the backup"},
     {"backup-database", "database", 0, NULL, "Back up the cluster database"},
     {"backup-cluster", "cluster", 0, "id", "ID of the cluster that wrote the backups, or its beginning"},
     {"backup-before", "before", 0, "time", "Ignore the backups from this RFC 3339 time on"},

@@ -22,7 +22,8 @@ enum {
 
 /* ---- export ---- */
 
-static int receive_backup(struct cli *cli, struct covey_stream *stream, int fd, const char *path, struct error *err)
+static int receive_backup(struct cli *cli, struct covey_stream *stream, struct backup_reception *file,
+                          struct error *err)
 {
     ProtobufCMessage *message = NULL;
     struct progress progress = {0};
@@ -31,9 +32,13 @@ static int receive_backup(struct cli *cli, struct covey_stream *stream, int fd, 
     while (status == STATUS_OK && (status = client_stream_receive(stream, &message, err)) == STATUS_OK) {
         const Covey__V1__ExportImageResponse *part = (const Covey__V1__ExportImageResponse *)message;
         size = part->n_files > 0 ? part->files[0]->size : size;
+        if (part->n_files > 0 && part->files[0]->attributes != NULL && file->arena != NULL) {
+            file->attributes =
+                (const Covey__V1__FileAttributes *)codec_copy(&part->files[0]->attributes->base, file->arena);
+        }
         done += (int64_t)part->data.len;
-        status = cli_write_all(fd, part->data.data, part->data.len, path, err);
-        cli_progress(cli, &progress, "Exporting the backup", done, size);
+        status = cli_write_all(file->fd, part->data.data, part->data.len, file->path, err);
+        cli_progress(cli, &progress, file->label, done, size);
     }
     cli_progress_end(&progress);
     if (status == STATUS_OUT_OF_RANGE) {
@@ -45,11 +50,21 @@ static int receive_backup(struct cli *cli, struct covey_stream *stream, int fd, 
     return status;
 }
 
+int backup_receive(struct cli *cli, struct covey_client *client, const char *method, json_t *request,
+                   struct backup_reception *file, struct error *err)
+{
+    struct covey_stream *stream = NULL;
+    const int status = client_stream_open(client, method, request, -1, &stream, err) == STATUS_OK
+                           ? receive_backup(cli, stream, file, err)
+                           : (int)err->code;
+    covey_stream_free(stream);
+    return status;
+}
+
 int backup_download(struct cli *cli, struct covey_client *client, const char *method, json_t *request, const char *path,
                     struct error *err)
 {
     const bool output = strcmp(path, "-") == 0;
-    struct covey_stream *stream = NULL;
     int fd = output ? STDOUT_FILENO : open(path, O_WRONLY | O_CREAT | O_TRUNC | O_CLOEXEC, 0600);
     if (fd < 0) {
         json_decref(request);
@@ -58,10 +73,8 @@ int backup_download(struct cli *cli, struct covey_client *client, const char *me
     if (!output) {
         signals_partial_begin(0, AT_FDCWD, path);
     }
-    int status = client_stream_open(client, method, request, -1, &stream, err) == STATUS_OK
-                     ? receive_backup(cli, stream, fd, path, err)
-                     : (int)err->code;
-    covey_stream_free(stream);
+    struct backup_reception file = {.fd = fd, .path = path, .label = "Exporting the backup"};
+    int status = backup_receive(cli, client, method, request, &file, err);
     if (!output && close(fd) < 0 && status == STATUS_OK) {
         status = error_errno(err, errno, "cannot write %s", path);
     }

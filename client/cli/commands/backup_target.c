@@ -2,56 +2,11 @@
 #include "client/cli/commands/backup.h"
 #include "client/cli/commands/commands.h"
 #include "client/cli/core/call.h"
-#include "client/cli/core/output.h"
 #include "client/cli/core/remote.h"
 
 #include <stdlib.h>
 #include <string.h>
 
-/* Returns a new request that names the target of the first argument and the key of the second, or NULL. */
-static json_t *begin_request(struct cli *cli, bool with_key, struct covey_client **client, struct error *err)
-{
-    char *target = NULL;
-    if (cli_resolve(cli, cli->argv[0], client, &target, err) != STATUS_OK) {
-        return NULL;
-    }
-    json_t *request = json_pack("{s:s, s:s*}", "backup_target", target, "key", with_key ? cli->argv[1] : NULL);
-    free(target);
-    if (request == NULL) {
-        error_set(err, STATUS_INVALID_ARGUMENT, "The arguments must be valid UTF-8");
-    }
-    return request;
-}
-
-int run_backup_list(struct cli *cli, struct error *err)
-{
-    static const char *const headers[] = {"KIND", "PROJECT", "NAME", "CREATED AT", "SIZE", "KEY"};
-    struct covey_client *client = NULL;
-    json_t *request = cli_check_format(cli, err) == STATUS_OK ? begin_request(cli, false, &client, err) : NULL;
-    json_t *response = NULL, *one = NULL;
-    if (request == NULL ||
-        client_call(client, "BackupTargets/ListStoredBackups", request, &response, err) != STATUS_OK) {
-        return (int)err->code;
-    }
-    const json_t *backups = json_object_get(response, "backups");
-    struct table table;
-    size_t i = 0;
-    table_init(&table, headers, sizeof headers / sizeof *headers);
-    json_array_foreach(backups, i, one)
-    {
-        char created[CLI_SHORT_TIME_SIZE], size[CLI_DECIMAL_SIZE];
-        const char *pool = json_text(one, "pool");
-        char *name = xasprintf("%s%s%s", pool, *pool != '\0' ? "/" : "", json_text(one, "name"));
-        cli_minute_time(json_text(one, "created_at"), created);
-        table_add(&table, json_text(one, "kind"), json_text(one, "project"), name, created,
-                  cli_decimal_size(json_integer_value(json_object_get(one, "size")), size), json_text(one, "key"));
-        free(name);
-    }
-    const int status = cli_print(cli, &table, backups, err);
-    table_free(&table);
-    json_decref(response);
-    return status;
-}
 
 /* ---- create ---- */
 
@@ -146,7 +101,7 @@ int run_backup_create(struct cli *cli, struct error *err)
     if (cli->argc == 1 && !cli_switch(cli, "backup-database")) {
         return error_set(err, STATUS_INVALID_ARGUMENT, "Name an instance or a POOL/VOLUME, or give --database");
     }
-    json_t *request = begin_request(cli, false, &in.client, err);
+    json_t *request = backup_request(cli, BACKUP_UNNAMED, &in.client, err);
     if (request == NULL) {
         return (int)err->code;
     }
@@ -169,7 +124,7 @@ int run_backup_create(struct cli *cli, struct error *err)
 int run_backup_export(struct cli *cli, struct error *err)
 {
     struct covey_client *client = NULL;
-    json_t *request = begin_request(cli, true, &client, err);
+    json_t *request = backup_request(cli, BACKUP_OR_NEWEST, &client, err);
     return request != NULL
                ? backup_download(cli, client, "BackupTargets/ExportStoredBackup", request, cli->argv[2], err)
                : (int)err->code;
@@ -178,7 +133,7 @@ int run_backup_export(struct cli *cli, struct error *err)
 int run_backup_delete(struct cli *cli, struct error *err)
 {
     struct covey_client *client = NULL;
-    json_t *request = begin_request(cli, true, &client, err);
+    json_t *request = backup_request(cli, BACKUP_EXACT, &client, err);
     return request != NULL ? client_call(client, "BackupTargets/DeleteStoredBackup", request, NULL, err)
                            : (int)err->code;
 }

@@ -15,10 +15,17 @@ typedef int command_function(struct cli *cli, struct error *err);
 
 /* alias.c */
 command_function run_alias_add, run_alias_remove, run_alias_rename, run_alias_list;
+/* backup_files.c */
+command_function run_backup_files, run_backup_pull, run_backup_verify, run_backup_prune;
+/* backup_list.c */
+command_function run_backup_list;
+/* backup_settings.c */
+command_function run_backup_target_add, run_backup_target_list, run_backup_target_show, run_backup_target_edit,
+    run_backup_target_test, run_backup_target_remove;
 /* backup.c */
 command_function run_export, run_volume_export, run_import, run_volume_import;
 /* backup_target.c */
-command_function run_backup_list, run_backup_create, run_backup_export, run_backup_import, run_backup_delete;
+command_function run_backup_create, run_backup_export, run_backup_import, run_backup_delete;
 /* restore.c, restore_confirm.c */
 command_function run_backup_recover, run_backup_restore, run_backup_confirm;
 /* cluster.c */

@@ -1,6 +1,7 @@
 /* Calls with the common flags, waiting for operations, small input helpers. Main thread; the watcher of ^C is a thread of its own while
  * an operation is waited for. */
 #include "client/cli/core/call.h"
+#include "client/cli/core/file_transfer.h"
 #include "client/cli/core/output.h"
 #include "client/cli/core/questions.h"
 #include "client/cli/core/remote.h"
@@ -174,6 +175,7 @@ struct waiting {
     int seen; /* interrupts */
     bool terminal;
     size_t shown; /* columns of the progress line on the screen */
+    json_t *previous; /* the operation when that line was written */
     volatile sig_atomic_t cancelled;
 };
 
@@ -197,21 +199,15 @@ static bool show_progress(const json_t *operation, void *ud)
     struct waiting *waiting = ud;
     if (!waiting->terminal)
         return true;
-    const json_t *metadata = json_object_get(operation, "metadata");
-    const char *key;
-    json_t *value;
-    json_object_foreach((json_t *)metadata, key, value)
-    {
-        size_t len = strlen(key);
-        if (len < 9 || strcmp(key + len - 9, "_progress") != 0 || !json_is_string(value))
-            continue;
-        const char *text = json_string_value(value), *what = strcmp(key, "evacuation_progress") == 0 ? json_text(operation, "description") : "";
-        struct buf line = {0};
-        buf_printf(&line, "%s%s%s", what, *what ? ": " : "", text);
+    struct buf line = {0};
+    progress_of_operation(operation, waiting->previous, &line);
+    if (line.len) {
         terminal_progress(stdout, line.data, waiting->shown);
         waiting->shown = line.len;
-        buf_free(&line);
     }
+    buf_free(&line);
+    json_decref(waiting->previous);
+    waiting->previous = json_incref((json_t *)operation);
     return true;
 }
 
@@ -226,9 +222,14 @@ int cli_wait(struct cli *cli, struct covey_client *client, const json_t *operati
             *final = json_incref((json_t *)operation);
         return done;
     }
+    if (waiting.terminal && cli->command && str_prefix(cli->command->path, "backup ")) { /* their first step can be silent for long */
+        terminal_progress(stdout, json_text(operation, "description"), 0);
+        waiting.shown = strlen(json_text(operation, "description"));
+    }
     signals_handle(interrupted, &waiting);
     int status = client_wait(client, waiting.id, 0, show_progress, &waiting, final, err);
     signals_handle(NULL, NULL);
+    json_decref(waiting.previous);
     if (waiting.shown)
         terminal_progress(stdout, "", waiting.shown);
     if (status && waiting.cancelled)

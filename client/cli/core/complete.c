@@ -18,6 +18,7 @@ static const struct source sources[] = {
     {"<image>", "Images/ListImageAliases", "aliases", "name"},      {"<alias>", "Images/ListImageAliases", "aliases", "name"},
     {"<profile>", "Profiles/ListProfiles", "profiles", "name"},     {"<pool>", "StoragePools/ListStoragePools", "pools", "name"},
     {"<network>", "Networks/ListNetworks", "networks", "name"},
+    {"<backup-target>", "BackupTargetSettings/ListBackupTargets", "targets", "name"},
     {"<ACL>", "NetworkAcls/ListNetworkAcls", "acls", "name"},
     {"<zone>", "NetworkZones/ListNetworkZones", "zones", "name"},
     {"<auth-group>", "AuthGroups/ListAuthGroups", "groups", "name"},

@@ -59,6 +59,42 @@ void progress_text(int64_t done, int64_t total, int64_t elapsed_ms, struct buf *
     buf_puts(out, ")");
 }
 
+/* Returns the label of a key of an operation's metadata, or "" if its text needs none. */
+static const char *progress_label(const json_t *operation, const char *key)
+{
+    static const char *const labels[][2] = {
+        {"create_backup_progress", "Packing"},       {"upload_backup_progress", "Uploading"},
+        {"download_backup_progress", "Downloading"}, {"restore_backup_progress", "Restoring"},
+        {"verify_backup_progress", "Verifying"},     {"prune_backup_progress", "Pruning"}};
+    for (size_t i = 0; i < sizeof labels / sizeof *labels; i++) {
+        if (str_eq(key, labels[i][0])) {
+            return labels[i][1];
+        }
+    }
+    return str_eq(key, "evacuation_progress") ? json_text(operation, "description") : "";
+}
+
+void progress_of_operation(const json_t *operation, const json_t *previous, struct buf *out)
+{
+    json_t *metadata = json_object_get(operation, "metadata"), *value = NULL;
+    const char *key = NULL, *changed = NULL;
+    json_object_foreach(metadata, key, value)
+    {
+        if (str_eq(strrchr(key, '_'), "_progress") && json_string_length(value) > 0 &&
+            !json_equal(value, json_object_get(json_object_get(previous, "metadata"), key))) {
+            changed = key;
+        }
+    }
+    if (changed == NULL) {
+        return;
+    }
+    const char *label = progress_label(operation, changed), *subject = json_text(metadata, "progress_subject");
+    if (*label != '\0') {
+        buf_printf(out, "%s%s%s: ", label, *subject != '\0' ? " " : "", subject);
+    }
+    buf_puts(out, json_text(metadata, changed));
+}
+
 void cli_progress(const struct cli *cli, struct progress *progress, const char *what, int64_t done, int64_t total)
 {
     const int64_t now = time_mono_ms();

@@ -16,6 +16,8 @@ void cli_progress(const struct cli *cli, struct progress *progress, const char *
 void cli_progress_end(const struct progress *progress);
 void progress_text(int64_t done, int64_t total, int64_t elapsed_ms, struct buf *out);
 void progress_left(int64_t seconds, struct buf *out);
+/* Appends the labelled progress of an operation that has changed since `previous`, which may be NULL; or nothing. */
+void progress_of_operation(const json_t *operation, const json_t *previous, struct buf *out);
 /* Sends all of `fd` as messages like `part`, whose bytes field is `data`. A read error cancels the call. */
 int cli_send_file(struct cli *cli, struct covey_stream *stream, const ProtobufCMessage *part, ProtobufCBinaryData *data,
                   int fd, const char *path, const char *what, struct error *err);

@@ -1,23 +1,83 @@
-/* Rows of the command table (../table.c): backups in S3 buckets. */
+/* Rows of the command table (../table.c): backups in targets. */
 {"backup", "", "", 0, 0, "",
- "Manage backups in S3 buckets", NULL,
- .description = "A backup target is a bucket that the server's backups.target.NAME.* keys describe. To send backups "
-                "there on a schedule, set backups.schedule and backups.target on instances, profiles or volumes."},
-{"backup list", "ls", "[<remote>:]<backup-target>", 1, 1, "format",
+ "Manage backups in buckets and directories", NULL,
+ .description = "Backups go to a target; begin with \"covey backup target add\". To send them on a schedule, set "
+                "backups.schedule and backups.target on instances, profiles or volumes.\n"
+                "A <backup> is an ID or a key from \"covey backup list\". Except for deleting, it can also be an "
+                "instance or a POOL/VOLUME, which means its newest backup."},
+{"backup target", "", "", 0, 0, "",
+ "Manage backup targets", NULL,
+ .description = "A backup target is an S3 bucket, or a directory that is mounted on every member. Its keys are the "
+                "server's backups.target.NAME.* keys."},
+{"backup target add", "create", "[<remote>:]<name> [<location>] [<key>=<value>...]", 1, -1, "force",
+ "Test a bucket or a directory, and add it as a target", run_backup_target_add,
+ .description = "The location is https://SERVER/BUCKET[/PATH] or an absolute directory. Every member tests it. A "
+                "terminal is asked for a missing access_key and secret_key. The value - is read from standard input.\n"
+                "If the location has backups, their format is kept, and the command asks for their encryption key. "
+                "Otherwise it prints a new key, which you must keep, and chooses the format restic if every member has "
+                "restic 0.18 or later.\n"
+                "With --force, members may fail the test, and the key need not fit.",
+ .examples = "covey backup target add offsite https://s3.example.net/covey access_key=ACCESS\n"
+             "covey backup target add nas /mnt/backups bandwidth_limit=50MiB"},
+{"backup target list", "ls", "[<remote>:]", 0, 1, "format",
+ "List backup targets", run_backup_target_list,
+ .examples = "covey backup target list"},
+{"backup target show", "", "[<remote>:]<backup-target>", 1, 1, "",
+ "Show a backup target, without its secrets", run_backup_target_show,
+ .description = "For the format restic, the output includes the repositories and their last verification.",
+ .examples = "covey backup target show offsite"},
+{"backup target edit", "set", "[<remote>:]<backup-target> [<key>=<value>...]", 1, -1, "force",
+ "Change a backup target", run_backup_target_edit,
+ .description = "An empty value removes a key. Without keys, the command opens an editor or reads YAML from standard "
+                "input.\n"
+                "A change of the location, the credentials, the format or the encryption key is tested first, and no "
+                "encryption key can be dropped while backups may need it. --force skips both checks.",
+ .examples = "covey backup target edit offsite bandwidth_limit=100Mbit"},
+{"backup target test", "", "[<remote>:]<backup-target>", 1, 1, "format",
+ "Test a backup target from every member", run_backup_target_test,
+ .examples = "covey backup target test offsite"},
+{"backup target remove", "rm,delete", "[<remote>:]<backup-target>", 1, 1, "force",
+ "Remove a backup target, but not its backups", run_backup_target_remove,
+ .description = "The cluster forgets the encryption key, so a terminal is asked whether you have a copy. --force skips "
+                "that question, and also removes a target that schedules still use.",
+ .examples = "covey backup target remove offsite"},
+{"backup list", "ls", "[<remote>:]<backup-target> [<name>]", 1, 2, "format",
  "List the backups in a target", run_backup_list,
- .description = "The list has the backups of all projects, and of all clusters that use the bucket and path.",
- .examples = "covey backup list offsite"},
+ .description = "The list has the backups of all clusters that use the target, and of all projects unless --project is "
+                "given. The name is an instance or a POOL/VOLUME.\n"
+                "A table on a terminal has a short ID for each backup. All other output has the keys instead, and also "
+                "the stored configurations.",
+ .examples = "covey backup list offsite\n"
+             "covey backup list offsite web --project shop"},
+{"backup files", "", "[<remote>:]<backup-target> <backup> [<path>]", 2, 3, "format,backup-snapshot",
+ "List a directory in a backup", run_backup_files,
+ .description = "The backup must be of a container or a file system volume, in the format restic.",
+ .examples = "covey backup files offsite web /etc"},
+{"backup pull", "", "[<remote>:]<backup-target> <backup> <path> [<file>]", 3, 4, "backup-snapshot",
+ "Download one file from a backup", run_backup_pull,
+ .description = "The backup must be of a container or a file system volume, in the format restic. By default the file "
+                "is written to the current directory. The file - is standard output.",
+ .examples = "covey backup pull offsite web /etc/hosts hosts.old"},
+{"backup verify", "", "[<remote>:]<backup-target>", 1, 1, "backup-percent",
+ "Check that the restic backups in a target are intact", run_backup_verify,
+ .description = "Reads the data back, and names the damaged backups. The target's verify_schedule does the same for a "
+                "part of the data.",
+ .examples = "covey backup verify offsite --percent 25"},
+{"backup prune", "", "[<remote>:]<backup-target>", 1, 1, "",
+ "Free the space of deleted restic backups", run_backup_prune,
+ .description = "The target's prune_schedule does the same. New backups wait meanwhile.",
+ .examples = "covey backup prune offsite"},
 {"backup create", "", "[<remote>:]<backup-target> [<name>...]", 1, -1, "backup-database,target,compression",
  "Send backups to a target now", run_backup_create,
  .description = "Each name is an instance, or POOL/VOLUME for a custom volume. The custom volumes that an instance "
                 "attaches are backed up with it. Retention never deletes these backups.",
  .examples = "covey backup create offsite web local/uploads --database"},
-{"backup export", "", "[<remote>:]<backup-target> <backup-key> <file>", 3, 3, "",
+{"backup export", "", "[<remote>:]<backup-target> <backup> <file>", 3, 3, "",
  "Download and decrypt a backup", run_backup_export,
  .description = "The file is for \"covey import\", \"covey storage volume import\" or \"covey admin cluster restore\". "
                 "The file - is standard output.",
  .examples = "covey backup export offsite KEY cluster.backup"},
-{"backup import", "", "[<remote>:]<backup-target> <backup-key> [<name>]", 2, 3, "storage,target",
+{"backup import", "", "[<remote>:]<backup-target> <backup> [<name>]", 2, 3, "storage,target",
  "Create an instance or a volume from a backup in a target", run_backup_import,
  .description = "The result goes into the current project, and an instance attaches the same volumes as its original. "
                 "Its profiles, networks and volumes must exist. \"covey backup recover\" also restores the volumes.",
@@ -26,14 +86,14 @@
  "recover-in-place,recover-keep-volumes,recover-disk,recover-start,backup-before,backup-cluster,target,target-project,"
  "storage,instance-only,dry-run",
  "Restore an instance with its volumes, or a volume", run_backup_recover,
- .description = "The name is an instance or POOL/VOLUME, whose newest backup is restored, or the key of a backup. With a "
-                "new name, the result is a copy, which gets volumes of its own.\n"
+ .description = "The name is an instance or POOL/VOLUME, whose newest backup is restored, or the ID or key of a backup. "
+                "With a new name, the result is a copy, which gets volumes of its own.\n"
                 "With --in-place, the instance keeps running until all data has arrived, and keeps its snapshots. "
                 "The exit status is 1 if the result lacks a volume or a device.",
  .examples = "covey backup recover offsite web web-copy\n"
              "covey backup recover offsite web --in-place --before 2026-03-01T12:00:00Z\n"
              "covey backup recover offsite vm1 old-disk --disk"},
-{"backup delete", "rm", "[<remote>:]<backup-target> <backup-key>", 2, 2, "",
+{"backup delete", "rm", "[<remote>:]<backup-target> <backup>", 2, 2, "",
  "Delete a backup from a target", run_backup_delete,
  .examples = "covey backup delete offsite KEY"},
 {"backup restore", "", "[<remote>:]<backup-target>", 1, 1, "backup-cluster,backup-before,backup-member,dry-run",

@@ -131,6 +131,7 @@ async function smallForms(page) {
   await follow(page, "Backups");
   await page.getByRole("region", { name: "off.site" }).getByRole("alert").waitFor();
   await button(page, "Add target").click();
+  await page.getByText("More options").click();
   const target = { "URL of the S3 server": "https://127.0.0.1:2", Bucket: "b", "Access key": "a", "Secret key": "s" };
   await refusedAt(page, { Name: "off.site", ...target }, "Name", "exists");
   await refusedAt(page, { Name: "a b" }, "Name", "Invalid target name");

@@ -140,7 +140,10 @@ async function backUpAndRestore(page) {
 async function useBucket(page) {
   const bucket = await host("bucket");
   await follow(page, "Backups");
-  await act(page, page, "Add target", {
+  await button(page, "Add target").click();
+  await page.getByText("More options").click();
+  await fillDialog(page, {
+    Format: "archive",
     Name: "offsite",
     "URL of the S3 server": bucket.url,
     Bucket: bucket.bucket,
@@ -149,6 +152,7 @@ async function useBucket(page) {
     "Encryption key": bucket.encryption_key,
     "Private certificate authority": bucket.ca_cert,
   });
+  await page.locator("dialog").waitFor({ state: "detached" });
   await show(page, "tools");
   await follow(page, "Snapshots");
   await act(page, page, "Set schedules", { "Create backups": "@daily", "Backup target": "offsite" });

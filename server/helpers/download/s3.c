@@ -154,9 +154,13 @@ static int send_once(const json_t *in, struct s3_call *call, struct error *err)
     return explain(&call->answer, &call->response, err);
 }
 
+/* Some servers send a range with the status 200. */
 static bool can_resume(const struct s3_call *call)
 {
-    return call->resumable && call->answer.transient && call->answer.status == 206 && call->response.len > 0;
+    const struct web_answer *answer = &call->answer;
+    return call->resumable && answer->transient && answer->status / 100 == 2 && call->response.len > 0 &&
+           str_prefix(answer->range, "bytes ") &&
+           strtoll(answer->range + strlen("bytes "), NULL, 10) == strtoll(call->range, NULL, 10);
 }
 
 static int s3_send(const json_t *in, struct s3_call *call, struct error *err)

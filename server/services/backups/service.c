@@ -3,6 +3,7 @@
 
 #include "recover.h"
 #include "server/cluster/noun.h"
+#include "target.h"
 
 static const struct rpc_binding bindings[] = {
     RPC_METHOD(Api_Backups, ListInstanceBackups, list_instance_backups),
@@ -43,6 +44,7 @@ static void bind(struct daemon *daemon)
     backup_recovery_bind();
     backup_database_register();
     backup_watch_register();
+    backup_targets_bind();
     rpc_bind("covey.v1.BackupTargets", of_targets, sizeof of_targets / sizeof *of_targets, NULL);
     rpc_bind("covey.v1.Backups", bindings, sizeof bindings / sizeof *bindings, NULL);
     rpc_bind("covey.internal.v1.Backups", between_members, sizeof between_members / sizeof *between_members, NULL);

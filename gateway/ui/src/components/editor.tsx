@@ -52,7 +52,11 @@ interface Shape {
   memberKeys?: boolean;
 }
 
-export type Editable = Shape & { url: string };
+export type Editable = Shape & {
+  url: string;
+  /** Keys that the server returns, but that must not appear on the screen. */
+  secrets?: RegExp;
+};
 
 interface Draft {
   loaded: Document;
@@ -205,6 +209,15 @@ function withCurrentVolatile(loaded: Document, edited: Document, current: Docume
   return edited.config ? { ...edited, config: Object.fromEntries(entries) } : edited;
 }
 
+/** Replaces the values of the matching keys. */
+function mapKeys(document: Document, keys: RegExp | undefined, to: (key: string, value: string) => unknown): Document {
+  const entries = Object.entries(document.config ?? {}).map(([key, value]) => [
+    key,
+    keys?.test(key) ? to(key, value) : value,
+  ]);
+  return document.config ? { ...document, config: Object.fromEntries(entries) as Config } : document;
+}
+
 interface Editor {
   form: JSX.Element;
   unsaved: boolean;
@@ -212,15 +225,16 @@ interface Editor {
   load: () => Promise<void>;
 }
 
-function useEditor({ url, ...shape }: Editable): Editor {
+function useEditor({ url, secrets, ...shape }: Editable): Editor {
   // The effect runs only after a frame, in which the draft of the former URL must not accept edits.
   const [kept, setKept] = useState<{ url: string; draft?: Draft }>();
   const draft = kept?.url === url ? kept.draft : undefined;
   const setDraft = (next?: Draft): void => setKept({ url, draft: next });
   const [loadError, setLoadError] = useState("");
-  const read = async (): Promise<[Document, string]> => {
+  const read = async (): Promise<[shown: Document, etag: string, stored: Document]> => {
     const { value, etag } = await getTagged<Document>(url);
-    return [Object.fromEntries(shape.fields.map((field) => [field, value[field]])), etag];
+    const stored = Object.fromEntries(shape.fields.map((field) => [field, value[field]]));
+    return [mapKeys(stored, secrets, () => true), etag, stored];
   };
   const load = async (): Promise<void> => setDraft(draftOf((await read())[0]));
   useEffect(() => {
@@ -235,9 +249,10 @@ function useEditor({ url, ...shape }: Editable): Editor {
   }, [url]);
   const save = async (): Promise<void> => {
     const conflict = new Error("Not saved: another change was made meanwhile. Reload, and edit again.");
-    const edited = validDocument(draft);
+    const shown = validDocument(draft);
     const loaded = draft?.loaded ?? {};
-    const [current, etag] = await read();
+    const [current, etag, stored] = await read();
+    const edited = mapKeys(shown, secrets, (key, value) => (isHidden(value) ? stored.config?.[key] : value));
     if (withoutVolatile(current) !== withoutVolatile(loaded)) {
       throw conflict;
     }

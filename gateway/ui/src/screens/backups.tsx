@@ -1,68 +1,34 @@
-/** Backup targets, and the backups in their buckets. */
+/** Backup targets, and their backups. */
 import type { JSX } from "preact";
 import { useState } from "preact/hooks";
 
-import { Card, Empty, Loaded, Page, Search, Table } from "../components/basics";
-import { NAME_FIELD } from "../components/collection";
-import { AskButton, DeleteButton, type FieldSpec } from "../components/dialog";
+import { Card, Empty, Facts, Loaded, Notice, Page, Search, Table } from "../components/basics";
+import { DeleteButton } from "../components/dialog";
 import { Action } from "../components/feedback";
-import { apiUrl, change, get, segments } from "../data/api";
-import { formatBytes, formatTime } from "../data/format";
+import { apiUrl, change, segments } from "../data/api";
+import { formatBytes, formatTime, plural } from "../data/format";
 import { useResource } from "../data/resource";
-import type { Config } from "../data/types";
+import { FilesButton, VerifyButton } from "./backup_contents";
+import { AddTargetButton, type BackupTarget, TargetButtons } from "./backup_target";
 import { RecoverButton } from "./recover";
 
 const ROWS_PER_PAGE = 100;
-const TARGET_URL = /^backups\.target\.(.+)\.url$/;
-
-const TARGET_OPTIONS: Record<string, FieldSpec> = {
-  url: { label: "URL of the S3 server", required: true },
-  bucket: { label: "Bucket", required: true },
-  region: { label: "Region", hint: "Empty means us-east-1." },
-  access_key: { label: "Access key", required: true },
-  secret_key: { label: "Secret key", required: true, secret: true },
-  encryption_key: { label: "Encryption key", hint: "Empty means no encryption.", secret: true },
-  ca_cert: { label: "Private certificate authority", hint: "In PEM. Usually empty.", multiline: true },
-};
 
 interface StoredBackup {
   key: string;
   kind: string;
   project: string;
+  pool: string;
   name: string;
   created_at: string;
   size: number;
-  encrypted: boolean;
+  scheduled: boolean;
+  format: string;
 }
 
-async function addTarget({ name = "", ...options }: Config): Promise<void> {
-  // Other keys would make the target's existing backups unreadable.
-  if (`backups.target.${name}.url` in (await get<{ config: Config }>(apiUrl(""))).config) {
-    throw new Error(`A target with the name ${name} exists. Change it in Settings.`);
-  }
-  const given = Object.entries(options).filter(([, value]) => value);
-  await change("PATCH", apiUrl(""), {
-    config: Object.fromEntries(given.map(([option, value]) => [`backups.target.${name}.${option}`, value])),
-  });
-}
-
-function AddTarget(): JSX.Element {
-  return (
-    <AskButton
-      label="Add target"
-      title="Add a backup target"
-      button="Add"
-      primary
-      text="Create the bucket first. A restore needs these keys, so keep them outside the cluster too."
-      fields={{
-        name: { ...NAME_FIELD, names: ["invalid target name", "a target with the name"] },
-        ...Object.fromEntries(
-          Object.entries(TARGET_OPTIONS).map(([option, spec]) => [option, { ...spec, names: [`.${option}`] }]),
-        ),
-      }}
-      submit={addTarget}
-    />
-  );
+interface Repository {
+  verified_at: string | null;
+  damaged: string[];
 }
 
 function BackupActions({ target, backup }: { target: string; backup: StoredBackup }): JSX.Element {
@@ -71,19 +37,40 @@ function BackupActions({ target, backup }: { target: string; backup: StoredBacku
   return (
     <>
       {(kind === "instance" || kind === "volume") && <RecoverButton target={target} backup={backup} />}
+      {backup.format === "restic" && <FilesButton path={path} backup={backup} />}
       <DeleteButton what={`backup ${key}`} url={apiUrl(`${path}/backups`, { key })} />
     </>
   );
 }
 
-function Target({ name }: { name: string }): JSX.Element {
+/** The time by which all repositories had been verified. */
+function lastVerified(repositories: Repository[]): string {
+  const oldest = repositories.map(({ verified_at }) => verified_at ?? "").sort()[0] ?? "";
+  return Date.parse(oldest) > 0 ? formatTime(oldest) : "Never";
+}
+
+function Target({ target }: { target: BackupTarget }): JSX.Element {
+  const { name } = target;
   const path = segments`/backup-targets/${name}`;
-  const stored = useResource<StoredBackup[]>(apiUrl(`${path}/backups`));
+  const stored = useResource<StoredBackup[]>(apiUrl(`${path}/backups`), /^config-|backup/);
+  const hasRestic = stored.value?.some(({ format }) => format === "restic") ?? false;
+  const repositories = useResource<Repository[]>(hasRestic ? apiUrl(`${path}/repositories`) : "");
+  const damaged = new Set(repositories.value?.flatMap((repository) => repository.damaged));
   const [filter, setFilter] = useState("");
   const [limit, setLimit] = useState(ROWS_PER_PAGE);
   const rows = (stored.value ?? [])
     .filter(({ key, kind }) => kind !== "configuration" && key.includes(filter))
     .sort((a, b) => Date.parse(b.created_at) - Date.parse(a.created_at));
+  const facts: [string, string][] = [
+    ["Location", target.location],
+    ["Format", target.format === "restic" ? "Incremental (restic)" : "Complete archives"],
+    ["Encrypted", target.encrypted ? "Yes" : "No"],
+    ["Bandwidth limit", target.config.bandwidth_limit ?? "None"],
+  ];
+  if (repositories.value) {
+    facts.push(["Last verified", lastVerified(repositories.value)]);
+  }
+  const damagedCount = stored.value?.filter(({ key }) => damaged.has(key)).length ?? 0;
   return (
     <Card
       title={name}
@@ -91,9 +78,14 @@ function Target({ name }: { name: string }): JSX.Element {
         <>
           <Search label={`Search ${name}`} value={filter} onChange={setFilter} />
           <Action run={() => change("POST", apiUrl(`${path}/database`), {})}>Back up the database</Action>
+          {hasRestic && <VerifyButton name={name} />}
+          <TargetButtons target={target} />
         </>
       }
     >
+      <Facts rows={facts} />
+      {repositories.error && <Notice>{repositories.error}</Notice>}
+      {damagedCount > 0 && <Notice>The last verification found {plural(damagedCount, "damaged backup")}.</Notice>}
       <Loaded from={stored}>
         {() => (
           <Table
@@ -104,7 +96,12 @@ function Target({ name }: { name: string }): JSX.Element {
               ["Kind", (backup) => backup.kind],
               ["Name", (backup) => backup.name],
               ["Project", (backup) => backup.project],
-              ["Size", (backup) => formatBytes(backup.size) + (backup.encrypted ? ", encrypted" : "")],
+              ["Size", (backup) => (backup.format === "restic" ? "Shared" : formatBytes(backup.size))],
+              [
+                "Note",
+                ({ key, scheduled }) =>
+                  damaged.has(key) ? <span class="status bad">Damaged</span> : scheduled ? "Scheduled" : "Manual",
+              ],
             ]}
             actions={(backup) => <BackupActions target={name} backup={backup} />}
           />
@@ -118,23 +115,25 @@ function Target({ name }: { name: string }): JSX.Element {
 }
 
 export function BackupsScreen(): JSX.Element {
-  const targets = ({ config }: { config: Config }): JSX.Element => {
-    const names = Object.keys(config).flatMap((key) => TARGET_URL.exec(key)?.[1] ?? []);
-    return names.length > 0 ? (
+  const cards = (targets: BackupTarget[]): JSX.Element =>
+    targets.length > 0 ? (
       <>
-        {names.map((name) => (
-          <Target key={name} name={name} />
+        {targets.map((target) => (
+          <Target key={target.name} target={target} />
         ))}
       </>
     ) : (
       <div class="card">
-        <Empty title="No backup targets">Backups in an S3 bucket survive the loss of all hosts.</Empty>
+        <Empty title="No backup targets">
+          Backups in an S3 bucket or a mounted directory survive the loss of all hosts.
+        </Empty>
       </div>
     );
-  };
   return (
-    <Page title="Backups" actions={<AddTarget />}>
-      <Loaded from={useResource<{ config: Config }>(apiUrl(""), /^config-/)}>{targets}</Loaded>
+    <Page title="Backups" actions={<AddTargetButton />}>
+      <Loaded from={useResource<BackupTarget[]>(apiUrl("/backup-targets", { recursion: 1 }), /^config-/)}>
+        {cards}
+      </Loaded>
     </Page>
   );
 }

@@ -37,6 +37,7 @@ export function SettingsScreen({ member }: { member?: string }): JSX.Element {
         url={apiUrl("", { target })}
         entity="server"
         fields={["config"]}
+        secrets={/^backups\.target\..+\.(secret_key|encryption_key|session_token)$/}
       />
     </Page>
   );

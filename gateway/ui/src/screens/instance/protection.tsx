@@ -22,6 +22,9 @@ const SCHEDULE_FIELDS: Record<string, FieldSpec> = {
   "snapshots.expiry": { label: "Keep snapshots for", hint: "For example, 2w." },
   "backups.schedule": { label: "Create backups", hint: SCHEDULE },
   "backups.keep": { label: "Number of backups to keep" },
+  "backups.keep.daily": { label: "Also keep daily backups", hint: "The number of days." },
+  "backups.keep.weekly": { label: "Also keep weekly backups", hint: "The number of weeks." },
+  "backups.keep.monthly": { label: "Also keep monthly backups", hint: "The number of months." },
   "backups.target": { label: "Backup target", hint: "The name of a bucket. Empty keeps the backups on the member." },
 };
 const REPLICA_FIELDS: Record<string, FieldSpec> = {

@@ -1,0 +1,223 @@
+/* Tests a backup target from every member, and finds out what it holds. See target.h. */
+#include "target.h"
+
+#include "covey/internal/v1/backup_target.call.h"
+#include "server/agent/restic/program.h"
+#include "server/cluster/agents.h"
+#include "server/cluster/members.h"
+#include <stdlib.h>
+#include <string.h>
+
+#define PROBE_PREFIX "covey-test-"
+
+enum { PROBE_ID_BYTES = 8, PROBE_MS_MAX = 5 * 60 * 1000 /* each of its requests has a shorter limit */ };
+
+typedef Covey__Internal__V1__BackupTargetProbe Probe;
+
+/* ---- on each member ---- */
+
+static const char *new_probe_key(struct arena *arena)
+{
+    char id[2 * PROBE_ID_BYTES + 1];
+    random_hex(id, PROBE_ID_BYTES);
+    return arena_printf(arena, PROBE_PREFIX "%s", id);
+}
+
+static int write_probe(const struct bucket *bucket, const char *key, struct arena *arena, const char **region,
+                       struct error *err)
+{
+    json_t *answer = NULL;
+    if (bucket_run("s3-probe", bucket_command(bucket, key, arena), &answer, err) != STATUS_OK) {
+        return (int)err->code;
+    }
+    *region = arena_strdup(arena, backup_text(answer, "region"));
+    json_decref(answer);
+    return STATUS_OK;
+}
+
+/* A member whose mount is missing can write into the mount point, but does not see the leader's object there. */
+static int check_list(const struct bucket *bucket, const char *own, const char *witness, struct arena *arena,
+                      struct error *err)
+{
+    const char **names = NULL;
+    size_t count = 0;
+    bool has_own = false, has_witness = *witness == '\0';
+    if (bucket_list_names(bucket, PROBE_PREFIX, arena, &names, &count, err) != STATUS_OK) {
+        return (int)err->code;
+    }
+    for (size_t i = 0; i < count; i++) {
+        has_own = has_own || str_eq(names[i], own);
+        has_witness = has_witness || str_eq(names[i], witness);
+    }
+    if (!has_own) {
+        return error_set(err, STATUS_FAILED_PRECONDITION, "The target does not list an object that it has accepted");
+    }
+    return has_witness
+               ? STATUS_OK
+               : error_set(err, STATUS_FAILED_PRECONDITION, "%s%s does not have the same contents as on the leader%s",
+                           bucket->url, bucket->directory,
+                           *bucket->directory != '\0' ? ": mount one shared file system on every member" : "");
+}
+
+static bool is_on_root(const struct bucket *bucket, struct arena *arena)
+{
+    json_t *answer = NULL;
+    const bool on_root =
+        *bucket->directory != '\0' &&
+        bucket_run("directory-check", bucket_command(bucket, "", arena), &answer, ERROR_IGNORED) == STATUS_OK &&
+        json_is_true(json_object_get(answer, "on_root"));
+    json_decref(answer);
+    return on_root;
+}
+
+/* The report concerns one target, so its messages need not begin with the label. */
+static char *without_label(const struct bucket *bucket, const struct error *err, struct arena *arena)
+{
+    const char *label = arena_printf(arena, "%s: ", bucket->label);
+    return arena_strdup(arena, err->text + (str_prefix(err->text, label) ? strlen(label) : 0));
+}
+
+static void probe_storage(const struct bucket *bucket, const char *witness, struct arena *arena, Probe *out)
+{
+    struct error err = ERROR_INIT;
+    const char *key = new_probe_key(arena), *region = NULL;
+    if (write_probe(bucket, key, arena, &region, &err) != STATUS_OK ||
+        check_list(bucket, key, witness, arena, &err) != STATUS_OK) {
+        out->problem = without_label(bucket, &err, arena);
+        if (err.code != STATUS_UNAVAILABLE && err.code != STATUS_DEADLINE_EXCEEDED) {
+            bucket_delete(bucket, key, arena, ERROR_IGNORED); /* it may not exist */
+        }
+    } else if (bucket_delete(bucket, key, arena, &err) != STATUS_OK) {
+        out->warning = arena_printf(arena, "Retention will fail, because objects cannot be deleted: %s",
+                                    without_label(bucket, &err, arena));
+    } else if (is_on_root(bucket, arena)) {
+        out->warning =
+            arena_printf(arena, "%s is on the host's root file system, so its backups would be lost with that disk.",
+                         bucket->directory);
+    }
+}
+
+int probe_backup_target(struct rpc_call *call, const Covey__Internal__V1__ProbeBackupTargetRequest *request,
+                        Probe **response, struct error *err, void *ud)
+{
+    struct arena *arena = rpc_arena(call);
+    struct settings keys = {0};
+    struct bucket bucket;
+    settings_from_map(&keys, request->config, request->n_config, arena);
+    if (bucket_of_settings(request->name, &keys, arena, &bucket, err) != STATUS_OK) {
+        return (int)err->code;
+    }
+    bucket.unmarked = request->unmarked;
+    Probe *out = *response = arena_alloc(arena, sizeof *out);
+    covey__internal__v1__backup_target_probe__init(out);
+    probe_storage(&bucket, request->witness, arena, out);
+    struct error unsuitable = ERROR_INIT;
+    char *version = NULL;
+    if (host_restic_check(&version, &unsuitable) == STATUS_OK) {
+        out->restic_version = arena_strdup(arena, version);
+    } else {
+        out->restic_problem = arena_strdup(arena, unsuitable.text);
+    }
+    free(version);
+    return STATUS_OK;
+}
+
+/* ---- on the leader ---- */
+
+struct round {
+    const Covey__Internal__V1__ProbeBackupTargetRequest *request;
+    struct member_probe *members;
+    pthread_mutex_t lock; /* protects the arena */
+    struct arena *arena;
+};
+
+static void ask_member(void *ud, size_t index, struct arena *arena)
+{
+    struct round *round = ud;
+    struct member_probe *member = &round->members[index];
+    struct error err = ERROR_INIT;
+    Probe failure = COVEY__INTERNAL__V1__BACKUP_TARGET_PROBE__INIT, *result = NULL;
+    if (backup_target_agent_probe(to_agent(member->id, arena, PROBE_MS_MAX), round->request, &result, &err) !=
+        STATUS_OK) {
+        failure.problem = err.text;
+        result = &failure;
+    }
+    pthread_mutex_lock(&round->lock);
+    member->result = (const Probe *)codec_copy(&result->base, round->arena);
+    pthread_mutex_unlock(&round->lock);
+}
+
+struct target_probe target_probe_members(const struct bucket *bucket, const struct settings *keys, struct arena *arena)
+{
+    Covey__Internal__V1__ProbeBackupTargetRequest request = COVEY__INTERNAL__V1__PROBE_BACKUP_TARGET_REQUEST__INIT;
+    struct target_probe probe = {0};
+    const char *witness = new_probe_key(arena);
+    /* After a failure, the leader's own test gives the reason. */
+    const bool has_witness = write_probe(bucket, witness, arena, &probe.region, ERROR_IGNORED) == STATUS_OK;
+    request.name = (char *)bucket->name;
+    request.config = settings_to_map(keys, &covey__internal__v1__probe_backup_target_request__config_entry__descriptor,
+                                     &request.n_config, arena);
+    request.unmarked = bucket->unmarked;
+    request.witness = (char *)(has_witness ? witness : "");
+    const struct view *view = view_get();
+    probe.members = arena_alloc(arena, (view->message->n_members + 1) * sizeof *probe.members);
+    for (size_t i = 0; i < view->message->n_members; i++) {
+        const Covey__Internal__V1__ViewMember *member = view->message->members[i];
+        if (member->state != MEMBER_PENDING) {
+            probe.members[probe.count].id = member->id;
+            probe.members[probe.count++].name = arena_strdup(arena, daemon_clustered(the_daemon) ? member->name : "");
+        }
+    }
+    view_unref(view);
+    members_each(probe.count, ask_member, &(struct round){&request, probe.members, PTHREAD_MUTEX_INITIALIZER, arena});
+    if (has_witness) {
+        bucket_delete(bucket, witness, arena, ERROR_IGNORED); /* the members have reported such a failure */
+    }
+    return probe;
+}
+
+static int check_key(const struct bucket *bucket, const struct stored *backup, struct arena *arena, enum key_fit *out,
+                     struct error *err)
+{
+    const bool has_key = *bucket->encryption_keys != '\0';
+    if (!backup->name.encrypted) {
+        *out = has_key ? KEY_IS_UNUSED : KEY_FITS;
+        return STATUS_OK;
+    }
+    json_t *answer = NULL;
+    if (has_key && bucket_run("s3-check-key", bucket_command(bucket, backup->key, arena), &answer, err) != STATUS_OK) {
+        return (int)err->code;
+    }
+    *out = !has_key ? KEY_IS_MISSING : json_is_true(json_object_get(answer, "fits")) ? KEY_FITS : KEY_IS_WRONG;
+    json_decref(answer);
+    return STATUS_OK;
+}
+
+int target_inspect(const struct bucket *bucket, struct arena *arena, struct target_content *out, struct error *err)
+{
+    struct stored *list = NULL;
+    size_t count = 0;
+    if (bucket_list(bucket, "", arena, &list, &count, err) != STATUS_OK) {
+        return (int)err->code;
+    }
+    *out = (struct target_content){.is_empty = count == 0, .key = count == 0 ? KEY_FITS : KEY_IS_WRONG};
+    const struct stored *newest = NULL; /* of the present cluster; the list has one cluster after another */
+    int64_t format_ms = -1;
+    for (size_t i = 0; i < count; i++) {
+        const struct stored_name *name = &list[i].name;
+        out->backups += name->kind != STORED_CONFIGURATION;
+        if ((name->kind == STORED_INSTANCE || name->kind == STORED_VOLUME) && name->created_ms > format_ms) {
+            format_ms = name->created_ms;
+            out->format = name->restic ? BACKUP_FORMAT_RESTIC : BACKUP_FORMAT_ARCHIVE;
+        }
+        newest = newest == NULL || name->created_ms > newest->name.created_ms ? &list[i] : newest;
+        if (i + 1 < count && str_eq(list[i + 1].name.cluster, name->cluster)) {
+            continue;
+        }
+        if (out->key != KEY_FITS && check_key(bucket, newest, arena, &out->key, err) != STATUS_OK) {
+            return (int)err->code;
+        }
+        newest = NULL;
+    }
+    return STATUS_OK;
+}
