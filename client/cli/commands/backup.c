@@ -29,6 +29,8 @@ static int receive_backup(struct cli *cli, struct covey_stream *stream, struct b
     struct progress progress = {0};
     int64_t size = -1, done = 0;
     int status = STATUS_OK;
+    cli_progress(cli, &progress, file->label, 0, 0); /* the server may first have to fetch all of it */
+    progress.began_ms = 0;
     while (status == STATUS_OK && (status = client_stream_receive(stream, &message, err)) == STATUS_OK) {
         const Covey__V1__ExportImageResponse *part = (const Covey__V1__ExportImageResponse *)message;
         size = part->n_files > 0 ? part->files[0]->size : size;

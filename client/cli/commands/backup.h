@@ -5,9 +5,10 @@
 #include "client/cli/core/cli.h"
 
 enum backup_argument {
-    BACKUP_UNNAMED,  /* the command names only a target */
-    BACKUP_EXACT,    /* the second argument is a backup's key or ID */
-    BACKUP_OR_NEWEST /* or the name of an instance or POOL/VOLUME, which means its newest backup */
+    BACKUP_UNNAMED,     /* the command names only a target */
+    BACKUP_EXACT,       /* the second argument is a backup's key or ID */
+    BACKUP_OR_NEWEST,   /* or the name of an instance or POOL/VOLUME, which means its newest backup */
+    BACKUP_OR_ANY_TEXT, /* or a text that is no ID, which is passed on as the key */
 };
 /* Returns a new request with the "backup_target" of the first argument and the "key" of the second, or NULL. */
 json_t *backup_request(struct cli *cli, enum backup_argument second, struct covey_client **client, struct error *err);

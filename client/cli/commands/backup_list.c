@@ -90,7 +90,7 @@ static int choose_backup(const json_t *backups, const char *text, const char *pr
                            "The target has no backup with the ID or key \"%s\"; see \"covey backup list\"", text);
 }
 
-static int resolve_key(struct cli *cli, struct covey_client *client, bool takes_name, json_t *request,
+static int resolve_key(struct cli *cli, struct covey_client *client, enum backup_argument kind, json_t *request,
                        struct error *err)
 {
     struct arena arena;
@@ -98,7 +98,8 @@ static int resolve_key(struct cli *cli, struct covey_client *client, bool takes_
     arena_init(&arena);
     const bool is_key = stored_parse(cli->argv[1], &arena, &unused);
     arena_clear(&arena);
-    if (is_key) {
+    const bool may_be_id = strlen(cli->argv[1]) == ID_DIGITS && strspn(cli->argv[1], "0123456789abcdef") == ID_DIGITS;
+    if (is_key || (kind == BACKUP_OR_ANY_TEXT && !may_be_id)) {
         return STATUS_OK;
     }
     json_t *backups = NULL;
@@ -107,9 +108,14 @@ static int resolve_key(struct cli *cli, struct covey_client *client, bool takes_
     if (fetch_backups(client, json_text(request, "backup_target"), &backups, err) != STATUS_OK) {
         return (int)err->code;
     }
-    const int status = choose_backup(backups, cli->argv[1], takes_name ? project : NULL, &found, err);
+    struct error missing = ERROR_INIT;
+    int status = choose_backup(backups, cli->argv[1], kind == BACKUP_OR_NEWEST ? project : NULL, &found, &missing);
     if (status == STATUS_OK) {
         json_object_set(request, "key", json_object_get(found, "key"));
+    } else if (kind == BACKUP_OR_ANY_TEXT) {
+        status = STATUS_OK;
+    } else {
+        *err = missing;
     }
     json_decref(backups);
     return status;
@@ -126,8 +132,7 @@ json_t *backup_request(struct cli *cli, enum backup_argument second, struct cove
     if (request == NULL ||
         (second != BACKUP_UNNAMED && json_object_set_new(request, "key", json_string(cli->argv[1])) != 0)) {
         error_set(err, STATUS_INVALID_ARGUMENT, "The arguments must be valid UTF-8");
-    } else if (second == BACKUP_UNNAMED ||
-               resolve_key(cli, *client, second == BACKUP_OR_NEWEST, request, err) == STATUS_OK) {
+    } else if (second == BACKUP_UNNAMED || resolve_key(cli, *client, second, request, err) == STATUS_OK) {
         return request;
     }
     json_decref(request);

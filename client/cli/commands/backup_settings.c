@@ -287,9 +287,10 @@ int run_backup_target_test(struct cli *cli, struct error *err)
     const int status = cli_list_end(cli, &table, report, err);
     print_notes(report);
     json_decref(report);
-    return status == STATUS_OK && has_failed
-               ? error_set(err, STATUS_FAILED_PRECONDITION, "The test of the target failed")
-               : status;
+    if (status != STATUS_OK) {
+        return status;
+    }
+    return has_failed ? error_set(err, STATUS_FAILED_PRECONDITION, "The test of the target failed") : STATUS_OK;
 }
 
 static int confirm_removal(struct cli *cli, const json_t *target, struct error *err)

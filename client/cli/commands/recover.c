@@ -1,10 +1,13 @@
 /* `covey backup recover` and `covey backup import`: one instance or volume from a backup target. */
 #include "client/cli/commands/recover.h"
 
+#include "client/cli/commands/backup.h"
 #include "client/cli/commands/commands.h"
 #include "client/cli/core/call.h"
+#include "client/cli/core/file_transfer.h"
 #include "client/cli/core/output.h"
 #include "client/cli/core/remote.h"
+#include "covey/v1/backup_target.pb-c.h"
 #include "server/model/bucket_rules.h"
 #include <stdlib.h>
 #include <string.h>
@@ -43,18 +46,17 @@ int recover_run(struct cli *cli, struct covey_client *client, json_t *request, j
 }
 
 /* Returns a new request with the arguments and flags that both commands have, or NULL. */
-static json_t *begin_request(struct cli *cli, const char *backup_field, struct covey_client **client, struct error *err)
+static json_t *begin_request(struct cli *cli, enum backup_argument backup, struct covey_client **client,
+                             struct error *err)
 {
-    char *target = NULL;
-    if (cli_resolve(cli, cli->argv[0], client, &target, err) != STATUS_OK) {
-        return NULL;
-    }
-    json_t *request = json_pack("{s:s, s:s, s:s, s:s*, s:s*, s:s}", "backup_target", target, backup_field, cli->argv[1],
-                                "project", cli_project(cli, *client), "target", cli_flag(cli, "target"), "pool",
-                                cli_flag(cli, "storage"), "name", cli->argc > 2 ? cli->argv[2] : "");
-    free(target);
-    if (request == NULL) {
+    json_t *request = backup_request(cli, backup, client, err);
+    if (request != NULL &&
+        json_object_update_new(request, json_pack("{s:s, s:s*, s:s*, s:s}", "project", cli_project(cli, *client),
+                                                  "target", cli_flag(cli, "target"), "pool", cli_flag(cli, "storage"),
+                                                  "name", cli->argc > 2 ? cli->argv[2] : "")) != 0) {
         error_set(err, STATUS_INVALID_ARGUMENT, "The arguments must be valid UTF-8");
+        json_decref(request);
+        return NULL;
     }
     return request;
 }
@@ -122,12 +124,18 @@ static int add_recover_flags(const struct cli *cli, json_t *request, struct erro
 
 int run_backup_recover(struct cli *cli, struct error *err)
 {
-    const bool is_key = strchr(cli->argv[1], '/') != strrchr(cli->argv[1], '/'), dry = cli_switch(cli, "dry-run");
+    const bool dry = cli_switch(cli, "dry-run");
     struct covey_client *client = NULL;
-    json_t *request = begin_request(cli, is_key ? "key" : "source", &client, err), *plan = NULL;
+    json_t *request = begin_request(cli, BACKUP_OR_ANY_TEXT, &client, err), *plan = NULL;
     if (request == NULL || add_recover_flags(cli, request, err) != STATUS_OK) {
         json_decref(request);
         return (int)err->code;
+    }
+    const char *backup = json_text(request, "key");
+    const bool is_key = strchr(backup, '/') != strrchr(backup, '/');
+    if (!is_key) {
+        json_object_set(request, "source", json_object_get(request, "key"));
+        json_object_del(request, "key");
     }
     if (is_key && cli_flag(cli, "project") != NULL && json_object_get(request, "to_project") == NULL) {
         json_object_set(request, "to_project", json_object_get(request, "project")); /* as for an import */
@@ -167,10 +175,38 @@ static void warn_of_attachments(struct covey_client *client, const char *project
     json_decref(instance);
 }
 
+/* Shows the progress of the server's download. Consumes the request. The caller releases *operation. */
+static int start_import(struct cli *cli, struct covey_client *client, json_t *request, json_t **operation,
+                        struct error *err)
+{
+    struct covey_stream *stream = NULL;
+    struct progress progress = {0};
+    ProtobufCMessage *message = NULL;
+    int status = client_stream_open(client, "BackupTargets/ImportStoredBackupWithProgress", request, -1, &stream, err);
+    while (status == STATUS_OK && (status = client_stream_receive(stream, &message, err)) == STATUS_OK) {
+        const Covey__V1__ImportStoredBackupStep *step = (const Covey__V1__ImportStoredBackupStep *)message;
+        if (step->operation != NULL && *operation == NULL) {
+            struct buf text = {0};
+            codec_to_json(&step->operation->base, &text);
+            *operation = json_loadb(text.data, text.len, 0, NULL);
+            buf_free(&text);
+        } else if (step->size > 0) {
+            cli_progress(cli, &progress, "Downloading", step->bytes, step->size);
+        }
+    }
+    cli_progress_end(&progress);
+    if (status == STATUS_OUT_OF_RANGE) {
+        *err = (struct error)ERROR_INIT;
+        status = rpc_status(stream->call, err);
+    }
+    covey_stream_free(stream);
+    return status;
+}
+
 int run_backup_import(struct cli *cli, struct error *err)
 {
     struct covey_client *client = NULL;
-    json_t *request = begin_request(cli, "key", &client, err), *final = NULL;
+    json_t *request = begin_request(cli, BACKUP_OR_NEWEST, &client, err), *operation = NULL;
     if (request == NULL) {
         return (int)err->code;
     }
@@ -179,16 +215,24 @@ int run_backup_import(struct cli *cli, struct error *err)
     struct arena arena;
     arena_init(&arena);
     project = str_empty(project) ? "default" : project;
-    const bool parsed = stored_parse(cli->argv[1], &arena, &backup);
+    const bool parsed = stored_parse(json_text(request, "key"), &arena, &backup);
     if (parsed && !str_empty(backup.project) && !str_eq(backup.project, project) && cli_flag(cli, "project") == NULL) {
         fprintf(stderr, "Warning: the backup is of project %s, but is imported into project %s; see --project\n",
                 backup.project, project);
     }
-    const int status = call_and_wait(cli, client, "BackupTargets/ImportStoredBackup", request, &final, err);
+    int status = start_import(cli, client, json_incref(request), &operation, err);
+    if (status == STATUS_UNIMPLEMENTED) { /* an earlier version */
+        *err = (struct error)ERROR_INIT;
+        status = recover_call(client, "BackupTargets/ImportStoredBackup", json_incref(request), &operation, err);
+    }
+    if (status == STATUS_OK) {
+        status = cli_wait(cli, client, operation, NULL, err);
+    }
     if (status == STATUS_OK && parsed && backup.kind == STORED_INSTANCE) {
         warn_of_attachments(client, project, cli->argc > 2 ? cli->argv[2] : backup.name);
     }
-    json_decref(final);
+    json_decref(operation);
+    json_decref(request);
     arena_clear(&arena);
     return status;
 }

@@ -25,6 +25,7 @@ static const struct rpc_binding of_targets[] = {
     RPC_METHOD(Api_BackupTargets, ListStoredBackups, list_stored_backups),
     RPC_METHOD(Api_BackupTargets, ExportStoredBackup, export_stored_backup),
     RPC_METHOD(Api_BackupTargets, ImportStoredBackup, import_stored_backup),
+    RPC_METHOD(Api_BackupTargets, ImportStoredBackupWithProgress, import_stored_backup_with_progress),
     RPC_METHOD(Api_BackupTargets, DeleteStoredBackup, delete_stored_backup),
     RPC_METHOD(Api_BackupTargets, CreateDatabaseBackup, create_database_backup),
 };

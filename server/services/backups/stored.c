@@ -212,8 +212,26 @@ static int forward_import(struct rpc_call *call, uint64_t member, struct error *
     return status;
 }
 
-int import_stored_backup(struct rpc_call *call, const Covey__V1__ImportStoredBackupRequest *request,
-                         Covey__V1__Operation **response, struct error *err, void *ud)
+struct import_progress {
+    struct rpc_call *call;
+    bool is_streamed;
+    int64_t size;
+};
+
+static int report_import(void *ud, int64_t bytes, struct error *err)
+{
+    const struct import_progress *in = ud;
+    Covey__V1__ImportStoredBackupStep step = COVEY__V1__IMPORT_STORED_BACKUP_STEP__INIT;
+    step.bytes = bytes;
+    step.size = in->size;
+    if (rpc_call_cancelled(in->call)) {
+        return error_set(err, STATUS_CANCELLED, "The download was interrupted");
+    }
+    return in->is_streamed ? rpc_send(in->call, &step.base, err) : STATUS_OK;
+}
+
+static int import_stored(struct rpc_call *call, const Covey__V1__ImportStoredBackupRequest *request, bool is_streamed,
+                         Covey__V1__Operation **response, struct error *err)
 {
     struct bucket bucket;
     struct stored backup = {0};
@@ -231,7 +249,10 @@ int import_stored_backup(struct rpc_call *call, const Covey__V1__ImportStoredBac
     if (importer != 0) {
         return forward_import(call, importer, err);
     }
-    if (bucket_download(&bucket, &backup, call, &file, err) != STATUS_OK) {
+    struct import_progress import = {call, is_streamed, backup.name.restic ? 0 : backup.size};
+    const struct bucket_progress progress = {.report = report_import, .ud = &import};
+    if (report_import(&import, 0, err) != STATUS_OK ||
+        bucket_download_with(&bucket, &backup, &progress, rpc_arena(call), &file, err) != STATUS_OK) {
         return (int)err->code;
     }
     Covey__V1__ImportStoredBackupRequest completed = *request;
@@ -240,6 +261,23 @@ int import_stored_backup(struct rpc_call *call, const Covey__V1__ImportStoredBac
     }
     return backup_import_file(call, is_volume ? "RestoreVolume" : "RestoreInstance", &completed.base, file.id, response,
                               err);
+}
+
+int import_stored_backup(struct rpc_call *call, const Covey__V1__ImportStoredBackupRequest *request,
+                         Covey__V1__Operation **response, struct error *err, void *ud)
+{
+    return import_stored(call, request, false, response, err);
+}
+
+int import_stored_backup_with_progress(struct rpc_call *call, const Covey__V1__ImportStoredBackupRequest *request,
+                                       Covey__V1__ImportStoredBackupStep **response, struct error *err, void *ud)
+{
+    Covey__V1__ImportStoredBackupStep last = COVEY__V1__IMPORT_STORED_BACKUP_STEP__INIT;
+    const int status = import_stored(call, request, true, &last.operation, err);
+    if (status != STATUS_OK || last.operation == NULL) { /* it has failed, or was forwarded */
+        return status;
+    }
+    return rpc_send(call, &last.base, err);
 }
 
 int delete_stored_backup(struct rpc_call *call, const Covey__V1__StoredBackupRequest *request,

@@ -183,6 +183,7 @@ def check_lists(member):
     assert len([line for line in lines if line.startswith("|")]) == 1 + len(stored(member, "nas")), lines
     short, = (line.split()[1] for line in lines if "default/own" in line)
     fails(member, "no backup with the ID", "delete", "nas", "default/own", "--project", "team")
+    assert "default/twin" in member.covey("backup", "recover", "nas", short, "twin").stdout
     member.covey("backup", "delete", "nas", short)
     assert stored(member, "nas", "--project", "team") == []
 
@@ -201,7 +202,7 @@ def check_long_list(member, nas):
 
 def check_bandwidth(member, data):
     member.covey("backup", "target", "edit", "nas", "bandwidth_limit=4Mbit")
-    for label, *arguments in (("Backing up", "create", "nas", "c1"), ("", "import", "nas", "c1", "slow")):
+    for label, *arguments in (("Uploading", "create", "nas", "c1"), ("Downloading: ", "import", "nas", "c1", "slow")):
         began = time.monotonic()
         output = on_terminal(member, *arguments)
         assert time.monotonic() - began >= len(data) / 500_000 and label in output and "Error" not in output, output
