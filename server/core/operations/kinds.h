@@ -62,6 +62,7 @@
     KIND(KIND_VOLUME_BACKUP_DELETE, 96)                                                                                \
     KIND(KIND_VOLUME_BACKUP_RESTORE, 97)                                                                               \
     KIND(KIND_DATABASE_BACKUP_CREATE, 98)                                                                              \
+    KIND(KIND_BACKUP_REHEARSAL, 99)                                                                                    \
     KIND(KIND_CONSOLE, 100)                                                                                            \
     KIND(KIND_VOLUME_SNAPSHOT_CREATE, 110)                                                                             \
     KIND(KIND_VOLUME_SNAPSHOT_DELETE, 111)                                                                             \
