@@ -250,7 +250,7 @@ static int update_write(struct sql *sql, void *ud, struct buf *result, struct er
 {
     const struct project_change *in = ud;
     const Covey__V1__Project *project = NULL;
-    struct settings before = {0}, after = in->config;
+    struct settings before = {0}, after = {0};
     int64_t id = 0;
     if (load_project(sql, in, &project, &id, err) != STATUS_OK) {
         return (int)err->code;
@@ -261,10 +261,9 @@ static int update_write(struct sql *sql, void *ud, struct buf *result, struct er
     }
     settings_from_map(&before, project->config, project->n_config, in->arena);
     if (in->merge) {
-        after = (struct settings){0};
         settings_from_map(&after, project->config, project->n_config, in->arena);
-        settings_overlay(&after, &in->config, in->arena);
     }
+    changes_apply(&after, &in->config, in->arena);
     const struct settings changed = settings_changed(&before, &after, in->arena);
     if (settings_check_count(after.count > before.count ? after.count : 0, 0, err) != STATUS_OK ||
         check_values(&changed, err) != STATUS_OK || projects__check_new(&before, &after, err) != STATUS_OK ||
@@ -301,7 +300,7 @@ int projects__update(struct rpc_call *call, const Covey__V1__UpdateProjectReques
     if (admission_check_size(request->n_config, NULL, 0, 0, err) != STATUS_OK) {
         return (int)err->code;
     }
-    settings_from_map(&in.config, request->config, request->n_config, in.arena);
+    changes_from_map(&in.config, request->config, request->n_config, in.arena);
     static const struct change_kind update = {.step = "update", .write = update_write, .tell = emit_updated};
     return change_start(call, &update, &in, sizeof in, err);
 }
