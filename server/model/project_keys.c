@@ -130,7 +130,8 @@ static const struct config_key rows[] = {
     {"restricted.cluster.target", &allow_or_block, "block", KEY_LIVE,
      "Whether to `allow` or `block` naming a member with `--target`."},
     {"restricted.containers.interception", &interception, "block", KEY_LIVE,
-     "Whether system call interception is allowed: `block`, `allow` or `full`."},
+     "Whether system call interception is allowed: `block`, or `allow` and its synonym `full`. Intercepting mounts of "
+     "block devices or scheduling also needs `restricted.containers.lowlevel`."},
     {"restricted.containers.lowlevel", &allow_or_block, "block", KEY_LIVE,
      "Whether to `allow` or `block` `raw.*`, `linux.kernel_modules`, `limits.memory.enforce=soft` and similar keys."},
     {"restricted.containers.nesting", &allow_or_block, "block", KEY_LIVE,

@@ -186,6 +186,14 @@ def check_system_calls(member, name):
     wait_until(lambda: not os.listdir(f"{member.dir}/syscalls"), 60, "the end of the process that served them")
 
 
+def check_former_name(member, name):
+    member.lxc("config", "unset", name, "security.syscalls.deny_compat")
+    member.lxc("config", "set", name, "security.syscalls.blacklist_compat=true")
+    member.lxc("start", name)
+    assert execute(member.rest, name, ["sh", "-c", "/program"])[0] not in (0, 42)
+    member.lxc("stop", name, "--force")
+
+
 def check_external_journal(member, name):
     """An option may name a second device of the container, but none that only the host has."""
     with contextlib.ExitStack() as stack:
@@ -416,6 +424,7 @@ def keys_have_effect():
         member.lxc("stop", "c2", "--force")
     member.lxc("delete", "c1", "--force")
     check_system_calls(member, "c2")
+    check_former_name(member, "c2")
     check_mounts(member, "c2")
     check_nesting(member, "c2")
     # Clients that do not know volatile keys may omit them.

@@ -229,6 +229,23 @@ def check_broken_agents(member, holder):
     wait_until(lambda: shell(member, "v1", "hostname", check=False) == "v1", 60, "a command through the next daemon")
 
 
+@test(600)
+def machine_without_agent_metrics():
+    """security.agent.metrics=false keeps the guest's own figures out of the metrics."""
+    machines.need_machines()
+    member = Cluster(1)[1]
+    machines.allow_emulation(member)
+    import_image(member, pathlib.Path(member.test.dir))
+    for name, value in (("v0", "false"), ("v1", "true")):
+        machines.init(member, name, config={"security.agent.metrics": value})
+        member.covey("start", name)
+        machines.wait_for_agent(member, name)
+    wait_until(lambda: samples(member, "filesystem_size_bytes"), 60, "the file systems of the later guest")
+    lines = [line for line in member.rest.request("GET", "/1.0/metrics").body.decode().splitlines() if '"v0"' in line]
+    assert lines and not [line for line in lines if line.startswith("lxd_filesystem_")], lines
+    member.covey("delete", "--force", "v0", "v1")
+
+
 @test(900)
 def machine_guest_agent():
     machines.need_machines()

@@ -31,6 +31,10 @@ static void test_values(void **state)
         {"limits.disk.priority", "7", "blkio.weight", "700", "io.weight", "700"},
         {"limits.disk.priority", "0", "blkio.weight", "10", "io.weight", "10"},
         {"limits.hugepages.2MB", "4MiB", "hugetlb.2MB.limit_in_bytes", "4194304", "hugetlb.2MB.max", "4194304"},
+        {"limits.hugepages.64KB", "1MiB", "hugetlb.64KB.limit_in_bytes", "1048576", "hugetlb.64KB.max", "1048576"},
+        {"limits.hugepages.1MB", "2MiB", "hugetlb.1MB.limit_in_bytes", "2097152", "hugetlb.1MB.max", "2097152"},
+        {"limits.hugepages.1GB", "1GiB", "hugetlb.1GB.limit_in_bytes", "1073741824", "hugetlb.1GB.max", "1073741824"},
+        {"limits.memory.swap.priority", "4", "memory.swappiness", "66", "memory.swap.max", "usual"},
     };
     char *v1 = arena_printf(&w.arena, "%s/v1", w.dir), *v2 = arena_printf(&w.arena, "%s/v2", w.dir);
     shell(arena_printf(
@@ -39,6 +43,8 @@ static void test_values(void **state)
         " %s/hugetlb/hugetlb.2MB.limit_in_bytes; echo cpuset cpu io memory hugetlb pids >%s/cgroup.controllers",
         v1, v1, v1, v1, v1, v1, v2, v1, v1, v2));
     shell(arena_printf(&w.arena, "touch %s/memory/memory.memsw.limit_in_bytes", v1));
+    shell(
+        arena_printf(&w.arena, "for size in 64KB 1MB 1GB; do touch %s/hugetlb/hugetlb.$size.limit_in_bytes; done", v1));
     for (size_t i = 0; i < sizeof(cases) / sizeof(cases[0]); i++)
         for (int version = 1; version <= 2; version++) {
             struct host_groups groups = {version == 2 ? v2 : v1, version == 2};
