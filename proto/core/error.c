@@ -1,8 +1,22 @@
 /* Status names, HTTP codes and the error value. Pure; thread: any; nothing here can fail. */
 #include "error.h"
+#include "core.h"
 #include <errno.h>
 #include <stdio.h>
 #include <string.h>
+
+/* A limit such as "%.64s" may cut a character of a name, and neither JSON nor protobuf can carry the remains. */
+static void replace_invalid_utf8(char *text)
+{
+    for (size_t left = strlen(text), length = 0; left > 0; text += length, left -= length) {
+        const uint8_t first = (uint8_t)*text;
+        length = first < 0x80 ? 1 : first < 0xe0 ? 2 : first < 0xf0 ? 3 : 4;
+        if (first >= 0x80 && (length > left || !utf8_valid(text, length))) {
+            *text = '?';
+            length = 1;
+        }
+    }
+}
 
 int error_vset(struct error *err, enum status code, const char *fmt, va_list args)
 {
@@ -14,6 +28,7 @@ int error_vset(struct error *err, enum status code, const char *fmt, va_list arg
     char text[sizeof(err->text)]; /* the arguments may point into err->text */
     vsnprintf(text, sizeof(text), fmt, args);
     memcpy(err->text, text, strlen(text) + 1);
+    replace_invalid_utf8(err->text);
     return code;
 }
 
@@ -55,6 +70,7 @@ int error_prefix(struct error *err, const char *fmt, ...)
         rest = room - 1;
     memcpy(err->text + len + 2, text, rest);
     err->text[len + 2 + rest] = 0;
+    replace_invalid_utf8(err->text);
     return err->code;
 }
 

@@ -122,6 +122,20 @@ static bool matches_any(const char *line, const char *const *patterns)
     return *patterns != NULL;
 }
 
+/* A long line loses its middle, because the reason follows the path or the option that a program quotes. Returns the
+ * length of the copy. */
+static size_t copy_line(const char *line, size_t length, char out[PROGRAM_CAUSE_BYTES])
+{
+    enum { HALF_BYTES = (PROGRAM_CAUSE_BYTES - sizeof "...") / 2 };
+    const int kept = length < PROGRAM_CAUSE_BYTES ? snprintf(out, PROGRAM_CAUSE_BYTES, "%.*s", (int)length, line)
+                                                  : snprintf(out, PROGRAM_CAUSE_BYTES, "%.*s...%.*s", HALF_BYTES, line,
+                                                             HALF_BYTES, line + length - HALF_BYTES);
+    for (char *c = out; *c != '\0'; c++) {
+        *c = (char)((unsigned char)*c < ' ' ? ' ' : *c);
+    }
+    return (size_t)kept;
+}
+
 const char *program_cause(const char *messages, char out[PROGRAM_CAUSE_BYTES])
 {
     static const char *const noise[] = {"warning:*",
@@ -129,6 +143,7 @@ const char *program_cause(const char *messages, char out[PROGRAM_CAUSE_BYTES])
                                         "\\[* WARN *",
                                         "\\[* INFO *",
                                         "usage:*",
+                                        "file has vanished:*",
                                         "*try *--help*",
                                         "* [0-9].[0-9]* (*-*-[0-9][0-9][0-9][0-9])", /* the banner of e2fsprogs */
                                         NULL};
@@ -138,9 +153,7 @@ const char *program_cause(const char *messages, char out[PROGRAM_CAUSE_BYTES])
     *out = '\0';
     for (const char *at = messages != NULL ? messages : ""; *(at += strspn(at, " \t\r\n")) != '\0';) {
         char line[PROGRAM_CAUSE_BYTES];
-        const size_t length = strcspn(at, "\r\n"), kept = length < sizeof line ? length : sizeof line - 1;
-        memcpy(line, at, kept);
-        line[kept] = '\0';
+        const size_t length = strcspn(at, "\r\n"), kept = copy_line(at, length, line);
         at += length;
         const bool is_noise = matches_any(line, noise), is_error = !is_noise && matches_any(line, errors);
         const size_t used = strlen(out);

@@ -278,13 +278,9 @@ static int delete_write(struct sql *sql, void *ud, struct buf *result, struct er
 
 static void lifecycle(struct rpc_call *call, const char *action, const char *name, json_t *context)
 {
-    struct buf url = {0};
-    buf_puts(&url, "/1.0/cluster/groups/");
-    url_escape_segment(&url, name);
-    char *source = buf_take(&url), *text = context != NULL ? json_dumps(context, JSON_COMPACT) : NULL;
+    char *source = url_format(rpc_arena(call), "/1.0/cluster/groups/%s", name), *text = context != NULL ? json_dumps(context, JSON_COMPACT) : NULL;
     events_lifecycle(action, source, "default", rpc_caller(call), text, NULL);
     json_decref(context);
-    free(source);
     free(text);
 }
 

@@ -10,6 +10,7 @@
  * Thread: the handler's worker. */
 #include "remove.h"
 #include "proto/core/hint.h"
+#include "proto/core/url.h"
 #include "server/model/storage_keys.h"
 #include "covey/v1/cluster.rpc.h"
 
@@ -451,7 +452,7 @@ static int remove_write(struct sql *sql, void *ud, struct buf *result, struct er
     status = status == STATUS_OK ? hand_on_copies(sql, id, err) : status;
     status = status == STATUS_OK ? sql_exec(sql, err, "DELETE FROM nodes WHERE id = ?1", "i", id) : status;
     if (status == STATUS_OK) {
-        events_lifecycle("cluster-member-removed", arena_printf(in->arena, "/1.0/cluster/members/%s", in->name), "default", in->requestor, NULL, NULL);
+        events_lifecycle("cluster-member-removed", url_format(in->arena, "/1.0/cluster/members/%s", in->name), "default", in->requestor, NULL, NULL);
     }
     return status;
 }

@@ -4,6 +4,7 @@
 #include "covey/v1/cluster.rpc.h"
 
 #include "healed.h"
+#include "proto/core/url.h"
 #include "server/core/base/levels.h"
 #include "server/core/operations/tokens.h"
 #include "server/core/base/keys.h"
@@ -223,7 +224,7 @@ static int list_members(struct rpc_call *call, const Covey__V1__ListMembersReque
     } else {
         out->urls = arena_alloc(list.arena, (list.count + 1) * sizeof *out->urls);
         for (size_t i = 0; i < list.count; i++) {
-            out->urls[out->n_urls++] = arena_printf(list.arena, "/1.0/cluster/members/%s", list.members[i]->server_name);
+            out->urls[out->n_urls++] = url_format(list.arena, "/1.0/cluster/members/%s", list.members[i]->server_name);
         }
     }
     *response = out;

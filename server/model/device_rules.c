@@ -156,7 +156,8 @@ int device_check(const struct device *device, struct error *err)
 {
     const char *type_name = device_get(device, "type");
     if (str_empty(device->name) || strlen(device->name) > DEVICE_NAME_MAX || strchr(device->name, ' ') || !str_plain(device->name) || device->name[0] == '.')
-        return error_set(err, STATUS_INVALID_ARGUMENT, "Invalid device name \"%.64s\"", device->name ? device->name : "");
+        return error_set(err, STATUS_INVALID_ARGUMENT, "Invalid device name \"%.64s\": it must have 1 to %d bytes, no space or control character, and no \".\" at its start",
+                         device->name ? device->name : "", DEVICE_NAME_MAX);
     if (device->option_count > DEVICE_OPTIONS_MAX)
         return device__invalid(device, err, "Too many options%s", "");
     if (!type_name) {

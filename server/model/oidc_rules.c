@@ -3,6 +3,7 @@
 
 #include "syntax.h"
 
+#include "proto/core/url.h"
 #include <ctype.h>
 #include <stdio.h>
 #include <stdlib.h>
@@ -141,9 +142,7 @@ const char *oidc_form(const char *const *fields, struct arena *arena)
             continue;
         }
         buf_printf(&form, "%s%s=", form.len > 0 ? "&" : "", fields[0]);
-        for (const unsigned char *c = (const unsigned char *)fields[1]; *c != '\0'; c++) {
-            buf_printf(&form, isalnum(*c) || strchr("-._~", *c) != NULL ? "%c" : "%%%02X", *c);
-        }
+        url_escape(&form, fields[1]);
     }
     const char *text = arena_strdup(arena, form.len > 0 ? form.data : "");
     buf_free(&form);

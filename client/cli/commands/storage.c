@@ -4,7 +4,7 @@
 #include "client/cli/core/call.h"
 #include "client/cli/core/output.h"
 #include "client/cli/core/remote.h"
-#include <curl/curl.h>
+#include "proto/core/url.h"
 #include <stdlib.h>
 #include <string.h>
 
@@ -102,8 +102,10 @@ static json_t *size_text(struct cli *cli, const json_t *value)
 /* The first `len` letters of a part of an address. The caller's. */
 static char *decoded(const char *part, size_t len)
 {
-    char *plain = curl_easy_unescape(NULL, part, (int)len, NULL), *copy = xstrdup(plain != NULL ? plain : "");
-    curl_free(plain);
+    struct arena arena;
+    arena_init(&arena);
+    char *copy = xstrdup(url_decode(&arena, part, len));
+    arena_clear(&arena);
     return copy;
 }
 

@@ -3,6 +3,7 @@
  * side of a virtual machine's NICs (taps.c), at the start too. */
 #include "devices.h"
 #include "nic_script.h"
+#include "proto/core/program.h"
 #include "server/agent/network/networks.h"
 #include "server/agent/system/host_context.h"
 #include "server/agent/system/link.h"
@@ -154,8 +155,9 @@ void nics__explain(const struct host *host, const char *key, const json_t *parts
         char *path = nics__script_path(host, key, part), *log = xasprintf("%s.log", path);
         struct buf text = {0};
         if (nics__has_script(part) && file_read(log, 4096, &text, ERROR_IGNORED) == STATUS_OK && text.len > 0) {
-            error_set(err, STATUS_FAILED_PRECONDITION, "Failed to start device \"%s\": %.*s", part_text(part, "device"),
-                      (int)strcspn(text.data, "\n"), text.data);
+            char cause[PROGRAM_CAUSE_BYTES];
+            error_set(err, STATUS_FAILED_PRECONDITION, "Failed to start device \"%s\": %s", part_text(part, "device"),
+                      program_cause(text.data, cause));
         }
         buf_free(&text);
         free(log);

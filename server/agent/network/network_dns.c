@@ -2,6 +2,7 @@
  * by its pid file, its command line and, from then on, a pidfd. A server with other arguments than wanted is replaced. Under networks->lock. */
 #include "network_private.h"
 #include "proto/core/proc.h"
+#include "proto/core/program.h"
 #include "server/agent/system/detached.h"
 #include "network_subnets.h"
 #include <errno.h>
@@ -282,9 +283,9 @@ static int start(struct network *network, const struct arguments *list, struct e
     network->dns_started = time_mono_ms();
     /* It answers after it has bound its sockets and left for the background; a bad exit tells why it cannot. */
     int rc = process_run((const char *const *)list->items, env, NULL, 4096, NETWORK_DNS_START_MS_MAX, &result, err);
+    char cause[PROGRAM_CAUSE_BYTES];
     if (!rc && result.exit_code)
-        rc = error_set(err, STATUS_FAILED_PRECONDITION, "Failed to start dnsmasq for network \"%s\": %.*s", network->name, (int)strcspn(result.err.data + strspn(result.err.data, "\n"), "\n"),
-                       result.err.data + strspn(result.err.data, "\n"));
+        rc = error_set(err, STATUS_FAILED_PRECONDITION, "Failed to start dnsmasq for network \"%s\": %s", network->name, program_cause(result.err.data, cause));
     process_result_free(&result);
     if (!rc) {
         find(network);

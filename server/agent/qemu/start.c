@@ -4,6 +4,7 @@
 #include "hardware.h"
 #include "layout.h"
 #include "proto/core/passing.h"
+#include "proto/core/program.h"
 #include "server/agent/devices/devices.h"
 #include "server/agent/storage/machine_volume.h"
 #include "server/agent/system/acceleration.h"
@@ -21,7 +22,7 @@
 #include <sys/stat.h>
 #include <unistd.h>
 
-enum { LOG_BYTES_MAX = 1 << 20, QUOTED_LOG_BYTES = 600 };
+enum { LOG_BYTES_MAX = 1 << 20 };
 
 static const char *path_in(const struct runtime_start *start, const char *directory, const char *name)
 {
@@ -284,15 +285,9 @@ void machine__explain_exit(const char *logs, const char *failure, struct error *
     char *path = xasprintf("%s/" DESCRIPTION_LOG, logs);
     file_read(path, LOG_BYTES_MAX, &log, ERROR_IGNORED);
     free(path);
-    while (log.len > 0 && log.data[log.len - 1] == '\n') {
-        log.data[--log.len] = '\0';
-    }
-    for (size_t i = 0; i < log.len; i++) {
-        log.data[i] = (char)(log.data[i] >= ' ' && log.data[i] <= '~' ? log.data[i] : ' ');
-    }
-    error_set(err, STATUS_FAILED_PRECONDITION, "%s: %s", failure,
-              log.len == 0 ? "it gave no reason"
-                           : log.data + (log.len > QUOTED_LOG_BYTES ? log.len - QUOTED_LOG_BYTES : 0));
+    char cause[PROGRAM_CAUSE_BYTES];
+    program_cause(log.data, cause);
+    error_set(err, STATUS_FAILED_PRECONDITION, "%s: %s", failure, *cause != '\0' ? cause : "it gave no reason");
     buf_free(&log);
 }
 

@@ -38,9 +38,10 @@ static int describe_failure(const char *name, const char *const argv[], const st
 {
     int signo = result->exit_code - 128;
     const char *command = argv[1];
+    char cause[PROGRAM_CAUSE_BYTES];
     if (signo <= 0)
-        return error_set(err, STATUS_INTERNAL, "%s %s failed (exit code %d): %.500s", name, command, result->exit_code,
-                         result->err.data);
+        return error_set(err, STATUS_INTERNAL, "%s %s failed (exit code %d): %s", name, command, result->exit_code,
+                         program_cause(result->err.data, cause));
     return error_set(err, STATUS_INTERNAL, "%s %s was killed by signal %d%s", name, command, signo,
                      signo == SIGKILL ? ", as happens when the host's memory runs out" : "");
 }

@@ -25,7 +25,9 @@ int watchdog_start(struct error *err)
     struct process_result result = {0};
     int status = process_run(command, environment, NULL, 0, START_MS, &result, err);
     if (status == STATUS_OK && result.exit_code != 0) {
-        status = error_set(err, STATUS_INTERNAL, "covey-watchdog failed to start:  %.300s", result.err.data);
+        char cause[PROGRAM_CAUSE_BYTES];
+        status = error_set(err, STATUS_INTERNAL, "covey-watchdog failed to start: %s",
+                           program_cause(result.err.data, cause));
     }
     process_result_free(&result);
     free(program);

@@ -175,7 +175,7 @@ static int check_result(const struct sandbox *sandbox, enum status blamed, struc
                          "The program qemu-img (package qemu-utils) is not installed on this member");
     }
     return error_set(err, blamed, "Failed to convert the disk: %s",
-                     sandbox->message[0] != '\0' ? sandbox->message : "qemu-img was killed");
+                     sandbox->cause[0] != '\0' ? sandbox->cause : "qemu-img was killed");
 }
 
 static int convert(struct conversion *conversion, int input, enum status blamed, struct error *err)

@@ -230,7 +230,7 @@ static int run_job(const struct sandbox_job *job, struct error *err)
     if (sandbox__wait(&sandbox, err) != STATUS_OK) {
         return (int)err->code;
     }
-    return check_exit_status(sandbox.wait_status, job->stream ? "btrfs receive" : "rsync", sandbox.message, err);
+    return check_exit_status(sandbox.wait_status, job->stream ? "btrfs receive" : "rsync", sandbox.cause, err);
 }
 
 static int open_folder(const char *path, int *out, struct error *err)

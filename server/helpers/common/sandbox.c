@@ -8,6 +8,7 @@
 #include <poll.h>
 #include <sched.h>
 #include <signal.h>
+#include <stdlib.h>
 #include <string.h>
 #include <sys/mount.h>
 #include <sys/prctl.h>
@@ -15,7 +16,7 @@
 #include <sys/wait.h>
 #include <unistd.h>
 
-enum { EXIT_NOT_STARTED = 127, WATCH_MS = 100 };
+enum { EXIT_NOT_STARTED = 127, WATCH_MS = 100, MESSAGES_BYTES_MAX = 16 * 1024 };
 
 /* A clone of a shared mount is a peer of the original, so what is mounted on it would appear on the host. */
 static int clone_tree(int directory, const char *path)
@@ -119,31 +120,38 @@ int sandbox__start(struct sandbox *sandbox, struct error *err)
     return STATUS_OK;
 }
 
-/* Returns false at the end of the messages. What does not fit is dropped. */
-static bool read_message(struct sandbox *sandbox, size_t *length)
+/* Returns false at the end of the messages. A flood of complete lines is reduced to its cause. */
+static bool read_message(struct sandbox *sandbox, struct buf *text)
 {
     char chunk[4096];
     if (poll(&(struct pollfd){.fd = sandbox->messages, .events = POLLIN}, 1, WATCH_MS) <= 0) {
         return true;
     }
     const ssize_t n = read(sandbox->messages, chunk, sizeof chunk);
-    for (ssize_t i = 0; i < n && *length < SANDBOX_MESSAGE_BYTES_MAX; i++) {
-        sandbox->message[(*length)++] = (char)(chunk[i] == '\n' ? ' ' : chunk[i]);
+    const bool more = n > 0 || (n < 0 && errno == EINTR);
+    if (text->len > MESSAGES_BYTES_MAX) {
+        const char *end = memrchr(text->data + text->len - sizeof chunk, '\n', sizeof chunk);
+        char *shorter = xasprintf("%s%s", program_cause(text->data, sandbox->cause), end != NULL ? end : "\n");
+        text->len = 0;
+        buf_puts(text, shorter);
+        free(shorter);
     }
-    return n > 0 || (n < 0 && errno == EINTR);
+    buf_add(text, chunk, n > 0 ? (size_t)n : 0);
+    return more;
 }
 
 int sandbox__wait(struct sandbox *sandbox, struct error *err)
 {
-    size_t length = 0;
+    struct buf text = {0};
     int status = STATUS_OK;
-    while (status == STATUS_OK && read_message(sandbox, &length)) {
+    while (status == STATUS_OK && read_message(sandbox, &text)) {
         status = sandbox->watch != NULL ? sandbox->watch(sandbox->ud, err) : STATUS_OK;
     }
     if (status != STATUS_OK) {
         kill(sandbox->pid, SIGKILL);
     }
-    sandbox->message[length > 0 && sandbox->message[length - 1] == ' ' ? length - 1 : length] = '\0';
+    program_cause(text.data, sandbox->cause);
+    buf_free(&text);
     close(sandbox->messages);
     while (waitpid(sandbox->pid, &sandbox->wait_status, 0) < 0 && errno == EINTR) {
     }

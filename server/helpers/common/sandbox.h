@@ -4,9 +4,8 @@
 #define COVEY_HELPERS_COMMON_SANDBOX_H
 
 #include "proto/core/core.h"
+#include "proto/core/program.h"
 #include <sys/types.h>
-
-enum { SANDBOX_MESSAGE_BYTES_MAX = 400 }; /* how much of the program's messages is kept */
 
 struct sandbox {
     int64_t memory_bytes; /* the address space of each process */
@@ -22,7 +21,7 @@ struct sandbox {
     pid_t pid;
     int messages;
     int wait_status;
-    char message[SANDBOX_MESSAGE_BYTES_MAX + 1]; /* on one line */
+    char cause[PROGRAM_CAUSE_BYTES]; /* from the program's messages */
 };
 
 /* Returns a private copy of the mounts at an open file or directory, or -1. Call it before sandbox__start(). */

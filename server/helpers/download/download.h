@@ -84,7 +84,6 @@ struct web_signed {
 /* Sends one request with an AWS signature for S3, over HTTP or HTTPS, without redirects. Any response is a success, and
  * its body is appended to `response`. */
 int web_send_signed(const struct web_signed *request, struct buf *response, struct web_answer *out, struct error *err);
-void url_add(struct buf *url, const char *text); /* escapes it as one segment or value */
 
 /* lxd.c, simplestreams.c, direct.c: resolve an `alias` on a server. *image has "fingerprint", "architecture", "size",
  * "filename", "created_at", "expires_at" (Unix seconds), "properties" and "files" [{"url", "size"}], where a size of -1

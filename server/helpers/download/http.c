@@ -579,12 +579,3 @@ int web_post_files(const char *url, const struct web_upload *files, size_t count
     buf_free(&text);
     return status;
 }
-
-void url_add(struct buf *url, const char *text)
-{
-    for (const char *c = text; *c != '\0'; c++) {
-        const bool plain = (*c >= 'a' && *c <= 'z') || (*c >= 'A' && *c <= 'Z') || (*c >= '0' && *c <= '9') ||
-                           strchr("-_.~", *c) != NULL;
-        buf_printf(url, plain ? "%c" : "%%%02X", (unsigned char)*c);
-    }
-}

@@ -1,6 +1,7 @@
 /* Servers with the `/1.0` API: LXD or covey. Requests have no client certificate, so they reach public images, and
  * private ones with a secret. */
 #include "download.h"
+#include "proto/core/url.h"
 #include <inttypes.h>
 #include <stdlib.h>
 #include <string.h>
@@ -20,14 +21,14 @@ static char *image_url(const json_t *in, const char *folder, const char *name, c
         len--;
     }
     buf_printf(&url, "%.*s/1.0/images%s/", (int)len, server, folder);
-    url_add(&url, name);
+    url_escape(&url, name);
     buf_puts(&url, rest);
     const char *const keys[] = {"project", "secret"};
     char before = '?';
     for (size_t i = 0; i < 2; i++) {
         if (*text_of(in, keys[i]) != '\0') {
             buf_printf(&url, "%c%s=", before, keys[i]);
-            url_add(&url, text_of(in, keys[i]));
+            url_escape(&url, text_of(in, keys[i]));
             before = '&';
         }
     }
@@ -106,9 +107,9 @@ static int wait_for_operation(const json_t *in, const json_t *operation, struct 
     int64_t code = 0;
     const json_t *metadata = json_object_get(operation, "metadata");
     buf_printf(&url, "%s/1.0/operations/", text_of(in, "server"));
-    url_add(&url, text_of(operation, "id"));
+    url_escape(&url, text_of(operation, "id"));
     buf_puts(&url, "/wait?timeout=20&secret=");
-    url_add(&url, text_of(metadata, "secret"));
+    url_escape(&url, text_of(metadata, "secret"));
     int status;
     do {
         json_decref(answer);
@@ -133,12 +134,12 @@ int lxd_push(const json_t *in, const struct web_upload *files, size_t count, str
     struct buf profiles = {0};
     size_t i;
     buf_printf(&url, "%s/1.0/images?project=", text_of(in, "server"));
-    url_add(&url, *text_of(in, "project") != '\0' ? text_of(in, "project") : "default");
+    url_escape(&url, *text_of(in, "project") != '\0' ? text_of(in, "project") : "default");
     buf_puts(&profiles, "X-LXD-profiles: ");
     json_array_foreach(json_object_get(in, "profiles"), i, profile)
     {
         buf_puts(&profiles, i > 0 ? "&profile=" : "profile=");
-        url_add(&profiles, json_string_value(profile) != NULL ? json_string_value(profile) : "");
+        url_escape(&profiles, json_string_value(profile) != NULL ? json_string_value(profile) : "");
     }
     char *fingerprint = xasprintf("X-LXD-fingerprint: %s", text_of(in, "fingerprint"));
     char *secret = xasprintf("X-LXD-secret: %s", text_of(in, "secret"));

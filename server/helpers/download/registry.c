@@ -4,6 +4,7 @@
 
 #include "manifest.h"
 
+#include "proto/core/url.h"
 #include <openssl/evp.h>
 #include <stdio.h>
 #include <stdlib.h>
@@ -100,10 +101,10 @@ static int request_token(struct session *session, const json_t *challenge, struc
     struct buf url = {0}, text = {0};
     struct web_answer answer;
     buf_printf(&url, "%s%cscope=", realm, strchr(realm, '?') != NULL ? '&' : '?');
-    url_add(&url, arena_printf(&session->arena, "repository:%s:pull", session->repository));
+    url_escape(&url, arena_printf(&session->arena, "repository:%s:pull", session->repository));
     if (*text_of(challenge, "service") != '\0') {
         buf_puts(&url, "&service=");
-        url_add(&url, text_of(challenge, "service"));
+        url_escape(&url, text_of(challenge, "service"));
     }
     const struct web_download download = {.url = url.data,
                                           .headers = headers,

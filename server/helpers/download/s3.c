@@ -2,6 +2,7 @@
  * parameter of a query has an "=", and they are sorted, because the query is signed as it is. */
 #include "store.h"
 
+#include "proto/core/url.h"
 #include "signature.h"
 #include <inttypes.h>
 #include <openssl/evp.h>
@@ -78,7 +79,7 @@ static char *make_url(const json_t *in, const char *object, const char *query)
     buf_puts(&url, text_of(in, "url"));
     for (const char *segment = strtok_r(copy, "/", &rest); segment != NULL; segment = strtok_r(NULL, "/", &rest)) {
         buf_puts(&url, "/");
-        url_add(&url, segment);
+        url_escape(&url, segment);
     }
     buf_printf(&url, "%s%s", str_empty(query) ? "" : "?", query != NULL ? query : "");
     free(copy);
@@ -182,7 +183,7 @@ static int s3_send(const json_t *in, struct s3_call *call, struct error *err)
 static void add_parameter(struct buf *query, const char *name, const char *value)
 {
     buf_printf(query, "%s%s=", query->len > 0 ? "&" : "", name);
-    url_add(query, value);
+    url_escape(query, value);
 }
 
 /* Fails unless the response has this element. A web server that is not S3 must not pass for an empty bucket. */

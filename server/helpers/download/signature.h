@@ -8,7 +8,7 @@
 
 struct signature_request {
     const char *method;
-    const char *url; /* escaped by url_add(); its parameters are sorted, and each has an "=" */
+    const char *url; /* escaped by url_escape(); its parameters are sorted, and each has an "=" */
     const char *region, *access_key, *secret_key;
     const char *session_token; /* may be empty */
     const struct buf *body;    /* or NULL */

@@ -1,6 +1,7 @@
 /* The simplestreams protocol of the public image servers. streams/v1/index.json names the product lists, a product has
  * versions, and a version has files. */
 #include "download.h"
+#include "proto/core/url.h"
 #include "server/model/instance_type.h"
 #include <stdlib.h>
 #include <string.h>
@@ -334,7 +335,7 @@ static char *server_url(const char *server, const char *path)
         char *segment = xasprintf("%.*s", (int)n, part);
         if (n > 0 && strcmp(segment, ".") != 0 && strcmp(segment, "..") != 0) {
             buf_puts(&url, "/");
-            url_add(&url, segment);
+            url_escape(&url, segment);
         }
         free(segment);
         part += n + (part[n] == '/');

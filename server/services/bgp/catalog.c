@@ -1,6 +1,7 @@
 /* See catalog.h. */
 #include "catalog.h"
 
+#include "proto/core/url.h"
 #include "server/agent/network/ip_addresses.h"
 #include "server/core/base/project.h"
 #include "server/services/instances/instance.h"
@@ -125,9 +126,8 @@ static int load_networks(struct loader *loader, struct error *err)
 static const char *url_in(const struct loader *loader, const struct bgp_network *network, const char *kind,
                           const char *address)
 {
-    const char *path = kind != NULL
-                           ? arena_printf(loader->arena, "/1.0/networks/%s/%s/%s", network->name, kind, address)
-                           : arena_printf(loader->arena, "/1.0/networks/%s", network->name);
+    const char *path = kind != NULL ? url_format(loader->arena, "/1.0/networks/%s/%s/%s", network->name, kind, address)
+                                    : url_format(loader->arena, "/1.0/networks/%s", network->name);
     return project_url(loader->arena, path, network->project);
 }
 
@@ -271,7 +271,7 @@ static int add_nic(struct loader *loader, const struct instance *instance, const
     }
     const struct bgp_network *network = bsearch(&stored.row.id, loader->networks, loader->network_count,
                                                 sizeof *loader->networks, compare_id_with_network);
-    const char *path = arena_printf(loader->arena, "/1.0/instances/%s", instance->name);
+    const char *path = url_format(loader->arena, "/1.0/instances/%s", instance->name);
     struct bgp_announcement announcement = {.owner = project_url(loader->arena, path, instance->project),
                                             .network = network,
                                             .member = instance->member,

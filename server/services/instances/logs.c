@@ -1,6 +1,7 @@
 /* Log files of an instance, which are on the member that it is on: lists and removals are asked of that member by the leader, a file is sent by that
  * member itself. */
 #include "handlers.h"
+#include "proto/core/url.h"
 #include "server/services/instances/access/holder.h"
 #include "server/agent/instance/logs.h"
 #include "server/core/base/project.h"
@@ -37,7 +38,7 @@ int list_instance_logs(struct rpc_call *call, const Covey__V1__ListInstanceLogsR
     covey__v1__list_instance_logs_response__init(out);
     out->urls = arena_alloc(arena, (list->n_names + 1) * sizeof *out->urls);
     for (size_t i = 0; i < list->n_names; i++) {
-        out->urls[out->n_urls++] = arena_printf(arena, "/1.0/instances/%s/logs/%s", instance->name, list->names[i]);
+        out->urls[out->n_urls++] = url_format(arena, "/1.0/instances/%s/logs/%s", instance->name, list->names[i]);
     }
     *response = out;
     return STATUS_OK;

@@ -1,7 +1,9 @@
 /* See answers.h. */
 #include "answers.h"
 
+#include "proto/core/url.h"
 #include <jansson.h>
+#include <stdlib.h>
 #include <string.h>
 #include <strings.h>
 
@@ -167,15 +169,11 @@ int maas_read_devices(const struct maas_answer *answer, const char *hwaddr, stru
     return STATUS_OK;
 }
 
-void maas_escape(struct buf *out, const char *text, size_t length)
+void maas_add_key_part(struct buf *out, const char *part)
 {
-    for (size_t i = 0; i < length; i++) {
-        if (text[i] != '\0' && strchr(ALPHANUMERIC "-._~", text[i]) != NULL) {
-            buf_add(out, &text[i], 1);
-        } else {
-            buf_printf(out, "%%%02X", (unsigned char)text[i]);
-        }
-    }
+    char *text = xasprintf("%.*s", (int)strcspn(part, ":"), part);
+    url_escape(out, text);
+    free(text);
 }
 
 static bool contains(const struct maas_answer *answer, const char *text, size_t length)
@@ -190,7 +188,7 @@ static bool reveals_key(const struct maas_answer *answer, const char *api_key)
     for (const char *part = api_key; !found && *part != '\0'; part += strspn(part, ":")) {
         const size_t length = strcspn(part, ":");
         struct buf escaped = {0};
-        maas_escape(&escaped, part, length);
+        maas_add_key_part(&escaped, part);
         found = contains(answer, part, length) || contains(answer, escaped.data, escaped.len);
         buf_free(&escaped);
         part += length;

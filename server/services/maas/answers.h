@@ -62,7 +62,7 @@ int maas_read_interface(const struct maas_answer *answer, struct maas_interface 
  * a request, and UNAVAILABLE for the rest. A body that contains a part of `api_key` is not quoted. */
 int maas_read_failure(const struct maas_answer *answer, const char *api_key, struct error *err);
 
-/* Appends `text` with percent-encoding, for a query, a form or the OAuth header. */
-void maas_escape(struct buf *out, const char *text, size_t length);
+/* Appends the part of an API key that ends at the next ":", escaped for OAuth. */
+void maas_add_key_part(struct buf *out, const char *part);
 
 #endif

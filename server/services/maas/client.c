@@ -1,6 +1,7 @@
 /* See client.h. */
 #include "client.h"
 
+#include "proto/core/url.h"
 #include "server/agent/images/download.h"
 #include "server/core/base/daemon.h"
 #include "server/services/config/watch.h"
@@ -75,7 +76,7 @@ static void add_authorization(struct buf *out, const char *api_key)
     for (size_t i = 0; i < sizeof openings / sizeof *openings; i++) {
         const size_t length = strcspn(part, ":");
         buf_puts(out, openings[i]);
-        maas_escape(out, part, length);
+        maas_add_key_part(out, part);
         buf_puts(out, "\", ");
         part += length + (part[length] == ':');
     }
@@ -88,7 +89,7 @@ static void add_fields(struct buf *out, const char *const *fields)
     for (; fields != NULL && fields[0] != NULL; fields += 2) {
         if (fields[1] != NULL) {
             buf_printf(out, "%s%s=", separator, fields[0]);
-            maas_escape(out, fields[1], strlen(fields[1]));
+            url_escape(out, fields[1]);
             separator = "&";
         }
     }

@@ -1,5 +1,6 @@
 /* covey.v1.Networks: reading. Lists and objects are made on the member that was asked: the managed part comes from the leader (by an internal call that is
  * routed there), the interfaces from its own host. create.c and update.c change networks. Handlers run on worker threads. */
+#include "proto/core/url.h"
 #include "proto/rpc/roles.h"
 #include "server/core/base/conceal.h"
 #include "server/services/networks/addresses/addresses.h"
@@ -36,7 +37,7 @@ struct lookup {
 
 void network_lifecycle(struct rpc_call *call, const char *action, const char *project, const char *name, const char *old_name)
 {
-    const char *source = project_url(rpc_arena(call), arena_printf(rpc_arena(call), "/1.0/networks/%s", name), project);
+    const char *source = project_url(rpc_arena(call), url_format(rpc_arena(call), "/1.0/networks/%s", name), project);
     struct buf context = {0};
     if (old_name != NULL) {
         buf_puts(&context, "{\"old_name\":");
@@ -237,7 +238,7 @@ static int list_networks(struct rpc_call *call, const Covey__V1__ListNetworksReq
     } else {
         out->urls = arena_alloc(arena, (total + 1) * sizeof *out->urls);
         for (size_t i = 0; i < total; i++) {
-            out->urls[out->n_urls++] = project_url(arena, arena_printf(arena, "/1.0/networks/%s", all[i]->name), request->all_projects ? all[i]->project : project);
+            out->urls[out->n_urls++] = project_url(arena, url_format(arena, "/1.0/networks/%s", all[i]->name), request->all_projects ? all[i]->project : project);
         }
     }
     *response = out;

@@ -3,6 +3,7 @@
 #include "join.h"
 
 #include "covey/v1/storage.pb-c.h"
+#include "proto/core/url.h"
 #include "server/core/events/events.h"
 #include "remote.h"
 #include "rules.h"
@@ -197,7 +198,7 @@ static int make(struct daemon *daemon, struct join *join, struct join_objects *o
             set_text(json_object_get(object, "config"), made->config[k]->key, made->config[k]->value);
         }
         if (json_is_true(json_object_get(object, "made"))) {
-            char *source = arena_printf(&join->arena, "/1.0/storage-pools/%s", json_string_value(json_object_get(object, "name")));
+            char *source = url_format(&join->arena, "/1.0/storage-pools/%s", json_string_value(json_object_get(object, "name")));
             events_lifecycle("storage-pool-created", source, NULL, join->requestor, NULL, NULL);
         }
         crash_point("join:making");

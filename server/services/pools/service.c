@@ -1,6 +1,7 @@
 /* covey.v1.StoragePools: reading, changing keys, usage of the disk; create.c makes and removes. All handlers run on the leader, on worker threads. */
 #include "pools.h"
 
+#include "proto/core/url.h"
 #include "proto/rpc/roles.h"
 #include "server/core/base/change.h"
 #include "server/core/base/mask.h"
@@ -104,7 +105,7 @@ static int list_pools(struct rpc_call *call, const Covey__V1__ListStoragePoolsRe
     } else {
         out->urls = arena_alloc(in.arena, (in.count + 1) * sizeof *out->urls);
         for (size_t i = 0; i < in.count; i++) {
-            out->urls[out->n_urls++] = arena_printf(in.arena, "/1.0/storage-pools/%s", in.pools[i]->name);
+            out->urls[out->n_urls++] = url_format(in.arena, "/1.0/storage-pools/%s", in.pools[i]->name);
         }
     }
     *response = out;

@@ -1,6 +1,7 @@
 /* covey.v1.NetworkZones: the zones. records.c has their records. All handlers run on the leader. */
 #include "covey/v1/network_zone.rpc.h"
 #include "proto/core/hint.h"
+#include "proto/core/url.h"
 #include "proto/rpc/roles.h"
 #include "server/cluster/noun.h"
 #include "server/core/base/change.h"
@@ -49,7 +50,7 @@ static int fill_used_by(struct sql *sql, const struct zone_work *work, Zone *zon
         zone->name);
     while (sql_next(rows)) {
         if (rpc_sees(work->caller, sql_text(rows, 1))) {
-            const char *path = arena_printf(work->arena, "/1.0/networks/%s", sql_text(rows, 0));
+            const char *path = url_format(work->arena, "/1.0/networks/%s", sql_text(rows, 0));
             zone->used_by = (char **)arena_grow(work->arena, (void *)zone->used_by, zone->n_used_by, sizeof(char *));
             zone->used_by[zone->n_used_by++] = project_url(work->arena, path, sql_text(rows, 1));
         }

@@ -113,14 +113,7 @@ int zone_read_changes(void *map, size_t count, struct arena *arena, struct setti
 
 char *zone_url(struct arena *arena, const char *zone, const char *record, const char *project)
 {
-    struct buf path = {0};
-    buf_puts(&path, "/1.0/network-zones/");
-    url_escape_segment(&path, zone);
-    if (record != NULL) {
-        buf_puts(&path, "/records/");
-        url_escape_segment(&path, record);
-    }
-    char *url = project_url(arena, arena_strdup(arena, path.data), project);
-    buf_free(&path);
-    return url;
+    const char *path = record != NULL ? url_format(arena, "/1.0/network-zones/%s/records/%s", zone, record)
+                                      : url_format(arena, "/1.0/network-zones/%s", zone);
+    return project_url(arena, path, project);
 }

@@ -58,6 +58,8 @@ static void test_error(void **state)
     assert_true(err.not_leader);
     assert_int_equal(err.leader, 7);
     assert_false(error_set(&err, STATUS_OK, "%s", "") || err.not_leader);
+    error_set(&err, STATUS_NOT_FOUND, "\"%.4s\" %s", "b\xc3\xbc\xc3\xbc", "\xe2\x82\xac\xe2\x82");
+    assert_string_equal(err.text, "\"b\xc3\xbc?\" \xe2\x82\xac??"); /* cut characters would be invalid UTF-8 */
     char longer[3000];
     memset(longer, 'a', sizeof(longer) - 1);
     longer[sizeof(longer) - 1] = 0;

@@ -81,6 +81,10 @@ static void test_cause(void **state)
     char *flood = xasprintf("%01000d\nerror: full", 0);
     assert_string_equal(program_cause(flood, cause), "error: full");
     free(flood);
+    char *long_path = xasprintf("write failed on \"/%01000d\": No space left on device\nrsync error: code 11", 0);
+    assert_true(str_prefix(program_cause(long_path, cause), "write failed on \"/000"));
+    assert_non_null(strstr(cause, "000\": No space left on device"));
+    free(long_path);
 }
 
 static void test_group_and_session(void **state)

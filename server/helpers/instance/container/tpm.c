@@ -5,6 +5,7 @@
 #include "background.h"
 #include "commands.h"
 #include "machine_tpm.h"
+#include "proto/core/program.h"
 #include <errno.h>
 #include <fcntl.h>
 #include <grp.h>
@@ -24,7 +25,7 @@ enum {
     TRIES = 4, /* the kernel may time out on a busy host */
     LOOK_MS = 5,
     NUMBERS_BYTES = 32,
-    LOG_BYTES = 512,
+    LOG_BYTES = 1 << 20,
     MESSAGE_BYTES = 4096, /* the kernel's maximum */
     HEAD_BYTES = 10,
 };
@@ -213,7 +214,6 @@ static int wait_for_device(const json_t *in, unsigned number, pid_t pid, int64_t
 static int create_device(const json_t *in, int maker, int64_t until, struct error *err)
 {
     struct relay_report result = {.err = ERROR_INIT};
-    char log[LOG_BYTES];
     int report[2];
     if (pipe2(report, O_CLOEXEC) < 0) {
         return error_errno(err, errno, "Failed to start a TPM");
@@ -236,8 +236,13 @@ static int create_device(const json_t *in, int maker, int64_t until, struct erro
         waitpid(pid, NULL, 0);
     }
     unlink(helper__text(in, "lock"));
-    return error_set(err, result.err.code, "The TPM does not work: %s%s%s", result.err.text,
-                     read_file(helper__text(in, "log"), log, sizeof log) ? ": " : "", log);
+    struct buf log = {0};
+    char cause[PROGRAM_CAUSE_BYTES];
+    file_read(helper__text(in, "log"), LOG_BYTES, &log, ERROR_IGNORED);
+    program_cause(log.data, cause);
+    buf_free(&log);
+    return error_set(err, result.err.code, "The TPM does not work: %s%s%s", result.err.text, *cause != '\0' ? ": " : "",
+                     cause);
 }
 
 int helper__tpm(const json_t *in, json_t *out, struct error *err)

@@ -2,6 +2,7 @@
 #include "acl_users.h"
 #include "covey/v1/network_acl.rpc.h"
 #include "proto/core/hint.h"
+#include "proto/core/url.h"
 #include "server/core/base/change.h"
 #include "server/core/base/etag.h"
 #include "server/core/base/project.h"
@@ -113,7 +114,7 @@ static int list_acls(struct rpc_call *call, const Covey__V1__ListNetworkAclsRequ
     out->urls = arena_alloc(work.arena, (work.count + 1) * sizeof *out->urls);
     for (size_t i = 0; i < work.count; i++) {
         out->urls[out->n_urls++] =
-            project_url(work.arena, arena_printf(work.arena, "/1.0/network-acls/%s", work.acls[i]->name),
+            project_url(work.arena, url_format(work.arena, "/1.0/network-acls/%s", work.acls[i]->name),
                         work.all_projects ? work.acls[i]->project : work.project);
     }
     return STATUS_OK;
@@ -140,8 +141,7 @@ static int get_acl(struct rpc_call *call, const Covey__V1__GetNetworkAclRequest 
 
 static void emit_event(struct rpc_call *call, const char *action, const struct acl_work *work, const char *name)
 {
-    const char *source =
-        project_url(work->arena, arena_printf(work->arena, "/1.0/network-acls/%s", name), work->project);
+    const char *source = project_url(work->arena, url_format(work->arena, "/1.0/network-acls/%s", name), work->project);
     events_lifecycle(action, source, work->project, rpc_caller(call), NULL, NULL);
 }
 

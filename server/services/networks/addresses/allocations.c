@@ -1,5 +1,6 @@
 /* GET /1.0/network-allocations: which addresses are in use in managed networks, and by what. Runs on the leader. */
 #include "addresses.h"
+#include "proto/core/url.h"
 #include "server/cluster/agents.h"
 #include "server/cluster/members.h"
 #include "server/core/base/project.h"
@@ -129,7 +130,7 @@ static int add_nics(struct sql *sql, const struct listing *listing, struct liste
         if (!rpc_sees(listing->caller, sql_text(rows, 1))) {
             continue;
         }
-        const char *path = arena_printf(listing->arena, "/1.0/instances/%s", sql_text(rows, 0));
+        const char *path = url_format(listing->arena, "/1.0/instances/%s", sql_text(rows, 0));
         const struct nic nic = {.hwaddr = copy_column(listing, rows, 2),
                                 .url = project_url(listing->arena, path, sql_text(rows, 1)),
                                 .fixed = {copy_column(listing, rows, 3), copy_column(listing, rows, 4)}};
@@ -160,7 +161,7 @@ static int add_allocated(struct sql *sql, const struct listing *listing, const s
             add_allocation(listing, network, "network", lease->address, network_url(listing, network, ""), "");
         } else if (lease->instance != NULL && rpc_sees(listing->caller, lease->project) &&
                    (listing->project == NULL || str_eq(listing->project, lease->project))) {
-            const char *path = arena_printf(listing->arena, "/1.0/instances/%s", lease->instance);
+            const char *path = url_format(listing->arena, "/1.0/instances/%s", lease->instance);
             add_allocation(listing, network, "instance", lease->address,
                            project_url(listing->arena, path, lease->project), lease->hwaddr);
         }

@@ -8,6 +8,7 @@
 #include "failover_addresses.h"
 #include "ovn_drain.h"
 #include "proto/core/hint.h"
+#include "proto/core/url.h"
 #include "proxy_ports.h"
 #include "server/core/base/change.h"
 #include "server/core/base/etag.h"
@@ -154,7 +155,7 @@ static int read_balancers(struct sql *sql, void *ud, struct error *err)
 
 static char *path_of(const struct balancer_work *work, const char *address)
 {
-    return arena_printf(work->arena, "/1.0/networks/%s/load-balancers/%s", work->network_name, address);
+    return url_format(work->arena, "/1.0/networks/%s/load-balancers/%s", work->network_name, address);
 }
 
 static int list_balancers(struct rpc_call *call, const Covey__V1__ListNetworkLoadBalancersRequest *request,

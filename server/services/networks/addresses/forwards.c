@@ -3,6 +3,7 @@
 #include "covey/v1/network_forward.rpc.h"
 #include "external_subnets.h"
 #include "failover_addresses.h"
+#include "proto/core/url.h"
 #include "proxy_ports.h"
 #include "server/cluster/members.h"
 #include "server/core/base/change.h"
@@ -95,7 +96,7 @@ static int read_forwards(struct sql *sql, void *ud, struct error *err)
 
 static char *forward_url(const struct forward_work *work, const char *address)
 {
-    const char *path = arena_printf(work->arena, "/1.0/networks/%s/forwards/%s", work->network, address);
+    const char *path = url_format(work->arena, "/1.0/networks/%s/forwards/%s", work->network, address);
     return project_url(work->arena, path, work->stored.project);
 }
 

@@ -3,11 +3,14 @@
 #include "peers.h"
 
 #include "covey/v1/network_peer.rpc.h"
+#include "proto/core/url.h"
 #include "server/core/base/change.h"
 #include "server/core/base/etag.h"
 #include "server/core/base/mask.h"
 #include "server/core/base/project.h"
 #include "server/core/events/events.h"
+#include "server/model/ovn_rules.h"
+#include "server/model/project_name.h"
 #include "server/services/networks/addresses/balancers.h"
 #include "server/services/networks/delivery/rules.h"
 #include "server/services/networks/read/ovn_wait.h"
@@ -15,8 +18,6 @@
 
 #include <stdlib.h>
 #include <string.h>
-
-enum { PROJECT_NAME_BYTES_MAX = 255 };
 
 typedef Covey__V1__NetworkPeer Peer;
 
@@ -152,7 +153,7 @@ static int fill_used_by(struct sql *sql, struct peer_work *work, struct error *e
         "SELECT name, content FROM networks_acls WHERE project_id = ?1 AND instr(content, '@' || ?2) ORDER BY name",
         "is", work->network.project_id, work->network_name);
     while (sql_next(rows)) {
-        const char *path = arena_printf(work->arena, "/1.0/network-acls/%s", sql_text(rows, 0));
+        const char *path = url_format(work->arena, "/1.0/network-acls/%s", sql_text(rows, 0));
         struct acl_visit visit = {work, project_url(work->arena, path, work->network.project)};
         const Covey__V1__NetworkAcl *acl = acl_read(sql_text(rows, 0), sql_text(rows, 1), work->arena, err);
         if (acl == NULL || acl_each_named_subject(acl, note_user, &visit, err) != STATUS_OK) {
@@ -210,7 +211,7 @@ static int read_peers(struct sql *sql, void *ud, struct error *err)
 
 static char *path_of(const struct peer_work *work, const char *name)
 {
-    return arena_printf(work->arena, "/1.0/networks/%s/peers/%s", work->network_name, name);
+    return url_format(work->arena, "/1.0/networks/%s/peers/%s", work->network_name, name);
 }
 
 static int list_peers(struct rpc_call *call, const Covey__V1__ListNetworkPeersRequest *request,
@@ -312,11 +313,11 @@ static int check_creation(const Covey__V1__CreateNetworkPeerRequest *request, st
     if (str_empty(request->target_network)) {
         return error_set(err, STATUS_INVALID_ARGUMENT, "Target network is required");
     }
-    if (network_name_check(request->target_network, err) != STATUS_OK) {
+    if (ovn_network_name_check(request->target_network, err) != STATUS_OK) {
         return error_prefix(err, "Invalid target_network");
     }
-    if (strlen(request->target_project) > PROJECT_NAME_BYTES_MAX || !str_plain(request->target_project)) {
-        return error_set(err, STATUS_INVALID_ARGUMENT, "Invalid target_project: it must be the name of a project");
+    if (!str_empty(request->target_project) && project_name_check(request->target_project, err) != STATUS_OK) {
+        return error_prefix(err, "Invalid target_project");
     }
     if (str_eq(request->name, "internal") || str_eq(request->name, "external")) {
         return error_set(err, STATUS_INVALID_ARGUMENT,
