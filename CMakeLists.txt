@@ -10,6 +10,7 @@ set(CMAKE_EXPORT_COMPILE_COMMANDS ON) # tests/lint reads it
 option(COVEY_SERVER "Build the daemon, the gateway and the command line, too" ${PROJECT_IS_TOP_LEVEL})
 option(COVEY_WERROR "Treat warnings as errors, as tests/run does: other compilers than its own find others" OFF)
 option(COVEY_FUZZ "Build the fuzz targets (clang)" OFF)
+option(COVEY_COVERAGE "Count the lines and branches that run, for tests/coverage" OFF)
 set(COVEY_SANITIZE "" CACHE STRING "Sanitizers for -fsanitize=, e.g. address,undefined or thread")
 if(NOT CMAKE_BUILD_TYPE)
   set(CMAKE_BUILD_TYPE RelWithDebInfo)
@@ -91,6 +92,15 @@ if(COVEY_SANITIZE)
   endif()
   add_compile_options(-fsanitize=${COVEY_SANITIZE} -fno-omit-frame-pointer -g)
   add_link_options(-fsanitize=${COVEY_SANITIZE})
+endif()
+
+if(COVEY_COVERAGE)
+  # Three programs run inside guests, where they must not write their counts. Neither may a helper that is about to
+  # execute a guest's program, which GCC's own versions of fork and exec would do.
+  set(counted "$<NOT:$<IN_LIST:$<TARGET_PROPERTY:NAME>,covey-init$<SEMICOLON>covey-agent$<SEMICOLON>covey_guest_checker>>")
+  add_compile_options("$<${counted}:--coverage>" -fprofile-update=atomic -fno-builtin-fork -fno-builtin-execv
+    -fno-builtin-execve -fno-builtin-execvp)
+  add_link_options(--coverage)
 endif()
 
 if(COVEY_FUZZ)
