@@ -34,7 +34,7 @@ SLOWEST_SHOWN = 10
 SKIPPED = 77  # exit status of a scenario
 TIME_FACTOR = {"asan": 4, "tsan": 8, "arm64": 8, "timers": 6}  # for the time limits in slow builds and worlds
 OWN_BUILDS = ("debian13", "asan", "tsan")
-WORLDS = ("single", "timers", *OWN_BUILDS)
+WORLDS = ("single", "timers", "names", *OWN_BUILDS)
 
 
 @functools.cache

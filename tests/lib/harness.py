@@ -301,9 +301,10 @@ class Member:
     # --- commands ----------------------------------------------------------------------------------------------------------------
 
     def run(self, command, stdin=None, check=True, env=None, seconds=COMMAND_SECONDS):
-        command = worlds.CURRENT.command(command)
+        command, stdin = worlds.CURRENT.command(command, stdin)
         result = subprocess.run(command, input=stdin, env=dict(self.environment(), **(env or {})), text=True,
                                 capture_output=True, timeout=seconds, check=False)
+        result.stdout, result.stderr = worlds.CURRENT.output(result.stdout), worlds.CURRENT.output(result.stderr)
         if check and result.returncode:
             raise AssertionError(f"{' '.join(command)} on {self.name}: exit {result.returncode}\n{result.stdout}{result.stderr}")
         return result
@@ -364,13 +365,14 @@ class Member:
             document["profiles"] = [{"name": "default", "devices": {"root": {"path": "/", "pool": "default", "type": "disk"}}}]
         document["cluster"] = {"server_name": self.name, "enabled": True}
         self.preseed(document)
+        worlds.CURRENT.bootstrapped(self.rest)
         return self
 
     def token(self, name):
         """A join token for `name` made by this member, as a client builds it from the operation."""
         import base64
         data = self.rest.post("/1.0/cluster/members", {"server_name": name}, wait=False)["metadata"]
-        text = {"server_name": data["serverName"], "fingerprint": data["fingerprint"], "addresses": data["addresses"],
+        text = {"server_name": worlds.CURRENT.member_name(data["serverName"]), "fingerprint": data["fingerprint"], "addresses": data["addresses"],
                 "secret": data["secret"], "expires_at": data["expiresAt"]}
         return base64.b64encode(json.dumps(text).encode()).decode()
 

@@ -45,6 +45,10 @@ class Reply:
         return self.json["metadata"]
 
 
+def _for_scenario(data):
+    return worlds.CURRENT.output(data.decode(errors="surrogateescape")).encode(errors="surrogateescape")
+
+
 class _UnixConnection(http.client.HTTPConnection):
     def __init__(self, path, timeout):
         super().__init__("localhost", timeout=timeout)
@@ -123,6 +127,8 @@ class Client:
             self.connection = connection
         else:
             connection.close()
+        if reply.headers.get("Content-Type", "").startswith(("application/json", "text/plain")):
+            reply.body = _for_scenario(reply.body)
         return reply
 
     def call(self, method, path, body=None, headers=None, timeout=None, wait=True):
@@ -166,7 +172,7 @@ class Client:
         return done
 
     def websocket(self, path, timeout=None):
-        return WebSocket(self.connect(timeout), path)
+        return WebSocket(self.connect(timeout), worlds.CURRENT.request("GET", path, None)[1])
 
     def close(self):
         if self.connection:
@@ -304,7 +310,7 @@ class EventStream:
                     self.error = ConnectionError("closed by the server")
                     self.changed.notify_all()
                     return
-                self.events.append(json.loads(payload))
+                self.events.append(json.loads(_for_scenario(payload)))
                 self.changed.notify_all()
 
     def matching(self, predicate):
@@ -426,4 +432,4 @@ def execute(client, instance, command, stdin=b"", seconds=REQUEST_SECONDS, **fie
     for name in ("1", "2"):
         if outputs.get(name, (b"", "nothing"))[1] != "barrier":
             raise AssertionError(f"stream {name} of {command} ended with {outputs.get(name, ('', 'nothing'))[1]}")
-    return code, outputs["1"][0], outputs["2"][0]
+    return code, _for_scenario(outputs["1"][0]), _for_scenario(outputs["2"][0])

@@ -18,6 +18,7 @@ CLONE_NEWNET = 0x40000000
 MS_BIND, MS_MOVE, MS_REC, MS_PRIVATE, MS_SHARED = 0x1000, 0x2000, 0x4000, 0x40000, 0x100000
 MNT_DETACH = 2
 SCRATCH = "/run/covey-test-host"
+LXC_SNIPPETS = "/usr/share/lxc/config/common.conf.d"
 
 TIME_ZONE = "America/St_Johns"  # its offset is not a whole hour, and it has daylight saving time
 ID_RANGES = "alice:100000:65536\nroot:1000000:1000000000\n"
@@ -96,6 +97,8 @@ def enter(real_network=False):
         os.makedirs(path, exist_ok=True)
         _mount("tmpfs", path, "tmpfs", options="mode=0755")
     _private_etc()
+    if os.path.isdir(LXC_SNIPPETS) and not os.path.exists("/var/lib/lxcfs/proc"):  # The doctor reports a stopped lxcfs.
+        _mount("tmpfs", LXC_SNIPPETS, "tmpfs", options="mode=0755")
     if not real_network:
         _private_network()
     _mount("", "/", flags=MS_SHARED | MS_REC)

@@ -1,7 +1,11 @@
 """Runs an unchanged scenario under other conditions. COVEY_WORLD names the world, which rewrites what the harness sends
 to covey. Worlds that only use another build need nothing here."""
+import contextlib
+import json
 import os
 import re
+
+import awkward_names
 
 
 class World:
@@ -16,11 +20,23 @@ class World:
         """Returns the method, the path and the body to send."""
         return method, path, body
 
-    def command(self, words):
-        return words
+    def command(self, words, stdin):
+        """Returns the command to run and its input."""
+        return words, stdin
 
     def preseed(self, document):
         return document
+
+    def member_name(self, name):
+        """The name by which the daemons know a member."""
+        return name
+
+    def bootstrapped(self, client):
+        """Called when a server has been initialized."""
+
+    def output(self, text):
+        """Returns a command's output or a JSON response as the scenario expects it."""
+        return text
 
 
 class SingleServer(World):
@@ -43,8 +59,8 @@ class SingleServer(World):
                 body = body | {"config": self.pending.pop(key) | (body.get("config") or {})}
         return method, path, body
 
-    def command(self, words):
-        return re.sub(rf"\0--target[\0=]{self.MEMBER}(?=\0|$)", "", "\0".join(map(str, words))).split("\0")
+    def command(self, words, stdin):
+        return re.sub(rf"\0--target[\0=]{self.MEMBER}(?=\0|$)", "", "\0".join(map(str, words))).split("\0"), stdin
 
     def preseed(self, document):
         return {key: value for key, value in document.items() if key != "cluster"}
@@ -65,9 +81,9 @@ class DefaultTimers(World):
     def request(self, method, path, body):
         return method, path, self.preseed(body) if path == "/1.0" and isinstance(body, dict) else body
 
-    def command(self, words):
+    def command(self, words, stdin):
         settings = (str(word).partition("=") for word in words)
-        return [key + sign + self._value(key, value) for key, sign, value in settings]
+        return [key + sign + self._value(key, value) for key, sign, value in settings], stdin
 
     def preseed(self, document):
         if not document.get("config"):
@@ -75,4 +91,51 @@ class DefaultTimers(World):
         return document | {"config": {key: self._value(key, value) for key, value in document["config"].items()}}
 
 
-CURRENT = {"single": SingleServer, "timers": DefaultTimers}.get(os.environ.get("COVEY_WORLD"), World)()
+class AwkwardNames(World):
+    """Objects have the longest and strangest names that their types accept. A project with such a name stands in for
+    the default project, whose images, profiles and networks it shares."""
+
+    def __init__(self):
+        self.names = awkward_names.Names()
+
+    def request(self, method, path, body):
+        path, kind = self.names.path(path)
+        return method, path, self.names.document(body, kind) if isinstance(body, dict) else body
+
+    def command(self, words, stdin):
+        words = [str(word) for word in words]
+        start = next((index + 1 for index, word in enumerate(words[:4])
+                      if os.path.basename(word) in ("covey", "lxc", "incus")), None)
+        if start is None:
+            return words, stdin
+        arguments, kind = self.names.command(words[start:])
+        if stdin and {"edit", "create", "init", "launch"} & set(arguments) and not {"admin", "--"} & set(arguments):
+            import yaml
+            with contextlib.suppress(yaml.YAMLError):  # Scenarios also send broken documents.
+                if isinstance(document := yaml.safe_load(stdin), dict):
+                    stdin = yaml.safe_dump(self.names.document(document, kind), sort_keys=False)
+        return words[:start] + arguments, stdin
+
+    def preseed(self, document):
+        kinds = {"storage_pools": "pool", "networks": "network", "profiles": "profile", "projects": "project"}
+        return {key: [self.names.document(item, kinds[key]) for item in value] if key in kinds
+                else self.names.document(value) for key, value in document.items()}
+
+    def member_name(self, name):
+        return self.names.name("member", name)
+
+    def bootstrapped(self, client):
+        project = self.names.lengthen("project", "default")
+        shared = dict.fromkeys(("features.images", "features.profiles", "features.networks"), "false")
+        client.post("/1.0/projects", {"name": project, "config": shared})
+        self.names.default_project = project
+
+    def output(self, text):
+        if text.startswith(("{", "[")) and awkward_names.START in text:
+            with contextlib.suppress(ValueError):
+                self.names.check_urls(json.loads(text))
+        return awkward_names.restore(text)
+
+
+WORLDS = {"single": SingleServer, "timers": DefaultTimers, "names": AwkwardNames}
+CURRENT = WORLDS.get(os.environ.get("COVEY_WORLD"), World)()
