@@ -294,6 +294,8 @@ int bind_message(struct request *r, ProtobufCMessage **out, struct error *err)
 
     protobuf_c_message_init(input, message);
     int rc = set_query(r, info, message, err);
+    if (rc == STATUS_OK && route->rule->body && query_field(info, "to_project") != NULL) /* only the body's project is a destination */
+        rc = codec_set_text(message, "project", "", &r->arena, err);
     if (rc == STATUS_OK && route->rule->body) {
         rc = set_body(r, message, err);
         if (rc == STATUS_OK)
