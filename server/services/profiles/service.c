@@ -32,6 +32,7 @@ struct work {
     bool patch;
     bool hosts_agree; /* … of its instances to the change, or need not be asked */
     struct spec spec;
+    struct settings changes; /* the request's keys, with the empty values that remove keys */
     bool full; /* objects, not only names */
     bool everywhere; /* in all projects that the caller sees */
     Covey__V1__Profile **profiles;
@@ -281,6 +282,7 @@ static int update_write(struct sql *sql, void *ud, struct buf *result, struct er
         spec_overlay(&next, &now, work->arena);
     }
     spec_overlay(&next, &work->spec, work->arena);
+    changes_apply(&next.config, &work->changes, work->arena);
     const struct profile_admission admission = {.project = work->project, .name = work->name, .id = used ? id : 0, .now = &now, .next = &next};
     if (admission_check_profile(sql, &admission, work->arena, err) != STATUS_OK) {
         return err->code;
@@ -316,6 +318,7 @@ static int read_next(struct sql *sql, void *ud, struct error *err)
         spec_overlay(&in->next, &in->now, in->work->arena);
     }
     spec_overlay(&in->next, &in->work->spec, in->work->arena);
+    changes_apply(&in->next.config, &in->work->changes, in->work->arena);
     return STATUS_OK;
 }
 
@@ -396,6 +399,7 @@ static int update_profile(struct rpc_call *call, const Covey__V1__UpdateProfileR
     }
     settings_from_map(&work.spec.config, request->config, request->n_config, work.arena);
     devices_from_map(&work.spec.devices, request->devices, request->n_devices, work.arena);
+    changes_from_map(&work.changes, request->config, request->n_config, work.arena);
     return change_start(call, &update, &work, sizeof work, err);
 }
 

@@ -4,6 +4,7 @@ import os
 import re
 import socket
 import subprocess
+import time
 
 from harness import PASSWORD, Cluster, client_certificate, execute, main, needs_covey, refused, test, wait_until
 from host_cluster import HostCluster, pid_of, run_inside
@@ -79,11 +80,10 @@ def check_quotas(rest):
 
 def check_token_expiry(member):
     def redeem(name, is_late):
-        operation = member.rest.post("/1.0/certificates", {"type": "client", "name": name, "token": True}, wait=False)
-        if is_late:
-            wait_until(lambda: name not in member.covey("config", "trust", "list-tokens").stdout, 30, "the expiry")
-        member.tls(cert=client_certificate(name)).post(
-            "/1.0/certificates", {"type": "client", "password": operation["metadata"]["secret"]})
+        token = member.covey("config", "trust", "add", "--name", name, "--quiet").stdout.split()[-1]
+        expired = time.time() + 2
+        wait_until(lambda: not is_late or time.time() > expired, 30, "the end of a token's second")
+        member.tls(cert=client_certificate(name)).post("/1.0/certificates", {"type": "client", "password": token})
     member.rest.patch("/1.0", config("core.remote_token_expiry", "1H"))
     redeem("punctual", is_late=False)
     member.rest.patch("/1.0", config("core.remote_token_expiry", "1S"))
@@ -101,11 +101,15 @@ def check_trust_password(member):
 def check_removal(rest):
     """An empty value in a PATCH removes the key, whatever the type of object."""
     rest.post("/1.0/instances", {"name": "c", "source": {"type": "none"}})
-    rest.post("/1.0/networks", {"name": "br0", "config": {"ipv4.address": "none", "ipv6.address": "none"}})
+    rest.post("/1.0/networks", {"name": "br0", "config": {"ipv4.address": "10.91.0.1/24", "ipv6.address": "none"}})
+    rest.post("/1.0/networks/br0/forwards", {"listen_address": "192.0.2.1"})
     for collection in ("network-acls", "network-zones", "storage-pools/default/volumes/custom"):
         rest.post(f"/1.0/{collection}", {"name": "a"})
+    rest.post("/1.0/network-zones/a/records", {"name": "a"})
     for path in ("", "/projects/t", "/profiles/default", "/instances/c", "/networks/br0", "/network-acls/a",
-                 "/network-zones/a", "/storage-pools/default", "/storage-pools/default/volumes/custom/a"):
+                 "/network-zones/a", "/storage-pools/default", "/storage-pools/default/volumes/custom/a",
+                 "/networks/br0/forwards/192.0.2.1", "/network-zones/a/records/a", "/cluster/members/node1",
+                 "/storage-pools/default/volumes/container/c"):
         for value in ("set", ""):
             rest.patch(f"/1.0{path}", config("user.note", value))
             assert rest.get(f"/1.0{path}")["config"].get("user.note") == (value or None), path
