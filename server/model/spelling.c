@@ -62,6 +62,16 @@ int spelling_check_size(const char *value, const char *stored, const char *unit,
     return value[strspn(value, DIGITS)] == '\0' ? error_hint(err, "did you mean %s%s?", value, unit) : (int)err->code;
 }
 
+int spelling_check_unit(const char *name, const char *value, struct error *err)
+{
+    const bool is_size = words_contain("size volume.size limits.disk limits.memory images.max_unpacked_size", name);
+    if (!is_size || str_empty(value) || value[strspn(value, DIGITS)] != '\0' ||
+        spelling_check_size(value, NULL, str_eq(name, "limits.memory") ? "MiB" : "GiB", err) == STATUS_OK) {
+        return STATUS_OK;
+    }
+    return error_prefix(err, "Invalid %s", name);
+}
+
 /* ---- durations ---- */
 
 /* "m" and "M" are absent, because keys disagree about them. */
@@ -167,6 +177,9 @@ static bool is_valid(const struct key_table *table, const char *name, const char
 
 const char *spelling_normalize(const struct key_table *table, const char *name, const char *value, struct arena *arena)
 {
+    if (table == &server_keys && !str_prefix(name, "user.") && str_prefix(value, BYTE_ORDER_MARK "-----BEGIN ")) {
+        return value + strlen(BYTE_ORDER_MARK); /* only some parsers of PEM skip it */
+    }
     const char *trimmed = spelling_trim(value, arena);
     const bool is_schedule = strstr(name, ".schedule") != NULL || strstr(name, "_schedule") != NULL;
     const bool is_named_schedule = is_schedule && *trimmed >= 'a' && *trimmed <= 'z';

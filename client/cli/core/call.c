@@ -300,10 +300,25 @@ int cli_read_given(struct cli *cli, json_t **given, struct error *err)
     return status;
 }
 
+/* A password may end with a space, but an editor's byte order mark and final newline are no part of it. */
+static void keep_one_line(struct buf *value)
+{
+    static const char mark[] = "\xef\xbb\xbf";
+    const size_t start = str_prefix(value->data, mark) ? strlen(mark) : 0, length = strcspn(value->data + start, "\r\n");
+    const char *rest = value->data + start + length;
+    if (length > 0 && rest[strspn(rest, "\r\n")] == '\0') {
+        memmove(value->data, value->data + start, length);
+        value->data[value->len = length] = '\0';
+    }
+}
+
 /* An empty file would remove the secret, and with it perhaps the encryption of backups. */
 static int read_value(const char *key, struct buf *value, struct error *err)
 {
     int status = cli_read_all(stdin, value, err);
+    const char *ending = strrchr(key, '.');
+    if (!status && value->len && (str_eq(ending, ".password") || str_eq(ending, ".trust_password")))
+        keep_one_line(value);
     if (status || !spelling_is_secret(key))
         return status;
     struct arena arena;

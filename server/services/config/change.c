@@ -4,6 +4,7 @@
 #include "server/model/bucket_rules.h"
 #include "server/model/server_keys.h"
 
+#include "server/model/spelling.h"
 #include <stdlib.h>
 #include <string.h>
 
@@ -51,7 +52,7 @@ static int check_setting(const struct config_key *key, const char *name, const c
     struct error reason = ERROR_INIT;
     const bool sets_target = str_prefix(key->name, "backups.target.*.") && !str_empty(text);
     if ((!sets_target || check_target_name(name, &reason) == STATUS_OK) && config_key_check(key, text, &reason) == STATUS_OK) {
-        return STATUS_OK;
+        return config_restore_unconfirmed() ? STATUS_OK : spelling_check_unit(name, text, err);
     }
     struct config_key named = *key;
     named.name = name;

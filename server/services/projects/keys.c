@@ -1,7 +1,9 @@
 /* Validates a project's configuration and reads its features. The keys are in server/model/project_keys.c. Pure. */
 #include "projects.h"
 
+#include "server/core/base/keys.h"
 #include "server/model/project_keys.h"
+#include "server/model/spelling.h"
 
 int projects__check_config(const struct settings *config, struct error *err)
 {
@@ -18,7 +20,8 @@ int projects__check_new(const struct settings *before, const struct settings *af
     for (size_t i = 0; i < after->count; i++) {
         const struct setting *setting = &after->items[i];
         if (!str_eq(setting->value, settings_get(before, setting->key)) &&
-            project_key_check_new(setting->key, setting->value, err) != STATUS_OK) {
+            (project_key_check_new(setting->key, setting->value, err) != STATUS_OK ||
+             (!config_restore_unconfirmed() && spelling_check_unit(setting->key, setting->value, err) != STATUS_OK))) {
             return (int)err->code;
         }
     }

@@ -1,8 +1,10 @@
 """Values and names as people type them."""
+import codecs
 import json
+import pathlib
 import urllib.parse
 
-from harness import Cluster, Member, main, needs_covey, refused, test
+from harness import Cluster, Member, client_certificate, main, needs_covey, refused, test
 
 SPELLINGS = {
     "/1.0": [("cluster.offline_threshold", "1min 30s", "90"), ("core.shutdown_timeout", "1h", "60"),
@@ -56,7 +58,9 @@ def typed_sizes_without_unit() -> None:
         refused(400, "2048 bytes; did you mean 2048MiB?", member.rest.patch, path,
                 {"config": {"limits.memory": "2048"}})
     for words in (("init", "--empty", "c2", "-d", "root,size=32"),
-                  ("storage", "volume", "create", "default", "v", "size=32")):
+                  ("storage", "volume", "create", "default", "v", "size=32"),
+                  ("storage", "create", "fast", "btrfs", "size=32"), ("storage", "set", "default", "volume.size=32"),
+                  ("project", "create", "p", "-c", "limits.disk=32"), ("config", "set", "images.max_unpacked_size=32")):
         assert "did you mean 32GiB?" in member.covey(*words, check=False).stderr
 
     # A value that an earlier version stored is kept.
@@ -67,6 +71,23 @@ def typed_sizes_without_unit() -> None:
                     f"import {backup} c3", "config set c1 limits.memory=1GiB", "restore c1 old"):
         member.covey(*command.split())
     assert member.covey("list", "-c", "limits.memory", "-f", "csv").stdout.split() == ["2048"] * 3
+
+
+@test(120)
+def typed_files() -> None:
+    """Certificates and passwords in files with a byte order mark and CRLF."""
+    needs_covey("these files")
+    member = Cluster(1)[1]
+    base = client_certificate("cluster")
+    for path in map(pathlib.Path, (f"{base}.crt", f"{base}.key")):
+        path.write_bytes(codecs.BOM_UTF8 + path.read_bytes().replace(b"\n", b"\r\n"))
+    member.covey("cluster", "update-certificate", f"{base}.crt", f"{base}.key")
+    member.covey("config", "set", "oidc.ca_cert=-", stdin=pathlib.Path(f"{base}.crt").read_text(encoding="utf-8"))
+    server = member.rest.get("/1.0")
+    for pem in (server["environment"]["certificate"], server["config"]["oidc.ca_cert"]):
+        assert pem.startswith("-----BEGIN"), pem  # as Go's clients demand
+    member.covey("config", "set", "core.trust_password=-", stdin="\ufefftwo words \r\n")
+    member.lxc("remote", "add", "cloud", member.core_address, "--accept-certificate", "--password", "two words ")
 
 
 @test(120)
@@ -114,6 +135,9 @@ def typed_names() -> None:
             for user in member.rest.get(url).get("used_by") or []:
                 member.rest.get(user)
     refused(400, f'profile "{name}" in project "{project}"', member.rest.delete, volume + query)
+    for old, new in ((name, "plain"), ("plain", name)):  # Unlike a move, a rename is possible while c1 runs.
+        path = f"{volume.rpartition('/')[0]}/{urllib.parse.quote(old)}{query}"
+        assert member.rest.request("POST", path, {"name": new}).json["type"] == "sync"
     member.kill()
     member.start()
     assert covey("list -c ns -f csv") == "c1,RUNNING\n" and covey("exec c1 hostname") == "c1\n"
