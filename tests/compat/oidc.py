@@ -118,7 +118,7 @@ def check_bad_tokens(cluster, provider):
 
 def check_identities(cluster, provider):
     many = [f"group-{number:04}" for number in range(750)]
-    for member in cluster:
+    for member in cluster.members:
         for token in (provider.token("alice", ["dev"], key="ec1"), provider.token("alice", [*many, "dev"]),
                       provider.token("alice", "dev", header={"alg": "PS384"}),
                       provider.token("alice", ["dev"], exp=int(time.time()) - 1)):
@@ -223,7 +223,7 @@ def check_stream_expiry(cluster, provider):
     harness.CURRENT.streams += [short, long]
     wait_until(lambda: short.error, 25, "the end of the stream")
     refused(401, "has expired", name_of, member, token)
-    member.rest.delete("/1.0/instances/via-node1?project=shop")
+    member.rest.delete(f"/1.0/instances/via-{cluster[1].name}?project=shop")
     long.wait_for(lambda event: event["metadata"].get("action") == "instance-deleted", 30)
 
 
@@ -252,9 +252,11 @@ def check_keys(cluster, provider):
     wait_until(lambda: warnings(member), 60, "the warning")
     configure(member, claim="sub")
     assert name_of(member, new) == "alice"
-    late = cluster.add()
-    late.join(cluster[1])
-    refused(503, "keys of the OIDC provider are unavailable", name_of, late, new)
+    late = member
+    if not cluster.single:
+        late = cluster.add()
+        late.join(cluster[1])
+        refused(503, "keys of the OIDC provider are unavailable", name_of, late, new)
     provider.start()
     wait_until(lambda: name_of(late, new), 60, "the keys")
     wait_until(lambda: not warnings(member), 60, "the end of the warning")

@@ -24,6 +24,7 @@ UNCHANGED = re.compile(r"default|none|all|root|eth0|(snap|backup)\d+")
 PLAIN = re.compile(r"[a-z]([a-z0-9-]{0,20}[a-z0-9])?")
 MEMBER = re.compile(r"(?<![\w-])node\d+(?![\w-]|\.\w)")
 SUFFIX = re.compile(rf"{START}(?:(?!{START}).){{0,1200}}?{END}", re.DOTALL)
+QUOTED_CELL = re.compile(rf'(?<![^,\n])"([\w/-]+){SUFFIX.pattern}"(?![^,\n])')
 DEFAULT_IN_URL = re.compile(rf"\?project=default{SUFFIX.pattern}(&|\\u0026)?", re.DOTALL)
 
 COLLECTIONS = {"instances": "instance", "containers": "instance", "virtual-machines": "instance",
@@ -90,7 +91,7 @@ class Names:
             return "@" + self.name("group", text[1:]) if text.startswith("@") else self.name("member", text)
         if "/" in kind:
             kinds, parts = kind.split("/"), text.split("/")
-            if kinds[0] == "volume" and len(parts) > 1 and parts[0] in COLLECTIONS:
+            if kinds[0] == "volume" and kinds[1] == "snapshot" and len(parts) > 1 and parts[0] in COLLECTIONS:
                 kinds = ["", COLLECTIONS[parts[0]], "snapshot"]
             return "/".join([self.name(*pair, new) for pair in zip(kinds, parts)] + parts[len(kinds):])
         if kind == "project" and text == "default":
@@ -153,7 +154,7 @@ class Names:
         if not isinstance(value, str) or key in ("command", "description") or key.startswith("user."):
             return value
         if key in ("name", "source") and kind:
-            return self.name(kind, value, new=key == "name")
+            return self.name(kind, value, new=True) if key == "name" else self.name(f"{kind}/path", value)
         return self.name(FIELDS[key], value) if key in FIELDS else self.text(value)
 
     def _source(self, source, kind):

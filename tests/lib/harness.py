@@ -63,8 +63,14 @@ def program(name):
     raise AssertionError(f"program {name} not found below {prefix}")
 
 
+def on_host(path):
+    """A path in a state directory that contains names of objects, as it is in this world."""
+    return worlds.CURRENT.path(path)
+
+
 def volumes_in(folder):
     """What a pool has in one of its folders, half made or half removed ones included. Links are for people."""
+    folder = on_host(folder)
     return [entry.name for entry in os.scandir(folder) if not entry.is_symlink()] if os.path.isdir(folder) else []
 
 
@@ -468,6 +474,11 @@ class Cluster:
                         return next((one for one in self.running() if one.name == name), None)
             return None
         return self[1] if self.single else wait_until(find, seconds, "a leader")
+
+    def followers(self):
+        """The members besides the leader."""
+        leader = self.leader()
+        return [leader] * (self.size - 1) if self.single else [member for member in self.members if member is not leader]
 
     def roles(self, asked=None):
         """Member name -> automatic role as one member tells: voter, stand-by or spare; and the leader's name under ''."""

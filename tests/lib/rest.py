@@ -109,7 +109,7 @@ class Client:
 
     def request(self, method, path, body=None, headers=None, timeout=None):
         """Sends `body` (None, bytes, or anything that JSON can say) and returns the Reply, whatever its code."""
-        headers = dict(headers or {})
+        headers = worlds.CURRENT.headers(path, dict(headers or {}))
         method, path, body = worlds.CURRENT.request(method, path, body)
         if body is not None and not isinstance(body, bytes):
             body = json.dumps(body).encode()
@@ -127,7 +127,7 @@ class Client:
             self.connection = connection
         else:
             connection.close()
-        if reply.headers.get("Content-Type", "").startswith(("application/json", "text/plain")):
+        if reply.headers.get("Content-Type", "").startswith(("application/json", "text/plain")) or "/console" in path:
             reply.body = _for_scenario(reply.body)
         return reply
 

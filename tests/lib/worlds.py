@@ -20,6 +20,9 @@ class World:
         """Returns the method, the path and the body to send."""
         return method, path, body
 
+    def headers(self, path, headers):
+        return headers
+
     def command(self, words, stdin):
         """Returns the command to run and its input."""
         return words, stdin
@@ -30,6 +33,9 @@ class World:
     def member_name(self, name):
         """The name by which the daemons know a member."""
         return name
+
+    def path(self, path):
+        return path
 
     def bootstrapped(self, client):
         """Called when a server has been initialized."""
@@ -60,7 +66,10 @@ class SingleServer(World):
         return method, path, body
 
     def command(self, words, stdin):
-        return re.sub(rf"\0--target[\0=]{self.MEMBER}(?=\0|$)", "", "\0".join(map(str, words))).split("\0"), stdin
+        target = rf"\0--(destination-)?target[\0=]{self.MEMBER}(?=\0|$)"
+        line, targeted = re.subn(target, "", "\0".join(map(str, words)))
+        stays = targeted and re.search(r"(covey|lxc)\0move\0[^\0]+(\0--stateless)?$", line)
+        return ["true"] if stays else line.split("\0"), stdin
 
     def preseed(self, document):
         return {key: value for key, value in document.items() if key != "cluster"}
@@ -102,9 +111,14 @@ class AwkwardNames(World):
         path, kind = self.names.path(path)
         return method, path, self.names.document(body, kind) if isinstance(body, dict) else body
 
+    def headers(self, path, headers):
+        kinds = {"name": self.names.path(path)[1], "pool": "pool"}
+        return {key: self.names.name(kinds[key[6:].lower()], value).encode()
+                if re.fullmatch("(?i)X-LXD-(name|pool)", key) else value for key, value in headers.items()}
+
     def command(self, words, stdin):
         words = [str(word) for word in words]
-        start = next((index + 1 for index, word in enumerate(words[:4])
+        start = next((index + 1 for index, word in enumerate(words)
                       if os.path.basename(word) in ("covey", "lxc", "incus")), None)
         if start is None:
             return words, stdin
@@ -113,7 +127,7 @@ class AwkwardNames(World):
             import yaml
             with contextlib.suppress(yaml.YAMLError):  # Scenarios also send broken documents.
                 if isinstance(document := yaml.safe_load(stdin), dict):
-                    stdin = yaml.safe_dump(self.names.document(document, kind), sort_keys=False)
+                    stdin = json.dumps(self.names.document(document, kind), default=lambda time: time.isoformat())
         return words[:start] + arguments, stdin
 
     def preseed(self, document):
@@ -123,6 +137,15 @@ class AwkwardNames(World):
 
     def member_name(self, name):
         return self.names.name("member", name)
+
+    def path(self, path):
+        if os.path.lexists(path):
+            return path
+        parent, name = self.path(os.path.dirname(path)), os.path.basename(path)
+        entries = os.listdir(parent) if os.path.isdir(parent) else []
+        # Hosts put the project, or a digest of its name, before the names of instances.
+        short = {re.sub(r"^p_[0-9a-f]{32}_", "", awkward_names.restore(entry)): entry for entry in entries}
+        return os.path.join(parent, short.get(name) or short.get(f"default_{name}") or name)
 
     def bootstrapped(self, client):
         project = self.names.lengthen("project", "default")
@@ -134,6 +157,8 @@ class AwkwardNames(World):
         if text.startswith(("{", "[")) and awkward_names.START in text:
             with contextlib.suppress(ValueError):
                 self.names.check_urls(json.loads(text))
+        else:
+            text = awkward_names.QUOTED_CELL.sub(r"\1", text)
         return awkward_names.restore(text)
 
 

@@ -38,7 +38,7 @@ def files(member):
 def act_as_tenant(cluster):
     """Through a member that neither leads nor holds the instance."""
     leader = cluster.leader()
-    entry, holder = [one for one in cluster if one is not leader]
+    entry, holder = cluster.followers()
     base = client_certificate("alice")
     leader.covey("project", "create", "shop", "-c", "features.images=false", "-c", "features.profiles=false")
     leader.rest.post("/1.0/certificates", {"type": "client", "name": "alice", "certificate": certificate_body(base),
@@ -149,6 +149,8 @@ def audit_records_requests():
 
     check_details(entry)
     check_objects(entry)
+    if cluster.single:
+        return
 
     holder.kill()
     cluster.leader().stop()

@@ -252,7 +252,7 @@ def every_method_with_every_role():
     cluster = Cluster(2)
     for project in ("mine", "yours"):  # A restricted client may change only its project's own networks.
         cluster[1].rest.post("/1.0/projects", {"name": project, "config": {"features.networks": "true"}})
-    follower = next(member for member in cluster if member is not cluster.leader())
+    follower = cluster.followers()[0]
     provider = Provider(cluster)
     provider.configure(cluster[1])
     callers = certificate_callers(follower) + token_callers(follower, provider)

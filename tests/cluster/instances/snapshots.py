@@ -84,16 +84,16 @@ def snapshots():
     one.lxc("restore", "c3", "snap0")
     assert one.covey("exec", "c3", "--", "cat", "/root/kept").stdout.strip() == "before"
     one.lxc("delete", "--force", "c3", "c4", "c5")
-    wait_until(lambda: volumes(one) == [], 30, "the end of the copies' snapshots")
+    wait_until(lambda: len(volumes(one)) == 4 * cluster.single, 30, "the end of the copies' snapshots")
 
-    # snapshots move with their instance, in both directions
-    for there, left in ((one, other), (other, one)):
-        one.lxc("move", "c1", "--target", there.name, "--stateless")
-        assert len(names(one, "c1")) == 4
-        wait_until(lambda left=left: volumes(left) == [], 30, "the former volumes' end")
-        assert len(volumes(there)) == 4
+    if not cluster.single:  # snapshots move with their instance, in both directions
+        for there, left in ((one, other), (other, one)):
+            one.lxc("move", "c1", "--target", there.name, "--stateless")
+            assert len(names(one, "c1")) == 4
+            wait_until(lambda left=left: volumes(left) == [], 30, "the former volumes' end")
+            assert len(volumes(there)) == 4
 
-    failed_move(other, one)
+        failed_move(other, one)
 
     # rename, expiry, and deletion together with its volume
     one.lxc("move", "c1/given", "c1/renamed")

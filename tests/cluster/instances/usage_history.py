@@ -16,7 +16,7 @@ def usage_history():
     cluster = Cluster(3, config=SHORT_OFFLINE)
     cluster.import_image()
     leader = cluster.leader()
-    first, second = [member for member in cluster if member is not leader]
+    first, second = cluster.followers()
     for name in "busy", "idle":
         leader.covey("launch", "busybox", name, "--target", first.name)
     leader.covey("exec", "busy", "--", "sh", "-c",
@@ -50,7 +50,8 @@ def usage_history():
         refused(403, "", tenant.get, path)
 
     first.kill()
-    assert leader.rest.get("/1.0/instances/moved/history")["unread"] == [first.name]
+    if not cluster.single:
+        assert leader.rest.get("/1.0/instances/moved/history")["unread"] == [first.name]
     first.start()
     wait_until(lambda: samples(leader, "moved"), SECONDS, "the history after a crash")
 

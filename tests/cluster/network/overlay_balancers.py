@@ -29,7 +29,7 @@ def source_of(member):
 
 
 def route_through_members(cluster):
-    for member in cluster:
+    for member in cluster.members:
         source, table = source_of(member), member.index
         cluster.outside.run("sh", "-ec", f"ip addr add {source}/24 dev bridge0;"
                             f"ip rule add from {source} table {table};"
@@ -220,6 +220,9 @@ def check_health(cluster):
     wait_for_health(cluster, "online", "online")
     member.rest.patch(PATH, {"config": {"security.acls": ""}})
 
+
+def check_degraded(cluster):
+    member = cluster[3]
     with unreachable(cluster, "a", cluster[2]):
         wait_for_health(cluster, "degraded", "online")
         assert "degraded (unreachable from node2)" in balancer(member, "info")
@@ -319,13 +322,11 @@ def overlay_balancer_drains_backends():
     for name in "ab":
         cluster[1].covey("exec", name, "--", "sh", "-ec", SERVICE)
     check_creation(cluster, *places)
-    check_planned_stops(cluster)
-    check_open_connections(cluster)
-    check_health(cluster)
-    check_udp(cluster)
-    check_udp_forward(cluster)
-    check_shutdown(cluster)
-    check_forced_shutdown(cluster)
+    need_members = (check_planned_stops, check_degraded, check_shutdown, check_forced_shutdown)
+    for check in (check_planned_stops, check_open_connections, check_health, check_degraded, check_udp,
+                  check_udp_forward, check_shutdown, check_forced_shutdown):
+        if not cluster.single or check not in need_members:
+            check(cluster)
     cluster[3].rest.delete(BALANCER)
     assert not any(f"daddr {LISTEN} " in member.shell("nft", "list", "table", "inet", f"covey_{NAME}")
                    for member in cluster.running())

@@ -5,7 +5,7 @@ import threading
 import time
 
 from crashes import allow_crashes, crash_at, crash_during
-from harness import Cluster, execute, main, needs_covey, refused, test, volumes_in, wait_until
+from harness import Cluster, execute, main, needs_covey, on_host, refused, test, volumes_in, wait_until
 
 POOLS = "/1.0/storage-pools"
 VOLUMES = f"{POOLS}/default/volumes/custom"
@@ -73,7 +73,8 @@ def copies(one, other):
     one.lxc(*copy, "default/data", "default/twin")
     one.lxc(*copy, "default/data", "second/data", "--volume-only")
     one.lxc(*copy, "default/data/snap0", "second/old")
-    one.lxc(*copy, "default/data", "default/data", "--destination-target", other.name)
+    if not Cluster.single:
+        one.lxc(*copy, "default/data", "default/data", "--destination-target", other.name)
     one.covey(*copy, "default/data", "default/data", "--target", one.name, "--target-project", "apart")
     assert names(one, "twin") == ["snap0", "kept"] and names(one, "data", "second") == []
     assert one.rest.get(f"{VOLUMES}/twin/snapshots/snap0")["config"]["user.colour"] == "red"
@@ -89,8 +90,9 @@ def copies(one, other):
     one.lxc("storage", "volume", "delete", "default", "twin/kept")
     one.lxc(*copy, "default/twin", "second/data", "--refresh")
     assert names(one, "data", "second") == ["snap0", "late"], names(one, "data", "second")
-    one.lxc("storage", "volume", "delete", "default", "data", "--target", other.name)
-    wait_until(lambda: on_disk(other) == 0, 30, "the end of the other member's copy")
+    if not Cluster.single:
+        one.lxc("storage", "volume", "delete", "default", "data", "--target", other.name)
+        wait_until(lambda: on_disk(other) == 0, 30, "the end of the other member's copy")
 
 
 def moves(one, other):
@@ -103,8 +105,9 @@ def moves(one, other):
     device = one.rest.get("/1.0/instances/c1")["devices"]["data"]
     assert (device["pool"], device["source"]) == ("second", "moved"), device
     assert names(one, "moved", "second") == ["snap0", "kept"]
-    result = one.covey(*move, "second/moved", "second/moved", "--destination-target", other.name, check=False)
-    assert result.returncode != 0 and "detach it first" in result.stderr, result.stderr
+    if not Cluster.single:
+        result = one.covey(*move, "second/moved", "second/moved", "--destination-target", other.name, check=False)
+        assert result.returncode != 0 and "detach it first" in result.stderr, result.stderr
     one.lxc("start", "c1")
     assert run(one, "cat /data/note") == ["before"]
     one.lxc("delete", "--force", "c1")
@@ -112,13 +115,14 @@ def moves(one, other):
     one.lxc(*move, "default/back", "default/again")  # the stock client copies and deletes
     one.covey("storage", "volume", "rename", "default", "again", "back")
     links = f"{other.dir}/storage-pools/default/custom"
-    assert os.path.isdir(f"{links}/default_back") and not os.path.lexists(f"{links}/default_again")
+    assert os.path.isdir(on_host(f"{links}/default_back")) and not os.path.lexists(on_host(f"{links}/default_again"))
     assert one.rest.get(f"{VOLUMES}/back")["location"] == other.name and names(one, "back") == ["snap0", "kept"]
     one.covey(*move, "default/back", "default/back", "--target-project", "apart")
     refused(404, "volume not found", one.rest.get, f"{VOLUMES}/back")
     assert len(one.rest.get(f"{VOLUMES}/back/snapshots?project=apart")) == 2
     one.rest.delete(f"{VOLUMES}/back?project=apart")
-    wait_until(lambda: on_disk(other) == 0, 30, "the end of what has moved")
+    if not Cluster.single:
+        wait_until(lambda: on_disk(other) == 0, 30, "the end of what has moved")
 
 
 def settings_of_instances(one):
@@ -143,9 +147,9 @@ def settings_of_instances(one):
     assert one.rest.get(volume)["config"] == {"user.foo": "old"}
 
     # The symbolic links by name that users' scripts rely on.
-    pool, kept = f"{one.dir}/storage-pools/default", f"{one.dir}/snapshots/c1/s"
-    assert os.path.samefile(f"{one.dir}/containers/c1/rootfs", f"{pool}/containers/c1/rootfs")
-    assert os.path.isdir(f"{kept}/rootfs") and os.path.isdir(f"{pool}/custom/default_data")
+    pool, kept = f"{one.dir}/storage-pools/default", on_host(f"{one.dir}/snapshots/c1/s")
+    assert os.path.samefile(on_host(f"{one.dir}/containers/c1/rootfs"), on_host(f"{pool}/containers/c1/rootfs"))
+    assert os.path.isdir(f"{kept}/rootfs") and os.path.isdir(on_host(f"{pool}/custom/default_data"))
     one.lxc("delete", "c1/s")
     wait_until(lambda: not os.path.lexists(kept), 10, "the end of the snapshot's link")
 
@@ -162,7 +166,7 @@ def disks(one, other):
     refused(400, "cannot be made smaller", one.rest.patch, f"{VOLUMES}/disk", {"config": {"size": "1MiB"}})
     assert one.rest.get(f"{VOLUMES}/disk/state")["usage"]["total"] == 8 << 20
     one.covey("storage", "volume", "copy", "default/disk", "second/disk", "--destination-target", other.name)
-    folder = f"{other.dir}/storage-pools/second/custom"
+    folder = on_host(f"{other.dir}/storage-pools/second/custom")
     image = [f"{folder}/{name}/rootfs/root.img" for name in volumes_in(folder) if name[0] != "."]
     assert [os.stat(path).st_size for path in image] == [8 << 20], image
     one.rest.delete(f"{POOLS}/second/volumes/custom/disk")
@@ -174,7 +178,7 @@ def volume_snapshots():
     cluster = Cluster(2)
     one, other = cluster[1], cluster[2]
     cluster.import_image()
-    for target in (one.name, other.name, None):
+    for target in (None,) if cluster.single else (one.name, other.name, None):
         one.lxc("storage", "create", "second", "dir", *(("--target", target) if target else ()))
     own = {"features.images": "false", "features.profiles": "false"}
     one.rest.post("/1.0/projects", {"name": "apart", "config": own})

@@ -23,15 +23,16 @@ def names_and_places(one, other):
     """A volume is created on the receiving member unless a target is given. Several members can use the same name."""
     one.lxc("storage", "volume", "create", "default", "data")
     assert one.rest.get(f"{VOLUMES}/custom/data")["location"] == one.name and len(on_disk(one)) == 1
-    other.lxc("storage", "volume", "create", "default", "data", "user.colour=red")
     refused(409, "already exists", one.rest.post, f"{VOLUMES}/custom", {"name": "data"})
-    refused(400, "More than one cluster member has a volume", one.rest.get, f"{VOLUMES}/custom/data")
-    shown = one.rest.get(f"{VOLUMES}/custom/data?target={other.name}")
-    assert (shown["location"], shown["config"]) == (other.name, {"user.colour": "red"}), shown
-    assert one.rest.get(f"{VOLUMES}/custom") == [f"{VOLUMES}/custom/data?target={member.name}"
-                                                 for member in (one, other)]
-    one.lxc("storage", "volume", "delete", "default", "data", "--target", other.name)
-    assert on_disk(other) == []
+    if not Cluster.single:
+        other.lxc("storage", "volume", "create", "default", "data", "user.colour=red")
+        refused(400, "More than one cluster member has a volume", one.rest.get, f"{VOLUMES}/custom/data")
+        shown = one.rest.get(f"{VOLUMES}/custom/data?target={other.name}")
+        assert (shown["location"], shown["config"]) == (other.name, {"user.colour": "red"}), shown
+        assert one.rest.get(f"{VOLUMES}/custom") == [f"{VOLUMES}/custom/data?target={member.name}"
+                                                     for member in (one, other)]
+        one.lxc("storage", "volume", "delete", "default", "data", "--target", other.name)
+        assert on_disk(other) == []
 
     refused(400, "cannot contain", one.rest.post, f"{VOLUMES}/custom", {"name": "a/b"})
     for key, value in (("colour", "red"), ("zfs.blocksize", "16KiB")):
@@ -47,8 +48,9 @@ def attached(one, other):
     for name in ("c1", "c2"):
         other.rest.post("/1.0/instances", {"name": name, "source": image, "devices": {"data": disk}})
         assert one.rest.get(f"/1.0/instances/{name}")["location"] == one.name
-    refused(400, "does not have the storage volume", one.rest.post, f"/1.0/instances?target={other.name}",
-            {"name": "c3", "source": image, "devices": {"data": disk}})
+    if not Cluster.single:
+        refused(400, "does not have the storage volume", one.rest.post, f"/1.0/instances?target={other.name}",
+                {"name": "c3", "source": image, "devices": {"data": disk}})
     refused(400, '"none" not found', one.rest.post, "/1.0/instances",
             {"name": "c3", "source": image, "devices": {"data": disk | {"source": "none"}}})
     one.lxc("start", "c1", "c2")
@@ -59,8 +61,9 @@ def attached(one, other):
     one.lxc("storage", "volume", "rename", "default", "data", "renamed")
     assert one.rest.get("/1.0/instances/c1")["devices"]["data"]["source"] == "renamed"
     one.lxc("stop", "--force", "c1", "c2")
-    result = one.lxc("move", "c1", "--target", other.name, check=False)
-    assert result.returncode != 0 and "does not have the storage volume" in result.stderr, result.stderr
+    if not Cluster.single:
+        result = one.lxc("move", "c1", "--target", other.name, check=False)
+        assert result.returncode != 0 and "does not have the storage volume" in result.stderr, result.stderr
     one.lxc("start", "c1")
     assert run(other, "c1", "cat /data/note") == "kept\n"
     listed = one.lxc("storage", "volume", "list", "default", "-f", "csv").stdout.split("\n")

@@ -8,7 +8,7 @@ import tarfile
 import harness
 from background import speed_up
 from crashes import crash_at, crash_during
-from harness import Cluster, main, refused, test, volumes_in, wait_until
+from harness import Cluster, main, on_host, refused, test, volumes_in, wait_until
 
 PREPARE = """mkdir /root/deep; echo text >/root/deep/file; ln /root/deep/file /root/linked; ln -s deep/file /root/soft
 chown 1000:1001 /root/deep/file; chmod 4750 /root/deep/file; mkfifo /root/pipe; touch '/root/ä b'
@@ -103,6 +103,9 @@ def killed(cluster, holder, data):
             ("import:half", restore, (holder, data)), ("volume:filled", restore, (holder, data)),
             ("backup:packed", leader.rest.post, ("/1.0/instances/c1/backups", {"name": "torn"}))):
         dies(holder, point, method, *arguments, **({"name": "torn"} if method == restore else {}))
+        if cluster.single and point == "backup:packed":  # The operation's leader has died too, and resumes it.
+            wait_until(lambda: leader.rest.get("/1.0/instances/c1/backups"), 60, "the resumed backup")
+            leader.rest.delete("/1.0/instances/c1/backups/torn")
         wait_until(lambda: files(holder) == [] and volumes(holder) == before, 60, f"nothing left of {point}")
         wait_until(lambda: len(leader.rest.get("/1.0/instances")) == 2, 60, f"no instance of {point}")
         wait_until(lambda: leader.rest.get("/1.0/instances/c1/backups") == [], 60, f"no backup of {point}")
@@ -120,7 +123,7 @@ def custom(member):
     member.lxc("storage", "volume", "snapshot", "default", "v1", "empty")
     member.lxc("storage", "volume", "set", "default", "v1", "user.colour=red")
     kept = f"{member.dir}/storage-pools/default/custom"
-    with open(f"{kept}/default_v1/file", "w", encoding="ascii") as file:
+    with open(on_host(f"{kept}/default_v1/file"), "w", encoding="ascii") as file:
         file.write("text")
         os.fchown(file.fileno(), 1001000, 1001001)
     result = member.covey("storage", "volume", "export", "default", "nobody", "/nonexistent/v1", check=False)
@@ -132,7 +135,7 @@ def custom(member):
     snapshots = member.rest.get(f"{pool}/v2/snapshots?recursion=1")
     assert [(one["name"], one["config"]) for one in snapshots] == [("v2/empty", {"user.colour": "blue"})], snapshots
     for name in ("v1", "v2", "v3"):
-        status = os.stat(f"{kept}/default_{name}/file")
+        status = os.stat(on_host(f"{kept}/default_{name}/file"))
         assert (status.st_uid, status.st_gid, status.st_size) == (1001000, 1001001, 4), status
     refused(409, "already exists", member.rest.call, "POST", pool, open(target, "rb").read(), headers=BINARY)
     refused(400, "not of an instance", restore, member, open(target, "rb").read())
@@ -142,7 +145,7 @@ def custom(member):
     shown = member.rest.get(f"{pool}/v4/backups/foo")
     assert shown["volume_only"] is False and "instance_only" not in shown, shown
     member.rest.post(f"{pool}/v4/backups/foo", {"name": "bar"})
-    assert os.path.getsize(f"{member.dir}/backups/custom/default/default_v4/bar") > 0
+    assert os.path.getsize(on_host(f"{member.dir}/backups/custom/default/default_v4/bar")) > 0
     assert len(files(member)) == 1 and "/v4/backups/bar" in member.rest.get(f"{pool}/v4/backups")[0]
     for name in ("v2", "v3", "v4"):
         member.lxc("storage", "volume", "delete", "default", name)
@@ -271,8 +274,9 @@ def backups():
     assert done["resources"]["backups"] == ["/1.0/backups/backup0"], done
     one.rest.post(path, {"name": "kept", "compression_algorithm": "none"})
     assert one.rest.get(path) == [f"{path}/backup0", f"{path}/kept"]
-    refused(400, "Instance has backups", one.rest.post, f"/1.0/instances/c1?target={one.name}",
-            {"name": "c1", "migration": True})
+    if not cluster.single:
+        refused(400, "Instance has backups", one.rest.post, f"/1.0/instances/c1?target={one.name}",
+                {"name": "c1", "migration": True})
     shown = one.rest.get(f"{path}/backup0")
     assert shown["instance_only"] and shown["container_only"] and not shown["optimized_storage"], shown
     assert shown["name"] == "backup0" and shown["expires_at"].startswith("0001-"), shown
@@ -282,7 +286,7 @@ def backups():
         refused(code, text, one.rest.post, path, body)
     one.rest.post(f"{path}/kept", {"name": "renamed"})
     refused(404, "Instance backup not found", one.rest.post, f"{path}/kept", {"name": "x"})
-    assert len(files(other)) == 2 and files(one) == []
+    assert len(files(other)) == 2 and (cluster.single or files(one) == [])
     plain = one.rest.request("GET", f"{path}/renamed/export").body
     assert plain[257:262] == b"ustar" and len(plain) > 1 << 20
     one.lxc("config", "set", "c1", "backups.keep=1")
