@@ -145,9 +145,7 @@ void application__complete_exec(const struct host *host, const char *key,
         return;
     }
     application__add_image_variables(environment, image);
-    if (request->user == 0) {
-        application__add_variable(environment, "HOME=/root");
-    }
+    json_object_set_new(line, "sets_home", json_true()); /* the helper reads the container's /etc/passwd */
     if (str_empty(request->cwd)) {
         json_object_set(line, "cwd", json_object_get(image, "cwd"));
     }

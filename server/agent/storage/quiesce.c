@@ -47,6 +47,7 @@ static int freeze_instance(struct quiesce *quiesce, struct error *err)
         return (int)err->code;
     }
     quiesce->mark = mark;
+    crash_point("quiesce:before-freeze");
     const int status = runtime->freeze(host, quiesce->one->key, err);
     if (status == STATUS_OK || pid <= 0 ||
         runtime->probe(host, quiesce->one->key, pid, &after, ERROR_IGNORED) != STATUS_OK ||

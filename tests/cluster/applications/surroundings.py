@@ -1,10 +1,12 @@
 """What an image finds when its program starts: streams, mounts, limits and devices."""
 import os
+import signal
 import socket
 import subprocess
 
 import harness
 from application_host import IDLE, SECONDS, application_host, command, output_of, wait_for_log
+from crashes import allow_crashes, waiting_at
 from harness import Cluster, main, needs_covey, program, test, wait_until
 
 
@@ -111,6 +113,31 @@ def application_exit_status_in_lists():
                "the exit status")
     wait_until(lambda: member.covey("rename", "job", "done", check=False).returncode == 0, SECONDS, "the rename")
     assert member.rest.get("/1.0/instances/done?recursion=1")["state"]["exit_status"] == 42
+
+
+@test(180)
+def application_exits_during_snapshot():
+    member = allow_crashes(application_host())
+    member.restart()
+    output_of(member, "a", "echo kept >/file")
+    init = member.rest.get("/1.0/instances/a/state")["pid"]
+    with waiting_at(member, "quiesce:before-freeze",
+                    lambda: member.rest.post("/1.0/instances/a/snapshots", {"name": "s"}, wait=False)) as snapshot:
+        os.kill(init, signal.SIGTERM)
+        wait_until(lambda: not os.path.exists(f"/proc/{init}"), SECONDS, "the exit")
+    member.rest.wait(f"/1.0/operations/{snapshot['id']}")
+    wait_until(lambda: member.rest.get("/1.0/instances/a/state").get("exit_status") == 143, SECONDS, "the status")
+    member.covey("copy", "a/s", "b")
+    assert member.covey("file", "pull", "b/file", "-").stdout == "kept\n"
+
+
+@test(180)
+def application_exec_has_home():
+    member = application_host()
+    output_of(member, "a", "true")
+    for options, home in (((), "/root"), (("--user", "1000"), "/home/app"), (("--user", "7"), "/"),
+                          (("--user", "1000", "--env", "HOME=/tmp"), "/tmp")):
+        assert f"HOME={home}" in member.covey("exec", "a", *options, "--", "env").stdout.split(), options
 
 
 main()

@@ -1,11 +1,12 @@
 /* `exec`: one command inside a container, or its console. Descriptors 0, 1, 2 are its streams (unless a pty is asked for), descriptor 3 is a stream socket to the daemon
  * that carries lines of JSON:
- *   daemon: {"lxcpath","name","command":[…],"environment":[…],"uid","gid","cwd","pty","width","height","tty_uid","tty_gid"}, later {"signal":N};
+ *   daemon: {"lxcpath","name","command":[…],"environment":[…],"uid","gid","cwd","pty","width","height","tty_uid","tty_gid","sets_home"}, later {"signal":N};
  *           of a console {"lxcpath","name","console":true,"pty":true,"width","height"}
  *   helper: {"pty":true} with the pty's master as SCM_RIGHTS, {"started":PID}, at last {"return":N} or {"return":N,"error":"text"}
  * The end of the socket (the daemon died or gave up) kills the command. The command dies with this process. */
 #include "commands.h"
 #include "container.h"
+#include "home.h"
 #include "proto/core/proc.h"
 #include "server/helpers/instance/syscalls/interception.h"
 #include <errno.h>
@@ -136,6 +137,8 @@ static int run_inside(void *ud)
     for (int signo = 1; signo < NSIG; signo++)
         signal(signo, SIG_DFL);
     environ = s->envp; /* execvp searches its PATH */
+    if (json_is_true(json_object_get(s->in, "sets_home")) && home__set() < 0)
+        goto failed;
     execvp(s->argv[0], s->argv);
 failed:;
     int reason = errno;
