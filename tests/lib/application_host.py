@@ -1,5 +1,6 @@
 """A single server with the image "app", an application that runs the script in its key oci.cmd."""
 import shlex
+import urllib.request
 
 from harness import Cluster, needs_covey, wait_until
 from oci_images import application_file
@@ -17,6 +18,11 @@ def application_host(*entries):
 
 def command(script: str) -> tuple[str, str]:
     return "-c", f"oci.cmd=-c {shlex.quote(script)}"
+
+
+def fetch(url: str, headers: dict[str, str] | None = None) -> str:
+    opener = urllib.request.build_opener(urllib.request.ProxyHandler({}))
+    return opener.open(urllib.request.Request(url, headers=headers or {}), timeout=SECONDS).read().decode()
 
 
 def log(member, name: str) -> str:

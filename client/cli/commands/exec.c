@@ -25,6 +25,7 @@
 
 enum {
     DRAIN_S = 60, /* to write out what a command left behind */
+    ATTACH_S = 5, /* for the server to confirm that it has attached to a console */
     ESCAPE = 1,   /* <ctrl>+a */
 };
 
@@ -288,6 +289,23 @@ static int stop_threads(struct session *session, bool failed, struct error *err)
     return status;
 }
 
+static void *receive_confirmation(void *control)
+{
+    ProtobufCMessage *message;
+    (void)client_stream_receive(control, &message, ERROR_IGNORED); /* the operation reports a failure */
+    return NULL;
+}
+
+/* The server attaches to the console only after the streams have connected, and then sends an empty frame. Version 0.2 sends none. Returns whether the
+ * thread is still waiting. */
+static bool wait_until_attached(struct session *session, pthread_t *thread)
+{
+    struct timespec limit;
+    clock_gettime(CLOCK_REALTIME, &limit);
+    limit.tv_sec += ATTACH_S;
+    return pthread_create(thread, NULL, receive_confirmation, session->control) == 0 && pthread_timedjoin_np(*thread, NULL, &limit) != 0;
+}
+
 static int run_session(struct session *session, const json_t *operation, struct error *err)
 {
     json_t *final = NULL;
@@ -298,6 +316,8 @@ static int run_session(struct session *session, const json_t *operation, struct 
         return error_errno(err, errno, "cannot prepare the streams");
     int status = attach(session, operation, err);
     if (!status) {
+        pthread_t waiter;
+        const bool waiting = session->attached && wait_until_attached(session, &waiter);
         go_raw(session);
         signals_handle(on_signal, session);
         status = start_threads(session, err);
@@ -308,6 +328,10 @@ static int run_session(struct session *session, const json_t *operation, struct 
         int stopped = stop_threads(session, status != STATUS_OK, err);
         status = status ? status : stopped;
         signals_handle(NULL, NULL);
+        if (waiting) {
+            covey_stream_cancel(session->control);
+            pthread_join(waiter, NULL);
+        }
     }
     if (session->raw)
         tcsetattr(STDIN_FILENO, TCSANOW, &session->before);

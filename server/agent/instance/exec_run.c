@@ -283,6 +283,8 @@ static void helper_said(struct run *run, const char *text, size_t len)
     const char *error = json_string_value(json_object_get(root, "error"));
     if (json_object_get(root, "started"))
         run->started = true;
+    if (json_object_get(root, "started") && s->console) /* an empty frame: no output is missed from here on */
+        (void)stream__send(s, EXEC_CONTROL, "", 0, false); /* a client without that stream does not wait for it */
     if (json_object_get(root, "return")) {
         run->returned = true;
         run->quiet_since = time_mono_ms();

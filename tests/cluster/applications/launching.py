@@ -1,11 +1,11 @@
 """The options of `covey launch` that correspond to those of `docker run`."""
 import pathlib
 import socket
-import urllib.request
+import subprocess
 
 import harness
-from application_host import IDLE, SECONDS, application_host, command, output_of, wait_for_log
-from harness import main, test, wait_until
+from application_host import IDLE, SECONDS, application_host, command, fetch, output_of, wait_for_log
+from harness import main, program, test, wait_until
 from oci_images import directory, entry, link
 
 
@@ -24,8 +24,7 @@ def launch_with_variables_and_port():
     text = output_of(member, "web", f"httpd -h /www -c /conf; {script}", "--env-file", path, "--env", "A=flag",
                      "--env", "PEM=it's\ntwo", "--publish", "127.0.0.1:18080:80")
     assert text == "flag|'a b'||it's\ntwo\n" == member.covey("exec", "web", "--", "sh", "-c", script).stdout, text
-    opener = urllib.request.build_opener(urllib.request.ProxyHandler({}))
-    assert opener.open("http://127.0.0.1:18080/", timeout=SECONDS).read() == b"page", "the client is not local"
+    assert fetch("http://127.0.0.1:18080/") == "page", "the client is not local"
     assert "169.254" not in member.covey("list").stdout
     assert "need an OCI image" in failure(member, "init", "--empty", "bad", "--publish", "80:80")
     for option in "--publish", "--volume":
@@ -75,6 +74,16 @@ def launch_console_shows_a_short_program():
                          stdin="")
     assert "hello" in shown.stdout, shown
     wait_until(lambda: member.rest.get("/1.0/instances") == [], SECONDS, "the deletion")
+
+
+@test(180)
+def launch_console_misses_no_line():
+    member = application_host()
+    script = "for n in $(seq 1000 1300); do echo $n; sleep 0.002; done"
+    with subprocess.Popen([program("covey"), "launch", "app", "a", "--console", *command(script)], text=True,
+                          stdin=subprocess.PIPE, stdout=subprocess.PIPE, env=member.environment()) as console:
+        shown = console.stdout.read()
+    assert not [number for number in range(1000, 1301) if str(number) not in shown], shown
 
 
 main()
