@@ -1,21 +1,28 @@
-"""The web UI updates an application; gateway/ui/test/version.js has the steps."""
-from application_host import IDLE, wait_for_log
-from browser import run_script
+"""The web UI launches and updates an application; gateway/ui/test/version.js has the steps."""
+import pathlib
+import socket
+
+from application_host import IDLE, fetch, wait_for_log
+from browser import Host, run_script
 from harness import Cluster, main, test
-from oci_images import base_layer, shell
+from oci_images import base_layer, entry, layer, shell
 from oci_registry import Registry
 
 
 @test(300)
 def web_ui_new_version():
     cluster = Cluster(1)
-    with Registry() as registry:
+    host = Host(cluster)
+    with Registry() as registry, socket.create_server(("127.0.0.1", 0)) as taken:
         for version in "12":
-            registry.push(f"web:{version}", [base_layer()], shell(f"echo version {version}; {IDLE}"))
-        registry.add_remote(cluster[1], "hub")
-        cluster[1].covey("launch", "hub:web:1", "web")
-        run_script(cluster, "version.js")
-    wait_for_log(cluster[1], "web", "version 2")
+            script = f'httpd -h /www; echo "version {version}|$A|${{EMPTY-unset}}|$PEM|"; {IDLE}'
+            registry.push(f"web:{version}", [base_layer(), layer(entry("www/index.html", f"page {version}"))],
+                          shell(script))
+        host.sources = lambda: {"registry": registry.url, "takenPort": taken.getsockname()[1],
+                                "certificate": pathlib.Path(registry.certificate).read_text()}
+        run_script(cluster, "version.js", host=host)
+    wait_for_log(cluster[1], "web", "version 2|a b||it's\ntwo|")
+    assert fetch("http://127.0.0.1:18080/") == "page 1", "the volume has the files of the first version"
 
 
 main()

@@ -1,9 +1,38 @@
-/** Updates a running application from the registry that it came from. */
-import { act, follow, inBrowser, loginLink } from "./support.js";
+/** Launches an application with variables, a volume and a port, and updates it from the registry that it came from. */
+import assert from "node:assert/strict";
+
+import { act, api, button, field, fill, follow, host, inBrowser, loginLink, screenshot, sees } from "./support.js";
 
 await inBrowser(async (open) => {
+  const { registry, certificate, takenPort } = await host("sources");
   const page = await open(await loginLink("node1"));
   await follow(page, "Instances");
-  await follow(page, "web");
+  await follow(page, "Launch");
+  await fill(page, { Name: "web", Image: "registry", Registry: registry, "Name and tag": "web:1" });
+  await page.getByText("Credentials and certificate").click();
+  await page.getByText("Variables, volumes and ports").click();
+  await button(page, "Add a variable with several lines").click();
+  await fill(page, {
+    "Private certificate authority": certificate,
+    Variables: "A=first",
+    "Name of variable 1": "PEM",
+    "Value of variable 1": "it's\ntwo",
+    Volumes: "data",
+    "Published ports": `127.0.0.1:${takenPort}:80`,
+  });
+  const buffer = Buffer.from("\ufeff# comment\r\nA=a b\r\nEMPTY=\r\n");
+  await field(page, "Add variables from a file").setInputFiles({ name: "env", mimeType: "text/plain", buffer });
+  await sees(page, "--env EMPTY=");
+  await button(page, "Launch").click();
+  await sees(page, '"data" must be [POOL/]VOLUME');
+  await screenshot(page, "launch-options");
+
+  await fill(page, { Volumes: "data:/www" });
+  await button(page, "Launch").click();
+  await sees(page, "nothing was kept");
+  assert.deepEqual([await api("/instances"), await api("/storage-pools/default/volumes/custom")], [[], []]);
+
+  await fill(page, { "Published ports": "127.0.0.1:18080:80" });
+  await button(page, "Launch").click();
   await act(page, page, "New version", { "Name and tag": "web:2" });
 });

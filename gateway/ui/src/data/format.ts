@@ -63,10 +63,14 @@ export function formatSource(url: string): string {
     .join("/");
 }
 
+/** Quotes a word for a POSIX shell. */
+export function shellWord(word: string): string {
+  return /^[\w@%+=:,./-]+$/.test(word) ? word : `'${word.replace(/'/g, "'\\''")}'`;
+}
+
 /** A template tag that quotes each value for a POSIX shell. */
 export function command(parts: TemplateStringsArray, ...values: string[]): string {
-  const quote = (word: string): string => (/^[\w@%+=:,./-]+$/.test(word) ? word : `'${word.replace(/'/g, "'\\''")}'`);
-  return "covey " + parts.reduce((text, part, index) => text + quote(values[index - 1] ?? "") + part);
+  return "covey " + parts.reduce((text, part, index) => text + shellWord(values[index - 1] ?? "") + part);
 }
 
 /** Encodes a join or trust token as the command-line clients do. */

@@ -8,9 +8,8 @@ import { notify } from "../../components/feedback";
 import { useFormError } from "../../components/form_errors";
 import { KeyForm } from "../../components/key_form";
 import { Verdicts } from "../../components/verdicts";
-import { apiUrl, change, createdInstance, messageOf, post } from "../../data/api";
+import { apiUrl, messageOf, post } from "../../data/api";
 import { MACHINE, command } from "../../data/format";
-import { instanceUrl } from "../../data/instances";
 import { keyGroups, useKeyTables, withValue } from "../../data/keys";
 import { useResource } from "../../data/resource";
 import { link, navigate, route } from "../../data/route";
@@ -18,6 +17,8 @@ import { isClustered, members, useProject } from "../../data/session";
 import { useStore } from "../../data/store";
 import type { Config, Devices, Image, Named, Network, Placement, Pool, Profile } from "../../data/types";
 import { useUnsaved } from "../../data/unsaved";
+import { create, optionWords, withOptions } from "./creation";
+import { NO_OPTIONS, OptionFields } from "./options";
 import { NO_SOURCE, SourceFields, sourceOf } from "./source";
 
 const DRY_RUN_DELAY_MS = 300;
@@ -78,11 +79,18 @@ function ProfileChoice(props: { all: Named[]; chosen: string[]; onChange: (names
   );
 }
 
+function inheritedDevices(profiles: Profile[]): [string, Config][] {
+  return Object.entries(Object.assign({}, ...profiles.map((one) => one.devices)) as Devices);
+}
+
+function rootOf(profiles: Profile[]): [string, Config] | undefined {
+  return inheritedDevices(profiles).find(([, one]) => one.type === "disk" && one.path === "/");
+}
+
 /** The devices that override those of the profiles. The last profile with a device of the kind provides the rest. */
 function devicesOf(form: Record<"pool" | "size" | "network", string>, profiles: Profile[]): Devices {
-  const inherited = Object.entries(Object.assign({}, ...profiles.map((one) => one.devices)) as Devices);
-  const [rootName = "root", root] = inherited.find(([, one]) => one.type === "disk" && one.path === "/") ?? [];
-  const [nicName = "eth0"] = inherited.find(([, one]) => one.type === "nic") ?? [];
+  const [rootName = "root", root] = rootOf(profiles) ?? [];
+  const [nicName = "eth0"] = inheritedDevices(profiles).find(([, one]) => one.type === "nic") ?? [];
   const { pool, size, network } = form;
   return {
     ...((pool || size) && {
@@ -106,6 +114,7 @@ export function LaunchScreen(): JSX.Element {
   const [choice, setChoice] = useState(NO_SOURCE);
   const [profiles, setProfiles] = useState(["default"]);
   const [config, setConfig] = useState<Config>({});
+  const [options, setOptions] = useState(NO_OPTIONS);
   const [progress, setProgress] = useState({ busy: false, error: "" });
   const bind = (field: keyof typeof form): { value: string; onChange: (value: string) => void } => ({
     value: form[field],
@@ -120,24 +129,20 @@ export function LaunchScreen(): JSX.Element {
   const { type, ...source } = sourceOf(choice, images ?? []);
   const chosenProfiles = profiles.flatMap((name) => allProfiles.filter((one) => one.name === name));
   const body = { type, profiles, config, devices: devicesOf(form, chosenProfiles) };
+  const rootPool = form.pool || (rootOf(chosenProfiles)?.[1].pool ?? "");
   const previewBody = images && isClustered() ? { ...body, source: source.localRequest } : undefined;
   const preview = usePlacementPreview(project, form.target, previewBody);
   const [withErrors, generalError] = useFormError(progress.error || (preview.error ?? ""));
-  useUnsaved(!progress.busy && (form.name !== "" || Object.keys(config).length > 0));
+  useUnsaved(!progress.busy && (form.name !== "" || Object.keys(config).length > 0 || optionWords(options).length > 0));
 
   const launch = async (event: Event): Promise<void> => {
     event.preventDefault();
     setProgress({ busy: true, error: "" });
     try {
-      const request = { ...body, name: form.name, source: source.request };
-      const operation = await change("POST", apiUrl("/instances", { project, target: form.target }), request);
-      const name = form.name || createdInstance(operation);
+      const { missing, ...extended } = await withOptions(body, options, { project, rootPool });
+      const request = { ...body, ...extended, name: form.name, source: source.request };
       const isEmpty = source.word === "--empty"; // it needs an installation medium first
-      if (!isEmpty) {
-        await change("PUT", instanceUrl({ project, name }, "/state"), { action: "start" }).catch((error: unknown) => {
-          throw new Error(`${name} was created, but did not start: ${messageOf(error)}`);
-        });
-      }
+      const name = await create({ project, target: form.target, request, options, missing, starts: !isEmpty });
       if (route.value[0] === "launch") {
         navigate("instances", project, name, isEmpty ? "configuration" : "summary");
       }
@@ -160,6 +165,7 @@ export function LaunchScreen(): JSX.Element {
       command`--project ${project}`,
       ...(profiles.length > 0 ? profiles.map((name) => command`-p ${name}`) : ["--no-profiles"]),
       ...Object.entries(config).map((pair) => command`-c ${pair.join("=")}`),
+      ...optionWords(options),
     ].map((text) => text.replace(/^covey /, "")),
   ];
   const fromProfiles = (list: Named[]): FieldSpec["choices"] => [
@@ -202,6 +208,7 @@ export function LaunchScreen(): JSX.Element {
           />
         )}
       </div>
+      <OptionFields options={options} onChange={setOptions} />
       <Field label="cloud-init user data" multiline {...bindKey(MAIN_KEYS.userData)} />
       <details>
         <summary>All configuration keys</summary>
