@@ -4,6 +4,7 @@
 #include "config_build.h"
 #include "server/agent/devices/devices.h"
 #include "server/agent/system/host_context.h"
+#include "server/agent/system/lxcfs.h"
 #include "server/agent/system/tools.h"
 #include "server/model/key_table.h"
 #include <glob.h>
@@ -175,7 +176,7 @@ static int include_snippets(struct config_builder *b, struct error *err)
     int status = STATUS_OK;
     if (glob("/usr/share/lxc/config/common.conf.d/*.conf", 0, NULL, &found))
         return STATUS_OK;
-    bool lxcfs = access("/var/lib/lxcfs/proc", F_OK) == 0;
+    bool lxcfs = lxcfs_is_running();
     for (size_t i = 0; i < found.gl_pathc && !status; i++)
         if (lxcfs || !strstr(found.gl_pathv[i], "lxcfs"))
             status = config__line(b, "name", err, "lxc.include = %s", found.gl_pathv[i]);
