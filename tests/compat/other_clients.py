@@ -1,4 +1,5 @@
 """Unmodified clients other than LXD's: `incus` 6.0 and 7, and Ansible's LXD modules and plugins."""
+import filecmp
 import os
 import shlex
 import shutil
@@ -200,6 +201,29 @@ def requests_of_incus_7(member):
         member.rest.post(backups, {"target": None})
 
 
+def volume_files_of_incus_7(cluster, program):
+    """The client uses SFTP for all of these. The volume is on the other member."""
+    folder = harness.CURRENT.dir
+    environment = {"INCUS_DIR": cluster[1].dir, "INCUS_CONF": os.path.join(folder, "incus")}
+
+    def file(line, stdin=""):
+        return cluster[1].run([program, "storage", "volume", "file", *line.split()], stdin=stdin,
+                              env=environment).stdout
+    cluster[1].covey("storage", "volume", "create", "default", "files", "--target", cluster[2].name)
+    file(f"push {busybox_image()} default files/sub/image -p --uid 7 --mode 0640")
+    file("create default files/link sub/image --type symlink")
+    file("create default files/note")
+    file("edit default files/note", stdin="edited")
+    file(f"pull default files/sub/image {folder}/pulled")
+    assert filecmp.cmp(busybox_image(), f"{folder}/pulled", shallow=False)
+    assert file("pull default files/note -") == "edited"
+    url = "/1.0/storage-pools/default/volumes/custom/files/files?path=/"
+    headers = cluster[1].rest.request("HEAD", f"{url}sub/image").headers
+    assert (headers["X-LXD-uid"], headers["X-LXD-mode"]) == ("7", "0640"), headers
+    file("delete --force default files/sub")
+    assert sorted(cluster[1].rest.get(url)) == ["link", "note"]
+
+
 @test(900, real_network=True)
 def incus_7():
     needs_covey("LXD 5.0 does not suit this client")
@@ -210,6 +234,7 @@ def incus_7():
     assert int(version.split(".")[0]) >= 7, version
     incus(cluster, program)
     requests_of_incus_7(cluster[2])
+    volume_files_of_incus_7(cluster, program)
 
 
 main()

@@ -42,10 +42,15 @@ command_function run_device_add, run_device_override, run_device_set, run_device
     run_device_get, run_device_list, run_device_show, run_network_attach, run_network_detach;
 /* exec.c */
 command_function run_exec, run_shell, run_console, run_logs;
-/* file_copy.c */
-command_function run_file_push, run_file_pull, run_file_edit, run_file_delete;
 /* file_mount.c */
 command_function run_file_mount;
+/* file_place.c */
+command_function run_volume_file_push, run_volume_file_pull, run_volume_file_create, run_volume_file_edit,
+    run_volume_file_delete, run_volume_file_mount;
+/* file_pull.c */
+command_function run_file_pull, run_file_edit, run_file_delete;
+/* file_push.c */
+command_function run_file_push, run_file_create;
 /* image.c */
 command_function run_image_show, run_image_info, run_image_list, run_image_delete, run_image_export,
     run_image_alias_list, run_image_alias_create, run_image_alias_delete, run_image_alias_rename;

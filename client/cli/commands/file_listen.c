@@ -2,7 +2,7 @@
  * without sshfs. Its host key and password are new for every run.
  *
  * Each connection has a thread, which is the only user of its libssh session. It moves data between the SSH channel
- * and a socket pair. A second thread connects the other end of that pair to the instance. */
+ * and a socket pair. A second thread connects the other end of that pair to the server. */
 #include "client/cli/commands/file_mount.h"
 #include "proto/core/secret.h"
 
@@ -29,7 +29,7 @@ enum {
 };
 
 struct ssh_listener {
-    const struct sftp_instance *instance;
+    const struct sftp_target *target;
     const char *user; /* NULL: no authentication */
     char password[2 * PASSWORD_RANDOM_BYTES + 1];
     atomic_int connections;
@@ -45,7 +45,7 @@ struct ssh_connection {
     bool authenticated;
     int failed_logins;
     struct covey_stream *stream; /* set once the client has asked for SFTP */
-    int sockets[2];              /* the ends for the channel and for the instance */
+    int sockets[2];              /* the ends for the channel and for the server */
 };
 
 static int on_no_password(ssh_session session, const char *user, void *ud)
@@ -75,8 +75,8 @@ static int on_subsystem(ssh_session session, ssh_channel channel, const char *su
     if (!str_eq(subsystem, "sftp") || connection->stream != NULL) {
         return 1;
     }
-    if (sftp_stream_open(connection->listener->instance, &connection->stream, &err) != STATUS_OK) {
-        fprintf(stderr, "Failed to open the instance's files for client %s: %s\n", connection->peer, err.text);
+    if (sftp_stream_open(connection->listener->target, &connection->stream, &err) != STATUS_OK) {
+        fprintf(stderr, "Failed to open the files for client %s: %s\n", connection->peer, err.text);
         return 1;
     }
     return 0;
@@ -128,7 +128,7 @@ static bool accept_login(struct ssh_connection *connection)
     return connection->stream != NULL;
 }
 
-static void *forward_to_instance(void *ud)
+static void *forward_to_server(void *ud)
 {
     const struct ssh_connection *connection = ud;
     struct error err = ERROR_INIT;
@@ -138,7 +138,7 @@ static void *forward_to_instance(void *ud)
     return NULL;
 }
 
-/* Moves data both ways until one side ends. Requests are written without blocking, because the instance stops reading
+/* Moves data both ways until one side ends. Requests are written without blocking, because the server stops reading
  * while its responses are not read. */
 static void forward_channel(struct ssh_connection *connection, char *requests, char *responses)
 {
@@ -177,7 +177,7 @@ static void serve_files(struct ssh_connection *connection)
         fprintf(stderr, "Failed to create a socket for client %s: %m\n", connection->peer);
         return;
     }
-    if (pthread_create(&thread, NULL, forward_to_instance, connection) == 0) {
+    if (pthread_create(&thread, NULL, forward_to_server, connection) == 0) {
         char *buffers = xmalloc((size_t)2 * PIECE_BYTES);
         forward_channel(connection, buffers, buffers + PIECE_BYTES);
         free(buffers);
@@ -303,9 +303,9 @@ static ssh_bind create_server(struct error *err)
     return server;
 }
 
-int sftp_listen(struct cli *cli, const struct sftp_instance *instance, struct error *err)
+int sftp_listen(struct cli *cli, const struct sftp_target *target, struct error *err)
 {
-    struct ssh_listener listener = {.instance = instance};
+    struct ssh_listener listener = {.target = target};
     char random_user[2 * USER_RANDOM_BYTES + 1];
     const int fd =
         open_listening_socket(cli_flag(cli, "listen") != NULL ? cli_flag(cli, "listen") : "127.0.0.1:0", err);

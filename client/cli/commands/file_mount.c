@@ -1,8 +1,9 @@
 /* covey file mount. sshfs does the mounting and speaks SFTP on its standard input and output, which are connected to
- * a stream to the instance. The calling thread forwards responses, and a second thread forwards requests. */
+ * a stream to the server. The calling thread forwards responses, and a second thread forwards requests. */
 #include "client/cli/commands/file_mount.h"
 #include "client/cli/commands/commands.h"
-#include "client/cli/core/remote.h"
+#include "client/cli/commands/file_place.h"
+#include "proto/rpc/data_field.h"
 
 #include "covey/v1/instance.pb-c.h"
 #include <errno.h>
@@ -25,14 +26,16 @@ struct sftp_link {
 static void *forward_requests(void *ud)
 {
     const struct sftp_link *link = ud;
-    Covey__V1__InstanceSftpRequest part = COVEY__V1__INSTANCE_SFTP_REQUEST__INIT;
-    part.data.data = xmalloc(PIECE_BYTES);
+    ProtobufCMessage *part = data_message_new(link->stream->method->input);
+    ProtobufCBinaryData *content = data_field(part);
+    content->data = xmalloc(PIECE_BYTES);
     for (bool more = true; more;) {
-        ssize_t n = read(link->socket, part.data.data, PIECE_BYTES);
-        part.data.len = n > 0 ? (size_t)n : 0;
-        more = n > 0 ? rpc_send(link->stream->call, &part.base, ERROR_IGNORED) == STATUS_OK : n < 0 && errno == EINTR;
+        ssize_t n = read(link->socket, content->data, PIECE_BYTES);
+        content->len = n > 0 ? (size_t)n : 0;
+        more = n > 0 ? rpc_send(link->stream->call, part, ERROR_IGNORED) == STATUS_OK : n < 0 && errno == EINTR;
     }
-    free(part.data.data);
+    free(content->data);
+    free(part);
     rpc_half_close(link->stream->call); /* the SFTP client has left, so the server ends the stream */
     return NULL;
 }
@@ -69,14 +72,13 @@ int sftp_stream_forward(struct covey_stream *stream, int socket, struct error *e
     return status;
 }
 
-int sftp_stream_open(const struct sftp_instance *instance, struct covey_stream **stream, struct error *err)
+int sftp_stream_open(const struct sftp_target *target, struct covey_stream **stream, struct error *err)
 {
     ProtobufCMessage *ready = NULL;
-    if (client_stream_open(instance->client, "Instances/ServeInstanceFiles", NULL, -1, stream, err) != STATUS_OK) {
+    if (client_stream_open(target->client, target->method, NULL, -1, stream, err) != STATUS_OK) {
         return (int)err->code;
     }
-    int status =
-        client_stream_send(*stream, json_pack("{s:s, s:s}", "name", instance->name, "project", instance->project), err);
+    int status = client_stream_send(*stream, json_deep_copy(target->request), err);
     if (status == STATUS_OK) {
         status = client_stream_receive(*stream, &ready, err);
     }
@@ -113,7 +115,7 @@ static int start_sshfs(const char *path, const char *target, int socket, pid_t *
                               : error_errno(err, failed, "Failed to run sshfs");
 }
 
-/* Returns when the directory is unmounted, or when the instance is started or stopped. */
+/* Returns when the directory is unmounted, or when the server ends the session. */
 static int mount_with_sshfs(struct covey_stream *stream, const char *path, const char *target, struct error *err)
 {
     int ends[2], ended = 0;
@@ -145,34 +147,44 @@ static int check_mount_arguments(const struct cli *cli, struct error *err)
         return error_set(err, STATUS_INVALID_ARGUMENT, "--no-auth and --auth-user cannot be used with a target path");
     }
     if (listens && strchr(cli->argv[0], '/') != NULL) {
-        return error_set(err, STATUS_INVALID_ARGUMENT, "Instance path cannot be used in SSH SFTP listener mode");
+        return error_set(err, STATUS_INVALID_ARGUMENT, "%s path cannot be used in SSH SFTP listener mode",
+                         cli->pool != NULL ? "Volume" : "Instance");
     }
     return STATUS_OK;
 }
 
-int run_file_mount(struct cli *cli, struct error *err)
+static int mount_or_listen(struct cli *cli, const struct file_place *place, struct error *err)
 {
-    struct covey_client *client = NULL;
     struct covey_stream *stream = NULL;
-    if (check_mount_arguments(cli, err) != STATUS_OK) {
+    json_t *request = file_request(cli, place, NULL, err);
+    if (request == NULL) {
         return (int)err->code;
     }
-    const char *path = cli->argv[0] + strcspn(cli->argv[0], "/");
-    char *name = NULL, *remote_and_name = xasprintf("%.*s", (int)(path - cli->argv[0]), cli->argv[0]);
-    int status = cli_resolve(cli, remote_and_name, &client, &name, err);
-    free(remote_and_name);
-    if (status != STATUS_OK) {
-        return status;
-    }
-    const struct sftp_instance instance = {client, name, cli_project(cli, client)};
-    status = sftp_stream_open(&instance, &stream, err); /* a listener also reports a missing instance at once */
+    const struct sftp_target target = {place->client, file_method_name(cli, FILE_SERVE), request};
+    int status = sftp_stream_open(&target, &stream, err); /* a listener also reports a missing instance at once */
     if (status == STATUS_OK && cli->argc > 1) {
-        status = mount_with_sshfs(stream, *path != '\0' ? path : "/", cli->argv[1], err);
+        status = mount_with_sshfs(stream, place->path, cli->argv[1], err);
     }
     covey_stream_free(stream);
     if (status == STATUS_OK && cli->argc == 1) {
-        status = sftp_listen(cli, &instance, err);
+        status = sftp_listen(cli, &target, err);
     }
-    free(name);
+    json_decref(request);
+    return status;
+}
+
+int run_file_mount(struct cli *cli, struct error *err)
+{
+    struct file_place place;
+    if (check_mount_arguments(cli, err) != STATUS_OK) {
+        return (int)err->code;
+    }
+    char *arg = xasprintf("%s/", cli->argv[0]);
+    int status = file_place_parse(cli, arg, &place, err);
+    free(arg);
+    if (status == STATUS_OK) {
+        status = mount_or_listen(cli, &place, err);
+    }
+    file_place_clear(&place);
     return status;
 }

@@ -6,6 +6,7 @@
 #include "server/agent/storage/links.h"
 #include "server/agent/storage/volume_access.h"
 #include "server/agent/storage/volume_ids.h"
+#include "server/agent/storage/volume_visits.h"
 #include "server/agent/storage/volumes.h"
 #include "server/agent/system/helper.h"
 #include "server/model/device_rules.h"
@@ -119,9 +120,14 @@ static int shift_volume(const struct attached_volume *found, const char *path, s
     if (view->dry_run) {
         return STATUS_OK;
     }
+    struct volume_visit *exclusion = NULL;
+    if (volume_visits__exclude(view->host, found->volume->id, &exclusion, err) != STATUS_OK) {
+        return (int)err->code;
+    }
     json_t *in = json_pack("{s:s, s:o, s:I}", "volume", path, "to", id_ranges_json(view->ids), "size",
                            (json_int_t)view->host->map.size);
     int status = host__helper(view->host, "shift", in, HELPER_SHIFT_MS_MAX, NULL, err);
+    volume_visit_end(exclusion);
     links__follow_owner(path);
     return status;
 }

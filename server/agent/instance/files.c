@@ -5,6 +5,7 @@
 #include "file_helpers.h"
 #include "instance.h"
 #include "server/agent/registry/registry.h"
+#include "server/agent/storage/volume_visits.h"
 #include "server/agent/storage/volumes.h"
 #include "server/agent/system/helper.h"
 #include "server/agent/system/limits.h"
@@ -22,7 +23,8 @@ enum { HEAD_BYTES_MAX = 4096 };
 
 struct host_file {
     struct host *host;
-    const InstanceSpec *spec; /* borrowed */
+    const InstanceSpec *spec;   /* borrowed; NULL for a custom volume */
+    struct volume_visit *visit; /* borrowed; only for a custom volume */
     char *volume;
     char *relay;           /* the helper program of a virtual machine, or NULL */
     struct instance *held; /* the stopped container that is being written to, or NULL */
@@ -73,10 +75,11 @@ static int open_running_root(struct host *host, const InstanceSpec *spec, int64_
     return root;
 }
 
-static struct host_file *file_new(struct host *host, const InstanceSpec *spec)
+static struct host_file *file_new(struct host *host, struct host_files files)
 {
     struct host_file *file = xmalloc(sizeof(*file));
-    *file = (struct host_file){.host = host, .spec = spec, .root = -1, .stream = -1, .aside = -1};
+    *file = (struct host_file){
+        .host = host, .spec = files.instance, .visit = files.volume, .root = -1, .stream = -1, .aside = -1};
     return file;
 }
 
@@ -127,6 +130,10 @@ static int find_relay(struct host_file *file, const struct runtime *runtime, str
 /* With `holds`, keeps a stopped container from being moved or started until the transfer ends. */
 static int locate_files(struct host_file *file, bool holds, struct error *err)
 {
+    if (file->visit != NULL) {
+        file->volume = xstrdup(volume_visit_path(file->visit));
+        return STATUS_OK;
+    }
     int status = instances__check_spec(file->spec, err);
     if (status != STATUS_OK) {
         return status;
@@ -214,14 +221,14 @@ static int open_descriptors(struct host_file *file, struct file_pipes pipes, int
 
 /* Takes `request`, which is NULL if the path could not be encoded. The commands that have an `aside` change files
  * for as long as a client wants, so they hold a stopped container. Returns NULL on failure. */
-static struct host_file *begin_command(struct host *host, const InstanceSpec *spec, json_t *request,
+static struct host_file *begin_command(struct host *host, struct host_files files, json_t *request,
                                        struct file_pipes pipes, struct error *err)
 {
     if (request == NULL) {
         error_set(err, STATUS_INVALID_ARGUMENT, "Path is not UTF-8");
         return NULL;
     }
-    struct host_file *file = file_new(host, spec);
+    struct host_file *file = file_new(host, files);
     struct file_command command = {.request = request,
                                    .fds = {-1, -1, -1},
                                    .timeout_ms =
@@ -284,13 +291,16 @@ static int end_without_header(struct host_file *file, struct error *err)
     return error_set(err, STATUS_INTERNAL, "The file helper exited without a response");
 }
 
-int host_file_read(struct host *host, const InstanceSpec *spec, const char *path, struct host_file **out,
+int host_file_read(struct host *host, struct host_files files, const char *path, struct host_file **out,
                    struct host_file_info *info, int *fd, struct error *err)
 {
     json_t *request = json_pack("{s:s, s:s}", "command", "read", "path", path);
-    *out = begin_command(host, spec, request, (struct file_pipes){STREAM_FROM_HELPER, ASIDE_NONE}, err);
+    *out = begin_command(host, files, request, (struct file_pipes){STREAM_FROM_HELPER, ASIDE_NONE}, err);
     if (*out == NULL) {
         return (int)err->code;
+    }
+    if (files.volume != NULL) {
+        volume_visit_detach(files.volume);
     }
     *fd = (*out)->stream;
     return read_head(*fd, info) ? STATUS_OK : end_without_header(*out, err);
@@ -298,13 +308,13 @@ int host_file_read(struct host *host, const InstanceSpec *spec, const char *path
 
 /* ---- writing ---- */
 
-int host_file_write(struct host *host, const InstanceSpec *spec, const struct host_file_change *change,
+int host_file_write(struct host *host, struct host_files files, const struct host_file_change *change,
                     struct host_file **out, struct error *err)
 {
     json_t *request = json_pack("{s:s, s:s, s:s, s:s, s:I, s:I, s:I}", "command", "write", "path", change->path, "type",
                                 change->type, "write", change->write, "uid", (json_int_t)change->uid, "gid",
                                 (json_int_t)change->gid, "mode", (json_int_t)change->mode);
-    *out = begin_command(host, spec, request, (struct file_pipes){STREAM_TO_HELPER, ASIDE_SOCKET}, err);
+    *out = begin_command(host, files, request, (struct file_pipes){STREAM_TO_HELPER, ASIDE_SOCKET}, err);
     return *out != NULL ? STATUS_OK : (int)err->code;
 }
 
@@ -330,13 +340,13 @@ int host_file_pipe(const struct host_file *file)
 
 /* ---- SFTP ---- */
 
-int host_sftp_begin(struct host *host, const InstanceSpec *spec, struct host_file **out, int *from, int *to,
+int host_sftp_begin(struct host *host, struct host_files files, struct host_file **out, int *from, int *to,
                     struct error *err)
 {
     struct host_file_info ready;
     json_t *request = json_pack("{s:s}", "command", "sftp");
     struct host_file *file =
-        begin_command(host, spec, request, (struct file_pipes){STREAM_FROM_HELPER, ASIDE_PIPE}, err);
+        begin_command(host, files, request, (struct file_pipes){STREAM_FROM_HELPER, ASIDE_PIPE}, err);
     if (file == NULL) {
         return (int)err->code;
     }
@@ -350,13 +360,25 @@ int host_sftp_begin(struct host *host, const InstanceSpec *spec, struct host_fil
     return STATUS_OK;
 }
 
-bool host_sftp_lasts(const struct host_file *file)
+static bool instance_is_unchanged(const struct host_file *file)
 {
     int64_t pid = 0;
     if (file->held) {
         return !instances__wanted(file->host, file->held);
     }
     return instances__alive(instances__status(file->host, file->spec, &pid)) && pid == file->pid;
+}
+
+int host_sftp_check(const struct host_file *file, struct error *err)
+{
+    if (file->visit != NULL) {
+        return volume_visit_is_awaited(file->visit)
+                   ? error_set(err, STATUS_UNAVAILABLE, "Another operation needs the storage volume: connect again")
+                   : STATUS_OK;
+    }
+    return instance_is_unchanged(file)
+               ? STATUS_OK
+               : error_set(err, STATUS_UNAVAILABLE, "The instance was started or stopped: connect again");
 }
 
 /* If the container stopped during the write, a move or copy made since may lack the file. */
@@ -394,9 +416,9 @@ int host_file_end(struct host_file *file, struct error *err)
     return status;
 }
 
-int host_file_remove(struct host *host, const InstanceSpec *spec, const char *path, struct error *err)
+int host_file_remove(struct host *host, struct host_files files, const char *path, struct error *err)
 {
     json_t *request = json_pack("{s:s, s:s}", "command", "remove", "path", path);
-    struct host_file *file = begin_command(host, spec, request, (struct file_pipes){STREAM_NONE, ASIDE_NONE}, err);
+    struct host_file *file = begin_command(host, files, request, (struct file_pipes){STREAM_NONE, ASIDE_NONE}, err);
     return file != NULL ? host_file_end(file, err) : (int)err->code;
 }

@@ -1,9 +1,15 @@
-/* Access to the files of a running or stopped container. A helper does the work as the container's root. Any thread;
- * blocks. */
+/* Access to the files of a running or stopped container, or of a custom volume. A helper does the work as the
+ * container's root. Any thread; blocks. */
 #ifndef COVEY_SERVER_AGENT_INSTANCE_FILES_H
 #define COVEY_SERVER_AGENT_INSTANCE_FILES_H
 
 #include "server/agent/system/specs.h"
+
+/* Whose files. One of the two is set, and is borrowed until the transfer ends. */
+struct host_files {
+    const InstanceSpec *instance;
+    struct volume_visit *volume; /* after volume_visit_open() */
+};
 
 struct host_file_info {
     char type[16]; /* file, directory or symlink */
@@ -21,10 +27,10 @@ struct host_file_change {
 struct host_file;
 
 /* On success, exactly info->size bytes can be read from *fd. */
-int host_file_read(struct host *host, const InstanceSpec *spec, const char *path, struct host_file **out,
+int host_file_read(struct host *host, struct host_files files, const char *path, struct host_file **out,
                    struct host_file_info *info, int *fd, struct error *err);
 /* On success, pass the content to host_file_put(). A stopped container is busy meanwhile. */
-int host_file_write(struct host *host, const InstanceSpec *spec, const struct host_file_change *change,
+int host_file_write(struct host *host, struct host_files files, const struct host_file_change *change,
                     struct host_file **out, struct error *err);
 /* Returns false if the helper no longer reads; host_file_end() then gives the reason. */
 bool host_file_put(struct host_file *file, const void *data, size_t len);
@@ -38,15 +44,15 @@ bool host_file_commit(struct host_file *file);
 /* Waits for the helper and returns its result. A write without host_file_commit() is abandoned: an existing file stays
  * unchanged, and a new one does not appear. */
 int host_file_end(struct host_file *file, struct error *err);
-int host_file_remove(struct host *host, const InstanceSpec *spec, const char *path, struct error *err);
+int host_file_remove(struct host *host, struct host_files files, const char *path, struct error *err);
 
 /* Starts an SFTP server. Write the requests to *to and close it after the last one; read the responses from *from. */
-int host_sftp_begin(struct host *host, const InstanceSpec *spec, struct host_file **out, int *from, int *to,
+int host_sftp_begin(struct host *host, struct host_files files, struct host_file **out, int *from, int *to,
                     struct error *err);
 /* Writes all of `data`. Returns false if the helper no longer reads. */
 bool host_file_pass(int to, const void *data, size_t len);
-/* Returns false once the container has started or stopped, or is waiting to, so the session no longer shows its files.
- */
-bool host_sftp_lasts(const struct host_file *file);
+/* UNAVAILABLE once the container has started or stopped, or is waiting to, so that the session no longer shows its
+ * files; or once other work is waiting for the volume. */
+int host_sftp_check(const struct host_file *file, struct error *err);
 
 #endif

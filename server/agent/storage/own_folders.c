@@ -11,6 +11,7 @@
 #include "server/agent/system/tools.h"
 #include "storage_state.h"
 #include "volume_access.h"
+#include "volume_visits.h"
 #include <dirent.h>
 #include <errno.h>
 #include <fcntl.h>
@@ -285,7 +286,8 @@ static int prepare_next(struct volume_claim *to, const char *next, struct error 
     if (to->volume == NULL) {
         return recreate_directory(next, err);
     }
-    if (volumes__read(to->host, to->volume, claim_volume, to, err) != STATUS_OK) {
+    if (volume_visits__end_all(to->host, to->volume->id, err) != STATUS_OK ||
+        volumes__read(to->host, to->volume, claim_volume, to, err) != STATUS_OK) {
         return (int)err->code;
     }
     return symlink(to->place, next) == 0 ? STATUS_OK : error_errno(err, errno, "Failed to create %s", next);

@@ -6,6 +6,7 @@
 #include "storage.h"
 #include "volume_access.h"
 #include "volume_descriptions.h"
+#include "volume_visits.h"
 
 static int create_pool(struct rpc_call *call, const PoolSpec *request, Covey__Internal__V1__PoolResponse **response,
                        struct error *err, void *ud)
@@ -101,4 +102,5 @@ void storage__bind(struct host *host)
     };
     rpc_bind("covey.internal.v1.Agent", bindings, sizeof bindings / sizeof *bindings, host);
     pool_probe__bind(host);
+    volume_visits__bind(host);
 }

@@ -8,6 +8,7 @@
 #include "server/agent/storage/disk.h"
 #include "server/agent/storage/links.h"
 #include "server/agent/storage/volume_access.h"
+#include "server/agent/storage/volume_visits.h"
 #include "server/agent/storage/volumes.h"
 #include "server/agent/system/host_context.h"
 
@@ -28,6 +29,9 @@ int volumes__delete(struct host *host, const VolumeSpec *spec, struct error *err
     if (spec->kind == COVEY__INTERNAL__V1__VOLUME_KIND__VOLUME_BACKUP) {
         host_backup_remove(host, spec->id);
         return STATUS_OK;
+    }
+    if (volume_visits__end_all(host, spec->id, err) != STATUS_OK) {
+        return (int)err->code;
     }
     struct opened_volume volume;
     int status = volume__open(host, spec, VOLUME_DIRECTORY, &volume, err);
@@ -67,6 +71,9 @@ static int release_located(struct host *host, const struct opened_volume *volume
 
 int volumes__release(struct host *host, const VolumeSpec *spec, struct error *err)
 {
+    if (volume_visits__end_all(host, spec->id, err) != STATUS_OK) {
+        return (int)err->code;
+    }
     struct opened_volume volume;
     int status = volume__locate(host, spec, &volume, err);
     if (status == STATUS_OK) {

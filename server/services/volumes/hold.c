@@ -4,6 +4,7 @@
  * thread: any. */
 #include "volumes.h"
 
+#include "files.h"
 #include "server/cluster/agents.h"
 #include "server/cluster/members.h"
 #include "server/services/pools/rules.h"
@@ -57,9 +58,13 @@ int volume_lock(const struct volume *volume, const char *action, struct error *e
     if (busy_enter(BUSY_VOLUME, volume->id, action, NULL, err) != STATUS_OK) {
         return (int)err->code;
     }
-    const int status = busy_enter(BUSY_VOLUME_CONTENT, volume->id, action, NULL, err);
-    if (status != STATUS_OK) {
+    if (busy_enter(BUSY_VOLUME_CONTENT, volume->id, action, NULL, err) != STATUS_OK) {
         busy_leave(BUSY_VOLUME, volume->id);
+        return (int)err->code;
+    }
+    const int status = volume_files_end_visits(volume, err);
+    if (status != STATUS_OK) {
+        volume_release(volume);
     }
     return status;
 }

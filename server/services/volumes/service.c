@@ -1,4 +1,5 @@
 /* Binds the methods of covey.v1.StorageVolumes. */
+#include "files.h"
 #include "handlers.h"
 #include "remote.h"
 #include "server/cluster/noun.h"
@@ -23,6 +24,7 @@ static const struct rpc_binding between_members[] = {
 static void bind(struct daemon *daemon)
 {
     volume_snapshots_bind();
+    volume_files_bind();
     pools_emptied_by(copies_remove_in);
     volume_copy_register();
     volume_move_register();

@@ -37,7 +37,8 @@ OWN_WRITES = {"UpdateCertificate", "CreateLogin"}  # a viewer may replace its ce
 # An empty request would remove the server from its cluster, or clear its configuration.
 HARMLESS = {"UpdateCluster": {"enabled": True}, "UpdateServer": {"if_match": "stale"}}
 QUERIES = {"Watch": "all-projects=true", "Connect": "secret=absent", "GetInstanceTemplate": "path=absent",
-           "GetInstanceFile": "path=/absent", "WriteInstanceFile": "path=/absent"}
+           "GetInstanceFile": "path=/absent", "WriteInstanceFile": "path=/absent",
+           "GetVolumeFile": "path=/absent", "WriteVolumeFile": "path=/absent"}
 REFUSE_EMPTY_REQUESTS = {"CreateCertificate", "RedeemLogin", "FinishLogin", "UpdateWarning"}  # with 403
 NO_ANSWER = ("UNAVAILABLE", "DEADLINE_EXCEEDED", "UNAUTHENTICATED")
 HEAD_REFUSAL = "403 without a body"

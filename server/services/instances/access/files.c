@@ -1,202 +1,60 @@
-/* The files of a container. The member that holds it sends and receives them (ROUTE_HOLDER). The handlers have threads
- * of their own, and may wait for the client and for the disk. */
+/* The files of an instance, on the member that holds it (ROUTE_HOLDER). */
 #include "holder.h"
 #include "server/services/instances/handlers.h"
-#include "server/services/instances/instance.h"
+#include "server/services/transfer/file_calls.h"
 
-#include "proto/core/hint.h"
-#include "proto/rpc/bytes.h"
-#include "server/agent/instance/files.h"
-#include "server/core/base/bytes.h"
-#include "server/core/listener/gateway_socket.h"
-#include <string.h>
-
-/* Finds the instance of the request. Fails if this member does not hold it. */
-static int find_local_spec(const struct rpc_call *call, const char *path, Covey__Internal__V1__InstanceSpec **spec,
-                           struct error *err)
+static void emit_file_event(const struct file_call *in, const char *verb, const char *context)
 {
-    if (instance_held_here(call, spec, err) != STATUS_OK) {
-        return (int)err->code;
-    }
-    return *path != '\0' ? STATUS_OK : error_set(err, STATUS_INVALID_ARGUMENT, "Missing path argument");
+    instance_tell(in->call, in->files.instance, arena_printf(rpc_arena(in->call), "instance-file-%s", verb), context);
 }
 
-static void emit_file_event(const struct rpc_call *call, const Covey__Internal__V1__InstanceSpec *spec,
-                            const char *action, const char *path)
+/* Fails if this member does not hold the instance of the request. */
+static int find_files(struct rpc_call *call, struct file_call *out, struct error *err)
 {
-    struct buf context = {0};
-    buf_puts(&context, "{\"path\":");
-    buf_json_string(&context, path);
-    buf_puts(&context, "}");
-    instance_tell(call, spec, action, context.data);
-    buf_free(&context);
-}
-
-/* Passes the helper's pipe to this member's gateway, if that is the caller, so that the file's bytes bypass this
- * process. A forwarded call comes from another member's gateway. */
-static bool gateway_has_pipe(const struct rpc_call *call, int fd, bool writes)
-{
-    const char *passage = rpc_call_forwarded(call) == 0 ? rpc_metadata(call, PASSAGE_KEY) : NULL;
-    return passage != NULL && gateway_socket_pass_pipe(passage, fd, writes);
-}
-
-/* ---- reading ---- */
-
-static int send_head(struct rpc_call *call, const char *path, const struct host_file_info *info, struct error *err)
-{
-    Covey__V1__ExportImageResponse head = COVEY__V1__EXPORT_IMAGE_RESPONSE__INIT;
-    Covey__V1__ExportFile file = COVEY__V1__EXPORT_FILE__INIT, *files = &file;
-    Covey__V1__FileAttributes attributes = COVEY__V1__FILE_ATTRIBUTES__INIT;
-    Google__Protobuf__Timestamp modified = GOOGLE__PROTOBUF__TIMESTAMP__INIT;
-    const char *slash = strrchr(path, '/');
-    modified.seconds = info->modified_s;
-    modified.nanos = (int32_t)info->modified_ns;
-    attributes.type = (char *)info->type;
-    attributes._uid_case = COVEY__V1__FILE_ATTRIBUTES___UID_UID;
-    attributes._gid_case = COVEY__V1__FILE_ATTRIBUTES___GID_GID;
-    attributes._mode_case = COVEY__V1__FILE_ATTRIBUTES___MODE_MODE;
-    attributes.uid = info->uid;
-    attributes.gid = info->gid;
-    attributes.mode = info->mode;
-    attributes.modified_at = &modified;
-    file.name = (char *)(slash != NULL ? slash + 1 : path);
-    file.size = info->size;
-    file.attributes = &attributes;
-    head.files = &files;
-    head.n_files = 1;
-    return rpc_send(call, &head.base, err);
+    Covey__Internal__V1__InstanceSpec *spec = NULL;
+    const int status = instance_held_here(call, &spec, err);
+    *out = (struct file_call){call, {.instance = spec}, instance_stays, emit_file_event};
+    return status;
 }
 
 int get_instance_file(struct rpc_call *call, const Covey__V1__InstanceFileRequest *request,
                       Covey__V1__ExportImageResponse **response, struct error *err, void *ud)
 {
-    Covey__Internal__V1__InstanceSpec *spec = NULL;
-    struct host_file *file = NULL;
-    struct host_file_info info = {0};
-    int fd = -1;
-    if (find_local_spec(call, request->path, &spec, err) != STATUS_OK ||
-        host_file_read(the_daemon->host, spec, request->path, &file, &info, &fd, err) != STATUS_OK) {
+    struct file_call in;
+    if (find_files(call, &in, err) != STATUS_OK) {
         return (int)err->code;
     }
-    int status = send_head(call, request->path, &info, err);
-    if (request->attributes_only) {
-        host_file_end(file, ERROR_IGNORED); /* the helper fails because the content has no reader */
-        return status;
-    }
-    if (status == STATUS_OK && (info.size <= BYTES_CHUNK_MAX || !gateway_has_pipe(call, fd, false))) {
-        status = bytes_send(call, fd, info.size, 0, err);
-    }
-    struct error why = ERROR_INIT;
-    if (host_file_end(file, &why) != STATUS_OK && (status == STATUS_OK || status == STATUS_DATA_LOSS)) {
-        *err = why; /* the helper knows why bytes are missing */
-        status = (int)why.code;
-    }
-    if (status == STATUS_OK) {
-        emit_file_event(call, spec, "instance-file-retrieved", request->path);
-    }
-    return status;
-}
-
-/* ---- writing ---- */
-
-static int read_change(const Covey__V1__WriteInstanceFileRequest *request, struct host_file_change *out,
-                       struct error *err)
-{
-    const Covey__V1__FileAttributes *file = request->file;
-    *out = (struct host_file_change){.path = request->path,
-                                     .type = file != NULL && !str_empty(file->type) ? file->type : "file",
-                                     .write = str_empty(request->write) ? "overwrite" : request->write,
-                                     .uid = file != NULL && file->_uid_case ? file->uid : -1,
-                                     .gid = file != NULL && file->_gid_case ? file->gid : -1,
-                                     .mode = file != NULL && file->_mode_case ? file->mode : -1};
-    if (!str_eq(out->type, "file") && !str_eq(out->type, "directory") && !str_eq(out->type, "symlink")) {
-        return error_choice(err, "file directory symlink", "Bad file type: %.100s", out->type);
-    }
-    if (!str_eq(out->write, "overwrite") && !str_eq(out->write, "append")) {
-        return error_choice(err, "overwrite append", "Bad file write mode: %.100s", out->write);
-    }
-    return STATUS_OK;
-}
-
-/* Receives everything that the client sends, which is only the end if the gateway writes the file itself. *taken is
- * false if the helper stopped accepting data. */
-static int receive_content(struct rpc_call *call, struct host_file *file, bool *taken, struct error *err)
-{
-    struct arena arena;
-    int status = STATUS_OK;
-    arena_init(&arena);
-    while (status == STATUS_OK && *taken) {
-        ProtobufCMessage *message = NULL;
-        ssize_t written = 0;
-        arena_clear(&arena);
-        status = rpc_recv_to(call, host_file_pipe(file), &message, &written, &arena, err);
-        const Covey__V1__WriteInstanceFileRequest *part = (const Covey__V1__WriteInstanceFileRequest *)message;
-        *taken = part != NULL ? host_file_put(file, part->data.data, part->data.len) : written >= 0;
-    }
-    arena_clear(&arena);
-    /* a broken connection is not the end of the file */
-    if (status == STATUS_OUT_OF_RANGE && !rpc_call_cancelled(call)) {
-        return STATUS_OK;
-    }
-    return status == STATUS_OUT_OF_RANGE ? error_set(err, STATUS_CANCELLED, "The file upload was interrupted") : status;
+    return file_call_read(&in, request->path, request->attributes_only, err);
 }
 
 int write_instance_file(struct rpc_call *call, const Covey__V1__WriteInstanceFileRequest *streamed,
                         Covey__V1__Empty **response, struct error *err, void *ud)
 {
     ProtobufCMessage *first = NULL;
-    Covey__Internal__V1__InstanceSpec *spec = NULL;
-    struct host_file_change change;
-    struct host_file *file = NULL;
-    if (rpc_recv(call, &first, rpc_arena(call), err) != STATUS_OK) {
+    struct file_call in;
+    if (rpc_recv(call, &first, rpc_arena(call), err) != STATUS_OK || find_files(call, &in, err) != STATUS_OK) {
         return (int)err->code;
     }
-    const Covey__V1__WriteInstanceFileRequest *request = (const Covey__V1__WriteInstanceFileRequest *)first;
-    if (find_local_spec(call, request->path, &spec, err) != STATUS_OK ||
-        read_change(request, &change, err) != STATUS_OK ||
-        host_file_write(the_daemon->host, spec, &change, &file, err) != STATUS_OK) {
-        return (int)err->code;
-    }
-    /* No move can begin to read the root from here on, but one that has already begun would miss this file. */
-    if (host_file_rests(file) && instance_stays(call, spec, err) != STATUS_OK) {
-        host_file_end(file, ERROR_IGNORED);
-        return (int)err->code;
-    }
-    bool taken = host_file_put(file, request->data.data, request->data.len);
-    if (taken) {
-        /* The gateway may still send the rest through the call. */
-        (void)gateway_has_pipe(call, host_file_pipe(file), true);
-    }
-    int status = receive_content(call, file, &taken, err);
-    taken = taken || str_eq(change.type, "directory"); /* whose content is ignored */
-    /* The event travels to the leader while the helper flushes the directory. */
-    const bool visible = status == STATUS_OK && taken && host_file_commit(file);
-    if (visible) {
-        emit_file_event(call, spec, "instance-file-pushed", request->path);
-    }
-    struct error why = ERROR_INIT;
-    if (host_file_end(file, &why) != STATUS_OK && status == STATUS_OK) {
-        *err = why;
-        return (int)why.code;
-    }
-    if (status == STATUS_OK && !taken) {
-        return error_set(err, STATUS_INTERNAL, "The file could not be written completely");
-    }
-    if (status == STATUS_OK && !visible) {
-        emit_file_event(call, spec, "instance-file-pushed", request->path);
-    }
-    return status;
+    return file_call_write(&in, first, ((const Covey__V1__WriteInstanceFileRequest *)first)->file, err);
 }
 
 int delete_instance_file(struct rpc_call *call, const Covey__V1__InstanceFileRequest *request,
                          Covey__V1__Empty **response, struct error *err, void *ud)
 {
-    Covey__Internal__V1__InstanceSpec *spec = NULL;
-    if (find_local_spec(call, request->path, &spec, err) != STATUS_OK ||
-        host_file_remove(the_daemon->host, spec, request->path, err) != STATUS_OK ||
-        instance_stays(call, spec, err) != STATUS_OK) { /* a move might bring the file back */
+    struct file_call in;
+    if (find_files(call, &in, err) != STATUS_OK) {
         return (int)err->code;
     }
-    emit_file_event(call, spec, "instance-file-deleted", request->path);
-    return STATUS_OK;
+    return file_call_delete(&in, request->path, err);
+}
+
+int serve_instance_files(struct rpc_call *call, const Covey__V1__InstanceSftpRequest *request,
+                         Covey__V1__InstanceSftpResponse **response, struct error *err, void *ud)
+{
+    ProtobufCMessage *first = NULL;
+    struct file_call in;
+    if (rpc_recv(call, &first, rpc_arena(call), err) != STATUS_OK || find_files(call, &in, err) != STATUS_OK) {
+        return (int)err->code;
+    }
+    return file_call_serve(&in, err);
 }

@@ -1,10 +1,10 @@
-/* A client's SFTP session with a container, on the member that holds it (ROUTE_HOLDER). The call's thread forwards the
- * helper's responses, and a second thread forwards the client's requests. */
-#include "holder.h"
-#include "server/agent/instance/files.h"
-#include "server/services/instances/handlers.h"
-#include "server/services/instances/instance.h"
+/* A client's SFTP session (file_calls.h). The call's thread forwards the helper's responses, and a second thread
+ * forwards the client's requests. */
+#include "file_calls.h"
 
+#include "covey/v1/instance.pb-c.h"
+#include "proto/rpc/data_field.h"
+#include "server/core/base/daemon.h"
 #include <errno.h>
 #include <poll.h>
 #include <pthread.h>
@@ -13,7 +13,7 @@
 
 enum {
     ANSWER_BYTES = 256 << 10,
-    POLL_MS = 500, /* how soon the session ends when the container is started or stopped */
+    POLL_MS = 500, /* how soon the session ends when it is in the way */
 };
 
 struct request_pump {
@@ -32,8 +32,8 @@ static void *pass_requests(void *ud)
         arena_clear(&arena);
         more = rpc_recv(pump->call, &message, &arena, ERROR_IGNORED) == STATUS_OK;
         if (more) {
-            const Covey__V1__InstanceSftpRequest *part = (const Covey__V1__InstanceSftpRequest *)message;
-            more = host_file_pass(pump->to, part->data.data, part->data.len);
+            const ProtobufCBinaryData part = *data_field(message);
+            more = host_file_pass(pump->to, part.data, part.len);
         }
     }
     arena_clear(&arena);
@@ -52,8 +52,8 @@ static int pass_answers(struct rpc_call *call, const struct host_file *file, int
         if (poll(&ready, 1, POLL_MS) == 0) {
             if (rpc_call_cancelled(call)) {
                 status = error_set(err, STATUS_CANCELLED, "The client has disconnected");
-            } else if (!host_sftp_lasts(file)) {
-                status = error_set(err, STATUS_UNAVAILABLE, "The instance was started or stopped: connect again");
+            } else {
+                status = host_sftp_check(file, err);
             }
             continue;
         }
@@ -72,21 +72,17 @@ static int pass_answers(struct rpc_call *call, const struct host_file *file, int
     return status;
 }
 
-int serve_instance_files(struct rpc_call *call, const Covey__V1__InstanceSftpRequest *request,
-                         Covey__V1__InstanceSftpResponse **response, struct error *err, void *ud)
+int file_call_serve(const struct file_call *in, struct error *err)
 {
-    ProtobufCMessage *first = NULL;
-    Covey__Internal__V1__InstanceSpec *spec = NULL;
+    struct rpc_call *call = in->call;
     struct host_file *file = NULL;
     struct request_pump pump = {.call = call};
     pthread_t thread;
     int from = -1;
-    if (rpc_recv(call, &first, rpc_arena(call), err) != STATUS_OK ||
-        instance_held_here(call, &spec, err) != STATUS_OK ||
-        host_sftp_begin(the_daemon->host, spec, &file, &from, &pump.to, err) != STATUS_OK) {
+    if (host_sftp_begin(the_daemon->host, in->files, &file, &from, &pump.to, err) != STATUS_OK) {
         return (int)err->code;
     }
-    if (host_file_rests(file) && instance_stays(call, spec, err) != STATUS_OK) {
+    if (host_file_rests(file) && in->check_stays(call, in->files.instance, err) != STATUS_OK) {
         close(pump.to);
         host_file_end(file, ERROR_IGNORED);
         return (int)err->code;

@@ -1,0 +1,275 @@
+/* See files.h. The calls run on the volume's member (ROUTE_HOLDER), each as a visit (agent/storage/volume_visits.h). */
+#include "files.h"
+
+#include "admission.h"
+#include "covey/internal/v1/volume_visit.call.h"
+#include "covey/internal/v1/volume_visit.rpc.h"
+#include "covey/v1/volume_file.rpc.h"
+#include "server/agent/storage/volume_visits.h"
+#include "server/agent/system/limits.h"
+#include "server/cluster/agents.h"
+#include "server/cluster/members.h"
+#include "server/core/base/cluster_calls.h"
+#include "server/core/base/project.h"
+#include "server/services/transfer/file_calls.h"
+
+#define VISITS_SERVICE "covey.internal.v1.VolumeVisits"
+
+/* ---- on the leader ---- */
+
+struct volume_lookup {
+    struct arena *arena;
+    struct volume_filter filter;
+    int64_t row;
+    struct volume *volume;
+    Covey__Internal__V1__VolumeSpec *spec;
+};
+
+static int read_accessible(struct sql *sql, void *ud, struct error *err)
+{
+    struct volume_lookup *in = ud;
+    bool serves = false;
+    if (volume_require_level(sql, COVEY_API_0_3, err) != STATUS_OK ||
+        volume_find(sql, &in->filter, in->arena, &in->volume, err) != STATUS_OK ||
+        volume_serves(sql, in->volume->id, &serves, err) != STATUS_OK) {
+        return (int)err->code;
+    }
+    if (in->volume->block) {
+        return error_set(err, STATUS_INVALID_ARGUMENT,
+                         "Storage volume \"%s\" has no files, because its content type is \"%s\"", in->volume->name,
+                         volume_content(in->volume));
+    }
+    if (serves) {
+        return error_set(err, STATUS_FAILED_PRECONDITION, "Storage volume \"%s\" holds the server's images or backups",
+                         in->volume->name);
+    }
+    return volume_spec(sql, in->volume, in->arena, &in->spec, err);
+}
+
+static bool is_locked(int64_t row)
+{
+    return busy_is(BUSY_VOLUME_CONTENT, row) || busy_with(BUSY_VOLUME_PLACE, row, "move");
+}
+
+/* An operation may end between the read and the test of the lock, so the row is read again after that test. */
+static int locate_volume(struct rpc_call *call, const Covey__Internal__V1__LocateVolumeRequest *request,
+                         Covey__Internal__V1__LocateVolumeResponse **response, struct error *err, void *ud)
+{
+    struct volume_lookup in = {.arena = rpc_arena(call),
+                               .filter = {.pool = request->pool, .project = request->project, .name = request->name}};
+    if (!str_eq(request->type, "custom")) {
+        return error_set(err, STATUS_INVALID_ARGUMENT,
+                         "Invalid storage volume type \"%.64s\": only the files of custom volumes are accessible",
+                         request->type);
+    }
+    if (target_resolve(the_daemon, request->target, &in.filter.member, err) != STATUS_OK ||
+        daemon_read(the_daemon, DB_LINEARIZABLE, read_accessible, &in, NULL, err) != STATUS_OK) {
+        return (int)err->code;
+    }
+    const int64_t row = in.volume->id;
+    const bool locked = is_locked(row);
+    if (!locked && daemon_read(the_daemon, DB_LINEARIZABLE, read_accessible, &in, NULL, err) != STATUS_OK) {
+        return (int)err->code;
+    }
+    if (locked || in.volume->id != row) {
+        return error_set(err, STATUS_UNAVAILABLE,
+                         "Storage volume \"%s\" is being moved or changed: try again afterwards", in.volume->name);
+    }
+    if (!member_online(the_daemon, in.volume->member)) {
+        return error_set(err, STATUS_UNAVAILABLE, "The cluster member that has storage volume \"%s\" is offline",
+                         in.volume->name);
+    }
+    Covey__Internal__V1__LocateVolumeResponse *out = arena_alloc(in.arena, sizeof *out);
+    covey__internal__v1__locate_volume_response__init(out);
+    out->member = in.volume->member;
+    out->spec = in.spec;
+    out->row = row;
+    *response = out;
+    return STATUS_OK;
+}
+
+static int read_by_row(struct sql *sql, void *ud, struct error *err)
+{
+    struct volume_lookup *in = ud;
+    return volume_load(sql, in->row, in->arena, &in->volume, err);
+}
+
+static int emit_volume_event(struct rpc_call *call, const Covey__Internal__V1__EmitVolumeEventRequest *request,
+                             Covey__V1__Empty **response, struct error *err, void *ud)
+{
+    struct volume_lookup in = {.arena = rpc_arena(call), .row = request->row};
+    if (daemon_read(the_daemon, DB_LOCAL, read_by_row, &in, NULL, err) != STATUS_OK) {
+        return (int)err->code;
+    }
+    volume_lifecycle(rpc_caller(call), request->action, in.volume, NULL, request->context);
+    return STATUS_OK;
+}
+
+/* The caller's record may be older than its lock. An offline member's volume cannot be read anyway, and members before
+ * version 0.3 have no visits. */
+int volume_files_end_visits(const struct volume *volume, struct error *err)
+{
+    if (volume->block) {
+        return STATUS_OK;
+    }
+    struct arena arena;
+    struct error why = ERROR_INIT;
+    struct volume_lookup in = {.arena = &arena, .row = volume->id};
+    arena_init(&arena);
+    int status = daemon_read(the_daemon, DB_LOCAL, read_by_row, &in, NULL, &why);
+    if (status == STATUS_OK && member_online(the_daemon, in.volume->member)) {
+        Covey__Internal__V1__VolumeSpec spec = COVEY__INTERNAL__V1__VOLUME_SPEC__INIT;
+        spec.id = (char *)in.volume->volume;
+        const struct agent_route route = to_agent(in.volume->member, &arena, HOST_BUSY_WAIT_MS + ASK_MS);
+        status = volume_visit_agent_end_visits(route, &spec, NULL, &why);
+    }
+    arena_clear(&arena);
+    if (status == STATUS_OK || status == STATUS_NOT_FOUND || status == STATUS_UNIMPLEMENTED) {
+        return STATUS_OK;
+    }
+    *err = why;
+    return error_prefix(err, "Storage volume \"%s\"", volume->name);
+}
+
+/* ---- routing ---- */
+
+struct volume_location {
+    Covey__Internal__V1__LocateVolumeRequest question;
+    const Covey__Internal__V1__LocateVolumeResponse *answer;
+};
+
+static int request_location(struct rpc_call *call, struct volume_location *location, struct error *err)
+{
+    ProtobufCMessage *response = NULL;
+    const int status =
+        ask_cluster(call, VISITS_SERVICE, "LocateVolume", &location->question.base, &response, rpc_arena(call), err);
+    location->answer = (const Covey__Internal__V1__LocateVolumeResponse *)response;
+    return status == STATUS_UNIMPLEMENTED
+               ? error_set(err, STATUS_FAILED_PRECONDITION, "Access to the files of volumes needs an upgraded leader")
+               : status;
+}
+
+static int find_holder(struct rpc_call *call, const ProtobufCMessage *request, uint64_t *member, struct error *err)
+{
+    struct arena *arena = rpc_arena(call);
+    struct volume_location *location = arena_alloc(arena, sizeof *location);
+    covey__internal__v1__locate_volume_request__init(&location->question);
+    location->question.project = arena_strdup(arena, project_or_default(codec_get_string(request, "project")));
+    location->question.pool = arena_strdup(arena, codec_get_string(request, "pool"));
+    location->question.type = arena_strdup(arena, codec_get_string(request, "type"));
+    location->question.name = arena_strdup(arena, codec_get_string(request, "name"));
+    location->question.target = arena_strdup(arena, codec_get_string(request, "target"));
+    if (request_location(call, location, err) != STATUS_OK) {
+        return (int)err->code;
+    }
+    rpc_call_set_object(call, location);
+    *member = location->answer->member;
+    return STATUS_OK;
+}
+
+/* ---- on the volume's member ---- */
+
+static void emit_file_event(const struct file_call *in, const char *verb, const char *context)
+{
+    const struct volume_location *location = rpc_call_object(in->call);
+    Covey__Internal__V1__EmitVolumeEventRequest event = COVEY__INTERNAL__V1__EMIT_VOLUME_EVENT_REQUEST__INIT;
+    struct error err = ERROR_INIT;
+    event.project = location->question.project;
+    event.row = location->answer->row;
+    event.action = arena_printf(rpc_arena(in->call), "storage-volume-file-%s", verb);
+    event.context = (char *)context;
+    if (cluster_notify(in->call, VISITS_SERVICE, "EmitVolumeEvent", &event.base, &err) != STATUS_OK) {
+        log_warn("volume.event", "action=%s volume=%s error=\"%s\"", event.action, location->question.name, err.text);
+    }
+}
+
+/* The caller ends out->files.volume, after a failure too. */
+static int begin_visit(struct rpc_call *call, struct file_call *out, struct error *err)
+{
+    const struct volume_location *routed = rpc_call_object(call);
+    covey_assert(routed != NULL);
+    struct volume_location now = *routed;
+    *out = (struct file_call){.call = call, .emit = emit_file_event};
+    if (volume_visit_begin(the_daemon->host, routed->answer->spec->id, &out->files.volume, err) != STATUS_OK ||
+        request_location(call, &now, err) != STATUS_OK) {
+        return (int)err->code;
+    }
+    if (now.answer->member != daemon_id(the_daemon) || !str_eq(now.answer->spec->id, routed->answer->spec->id)) {
+        return error_set(err, STATUS_UNAVAILABLE, "Storage volume \"%s\" was moved or changed meanwhile: try again",
+                         now.question.name);
+    }
+    return volume_visit_open(out->files.volume, now.answer->spec, err);
+}
+
+static int get_volume_file(struct rpc_call *call, const Covey__V1__VolumeFileRequest *request,
+                           Covey__V1__ExportImageResponse **response, struct error *err, void *ud)
+{
+    struct file_call in;
+    int status = begin_visit(call, &in, err);
+    if (status == STATUS_OK) {
+        status = file_call_read(&in, request->path, request->attributes_only, err);
+    }
+    volume_visit_end(in.files.volume);
+    return status;
+}
+
+static int write_volume_file(struct rpc_call *call, const Covey__V1__WriteVolumeFileRequest *streamed,
+                             Covey__V1__Empty **response, struct error *err, void *ud)
+{
+    ProtobufCMessage *first = NULL;
+    struct file_call in;
+    if (rpc_recv(call, &first, rpc_arena(call), err) != STATUS_OK) {
+        return (int)err->code;
+    }
+    int status = begin_visit(call, &in, err);
+    if (status == STATUS_OK) {
+        status = file_call_write(&in, first, ((const Covey__V1__WriteVolumeFileRequest *)first)->file, err);
+    }
+    volume_visit_end(in.files.volume);
+    return status;
+}
+
+static int delete_volume_file(struct rpc_call *call, const Covey__V1__VolumeFileRequest *request,
+                              Covey__V1__Empty **response, struct error *err, void *ud)
+{
+    struct file_call in;
+    int status = begin_visit(call, &in, err);
+    if (status == STATUS_OK) {
+        status = file_call_delete(&in, request->path, err);
+    }
+    volume_visit_end(in.files.volume);
+    return status;
+}
+
+static int serve_volume_files(struct rpc_call *call, const Covey__V1__VolumeSftpRequest *request,
+                              Covey__V1__InstanceSftpResponse **response, struct error *err, void *ud)
+{
+    ProtobufCMessage *first = NULL;
+    struct file_call in;
+    if (rpc_recv(call, &first, rpc_arena(call), err) != STATUS_OK) {
+        return (int)err->code;
+    }
+    int status = begin_visit(call, &in, err);
+    if (status == STATUS_OK) {
+        status = file_call_serve(&in, err);
+    }
+    volume_visit_end(in.files.volume);
+    return status;
+}
+
+void volume_files_bind(void)
+{
+    static const struct rpc_binding for_clients[] = {
+        RPC_METHOD(Api_StorageVolumeFiles, GetVolumeFile, get_volume_file),
+        RPC_METHOD(Api_StorageVolumeFiles, WriteVolumeFile, write_volume_file),
+        RPC_METHOD(Api_StorageVolumeFiles, DeleteVolumeFile, delete_volume_file),
+        RPC_METHOD(Api_StorageVolumeFiles, ServeVolumeFiles, serve_volume_files),
+    };
+    static const struct rpc_binding for_members[] = {
+        RPC_METHOD(Internal_VolumeVisits, LocateVolume, locate_volume),
+        RPC_METHOD(Internal_VolumeVisits, EmitVolumeEvent, emit_volume_event),
+    };
+    holder_register("covey.v1.StorageVolumeFiles", find_holder);
+    rpc_bind("covey.v1.StorageVolumeFiles", for_clients, sizeof for_clients / sizeof *for_clients, NULL);
+    rpc_bind(VISITS_SERVICE, for_members, sizeof for_members / sizeof *for_members, NULL);
+}

@@ -1,0 +1,11 @@
+/* Clients' access to the files of custom volumes (covey.v1.StorageVolumeFiles). */
+#ifndef COVEY_SERVER_VOLUMES_FILES_H
+#define COVEY_SERVER_VOLUMES_FILES_H
+
+#include "volumes.h"
+
+/* On the leader, after it has locked the volume's content: waits until no client can change the files. Blocks. */
+int volume_files_end_visits(const struct volume *volume, struct error *err);
+void volume_files_bind(void);
+
+#endif
