@@ -3,6 +3,7 @@ import io
 import json
 import pathlib
 import re
+import resource
 import subprocess
 import tarfile
 
@@ -14,12 +15,16 @@ from oci_images import base_layer, directory, entry, layer
 PROBES = {
     "streams": "echo $terminals",
     "process": "test $$ = 1 && echo first",
-    "user": "id -u; id -g; umask; pwd",
+    "user": "id -u; id -g; echo $HOME; umask; pwd",
     "environment": "env | busybox cut -d= -f1 | busybox sort",
     "signals": "grep -E 'Sig(Blk|Ign)' /proc/self/status",
     "capabilities": "grep CapEff /proc/self/status",
     "limits": "cd /sys/fs/cgroup; cat memory.max memory/memory.limit_in_bytes pids.max pids/pids.max",
-    "network": "ip -o addr show up; hostname; cat /proc/sys/net/ipv4/ip_unprivileged_port_start",
+    "rlimits": f"test $(ulimit -Hn) -ge {resource.getrlimit(resource.RLIMIT_NOFILE)[1]} && echo files; "
+               "ulimit -s; ulimit -l; cat /proc/self/oom_score_adj",
+    "network": "ip -o addr show up; hostname; cd /proc/sys/net/ipv4; cat ip_unprivileged_port_start; "
+               "test $(busybox cut -f2 ping_group_range) -ge 65535 && echo ping",
+    "cgroups": "cd /sys/fs/cgroup; test -d memory && cd memory; mkdir own && echo writable",
     "devices": "cd /dev; stat -L -c '%n %a %t:%T' null zero full random urandom tty ptmx; ls -d fd std*",
     **{path: f"stat -c %a {path}; grep ' {path} ' /proc/mounts | busybox cut -d' ' -f3,4 | busybox cut -d, -f1"
        for path in ("/proc", "/proc/sys", "/sys", "/dev", "/dev/pts", "/dev/shm", "/dev/mqueue", "/run", "/tmp")},
@@ -29,15 +34,15 @@ SCRIPT = "for n in 0 1 2; do test -t $n && terminals=$terminals$n; done\n" + "".
 
 
 def under_runc():
-    """runc's default bundle, with the variables and the kernel parameter that Docker adds."""
+    """runc's default bundle, with Docker's variables, kernel parameters and inherited limits."""
     bundle = pathlib.Path(harness.CURRENT.dir, "bundle")
     for data in base_layer(), layer(entry("probe", SCRIPT), directory("run")):
         tarfile.open(fileobj=io.BytesIO(data)).extractall(bundle / "rootfs")
     subprocess.run(["runc", "spec"], cwd=bundle, check=True)
     spec = json.loads((bundle / "config.json").read_text())
     spec["hostname"] = "probe"
-    spec["process"].update(terminal=False, args=["sh", "/probe"], env=["PATH=/bin", "HOSTNAME=probe"])
-    spec["linux"]["sysctl"] = {"net.ipv4.ip_unprivileged_port_start": "0"}
+    spec["process"].update(terminal=False, args=["sh", "/probe"], env=["PATH=/bin", "HOSTNAME=probe"], rlimits=[])
+    spec["linux"]["sysctl"] = {"net.ipv4.ip_unprivileged_port_start": "0", "net.ipv4.ping_group_range": "0 2147483647"}
     spec["linux"]["resources"].update(memory={"limit": 256 << 20}, pids={"limit": 100})
     (bundle / "config.json").write_text(json.dumps(spec))
     return subprocess.check_output(["runc", "--root", bundle / "state", "run", f"probe-{harness.CURRENT.id}"],

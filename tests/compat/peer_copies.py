@@ -3,10 +3,13 @@ import os
 import shutil
 import struct
 import subprocess
+import types
 from datetime import datetime
 
+import disks
 import harness
-from harness import PASSWORD, Skip, busybox_image, client_certificate, main, needs_covey, test
+from harness import PASSWORD, Cluster, Skip, busybox_image, client_certificate, main, needs_covey, test
+from machines import allow_emulation
 from namespaces import NetworkCluster
 from peer_daemons import PeerDaemon
 
@@ -221,6 +224,25 @@ def run_migration_tool(peer, member):
     member.lxc("start", "migrated")
     member.lxc("snapshot", "migrated")
     assert shell(member.lxc, "migrated", "stat -c %u:%g /bin; test ! -e /root/node") == ["0:0"]
+
+
+@test(300)
+def machine_from_vmdk():
+    """incus-migrate converts the file, and sends the raw disk."""
+    needs_covey("the tool is that of Incus")
+    member, raw = Cluster(1)[1], os.path.join(harness.CURRENT.dir, "disk")
+    allow_emulation(member)
+    with open(raw, "wb") as disk:
+        disk.truncate(64 * disks.MIB)
+    digest = disks.scribble(raw)
+    subprocess.run(["qemu-img", "convert", "-f", "raw", "-O", "vmdk", raw, f"{raw}.vmdk"], check=True)
+    local = types.SimpleNamespace(launcher=(), environment=member.environment() | {"INCUS_DIR": member.dir})
+    said = converse(local, "incus-migrate", {
+        "is the target": "yes", "virtual-machine (2)": "2", "Name of the new": "v1", "image file": f"{raw}.vmdk",
+        "UEFI booting": "no", "one of the options above": "1"})
+    assert "successfully created" in said, said
+    stored = disks.root_of(member, "v1") / "root.img"
+    assert disks.digest(stored) == digest and disks.used_bytes(stored) < 8 * disks.MIB
 
 
 def move_in(kind):

@@ -5,8 +5,10 @@ Those whose names begin with ci_ run in every CI run, and `tests/run --vm` runs 
 import contextlib
 import os
 import re
+import shutil
 import subprocess
 import sys
+import tempfile
 
 import harness
 from harness import ROOT, main, test
@@ -268,6 +270,39 @@ def passthrough():
 @scenario(HOUR)
 def nesting():
     in_machine(USER_MODE, script("systems"), "nesting")
+
+
+@scenario(1200)
+def ci_application_like_runc():
+    in_machine(USER_MODE, "env", "COVEY_TEST_HOST=real", f"PYTHONPATH={ROOT}/tests/lib", sys.executable, "-B",
+               os.path.join(ROOT, "tests", "compat", "like_runc.py"))
+
+
+def run_current_runc(*system):
+    """deploy/deps installs runc from conda-forge, because Debian's is older than its use of detached mounts."""
+    cache = os.environ.get("COVEY_CACHE_DIR", "/var/cache/covey")
+    if not os.path.exists(f"{cache}/runc"):
+        raise harness.Skip("deploy/deps has not installed a current runc")
+    if system:
+        os.environ["XDG_CACHE_HOME"] = cache  # which that system sees too
+    run(script("run"), "--prepare", machine=USER_MODE)
+    with tempfile.TemporaryDirectory(dir=BUILD) as visible:
+        os.chmod(visible, 0o755)
+        runc = shutil.copy(os.path.join(cache, "runc", "bin", "runc"), visible)
+        run(*system, script("run"), script("nested-runc"), runc, machine=USER_MODE)
+
+
+@scenario(HOUR)
+def current_runc():
+    run_current_runc()
+
+
+@scenario(2 * HOUR)
+def current_runc_on_debian13():
+    """The machine has that release's liblxc, whose profile differs, and this host's kernel package."""
+    system = os.path.join(ROOT, "tests", "lib", "on-debian13")
+    run(system, "--install")
+    run_current_runc(system)
 
 
 @scenario(HOUR)
