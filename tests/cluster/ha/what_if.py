@@ -116,8 +116,9 @@ def what_if_on_shared_storage():
     assert not fates["proxied"]["fails_over"] and '"http"' in fates["proxied"]["reason"], fates
 
     # A new leader does not know which member was chosen last, so that must not decide between equal members.
+    root = {"type": "disk", "pool": "local", "path": "/"}
     for _ in range(2):
-        first.rest.post("/1.0/instances", {"name": "passing", "source": {"type": "none"}})
+        first.rest.post("/1.0/instances", {"name": "passing", "source": {"type": "none"}, "devices": {"root": root}})
         first.rest.delete("/1.0/instances/passing")
         assert forecast(first, "members=node3")[1]["a"]["target"] == fates["a"]["target"]
 
