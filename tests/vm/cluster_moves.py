@@ -3,6 +3,7 @@
 
     cluster_moves.py zfs|lvm
     cluster_moves.py zfs|lvm|ceph exact    runs the test of exactness instead
+    cluster_moves.py lvm full              a replicated container fills 70 % of a pool without thin provisioning
 """
 import pathlib
 import re
@@ -12,7 +13,7 @@ sys.path.append(str(pathlib.Path(__file__).resolve().parents[1] / "lib"))
 sys.dont_write_bytecode = True
 import harness  # noqa: E402
 import leftovers  # noqa: E402
-from exact_copies import check_every_way  # noqa: E402
+from exact_copies import Subject, check_every_way  # noqa: E402
 
 BULK_BYTES = 4 << 20
 SECONDS = 900
@@ -25,12 +26,14 @@ def run(member, script):
     return member.covey("exec", "c1", "--", "sh", "-ec", script).stdout
 
 
-def create_pool(cluster, driver):
+def create_pool(cluster, driver, thick):
     rest = cluster[1].rest
     for member in cluster:
         config = {"size": "1GiB", NAME_KEYS[driver]: f"own-{member.name}"} if driver in NAME_KEYS else {}
+        config |= {"size": "184MiB"} if thick else {}
         rest.post(f"/1.0/storage-pools?target={member.name}", {"name": "own", "driver": driver, "config": config})
     config = {"volume.size": "64MiB"} | ({"ceph.osd.pg_num": "8"} if driver == "ceph" else {})
+    config |= {"lvm.use_thinpool": "false"} if thick else {}
     rest.post("/1.0/storage-pools", {"name": "own", "driver": driver, "config": config}, timeout=SECONDS)
     cluster.import_image()
 
@@ -61,12 +64,26 @@ def check_moves(cluster, driver):
         assert len(sent) == 2 and max(sent) < BULK_BYTES / 4, sent
 
 
-def check(driver, exact):
+def check_full_pool(cluster):
+    subject = Subject(cluster, "own")
+    for _ in range(2):
+        wanted = subject.change()
+        subject.replicate()
+        subject.check_merged_replica(wanted, cluster[2])
+    for target in (cluster[2], cluster[1]):
+        wanted = subject.change()
+        subject.move(target)
+        subject.check(wanted)
+
+
+def check(driver, mode):
     harness.CURRENT = harness.Test(f"moves-{driver}")
     try:
         cluster = harness.Cluster(2)
-        create_pool(cluster, driver)
-        if exact:
+        create_pool(cluster, driver, thick=mode == ["full"])
+        if mode == ["full"]:
+            check_full_pool(cluster)
+        elif mode == ["exact"]:
             check_every_way(cluster, "own", driver)
         else:
             create_instance(cluster)
@@ -81,4 +98,4 @@ def check(driver, exact):
 
 
 if __name__ == "__main__":
-    check(sys.argv[1], sys.argv[2:] == ["exact"])
+    check(sys.argv[1], sys.argv[2:])

@@ -132,6 +132,11 @@ def lvm_exact_copies():
     in_machine(USER_MODE, script("cluster_moves.py"), "lvm", "exact")
 
 
+@scenario(HOUR)
+def lvm_full_pool():
+    in_machine(USER_MODE, script("cluster_moves.py"), "lvm", "full")
+
+
 @scenario(2 * HOUR)
 def zfs_exact_copies():
     run(script("add-zfs"))
