@@ -207,7 +207,9 @@ async function testTarget(name: string): Promise<void> {
 
 export function TargetButtons({ target }: { target: BackupTarget }): JSX.Element | null {
   const { name, encrypted } = target;
-  const warning = ` The cluster forgets their encryption key, without which nobody can restore them. "covey config get backups.target.${name}.encryption_key" prints it.`;
+  const warning =
+    " The cluster forgets their encryption key, without which nobody can restore them. " +
+    `"covey config get backups.target.${name}.encryption_key" prints it.`;
   return useWritable() ? (
     <>
       <Action run={() => testTarget(name)}>Test</Action>
