@@ -223,14 +223,20 @@ static int compare_entries(const void *a, const void *b)
     return strcmp(((const struct entry *)a)->key, ((const struct entry *)b)->key);
 }
 
+/* Leaves out unfinished uploads, and what file servers add: lost+found, .snapshot, #recycle and so on. */
+static bool may_be_in_key(const char *name)
+{
+    return name[0] != '.' &&
+           name[strspn(name, "abcdefghijklmnopqrstuvwxyzABCDEFGHIJKLMNOPQRSTUVWXYZ0123456789-_.~")] == '\0';
+}
+
 static int read_entries(DIR *directory, const char *path, struct page *page, struct entry **out, size_t *count,
                         struct error *err)
 {
     for (const struct dirent *found = NULL; errno = 0, (found = readdir(directory)) != NULL;) {
         const char *name = found->d_name, *key = arena_printf(&page->arena, "%s%s", path, name);
         struct stat st;
-        if (str_eq(name, ".") || str_eq(name, "..") || str_eq(key, "lost+found") || !str_prefix(key, page->prefix) ||
-            !utf8_valid(name, strlen(name))) {
+        if (!may_be_in_key(name) || !str_prefix(key, page->prefix)) {
             continue;
         }
         if (fstatat(dirfd(directory), name, &st, AT_SYMLINK_NOFOLLOW) < 0) {
@@ -239,7 +245,7 @@ static int read_entries(DIR *directory, const char *path, struct page *page, str
             }
             break;
         }
-        if (S_ISDIR(st.st_mode) || (S_ISREG(st.st_mode) && strstr(name, PARTIAL) == NULL)) {
+        if (S_ISDIR(st.st_mode) || S_ISREG(st.st_mode)) {
             *out = arena_grow(&page->arena, *out, *count, sizeof **out);
             (*out)[(*count)++] =
                 (struct entry){key + strlen(path), S_ISDIR(st.st_mode) ? arena_printf(&page->arena, "%s/", key) : key,
