@@ -119,6 +119,21 @@ def relocation_fails_over_during_an_evacuation():
     wait_for_failover(asked, home, "db")
 
 
+@test(180)
+def relocation_starts_after_the_source_has_rebooted():
+    """The request arrives while the source is down, at a new leader that does not know the instance's status."""
+    cluster = create_cluster(3, {"cluster.offline_threshold": "120"})
+    source = cluster.leader()
+    asked = next(one for one in cluster if one is not source)
+    launch(source, "web", "boot.autostart=false")  # only the move can start it
+    leftovers.power_off(source)
+    operation = move(asked, "web", asked)
+    source.start()
+    finish(asked, operation)
+    found = asked.rest.get("/1.0/instances/web")
+    assert (found["location"], found["status"]) == (asked.name, "Running"), found
+
+
 @test(300)
 def relocation_returns_after_a_failover():
     """The host answers pings, so its member is never evacuated. The copy that stays there is no obstacle."""

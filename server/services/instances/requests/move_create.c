@@ -190,7 +190,8 @@ static int find_instance(struct move_plan *plan, const char *name, struct error 
     if (request->has_changes && request->member == instance->member) {
         request->member = 0; /* it changes its pool or project there */
     }
-    request->was_running = !request->keep_running && code_alive(instance_live_status(instance, spec, plan->arena));
+    /* If the member is silent, the desired power state decides. The move would cancel the start after its boot. */
+    request->was_running = !request->keep_running && instance_live_status(instance, spec, plan->arena) != CODE_STOPPED;
     plan->live = request->keep_running && instance->type == INSTANCE_TYPE_MACHINE &&
                  code_alive(instance_live_status(instance, spec, plan->arena));
     plan->choice.instance = instance;
