@@ -1,6 +1,7 @@
 /* The checks of a member's host: programs, kernel features, ID ranges and disk space. */
 #include "health.h"
 
+#include "lxcfs_check.h"
 #include "server/agent/system/group_limits.h"
 #include "server/agent/system/kernel.h"
 #include "server/agent/system/limits.h"
@@ -187,6 +188,7 @@ void check_host(struct findings *findings, bool probe)
     struct host_kernel kernel;
     kernel__look("", HOST_TOOLS_PATH, &kernel);
     check_programs(findings);
+    check_lxcfs(findings);
     check_namespaces(findings);
     check_confinement(findings, &kernel);
     check_controllers(findings, &kernel);

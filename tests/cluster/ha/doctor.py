@@ -59,6 +59,15 @@ def check_programs(member, usual):
                *(f"[program] The program {name} " for name in (*PROGRAMS, "apparmor_parser")))
 
 
+def check_lxcfs(member, usual):
+    installed = {"/usr/share/lxc/config/common.conf.d": tree(member, "snippets", {"00-lxcfs.conf": ""}),
+                 "/run": tree(member, "run", {"outside-containers": ""})}
+    for name, files, *expected in (("stopped", {"other": ""}, "[program] lxcfs is installed but not running"),
+                                   ("running", {"lxcfs/proc/uptime": ""})):
+        with replaced(member, installed | {"/var/lib": tree(member, name, files)}):
+            expect(member, usual, *expected)
+
+
 def check_kernel(member, usual):
     settings = [f"user/max_{kind}_namespaces" for kind in NAMESPACES] + ["kernel/seccomp/actions_avail"]
     with replaced(member, {f"/proc/sys/{setting}": os.devnull for setting in settings}):
@@ -104,6 +113,7 @@ def doctor_names_faults_of_a_host():
     usual = problems(member)
     assert all("apparmor_parser" in one or one.startswith("[id-range]") for one in usual), usual
     check_programs(member, usual)
+    check_lxcfs(member, usual)
     check_kernel(member, usual)
     assert "probe" not in subprocess.check_output("ip link; nft list tables", shell=True, text=True)
     check_certificates(member, usual)
