@@ -293,8 +293,10 @@ def run_current_runc(*system):
     run(script("run"), "--prepare", machine=USER_MODE)
     with tempfile.TemporaryDirectory(dir=BUILD) as visible:
         os.chmod(visible, 0o755)
-        runc = shutil.copy(os.path.join(cache, "runc", "bin", "runc"), visible)
-        run(*system, script("run"), script("nested-runc"), runc, machine=USER_MODE)
+        for path in "bin/runc", "lib/libseccomp.so.2":
+            os.mkdir(f"{visible}/{os.path.dirname(path)}")
+            shutil.copy(f"{cache}/runc/{path}", f"{visible}/{path}")
+        run(*system, script("run"), script("nested-runc"), f"{visible}/bin/runc", machine=USER_MODE)
 
 
 @scenario(HOUR)
