@@ -127,6 +127,8 @@ const struct flag flag_table[] = {
     {"backup-percent", "percent", 0, "number", "Read only this percentage of the data"},
     {"backup-snapshot", "snapshot", 0, "name", "Read this snapshot in the backup"},
     {"backup-database", "database", 0, NULL, "Back up the cluster database"},
+    {"backup-no-snapshots", "no-snapshots", 0, NULL, "Omit the snapshots"},
+    {"backup-no-volumes", "no-volumes", 0, NULL, "Omit the custom volumes that an instance attaches"},
     {"backup-cluster", "cluster", 0, "id", "ID of the cluster that wrote the backups, or its beginning"},
     {"backup-before", "before", 0, "time", "Ignore the backups from this RFC 3339 time on"},
     {"recover-in-place", "in-place", 0, NULL, "Replace the instance and the volumes that exist"},

@@ -2,6 +2,7 @@
  * cluster an identity; then the member presents the cluster certificate. An operation that may start again at any step. */
 #include "cluster.h"
 
+#include "backup_identity.h"
 #include "server/core/base/keys.h"
 #include "server/core/base/identity.h"
 #include "server/core/listener/listener.h"
@@ -79,7 +80,10 @@ static int bootstrap_write(struct sql *sql, void *ud, struct buf *result, struct
                           " SELECT 1, ?1, 1, ?2, ?3, schema, api_extensions FROM nodes WHERE id = 1",
                           "sss", uuid, in->made->cert_pem, in->made->key_pem);
     }
-    return status;
+    if (status != STATUS_OK) {
+        return status;
+    }
+    return backup_identity_inherit(sql, err);
 }
 
 static int bootstrap_read(struct sql *sql, void *ud, struct error *err)

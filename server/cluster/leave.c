@@ -11,6 +11,7 @@
  * says so. */
 #include "cluster.h"
 
+#include "backup_identity.h"
 #include "covey/internal/v1/departure.rpc.h"
 #include "server/agent/host.h"
 #include "server/core/base/identity.h"
@@ -204,6 +205,7 @@ int leave_resume(struct daemon *daemon, struct error *err)
     int status = remove_folder(daemon, "global", err);
     status = status == STATUS_OK ? remove_folder(daemon, "global.before", err) : status;
     status = status == STATUS_OK ? cluster_local_state(daemon, NULL, NULL, 0, 1, err) : status;
+    status = status == STATUS_OK ? backup_identity_renew(daemon, err) : status;
     status = status == STATUS_OK ? local_raft_nodes_replace(daemon->local, NULL, 0, err) : status;
     status = status == STATUS_OK ? local_certificates_replace(daemon->local, NULL, 0, err) : status;
     static const char *const keys[] = {"view", "join", "removed"};

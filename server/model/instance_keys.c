@@ -304,6 +304,9 @@ static const struct value_type syscall_lines = {VALUE_LINES, .check = check_sysc
 static const struct config_key rows[] = {
     {"agent.nic_config", &boolean, "false", KEY_NEXT_START, "Let the guest agent apply the `name` and `mtu` of NICs.",
      MACHINES},
+    {"backups.freeze", &boolean, "false", KEY_LIVE,
+     "Freeze the instance while a backup copies it and its volumes, so that they show one instant even in pools "
+     "without snapshots."},
     {"backups.keep", &backup_count, "3", KEY_LIVE, "Number of backups from `backups.schedule` to keep."},
     {"backups.keep.daily", &backup_periods, "0", KEY_LIVE,
      "Also keep the last scheduled backup from each of this many days."},
@@ -313,6 +316,7 @@ static const struct config_key rows[] = {
      "Also keep the last scheduled backup from each of this many weeks."},
     {"backups.schedule", &backup_schedule, NULL, KEY_LIVE,
      "When to create backups: an alias such as `@daily`, or a five-field cron expression."},
+    {"backups.snapshots", &boolean, "true", KEY_LIVE, "Include the snapshots in scheduled backups."},
     {"backups.target", &backup_target, NULL, KEY_LIVE,
      "Name of the backup target that receives the scheduled backups; they stay on the member if empty."},
     {"boot.autorestart", &boolean, "false", KEY_LIVE, "Restart the instance automatically when it exits unexpectedly."},

@@ -311,6 +311,8 @@ static const struct config_key server_rows[] = {
      .later = true},
     {"backups.compression_algorithm", &server_compression, "gzip", KEY_LIVE,
      "Compression of new backups: `none`, or a program with its options."},
+    {"backups.concurrency", &backup_count, "1", KEY_LIVE,
+     "Number of scheduled backups that each member runs at a time.", .later = true},
     {"backups.database.encrypted", &server_boolean, "true", KEY_LIVE,
      "Refuse to send the database to a target without an `encryption_key`.", .later = true},
     {"backups.database.keep", &backup_count, "7", KEY_LIVE, "Number of scheduled backups of the database to keep.",

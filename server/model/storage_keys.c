@@ -229,6 +229,8 @@ static const struct config_key volume_rows[] = {
     {"backups.schedule", &volume_schedule, NULL, KEY_LIVE,
      "When to create backups: an alias such as `@daily`, or a five-field cron expression. Default: together with an "
      "instance that attaches the volume and has a `backups.target`."},
+    {"backups.snapshots", &volume_boolean, "true", KEY_LIVE,
+     "Include the snapshots in scheduled backups. A volume that follows an instance's schedule has its default."},
     {"backups.target", &volume_backup_target, NULL, KEY_LIVE,
      "Name of the backup target that receives the scheduled backups; they stay on the member if empty."},
     {"initial.gid", &volume_id, "0", KEY_AT_CREATION, "Group of the root directory of a new, empty volume."},

@@ -67,10 +67,12 @@
  "Free the space of deleted restic backups", run_backup_prune,
  .description = "The target's prune_schedule does the same. New backups wait meanwhile.",
  .examples = "covey backup prune offsite"},
-{"backup create", "", "[<remote>:]<backup-target> [<name>...]", 1, -1, "backup-database,target,compression",
+{"backup create", "", "[<remote>:]<backup-target> [<name>...]", 1, -1,
+ "backup-database,backup-no-snapshots,backup-no-volumes,target,compression",
  "Send backups to a target now", run_backup_create,
  .description = "Each name is an instance, or POOL/VOLUME for a custom volume. The custom volumes that an instance "
-                "attaches are backed up with it. Retention never deletes these backups.",
+                "attaches are backed up with it, at one instant if their pools have snapshots or the instance has "
+                "backups.freeze. Retention never deletes these backups.",
  .examples = "covey backup create offsite web local/uploads --database"},
 {"backup export", "", "[<remote>:]<backup-target> <backup> <file>", 3, 3, "",
  "Download and decrypt a backup", run_backup_export,

@@ -1,13 +1,13 @@
 /* Creates backups. That takes as long as the volumes are large, so a thread does it and the leader polls. If the daemon
  * exits, the partial file is removed and the next call starts again. Removing the file cancels the work. */
 #include "backup_files.h"
+#include "backup_views.h"
 #include "backups.h"
 #include "server/agent/system/files.h"
 #include "server/agent/system/helper.h"
 #include "server/agent/system/threads.h"
 #include "server/model/compression.h"
 #include "transfers_state.h"
-#include "volume_copies.h"
 #include <errno.h>
 #include <stdio.h>
 #include <stdlib.h>
@@ -15,10 +15,7 @@
 #include <sys/stat.h>
 #include <unistd.h>
 
-enum {
-    ANSWER_MS = 1000,         /* a call returns after this time, even if the backup is not done */
-    VOLUME_STACK_BYTES = 8192 /* for each volume, because hold_volumes() nests one call per volume */
-};
+enum { ANSWER_MS = 1000 }; /* a call returns after this time, even if the backup is not done */
 
 typedef Covey__Internal__V1__MakeBackupRequest Request;
 
@@ -33,8 +30,7 @@ struct backup_work {
     struct host *host;
     struct arena arena;
     const Request *request;
-    json_t *volumes; /* those held so far */
-    size_t next;
+    json_t *volumes; /* for the helper */
 };
 
 /* ---- the thread ---- */
@@ -75,28 +71,20 @@ static int write_archive(struct backup_work *in, struct error *err)
     return status;
 }
 
-static int hold_next_volume(void *ud, const char *path, struct error *err);
-
-/* Keeps each volume unchanged until all of them are packed. */
-static int hold_volumes(struct backup_work *in, struct error *err)
-{
-    return in->next < in->request->n_volumes
-               ? volumes__still(in->host, in->request->volumes[in->next]->volume, hold_next_volume, in, err)
-               : write_archive(in, err);
-}
-
-static int hold_next_volume(void *ud, const char *path, struct error *err)
+static int write_views(void *ud, const char *const *paths, struct error *err)
 {
     struct backup_work *in = ud;
-    const Covey__Internal__V1__BackupVolume *volume = in->request->volumes[in->next++];
-    json_t *one =
-        json_pack("{s:s, s:s, s:s, s:b, s:b}", "volume", path, "prefix", volume->prefix, "folder",
-                  volume->custom ? "rootfs" : "", "disk", volume->volume->block, "machine", volume->volume->machine);
-    if (one == NULL) {
-        return error_set(err, STATUS_INVALID_ARGUMENT, "Path is not UTF-8: %s", path);
+    for (size_t i = 0; i < in->request->n_volumes; i++) {
+        const Covey__Internal__V1__BackupVolume *volume = in->request->volumes[i];
+        json_t *one = json_pack("{s:s, s:s, s:s, s:b, s:b}", "volume", paths[i], "prefix", volume->prefix, "folder",
+                                volume->custom ? "rootfs" : "", "disk", volume->volume->block, "machine",
+                                volume->volume->machine);
+        if (one == NULL) {
+            return error_set(err, STATUS_INVALID_ARGUMENT, "Path is not UTF-8: %s", paths[i]);
+        }
+        json_array_append_new(in->volumes, one);
     }
-    json_array_append_new(in->volumes, one);
-    return hold_volumes(in, err);
+    return write_archive(in, err);
 }
 
 static int finish_file(struct host *host, const char *id, struct error *err)
@@ -125,7 +113,7 @@ static void backup_main(struct host *host, void *arg)
 {
     struct backup_work *in = arg;
     struct error err = ERROR_INIT;
-    int status = hold_volumes(in, &err);
+    int status = backup_views_hold(host, in->request, write_views, in, &err);
     crash_point("backup:packed");
     if (status == STATUS_OK) {
         status = finish_file(host, in->request->id, &err);
@@ -183,7 +171,7 @@ static int start_job(struct host *host, const Request *request, struct error *er
     int status = backups__make_file(host, request->id, &fd, err);
     if (status == STATUS_OK) {
         close(fd);
-        status = host__deep_thread(host, request->n_volumes * VOLUME_STACK_BYTES, backup_main, work, err);
+        status = host__deep_thread(host, backup_views_stack_bytes(request), backup_main, work, err);
     }
     if (status != STATUS_OK) {
         host_backup_remove(host, request->id);

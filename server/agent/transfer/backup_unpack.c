@@ -1,6 +1,7 @@
 /* Creates volumes from an uploaded backup. A compressed archive can only be read from its start, so all snapshots are
  * unpacked in one pass: one helper decompresses the file into a pipe, and each snapshot's helper reads its span from
- * there. Any thread; blocks on the disk. */
+ * there. In a pool that clones, each volume begins as a clone of the one before, and only differences are written, so
+ * that they share their data again. Any thread; blocks on the disk. */
 #include "backup_files.h"
 #include "backups.h"
 #include "iso_volume.h"
@@ -13,6 +14,7 @@
 #include "server/agent/storage/volume_ids.h"
 #include "server/agent/storage/volumes.h"
 #include "server/agent/system/helper.h"
+#include "server/agent/system/host_context.h"
 #include "server/agent/system/limits.h"
 #include "server/agent/system/worker.h"
 #include "server/model/instance_type.h"
@@ -150,13 +152,27 @@ static json_t *archive_owners(const struct unpacking *in)
     return owners;
 }
 
+/* A snapshot has the default map, and its instance may have another. */
+static int shift_clone(struct host *host, const char *folder, const struct id_ranges *ids, struct error *err)
+{
+    if (idmap__has(host, folder, ids)) {
+        return STATUS_OK;
+    }
+    json_t *request =
+        json_pack("{s:s, s:o, s:I}", "volume", folder, "to", id_ranges_json(ids), "size", (json_int_t)host->map.size);
+    return host__helper(host, "shift", request, HELPER_SHIFT_MS_MAX, NULL, err);
+}
+
 static int unpack_volume(const struct unpacking *in, const char *folder, const struct id_ranges *ids, struct error *err)
 {
+    if (in->base != NULL && !in->machine && shift_clone(in->host, folder, ids, err) != STATUS_OK) {
+        return (int)err->code;
+    }
     char *prefix = backups__archive_path(in, in->snapshot, in->disk ? ".img" : "");
     const char *inside = in->machine ? MACHINE_INCOMING : in->disk ? VOLUME_DISK : in->custom ? "rootfs" : "";
-    json_t *request =
-        json_pack("{s:s, s:s, s:s, s:s, s:o, s:o, s:b}", "stream", in->file, "prefix", prefix, "folder", inside,
-                  "target", folder, "ids", id_ranges_json(ids), "owners", archive_owners(in), "machine", in->machine);
+    json_t *request = json_pack("{s:s, s:s, s:s, s:s, s:o, s:o, s:b, s:b}", "stream", in->file, "prefix", prefix,
+                                "folder", inside, "target", folder, "ids", id_ranges_json(ids), "owners",
+                                archive_owners(in), "machine", in->machine, "update", in->base != NULL);
     free(prefix);
     if (request == NULL) {
         return error_set(err, STATUS_INVALID_ARGUMENT, "Path is not UTF-8: %s", folder);
@@ -176,11 +192,16 @@ static int check_size(const struct unpacking *in, const char *folder, struct err
     return in->machine && in->spec != NULL ? machine_import__check_size(in->spec, folder, err) : STATUS_OK;
 }
 
+static bool is_optimized(const struct unpacking *in)
+{
+    return str_eq(json_string_value(json_object_get(in->index, "optimized")), "true");
+}
+
 /* An optimized backup is received into the pool as volumes, and the new volume is a clone of one of them. */
 static int find_received(void *ud, const struct pool *pool, char **volume, struct error *err)
 {
     const struct unpacking *in = ud;
-    if (!str_eq(json_string_value(json_object_get(in->index, "optimized")), "true")) {
+    if (!is_optimized(in)) {
         return STATUS_OK;
     }
     if (backup_streams__open(pool, in, in->file, in->index, volume, err) != STATUS_OK) {
@@ -219,6 +240,56 @@ static int fill_volume(void *ud, const char *folder, struct error *err)
     return status;
 }
 
+static int offer_base(void *ud, const struct pool *pool, char **volume, struct error *err)
+{
+    *volume = xstrdup(((const struct unpacking *)ud)->base);
+    return STATUS_OK;
+}
+
+static int create_target(struct unpacking *in, struct error *err)
+{
+    const struct volume_content content = {in->base != NULL ? offer_base : find_received,
+                                           in->spec != NULL ? fill_root : fill_volume,
+                                           in,
+                                           .is_volume = true,
+                                           .fills_clone = in->base != NULL,
+                                           .measure = measure_disk};
+    return in->spec != NULL ? instances__make(in->host, in->spec, &content, err)
+                            : volumes__receive(in->host, in->volume, &content, err);
+}
+
+/* A file system of a fixed size that was made for a smaller disk could not hold this one. */
+static bool can_share(struct unpacking *in, const struct opened_volume *base)
+{
+    const PoolSpec *pool = in->spec != NULL ? in->spec->pool : in->volume != NULL ? in->volume->pool : NULL;
+    int64_t disk_bytes = 0;
+    if (pool == NULL || !str_eq(pool->name, base->spec->pool->name) || !pool__clones(&base->pool)) {
+        return false;
+    }
+    return !base->pool.driver->sized || !(in->disk || in->machine) ||
+           (measure_disk(in, &disk_bytes, ERROR_IGNORED) == STATUS_OK && disk_bytes == disk__size(base->path));
+}
+
+/* An update needs more space than a new volume while it runs, and refuses unusual archives. The volume is then unpacked
+ * on its own, which also reports a damaged backup. */
+static int create_sharing(struct unpacking *in, const VolumeSpec *like, struct error *err)
+{
+    struct opened_volume base = {0};
+    struct error why = ERROR_INIT;
+    bool done = false;
+    if (like != NULL && !is_optimized(in) &&
+        volume__open_existing(in->host, like, VOLUME_FILES, &base, &why) == STATUS_OK && can_share(in, &base)) {
+        in->base = base.path;
+        done = create_target(in, &why) == STATUS_OK;
+        in->base = NULL;
+    }
+    volume__close(&base);
+    if (why.code != STATUS_OK && !done) {
+        log_info("backup.unshared", "backup=%s text=\"%s\"", in->id, why.text);
+    }
+    return done ? STATUS_OK : create_target(in, err);
+}
+
 /* ---- requests ---- */
 
 /* The caller frees *file and releases *index, after a failure too. */
@@ -228,7 +299,8 @@ static int open_backup(struct host *host, const char *id, char **file, json_t **
     return *file != NULL ? host_backup_index(host, id, index, err) : (int)err->code;
 }
 
-int backups__restore_instance(struct host *host, const char *id, const InstanceSpec *spec, struct error *err)
+int backups__restore_instance(struct host *host, const char *id, const InstanceSpec *spec, const VolumeSpec *like,
+                              struct error *err)
 {
     char *file = NULL;
     json_t *index = NULL;
@@ -236,9 +308,7 @@ int backups__restore_instance(struct host *host, const char *id, const InstanceS
     if (status == STATUS_OK) {
         struct unpacking in = {.host = host, .id = id, .spec = spec, .file = file, .index = index};
         in.machine = instance_type_is_machine(spec->type);
-        const struct volume_content content = {find_received, fill_root, &in, .is_volume = true,
-                                               .measure = measure_disk};
-        status = instances__make(host, spec, &content, err);
+        status = create_sharing(&in, like, err);
     }
     json_decref(index);
     free(file);
@@ -277,9 +347,7 @@ static int restore_volumes(const struct unpacking *backup, const Request *reques
     qsort(targets, count, sizeof *targets, compare_starts);
     int status = STATUS_OK;
     for (size_t i = 0; i < count && status == STATUS_OK; i++) {
-        const struct volume_content content = {find_received, fill_volume, &targets[i].unpacking, .is_volume = true,
-                                               .measure = measure_disk};
-        status = volumes__receive(backup->host, targets[i].unpacking.volume, &content, err);
+        status = create_sharing(&targets[i].unpacking, i > 0 ? targets[i - 1].unpacking.volume : request->like, err);
     }
     end_pass(&pass);
     free(targets);

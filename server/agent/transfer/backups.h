@@ -17,6 +17,7 @@ struct unpacking { /* one volume of a backup */
     const char *file;                              /* the backup's path */
     const json_t *index;
     struct backup_pass *pass; /* shared by snapshots that are unpacked together; NULL reads the file separately */
+    const char *base;         /* the path of the volume whose clone is being updated; NULL if the target is empty */
 };
 
 /* ---- backups.c ---- */
@@ -39,7 +40,9 @@ int backups__upload_part(struct host *host, const Covey__Internal__V1__UploadBac
                          struct arena *arena, Covey__Internal__V1__UploadBackupPartResponse *out, struct error *err);
 
 /* ---- backup_unpack.c ---- */
-int backups__restore_instance(struct host *host, const char *id, const InstanceSpec *spec, struct error *err);
+/* `like` is the preceding snapshot, or NULL. */
+int backups__restore_instance(struct host *host, const char *id, const InstanceSpec *spec, const VolumeSpec *like,
+                              struct error *err);
 int backups__restore_volume(struct host *host, const Covey__Internal__V1__UnpackBackupRequest *request,
                             struct error *err);
 /* Returns the path in the archive of a volume or, unless `snapshot` is empty, of a snapshot, followed by `suffix`. The

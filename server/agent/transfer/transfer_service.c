@@ -26,7 +26,7 @@ static int create_root(struct host *host, const Covey__Internal__V1__CreateInsta
         return volumes__copy_instance(host, request->source, request->like, request->spec, err);
     }
     if (!str_empty(request->backup)) {
-        return backups__restore_instance(host, request->backup, request->spec, err);
+        return backups__restore_instance(host, request->backup, request->spec, request->like, err);
     }
     if (instance_type_is_machine(request->spec->type)) {
         return machine_roots__create(host, request->spec, request->image, err);

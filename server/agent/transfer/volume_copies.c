@@ -218,6 +218,39 @@ static void flush_before_freeze(struct host *host, const VolumeSpec *spec)
     volume__close(&volume);
 }
 
+/* Sets *exists. With `drops`, an existing snapshot is removed. */
+static int find_snapshot(struct host *host, const VolumeSpec *spec, bool drops, bool *exists, struct error *err)
+{
+    struct opened_volume snapshot;
+    int status = volume__open(host, spec, VOLUME_DIRECTORY, &snapshot, err);
+    *exists = status == STATUS_OK && spec->kind == COVEY__INTERNAL__V1__VOLUME_KIND__VOLUME_SNAPSHOT &&
+              access(snapshot.path, F_OK) == 0;
+    if (*exists && drops) {
+        status = volumes__drop(host, snapshot.path, err);
+    }
+    volume__close(&snapshot);
+    return status;
+}
+
+/* The snapshots of an interrupted attempt show an earlier instant, and are taken again. */
+static int snapshot_frozen(struct host *host, const SnapshotRequest *request, struct error *err)
+{
+    bool exists = false;
+    int status = find_snapshot(host, request->others[request->n_others - 1]->snapshot, false, &exists, err);
+    if (exists) {
+        return status;
+    }
+    for (size_t i = 0; i <= request->n_others && status == STATUS_OK; i++) {
+        const SnapshotRequest *one = i == 0 ? request : request->others[i - 1];
+        status = find_snapshot(host, one->snapshot, true, &exists, err);
+        if (status == STATUS_OK) {
+            status = take_snapshot(host, one, COPY_SNAPSHOT_OF_FROZEN, err);
+        }
+        crash_point("snapshot:one-of-several");
+    }
+    return status;
+}
+
 static int snapshot_together(struct host *host, const SnapshotRequest *request, const InstanceSpec *instance,
                              struct error *err)
 {
@@ -229,10 +262,7 @@ static int snapshot_together(struct host *host, const SnapshotRequest *request, 
     if (quiesce__begin(host, instance, true, &quiesce, err) != STATUS_OK) {
         return (int)err->code;
     }
-    int status = take_snapshot(host, request, COPY_SNAPSHOT_OF_FROZEN, err);
-    for (size_t i = 0; i < request->n_others && status == STATUS_OK; i++) {
-        status = take_snapshot(host, request->others[i], COPY_SNAPSHOT_OF_FROZEN, err);
-    }
+    const int status = snapshot_frozen(host, request, err);
     quiesce__end(&quiesce);
     return status;
 }

@@ -4,6 +4,7 @@
 #include "covey/v1/backup.pb-c.h"
 #include "covey/v1/instance.pb-c.h"
 #include "covey/v1/volume.pb-c.h"
+#include "run_queue.h"
 #include "self_request.h"
 #include "server/core/warnings/list.h"
 
@@ -133,7 +134,11 @@ static int store_end(struct sql *sql, const struct op_end *end, struct error *er
     for (size_t i = 0; i < sizeof works / sizeof *works; i++) {
         work = works[i].kind == end->kind ? &works[i] : work;
     }
-    const bool failed = end->status == OP_FAILURE && str_eq(op_requestor(end->op)->address, SCHEDULER_ADDRESS);
+    const bool scheduled = str_eq(op_requestor(end->op)->address, SCHEDULER_ADDRESS);
+    const bool failed = end->status == OP_FAILURE && scheduled;
+    if (scheduled && run_queue_store_end(sql, end, err) != STATUS_OK) {
+        return (int)err->code;
+    }
     if (work == NULL || (end->status != OP_SUCCESS && !failed) ||
         (failed && work->may_upload && goes_to_bucket(op_request(end->op, work->request, ERROR_IGNORED)))) {
         return STATUS_OK;

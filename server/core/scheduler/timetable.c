@@ -2,6 +2,7 @@
 #include "timetable.h"
 
 #include "results.h"
+#include "run_queue.h"
 #include "scheduler.h"
 #include "self_request.h"
 #include "server/core/base/daemon.h"
@@ -57,6 +58,29 @@ static int read_entries(struct sql *sql, void *ud, struct error *err)
     return in->timetable->list(sql, in->round, err);
 }
 
+int timetable_send(const struct timetable *timetable, const struct timetable_entry *entry, int64_t failures,
+                   struct arena *arena, struct error *err)
+{
+    const char *key =
+        arena_printf(arena, "%s %" PRId64 " %" PRId64, timetable->key_prefix, entry->object, entry->minute);
+    const struct self_request request = {.service = timetable->service,
+                                         .method = timetable->method,
+                                         .request = entry->request,
+                                         .scheduled = true,
+                                         .key =
+                                             failures == 0 ? key : arena_printf(arena, "%s %" PRId64, key, failures)};
+    const int status = self_request_send(&request, arena, err);
+    if (status != STATUS_OK && status != STATUS_FAILED_PRECONDITION) {
+        log_warn(timetable->event, "%s=%s project=%s error=\"%s\"", timetable->noun, entry->name, entry->project,
+                 err->text);
+    }
+    /* NOT_FOUND: an earlier leader has done the work, or the object is gone. UNKNOWN: the operation may exist. */
+    if (status != STATUS_OK && status != STATUS_NOT_FOUND && status != STATUS_UNKNOWN && !err->not_leader) {
+        schedule_refusal_store(entry->request, err->text);
+    }
+    return status;
+}
+
 /* Returns whether the request is to be repeated. */
 static bool send_entry(const struct timetable *timetable, const struct timetable_entry *entry, struct arena *arena)
 {
@@ -64,22 +88,7 @@ static bool send_entry(const struct timetable *timetable, const struct timetable
         return true; /* the operation would time out waiting for the object, and nobody would notice */
     }
     struct error err = ERROR_INIT;
-    const struct self_request request = {
-        .service = timetable->service,
-        .method = timetable->method,
-        .request = entry->request,
-        .scheduled = true,
-        .key = arena_printf(arena, "%s %" PRId64 " %" PRId64, timetable->key_prefix, entry->object, entry->minute)};
-    const int status = self_request_send(&request, arena, &err);
-    if (status != STATUS_OK && status != STATUS_FAILED_PRECONDITION) {
-        log_warn(timetable->event, "%s=%s project=%s error=\"%s\"", timetable->noun, entry->name, entry->project,
-                 err.text);
-    }
-    /* NOT_FOUND: an earlier leader has done the work, or the object is gone. UNKNOWN: the operation may exist. */
-    if (status != STATUS_OK && status != STATUS_NOT_FOUND && status != STATUS_UNKNOWN && !err.not_leader) {
-        schedule_refusal_store(entry->request, err.text);
-    }
-    return status == STATUS_FAILED_PRECONDITION;
+    return timetable_send(timetable, entry, 0, arena, &err) == STATUS_FAILED_PRECONDITION;
 }
 
 void timetable_run(struct timetable *timetable, int64_t now_ns)
@@ -90,12 +99,15 @@ void timetable_run(struct timetable *timetable, int64_t now_ns)
     }
     struct arena arena;
     struct error err = ERROR_INIT;
+    bool queued = false;
     arena_init(&arena);
     round.arena = &arena;
     round.retries = timetable->retries;
     round.retry_count = timetable->retry_count;
     if (daemon_read(the_daemon, DB_LINEARIZABLE, read_entries, &(struct listing){timetable, &round}, NULL, &err) !=
-        STATUS_OK) {
+            STATUS_OK ||
+        (timetable->describe != NULL && round.count > 0 &&
+         run_queue_add(timetable, &round, &queued, &err) != STATUS_OK)) {
         log_warn(timetable->event, "error=\"%s\"", err.text);
         scheduler_fail(&err);
         timetable->last_minute = round.first_minute - 1; /* the next round covers these minutes */
@@ -104,7 +116,7 @@ void timetable_run(struct timetable *timetable, int64_t now_ns)
     }
     timetable->retries = xrealloc(timetable->retries, (round.count + 1) * sizeof *timetable->retries);
     timetable->retry_count = 0;
-    for (size_t i = 0; i < round.count; i++) {
+    for (size_t i = 0; i < round.count && !queued; i++) {
         const struct timetable_entry *entry = &round.entries[i];
         if (send_entry(timetable, entry, &arena) && timetable->retry_count < TIMETABLE_RETRIES_MAX) {
             timetable->retries[timetable->retry_count++] = (struct timetable_retry){entry->object, entry->minute};

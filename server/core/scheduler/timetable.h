@@ -17,6 +17,7 @@ struct timetable_entry {
     int64_t object, minute;
     const char *project, *name; /* for the log */
     const ProtobufCMessage *request;
+    uint64_t member; /* where a queued run works; 0: on the leader */
 };
 
 /* One pass over the objects. */
@@ -37,6 +38,9 @@ struct timetable {
     /* Inside a transaction: calls timetable_due() for each object, and timetable_add() for those that are due. */
     int (*list)(struct sql *sql, struct timetable_round *round, struct error *err);
     bool (*is_busy)(int64_t object); /* optional; the object is tried again in the next round */
+    /* Optional; with it, due objects wait in the queue of run_queue.h. Inside a transaction: completes the entry, which
+     * has its object and minute, when its turn has come. The request stays NULL if the schedule is gone. */
+    int (*describe)(struct sql *sql, struct arena *arena, struct timetable_entry *entry, struct error *err);
 
     /* The state between rounds, zero at first. */
     int64_t last_minute;
@@ -49,6 +53,10 @@ struct timetable {
 /* Sends the requests that are due at `now_ns`. One that is refused with FAILED_PRECONDITION is repeated in the next
  * round. Reads nothing unless a minute has begun or a request is to be repeated. Blocks. */
 void timetable_run(struct timetable *timetable, int64_t now_ns);
+
+/* Sends one request, and records a refusal. Each number of earlier `failures` has its own request ID. Blocks. */
+int timetable_send(const struct timetable *timetable, const struct timetable_entry *entry, int64_t failures,
+                   struct arena *arena, struct error *err);
 
 /* For callers that send the requests themselves: returns a round that covers the minutes after *last_minute, and
  * advances that. The round is empty while a restore from backups is not confirmed. */

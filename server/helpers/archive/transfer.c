@@ -10,6 +10,7 @@
 #include "server/helpers/common/writeback.h"
 #include "shifted_backup.h"
 #include "tar_part.h"
+#include "tree_update.h"
 #include <errno.h>
 #include <fcntl.h>
 #include <locale.h>
@@ -32,6 +33,7 @@ struct transfer {
     bool open;                        /* what may only be read there may be written here: more is to come */
     struct archive_span span;         /* of the volume in a backup; length 0: all of the stream is read */
     bool btrfs;                       /* the target is on btrfs */
+    bool updates;                     /* the target has the files of a similar volume */
     struct part *part;                /* writes into the stream; NULL: somebody else does */
 };
 
@@ -262,7 +264,7 @@ static bool is_socket(struct archive_entry *entry)
 
 /* `arriving`: what `in` belongs to, unless that is a backup. */
 static int restore_entry(struct archive *in, struct incoming_volume *arriving, struct archive *disk, struct archive_entry *entry, const struct confined *to, int64_t *unchecked,
-                         struct subvolumes *closed, struct confined_result *result, struct error *err)
+                         struct subvolumes *closed, struct tree_update *update, struct confined_result *result, struct error *err)
 {
     char path[HELPER_PATH_BYTES_MAX], link[HELPER_PATH_BYTES_MAX];
     const char *target = archive_entry_hardlink(entry);
@@ -281,6 +283,8 @@ static int restore_entry(struct archive *in, struct incoming_volume *arriving, s
                          (long long)archive_entry_uid(entry), (long long)archive_entry_gid(entry));
     if (helper__count_entry(unchecked, err))
         return err->code;
+    if (update)
+        return is_socket(entry) ? error_set(err, STATUS_UNIMPLEMENTED, "The backup has a socket") : tree_update_entry(update, in, entry, err);
     if (!target && is_socket(entry))
         return make_socket(entry, path, err);
     helper__subvolume_make(entry, path, closed);
@@ -317,6 +321,7 @@ static int restore_work(void *ud, struct confined_result *result, struct error *
     const bool arrives = !status && !transfer->place;
     if (arrives)
         status = incoming_volume_open(&arriving, transfer->stream, err);
+    struct tree_update *update = transfer->updates ? tree_update_new(transfer->btrfs) : NULL;
     struct gunzip *gunzip = NULL;
     struct shifted_backup shifted = {0};
     struct archive *in = arrives ? arriving.archive : status ? NULL : open_backup(transfer, &gunzip, &shifted, err), *disk = archive_write_disk_new();
@@ -341,10 +346,13 @@ static int restore_work(void *ud, struct confined_result *result, struct error *
         if (!status && taken)
             helper__filter_attributes(entry, !transfer->place || transfer->in.uid < 0, transfer->btrfs);
         if (!status && taken)
-            status = restore_entry(in, arrives ? &arriving : NULL, disk, entry, &transfer->in, &unchecked, &closed, result, err);
+            status = restore_entry(in, arrives ? &arriving : NULL, disk, entry, &transfer->in, &unchecked, &closed, update, result, err);
         if (!status && taken)
             helper__flags_defer(&flags, entry);
     }
+    if (update && !status)
+        status = tree_update_finish(update, err);
+    tree_update_free(update);
     if (archive_write_close(disk) != ARCHIVE_OK && !status)
         status = error_set(err, STATUS_INTERNAL, "Failed to restore the instance's files: %s", archive_error_string(disk));
     archive_write_free(disk);
@@ -376,7 +384,7 @@ static int restore_confined(void *ud, int archive, struct error *err)
 
 /* "stream" (a pipe to read from), "target" (an existing empty folder), the id map -> "entries", "bytes". "open": no subvolume is made read-only. With "prefix" the stream is a backup, of which
  * the volume below that folder is restored; "owners": the ids that its files have, "folder": where in the target they go, "machine": see backup_format.h,
- * "skip" and "length": where they are in the stream, if that is uncompressed and goes on behind them. */
+ * "skip" and "length": where they are in the stream, if that is uncompressed and goes on behind them, "update": the target is not empty (tree_update.h). */
 int helper__restore(const json_t *in, json_t *out, struct error *err)
 {
     const struct backup_place place = {helper__text(in, "prefix"), helper__text(in, "folder"), .machine = json_is_true(json_object_get(in, "machine"))};
@@ -389,6 +397,7 @@ int helper__restore(const json_t *in, json_t *out, struct error *err)
     if (status)
         return status;
     transfer.span = (struct archive_span){.skip = helper__number(in, "skip", 0), .length = helper__number(in, "length", 0)};
+    transfer.updates = transfer.place && json_is_true(json_object_get(in, "update"));
     transfer.in.attributes = true;
     transfer.in.folder = open(helper__text(in, "target"), O_RDONLY | O_DIRECTORY | O_CLOEXEC | O_NOFOLLOW);
     if (transfer.in.folder < 0)

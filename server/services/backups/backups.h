@@ -5,6 +5,7 @@
 #include "covey/internal/v1/backup.rpc.h"
 #include "covey/v1/backup.rpc.h"
 #include "covey/v1/backup_target.rpc.h"
+#include "server/core/scheduler/timetable.h"
 #include "server/model/retention.h"
 #include "server/services/instances/read/snapshots.h"
 #include "server/services/volumes/backup_rows.h"
@@ -51,6 +52,8 @@ int backup_volume_index(struct sql *sql, const struct volume *volume, const stru
 
 /* ---- create.c ---- */
 int backup_name_check(const char *name, struct error *err);
+
+/* ---- make.c ---- */
 /* Sets the operation's metadata `key` to the bytes so far and their rate. */
 void backup_report_progress(struct op *op, const char *key, int64_t bytes, int64_t since_ms);
 
@@ -68,11 +71,14 @@ const char *backup_text(const json_t *object, const char *key);
 int backup_check_driver(struct sql *sql, const char *pool, const char *needed, struct error *err);
 
 /* ---- schedule.c ---- */
+extern struct timetable backup_instance_timetable, backup_volume_timetable;
 void backups_scheduled(void);      /* each round of the sweep */
 struct backup_plan {               /* the backups.* keys that apply to an instance or a volume */
     const char *schedule, *target; /* NULL if not set */
     struct retention keep;
-    int64_t timing; /* the ID from which timetable_due() derives the time of "@daily" */
+    int64_t timing;        /* the ID from which timetable_due() derives the time of "@daily" */
+    int64_t with_instance; /* for a volume: the instance whose scheduled backups include it, or 0 */
+    bool without_snapshots;
 };
 struct backup_plan backup_plan_of_instance(const struct instance *instance);
 /* The next three run inside a transaction. A volume without a schedule follows the first instance that attaches it and
@@ -90,7 +96,7 @@ int backup_planned_volumes(struct sql *sql, struct arena *arena, struct planned_
 int backups_keep_newest(struct sql *sql, const struct backup_owner *owner, struct arena *arena, struct error *err);
 
 /* ---- database.c ---- */
-void backup_database_scheduled(void);
+extern struct timetable backup_database_timetable;
 
 /* ---- handlers ---- */
 Api_Backups_ListInstanceBackups list_instance_backups;
@@ -123,6 +129,7 @@ void backup_change_register(void);
 void backup_holder_register(void);
 void volume_restore_register(void);
 void backups_sweep_register(void);
+void backup_queue_register(void);
 void backup_database_register(void);
 void backup_watch_register(void);
 

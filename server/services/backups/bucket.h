@@ -98,6 +98,8 @@ int upload_named(const struct upload *upload, const struct stored_name *name, st
 /* ---- catalog.c: on the leader ---- */
 /* Makes sure that the bucket has the cluster's configuration as of `since_ns` or later. */
 int catalog_store(struct op *op, const struct bucket *bucket, int64_t since_ns, struct error *err);
+/* After that: returns a copy of the configuration, with its key as "key". The caller releases it. */
+json_t *catalog_copy(const struct bucket *bucket);
 
 /* ---- send.c: on the leader ---- */
 /* The `target` of a request for a backup of an instance or a volume, or NULL. */
@@ -105,14 +107,8 @@ const Covey__V1__BackupUpload *backup_upload_of(const ProtobufCMessage *request)
 /* Inside the transaction that creates the operation: checks such a request. */
 int backup_check_upload(struct sql *sql, const ProtobufCMessage *request, const struct backup_owner *owner,
                         const struct caller *caller, struct arena *arena, struct error *err);
-/* Before the file is written: finds out early that a named target does not work. */
-int backup_prepare_upload(struct op *op, const ProtobufCMessage *request, const struct backup *backup,
-                          struct error *err);
-/* Sends the finished file. */
-int backup_upload(struct op *op, const ProtobufCMessage *request, const struct backup *backup,
-                  const struct backup_owner *owner, struct error *err);
-/* Passes the failure of a scheduled backup on to backup_watch_failure(). */
-void backup_upload_failed(const ProtobufCMessage *request, const struct backup *backup, const struct error *failure);
+/* Explains the failure of retention in *err, and keeps the queue from repeating a backup that is stored. */
+int backup_fail_retention(struct op *op, struct error *err);
 /* Completes `name`, stores the file under it, and then applies retention if it is scheduled. */
 int backup_send_to_target(const struct upload *upload, const char *target, struct stored_name *name,
                           const struct retention *keep, struct error *err);

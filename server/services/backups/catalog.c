@@ -4,6 +4,7 @@
 #include "bucket.h"
 
 #include "backups.h"
+#include "server/cluster/backup_identity.h"
 #include "server/core/base/cluster_calls.h"
 #include "server/core/base/project.h"
 #include "server/model/sql_values.h"
@@ -125,11 +126,16 @@ static int read_rows(struct sql *sql, void *ud, struct error *err)
          " JOIN nodes n ON n.id = c.node_id ORDER BY w.id, n.name, c.key"},
         {"volumes",
          "SELECT json_object('id', v.id, 'project', p.name, 'parent', o.name, 'name', v.name, 'location',"
-         " CASE WHEN o." POOL_REMOTE " THEN '' ELSE n.name END) FROM storage_volumes v"
+         " CASE WHEN o." POOL_REMOTE " THEN '' ELSE n.name END, 'description', v.description, 'content_type',"
+         " json_extract('[\"filesystem\", \"block\", \"iso\"]', '$[' || v.content_type || ']'), 'config',"
+         " json((SELECT json_group_object(key, value) FROM storage_volumes_config WHERE storage_volume_id = v.id"
+         "  AND key NOT LIKE 'volatile.%'))) FROM storage_volumes v"
          " JOIN projects p ON p.id = v.project_id JOIN storage_pools o ON o.id = v.storage_pool_id"
          " JOIN nodes n ON n.id = v.node_id WHERE v.type = " SQL_VOLUME_CUSTOM " AND v.term = 0 ORDER BY v.id"},
         {"instances",
          "SELECT json_object('id', i.id, 'project', p.name, 'name', i.name, 'location', n.name,"
+         " 'profiles', json((SELECT json_group_array(name) FROM (SELECT f.name FROM instances_profiles u"
+         "  JOIN profiles f ON f.id = u.profile_id WHERE u.instance_id = i.id ORDER BY u.apply_order))),"
          " 'runs', i.power IN ('starting', 'running', 'overdue'), 'addresses', json((SELECT json_group_object(device,"
          "  printf('%d.%d.%d.%d', ipv4 >> 24, ipv4 >> 16 & 255, ipv4 >> 8 & 255, ipv4 & 255)) FROM networks_addresses"
          "  WHERE instance_id = i.id AND fixed_ipv4 = '' AND ipv4 IS NOT NULL)))"
@@ -147,15 +153,50 @@ static int read_rows(struct sql *sql, void *ud, struct error *err)
             return (int)err->code;
         }
     }
+    struct arena arena;
+    struct backup_identity identity;
+    arena_init(&arena);
+    const int status = backup_identity_read(sql, &arena, &identity, err);
+    json_object_set_new(ud, "former_cluster", json_string(identity.former));
+    arena_clear(&arena);
+    return status;
+}
+
+/* Identities without groups are left out, unless they are blocked, because every first login adds one. */
+static int read_roles(json_t *catalog, struct error *err)
+{
+    static const struct {
+        const char *field;
+        struct listed list;
+    } kinds[] = {{"auth_groups", {"groups", "covey.v1.AuthGroups", "ListAuthGroups"}},
+                 {"provider_groups", {"provider_groups", "covey.v1.ProviderGroups", "ListProviderGroups"}},
+                 {"identities", {"identities", "covey.v1.Identities", "ListIdentities"}}};
+    for (size_t i = 0; i < sizeof kinds / sizeof *kinds; i++) {
+        json_t *records = json_array();
+        json_object_set_new(catalog, kinds[i].field, records);
+        const int status = read_list(&kinds[i].list, "default", "", records, err);
+        if (status != STATUS_OK && status != STATUS_FAILED_PRECONDITION) { /* a member does not know roles yet */
+            return status;
+        }
+        *err = (struct error)ERROR_INIT;
+    }
+    json_t *all = json_object_get(catalog, "identities"), *kept = json_array(), *one = NULL;
+    size_t i = 0;
+    json_array_foreach(all, i, one)
+    {
+        if (json_array_size(json_object_get(one, "groups")) > 0 || json_is_true(json_object_get(one, "blocked"))) {
+            json_array_append(kept, one);
+        }
+    }
+    json_object_set_new(catalog, "identities", kept);
     return STATUS_OK;
 }
 
-/* The caller frees *text. */
-static int build_catalog(char **text, struct error *err)
+static int build_catalog(json_t *catalog, struct error *err)
 {
     static const struct listed projects = {"projects", "covey.v1.Projects", "ListProjects"};
     static const struct listed groups = {"groups", "covey.v1.ClusterGroups", "ListClusterGroups"};
-    json_t *catalog = json_pack("{s:i, s:[], s:[]}", "format", CATALOG_FORMAT, "projects", "groups");
+    json_object_update_new(catalog, json_pack("{s:i, s:[], s:[]}", "format", CATALOG_FORMAT, "projects", "groups"));
     int status = daemon_read(the_daemon, DB_LINEARIZABLE, read_rows, catalog, NULL, err);
     if (status == STATUS_OK) {
         status = read_list(&projects, "default", "", json_object_get(catalog, "projects"), err);
@@ -166,8 +207,9 @@ static int build_catalog(char **text, struct error *err)
     for (size_t i = 0; i < sizeof lists / sizeof *lists && status == STATUS_OK; i++) {
         status = read_lists(&lists[i], catalog, err);
     }
-    *text = status == STATUS_OK ? json_dumps(catalog, JSON_INDENT(1) | JSON_SORT_KEYS) : NULL;
-    json_decref(catalog);
+    if (status == STATUS_OK) {
+        status = read_roles(catalog, err);
+    }
     return status == STATUS_OK ? STATUS_OK : error_prefix(err, "Failed to read the cluster's configuration");
 }
 
@@ -226,7 +268,8 @@ static int upload_text(struct op *op, const struct bucket *bucket, const struct 
     return status;
 }
 
-static int store_if_changed(struct op *op, const struct bucket *bucket, struct error *err)
+/* Fills the empty `catalog`, and adds its key. */
+static int store_if_changed(struct op *op, const struct bucket *bucket, json_t *catalog, struct error *err)
 {
     struct arena *arena = op_arena(op);
     struct stored_name name = {.kind = STORED_CONFIGURATION,
@@ -235,12 +278,13 @@ static int store_if_changed(struct op *op, const struct bucket *bucket, struct e
                                .encrypted = *bucket->encryption_keys != '\0'};
     struct stored *list = NULL;
     size_t count = 0;
-    char *text = NULL, digest[65];
+    char digest[65];
     if (upload_identify(&name, arena, err) != STATUS_OK ||
         bucket_list(bucket, stored_directory(&name, arena), arena, &list, &count, err) != STATUS_OK ||
-        build_catalog(&text, err) != STATUS_OK) {
+        build_catalog(catalog, err) != STATUS_OK) {
         return (int)err->code;
     }
+    char *text = json_dumps(catalog, JSON_INDENT(1) | JSON_SORT_KEYS);
     /* With the keys, the name reveals nothing about the content, and a new key stores it again. */
     const char *keyed = arena_printf(arena, "%s%s", bucket->encryption_keys, text);
     sha256_hex(keyed, strlen(keyed), digest);
@@ -251,6 +295,7 @@ static int store_if_changed(struct op *op, const struct bucket *bucket, struct e
     }
     const bool same = newest != NULL && newest->id == name.id && newest->epoch == name.epoch;
     const int status = same ? STATUS_OK : upload_text(op, bucket, &name, text, err);
+    json_object_set_new(catalog, "key", json_string(stored_key(same ? newest : &name, arena)));
     free(text);
     struct error pruning = ERROR_INIT;
     if (status == STATUS_OK && !same && count >= CATALOGS_KEPT &&
@@ -267,6 +312,7 @@ struct attempt {
     pthread_mutex_t lock; /* protects the rest, and is held during an attempt */
     int64_t began_ns;
     struct error result;
+    json_t *catalog; /* of the last success */
 };
 
 static struct attempt *attempt_for(const struct bucket *bucket)
@@ -297,7 +343,12 @@ int catalog_store(struct op *op, const struct bucket *bucket, int64_t since_ns, 
     if (attempt->began_ns <= since_ns || attempt->began_ns > now_ns || concerned_its_run) {
         attempt->began_ns = now_ns;
         attempt->result = (struct error)ERROR_INIT;
-        store_if_changed(op, bucket, &attempt->result);
+        json_t *catalog = json_object();
+        if (store_if_changed(op, bucket, catalog, &attempt->result) == STATUS_OK) {
+            json_decref(attempt->catalog);
+            attempt->catalog = json_incref(catalog);
+        }
+        json_decref(catalog);
     }
     const int status = (int)last->code;
     if (status != STATUS_OK) {
@@ -305,4 +356,13 @@ int catalog_store(struct op *op, const struct bucket *bucket, int64_t since_ns, 
     }
     pthread_mutex_unlock(&attempt->lock);
     return status;
+}
+
+json_t *catalog_copy(const struct bucket *bucket)
+{
+    struct attempt *attempt = attempt_for(bucket);
+    pthread_mutex_lock(&attempt->lock);
+    json_t *copy = json_deep_copy(attempt->catalog);
+    pthread_mutex_unlock(&attempt->lock);
+    return copy;
 }

@@ -6,7 +6,7 @@
 #include "covey/v1/common.pb-c.h"
 #include "retention.h"
 #include "server/core/base/keys.h"
-#include "server/core/scheduler/timetable.h"
+#include "server/core/scheduler/run_queue.h"
 #include "server/services/volumes/admission.h"
 
 typedef Covey__V1__CreateDatabaseBackupRequest Request;
@@ -125,9 +125,13 @@ static const struct op_kind database_kind = {.type = KIND_DATABASE_BACKUP_CREATE
                                              .may_cancel = true,
                                              .run = database_run};
 
-static int check_members(struct sql *sql, void *ud, const char *uuid, struct error *err)
+/* `ud` is the caller. */
+static int admit_operation(struct sql *sql, void *ud, const char *uuid, struct error *err)
 {
-    return volume_require_level(sql, COVEY_API_BUCKETS, err);
+    if (volume_require_level(sql, COVEY_API_BUCKETS, err) != STATUS_OK) {
+        return (int)err->code;
+    }
+    return run_queue_claim(sql, ud, &backup_database_timetable, 0, uuid, err);
 }
 
 int create_database_backup(struct rpc_call *call, const Request *request, Covey__V1__Operation **response,
@@ -135,7 +139,8 @@ int create_database_backup(struct rpc_call *call, const Request *request, Covey_
 {
     struct bucket bucket;
     const int checks = backup_database_bucket(request->backup_target, rpc_arena(call), &bucket, err);
-    const struct op_spec op = {.kind = &database_kind, .request = &request->base, .prepare = check_members};
+    const struct op_spec op = {
+        .kind = &database_kind, .request = &request->base, .prepare = admit_operation, .ud = (void *)rpc_caller(call)};
     return op_create_checked(call, &op, checks, response, err);
 }
 
@@ -146,27 +151,34 @@ void backup_database_register(void)
 
 /* ---- the schedule ---- */
 
-static int list_scheduled(struct sql *sql, struct timetable_round *round, struct error *err)
+static int describe_scheduled(struct sql *sql, struct arena *arena, struct timetable_entry *entry, struct error *err)
 {
-    Request *request = arena_alloc(round->arena, sizeof *request);
+    Request *request = arena_alloc(arena, sizeof *request);
     covey__v1__create_database_backup_request__init(request);
-    request->backup_target = (char *)bucket_server_setting("backups.database.target", round->arena);
+    request->backup_target = (char *)bucket_server_setting("backups.database.target", arena);
     request->scheduled = true;
-    const char *schedule = bucket_server_setting("backups.database.schedule", round->arena);
-    const int64_t minute = str_empty(request->backup_target) ? 0 : timetable_due(round, schedule, 0, 0);
-    if (minute != 0) {
-        timetable_add(round, (struct timetable_entry){0, minute, "", request->backup_target, &request->base});
+    if (!str_empty(request->backup_target) &&
+        !str_eq(bucket_server_setting("backups.database.schedule", arena), "@never")) {
+        *entry = (struct timetable_entry){0, entry->minute, "", request->backup_target, &request->base};
     }
     return STATUS_OK;
 }
 
-void backup_database_scheduled(void)
+static int list_scheduled(struct sql *sql, struct timetable_round *round, struct error *err)
 {
-    static struct timetable timetable = {.event = "backups.database",
-                                         .noun = "target",
-                                         .key_prefix = "backup database",
-                                         .service = "covey.v1.BackupTargets",
-                                         .method = "CreateDatabaseBackup",
-                                         .list = list_scheduled};
-    timetable_run(&timetable, time_unix_ns());
+    const char *schedule = bucket_server_setting("backups.database.schedule", round->arena);
+    struct timetable_entry entry = {.minute = timetable_due(round, schedule, 0, 0)};
+    const int status = entry.minute != 0 ? describe_scheduled(sql, round->arena, &entry, err) : STATUS_OK;
+    if (entry.request != NULL) {
+        timetable_add(round, entry);
+    }
+    return status;
 }
+
+struct timetable backup_database_timetable = {.event = "backups.database",
+                                              .noun = "target",
+                                              .key_prefix = "backup database",
+                                              .service = "covey.v1.BackupTargets",
+                                              .method = "CreateDatabaseBackup",
+                                              .list = list_scheduled,
+                                              .describe = describe_scheduled};

@@ -2,7 +2,10 @@
 #include "backups.h"
 
 #include "retention.h"
+#include "server/core/base/keys.h"
 #include "server/core/base/restrictions.h"
+#include "server/core/scheduler/run_queue.h"
+#include "server/core/scheduler/scheduler.h"
 #include "server/model/key_table.h"
 #include "server/model/storage_keys.h"
 #include "server/services/instances/read/scheduled.h"
@@ -14,7 +17,9 @@ static struct backup_plan read_keys(const struct settings *config, const struct 
     return (struct backup_plan){.schedule = settings_get(config, "backups.schedule"),
                                 .target = settings_get(config, "backups.target"),
                                 .keep = retention_of_config(config, table),
-                                .timing = id};
+                                .timing = id,
+                                .without_snapshots =
+                                    !key_bool(table, "backups.snapshots", settings_get(config, "backups.snapshots"))};
 }
 
 struct backup_plan backup_plan_of_instance(const struct instance *instance)
@@ -51,6 +56,10 @@ static int plan_volume(struct sql *sql, const struct volume *volume, struct aren
             out->schedule = plan.schedule;
             out->timing = plan.timing;
             out->target = !str_empty(out->target) ? out->target : plan.target;
+            out->with_instance = str_eq(out->target, plan.target) ? instance->id : 0;
+            if (str_empty(settings_get(&volume->config, "backups.snapshots"))) {
+                out->without_snapshots = plan.without_snapshots;
+            }
             out->keep = retention_override(&plan.keep, &volume->config);
         }
     }
@@ -115,18 +124,49 @@ static Covey__V1__BackupUpload *upload_to(const char *target, struct arena *aren
 
 static const ProtobufCMessage *instance_request(const struct instance *instance, struct arena *arena)
 {
+    const struct backup_plan plan = backup_plan_of_instance(instance);
     Covey__V1__CreateInstanceBackupRequest *request = arena_alloc(arena, sizeof *request);
     covey__v1__create_instance_backup_request__init(request);
     request->instance = (char *)instance->name;
     request->project = (char *)instance->project;
     request->scheduled = true;
-    request->upload = upload_to(backup_plan_of_instance(instance).target, arena);
+    request->instance_only = plan.without_snapshots;
+    request->upload = upload_to(plan.target, arena);
     return &request->base;
 }
 
 static int list_instances(struct sql *sql, struct timetable_round *round, struct error *err)
 {
     return instances_list_scheduled(sql, "backups.schedule", instance_request, round, err);
+}
+
+static bool has_schedule(const struct backup_plan *plan)
+{
+    return !str_empty(plan->schedule) && !str_eq(plan->schedule, "@never");
+}
+
+static int forgive_deletion(int status, struct error *err)
+{
+    if (status != STATUS_NOT_FOUND) {
+        return status;
+    }
+    *err = (struct error)ERROR_INIT;
+    return STATUS_OK;
+}
+
+static int describe_instance(struct sql *sql, struct arena *arena, struct timetable_entry *entry, struct error *err)
+{
+    struct instance *one = NULL;
+    const int status = instance_load_id(sql, entry->object, arena, &one, err);
+    if (status != STATUS_OK) {
+        return forgive_deletion(status, err);
+    }
+    const struct backup_plan plan = backup_plan_of_instance(one);
+    if (has_schedule(&plan) && one->phase == PHASE_CREATED) {
+        *entry = (struct timetable_entry){
+            one->id, entry->minute, one->project, one->name, instance_request(one, arena), one->member};
+    }
+    return STATUS_OK;
 }
 
 static const ProtobufCMessage *volume_request(const struct planned_volume *one, struct arena *arena)
@@ -139,8 +179,29 @@ static const ProtobufCMessage *volume_request(const struct planned_volume *one, 
     request->project = (char *)one->volume->project;
     request->target = (char *)(daemon_clustered(the_daemon) ? one->volume->member_name : "");
     request->scheduled = true;
+    request->volume_only = one->plan.without_snapshots;
     request->upload = upload_to(one->plan.target, arena);
     return &request->base;
+}
+
+static struct timetable_entry volume_entry(const struct planned_volume *one, int64_t minute, struct arena *arena)
+{
+    const struct volume *volume = one->volume;
+    return (struct timetable_entry){volume->id,    minute, volume->project, volume->name, volume_request(one, arena),
+                                    volume->member};
+}
+
+static int describe_volume(struct sql *sql, struct arena *arena, struct timetable_entry *entry, struct error *err)
+{
+    struct planned_volume one = {0};
+    if (volume_load(sql, entry->object, arena, &one.volume, err) != STATUS_OK ||
+        plan_volume(sql, one.volume, arena, &one.plan, err) != STATUS_OK) {
+        return forgive_deletion((int)err->code, err);
+    }
+    if (has_schedule(&one.plan)) {
+        *entry = volume_entry(&one, entry->minute, arena);
+    }
+    return STATUS_OK;
 }
 
 static int list_volumes(struct sql *sql, struct timetable_round *round, struct error *err)
@@ -156,32 +217,50 @@ static int list_volumes(struct sql *sql, struct timetable_round *round, struct e
         const struct volume *volume = list[i].volume;
         int64_t minute = timetable_due(&minutes, list[i].plan.schedule, list[i].plan.timing, volume->created_ns);
         minute = minute != 0 ? minute : timetable_due(&retries, list[i].plan.schedule, volume->id, 0);
-        if (minute != 0) {
-            timetable_add(round, (struct timetable_entry){volume->id, minute, volume->project, volume->name,
-                                                          volume_request(&list[i], round->arena)});
+        if (minute != 0 && list[i].plan.with_instance == 0) {
+            timetable_add(round, volume_entry(&list[i], minute, round->arena));
         }
     }
     return status;
 }
 
+struct timetable backup_instance_timetable = {.event = "backups.schedule",
+                                              .noun = "instance",
+                                              .key_prefix = "backup",
+                                              .service = "covey.v1.Backups",
+                                              .method = "CreateInstanceBackup",
+                                              .list = list_instances,
+                                              .describe = describe_instance};
+struct timetable backup_volume_timetable = {.event = "backups.schedule",
+                                            .noun = "volume",
+                                            .key_prefix = "backup volume",
+                                            .service = "covey.v1.Backups",
+                                            .method = "CreateVolumeBackup",
+                                            .list = list_volumes,
+                                            .describe = describe_volume};
+
 void backups_scheduled(void)
 {
-    static struct timetable instances = {.event = "backups.schedule",
-                                         .noun = "instance",
-                                         .key_prefix = "backup",
-                                         .service = "covey.v1.Backups",
-                                         .method = "CreateInstanceBackup",
-                                         .list = list_instances};
-    static struct timetable volumes = {.event = "backups.schedule",
-                                       .noun = "volume",
-                                       .key_prefix = "backup volume",
-                                       .service = "covey.v1.Backups",
-                                       .method = "CreateVolumeBackup",
-                                       .list = list_volumes};
     const int64_t now_ns = time_unix_ns();
-    timetable_run(&instances, now_ns);
-    timetable_run(&volumes, now_ns);
-    backup_database_scheduled();
+    timetable_run(&backup_instance_timetable, now_ns);
+    timetable_run(&backup_volume_timetable, now_ns);
+    timetable_run(&backup_database_timetable, now_ns);
+}
+
+static void start_waiting(void)
+{
+    static const struct timetable *const timetables[] = {&backup_instance_timetable, &backup_volume_timetable,
+                                                         &backup_database_timetable};
+    run_queue_start(timetables, sizeof timetables / sizeof(void *), config_int("backups.concurrency"));
+}
+
+void backup_queue_register(void)
+{
+    static const struct scheduler_job job = {.name = "backups.queue",
+                                             .interval_ms = (int64_t)BACKUP_SWEEP_S * 1000,
+                                             .is_due = run_queue_is_due,
+                                             .run = start_waiting};
+    scheduler_add(&job);
 }
 
 /* ---- retention on members ---- */

@@ -1,8 +1,10 @@
-/* The steps that create.c adds for a backup of an instance or a volume that goes to a bucket. See bucket.h. */
-#include "bucket.h"
+/* The steps of a backup that goes to a bucket. See bucket.h and set.h. */
+#include "set.h"
 
 #include "retention.h"
+#include "server/core/scheduler/run_queue.h"
 #include "server/services/volumes/admission.h"
+#include <stdlib.h>
 
 const Covey__V1__BackupUpload *backup_upload_of(const ProtobufCMessage *request)
 {
@@ -48,18 +50,12 @@ int backup_check_upload(struct sql *sql, const ProtobufCMessage *request, const 
     return scheduled ? check_no_overlap(sql, owner, err) : STATUS_OK;
 }
 
-int backup_prepare_upload(struct op *op, const ProtobufCMessage *request, const struct backup *backup,
-                          struct error *err)
+int backup_fail_retention(struct op *op, struct error *err)
 {
-    const Covey__V1__BackupUpload *upload = backup_upload_of(request);
-    struct bucket bucket;
-    if (upload == NULL || str_empty(upload->name)) {
-        return STATUS_OK;
+    if (err->code != STATUS_UNKNOWN && !err->not_leader) {
+        run_queue_complete(op);
     }
-    if (bucket_of_target(upload->name, op_arena(op), &bucket, err) != STATUS_OK) {
-        return (int)err->code;
-    }
-    return catalog_store(op, &bucket, backup->created_ns, err);
+    return error_prefix(err, "The backup was stored, but older ones were not deleted");
 }
 
 int backup_send_to_target(const struct upload *upload, const char *target, struct stored_name *name,
@@ -73,54 +69,109 @@ int backup_send_to_target(const struct upload *upload, const char *target, struc
     backup_watch_success(target, name);
     crash_point("backup:stored");
     if (name->scheduled && retention_apply(upload->op, upload->bucket, name, keep, err) != STATUS_OK) {
-        return error_prefix(err, "The backup was stored, but older ones were not deleted");
+        return backup_fail_retention(upload->op, err);
     }
     return STATUS_OK;
 }
 
-struct planning {
-    const struct backup_owner *owner;
-    struct arena *arena;
-    struct backup_plan plan;
-};
+/* ---- sets ---- */
 
-static int read_plan(struct sql *sql, void *ud, struct error *err)
+static json_t *describe_volume(const struct backup_set *set, const struct volume *volume, struct arena *arena)
 {
-    struct planning *in = ud;
-    return backup_plan_of(sql, in->owner, in->arena, &in->plan, err);
+    json_t *config = json_object();
+    const char *key = "";
+    for (size_t i = 0; i < volume->config.count; i++) {
+        if (!str_prefix(volume->config.items[i].key, "volatile.")) {
+            json_object_set_new(config, volume->config.items[i].key, json_string(volume->config.items[i].value));
+        }
+    }
+    for (size_t i = 0; i < set->count; i++) {
+        key = set->parts[i].row.volume == volume->id ? stored_key(&set->parts[i].name, arena) : key;
+    }
+    return json_pack("{s:I, s:s, s:s, s:s, s:s, s:s, s:s, s:o, s:s}", "id", (json_int_t)volume->id, "project",
+                     volume->project, "parent", volume->pool, "name", volume->name, "location", volume->member_name,
+                     "content_type", volume_content(volume), "description", volume->description, "config", config,
+                     "key", key);
 }
 
-int backup_upload(struct op *op, const ProtobufCMessage *request, const struct backup *backup,
-                  const struct backup_owner *owner, struct error *err)
+/* Takes `value`. */
+static char *dump_json(json_t *value, struct arena *arena)
 {
-    const Covey__V1__BackupUpload *target = backup_upload_of(request);
-    struct planning planning = {.owner = owner, .arena = op_arena(op)};
-    struct bucket bucket;
-    if (bucket_of_request(target, op_arena(op), &bucket, err) != STATUS_OK ||
-        daemon_read(the_daemon, DB_LINEARIZABLE, read_plan, &planning, NULL, err) != STATUS_OK) {
+    char *text = json_dumps(value, JSON_COMPACT | JSON_SORT_KEYS);
+    if (text == NULL) {
+        core_oom();
+    }
+    char *copy = arena_strdup(arena, text);
+    free(text);
+    json_decref(value);
+    return copy;
+}
+
+/* They are one string, because the reader of an index turns all other values into strings. */
+static void add_dependencies(const struct backup_set *set, struct backup_part *part, const json_t *catalog,
+                             struct arena *arena)
+{
+    json_t *index = json_loads(part->request.index, 0, NULL), *volumes = json_array();
+    json_t *dependencies = backup_dependencies(catalog, part->owner.project, index);
+    for (size_t i = 0; i < set->attached_count && part->owner.instance != NULL; i++) {
+        json_array_append_new(volumes, describe_volume(set, &set->attached[i], arena));
+    }
+    json_object_set_new(dependencies, "volumes", volumes);
+    json_object_set_new(dependencies, "configuration", json_string(backup_text(catalog, "key")));
+    json_object_set_new(index, "dependencies", json_string(dump_json(dependencies, arena)));
+    part->request.index = dump_json(index, arena);
+}
+
+/* Every run of the operation gives the same names, so the next leader finds the parts of an interrupted upload. */
+int backup_set_prepare(struct op *op, const struct bucket *bucket, struct backup_set *set, struct error *err)
+{
+    if (catalog_store(op, bucket, set->parts[0].row.created_ns, err) != STATUS_OK) {
         return (int)err->code;
     }
-    const struct upload upload = {.op = op, .bucket = &bucket, .member = backup->member, .file = backup->file};
-    if (str_empty(target->name)) {
-        int64_t size = 0;
-        return upload_file(&upload, target->path, &size, err);
+    for (size_t i = 0; i < set->count; i++) {
+        struct stored_name *name = &set->parts[i].name;
+        name->encrypted = *bucket->encryption_keys != '\0';
+        if (upload_identify(name, op_arena(op), err) != STATUS_OK) {
+            return (int)err->code;
+        }
     }
-    /* Every run of the operation uses the same name, so the next leader finds the parts of an interrupted one. */
-    struct stored_name name = {.kind = owner->volume != NULL ? STORED_VOLUME : STORED_INSTANCE,
-                               .project = owner->project,
-                               .pool = owner->volume != NULL ? owner->volume->pool : "",
-                               .name = owner->name,
-                               .created_ms = backup->created_ns / 1000000,
-                               .id = owner->volume != NULL ? backup->volume : backup->instance,
-                               .scheduled = backup->scheduled};
-    return backup_send_to_target(&upload, target->name, &name, &planning.plan.keep, err);
+    json_t *catalog = catalog_copy(bucket);
+    for (size_t i = 0; i < set->count; i++) {
+        add_dependencies(set, &set->parts[i], catalog, op_arena(op));
+    }
+    json_decref(catalog);
+    return STATUS_OK;
 }
 
-void backup_upload_failed(const ProtobufCMessage *request, const struct backup *backup, const struct error *failure)
+int backup_part_store(struct op *op, const struct bucket *bucket, struct backup_part *part, const char *key,
+                      bool *missing, struct error *err)
 {
-    const Covey__V1__BackupUpload *upload = backup_upload_of(request);
-    if (upload != NULL && backup->scheduled) {
-        backup_watch_failure(upload->name, backup->volume != 0 ? STORED_VOLUME : STORED_INSTANCE,
-                             backup->volume != 0 ? backup->volume : backup->instance, failure);
+    const struct upload upload = {.op = op, .bucket = bucket, .member = part->row.member, .file = part->row.file};
+    const struct stored_name *name = &part->name;
+    int64_t size = 0;
+    op_set_metadata(op, "progress_subject",
+                    json_sprintf("%s%s%s", name->pool, *name->pool != '\0' ? "/" : "", name->name));
+    const int status = backup_part_write(op, part, &size, err);
+    *missing = status == STATUS_NOT_FOUND;
+    if (status != STATUS_OK) {
+        return status;
     }
+    if ((key != NULL ? upload_file(&upload, key, &size, err) : upload_named(&upload, name, err)) != STATUS_OK) {
+        return (int)err->code;
+    }
+    part->row.size = size > 0 ? size : 1;
+    return STATUS_OK;
+}
+
+/* The instance comes first, because its remaining backups keep those of its volumes. */
+int backup_set_prune(struct op *op, const struct bucket *bucket, const struct backup_set *set, struct error *err)
+{
+    for (size_t i = set->count; i-- > 0;) {
+        const struct backup_part *part = &set->parts[i];
+        if (part->row.scheduled && part->row.size > 0 && part->name.cluster != NULL &&
+            retention_apply(op, bucket, &part->name, &part->plan.keep, err) != STATUS_OK) {
+            return (int)err->code;
+        }
+    }
+    return STATUS_OK;
 }

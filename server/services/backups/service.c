@@ -40,6 +40,7 @@ static void bind(struct daemon *daemon)
     backup_create_register();
     backup_change_register();
     backups_sweep_register();
+    backup_queue_register();
     backup_holder_register();
     volume_restore_register();
     backup_recovery_bind();

@@ -28,6 +28,27 @@ static Covey__V1__StoredBackup *show_stored(const struct stored *one, struct are
     return out;
 }
 
+/* The backups of a set have one time, which no other set of their cluster has. */
+static void mark_sets(const struct stored *list, Covey__V1__StoredBackup **shown, size_t count, struct arena *arena)
+{
+    json_t *instances = json_object();
+    for (enum stored_kind kind = STORED_INSTANCE; kind <= STORED_VOLUME; kind++) {
+        for (size_t i = 0; i < count; i++) {
+            const struct stored_name *name = &list[i].name;
+            if (name->kind != kind) {
+                continue;
+            }
+            const char *time = arena_printf(arena, "%s/%llu/%lld", name->cluster, (unsigned long long)name->epoch,
+                                            (long long)name->created_ms);
+            if (kind == STORED_INSTANCE) {
+                json_object_set_new(instances, time, json_string(list[i].key));
+            }
+            shown[i]->set = arena_strdup(arena, backup_text(instances, time));
+        }
+    }
+    json_decref(instances);
+}
+
 int list_stored_backups(struct rpc_call *call, const Covey__V1__ListStoredBackupsRequest *request,
                         Covey__V1__ListStoredBackupsResponse **response, struct error *err, void *ud)
 {
@@ -45,6 +66,7 @@ int list_stored_backups(struct rpc_call *call, const Covey__V1__ListStoredBackup
     for (; out->n_backups < count; out->n_backups++) {
         out->backups[out->n_backups] = show_stored(&list[out->n_backups], arena);
     }
+    mark_sets(list, out->backups, count, arena);
     *response = out;
     return STATUS_OK;
 }

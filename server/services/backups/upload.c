@@ -4,13 +4,10 @@
 
 #include "backups.h"
 #include "server/cluster/agents.h"
+#include "server/cluster/backup_identity.h"
 #include <inttypes.h>
 #include <stdlib.h>
 #include <string.h>
-
-enum {
-    SERVER_ID_DIGITS = 16,
-};
 
 static int check_wanted(struct op *op, struct error *err)
 {
@@ -104,18 +101,15 @@ struct identifying {
 static int read_identity(struct sql *sql, void *ud, struct error *err)
 {
     const struct identifying *in = ud;
-    struct sql_stmt *s = sql_query(sql, "SELECT uuid, epoch FROM cluster WHERE id = 1 AND uuid <> ''", "");
-    if (sql_next(s)) {
-        in->name->cluster = arena_strdup(in->arena, sql_text(s, 0));
-        in->name->epoch = (uint64_t)sql_int(s, 1);
-    }
-    return sql_done(s, err);
+    struct backup_identity identity;
+    const int status = backup_identity_read(sql, in->arena, &identity, err);
+    in->name->cluster = identity.id;
+    in->name->epoch = identity.epoch;
+    return status;
 }
 
 int upload_identify(struct stored_name *name, struct arena *arena, struct error *err)
 {
-    name->cluster = arena_strndup(arena, the_daemon->server.fingerprint, SERVER_ID_DIGITS); /* unless it is clustered */
-    name->epoch = 1;
     return daemon_read(the_daemon, DB_LOCAL, read_identity, &(struct identifying){name, arena}, NULL, err);
 }
 

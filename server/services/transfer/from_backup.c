@@ -38,11 +38,16 @@ static int unpack_snapshots(struct transfer *transfer, struct error *err)
 
 static int unpack_volume(struct transfer *transfer, struct error *err)
 {
+    const size_t count = transfer->snapshot_count;
+    Covey__Internal__V1__VolumeSpec *newest = count > 0 ? transfer->snapshots[count - 1].target : NULL;
     if (transfer->instance == NULL) {
-        return agent_unpack_backup(transfer__route(transfer), unpack_request(transfer, &transfer->volume), NULL, err);
+        Covey__Internal__V1__UnpackBackupRequest *request = unpack_request(transfer, &transfer->volume);
+        request->like = newest;
+        return agent_unpack_backup(transfer__route(transfer), request, NULL, err);
     }
     Covey__Internal__V1__CreateInstanceRequest request = COVEY__INTERNAL__V1__CREATE_INSTANCE_REQUEST__INIT;
     request.backup = (char *)transfer->upload;
+    request.like = newest;
     return transfer__create_root(transfer, &request, err);
 }
 

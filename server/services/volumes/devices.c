@@ -230,6 +230,26 @@ static bool is_listed(const struct volume *volumes, size_t count, int64_t id)
     return false;
 }
 
+int volumes_attached(struct sql *sql, int64_t project, uint64_t member, const struct device_set *devices,
+                     struct arena *arena, struct volume **out, size_t *count, struct error *err)
+{
+    *out = NULL;
+    *count = 0;
+    for (size_t i = 0; i < devices->count; i++) {
+        struct volume *volume = NULL;
+        if (volume_of(&devices->items[i], arena) != NULL &&
+            find_device_volume(sql, project, member, &devices->items[i], arena, &volume, err) != STATUS_OK) {
+            return (int)err->code;
+        }
+        if (volume != NULL && !is_listed(*out, *count, volume->id)) {
+            *out = arena_grow(arena, *out, *count, sizeof **out);
+            (*out)[(*count)++] = *volume;
+        }
+    }
+    *err = (struct error)ERROR_INIT; /* a device may name a pool that does not exist */
+    return STATUS_OK;
+}
+
 bool volumes_may_follow(enum instance_type type, const struct settings *config)
 {
     return str_empty(settings_get(config, VOLUMES_FOLLOW)) ? type == INSTANCE_TYPE_MACHINE

@@ -24,6 +24,9 @@ int volumes_lacking(struct sql *sql, int64_t project, uint64_t member, const str
                     struct arena *arena, const char **name, struct error *err);
 
 struct volume;
+/* Lists the custom volumes that the devices attach on the member, each once. */
+int volumes_attached(struct sql *sql, int64_t project, uint64_t member, const struct device_set *devices,
+                     struct arena *arena, struct volume **out, size_t *count, struct error *err);
 #define VOLUMES_FOLLOW "volumes.follow"
 /* False if no volume follows an instance with this expanded configuration. Pure. */
 bool volumes_may_follow(enum instance_type type, const struct settings *config);

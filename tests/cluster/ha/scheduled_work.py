@@ -56,11 +56,11 @@ def scheduled_failures_are_conditions():
         assert not failures(server), "the user has seen this failure"
         clock.next_hour()
         wait_until(lambda: failures(server) == everything, SECONDS, "all four failures", every=0.5)
-    clock.set(20)
-    server.restart()
-    assert failures(server) == everything
-    server.covey("storage", "volume", "unset", "default", "data", "backups.schedule")
-    assert failures(server) == everything - {(VOLUME, "backups.schedule")}
+        clock.set(20)
+        server.restart()
+        assert failures(server) == everything
+        server.covey("storage", "volume", "unset", "default", "data", "backups.schedule")
+        assert failures(server) == everything - {(VOLUME, "backups.schedule")}
     clock.next_hour()
     wait_until(lambda: not failures(server), SECONDS, "the next runs to succeed", every=0.5)
 

@@ -12,6 +12,7 @@ from datetime import datetime, timedelta
 from background import speed_up
 from crashes import allow_crashes, crash_at, wait_for_crash
 from clock import Clock
+from exact_copies import sql
 from harness import Cluster, RestError, certificate_body, client_certificate, main, refused, test, wait_until
 from s3_server import ACCESS_KEY, BUCKET, ENCRYPTION_KEY, SECRET_KEY, S3Server
 
@@ -48,7 +49,8 @@ def late(member):
 def wait_idle(cluster):
     def is_idle():
         files = [name for member in cluster for _, _, names in os.walk(f"{member.dir}/backups") for name in names]
-        return not files and not cluster[1].rest.get("/1.0/operations").get("running")
+        return not (files or sql(cluster[1], "SELECT id FROM scheduled_runs WHERE start_at > 0 AND failures = 0") or
+                    cluster[1].rest.get("/1.0/operations").get("running"))
     wait_until(is_idle, SECONDS, "no running operation, and no file of a backup on a member")
 
 
@@ -206,7 +208,10 @@ def check_conditions(cluster, clock, server):
     wait_idle(cluster)
     assert server.objects() == before
     server.start()
-    run_schedules(cluster, clock, server)
+    clock.set(30)
+    wait_until(lambda: not sql(member, "SELECT id FROM scheduled_runs WHERE start_at > 0 OR operation <> ''"), SECONDS,
+               "the repetitions")
+    assert set(server.objects()) - set(before)
     wait_until(lambda: late(member) == [], SECONDS, "the end of the warnings")
 
 

@@ -23,7 +23,8 @@ int instances_list_scheduled(struct sql *sql, const char *key, scheduled_request
         const int64_t minute = timetable_due(round, schedule, one->id, one->created_ns);
         const ProtobufCMessage *request = minute != 0 ? make_request(one, round->arena) : NULL;
         if (request != NULL) {
-            timetable_add(round, (struct timetable_entry){one->id, minute, one->project, one->name, request});
+            timetable_add(round,
+                          (struct timetable_entry){one->id, minute, one->project, one->name, request, one->member});
         }
     }
     return STATUS_OK;

@@ -26,6 +26,11 @@ const SCHEDULE_FIELDS: Record<string, FieldSpec> = {
   "backups.keep.weekly": { label: "Also keep weekly backups", hint: "The number of weeks." },
   "backups.keep.monthly": { label: "Also keep monthly backups", hint: "The number of months." },
   "backups.target": { label: "Backup target", hint: "The name of a bucket. Empty keeps the backups on the member." },
+  "backups.snapshots": { label: "Include snapshots", hint: "true or false. Empty means true." },
+  "backups.freeze": {
+    label: "Freeze during a backup",
+    hint: "true makes the instance and its volumes show one instant even in pools without snapshots.",
+  },
 };
 const REPLICA_FIELDS: Record<string, FieldSpec> = {
   "replica.members": { label: "Number of replicas", hint: "Each is on another member. 0 turns them off." },

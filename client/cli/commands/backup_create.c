@@ -1,0 +1,128 @@
+/* `covey backup create`: sends instances, custom volumes and the database to a backup target. */
+#include "client/cli/commands/commands.h"
+#include "client/cli/core/call.h"
+#include "client/cli/core/output.h"
+#include "client/cli/core/remote.h"
+
+#include <stdlib.h>
+#include <string.h>
+
+struct sending {
+    struct cli *cli;
+    struct covey_client *client;
+    char *target;
+};
+
+/* Consumes the request, and prints the keys. Sets *with_volumes if the server has chosen the instance's volumes. */
+static int send_backup(const struct sending *in, const char *method, json_t *request, bool *with_volumes,
+                       struct error *err)
+{
+    json_t *operation = NULL, *final = NULL;
+    if (request == NULL) {
+        return error_set(err, STATUS_INVALID_ARGUMENT, "The arguments must be valid UTF-8");
+    }
+    int status = client_call(in->client, method, request, &operation, err);
+    if (status == STATUS_OK) {
+        status = cli_wait(in->cli, in->client, operation, &final, err);
+    }
+    const json_t *metadata = json_object_get(final, "metadata"), *volumes = json_object_get(metadata, "volumes");
+    if (status == STATUS_OK) {
+        cli_say(in->cli, "%s\n", json_text(metadata, "key"));
+        for (size_t i = 0; i < json_array_size(volumes); i++) {
+            cli_say(in->cli, "%s\n", json_string_value(json_array_get(volumes, i)));
+        }
+    }
+    *with_volumes = volumes != NULL;
+    json_decref(operation);
+    json_decref(final);
+    return status;
+}
+
+/* Adds the fields that the requests for instances and volumes share. */
+static json_t *complete_request(const struct sending *in, json_t *request)
+{
+    const char *compression = cli_flag(in->cli, "compression");
+    if (json_object_update_new(request, json_pack("{s:s, s:s, s:{s:s}}", "project", cli_project(in->cli, in->client),
+                                                  "compression_algorithm", compression != NULL ? compression : "",
+                                                  "upload", "name", in->target)) != 0) {
+        json_decref(request);
+        return NULL;
+    }
+    return request;
+}
+
+static int send_volume(const struct sending *in, const char *pool, const char *name, const char *member,
+                       struct error *err)
+{
+    json_t *request = json_pack("{s:s, s:s, s:s, s:s, s:b}", "pool", pool, "type", "custom", "volume", name, "target",
+                                member, "volume_only", cli_switch(in->cli, "backup-no-snapshots"));
+    return send_backup(in, "Backups/CreateVolumeBackup", complete_request(in, request), &(bool){false}, err) ==
+                   STATUS_OK
+               ? STATUS_OK
+               : error_prefix(err, "Volume \"%s/%s\"", pool, name);
+}
+
+/* A server of version 0.2 backs up only the instance. */
+static int send_attached(const struct sending *in, const char *name, struct error *err)
+{
+    json_t *instance = NULL, *device = NULL;
+    const char *device_name = NULL;
+    int status =
+        cli_call(in->cli, in->client, "Instances/GetInstance", json_pack("{s:s}", "name", name), &instance, err);
+    json_object_foreach(json_object_get(instance, "expanded_devices"), device_name, device)
+    {
+        const char *pool = json_text(device, "pool"), *source = json_text(device, "source");
+        if (status == STATUS_OK && str_eq(json_text(device, "type"), "disk") && *pool != '\0' && *source != '\0') {
+            source += str_prefix(source, "custom/") ? strlen("custom/") : 0;
+            char *volume = xasprintf("%.*s", (int)strcspn(source, "/"), source);
+            status = send_volume(in, pool, volume, json_text(instance, "location"), err);
+            free(volume);
+        }
+    }
+    json_decref(instance);
+    return status;
+}
+
+static int send_instance(const struct sending *in, const char *name, struct error *err)
+{
+    const bool alone = cli_switch(in->cli, "backup-no-volumes");
+    bool with_volumes = false;
+    json_t *request = json_pack("{s:s, s:b, s:b}", "instance", name, "instance_only",
+                                cli_switch(in->cli, "backup-no-snapshots"), "without_volumes", alone);
+    if (send_backup(in, "Backups/CreateInstanceBackup", complete_request(in, request), &with_volumes, err) !=
+            STATUS_OK ||
+        (!alone && !with_volumes && send_attached(in, name, err) != STATUS_OK)) {
+        return error_prefix(err, "Instance \"%s\"", name);
+    }
+    return STATUS_OK;
+}
+
+static int send_named(const struct sending *in, const char *name, struct error *err)
+{
+    const char *slash = strchr(name, '/'), *member = cli_flag(in->cli, "target");
+    if (slash == NULL) {
+        return send_instance(in, name, err);
+    }
+    char *pool = xasprintf("%.*s", (int)(slash - name), name);
+    const int status = send_volume(in, pool, slash + 1, member != NULL ? member : "", err);
+    free(pool);
+    return status;
+}
+
+int run_backup_create(struct cli *cli, struct error *err)
+{
+    struct sending in = {.cli = cli};
+    if (cli->argc == 1 && !cli_switch(cli, "backup-database")) {
+        return error_set(err, STATUS_INVALID_ARGUMENT, "Name an instance or a POOL/VOLUME, or give --database");
+    }
+    int status = cli_resolve(cli, cli->argv[0], &in.client, &in.target, err);
+    for (int i = 1; i < cli->argc && status == STATUS_OK; i++) {
+        status = send_named(&in, cli->argv[i], err);
+    }
+    if (status == STATUS_OK && cli_switch(cli, "backup-database")) {
+        status = send_backup(&in, "BackupTargets/CreateDatabaseBackup", json_pack("{s:s}", "backup_target", in.target),
+                             &(bool){false}, err);
+    }
+    free(in.target);
+    return status;
+}

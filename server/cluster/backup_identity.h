@@ -1,0 +1,22 @@
+/* The ID with which the keys of this cluster's backups begin. A standalone server uses the beginning of its
+ * certificate's fingerprint. If it has a backup target when it becomes a cluster, it keeps that ID. Otherwise the
+ * cluster uses its UUID, because hosts that were installed from one disk image may have the same certificate. */
+#ifndef COVEY_SERVER_CLUSTER_BACKUP_IDENTITY_H
+#define COVEY_SERVER_CLUSTER_BACKUP_IDENTITY_H
+
+#include "server/core/base/daemon.h"
+
+struct backup_identity {
+    const char *id;
+    const char *former; /* the ID that the first member had before, if that was another one; otherwise "" */
+    uint64_t epoch;
+};
+
+/* Inside a transaction. The texts live in the arena. */
+int backup_identity_read(struct sql *sql, struct arena *arena, struct backup_identity *out, struct error *err);
+/* Inside the write that creates the cluster's row. */
+int backup_identity_inherit(struct sql *sql, struct error *err);
+/* For a member that has left: it gets a new ID, because the cluster may still be using its first one. */
+int backup_identity_renew(struct daemon *daemon, struct error *err);
+
+#endif

@@ -1,0 +1,29 @@
+/* The queue of scheduled operations that must not all run at once, such as backups. Runs wait in the table
+ * scheduled_runs, so a new leader continues with them. Each member runs a limited number at a time, the longest
+ * waiting first. A failed run is repeated after one minute, and then at doubling intervals, until it succeeds or its
+ * next scheduled time comes. An object has at most one waiting and one running operation. */
+#ifndef COVEY_SERVER_SCHEDULER_RUN_QUEUE_H
+#define COVEY_SERVER_SCHEDULER_RUN_QUEUE_H
+
+#include "server/core/operations/ends.h"
+#include "timetable.h"
+
+/* For timetable_run(): stores the round's entries. *stored stays false while a member lacks the table. Blocks. */
+int run_queue_add(const struct timetable *timetable, const struct timetable_round *round, bool *stored,
+                  struct error *err);
+
+/* The two functions of a scheduler job. The second sends the requests of the timetables' waiting runs, as far as their
+ * members run fewer than `running_max`. It blocks. */
+bool run_queue_is_due(int64_t elapsed_ms);
+void run_queue_start(const struct timetable *const *timetables, size_t count, int64_t running_max);
+
+/* The request's handler calls this in the transaction that creates the operation. Does nothing for other callers than
+ * the scheduler. */
+int run_queue_claim(struct sql *sql, const struct caller *caller, const struct timetable *timetable, int64_t object,
+                    const char *operation, struct error *err);
+/* For an operation that is going to fail although its work is done: the run is not repeated. Blocks. */
+void run_queue_complete(struct op *op);
+/* Inside the transaction that ends a scheduled operation. */
+int run_queue_store_end(struct sql *sql, const struct op_end *end, struct error *err);
+
+#endif

@@ -1,0 +1,359 @@
+/* The operation that creates the backups of a set. A backup on a member becomes visible once the member has written the
+ * file. After a crash, the next run requests the same file, or the sweep removes it. A backup for a bucket never
+ * becomes visible: its file is removed when it has been sent, and its row at the end. See set.h. */
+#include "set.h"
+
+#include "server/cluster/agents.h"
+#include "server/cluster/members.h"
+#include "server/services/transfer/route.h"
+#include "server/services/transfer/transfer.h"
+
+enum { MAKE_ATTEMPTS_MAX = 3 }; /* for an instance whose volumes keep being replaced */
+
+struct backup_run {
+    struct op *op;
+    struct arena *arena;
+    const ProtobufCMessage *asked;
+    const Covey__V1__BackupUpload *upload; /* NULL if the backup stays on its member */
+    struct bucket bucket;
+    struct backup_set set;
+    bool is_missing; /* the attempt has failed because the member lacks a volume */
+};
+
+static struct backup_part *last_part(const struct backup_run *run)
+{
+    return &run->set.parts[run->set.count - 1];
+}
+
+static bool has_named_target(const struct backup_run *run)
+{
+    return run->upload != NULL && !str_empty(run->upload->name);
+}
+
+/* ---- the rows ---- */
+
+/* Keeps the former set if the rows are gone, because the operation still reports on its parts. */
+static int read_set(struct sql *sql, void *ud, struct error *err)
+{
+    struct backup_run *run = ud;
+    struct backup_set set;
+    if (backup_set_load(sql, op_uuid(run->op), run->asked, run->arena, &set, err) != STATUS_OK) {
+        return (int)err->code;
+    }
+    if (set.count == 0 && run->set.count > 0) {
+        return error_set(err, STATUS_NOT_FOUND, "Instance not found");
+    }
+    run->set = set;
+    return STATUS_OK;
+}
+
+static int write_stored(struct sql *sql, void *ud, struct buf *result, struct error *err)
+{
+    const struct backup *row = ud;
+    return sql_exec(sql, err, "UPDATE backups SET size = ?2 WHERE id = ?1", "ii", row->id, row->size);
+}
+
+static int write_dropped(struct sql *sql, void *ud, struct buf *result, struct error *err)
+{
+    return backup_set_drop(sql, op_uuid(ud), err);
+}
+
+static int write_made(struct sql *sql, void *ud, struct buf *result, struct error *err)
+{
+    const struct backup_run *run = ud;
+    const struct backup_part *part = last_part(run);
+    if (run->upload != NULL) {
+        return backup_set_drop(sql, op_uuid(run->op), err);
+    }
+    const int status = sql_exec(sql, err, "UPDATE backups SET operation = '', size = ?2 WHERE operation = ?1", "si",
+                                op_uuid(run->op), part->row.size);
+    if (status != STATUS_OK || !part->row.scheduled) {
+        return status;
+    }
+    return backups_keep_newest(sql, &part->owner, run->arena, err);
+}
+
+/* Takes the place of write_made() when the row is gone, and so runs only if no earlier run has made that write. */
+static int write_missed(struct sql *sql, void *ud, struct buf *result, struct error *err)
+{
+    return error_set(err, STATUS_ABORTED, "The backup has failed, or its instance or volume was deleted");
+}
+
+static int write_followed(struct sql *sql, void *ud, struct buf *result, struct error *err)
+{
+    const struct backup_run *run = ud;
+    return backup_set_follow(sql, op_uuid(run->op), run->arena, err);
+}
+
+/* ---- one part ---- */
+
+/* "12.34MB", as LXD shows sizes. */
+static void size_text(int64_t bytes, char *out, size_t size)
+{
+    static const char *const units[] = {"kB", "MB", "GB", "TB", "PB"};
+    double value = (double)bytes / 1000;
+    size_t unit = 0;
+    while (value >= 1000 && unit + 1 < sizeof units / sizeof *units) {
+        value /= 1000;
+        unit++;
+    }
+    if (bytes < 1000) {
+        snprintf(out, size, "%lldB", (long long)bytes);
+    } else {
+        snprintf(out, size, "%.2f%s", value, units[unit]);
+    }
+}
+
+void backup_report_progress(struct op *op, const char *key, int64_t bytes, int64_t since_ms)
+{
+    char done[32], speed[32];
+    int64_t ms = time_mono_ms() - since_ms;
+    size_text(bytes, done, sizeof done);
+    size_text(ms > 0 ? bytes * 1000 / ms : 0, speed, sizeof speed);
+    op_set_metadata(op, key, json_sprintf("%s (%s/s)", done, speed));
+}
+
+int backup_part_write(struct op *op, const struct backup_part *part, int64_t *size, struct error *err)
+{
+    const int64_t since = time_mono_ms();
+    for (;;) {
+        struct arena arena;
+        Covey__Internal__V1__MakeBackupResponse *made = NULL;
+        arena_init(&arena);
+        int status = leads_still(err);
+        if (status == STATUS_OK && op_cancelled(op)) {
+            status = error_set(err, STATUS_CANCELLED, "The backup was cancelled");
+        }
+        if (status == STATUS_OK) {
+            status = agent_make_backup(to_agent_as_leader(part->row.member, &arena, 0), &part->request, &made, err);
+        }
+        const bool done = status != STATUS_OK || made->done;
+        *size = status == STATUS_OK ? made->size : 0;
+        arena_clear(&arena);
+        if (done) {
+            crash_point("backup:made");
+            return status;
+        }
+        backup_report_progress(op, "create_backup_progress", *size, since);
+    }
+}
+
+/* The member needs disk space for one file only. Dropping the row repeats a removal that fails here. */
+static void remove_file(const struct backup_run *run, const struct backup_part *part)
+{
+    Covey__Internal__V1__VolumeSpec file = COVEY__INTERNAL__V1__VOLUME_SPEC__INIT;
+    struct error err = ERROR_INIT;
+    file.kind = VOLUME_BACKUP;
+    file.id = (char *)part->row.file;
+    if (agent_delete_volume(to_agent_as_leader(part->row.member, run->arena, 0), &file, NULL, &err) != STATUS_OK) {
+        log_info("backup.remove", "error=\"%s\"", err.text);
+    }
+}
+
+static int send_to_target(struct backup_run *run, struct backup_part *part, struct error *err)
+{
+    if (backup_part_store(run->op, &run->bucket, part, NULL, &run->is_missing, err) != STATUS_OK) {
+        return (int)err->code;
+    }
+    backup_watch_success(run->upload->name, &part->name);
+    return STATUS_OK;
+}
+
+static int send_volume(struct backup_run *run, struct backup_part *part, struct error *err)
+{
+    if (send_to_target(run, part, err) != STATUS_OK) {
+        return error_prefix(err, "Volume \"%s/%s\"", part->name.pool, part->name.name);
+    }
+    const char *step = arena_printf(run->arena, "stored-%s", part->row.file);
+    if (op_write(run->op, step, write_stored, &part->row, NULL, err) != STATUS_OK) {
+        return (int)err->code;
+    }
+    remove_file(run, part);
+    crash_point("backup:volume-stored");
+    return STATUS_OK;
+}
+
+/* ---- the set ---- */
+
+static int capture(struct backup_run *run, struct error *err)
+{
+    if (run->set.capture == NULL) {
+        return STATUS_OK;
+    }
+    const struct agent_route route = to_agent_until_cancelled(run->op, last_part(run)->row.member, TRANSFER_MS);
+    const int status = agent_snapshot_volume(route, run->set.capture, NULL, err);
+    run->is_missing = status == STATUS_NOT_FOUND;
+    crash_point("backup:captured");
+    return status;
+}
+
+/* The instance is stored last, so a target that lists its backup has the whole set. */
+static int attempt_set(struct backup_run *run, struct error *err)
+{
+    struct backup_part *last = last_part(run);
+    run->is_missing = false;
+    if (run->upload == NULL) {
+        const int status = backup_part_write(run->op, last, &last->row.size, err);
+        run->is_missing = status == STATUS_NOT_FOUND;
+        return status;
+    }
+    if (!has_named_target(run)) {
+        return backup_part_store(run->op, &run->bucket, last, run->upload->path, &run->is_missing, err);
+    }
+    if (backup_set_prepare(run->op, &run->bucket, &run->set, err) != STATUS_OK || capture(run, err) != STATUS_OK) {
+        return (int)err->code;
+    }
+    for (struct backup_part *part = run->set.parts; part < last; part++) {
+        if (part->row.size == 0 && send_volume(run, part, err) != STATUS_OK) {
+            return (int)err->code;
+        }
+    }
+    return send_to_target(run, last, err);
+}
+
+/* A backup does not lock its instance, which may be moved, rebuilt or renamed between reading the rows and reading the
+ * volumes. A new leader also resumes all such operations at once. This waits for them and reads the rows again. */
+static int follow_instance(struct backup_run *run, struct error *err)
+{
+    const int64_t instance = last_part(run)->row.instance;
+    char id[37], step[48];
+    if (instance_enter(instance, "backup", false, err) != STATUS_OK) {
+        return (int)err->code;
+    }
+    uuid_new(id);
+    snprintf(step, sizeof step, "follow-%s", id); /* each run and attempt has its own */
+    int status = op_write(run->op, step, write_followed, run, NULL, err);
+    if (status == STATUS_OK) {
+        status = daemon_read(the_daemon, DB_LINEARIZABLE, read_set, run, NULL, err);
+    }
+    instance_leave(instance);
+    return status;
+}
+
+static int create_set(struct backup_run *run, struct error *err)
+{
+    const int64_t instance = last_part(run)->row.instance;
+    if (run->upload != NULL && bucket_of_request(run->upload, run->arena, &run->bucket, err) != STATUS_OK) {
+        return (int)err->code;
+    }
+    /* A root disk that is being shrunk must not be read. */
+    if (busy_with(BUSY_INSTANCE, instance, "update") && follow_instance(run, err) != STATUS_OK) {
+        return (int)err->code;
+    }
+    for (unsigned attempt = 1;; attempt++) {
+        const int status = attempt_set(run, err);
+        if (status == STATUS_OK || !run->is_missing || instance == 0 || attempt == MAKE_ATTEMPTS_MAX) {
+            return status;
+        }
+        *err = (struct error)ERROR_INIT;
+        if (follow_instance(run, err) != STATUS_OK) {
+            return (int)err->code;
+        }
+    }
+}
+
+/* ---- the operation ---- */
+
+static void report_keys(const struct backup_run *run)
+{
+    const struct backup_part *last = last_part(run);
+    op_set_metadata(run->op, "key", json_string(stored_key(&last->name, run->arena)));
+    if (last->owner.instance != NULL) {
+        json_t *keys = json_array();
+        for (const struct backup_part *part = run->set.parts; part < last; part++) {
+            json_array_append_new(keys, json_string(stored_key(&part->name, run->arena)));
+        }
+        op_set_metadata(run->op, "volumes", keys);
+    }
+}
+
+static int complete_set(struct backup_run *run, struct error *err)
+{
+    if (has_named_target(run)) {
+        report_keys(run);
+        crash_point("backup:stored");
+        if (backup_set_prune(run->op, &run->bucket, &run->set, err) != STATUS_OK) {
+            return backup_fail_retention(run->op, err);
+        }
+    }
+    return op_write(run->op, "made", write_made, run, NULL, err);
+}
+
+static void remove_copies(const struct backup_run *run)
+{
+    for (size_t i = 0; i < run->set.count; i++) {
+        copies_remove(run->set.parts[i].owner.uuid);
+    }
+    if (run->set.count > 1 || run->set.capture != NULL) {
+        copies_remove(op_uuid(run->op));
+    }
+}
+
+static void give_up(const struct backup_run *run, const struct error *failure)
+{
+    const struct backup_part *last = last_part(run);
+    struct error why = ERROR_INIT;
+    for (const struct backup_part *part = run->set.parts; part <= last; part++) {
+        if (run->upload != NULL && part->row.scheduled && (part == last || part->row.size == 0)) {
+            backup_watch_failure(run->upload->name, part->name.kind, part->name.id, failure);
+        }
+        if (part != last && part->row.size == 0 && member_online(the_daemon, part->row.member)) {
+            remove_file(run, part); /* no row names the file of a volume that was deleted meanwhile */
+        }
+    }
+    if (op_write(run->op, "undo", write_dropped, run->op, NULL, &why) != STATUS_OK) {
+        log_warn("backup.create", "error=\"%s\"", why.text); /* the sweep removes rows without an operation */
+    }
+    remove_copies(run);
+    /* Otherwise an instance that keeps failing would fill the target with backups of its volumes. */
+    if (has_named_target(run) && last->row.size == 0 &&
+        backup_set_prune(run->op, &run->bucket, &run->set, &why) != STATUS_OK) {
+        log_warn("backup.prune", "error=\"%s\"", why.text);
+    }
+}
+
+static void announce(const struct backup_run *run)
+{
+    const struct backup_part *part = last_part(run);
+    backup_event("created", &part->owner, part->row.name, op_requestor(run->op), NULL);
+    if (part->owner.volume != NULL) {
+        volume_name_follow(part->owner.volume);
+    }
+    if (part->row.scheduled) {
+        copies_remove_later(part->owner.uuid);
+    }
+}
+
+static int run_backup(struct op *op, const ProtobufCMessageDescriptor *descriptor, struct error *err)
+{
+    struct backup_run run = {.op = op, .arena = op_arena(op), .asked = op_request(op, descriptor, err)};
+    if (run.asked == NULL || daemon_read(the_daemon, DB_LINEARIZABLE, read_set, &run, NULL, err) != STATUS_OK) {
+        return (int)err->code;
+    }
+    if (run.set.count == 0) {
+        return op_write(op, "made", write_missed, NULL, NULL, err);
+    }
+    run.upload = backup_upload_of(run.asked);
+    int status = create_set(&run, err);
+    if (status == STATUS_OK) {
+        status = complete_set(&run, err);
+    }
+    if (status == STATUS_OK && run.upload != NULL) {
+        remove_copies(&run);
+    } else if (status == STATUS_OK) {
+        announce(&run);
+    } else if (!transfer_will_resume(err)) {
+        give_up(&run, err);
+    }
+    return status;
+}
+
+int backup_run_of_instance(struct op *op, struct error *err)
+{
+    return run_backup(op, &covey__v1__create_instance_backup_request__descriptor, err);
+}
+
+int backup_run_of_volume(struct op *op, struct error *err)
+{
+    return run_backup(op, &covey__v1__create_volume_backup_request__descriptor, err);
+}

@@ -1,0 +1,350 @@
+/* Decides which backups form a set, and which of them are captured at one instant. The capture is a temporary snapshot
+ * of each, as for replicas. Its records in volume_copies are written with the set's rows, so every run of the operation
+ * uses the same snapshots, and the sweep removes them after a crash. See set.h. */
+#include "set.h"
+
+#include "server/model/compression.h"
+#include "server/model/key_table.h"
+#include "server/services/pools/pools.h"
+#include "server/services/volumes/devices.h"
+
+typedef Covey__Internal__V1__VolumeSpec VolumeSpec;
+typedef Covey__Internal__V1__SnapshotVolumeRequest SnapshotRequest;
+
+enum { NS_PER_MS = 1000000 };
+
+/* The ID of a part's temporary snapshot. */
+static const char *view_id(const struct backup *row, struct arena *arena)
+{
+    return arena_printf(arena, "%s-%llu", row->file, (unsigned long long)row->member);
+}
+
+static int has_view(struct sql *sql, const struct backup *row, struct arena *arena, bool *has, struct error *err)
+{
+    int64_t count = 0;
+    const int status =
+        sql_get_int(sql, &count, err, "SELECT count(*) FROM volume_copies WHERE volume = ?1 AND operation = ?2", "ss",
+                    view_id(row, arena), row->operation);
+    *has = count > 0;
+    return status;
+}
+
+/* ---- planning ---- */
+
+int backup_set_choose_time(struct sql *sql, int64_t *created_ns, struct error *err)
+{
+    for (int64_t taken = 0;; *created_ns += NS_PER_MS) {
+        const int status = sql_get_int(sql, &taken, err,
+                                       "SELECT count(*) FROM backups WHERE operation <> '' AND creation_date / ?2 = ?1",
+                                       "ii", *created_ns / NS_PER_MS, (int64_t)NS_PER_MS);
+        if (status != STATUS_OK || taken == 0) {
+            return status;
+        }
+    }
+}
+
+static int pool_has_snapshots(struct sql *sql, int64_t pool, uint64_t member, struct arena *arena, bool *has,
+                              struct error *err)
+{
+    Covey__Internal__V1__PoolSpec *spec = NULL;
+    struct settings config = {0};
+    if (pool_spec_of(sql, pool, member, &spec, arena, err) != STATUS_OK) {
+        return (int)err->code;
+    }
+    settings_from_map(&config, spec->config, spec->n_config, arena);
+    *has = !str_eq(spec->driver, "dir") &&
+           (!str_eq(spec->driver, "lvm") ||
+            key_bool(&pool_keys, "lvm.use_thinpool", settings_get(&config, "lvm.use_thinpool")));
+    return STATUS_OK;
+}
+
+/* A volume that another member has, in a shared pool, is not in use by the instance. An ISO never changes. The copy of
+ * a disk needs all its machines paused, and the capture pauses only one. */
+static int can_capture(struct sql *sql, const struct instance *instance, const struct volume *volume, bool freezes,
+                       struct arena *arena, bool *can, struct error *err)
+{
+    *can = false;
+    if (volume->member != instance->member || volume->iso) {
+        return STATUS_OK;
+    }
+    int status = pool_has_snapshots(sql, volume->pool_id, volume->member, arena, can, err);
+    if (status != STATUS_OK || *can || !freezes) {
+        return status;
+    }
+    struct volume_user *users = NULL;
+    size_t count = 0;
+    status = volume->block ? volume_users(sql, volume, arena, &users, &count, err) : STATUS_OK;
+    *can = true;
+    for (size_t i = 0; i < count; i++) {
+        *can = *can && (users[i].profile || users[i].instance == instance->id);
+    }
+    return status;
+}
+
+static int record_view(struct sql *sql, const struct backup *row, int64_t pool, struct arena *arena, struct error *err)
+{
+    const struct copy_owner owner = {.uuid = row->operation, .project = "", .name = "", .pool_id = pool};
+    bool has = false;
+    const int status = has_view(sql, row, arena, &has, err);
+    if (status != STATUS_OK || has) {
+        return status;
+    }
+    return copy_add(sql, owner, VOLUME_SNAPSHOT, row->member, view_id(row, arena), row->operation, err);
+}
+
+/* The instance's row is the first. */
+static int plan_capture(struct sql *sql, const char *operation, struct arena *arena, struct error *err)
+{
+    struct backup *rows = NULL;
+    struct instance *instance = NULL;
+    size_t count = 0;
+    bool can = false, any = false;
+    int status = backups_load(sql, &(struct backup_filter){.operation = operation}, arena, &rows, &count, err);
+    if (status != STATUS_OK || count < 2 || rows[0].instance == 0) {
+        return status;
+    }
+    if (instance_load_id(sql, rows[0].instance, arena, &instance, err) != STATUS_OK ||
+        pool_has_snapshots(sql, instance->pool_id, instance->member, arena, &can, err) != STATUS_OK) {
+        return (int)err->code;
+    }
+    const bool freezes =
+        key_bool(&instance_keys, "backups.freeze", settings_get(&instance->expanded.config, "backups.freeze"));
+    if (!can && !freezes) {
+        return STATUS_OK;
+    }
+    for (size_t i = 1; i < count; i++) {
+        struct volume *volume = NULL;
+        if (volume_load(sql, rows[i].volume, arena, &volume, err) != STATUS_OK ||
+            can_capture(sql, instance, volume, freezes, arena, &can, err) != STATUS_OK ||
+            (can && record_view(sql, &rows[i], volume->pool_id, arena, err) != STATUS_OK)) {
+            return (int)err->code;
+        }
+        any = any || can;
+    }
+    return any ? record_view(sql, &rows[0], instance->pool_id, arena, err) : STATUS_OK;
+}
+
+static int add_volume_row(struct sql *sql, const struct backup *first, struct volume *volume, const char *target,
+                          struct arena *arena, struct error *err)
+{
+    struct backup_plan plan = {0};
+    char file[37];
+    if (first->scheduled &&
+        backup_plan_of(sql, &(struct backup_owner){.volume = volume}, arena, &plan, err) != STATUS_OK) {
+        return (int)err->code;
+    }
+    if (first->scheduled && (plan.with_instance != first->instance || !str_eq(plan.target, target))) {
+        return STATUS_OK;
+    }
+    uuid_new(file);
+    return sql_exec(sql, err,
+                    "INSERT INTO backups (storage_volume_id, node_id, file, name, creation_date, without_snapshots,"
+                    " optimized_storage, scheduled, operation) VALUES (?1, ?2, ?3, ?3, ?4, ?5, 0, ?6, ?7)",
+                    "iisioos", volume->id, (int64_t)volume->member, file, first->created_ns,
+                    first->scheduled ? plan.without_snapshots : first->without_snapshots, first->scheduled,
+                    first->operation);
+}
+
+int backup_set_add_volumes(struct sql *sql, const struct instance *instance, const char *operation, const char *target,
+                           struct arena *arena, struct error *err)
+{
+    struct backup *first = NULL;
+    struct volume *volumes = NULL;
+    size_t rows = 0, count = 0;
+    if (backups_load(sql, &(struct backup_filter){.operation = operation}, arena, &first, &rows, err) != STATUS_OK ||
+        volumes_attached(sql, instance->project_id, instance->member, &instance->expanded.devices, arena, &volumes,
+                         &count, err) != STATUS_OK) {
+        return (int)err->code;
+    }
+    covey_assert(rows == 1);
+    for (size_t i = 0; i < count; i++) {
+        if (add_volume_row(sql, first, &volumes[i], target, arena, err) != STATUS_OK) {
+            return (int)err->code;
+        }
+    }
+    return plan_capture(sql, operation, arena, err);
+}
+
+/* The file will be made where the instance is now. A failed attempt has left none. */
+int backup_set_follow(struct sql *sql, const char *operation, struct arena *arena, struct error *err)
+{
+    int64_t has_moved = 0, has_stored = 0;
+    if (sql_get_int(sql, &has_moved, err,
+                    "SELECT count(*) FROM backups b JOIN instances i ON i.id = b.instance_id"
+                    " WHERE b.operation = ?1 AND b.node_id <> i.node_id",
+                    "s", operation) != STATUS_OK ||
+        sql_get_int(sql, &has_stored, err, "SELECT count(*) FROM backups WHERE operation = ?1 AND size > 0", "s",
+                    operation) != STATUS_OK) {
+        return (int)err->code;
+    }
+    if (has_moved != 0 && has_stored != 0) { /* the remaining parts would show a later instant */
+        return error_set(err, STATUS_ABORTED, "The instance has moved to another member during its backup");
+    }
+    if (sql_exec(sql, err,
+                 "UPDATE backups SET node_id = coalesce((SELECT node_id FROM instances WHERE id = instance_id),"
+                 " (SELECT node_id FROM storage_volumes WHERE id = storage_volume_id)) WHERE operation = ?1",
+                 "s", operation) != STATUS_OK) {
+        return (int)err->code;
+    }
+    return has_moved != 0 ? plan_capture(sql, operation, arena, err) : STATUS_OK;
+}
+
+int backup_set_drop(struct sql *sql, const char *operation, struct error *err)
+{
+    if (backups_drop(sql, &(struct backup_filter){.operation = operation}, err) != STATUS_OK) {
+        return (int)err->code;
+    }
+    return copies_give_up(sql, operation, err);
+}
+
+/* ---- loading ---- */
+
+static void add_to_request(struct backup_part *part, VolumeSpec *volume, const char *prefix, struct arena *arena)
+{
+    Covey__Internal__V1__MakeBackupRequest *request = &part->request;
+    Covey__Internal__V1__BackupVolume *one = arena_alloc(arena, sizeof *one);
+    covey__internal__v1__backup_volume__init(one);
+    one->volume = volume;
+    one->prefix = (char *)prefix;
+    one->custom = part->row.volume != 0;
+    request->volumes = arena_grow(arena, request->volumes, request->n_volumes, sizeof(void *));
+    request->volumes[request->n_volumes++] = one;
+}
+
+/* Sets *view to the temporary snapshot that the part would have. */
+static int load_volume(struct sql *sql, struct backup_part *part, struct arena *arena, VolumeSpec **view,
+                       struct error *err)
+{
+    const struct volume_snapshot_filter all = {.volume = part->row.volume, .operation = ""};
+    struct volume_snapshot *snapshots = NULL;
+    struct volume *volume = NULL;
+    VolumeSpec *spec = NULL;
+    const char *index = NULL;
+    size_t count = 0;
+    if (volume_load(sql, part->row.volume, arena, &volume, err) != STATUS_OK ||
+        volume_spec(sql, volume, arena, &spec, err) != STATUS_OK ||
+        (!part->row.without_snapshots &&
+         volume_snapshots_load(sql, &all, arena, &snapshots, &count, err) != STATUS_OK) ||
+        backup_volume_index(sql, volume, &part->row, snapshots, count, arena, &index, err) != STATUS_OK) {
+        return (int)err->code;
+    }
+    part->owner = (struct backup_owner){.project = volume->project,
+                                        .name = volume->name,
+                                        .volume = volume,
+                                        .member = volume->member,
+                                        .uuid = volume->volume};
+    for (size_t i = 0; i < count; i++) {
+        add_to_request(part, volume_snapshot_spec(&snapshots[i], spec, arena),
+                       arena_printf(arena, "backup/volume-snapshots/%s", snapshots[i].name), arena);
+    }
+    add_to_request(part, spec, "backup/volume", arena);
+    part->request.index = (char *)index;
+    *view = volume_snapshot_spec(
+        &(struct volume_snapshot){.volume = view_id(&part->row, arena), .config = volume->config}, spec, arena);
+    return STATUS_OK;
+}
+
+static int load_instance(struct sql *sql, struct backup_part *part, struct arena *arena, VolumeSpec **view,
+                         struct error *err)
+{
+    const struct snapshot_filter all = {.instance = part->row.instance, .operation = ""};
+    struct snapshot *snapshots = NULL;
+    struct instance *instance = NULL;
+    Covey__Internal__V1__InstanceSpec *spec = NULL;
+    const char *index = NULL;
+    size_t count = 0;
+    if (instance_load_id(sql, part->row.instance, arena, &instance, err) != STATUS_OK ||
+        instance_agent_spec(sql, instance, arena, &spec, err) != STATUS_OK ||
+        (!part->row.without_snapshots && snapshots_load(sql, &all, arena, &snapshots, &count, err) != STATUS_OK) ||
+        backup_index(sql, instance, &part->row, snapshots, count, arena, &index, err) != STATUS_OK) {
+        return (int)err->code;
+    }
+    part->owner = (struct backup_owner){.project = instance->project,
+                                        .name = instance->name,
+                                        .instance = instance,
+                                        .member = instance->member,
+                                        .uuid = instance_uuid(instance)};
+    const bool machine = instance->type == INSTANCE_TYPE_MACHINE;
+    const char *parent = machine ? "backup/virtual-machine-snapshots" : "backup/snapshots";
+    for (size_t i = 0; i < count; i++) {
+        add_to_request(part, snapshot_volume(snapshots[i].volume, spec, arena),
+                       arena_printf(arena, "%s/%s", parent, snapshots[i].name), arena);
+    }
+    const char *prefix = arena_printf(arena, "backup/%s", instance_type_name(instance->type));
+    add_to_request(part, root_volume(spec, arena), prefix, arena);
+    part->request.config_path = arena_printf(arena, "%s/backup.yaml", prefix);
+    part->request.index = (char *)index;
+    *view = snapshot_volume(view_id(&part->row, arena), spec, arena);
+    return STATUS_OK;
+}
+
+/* Makes the part read `view` instead of its own volume. The instance comes first. */
+static void add_to_capture(struct backup_set *set, struct backup_part *part, VolumeSpec *view, struct arena *arena)
+{
+    Covey__Internal__V1__BackupVolume *own = part->request.volumes[part->request.n_volumes - 1];
+    SnapshotRequest *request = arena_alloc(arena, sizeof *request), *first = set->capture;
+    covey__internal__v1__snapshot_volume_request__init(request);
+    request->volume = own->volume;
+    request->snapshot = own->volume = view;
+    if (first == NULL) {
+        set->capture = request;
+        return;
+    }
+    first->others = arena_grow(arena, first->others, first->n_others, sizeof(void *));
+    first->others[first->n_others++] = request;
+}
+
+static int load_part(struct sql *sql, struct backup_set *set, struct backup_part *part, const ProtobufCMessage *asked,
+                     struct arena *arena, struct error *err)
+{
+    const struct backup *row = &part->row;
+    VolumeSpec *view = NULL;
+    bool is_captured = false;
+    covey__internal__v1__make_backup_request__init(&part->request);
+    part->request.id = (char *)row->file;
+    part->request.compression = arena_printf(arena, "%s%s", row->optimized ? BACKUP_AS_STREAMS : "",
+                                             codec_get_string(asked, "compression_algorithm"));
+    if ((row->volume != 0 ? load_volume : load_instance)(sql, part, arena, &view, err) != STATUS_OK ||
+        backup_plan_of(sql, &part->owner, arena, &part->plan, err) != STATUS_OK ||
+        has_view(sql, row, arena, &is_captured, err) != STATUS_OK) {
+        return (int)err->code;
+    }
+    if (is_captured && (row->instance != 0 || set->capture != NULL)) {
+        add_to_capture(set, part, view, arena);
+    }
+    part->name = (struct stored_name){.kind = row->volume != 0 ? STORED_VOLUME : STORED_INSTANCE,
+                                      .project = part->owner.project,
+                                      .pool = part->owner.volume != NULL ? part->owner.volume->pool : "",
+                                      .name = part->owner.name,
+                                      .created_ms = row->created_ns / NS_PER_MS,
+                                      .id = row->volume != 0 ? row->volume : row->instance,
+                                      .scheduled = row->scheduled};
+    return STATUS_OK;
+}
+
+int backup_set_load(struct sql *sql, const char *operation, const ProtobufCMessage *asked, struct arena *arena,
+                    struct backup_set *out, struct error *err)
+{
+    struct backup *rows = NULL;
+    size_t count = 0;
+    *out = (struct backup_set){0};
+    const int status = backups_load(sql, &(struct backup_filter){.operation = operation}, arena, &rows, &count, err);
+    if (status != STATUS_OK || count == 0 || (rows[0].volume != 0) != backup_of_volume(asked)) {
+        return status;
+    }
+    out->parts = arena_alloc(arena, count * sizeof *out->parts);
+    for (size_t i = 0; i < count; i++) {
+        struct backup_part *part = &out->parts[(i + count - 1) % count];
+        part->row = rows[i];
+        if (load_part(sql, out, part, asked, arena, err) != STATUS_OK) {
+            return (int)err->code;
+        }
+    }
+    out->count = count;
+    const struct instance *instance = out->parts[count - 1].owner.instance;
+    if (instance == NULL) {
+        return STATUS_OK;
+    }
+    return volumes_attached(sql, instance->project_id, instance->member, &instance->expanded.devices, arena,
+                            &out->attached, &out->attached_count, err);
+}

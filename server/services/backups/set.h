@@ -1,0 +1,67 @@
+/* A set: the backups that one operation creates. That is an instance with the custom volumes that it attaches, or one
+ * instance or volume alone. Each part has a row in `backups`. All rows have one creation time, which no other set has,
+ * so the keys in a target show which backups belong together. Everything that is loaded lives in the given arena. */
+#ifndef COVEY_SERVER_BACKUPS_SET_H
+#define COVEY_SERVER_BACKUPS_SET_H
+
+#include "bucket.h"
+
+struct backup_part {
+    struct backup row; /* in a target, a part with a size has been stored */
+    struct backup_owner owner;
+    struct stored_name name; /* complete once backup_set_prepare() has run */
+    struct backup_plan plan;
+    /* Its last volume is the owner's own, or the temporary snapshot that stands for it. */
+    Covey__Internal__V1__MakeBackupRequest request;
+};
+
+struct backup_set {
+    struct backup_part *parts; /* in the order in which they are stored: the requested instance or volume is last */
+    size_t count;
+    struct volume *attached; /* all custom volumes of the instance, also those that are left out */
+    size_t attached_count;
+    /* Takes the temporary snapshots that show one instant; NULL if each part is read on its own. */
+    Covey__Internal__V1__SnapshotVolumeRequest *capture;
+};
+
+/* ---- set.c: inside transactions ---- */
+
+/* Moves *created_ns to a millisecond that no running backup has. */
+int backup_set_choose_time(struct sql *sql, int64_t *created_ns, struct error *err);
+/* After the instance's row was inserted for `operation`: adds the rows of its volumes. Those are all that it attaches,
+ * or for a scheduled backup, those that follow its schedule to this target. */
+int backup_set_add_volumes(struct sql *sql, const struct instance *instance, const char *operation, const char *target,
+                           struct arena *arena, struct error *err);
+/* After the instance has moved: assigns the parts to the members that have them now. */
+int backup_set_follow(struct sql *sql, const char *operation, struct arena *arena, struct error *err);
+/* The set is empty if the operation has no rows any more, or if its instance was deleted. `asked` is its request. */
+int backup_set_load(struct sql *sql, const char *operation, const ProtobufCMessage *asked, struct arena *arena,
+                    struct backup_set *out, struct error *err);
+/* Deletes the rows, and marks the temporary snapshots for copies_remove(operation). */
+int backup_set_drop(struct sql *sql, const char *operation, struct error *err);
+
+/* ---- send.c: on the leader; these block ---- */
+
+/* For a named target: stores the cluster's configuration, which shows early if the target does not work. Then completes
+ * the names of the parts, and adds the dependencies to their indexes. */
+int backup_set_prepare(struct op *op, const struct bucket *bucket, struct backup_set *set, struct error *err);
+/* Reads the part and stores it in the bucket. `key` is the object's name if the bucket is no named target. Sets
+ * *missing if it fails because the member lacks a volume. */
+int backup_part_store(struct op *op, const struct bucket *bucket, struct backup_part *part, const char *key,
+                      bool *missing, struct error *err);
+/* Applies retention to the owners of the scheduled parts that are stored. */
+int backup_set_prune(struct op *op, const struct bucket *bucket, const struct backup_set *set, struct error *err);
+
+/* ---- make.c ---- */
+
+/* Has the member write the part's file, and sets *size. Blocks. */
+int backup_part_write(struct op *op, const struct backup_part *part, int64_t *size, struct error *err);
+int backup_run_of_instance(struct op *op, struct error *err);
+int backup_run_of_volume(struct op *op, struct error *err);
+
+/* ---- dependencies.c: pure ---- */
+
+/* Returns the records of the catalog that the backup with this index needs. The caller releases the result. */
+json_t *backup_dependencies(const json_t *catalog, const char *project, const json_t *index);
+
+#endif
