@@ -1,6 +1,7 @@
 /* See backup_identity.h. */
 #include "backup_identity.h"
 
+#include "server/model/sql_values.h"
 #include <stdlib.h>
 
 #define RENEWED_KEY "backup_id" /* in the local database */
@@ -29,7 +30,8 @@ int backup_identity_read(struct sql *sql, struct arena *arena, struct backup_ide
         sql_query(sql,
                   known ? "SELECT iif(backup_id = '', uuid, backup_id), epoch, former_backup_id FROM cluster"
                           " WHERE uuid <> ''"
-                        : "SELECT uuid, epoch, '' FROM cluster WHERE uuid <> ''",
+                        : "SELECT uuid, epoch, (SELECT substr(fingerprint, 1, 16) FROM nodes WHERE id = 1) FROM cluster"
+                          " WHERE uuid <> ''",
                   "");
     if (sql_next(row)) {
         out->id = arena_strdup(arena, sql_text(row, 0));
@@ -46,9 +48,9 @@ int backup_identity_inherit(struct sql *sql, struct error *err)
     struct arena arena;
     arena_init(&arena);
     const int status = sql_exec(sql, err,
-                                "WITH targets AS (SELECT count(*) AS n FROM config WHERE key LIKE 'backups.target.%')"
-                                " UPDATE cluster SET (backup_id, former_backup_id) ="
-                                " (SELECT iif(n > 0, ?1, ''), iif(n > 0, '', ?1) FROM targets)",
+                                "UPDATE cluster SET backup_id = ?1 WHERE EXISTS (SELECT 1 FROM instances)"
+                                " OR EXISTS (SELECT 1 FROM storage_volumes WHERE type = " SQL_VOLUME_CUSTOM ")"
+                                " OR EXISTS (SELECT 1 FROM config WHERE key LIKE 'backups.target.%')",
                                 "s", server_id(&arena));
     arena_clear(&arena);
     return status;

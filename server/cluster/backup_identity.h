@@ -1,6 +1,6 @@
 /* The ID with which the keys of this cluster's backups begin. A standalone server uses the beginning of its
- * certificate's fingerprint. If it has a backup target when it becomes a cluster, it keeps that ID. Otherwise the
- * cluster uses its UUID, because hosts that were installed from one disk image may have the same certificate. */
+ * certificate's fingerprint. It keeps that ID when it becomes a cluster, if it has an instance, a volume or a backup
+ * target. Otherwise the cluster uses its UUID, because hosts from one disk image may have the same certificate. */
 #ifndef COVEY_SERVER_CLUSTER_BACKUP_IDENTITY_H
 #define COVEY_SERVER_CLUSTER_BACKUP_IDENTITY_H
 
@@ -8,7 +8,7 @@
 
 struct backup_identity {
     const char *id;
-    const char *former; /* the ID that the first member had before, if that was another one; otherwise "" */
+    const char *former; /* the ID of its first member, if version 0.2 or earlier enabled it; otherwise "" */
     uint64_t epoch;
 };
 

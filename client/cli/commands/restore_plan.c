@@ -5,7 +5,10 @@
 #include "client/cli/core/output.h"
 #include <string.h>
 
-enum { CATALOG_FORMAT = 1 };
+enum {
+    CATALOG_FORMAT = 1,
+    SERVER_ID_DIGITS = 16, /* the ID of a cluster is a UUID, unless it has kept that of its first member */
+};
 
 static json_int_t number_of(const json_t *object, const char *key)
 {
@@ -32,8 +35,22 @@ static int read_before(struct restore *run, int64_t *before_ns, struct error *er
     return STATUS_OK;
 }
 
-/* Returns the catalog's entry in the list, or NULL. A repetition stays with the catalog that it has begun with. */
-static const json_t *choose_catalog(struct restore *run, const json_t *backups, int64_t before_ns, struct error *err)
+static bool is_server_id(const char *cluster)
+{
+    return strlen(cluster) == SERVER_ID_DIGITS;
+}
+
+static int refuse_several(const char *one, const char *other, struct error *err)
+{
+    return error_set(err, STATUS_INVALID_ARGUMENT,
+                     "The target has backups of several clusters, such as %s and %s: choose one with --cluster", one,
+                     other);
+}
+
+/* Returns the catalog's entry in the list, or NULL. A repetition stays with the catalog that it has begun with. *rival
+ * is a second ID in the target that may be the cluster's former one. */
+static const json_t *choose_catalog(struct restore *run, const json_t *backups, int64_t before_ns, const char **rival,
+                                    struct error *err)
 {
     const char *flag = cli_flag(run->cli, "backup-cluster"), *begun = json_text(run->state, "configuration");
     const json_t *chosen = NULL, *one = NULL;
@@ -45,11 +62,16 @@ static const json_t *choose_catalog(struct restore *run, const json_t *backups, 
             (run->resumed ? !str_eq(json_text(one, "key"), begun) : created_ns(one) >= before_ns)) {
             continue;
         }
-        if (chosen != NULL && !str_eq(cluster, json_text(chosen, "cluster"))) {
-            error_set(err, STATUS_INVALID_ARGUMENT,
-                      "The target has backups of several clusters, such as %s and %s: choose one with --cluster",
-                      json_text(chosen, "cluster"), cluster);
-            return NULL;
+        const char *before = chosen != NULL ? json_text(chosen, "cluster") : cluster;
+        if (!str_eq(cluster, before) && !str_eq(cluster, *rival)) {
+            if (*rival != NULL || is_server_id(cluster) == is_server_id(before)) {
+                refuse_several(before, cluster, err);
+                return NULL;
+            }
+            *rival = is_server_id(cluster) ? cluster : before;
+        }
+        if (str_eq(cluster, *rival)) {
+            continue;
         }
         chosen = one; /* the keys of a cluster's catalogs are ordered by time */
     }
@@ -221,6 +243,64 @@ static void keep_newest(json_t *newest, const char *key, json_t *backup)
     }
 }
 
+static bool is_listed_object(struct restore *run, const json_t *backup)
+{
+    const bool is_volume = str_eq(json_text(backup, "kind"), "volume");
+    const json_t *one = NULL;
+    size_t i = 0;
+    json_array_foreach(json_object_get(run->catalog, is_volume ? "volumes" : "instances"), i, one)
+    {
+        if (number_of(one, "id") == number_of(backup, "source_id") &&
+            str_eq(name_key(run, one, "parent"), name_key(run, backup, "pool"))) {
+            return true;
+        }
+    }
+    return false;
+}
+
+/* Version 0.2 did not record the former ID. It is that of the last server whose backups end before the cluster's begin,
+ * and that has backed up one of the cluster's instances or volumes under the same row and name. */
+static const char *find_former(struct restore *run, const json_t *backups, const char *cluster)
+{
+    json_t *newest = restore_own(run, json_object()), *related = restore_own(run, json_object()), *one = NULL;
+    const json_t *best = NULL;
+    const char *id = NULL;
+    int64_t first_ns = INT64_MAX;
+    size_t i = 0;
+    json_array_foreach(backups, i, one)
+    {
+        id = json_text(one, "cluster");
+        if (str_eq(id, cluster)) {
+            first_ns = created_ns(one) < first_ns ? created_ns(one) : first_ns;
+        } else if (is_server_id(id) && !is_server_id(cluster)) {
+            keep_newest(newest, id, one);
+            if (json_object_get(related, id) == NULL && is_listed_object(run, one)) {
+                json_object_set(related, id, one);
+            }
+        }
+    }
+    json_object_foreach(newest, id, one)
+    {
+        if (json_object_get(related, id) != NULL && created_ns(one) < first_ns &&
+            (best == NULL || created_ns(one) > created_ns(best))) {
+            best = one;
+        }
+    }
+    return best != NULL ? json_text(best, "cluster") : "";
+}
+
+/* Completes the catalog's "former_cluster": the ID that the cluster had before `cluster enable`, or "". */
+static int settle_former(struct restore *run, const json_t *backups, const char *cluster, const char *rival,
+                         struct error *err)
+{
+    if (json_object_get(run->catalog, "former_cluster") == NULL) {
+        json_object_set_new(run->catalog, "former_cluster", json_string(find_former(run, backups, cluster)));
+    }
+    return rival == NULL || str_eq(rival, json_text(run->catalog, "former_cluster"))
+               ? STATUS_OK
+               : refuse_several(rival, cluster, err);
+}
+
 /* An object is found by its ID, which survives a rename. IDs of an earlier copy of the database may have been used
  * again, so they count only together with the name. The last resort is a deleted object of the same name. */
 static void choose_backups(struct restore *run, json_t *objects, const char *kind, const json_t *backups,
@@ -235,7 +315,8 @@ static void choose_backups(struct restore *run, json_t *objects, const char *kin
     json_array_foreach(backups, i, one)
     {
         if (!str_eq(json_text(one, "kind"), kind) || created_ns(one) >= before_ns ||
-            !str_eq(json_text(one, "cluster"), json_text(catalog, "cluster"))) {
+            (!str_eq(json_text(one, "cluster"), json_text(catalog, "cluster")) &&
+             !str_eq(json_text(one, "cluster"), json_text(run->catalog, "former_cluster")))) {
             continue;
         }
         const char *id = id_key(run, number_of(one, "source_id")), *name = name_key(run, one, "pool");
@@ -297,8 +378,10 @@ int restore_plan(struct restore *run, struct error *err)
     const json_t *list =
         restore_call(run, "BackupTargets/ListStoredBackups", json_pack("{s:s}", "backup_target", run->target), err);
     const json_t *backups = json_object_get(list, "backups");
-    const json_t *catalog = list != NULL ? choose_catalog(run, backups, before_ns, err) : NULL;
+    const char *rival = NULL;
+    const json_t *catalog = list != NULL ? choose_catalog(run, backups, before_ns, &rival, err) : NULL;
     if (catalog == NULL || read_catalog(run, json_text(catalog, "key"), err) != STATUS_OK ||
+        settle_former(run, backups, json_text(catalog, "cluster"), rival, err) != STATUS_OK ||
         (!run->resumed && check_empty(run, err) != STATUS_OK) || check_pools(run, err) != STATUS_OK ||
         map_members(run, err) != STATUS_OK) {
         return (int)err->code;

@@ -1,6 +1,7 @@
 /* Chooses the backups of a recovery, and reads their indexes. See recover.h. */
 #include "recover.h"
 
+#include "former.h"
 #include "proto/core/hint.h"
 #include "server/cluster/members.h"
 #include "server/core/base/project.h"
@@ -32,6 +33,21 @@ static bool same_object(const struct stored_name *a, const struct stored_name *b
 static bool same_name(const struct stored_name *a, const struct stored_name *b)
 {
     return a->kind == b->kind && str_eq(a->project, b->project) && str_eq(a->pool, b->pool) && str_eq(a->name, b->name);
+}
+
+/* A request that names a cluster gets exactly that ID. */
+static int adopt_former(const struct recovery *recovery, struct stored *list, size_t count, struct error *err)
+{
+    return str_empty(recovery->request->cluster) ? former_adopt(list, count, recovery->arena, err) : STATUS_OK;
+}
+
+static int list_backups(struct search *search, struct error *err)
+{
+    struct recovery *recovery = search->recovery;
+    if (bucket_list(&recovery->bucket, "", recovery->arena, &search->list, &search->count, err) != STATUS_OK) {
+        return (int)err->code;
+    }
+    return adopt_former(recovery, search->list, search->count, err);
 }
 
 /* ---- the requested backup ---- */
@@ -118,7 +134,8 @@ static int find_key(struct search *search, struct error *err)
     struct recovery *recovery = search->recovery;
     struct stored *found = arena_alloc(recovery->arena, sizeof *found);
     recovery->backup = found;
-    if (bucket_find(&recovery->bucket, recovery->request->key, recovery->arena, found, err) != STATUS_OK) {
+    if (bucket_find(&recovery->bucket, recovery->request->key, recovery->arena, found, err) != STATUS_OK ||
+        adopt_former(recovery, found, 1, err) != STATUS_OK) {
         return (int)err->code;
     }
     if (found->name.kind != STORED_INSTANCE && found->name.kind != STORED_VOLUME) {
@@ -153,7 +170,7 @@ static int find_requested(struct search *search, struct error *err)
         return status;
     }
     if (daemon_read(the_daemon, DB_LINEARIZABLE, read_wanted_id, search, NULL, err) != STATUS_OK ||
-        bucket_list(&recovery->bucket, "", recovery->arena, &search->list, &search->count, err) != STATUS_OK) {
+        list_backups(search, err) != STATUS_OK) {
         return (int)err->code;
     }
     return choose_backup(search, err);
@@ -397,8 +414,7 @@ static int choose_volumes(struct search *search, const json_t *dependencies, str
         return STATUS_OK;
     }
     if (daemon_read(the_daemon, DB_LINEARIZABLE, read_sharing, &common, NULL, err) != STATUS_OK ||
-        (search->count == 0 &&
-         bucket_list(&recovery->bucket, "", recovery->arena, &search->list, &search->count, err) != STATUS_OK)) {
+        (search->count == 0 && list_backups(search, err) != STATUS_OK)) {
         return (int)err->code;
     }
     common.near_ms = time_for_volumes(search);

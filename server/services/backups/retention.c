@@ -1,6 +1,7 @@
 /* See retention.h. */
 #include "retention.h"
 
+#include "former.h"
 #include "server/core/base/keys.h"
 #include "server/core/base/local_time.h"
 #include <string.h>
@@ -100,8 +101,8 @@ static int keep_sets(const struct bucket *bucket, const struct stored_name *volu
         const char *directory = stored_directory(&any, arena); /* ends with the slash of the empty name */
         struct stored *instances = NULL;
         size_t count = 0;
-        if (bucket_list(bucket, arena_strndup(arena, directory, strlen(directory) - 1), arena, &instances, &count,
-                        err) != STATUS_OK) {
+        if (former_list_all(bucket, arena_strndup(arena, directory, strlen(directory) - 1), arena, &instances, &count,
+                            err) != STATUS_OK) {
             return (int)err->code;
         }
         int64_t *times = arena_alloc(arena, (count + 1) * sizeof *times);
@@ -131,7 +132,7 @@ int retention_apply(struct op *op, const struct bucket *bucket, const struct sto
     struct stored *stored = NULL;
     size_t count = 0;
     patient.patient = true;
-    if (bucket_list(&patient, stored_directory(fresh, arena), arena, &stored, &count, err) != STATUS_OK) {
+    if (former_list_all(&patient, stored_directory(fresh, arena), arena, &stored, &count, err) != STATUS_OK) {
         return (int)err->code;
     }
     struct candidates list = {0};

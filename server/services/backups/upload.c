@@ -4,7 +4,6 @@
 
 #include "backups.h"
 #include "server/cluster/agents.h"
-#include "server/cluster/backup_identity.h"
 #include <inttypes.h>
 #include <stdlib.h>
 #include <string.h>
@@ -91,26 +90,6 @@ int upload_file(const struct upload *upload, const char *key, int64_t *size, str
     }
     json_decref(command);
     return status;
-}
-
-struct identifying {
-    struct stored_name *name;
-    struct arena *arena;
-};
-
-static int read_identity(struct sql *sql, void *ud, struct error *err)
-{
-    const struct identifying *in = ud;
-    struct backup_identity identity;
-    const int status = backup_identity_read(sql, in->arena, &identity, err);
-    in->name->cluster = identity.id;
-    in->name->epoch = identity.epoch;
-    return status;
-}
-
-int upload_identify(struct stored_name *name, struct arena *arena, struct error *err)
-{
-    return daemon_read(the_daemon, DB_LOCAL, read_identity, &(struct identifying){name, arena}, NULL, err);
 }
 
 int upload_named(const struct upload *upload, const struct stored_name *name, struct error *err)

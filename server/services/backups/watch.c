@@ -3,7 +3,7 @@
 #include "backups.h"
 
 #include "ages.h"
-#include "bucket.h"
+#include "former.h"
 #include "proto/core/speedup.h"
 #include "server/agent/system/conditions.h"
 #include "server/core/base/keys.h"
@@ -171,7 +171,7 @@ static int list_newest(const char *target, const struct bucket *bucket, json_t *
     arena_init(&arena);
     int status = upload_identify(&own, &arena, err);
     if (status == STATUS_OK) {
-        status = bucket_list(bucket, arena_printf(&arena, "%s/", own.cluster), &arena, &stored, &count, err);
+        status = former_list_all(bucket, arena_printf(&arena, "%s/", own.cluster), &arena, &stored, &count, err);
     }
     if (status == STATUS_OK) {
         json_t *newest = json_object();

@@ -237,7 +237,7 @@ int volumes_attached(struct sql *sql, int64_t project, uint64_t member, const st
     *count = 0;
     for (size_t i = 0; i < devices->count; i++) {
         struct volume *volume = NULL;
-        if (volume_of(&devices->items[i], arena) != NULL &&
+        if (volume_of_device(&devices->items[i], arena) != NULL &&
             find_device_volume(sql, project, member, &devices->items[i], arena, &volume, err) != STATUS_OK) {
             return (int)err->code;
         }

@@ -145,6 +145,35 @@ def backups_carry_their_configuration():
     assert server.covey("backup", "create", "off", "c1").stdout.split("/")[0] == key.split("/")[0]
 
 
+@test(120)
+def backups_under_a_former_id():
+    """Version 0.2 gave a server a new ID when it became a cluster, and did not record the former one in the target."""
+    server, bucket, _ = start_server()
+    for name in ("c1", "c2"):
+        server.covey("init", "--empty", name, "-c", "backups.keep=1")
+    old = [server.rest.post(f"/1.0/instances/{name}/backups", TO_TARGET | {"scheduled": True})["metadata"]["key"]
+           for name in ("c1", "c2")]
+    server.covey("config", "set", f"core.https_address={server.address}")
+    server.covey("cluster", "enable", "node1")
+    sql(server, "UPDATE cluster SET former_backup_id = backup_id, backup_id = ''")
+    new = server.rest.post("/1.0/instances/c1/backups", TO_TARGET | {"scheduled": True})["metadata"]["key"]
+    assert new.split("/")[0] != old[0].split("/")[0] and bucket.objects("/instance/") == sorted([new, old[1]])
+    server.covey("rename", "c2", "renamed")
+    server.covey("backup", "recover", "off", "renamed", "copy")
+
+    for name in ("c1", "renamed", "copy"):
+        server.covey("delete", name)
+    assert server.covey("backup", "restore", "off", "--dry-run").stdout.count(": backup of") == 2
+    bucket.stop()
+    path = bucket.bucket / bucket.objects(new.split("/")[0] + "/configuration/")[-1]
+    catalog = json.loads(path.read_text(encoding="utf-8"))
+    del catalog["former_cluster"]
+    path.write_text(json.dumps(catalog), encoding="utf-8")
+    bucket.start()
+    server.covey("backup", "restore", "off")
+    assert server.covey("list", "-f", "csv", "-c", "n").stdout.split() == ["c1", "c2"]
+
+
 @test(300)
 def scheduled_backups_queue():
     server, bucket, clock = start_server()
