@@ -65,7 +65,8 @@ static const char *progress_label(const json_t *operation, const char *key)
     static const char *const labels[][2] = {
         {"create_backup_progress", "Packing"},       {"upload_backup_progress", "Uploading"},
         {"download_backup_progress", "Downloading"}, {"restore_backup_progress", "Restoring"},
-        {"verify_backup_progress", "Verifying"},     {"prune_backup_progress", "Pruning"}};
+        {"verify_backup_progress", "Verifying"},     {"prune_backup_progress", "Pruning"},
+        {"read_backup_progress", "Reading"}};
     for (size_t i = 0; i < sizeof labels / sizeof *labels; i++) {
         if (str_eq(key, labels[i][0])) {
             return labels[i][1];

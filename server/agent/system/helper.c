@@ -88,7 +88,7 @@ static bool is_archive_command(const char *command)
     for (size_t i = 0; i < sizeof(names) / sizeof(names[0]); i++)
         if (str_eq(command, names[i]))
             return true;
-    return false;
+    return str_prefix(command, "restic-");
 }
 
 int host__helper(struct host *host, const char *command, json_t *in, int64_t timeout_ms, json_t **out,

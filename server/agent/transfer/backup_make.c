@@ -3,6 +3,7 @@
 #include "backup_files.h"
 #include "backup_views.h"
 #include "backups.h"
+#include "server/agent/restic/records.h"
 #include "server/agent/system/files.h"
 #include "server/agent/system/helper.h"
 #include "server/agent/system/threads.h"
@@ -23,6 +24,7 @@ struct backup_job { /* protected by the transfers lock */
     struct backup_job *next;
     char id[HOST_NAME_BYTES_MAX + 1];
     bool running;
+    struct restic_progress progress;
     struct error err; /* the result, once the job has ended */
 };
 
@@ -71,6 +73,39 @@ static int write_archive(struct backup_work *in, struct error *err)
     return status;
 }
 
+static struct backup_job *find_job(const struct host *host, const char *id)
+{
+    struct backup_job *job = host->transfers->backups;
+    while (job != NULL && !str_eq(job->id, id)) {
+        job = job->next;
+    }
+    return job;
+}
+
+static void report_progress(void *ud, const struct restic_progress *progress)
+{
+    const struct backup_work *in = ud;
+    transfers__lock(in->host);
+    find_job(in->host, in->request->id)->progress = *progress;
+    transfers__unlock(in->host);
+}
+
+/* Saves the volumes with restic, and writes only their record into the file. */
+static int write_record(struct backup_work *in, struct error *err)
+{
+    char *path = backups__path(in->host, in->request->id, false);
+    const struct restic_saving saving = {.job = in->request->restic,
+                                         .index = in->request->index,
+                                         .config = in->request->config_path,
+                                         .volumes = in->volumes,
+                                         .file = path,
+                                         .report = report_progress,
+                                         .ud = in};
+    const int status = restic_save(in->host, &saving, err);
+    free(path);
+    return status;
+}
+
 static int write_views(void *ud, const char *const *paths, struct error *err)
 {
     struct backup_work *in = ud;
@@ -84,7 +119,7 @@ static int write_views(void *ud, const char *const *paths, struct error *err)
         }
         json_array_append_new(in->volumes, one);
     }
-    return write_archive(in, err);
+    return str_empty(in->request->restic) ? write_archive(in, err) : write_record(in, err);
 }
 
 static int finish_file(struct host *host, const char *id, struct error *err)
@@ -98,15 +133,6 @@ static int finish_file(struct host *host, const char *id, struct error *err)
     free(from);
     free(to);
     return status;
-}
-
-static struct backup_job *find_job(const struct host *host, const char *id)
-{
-    struct backup_job *job = host->transfers->backups;
-    while (job != NULL && !str_eq(job->id, id)) {
-        job = job->next;
-    }
-    return job;
 }
 
 static void backup_main(struct host *host, void *arg)
@@ -229,6 +255,13 @@ int backups__make(struct host *host, const Request *request, Covey__Internal__V1
     out->size = backup_size(host, request->id, true);
     out->done = out->size >= 0;
     out->size = out->done ? out->size : backup_size(host, request->id, false);
+    transfers__lock(host);
+    const struct backup_job *job = find_job(host, request->id);
+    if (job != NULL && !out->done && !str_empty(request->restic)) {
+        out->size = job->progress.bytes;
+        out->waiting = job->progress.waiting;
+    }
+    transfers__unlock(host);
     return STATUS_OK;
 }
 

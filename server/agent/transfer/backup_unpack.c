@@ -8,6 +8,7 @@
 #include "machine_import.h"
 #include "received_owners.h"
 #include "server/agent/instance/instance.h"
+#include "server/agent/restic/records.h"
 #include "server/agent/storage/disk.h"
 #include "server/agent/storage/idmaps.h"
 #include "server/agent/storage/volume_access.h"
@@ -163,10 +164,32 @@ static int shift_clone(struct host *host, const char *folder, const struct id_ra
     return host__helper(host, "shift", request, HELPER_SHIFT_MS_MAX, NULL, err);
 }
 
+static int fill_from_restic(const struct unpacking *in, const char *folder, const struct id_ranges *ids,
+                            struct error *err)
+{
+    char *prefix = backups__archive_path(in, in->snapshot, "");
+    const struct restic_filling filling = {.id = in->id,
+                                           .prefix = prefix,
+                                           .volume = in->volume != NULL ? in->volume->id : NULL,
+                                           .base = in->base != NULL ? in->base_id : NULL,
+                                           .folder = folder,
+                                           .ids = ids,
+                                           .block = in->disk && !in->machine};
+    const int status = restic_fill(in->host, &filling, err);
+    free(prefix);
+    if (status != STATUS_OK) {
+        return status;
+    }
+    return idmap__record(in->host, folder, ids, err);
+}
+
 static int unpack_volume(const struct unpacking *in, const char *folder, const struct id_ranges *ids, struct error *err)
 {
     if (in->base != NULL && !in->machine && shift_clone(in->host, folder, ids, err) != STATUS_OK) {
         return (int)err->code;
+    }
+    if (restic_upload_exists(in->id)) {
+        return fill_from_restic(in, folder, ids, err);
     }
     char *prefix = backups__archive_path(in, in->snapshot, in->disk ? ".img" : "");
     const char *inside = in->machine ? MACHINE_INCOMING : in->disk ? VOLUME_DISK : in->custom ? "rootfs" : "";
@@ -280,6 +303,7 @@ static int create_sharing(struct unpacking *in, const VolumeSpec *like, struct e
     if (like != NULL && !is_optimized(in) &&
         volume__open_existing(in->host, like, VOLUME_FILES, &base, &why) == STATUS_OK && can_share(in, &base)) {
         in->base = base.path;
+        in->base_id = like->id;
         done = create_target(in, &why) == STATUS_OK;
         in->base = NULL;
     }

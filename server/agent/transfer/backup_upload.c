@@ -20,7 +20,9 @@ static int put_part(json_t *command, json_t **answer, struct error *err)
         pthread_cond_wait(&changed, &lock);
     }
     pthread_mutex_unlock(&lock);
-    const int status = host_run_bucket_request("s3-put-part", command, answer, err);
+    const bool is_whole =
+        json_is_true(json_object_get(command, "whole")); /* a small file, without a multipart upload */
+    const int status = host_run_bucket_request(is_whole ? "s3-put" : "s3-put-part", command, answer, err);
     pthread_mutex_lock(&lock);
     ended++;
     pthread_cond_broadcast(&changed);

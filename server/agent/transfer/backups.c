@@ -3,6 +3,7 @@
 #include "backups.h"
 
 #include "backup_files.h"
+#include "server/agent/restic/records.h"
 #include "server/agent/storage/links.h"
 #include "server/agent/storage/own_folders.h"
 #include "server/agent/system/files.h"
@@ -96,6 +97,7 @@ void host_backup_remove(struct host *host, const char *id)
         free(finished);
         own_folders__unpin(host);
         backup_streams__forget(host, id);
+        restic_upload_remove(id);
     }
     links__tidy_backups(host);
 }
@@ -109,9 +111,11 @@ void backups__clean(struct host *host, bool all)
     }
     DIR *dir = opendir(folder);
     for (struct dirent *entry; dir != NULL && (entry = readdir(dir)) != NULL;) {
-        if (str_prefix(entry->d_name, BACKUP_UNFINISHED) && unlinkat(dirfd(dir), entry->d_name, 0) < 0) {
-            log_warn("backup.clean", "file=%s errno=%d", entry->d_name, errno);
+        char *path = xasprintf("%s/%s", folder, entry->d_name); /* the export of a restic backup has a directory */
+        if (str_prefix(entry->d_name, BACKUP_UNFINISHED) && dir_remove_all(path, &err) != STATUS_OK) {
+            log_warn("backup.clean", "error=\"%s\"", err.text);
         }
+        free(path);
     }
     if (dir != NULL) {
         closedir(dir);
@@ -187,7 +191,10 @@ int host_backup_index(struct host *host, const char *id, json_t **index, struct 
     }
     char *kept = index_path(host, id);
     int status = STATUS_OK;
-    *index = json_load_file(kept, 0, NULL);
+    *index = restic_upload_index(id);
+    if (*index == NULL) {
+        *index = json_load_file(kept, 0, NULL);
+    }
     if (*index == NULL) {
         status =
             host__helper(host, "backup-index", json_pack("{s:s}", "file", path), HELPER_TRANSFER_MS_MAX, &answer, err);

@@ -18,6 +18,7 @@ struct unpacking { /* one volume of a backup */
     const json_t *index;
     struct backup_pass *pass; /* shared by snapshots that are unpacked together; NULL reads the file separately */
     const char *base;         /* the path of the volume whose clone is being updated; NULL if the target is empty */
+    const char *base_id;
 };
 
 /* ---- backups.c ---- */

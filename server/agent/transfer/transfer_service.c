@@ -12,6 +12,7 @@
 #include "server/agent/application/application.h"
 #include "server/agent/instance/instance.h"
 #include "server/agent/registry/registry.h"
+#include "server/agent/restic/records.h"
 #include "server/agent/storage/idmaps.h"
 #include "server/model/instance_type.h"
 #include "sync.h"
@@ -166,6 +167,17 @@ static int upload_backup_part(struct rpc_call *call, const Covey__Internal__V1__
     return backups__upload_part(ud, request, rpc_arena(call), out, err);
 }
 
+static int get_restore_progress(struct rpc_call *call, const Covey__Internal__V1__UnpackBackupRequest *request,
+                                Covey__Internal__V1__MakeBackupResponse **response, struct error *err, void *ud)
+{
+    Covey__Internal__V1__MakeBackupResponse *out = arena_alloc(rpc_arena(call), sizeof(*out));
+    covey__internal__v1__make_backup_response__init(out);
+    *response = out;
+    return restic_upload_progress(request->id, 0, &out->size)
+               ? STATUS_OK
+               : error_set(err, STATUS_NOT_FOUND, "This member is restoring no such restic backup");
+}
+
 static int unpack_backup(struct rpc_call *call, const Covey__Internal__V1__UnpackBackupRequest *request,
                          Covey__V1__Empty **response, struct error *err, void *ud)
 {
@@ -226,6 +238,7 @@ void transfers__bind(struct host *host)
         RPC_METHOD(Internal_Agent, FetchChanges, fetch_changes),
         RPC_METHOD(Internal_Agent, MakeBackup, make_backup),
         RPC_METHOD(Internal_Agent, UploadBackupPart, upload_backup_part),
+        RPC_METHOD(Internal_Agent, GetRestoreProgress, get_restore_progress),
         RPC_METHOD(Internal_Agent, UnpackBackup, unpack_backup),
         RPC_METHOD(Internal_Agent, SendMigration, send_migration),
         RPC_METHOD(Internal_Agent, OpenMigration, open_migration),

@@ -5,6 +5,7 @@
 #include "commands.h"
 #include "compression.h"
 #include "image_disk.h"
+#include "restic.h"
 #include "server/lib/templates/yaml_text.h"
 #include "tar_part.h"
 #include <errno.h>
@@ -131,6 +132,9 @@ static int write_all(const json_t *in, int stream, struct confined_result *resul
         if (status) {
             return status;
         }
+        if (json_object_get(in, "repository") != NULL && restic__restore_for_export(in, volume, err) != STATUS_OK) {
+            return (int)err->code;
+        }
         status = write_volume(volume, helper__number(in, "size", 0), stream, &one, err);
         result->entries += one.entries;
         result->bytes += one.bytes;
@@ -143,7 +147,8 @@ static int write_all(const json_t *in, int stream, struct confined_result *resul
 
 /* Input: "file" (an existing file to fill), "compression" (compressor.c), "index" (as JSON), "config" (the path in the
  * archive at which the index's "config" is repeated), "volumes" (each with "volume", "prefix", "folder", "disk",
- * "machine" and "stream"), "header" (for streams) and "size" (of UID/GID maps). Output: "entries" and "bytes". */
+ * "machine" and "stream"), "header" (for streams) and "size" (of UID/GID maps). With the input of `restic-restore`,
+ * each volume is first restored into its directory. Output: "entries" and "bytes". */
 int helper__backup(const json_t *in, json_t *out, struct error *err)
 {
     struct compressor compressor = {0};

@@ -8,6 +8,7 @@
 #include "server/core/scheduler/timetable.h"
 #include "server/model/retention.h"
 #include "server/services/instances/read/snapshots.h"
+#include "server/services/transfer/progress.h"
 #include "server/services/volumes/backup_rows.h"
 #include "server/services/volumes/volumes.h"
 
@@ -54,8 +55,6 @@ int backup_volume_index(struct sql *sql, const struct volume *volume, const stru
 int backup_name_check(const char *name, struct error *err);
 
 /* ---- make.c ---- */
-/* Sets the operation's metadata `key` to the bytes so far and their rate. */
-void backup_report_progress(struct op *op, const char *key, int64_t bytes, int64_t since_ms);
 
 /* ---- bytes.c: on the member that has the file ---- */
 int backup_export_file(struct rpc_call *call, const char *id, struct error *err);

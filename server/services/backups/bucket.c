@@ -2,6 +2,7 @@
 #include "bucket.h"
 
 #include "backups.h"
+#include "restic.h"
 #include "server/agent/images/download.h"
 #include "server/model/server_keys.h"
 #include <stdlib.h>
@@ -347,7 +348,16 @@ int bucket_find(const struct bucket *bucket, const char *key, struct arena *aren
 
 int bucket_delete(const struct bucket *bucket, const char *key, struct arena *arena, struct error *err)
 {
-    return bucket_run("s3-delete", bucket_command(bucket, key, arena), NULL, err);
+    struct stored_name name = {0};
+    const bool is_record = stored_parse(key, arena, &name) && name.restic;
+    if (is_record && restic_mark_deleted(bucket, key, err) != STATUS_OK) {
+        return (int)err->code;
+    }
+    const int status = bucket_run("s3-delete", bucket_command(bucket, key, arena), NULL, err);
+    if (is_record) {
+        restic_watch_deletion();
+    }
+    return status;
 }
 
 static int download_parts(const struct bucket *bucket, const struct stored *backup,
@@ -404,6 +414,9 @@ int bucket_download_with(const struct bucket *bucket, const struct stored *backu
     int status = host_backup_begin(the_daemon->host, out, err);
     if (status == STATUS_OK) {
         status = download_parts(bucket, backup, progress, arena, out, err);
+    }
+    if (status == STATUS_OK && backup->name.restic) {
+        status = restic_adopt_download(bucket, backup->key, out->id, err);
     }
     host_backup_end(the_daemon->host, out, status == STATUS_OK);
     return status;

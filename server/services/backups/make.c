@@ -87,32 +87,6 @@ static int write_followed(struct sql *sql, void *ud, struct buf *result, struct 
 
 /* ---- one part ---- */
 
-/* "12.34MB", as LXD shows sizes. */
-static void size_text(int64_t bytes, char *out, size_t size)
-{
-    static const char *const units[] = {"kB", "MB", "GB", "TB", "PB"};
-    double value = (double)bytes / 1000;
-    size_t unit = 0;
-    while (value >= 1000 && unit + 1 < sizeof units / sizeof *units) {
-        value /= 1000;
-        unit++;
-    }
-    if (bytes < 1000) {
-        snprintf(out, size, "%lldB", (long long)bytes);
-    } else {
-        snprintf(out, size, "%.2f%s", value, units[unit]);
-    }
-}
-
-void backup_report_progress(struct op *op, const char *key, int64_t bytes, int64_t since_ms)
-{
-    char done[32], speed[32];
-    int64_t ms = time_mono_ms() - since_ms;
-    size_text(bytes, done, sizeof done);
-    size_text(ms > 0 ? bytes * 1000 / ms : 0, speed, sizeof speed);
-    op_set_metadata(op, key, json_sprintf("%s (%s/s)", done, speed));
-}
-
 int backup_part_write(struct op *op, const struct backup_part *part, int64_t *size, struct error *err)
 {
     const int64_t since = time_mono_ms();
@@ -128,13 +102,19 @@ int backup_part_write(struct op *op, const struct backup_part *part, int64_t *si
             status = agent_make_backup(to_agent_as_leader(part->row.member, &arena, 0), &part->request, &made, err);
         }
         const bool done = status != STATUS_OK || made->done;
+        const bool waits = !done && made->waiting;
         *size = status == STATUS_OK ? made->size : 0;
         arena_clear(&arena);
         if (done) {
             crash_point("backup:made");
             return status;
         }
-        backup_report_progress(op, "create_backup_progress", *size, since);
+        const char *key = part->name.restic ? "read_backup_progress" : "create_backup_progress";
+        if (waits) {
+            op_set_metadata(op, key, json_string("waiting for the repository's lock"));
+        } else {
+            backup_report_progress(op, key, *size, since);
+        }
     }
 }
 

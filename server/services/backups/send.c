@@ -1,8 +1,10 @@
 /* The steps of a backup that goes to a bucket. See bucket.h and set.h. */
 #include "set.h"
 
+#include "restic.h"
 #include "retention.h"
 #include "server/core/scheduler/run_queue.h"
+#include "server/services/transfer/transfer.h"
 #include "server/services/volumes/admission.h"
 #include <stdlib.h>
 
@@ -131,6 +133,7 @@ int backup_set_prepare(struct op *op, const struct bucket *bucket, struct backup
     for (size_t i = 0; i < set->count; i++) {
         struct stored_name *name = &set->parts[i].name;
         name->encrypted = *bucket->encryption_keys != '\0';
+        name->restic = bucket->format == BACKUP_FORMAT_RESTIC;
         if (upload_identify(name, op_arena(op), err) != STATUS_OK) {
             return (int)err->code;
         }
@@ -143,20 +146,33 @@ int backup_set_prepare(struct op *op, const struct bucket *bucket, struct backup
     return STATUS_OK;
 }
 
+static int send_file(const struct upload *upload, const struct stored_name *name, const char *key, int64_t *size,
+                     struct error *err)
+{
+    if (key != NULL) {
+        return upload_file(upload, key, size, err);
+    }
+    return name->restic ? restic_store_record(upload, name, *size, err) : upload_named(upload, name, err);
+}
+
 int backup_part_store(struct op *op, const struct bucket *bucket, struct backup_part *part, const char *key,
                       bool *missing, struct error *err)
 {
-    const struct upload upload = {.op = op, .bucket = bucket, .member = part->row.member, .file = part->row.file};
     const struct stored_name *name = &part->name;
+    const struct upload upload = {.op = op, .bucket = bucket, .member = part->row.member, .file = part->row.file};
     int64_t size = 0;
     op_set_metadata(op, "progress_subject",
                     json_sprintf("%s%s%s", name->pool, *name->pool != '\0' ? "/" : "", name->name));
+    *missing = false;
+    if (name->restic && restic_prepare(op, bucket, name, &part->request, err) != STATUS_OK) {
+        return (int)err->code;
+    }
     const int status = backup_part_write(op, part, &size, err);
     *missing = status == STATUS_NOT_FOUND;
-    if (status != STATUS_OK) {
-        return status;
-    }
-    if ((key != NULL ? upload_file(&upload, key, &size, err) : upload_named(&upload, name, err)) != STATUS_OK) {
+    if (status != STATUS_OK || send_file(&upload, name, key, &size, err) != STATUS_OK) {
+        if (name->restic && !*missing && !transfer_will_resume(err)) {
+            restic_abandon(bucket, stored_key(name, op_arena(op)));
+        }
         return (int)err->code;
     }
     part->row.size = size > 0 ? size : 1;

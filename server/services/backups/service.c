@@ -2,6 +2,7 @@
 #include "backups.h"
 
 #include "recover.h"
+#include "restic.h"
 #include "server/cluster/noun.h"
 #include "target.h"
 
@@ -29,6 +30,13 @@ static const struct rpc_binding of_targets[] = {
     RPC_METHOD(Api_BackupTargets, DeleteStoredBackup, delete_stored_backup),
     RPC_METHOD(Api_BackupTargets, CreateDatabaseBackup, create_database_backup),
 };
+static const struct rpc_binding of_repositories[] = {
+    RPC_METHOD(Api_BackupRepositories, ListBackupRepositories, list_backup_repositories),
+    RPC_METHOD(Api_BackupRepositories, ListBackupFiles, list_backup_files),
+    RPC_METHOD(Api_BackupRepositories, PullBackupFile, pull_backup_file),
+    RPC_METHOD(Api_BackupRepositories, VerifyBackups, verify_backups),
+    RPC_METHOD(Api_BackupRepositories, PruneBackups, prune_backups),
+};
 static const struct rpc_binding between_members[] = {
     RPC_METHOD(Internal_Backups, LocateBackup, locate_backup),
     RPC_METHOD(Internal_Backups, RestoreInstance, restore_instance),
@@ -47,9 +55,12 @@ static void bind(struct daemon *daemon)
     backup_database_register();
     backup_watch_register();
     backup_targets_bind();
+    restic_maintenance_register();
+    restic_watch_register();
+    rpc_bind("covey.v1.BackupRepositories", of_repositories, sizeof of_repositories / sizeof *of_repositories, NULL);
     rpc_bind("covey.v1.BackupTargets", of_targets, sizeof of_targets / sizeof *of_targets, NULL);
     rpc_bind("covey.v1.Backups", bindings, sizeof bindings / sizeof *bindings, NULL);
     rpc_bind("covey.internal.v1.Backups", between_members, sizeof between_members / sizeof *between_members, NULL);
 }
 
-const struct noun backups_noun = {.bind = bind};
+const struct noun backups_noun = {.bind = bind, .ready = restic_start};

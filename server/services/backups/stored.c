@@ -3,6 +3,7 @@
 #include "stored.h"
 
 #include "covey/v1/backup_recovery.pb-c.h"
+#include "restic.h"
 #include "server/cluster/members.h"
 #include "server/core/base/cluster_calls.h"
 #include "server/core/base/project.h"
@@ -90,7 +91,7 @@ int export_stored_backup(struct rpc_call *call, const Covey__V1__StoredBackupReq
         bucket_download(&bucket, &backup, call, &file, err) != STATUS_OK) {
         return (int)err->code;
     }
-    const int status = backup_export_file(call, file.id, err);
+    const int status = (backup.name.restic ? restic_export_file : backup_export_file)(call, file.id, err);
     host_backup_remove(the_daemon->host, file.id);
     return status;
 }

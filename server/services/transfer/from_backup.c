@@ -1,4 +1,5 @@
 /* An uploaded backup as the source of a transfer. The destination has the file and unpacks it. */
+#include "route.h"
 #include "source.h"
 
 static Covey__Internal__V1__UnpackBackupRequest *unpack_request(const struct transfer *transfer,
@@ -56,6 +57,8 @@ void transfer_from_backup(struct transfer *transfer, const char *upload)
     static const struct transfer_source source = {.fetch_snapshots = unpack_snapshots, .fetch_volume = unpack_volume};
     transfer->source = &source;
     transfer->upload = upload;
+    transfer->restore = arena_alloc(op_arena(transfer->op), sizeof *transfer->restore);
+    *transfer->restore = (struct restore_route){.op = transfer->op, .upload = upload};
 }
 
 static int copy_raw_upload(struct transfer *transfer, struct error *err)

@@ -1,21 +1,52 @@
 /* See route.h. */
 #include "route.h"
 
+#include "progress.h"
+#include "server/cluster/agents.h"
 #include "server/cluster/members.h"
 
+enum { PROGRESS_MS_MAX = 2000 }; /* for a member's response */
+
 static _Thread_local const struct agent_route *current; /* rpc_options.wanted has no argument */
+static _Thread_local struct restore_route *restoring;   /* the same; NULL for other calls */
+
+static bool may_cancel(void)
+{
+    return restoring == NULL || restoring->may_cancel;
+}
 
 static int check_wanted(const struct agent_route *route, struct error *err)
 {
     if (!daemon_leads(the_daemon)) {
         return error_not_leader(err, daemon_leader_id(the_daemon));
     }
-    return op_cancelled(route->ud) ? error_set(err, STATUS_CANCELLED, "The operation was cancelled") : STATUS_OK;
+    return may_cancel() && op_cancelled(route->ud) ? error_set(err, STATUS_CANCELLED, "The operation was cancelled")
+                                                   : STATUS_OK;
+}
+
+static void report_restore(uint64_t member)
+{
+    Covey__Internal__V1__UnpackBackupRequest request = COVEY__INTERNAL__V1__UNPACK_BACKUP_REQUEST__INIT;
+    Covey__Internal__V1__MakeBackupResponse *progress = NULL;
+    struct arena arena;
+    arena_init(&arena);
+    request.id = (char *)restoring->upload;
+    const int status =
+        agent_get_restore_progress(to_agent(member, &arena, PROGRESS_MS_MAX), &request, &progress, ERROR_IGNORED);
+    if (status == STATUS_OK) {
+        backup_report_progress(restoring->op, "restore_backup_progress", progress->size, restoring->since_ms);
+    }
+    restoring->has_no_progress = status == STATUS_NOT_FOUND || status == STATUS_UNIMPLEMENTED;
+    arena_clear(&arena);
 }
 
 static bool is_wanted(void)
 {
-    return check_wanted(current, ERROR_IGNORED) == STATUS_OK && member_online(the_daemon, current->member);
+    if (restoring != NULL && !restoring->has_no_progress) {
+        report_restore(current->member);
+    }
+    return check_wanted(current, ERROR_IGNORED) == STATUS_OK &&
+           (!may_cancel() || member_online(the_daemon, current->member));
 }
 
 static int send_while_wanted(const struct agent_route *route, const char *service, const char *method,
@@ -42,4 +73,24 @@ struct agent_route to_agent_until_cancelled(struct op *op, uint64_t member, int6
 {
     return (struct agent_route){
         .send = send_while_wanted, .member = member, .arena = op_arena(op), .timeout_ms = timeout_ms, .ud = op};
+}
+
+static int send_restoring(const struct agent_route *route, const char *service, const char *method,
+                          const ProtobufCMessage *request, ProtobufCMessage **response, struct error *err)
+{
+    restoring = route->ud;
+    const struct agent_route plain = to_agent_until_cancelled(restoring->op, route->member, route->timeout_ms);
+    const int status = send_while_wanted(&plain, service, method, request, response, err);
+    restoring = NULL;
+    return status;
+}
+
+struct agent_route to_agent_restoring(struct restore_route *restore, uint64_t member, int64_t timeout_ms)
+{
+    restore->since_ms = restore->since_ms != 0 ? restore->since_ms : time_mono_ms();
+    return (struct agent_route){.send = send_restoring,
+                                .member = member,
+                                .arena = op_arena(restore->op),
+                                .timeout_ms = timeout_ms,
+                                .ud = restore};
 }

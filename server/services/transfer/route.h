@@ -1,4 +1,4 @@
-/* The route of the calls of an operation that users can cancel. */
+/* The routes of the calls of an operation that users can cancel, or that reports their progress. */
 #ifndef COVEY_SERVER_SERVICES_TRANSFER_ROUTE_H
 #define COVEY_SERVER_SERVICES_TRANSFER_ROUTE_H
 
@@ -8,5 +8,16 @@
 /* Like to_agent_as_leader(). A call also ends when the member goes offline (UNAVAILABLE), or when the operation is
  * cancelled (CANCELLED). */
 struct agent_route to_agent_until_cancelled(struct op *op, uint64_t member, int64_t timeout_ms);
+
+struct restore_route {
+    struct op *op;
+    const char *upload;
+    bool may_cancel; /* selects to_agent_until_cancelled() instead of to_agent_as_leader() */
+    /* The state between calls, zero at first. */
+    int64_t since_ms;
+    bool has_no_progress;
+};
+/* For calls that restore from an upload. Meanwhile, the operation shows the progress of a restic backup. */
+struct agent_route to_agent_restoring(struct restore_route *restore, uint64_t member, int64_t timeout_ms);
 
 #endif

@@ -189,6 +189,10 @@ char *transfer__preceding(const struct transfer *transfer, const struct transfer
 
 struct agent_route transfer__route(const struct transfer *transfer)
 {
+    if (transfer->restore != NULL) {
+        transfer->restore->may_cancel = transfer->may_cancel;
+        return to_agent_restoring(transfer->restore, transfer->member, TRANSFER_MS);
+    }
     return transfer->may_cancel ? to_agent_until_cancelled(transfer->op, transfer->member, TRANSFER_MS)
                                 : to_agent_as_leader(transfer->member, op_arena(transfer->op), TRANSFER_MS);
 }

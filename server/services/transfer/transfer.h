@@ -65,6 +65,7 @@ struct transfer {
     Covey__Internal__V1__InstanceSpec *moved; /* optional: the instance that moves, so that its logs travel too */
     const char *image;
     const char *upload;
+    struct restore_route *restore;
     const Covey__Internal__V1__MigrationOffer *offer;
     const char *sender_id_map;      /* optional: volatile.idmap.last of a custom volume from another server */
     ProtobufCBinaryData hard_links; /* optional: see covey.v1.InstanceSource */

@@ -10,6 +10,7 @@ import { Action } from "./feedback";
 
 const LABELS: Record<string, string> = {
   create_backup_progress: "Packing",
+  read_backup_progress: "Reading",
   upload_backup_progress: "Uploading",
   download_backup_progress: "Downloading",
   restore_backup_progress: "Restoring",

@@ -1,0 +1,90 @@
+/* Saves volumes in a repository, and writes their record. See records.h. */
+#include "records.h"
+
+#include "server/agent/storage/drivers/drivers.h"
+#include "server/agent/system/host_context.h"
+#include <errno.h>
+#include <fcntl.h>
+#include <stdlib.h>
+#include <sys/stat.h>
+#include <unistd.h>
+
+enum { SECTOR_BYTES = 512 };
+
+static int watch_saving(void *ud, const struct restic_progress *progress, struct error *err)
+{
+    const struct restic_saving *saving = ud;
+    saving->report(saving->ud, progress);
+    return access(saving->file, F_OK) == 0 ? STATUS_OK : error_set(err, STATUS_CANCELLED, "The backup was cancelled");
+}
+
+static json_t *describe_volumes(const json_t *volumes)
+{
+    json_t *list = json_deep_copy(volumes), *volume = NULL;
+    size_t i = 0;
+    json_array_foreach(list, i, volume)
+    {
+        char *disk = xasprintf("%s/" VOLUME_DISK, restic_text(volume, "volume"));
+        const bool has_disk =
+            json_is_true(json_object_get(volume, "disk")) || json_is_true(json_object_get(volume, "machine"));
+        struct stat st;
+        if (has_disk && lstat(disk, &st) == 0) {
+            json_object_set_new(volume, "disk_bytes", json_integer(st.st_size));
+            json_object_set_new(volume, "disk_used_bytes", json_integer(st.st_blocks * SECTOR_BYTES));
+        }
+        json_object_del(volume, "volume");
+        free(disk);
+    }
+    return list;
+}
+
+static int write_record(const struct restic_saving *saving, json_t *index, const json_t *saved, struct error *err)
+{
+    const int file = open(saving->file, O_WRONLY | O_CLOEXEC | O_NOFOLLOW);
+    if (file < 0) {
+        return errno == ENOENT ? error_set(err, STATUS_CANCELLED, "The backup was cancelled")
+                               : error_errno(err, errno, "Failed to open the backup's record");
+    }
+    json_t *record =
+        json_pack("{s:i, s:O, s:O, s:O, s:O, s:s, s:o, s:O}", "format", 1, "flagged", json_object_get(saved, "flagged"),
+                  "snapshot", json_object_get(saved, "snapshot"), "bytes", json_object_get(saved, "bytes"),
+                  "added_bytes", json_object_get(saved, "added_bytes"), "config", saving->config, "volumes",
+                  describe_volumes(saving->volumes), "index", index);
+    FILE *out = fdopen(file, "w");
+    if (out == NULL) {
+        core_oom();
+    }
+    const bool written = json_dumpf(record, out, JSON_COMPACT) == 0 && fflush(out) == 0 && fsync(file) == 0;
+    const int status = written ? STATUS_OK : error_errno(err, errno, "Failed to write the backup's record");
+    fclose(out);
+    json_decref(record);
+    return status;
+}
+
+int restic_save(struct host *host, const struct restic_saving *saving, struct error *err)
+{
+    json_t *request = json_loads(saving->job, 0, NULL), *index = json_loads(saving->index, 0, NULL), *saved = NULL;
+    const struct restic_job job = {
+        .repository = json_object_get(request, "repository"),
+        .command = "restic-backup",
+        .in = json_pack("{s:s, s:s, s:s, s:O?, s:O, s:I}", "key", restic_text(request, "key"), "subject",
+                        restic_text(request, "subject"), "host", restic_text(request, "host"), "index", index,
+                        "volumes", saving->volumes, "size", (json_int_t)host->map.size),
+        .watch = watch_saving,
+        .ud = (void *)saving};
+    int status = STATUS_OK;
+    if (job.repository == NULL || index == NULL) {
+        json_decref(job.in);
+        status = error_set(err, STATUS_INVALID_ARGUMENT, "The request for the backup is not valid JSON");
+    } else if (restic_run(host, &job, &saved, err) != STATUS_OK) {
+        /* The leader takes NOT_FOUND for a volume that has moved. */
+        err->code = err->code == STATUS_NOT_FOUND ? STATUS_FAILED_PRECONDITION : err->code;
+        status = (int)err->code;
+    } else {
+        status = write_record(saving, index, saved, err);
+    }
+    json_decref(saved);
+    json_decref(index);
+    json_decref(request);
+    return status;
+}

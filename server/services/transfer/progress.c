@@ -1,0 +1,30 @@
+/* See progress.h. */
+#include "progress.h"
+
+#include <stdio.h>
+
+/* "12.34MB", as LXD shows sizes. */
+static void size_text(int64_t bytes, char *out, size_t size)
+{
+    static const char *const units[] = {"kB", "MB", "GB", "TB", "PB"};
+    double value = (double)bytes / 1000;
+    size_t unit = 0;
+    while (value >= 1000 && unit + 1 < sizeof units / sizeof *units) {
+        value /= 1000;
+        unit++;
+    }
+    if (bytes < 1000) {
+        snprintf(out, size, "%lldB", (long long)bytes);
+    } else {
+        snprintf(out, size, "%.2f%s", value, units[unit]);
+    }
+}
+
+void backup_report_progress(struct op *op, const char *key, int64_t bytes, int64_t since_ms)
+{
+    char done[32], speed[32];
+    int64_t ms = time_mono_ms() - since_ms;
+    size_text(bytes, done, sizeof done);
+    size_text(ms > 0 ? bytes * 1000 / ms : 0, speed, sizeof speed);
+    op_set_metadata(op, key, json_sprintf("%s (%s/s)", done, speed));
+}
