@@ -54,6 +54,9 @@ static int recover_object(struct restore *run, const json_t *object, const char 
                                                  is_instance, "allow_incomplete", true, "dry_run", run->calls != NULL));
     json_t *plan = NULL;
     size_t i = 0;
+    if (is_instance) {
+        json_object_set_new(request, "renamed_volumes", restore_renamed_volumes(run, object));
+    }
     if (run->calls != NULL) {
         run->label = label;
         return restore_change(run, "BackupRecovery/RecoverBackup", json_incref(request), err);

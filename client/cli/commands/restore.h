@@ -63,6 +63,8 @@ const char *restore_member(const struct restore *run, const char *old);
 int restore_plan(struct restore *run, struct error *err);
 /* A new GetStorageVolume request for a volume of the plan. */
 json_t *restore_volume_request(const json_t *volume);
+/* A new object with today's POOL/NAME by the former one, for the volumes that an instance of the plan can attach. */
+json_t *restore_renamed_volumes(struct restore *run, const json_t *instance);
 /* Prints the plan, and returns how many instances and volumes have no backup. */
 size_t restore_print_plan(struct restore *run);
 

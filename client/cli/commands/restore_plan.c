@@ -301,6 +301,16 @@ static int settle_former(struct restore *run, const json_t *backups, const char 
                : refuse_several(rival, cluster, err);
 }
 
+/* Remembers another name, under which older backups of instances may attach the volume. */
+static void note_former_name(struct restore *run, json_t *volume, const json_t *backup)
+{
+    const char *former = arena_printf(&run->arena, "%s/%s", json_text(backup, "pool"), json_text(backup, "name"));
+    const char *now = arena_printf(&run->arena, "%s/%s", json_text(volume, "parent"), json_text(volume, "name"));
+    if (!str_eq(former, now)) {
+        json_object_update_recursive(volume, restore_own(run, json_pack("{s:{s:s}}", "former_names", former, now)));
+    }
+}
+
 /* An object is found by its ID, which survives a rename. IDs of an earlier copy of the database may have been used
  * again, so they count only together with the name. The last resort is a deleted object of the same name. */
 static void choose_backups(struct restore *run, json_t *objects, const char *kind, const json_t *backups,
@@ -320,10 +330,13 @@ static void choose_backups(struct restore *run, json_t *objects, const char *kin
             continue;
         }
         const char *id = id_key(run, number_of(one, "source_id")), *name = name_key(run, one, "pool");
-        const json_t *object = json_object_get(by_id, id);
+        json_t *object = json_object_get(by_id, id);
         const bool is_its = object != NULL && (number_of(one, "epoch") == number_of(catalog, "epoch") ||
                                                str_eq(name, name_key(run, object, "parent")));
         keep_newest(newest, is_its ? id : name, one);
+        if (is_its && str_eq(kind, "volume")) {
+            note_former_name(run, object, one);
+        }
     }
     json_array_foreach(objects, i, one)
     {
@@ -360,6 +373,45 @@ static int check_volumes(struct restore *run, struct error *err)
         }
     }
     return STATUS_OK;
+}
+
+static const char *project_of_volumes(const struct restore *run, const char *name)
+{
+    const json_t *project = NULL;
+    size_t i = 0;
+    bool own = false;
+    json_array_foreach(json_object_get(run->catalog, "projects"), i, project)
+    {
+        if (str_eq(json_text(project, "name"), name)) {
+            parse_bool(json_text(json_object_get(project, "config"), "features.storage.volumes"), &own);
+        }
+    }
+    return own ? name : "default";
+}
+
+json_t *restore_renamed_volumes(struct restore *run, const json_t *instance)
+{
+    const char *project = project_of_volumes(run, json_text(instance, "project"));
+    json_t *renamed = json_object(), *one = NULL;
+    size_t i = 0;
+    /* The second pass removes the names that other volumes have taken since. */
+    for (int pass = 0; pass == 0 || (pass == 1 && json_object_size(renamed) > 0); pass++) {
+        json_array_foreach(json_object_get(run->catalog, "volumes"), i, one)
+        {
+            const char *location = json_text(one, "location");
+            if (!str_eq(json_text(one, "project"), project) ||
+                (*location != '\0' && !str_eq(location, json_text(instance, "location")))) {
+                continue;
+            }
+            if (pass == 0) {
+                json_object_update(renamed, json_object_get(one, "former_names"));
+            } else {
+                json_object_del(renamed,
+                                arena_printf(&run->arena, "%s/%s", json_text(one, "parent"), json_text(one, "name")));
+            }
+        }
+    }
+    return renamed;
 }
 
 json_t *restore_volume_request(const json_t *volume)

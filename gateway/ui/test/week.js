@@ -224,7 +224,7 @@ async function findFault(page) {
 await inBrowser(async (open) => {
   const page = await open(await loginLink("node1"));
   // Polls overlap deletions, renames and moves, and the preview refuses a form without a pool.
-  acceptFailedRequests(/\/instances\/[^?]+\?project=shop|dry-run/);
+  acceptFailedRequests(/\/instances\/[^?]+\?project=shop|dry-run|\/recover\?/);
   for (const step of [prepare, launchAll, publish, backUpAndRestore, manage, useBucket, maintain, findFault]) {
     await step(page);
   }

@@ -3,6 +3,7 @@
 
 #include "server/cluster/members.h"
 #include "stored.h"
+#include <string.h>
 
 static int check_request(const Covey__V1__RecoverBackupRequest *request, struct error *err)
 {
@@ -12,6 +13,12 @@ static int check_request(const Covey__V1__RecoverBackupRequest *request, struct 
     if (request->disk && (str_empty(request->name) || request->in_place || request->keep_volumes || request->start)) {
         return error_set(err, STATUS_INVALID_ARGUMENT,
                          "disk: needs a name for the new volume, and excludes in_place, keep_volumes and start");
+    }
+    for (size_t i = 0; i < request->n_renamed_volumes; i++) {
+        if (!request->keep_volumes || strchr(request->renamed_volumes[i]->value, '/') == NULL) {
+            return error_set(err, STATUS_INVALID_ARGUMENT,
+                             "renamed_volumes: needs keep_volumes, and values of the form POOL/NAME");
+        }
     }
     return STATUS_OK;
 }

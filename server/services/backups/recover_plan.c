@@ -64,6 +64,18 @@ static int find_volumes(struct sql *sql, const struct recovery *recovery, struct
     return status;
 }
 
+static void follow_rename(const struct recovery *recovery, struct volume_filter *place)
+{
+    const char *former = arena_printf(recovery->arena, "%s/%s", place->pool, place->name);
+    for (size_t i = 0; i < recovery->request->n_renamed_volumes; i++) {
+        const char *now = recovery->request->renamed_volumes[i]->value, *slash = strchr(now, '/');
+        if (str_eq(recovery->request->renamed_volumes[i]->key, former) && slash != NULL) {
+            place->pool = arena_strndup(recovery->arena, now, (size_t)(slash - now));
+            place->name = slash + 1;
+        }
+    }
+}
+
 struct planning {
     struct recovery *recovery;
     uint64_t target, former; /* the requested member, and the one in the backup; 0 if there is none */
@@ -153,8 +165,9 @@ static int find_holder(struct sql *sql, const struct planning *in, uint64_t *mem
         const struct recovery_volume *part = &recovery->volumes[i];
         struct volume *found = NULL;
         size_t count = 0;
-        if (find_volumes(sql, recovery, (struct volume_filter){.pool = part->former_pool, .name = part->former_name},
-                         &found, &count, err) != STATUS_OK) {
+        struct volume_filter place = {.pool = part->former_pool, .name = part->former_name};
+        follow_rename(recovery, &place);
+        if (find_volumes(sql, recovery, place, &found, &count, err) != STATUS_OK) {
             return (int)err->code;
         }
         /* Unless the user asks for them, only a volume on the former member can be the instance's own. */
@@ -256,6 +269,7 @@ static int choose_place(struct sql *sql, struct recovery *recovery, struct recov
                                     .project = recovery->project,
                                     .name = alone ? recovery->name : part->former_name,
                                     .member = recovery->member};
+    follow_rename(recovery, place);
     if ((alone || recovery__may_attach(recovery)) &&
         find_volumes(sql, recovery, *place, &found, &count, err) != STATUS_OK) {
         return (int)err->code;

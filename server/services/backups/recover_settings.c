@@ -173,14 +173,13 @@ static void adapt_volume_devices(struct adaptation *in)
     for (size_t i = 0; i < now.count; i++) {
         const struct device_settings *device = &now.items[i];
         const struct recovery_volume *volume = find_volume(recovery, device);
-        if (volume != NULL && recovery__restores(volume)) {
+        if (volume != NULL && volume->action != RECOVERY_OMIT) {
             const struct device_settings redirected = redirect(device, volume, recovery->arena);
             if (!has_device(&now, &redirected)) {
                 put_device(&in->own.devices, &redirected, recovery->arena);
             }
-        } else if (volume != NULL
-                       ? volume->action == RECOVERY_OMIT
-                       : volume_of_device(device, recovery->arena) != NULL && !recovery__may_attach(recovery)) {
+        } else if (volume != NULL ||
+                   (volume_of_device(device, recovery->arena) != NULL && !recovery__may_attach(recovery))) {
             remove_device(&in->own.devices, device->name, devices_find(&in->inherited.devices, device->name) != NULL,
                           recovery->arena);
         }
@@ -193,6 +192,24 @@ static void adapt_volume_devices(struct adaptation *in)
             const struct device_settings redirected = redirect(&was->items[i], volume, recovery->arena);
             put_device(&in->own.devices, &redirected, recovery->arena);
         }
+    }
+}
+
+/* The instance that is being replaced may have moved the NIC to another network since. */
+static void replace_nic(struct adaptation *in, const char *name, const char *network)
+{
+    struct recovery *recovery = in->recovery;
+    const struct instance *present = recovery->root->present;
+    const struct device_settings *now = present != NULL ? devices_find(&present->expanded.devices, name) : NULL;
+    Covey__V1__RecoveryNote *note = recovery__note(recovery, "Network %s does not exist, so device %s %s", network,
+                                                   name, now != NULL ? "stays as it is" : "is left out");
+    note->incomplete = now == NULL;
+    note->missing_kind = "network";
+    note->missing_name = (char *)network;
+    if (now != NULL) {
+        put_device(&in->own.devices, now, recovery->arena);
+    } else {
+        remove_device(&in->own.devices, name, devices_find(&in->inherited.devices, name) != NULL, recovery->arena);
     }
 }
 
@@ -210,13 +227,7 @@ static int adapt_nics(struct sql *sql, struct adaptation *in, struct error *err)
             return (int)err->code;
         }
         if (id == 0) {
-            Covey__V1__RecoveryNote *note = recovery__note(
-                in->recovery, "Network %s does not exist, so device %s is left out", network, device->name);
-            note->incomplete = true;
-            note->missing_kind = "network";
-            note->missing_name = (char *)network;
-            remove_device(&in->own.devices, device->name, devices_find(&in->inherited.devices, device->name) != NULL,
-                          in->recovery->arena);
+            replace_nic(in, device->name, network);
         }
     }
     return STATUS_OK;
@@ -251,7 +262,7 @@ Covey__V1__InstanceSnapshot *recovery__adapt_snapshot(const struct recovery *rec
     for (size_t i = 0; i < before.count; i++) {
         const struct device_settings *device = &before.items[i];
         const struct recovery_volume *volume = find_volume(recovery, device);
-        if (volume != NULL && recovery__restores(volume)) {
+        if (volume != NULL && volume->action != RECOVERY_OMIT) {
             const struct device_settings redirected = redirect(device, volume, arena);
             if (!has_device(&before, &redirected)) {
                 put_device(&own, &redirected, arena);

@@ -103,16 +103,17 @@ def check_in_place(member, first_key):
 
 
 def check_changed_surroundings(member, server):
-    """The original and its profile are gone, the project has a quota, and the volume's backups are lost."""
+    """The original, its profile and its network are gone, a project has a quota, and the volume has no backup."""
     member.covey("delete", "--force", "web", "web2")
+    member.covey("network", "delete", "side")
     member.covey("profile", "delete", "small")
     recover(member, "web", fails="Volume default/data already exists")
     member.covey("project", "create", "tight", "-c", "limits.instances=0")
     recover(member, "web", "--target-project", "tight", "--dry-run", fails="maximum number")
-    assert "Profile small does not exist" in recover(member, "web", "--keep-volumes").stderr
+    assert "Profile small does not exist" in recover(member, "web", "--keep-volumes", fails="Network side").stderr
     web = member.rest.get("/1.0/instances/web")
     assert (web["profiles"], web["config"]["user.size"]) == (["default"], "small"), web
-    assert web["devices"]["data"]["source"] == "data"
+    assert list(web["devices"]) == ["data"] and web["devices"]["data"]["source"] == "data", web
     for key in server.objects("/volume/"):
         member.covey("backup", "delete", "off", key)
     recover(member, "web", "web3", fails="Volume default/data has no backup")
@@ -129,7 +130,8 @@ def recover_from_backups():
     cluster, server = prepare(1)
     member = cluster[1]
     member.rest.post("/1.0/profiles", {"name": "small", "config": {"user.size": "small"}})
-    create_web(member, "-p", "default", "-p", "small")
+    member.covey("network", "create", "side", "ipv4.address=none", "ipv6.address=none")
+    create_web(member, "-p", "default", "-p", "small", "--network", "side")
     member.covey("backup", "create", "off", "web")
     first_key = instance_key(server)
     member.covey("snapshot", "web", "early")

@@ -5,7 +5,7 @@ import struct
 import time
 
 from background import speed_up, wait_for_background
-from harness import main, test, wait_until
+from harness import Cluster, main, test, wait_until
 from host_cluster import run_inside
 from leftovers import power_off
 from overlay_cluster import NAME, OUTSIDE, PORT, SECONDS, OverlayCluster
@@ -14,11 +14,13 @@ from s3_server import S3Server
 NETWORK = f"/1.0/networks/{NAME}"
 LISTEN = OUTSIDE.replace(".254", ".200")  # on the hosts' link
 BALANCED = OUTSIDE.replace(".254", ".201")
+USER = "/1.0/auth/identities/oidc/subject-1"
 UNCONFIRMED = "Restore from backups is not confirmed"
 DUE_MINUTE = int(time.time()) // 60 + 30  # of an hourly schedule, which is due only when the test sets the clock
 RECORDS = ("/1.0/network-acls/web", "/1.0/projects/team", "/1.0/profiles/default", "/1.0/profiles/default?project=team",
            "/1.0/network-zones/example.org", "/1.0/network-zones/example.org/records/www", NETWORK,
-           f"{NETWORK}/forwards/{LISTEN}", f"{NETWORK}/load-balancers/{BALANCED}")
+           "/1.0/auth/groups/staff", "/1.0/auth/identity-provider-groups/ops", USER, f"{NETWORK}/forwards/{LISTEN}",
+           f"{NETWORK}/load-balancers/{BALANCED}")
 
 
 def form(members, config):
@@ -32,7 +34,7 @@ def records(member):
     for record in found.values():
         record.pop("used_by", None)
         record.pop("locations", None)
-        record["config"].pop("overlay.id", None)
+        record.get("config", {}).pop("overlay.id", None)
     return found
 
 
@@ -67,6 +69,11 @@ def build_service(cluster):
     rest.post("/1.0/cluster/groups", {"name": "fast", "members": [cluster[2].name]})
     rest.post("/1.0/projects", {"name": "team", "config": {"features.images": "false"}})
     rest.put("/1.0/profiles/default?project=team", rest.get("/1.0/profiles/default") | {"description": "of the team"})
+    old.covey("auth", "group", "create", "staff")
+    old.covey("auth", "group", "permission", "add", "staff", "project", "team", "operator")
+    rest.post("/1.0/auth/identity-provider-groups", {"name": "ops", "groups": ["staff"]})
+    rest.patch(USER, {"groups": ["staff"], "issuer": "https://127.0.0.1/issuer", "name": "ann@example.org"})
+    old.covey("auth", "identity", "block", "oidc/ann@example.org")
     old.covey("init", "busybox", "spare", "--project", "team", "-c", "boot.autostart=true")
     old.covey("project", "set", "team", "restricted=true", "restricted.backups=allow", "limits.instances=1")
     old.covey("storage", "volume", "create", "default", "data", "--target", cluster[2].name)
@@ -107,11 +114,14 @@ def restore_with_interruptions(new, server):
     killed = new.covey("backup", "restore", "off", check=False, env={"COVEY_TEST_CRASH_AT": "restore:imported"})
     assert killed.returncode != 0 and list(statuses(new)) == ["spare"], killed
     fails(new, "incomplete", "confirm")
-    key, = server.objects("/first-name/")
-    whole = (server.bucket / key).read_bytes()
-    server.put(key, whole[:-1])
-    fails(new, "Failed: instance web", "restore", "off")
-    server.put(key, whole)
+    for part, text in (("/first-name/", "Failed: instance web"), ("/data/", "It needs volume default/data")):
+        key, = server.objects(part)
+        whole = (server.bucket / key).read_bytes()
+        server.put(key, whole[:-1])
+        if part == "/data/":
+            new.covey("storage", "volume", "delete", "default", "data")
+        fails(new, text, "restore", "off")
+        server.put(key, whole)
     fails(new, "no backup: 1", "restore", "off")
 
 
@@ -177,6 +187,47 @@ def restore_from_s3():
     wait_until(lambda: server.objects("/web/") and len(server.objects("/data/")) == 2, SECONDS, "scheduled backups")
     assert set(objects) < set(server.objects())
     fails(new, "several clusters", "restore", "off")
+
+
+@test(300)
+def restore_after_changes():
+    """The backups no longer fit the configuration, and two members' instances go to one."""
+    cluster = Cluster(3, formed=False)
+    server = S3Server(f"{cluster.prefix}.50")
+    member, new = cluster[1], cluster[3]
+    form(cluster.members[:2], server.config("off"))
+    cluster.import_image()
+    member.rest.post("/1.0/profiles", {"name": "small"})
+    member.covey("storage", "volume", "create", "default", "cache", "--target", member.name)
+    apart = ("-c", "placement.spread=member", "-c", "placement.spread.strict=true", "-c", "placement.spread.among=web")
+    member.covey("init", "busybox", "web1", "--target", member.name, "-p", "default", "-p", "small", *apart)
+    member.covey("init", "busybox", "web2", *apart)
+    member.covey("storage", "volume", "attach", "default", "cache", "web1", "/cache")
+    member.covey("storage", "volume", "create", "default", "logs", "--target", member.name)
+    member.covey("storage", "volume", "attach", "default", "logs", "web1", "/logs")
+    member.covey("backup", "create", "off", "web1", "web2")
+    member.covey("storage", "volume", "rename", "default", "logs", "journal")
+    member.covey("backup", "delete", "off", *server.objects("/cache/"))
+    member.covey("profile", "rename", "small", "tiny")
+    member.covey("backup", "create", "off", "--database")
+
+    form([new], server.config("off"))
+    new.covey("cluster", "evacuate", new.name, "--force")
+    fails(new, "Would fail: instance web1: Cluster member is evacuated", "restore", "off", "--dry-run")
+    new.covey("cluster", "restore", new.name, "--force")
+    plan = new.covey("backup", "restore", "off", "--dry-run").stderr
+    assert new.rest.get("/1.0/profiles") == ["/1.0/profiles/default"]
+    done = new.covey("backup", "restore", "off", check=False)
+    for text in ("web1: Profile small does not exist", "web2: The instance is placed against",
+                 "Incomplete: instance web1: Volume default/cache"):
+        assert text in plan and text in done.stderr, (text, plan, done.stderr)
+    assert done.returncode == 1 and "Failed" not in done.stderr, done
+    web1 = new.rest.get("/1.0/instances/web1")
+    assert web1["profiles"] == ["default", "tiny"], web1
+    assert {name: device["source"] for name, device in web1["devices"].items()} == {"logs": "journal"}, web1
+    assert new.rest.get("/1.0/instances/web2")["config"]["placement.spread.strict"] == "true"
+    new.covey("backup", "confirm")
+    new.covey("start", "web1", "web2")
 
 
 main()

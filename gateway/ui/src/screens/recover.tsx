@@ -33,13 +33,13 @@ interface Plan {
 
 function usePlan(url: string, request: object): Resource<Plan> {
   const body = JSON.stringify({ ...request, dry_run: true });
-  const [plan, setPlan] = useState<Resource<Plan> & { body: string }>();
+  const [plan, setPlan] = useState<Resource<Plan> & { asked: string }>();
   useEffect(() => {
     let current = true;
     const timer = setTimeout(() => {
-      post<{ metadata: { plan: Plan } }>(url, JSON.parse(body)).then(
-        ({ metadata }) => current && setPlan({ body, value: metadata.plan, error: "" }),
-        (error: unknown) => current && setPlan({ body, error: messageOf(error) }),
+      post<{ plan: Plan }>(url, JSON.parse(body)).then(
+        (result) => current && setPlan({ asked: url + body, value: result.plan, error: "" }),
+        (error: unknown) => current && setPlan({ asked: url + body, error: messageOf(error) }),
       );
     }, PREVIEW_DELAY_MS);
     return () => {
@@ -47,7 +47,7 @@ function usePlan(url: string, request: object): Resource<Plan> {
       clearTimeout(timer);
     };
   }, [url, body]);
-  return plan?.body === body ? plan : { error: "" };
+  return plan?.asked === url + body ? plan : { error: "" };
 }
 
 function Preview({ plan: { value, error } }: { plan: Resource<Plan> }): JSX.Element {
@@ -76,7 +76,6 @@ function Preview({ plan: { value, error } }: { plan: Resource<Plan> }): JSX.Elem
 
 function RecoverDialog({ target, backup }: { target: string; backup: Backup }): JSX.Element {
   const { key, kind, project } = backup;
-  const url = apiUrl(segments`/backup-targets/${target}/recover`, { project });
   const pools = useResource<Pool[]>(apiUrl("/storage-pools", { recursion: 1 })).value ?? [];
   const memberNames = useStore(members).map(({ server_name }) => server_name);
   const [mode, setMode] = useState("copy");
@@ -84,9 +83,10 @@ function RecoverDialog({ target, backup }: { target: string; backup: Backup }): 
   const [place, setPlace] = useState({ target: "", pool: "" });
   const inPlace = mode === "original";
   const name = inPlace ? backup.name : copy;
+  const url = apiUrl(segments`/backup-targets/${target}/recover`, { project, target: inPlace ? "" : place.target });
   const request = {
     ...(key ? { key } : { source: backup.name }),
-    ...(inPlace ? { in_place: true } : { name, ...place, disk: mode === "disk" }),
+    ...(inPlace ? { in_place: true } : { name, pool: place.pool, disk: mode === "disk" }),
   };
   const plan = usePlan(url, request);
   // The user accepts only the omissions that the preview has shown.
@@ -105,7 +105,6 @@ function RecoverDialog({ target, backup }: { target: string; backup: Backup }): 
       title={key ? `Restore ${backup.name}` : `Restore the newest backup of ${backup.name}`}
       button="Restore"
       danger={inPlace}
-      wide
       submit={submit}
     >
       <Field

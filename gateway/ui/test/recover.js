@@ -1,0 +1,51 @@
+/** Restoring from a backup target, with the page on another member than the instance and its volume. */
+import assert from "node:assert/strict";
+
+import {
+  acceptFailedRequests,
+  api,
+  button,
+  fill,
+  fillDialog,
+  follow,
+  host,
+  inBrowser,
+  loginLink,
+  row,
+  screenshot,
+  sees,
+} from "./support.js";
+
+const closed = (page) => page.locator("dialog").waitFor({ state: "detached" });
+
+await inBrowser(async (open) => {
+  const page = await open(await loginLink("node1"));
+  acceptFailedRequests(/\/recover\?/); // the preview of a name that is taken
+  await follow(page, "Backups");
+  await button(row(page, "web"), "Restore").click();
+  await row(page.locator("dialog"), "Volume default/web-copy-data").getByText("New, on node2").waitFor();
+  await screenshot(page, "recover-copy");
+  await fill(page.locator("dialog"), { Name: "web" });
+  await sees(page.locator("dialog"), "already exists");
+  await fillDialog(page, { Name: "second", Member: "node1" });
+  await closed(page);
+  const copy = await api("/instances/second");
+  assert.deepEqual([copy.location, copy.devices.data.source], ["node1", "second-data"]);
+
+  await follow(page, "Instances");
+  await follow(page, "web");
+  await follow(page, "Snapshots");
+  await button(page, "Recover from off").click();
+  await fill(page.locator("dialog"), { "Restore as": "original" });
+  await row(page.locator("dialog"), "Volume default/data").getByText("Replaced").waitFor();
+  await screenshot(page, "recover-in-place");
+  await fillDialog(page);
+  await closed(page);
+  assert.equal(await host("covey", "node1", "config", "get", "web", "user.state"), "saved\n");
+
+  await button(row(page, "monday"), "Restore").click();
+  await sees(page.locator("dialog"), "attaches the same volumes");
+  await fillDialog(page, { "New name": "third" });
+  await closed(page);
+  assert.equal((await api("/instances/third")).location, "node2");
+});

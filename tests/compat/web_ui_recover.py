@@ -1,0 +1,23 @@
+"""Restoring backups in the browser; gateway/ui/test/recover.js has the steps."""
+from browser import run_script
+from harness import Cluster, main, test
+from s3_server import S3Server
+
+
+@test(300)
+def web_ui_recover():
+    cluster = Cluster(2, formed=False)
+    cluster.form(config=S3Server(f"{cluster.prefix}.50").config("off"))
+    cluster.import_image()
+    member = cluster[2]
+    member.covey("storage", "volume", "create", "default", "data", "--target", member.name)
+    member.covey("init", "busybox", "web", "--target", member.name, "-c", "backups.target=off",
+                 "-c", "user.state=saved")
+    member.covey("storage", "volume", "attach", "default", "data", "web", "/data")
+    member.covey("backup", "create", "off", "web")
+    member.rest.post("/1.0/instances/web/backups", {"name": "monday"})
+    member.covey("config", "set", "web", "user.state=changed")
+    run_script(cluster, "recover.js")
+
+
+main()
