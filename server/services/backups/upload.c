@@ -40,6 +40,7 @@ static int send_part(const struct upload *upload, json_t *command, json_t *etags
 static int send_parts(const struct upload *upload, json_t *command, json_t *etags, int64_t *size, struct error *err)
 {
     const int64_t since_ms = time_mono_ms();
+    backup_report_progress(upload->op, "upload_backup_progress", 0, since_ms); /* the first part can take minutes */
     for (bool last = false; !last;) {
         if (send_part(upload, command, etags, size, &last, err) != STATUS_OK ||
             check_wanted(upload->op, err) != STATUS_OK) {
