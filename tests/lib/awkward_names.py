@@ -24,7 +24,8 @@ UNCHANGED = re.compile(r"default|none|all|root|eth0|(snap|backup)\d+")
 PLAIN = re.compile(r"[a-z]([a-z0-9-]{0,20}[a-z0-9])?")
 MEMBER = re.compile(r"(?<![\w-])node\d+(?![\w-]|\.\w)")
 SUFFIX = re.compile(rf"{START}(?:(?!{START}).){{0,1200}}?{END}", re.DOTALL)
-QUOTED_CELL = re.compile(rf'(?<![^,\n])"([\w/-]+){SUFFIX.pattern}"(?![^,\n])')
+QUOTED_CELL = re.compile(rf'(?<![^,\n])"(?=[\w/-]*{START})((?:{SUFFIX.pattern}|(?!{START})[\w/-])+)"(?![^,\n])')
+GUEST = re.compile(r"[\w-]+(?=\.lxd\b)")
 DEFAULT_IN_URL = re.compile(rf"\?project=default{SUFFIX.pattern}(&|\\u0026)?", re.DOTALL)
 
 COLLECTIONS = {"instances": "instance", "containers": "instance", "virtual-machines": "instance",
@@ -151,8 +152,10 @@ class Names:
                 return self._source(value, kind)
             return {field: self.document(item, kind if field in ("name", "source") else "", field)
                     if key != "device" or field != "name" else item for field, item in value.items()}
-        if not isinstance(value, str) or key in ("command", "description") or key.startswith("user."):
+        if not isinstance(value, str) or key == "description" or key.startswith("user."):
             return value
+        if key == "command":
+            return GUEST.sub(lambda found: self.name("instance", found.group()), value)
         if key in ("name", "source") and kind:
             return self.name(kind, value, new=True) if key == "name" else self.name(f"{kind}/path", value)
         return self.name(FIELDS[key], value) if key in FIELDS else self.text(value)
@@ -200,7 +203,7 @@ class Names:
         if self.default_project and not COMMANDS_WITHOUT_PROJECT.match(command) and \
                 not any(re.match("--(all-projects|project)", word) for word in head):
             head.insert(0, f"--project={self.default_project}")
-        return head + words[end:], kind.partition("/")[0]
+        return head + self.document(words[end:], "", "command"), kind.partition("/")[0]
 
     def _flags(self, command, words):
         """Returns the words with translated flags, and the positions of the other words."""

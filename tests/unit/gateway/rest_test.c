@@ -1,5 +1,6 @@
 /* REST to gRPC and back: envelopes, routing, fields from path, query, body and headers, connections, limits. */
 #include "world.h"
+#include <pwd.h>
 #include <sys/resource.h>
 
 static void versions_and_server(void **state)
@@ -15,7 +16,7 @@ static void versions_and_server(void **state)
     answer_free(&answer);
     pthread_mutex_lock(&w.lock);
     assert_string_equal(w.caller.protocol, "unix");
-    assert_string_equal(w.caller.username, "root");
+    assert_string_equal(w.caller.username, getpwuid(geteuid())->pw_name);
     assert_string_equal(w.caller.address, "@");
     pthread_mutex_unlock(&w.lock);
 }
