@@ -247,6 +247,8 @@ def check_acls(cluster, one, two, far):
     assert {(entry["src"], entry["dst_port"], entry["action"]) for entry in map(json.loads, entries)} \
         <= {(one.ipv4, "81", "allow"), (one.ipv6, "81", "allow")}, entries
 
+    lxc("config", "device", "set", "two", "eth0", "security.acls.default.egress.action=allow")
+    expect(two, one, two.ipv4, **to_port(89))
     lxc("config", "device", "unset", "two", "eth0", "security.acls")
     expect(one, two, one.ipv4, **to_port(85))
     lxc("network", "peer", "delete", "green", "toblue")
