@@ -94,6 +94,10 @@ static const struct condition_kind kinds[WARNING_KIND_END] = {
                           .fix =
                               "Remove the cause, and wait for the next run. A snapshot or backup by hand also counts.",
                           .severity = WARNING_MODERATE},
+    [WARNING_BACKUP_REHEARSAL] = {.check = "rehearsal",
+                                  .name = "Rehearsal of a backup has failed",
+                                  .fix = "Remove the cause, and run \"covey backup rehearse TARGET {object}\".",
+                                  .severity = WARNING_HIGH},
     [WARNING_RESTORE_UNCONFIRMED] = {.check = "restore-unconfirmed",
                                      .name = "Restore from backups is not confirmed",
                                      .fix = "Make sure that the old cluster is off, and run \"covey backup confirm\".",

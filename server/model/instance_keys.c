@@ -259,6 +259,7 @@ static const struct value_type integer = {VALUE_INTEGER, INVALID_INTEGER, .min =
 static const struct value_type uint32 = {VALUE_INTEGER, INVALID_INTEGER, .max = UINT32_MAX};
 static const struct value_type backup_count = {VALUE_INTEGER, INVALID_INTEGER, .min = 1, .max = 1000};
 static const struct value_type backup_periods = {VALUE_INTEGER, INVALID_INTEGER, .max = 1000};
+static const struct value_type rehearsal_seconds = {VALUE_INTEGER, INVALID_INTEGER, .min = 1, .max = 24 * 3600};
 static const struct value_type replica_count = {VALUE_INTEGER, INVALID_INTEGER, .max = 16};
 static const struct value_type process_limit = {VALUE_INTEGER, INVALID_INTEGER, is_process_limit, .min = -1,
                                                 .max = INT32_MAX};
@@ -314,6 +315,12 @@ static const struct config_key rows[] = {
      "Also keep the last scheduled backup from each of this many months."},
     {"backups.keep.weekly", &backup_periods, "0", KEY_LIVE,
      "Also keep the last scheduled backup from each of this many weeks."},
+    {"backups.rehearsal.command", &command_line, NULL, KEY_LIVE,
+     "Command that must succeed in a rehearsal of the backup, or `none`. Default: an application's health check."},
+    {"backups.rehearsal.schedule", &backup_schedule, NULL, KEY_LIVE,
+     "When to rehearse the newest backup in `backups.target`: an alias such as `@weekly`, or a cron expression."},
+    {"backups.rehearsal.timeout", &rehearsal_seconds, "300", KEY_LIVE,
+     "Seconds after the start within which the check of a rehearsal must pass."},
     {"backups.schedule", &backup_schedule, NULL, KEY_LIVE,
      "When to create backups: an alias such as `@daily`, or a five-field cron expression."},
     {"backups.snapshots", &boolean, "true", KEY_LIVE, "Include the snapshots in scheduled backups."},

@@ -22,6 +22,8 @@ command_function run_backup_list;
 /* backup_settings.c */
 command_function run_backup_target_add, run_backup_target_list, run_backup_target_show, run_backup_target_edit,
     run_backup_target_test, run_backup_target_remove;
+/* backup_decrypt.c, backup_rehearse.c */
+command_function run_backup_decrypt, run_backup_rehearse;
 /* backup.c */
 command_function run_export, run_volume_export, run_import, run_volume_import;
 /* backup_target.c */

@@ -113,3 +113,17 @@
                 "schedules. Make sure first that the old cluster is off.\n"
                 "With --force, the restore ends even if it is incomplete or one of these steps fails.",
  .examples = "covey backup confirm"},
+{"backup rehearse", "", "[<remote>:]<backup-target> <instance>...", 2, -1, "rehearse-command,rehearse-timeout,target",
+ "Prove that the newest backup of an instance starts", run_backup_rehearse,
+ .description = "Restores the backup and its volumes into a temporary instance without networks and host devices, starts "
+                "that instance, checks it, and deletes it. The check is --command, or else backups.rehearsal.command, "
+                "or else an application's health check. The original is not touched.\n"
+                "To rehearse on a schedule, set backups.rehearsal.schedule on instances or profiles.",
+ .examples = "covey backup rehearse offsite web\n"
+             "covey backup rehearse offsite db --command \"pg_isready -q\""},
+{"backup decrypt", "", "<file> <output>", 2, 2, "backup-key-file,backup-key",
+ "Decrypt an archive from a target, without a server", run_backup_decrypt,
+ .description = "The file is a copy of an object whose name ends with .enc. The output is for tar, \"covey import\", "
+                "\"covey storage volume import\" or \"covey admin cluster restore\", and must not exist yet. "
+                "The file - is standard input, and the output - is standard output.",
+ .examples = "covey backup decrypt bucket/KEY web.tar.gz --key-file offsite.key"},

@@ -5,6 +5,7 @@
 #include "server/cluster/cluster.h"
 #include "server/cluster/members.h"
 #include "server/core/base/quota.h"
+#include "server/services/backups/rehearse.h"
 #include "server/services/instances/relocation/stop_order.h"
 #include "server/services/instances/run/halted.h"
 #include "server/services/placement/machine_hosts.h"
@@ -119,13 +120,20 @@ int held_way(struct transfer *transfer, struct held *held, enum evacuation_way *
     const bool alone = cluster_of_one();
     struct sharing sharing = {.autostarts = true};
     struct spec bound;
+    bool temporary = false;
     if (held_is_lost_copy(transfer, held)) {
         *way = EVACUATION_STOP;
         outcomes_explain(&transfer->outcomes, held->instance, "it is the copy that a failover has left behind");
         return STATUS_OK;
     }
-    if (held_without_followers(held, &bound, err) != STATUS_OK) {
+    if (backup_rehearsal_owns(held->instance->project, &temporary, err) != STATUS_OK ||
+        held_without_followers(held, &bound, err) != STATUS_OK) {
         return (int)err->code;
+    }
+    if (temporary) { /* whatever the action is */
+        *way = EVACUATION_FORCE_STOP;
+        outcomes_explain(&transfer->outcomes, held->instance, "it is the temporary copy of a rehearsal");
+        return STATUS_OK;
     }
     *way = evacuation_decide(transfer->mode, alone, &bound, transfer->remote_pools, &blocking);
     if (*way != EVACUATION_MIGRATE) {

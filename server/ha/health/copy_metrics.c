@@ -4,6 +4,7 @@
 #include "server/model/sql_values.h"
 #include "server/model/storage_keys.h"
 #include "server/services/backups/ages.h"
+#include "server/services/backups/rehearse.h"
 #include "server/services/metrics/cluster_families.h"
 #include "server/services/pools/pools.h"
 
@@ -38,6 +39,25 @@ static int add_objects(struct sql_stmt *rows, enum stored_kind kind, struct clus
     return sql_done(rows, err);
 }
 
+static int add_rehearsals(struct sql *sql, struct cluster_samples *samples, struct error *err)
+{
+    bool known = false;
+    const int status = db_schema_has(sql, BACKUP_REHEARSALS_SCHEMA, &known, err);
+    if (status != STATUS_OK || !known) {
+        return status;
+    }
+    struct sql_stmt *rows =
+        sql_query(sql,
+                  "SELECT p.name, i.name, r.succeeded_date FROM backup_rehearsals r"
+                  " JOIN instances i ON i.id = r.instance_id JOIN projects p ON p.id = i.project_id",
+                  "");
+    while (sql_next(rows)) {
+        const char *const labels[CLUSTER_LABELS_MAX] = {sql_text(rows, 0), sql_text(rows, 1)};
+        add_age(samples, METRIC_REHEARSAL_AGE, labels, sql_int(rows, 2));
+    }
+    return sql_done(rows, err);
+}
+
 int copy_metrics_read(struct sql *sql, void *samples, struct error *err)
 {
     /* clang-format off */
@@ -52,7 +72,8 @@ int copy_metrics_read(struct sql *sql, void *samples, struct error *err)
     /* clang-format on */
     add_age(samples, METRIC_DATABASE_COPY_AGE, (const char *const[CLUSTER_LABELS_MAX]){"bucket"},
             backup_newest_stored_ns(STORED_DATABASE, 0));
-    if (add_objects(sql_query(sql, instances, ""), STORED_INSTANCE, samples, err) != STATUS_OK) {
+    if (add_objects(sql_query(sql, instances, ""), STORED_INSTANCE, samples, err) != STATUS_OK ||
+        add_rehearsals(sql, samples, err) != STATUS_OK) {
         return (int)err->code;
     }
     return add_objects(sql_query(sql, volumes, ""), STORED_VOLUME, samples, err);

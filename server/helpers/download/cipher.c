@@ -58,10 +58,15 @@ int cipher_create(const char *keys, const char *salt, const char *name, struct c
     return use_key(keys, bytes, name, out, err);
 }
 
+bool cipher_is_header(const uint8_t header[CIPHER_HEADER_BYTES])
+{
+    return memcmp(header, MAGIC, MAGIC_BYTES) == 0;
+}
+
 int cipher_open(const char *keys, const uint8_t header[CIPHER_HEADER_BYTES], const char *name, struct cipher *out,
                 struct error *err)
 {
-    if (memcmp(header, MAGIC, MAGIC_BYTES) != 0) {
+    if (!cipher_is_header(header)) {
         return error_set(err, STATUS_DATA_LOSS, "The backup is damaged, or encrypted in an unknown format");
     }
     for (size_t at = 0; at < strlen(keys); at += KEY_DIGITS + 1) {

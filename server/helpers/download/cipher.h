@@ -1,5 +1,5 @@
-/* The format of encrypted backups, which docs/guide/backups.md specifies: a header, and chunks in AES-256-GCM. Each
- * chunk can be processed alone, so a file is sent and received in parts. */
+/* The format of encrypted backups, which docs/reference/backup-format.md specifies: a header, and chunks in
+ * AES-256-GCM. Each chunk can be processed alone, so a file is sent and received in parts. */
 #ifndef COVEY_SERVER_HELPERS_DOWNLOAD_CIPHER_H
 #define COVEY_SERVER_HELPERS_DOWNLOAD_CIPHER_H
 
@@ -23,6 +23,7 @@ struct cipher {
 
 /* Uses the first key. `salt` is in hexadecimal, and must never be used for other data. */
 int cipher_create(const char *keys, const char *salt, const char *name, struct cipher *out, struct error *err);
+bool cipher_is_header(const uint8_t header[CIPHER_HEADER_BYTES]);
 /* Uses the key that the header names. FAILED_PRECONDITION if `keys` lacks it. */
 int cipher_open(const char *keys, const uint8_t header[CIPHER_HEADER_BYTES], const char *name, struct cipher *out,
                 struct error *err);

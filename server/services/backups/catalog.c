@@ -4,6 +4,7 @@
 #include "bucket.h"
 
 #include "backups.h"
+#include "rehearse.h"
 #include "server/cluster/backup_identity.h"
 #include "server/core/base/cluster_calls.h"
 #include "server/core/base/project.h"
@@ -192,6 +193,28 @@ static int read_roles(json_t *catalog, struct error *err)
     return STATUS_OK;
 }
 
+/* The other lists are read for each project that remains. */
+static int remove_rehearsals(json_t *catalog, struct error *err)
+{
+    static const struct {
+        const char *list, *project_field;
+    } lists_by_project[] = {{"projects", "name"}, {"instances", "project"}, {"volumes", "project"}};
+    for (size_t i = 0; i < sizeof lists_by_project / sizeof *lists_by_project; i++) {
+        json_t *records = json_object_get(catalog, lists_by_project[i].list);
+        for (size_t k = json_array_size(records); k-- > 0;) {
+            const char *project = backup_text(json_array_get(records, k), lists_by_project[i].project_field);
+            bool temporary = false;
+            if (backup_rehearsal_owns(project, &temporary, err) != STATUS_OK) {
+                return (int)err->code;
+            }
+            if (temporary) {
+                json_array_remove(records, k);
+            }
+        }
+    }
+    return STATUS_OK;
+}
+
 static int build_catalog(json_t *catalog, struct error *err)
 {
     static const struct listed projects = {"projects", "covey.v1.Projects", "ListProjects"};
@@ -200,6 +223,9 @@ static int build_catalog(json_t *catalog, struct error *err)
     int status = daemon_read(the_daemon, DB_LINEARIZABLE, read_rows, catalog, NULL, err);
     if (status == STATUS_OK) {
         status = read_list(&projects, "default", "", json_object_get(catalog, "projects"), err);
+    }
+    if (status == STATUS_OK) {
+        status = remove_rehearsals(catalog, err);
     }
     if (status == STATUS_OK && daemon_clustered(the_daemon)) {
         status = read_list(&groups, "default", "", json_object_get(catalog, "groups"), err);

@@ -3,6 +3,7 @@
 
 #include "former.h"
 #include "proto/core/hint.h"
+#include "rehearse.h"
 #include "server/cluster/members.h"
 #include "server/core/base/project.h"
 #include "server/core/base/timestamp.h"
@@ -474,6 +475,28 @@ static int read_backups(struct search *search, struct error *err)
     return status;
 }
 
+/* Whatever is restored into the project of a rehearsal gets no profiles, networks, host devices or schedules. */
+static int isolate_for_rehearsal(struct recovery *recovery, struct error *err)
+{
+    struct recovery_instance *root = recovery->root;
+    bool temporary = false;
+    const int status = backup_rehearsal_owns(recovery->project, &temporary, err);
+    if (status != STATUS_OK || !temporary) {
+        return status;
+    }
+    if (root != NULL) {
+        root->own = backup_rehearsal_isolate(&root->expanded, recovery->arena);
+        root->expanded = root->own;
+        root->old.was->n_profiles = 0;
+        root->old.was->ephemeral = false;
+        root->old.was->description = "Temporary copy for the rehearsal of a backup";
+    }
+    for (size_t i = 0; i < recovery->volume_count; i++) {
+        backup_rehearsal_isolate_volume(&recovery->volumes[i].import.config, recovery->arena);
+    }
+    return STATUS_OK;
+}
+
 int recovery__choose(struct recovery *recovery, struct error *err)
 {
     const Covey__V1__RecoverBackupRequest *request = recovery->request;
@@ -485,8 +508,9 @@ int recovery__choose(struct recovery *recovery, struct error *err)
     }
     search.before_ms = request->before != NULL ? (before_ns + 999999) / 1000000 : INT64_MAX;
     recovery->bucket.patient = recovery->op != NULL;
-    if (find_requested(&search, err) != STATUS_OK || name_result(&search, err) != STATUS_OK) {
+    if (find_requested(&search, err) != STATUS_OK || name_result(&search, err) != STATUS_OK ||
+        read_backups(&search, err) != STATUS_OK) {
         return (int)err->code;
     }
-    return read_backups(&search, err);
+    return isolate_for_rehearsal(recovery, err);
 }

@@ -1,6 +1,7 @@
 /* Requests the backups that backups.schedule asks for, and keeps the newest backups.keep of those on members. */
 #include "backups.h"
 
+#include "rehearse.h"
 #include "retention.h"
 #include "server/core/base/keys.h"
 #include "server/core/base/restrictions.h"
@@ -245,12 +246,13 @@ void backups_scheduled(void)
     timetable_run(&backup_instance_timetable, now_ns);
     timetable_run(&backup_volume_timetable, now_ns);
     timetable_run(&backup_database_timetable, now_ns);
+    timetable_run(&backup_rehearsal_timetable, now_ns);
 }
 
 static void start_waiting(void)
 {
     static const struct timetable *const timetables[] = {&backup_instance_timetable, &backup_volume_timetable,
-                                                         &backup_database_timetable};
+                                                         &backup_database_timetable, &backup_rehearsal_timetable};
     run_queue_start(timetables, sizeof timetables / sizeof(void *), config_int("backups.concurrency"));
 }
 

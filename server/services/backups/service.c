@@ -2,6 +2,7 @@
 #include "backups.h"
 
 #include "recover.h"
+#include "rehearse.h"
 #include "restic.h"
 #include "server/cluster/noun.h"
 #include "target.h"
@@ -58,6 +59,7 @@ static void bind(struct daemon *daemon)
     restic_maintenance_register();
     restic_watch_register();
     rpc_bind("covey.v1.BackupRepositories", of_repositories, sizeof of_repositories / sizeof *of_repositories, NULL);
+    backup_rehearsals_bind();
     rpc_bind("covey.v1.BackupTargets", of_targets, sizeof of_targets / sizeof *of_targets, NULL);
     rpc_bind("covey.v1.Backups", bindings, sizeof bindings / sizeof *bindings, NULL);
     rpc_bind("covey.internal.v1.Backups", between_members, sizeof between_members / sizeof *between_members, NULL);

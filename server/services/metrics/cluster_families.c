@@ -103,6 +103,11 @@ static const struct {
                                   "gauge",
                                   {"copy"},
                                   "Age of the database's newest backup in a bucket; absent without one. Leader only."},
+    [METRIC_REHEARSAL_AGE] = {"rehearsal_age_seconds",
+                              "gauge",
+                              {"project", "name"},
+                              "Time since a backup of an instance was last restored and checked successfully; absent "
+                              "if that never happened. Leader only."},
 };
 
 /* Writes a line up to its value. `bound` is that of a histogram's bucket, or NULL. */

@@ -1,4 +1,5 @@
 /* Creating, changing, renaming and deleting projects. Handlers run on the leader. */
+#include "insert.h"
 #include "projects.h"
 #include "proto/core/hint.h"
 #include "proto/core/url.h"
@@ -149,24 +150,30 @@ static void emit_event(struct rpc_call *call, const char *action, const char *na
 
 /* ---- create ---- */
 
-static int create_write(struct sql *sql, void *ud, struct buf *result, struct error *err)
+int project_insert(struct sql *sql, const char *name, const char *description, const struct settings *config,
+                   int64_t *id, struct error *err)
 {
-    const struct project_change *in = ud;
     static const struct settings none;
     int status =
-        sql_exec(sql, err, "INSERT INTO projects (name, description) VALUES (?1, ?2)", "ss", in->name, in->description);
+        sql_exec(sql, err, "INSERT INTO projects (name, description) VALUES (?1, ?2)", "ss", name, description);
     if (status == STATUS_ALREADY_EXISTS) {
-        return error_set(err, STATUS_ALREADY_EXISTS, "Project \"%s\" already exists", in->name);
+        return error_set(err, STATUS_ALREADY_EXISTS, "Project \"%s\" already exists", name);
     }
     if (status != STATUS_OK) {
         return status;
     }
-    int64_t id = sql_last_id(sql);
-    if (store_config(sql, id, &none, &in->config, err) != STATUS_OK) {
+    *id = sql_last_id(sql);
+    if (store_config(sql, *id, &none, config, err) != STATUS_OK) {
         return (int)err->code;
     }
-    return projects__feature(&in->config, "features.profiles", false) ? add_default_profile(sql, id, in->name, err)
-                                                                      : STATUS_OK;
+    return projects__feature(config, "features.profiles", false) ? add_default_profile(sql, *id, name, err) : STATUS_OK;
+}
+
+static int create_write(struct sql *sql, void *ud, struct buf *result, struct error *err)
+{
+    const struct project_change *in = ud;
+    int64_t id = 0;
+    return project_insert(sql, in->name, in->description, &in->config, &id, err);
 }
 
 static void emit_created(struct rpc_call *call, const void *ud, const struct buf *result)

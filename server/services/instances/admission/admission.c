@@ -81,6 +81,10 @@ static int check_keys_known(struct sql *sql, const struct settings *before, cons
             settings_get(before, key) == NULL && volume_require_level(sql, COVEY_API_APPLICATIONS, err) != STATUS_OK) {
             return error_prefix(err, "Cannot set %s yet", key);
         }
+        if (str_prefix(key, "backups.rehearsal.") && settings_get(before, key) == NULL &&
+            volume_require_level(sql, COVEY_API_0_3, err) != STATUS_OK) {
+            return error_prefix(err, "Cannot set %s yet", key);
+        }
     }
     for (size_t i = 0; i < sizeof newer / sizeof *newer; i++) {
         if (settings_get(after, newer[i].key) != NULL && settings_get(before, newer[i].key) == NULL &&

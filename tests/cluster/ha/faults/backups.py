@@ -10,3 +10,15 @@ def backups_do_not_run(cluster):
     member.covey("config", "set", "backups.database.target=", 'backups.unconfirmed_restore={"complete": true}')
     for problem in (yield (Finding("restore-unconfirmed", "paused"),)):
         run_fix(member, problem)
+
+
+@fault("rehearsal")
+def backup_cannot_be_restored(cluster):
+    """tests/cluster/recovery/rehearsals.py has the success that ends this condition."""
+    member = cluster[1]
+    member.covey("init", "--empty", "unproven")
+    member.covey("config", "set", f"backups.target.gone.directory={member.dir}/absent")
+    assert member.covey("backup", "rehearse", "gone", "unproven", check=False).returncode == 1
+    yield Finding("rehearsal", "unproven", "covey backup rehearse", url="/1.0/instances/unproven")
+    member.covey("delete", "unproven")
+    member.covey("config", "unset", "backups.target.gone.directory")

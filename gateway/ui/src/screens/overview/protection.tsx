@@ -13,7 +13,7 @@ import { repeat, useStore } from "../../data/store";
 
 const POLL_MS = 30_000;
 const ROWS_FIRST = 10;
-const METRIC = /^covey_(?:(volume|database)_)?(replica|backup|copy)_age_seconds\{(.*)\} (\S+)$/gm;
+const METRIC = /^covey_(?:(volume|database)_)?(replica|backup|copy|rehearsal)_age_seconds\{(.*)\} (\S+)$/gm;
 const COPIES: Record<string, string> = {
   replica: "Replica",
   bucket: "Backup in a bucket",
@@ -26,6 +26,8 @@ interface Age {
   labels: Record<string, string>;
   /** Infinity if such a copy is wanted, but there is none. */
   seconds: number;
+  /** The time since a rehearsal last restored such a copy, if one has. */
+  restoredSeconds?: number;
 }
 
 function parseLabels(text: string): Record<string, string> {
@@ -40,15 +42,19 @@ function parseLabels(text: string): Record<string, string> {
 /** Only the `copy` metrics say what exists. The others say what is wanted, and have a value also without a copy. */
 function parseAges(text: string): Age[] {
   const ages = new Map<string, Age>();
+  const restored = new Map<string, number>();
   for (const [, kind = "instance", metric, labelText = "", value] of text.matchAll(METRIC)) {
     const labels = parseLabels(labelText);
     const copy = labels.copy ?? (metric === "replica" ? "replica" : "bucket");
     const key = JSON.stringify([kind, copy, labels.project, labels.pool, labels.name, labels.member]);
+    if (metric === "rehearsal") {
+      restored.set(key, Number(value));
+    }
     if (copy in COPIES && (metric === "copy" || !ages.has(key))) {
       ages.set(key, { kind, copy, labels, seconds: metric === "copy" ? Number(value) : Infinity });
     }
   }
-  return [...ages.values()];
+  return [...ages].map(([key, age]) => ({ ...age, restoredSeconds: restored.get(key) }));
 }
 
 function useAges(): Resource<Age[]> {
@@ -85,6 +91,13 @@ function ageText({ copy, seconds }: Age): string {
   return copy === "replica" ? "None is usable" : "None";
 }
 
+function restoredText({ kind, copy, restoredSeconds }: Age): string {
+  if (kind !== "instance" || copy !== "bucket") {
+    return "";
+  }
+  return restoredSeconds === undefined ? "Never" : `${formatDuration(restoredSeconds)} ago`;
+}
+
 function Ages({ ages }: { ages: Age[] }): JSX.Element {
   const [limit, setLimit] = useState(ROWS_FIRST);
   const covered = new Set(
@@ -106,6 +119,7 @@ function Ages({ ages }: { ages: Age[] }): JSX.Element {
           ["Project", (age) => age.labels.project],
           ["Copy", (age) => COPIES[age.copy]],
           ["Age of the newest", ageText],
+          ["Last restored", restoredText],
         ]}
       />
       {ages.length > limit && <button onClick={() => setLimit(10 * limit)}>Show more ({ages.length - limit})</button>}

@@ -1,0 +1,27 @@
+/* Rehearsals of backups (docs/guide/rehearsals.md), as other code sees them. Each restores into a temporary project, so
+ * whatever that project contains is temporary. */
+#ifndef COVEY_SERVER_BACKUPS_REHEARSE_H
+#define COVEY_SERVER_BACKUPS_REHEARSE_H
+
+#include "server/core/base/settings.h"
+#include "server/core/scheduler/timetable.h"
+
+enum { BACKUP_REHEARSALS_SCHEMA = 40 };
+
+/* ---- rehearse_project.c ---- */
+/* Whether this is the temporary project of a rehearsal, which may have been deleted just now. May block. */
+int backup_rehearsal_owns(const char *project, bool *temporary, struct error *err);
+
+/* ---- rehearse_isolation.c: pure ---- */
+/* Returns the settings of the temporary instance, which has no profiles, from the expanded ones in a backup. */
+struct spec backup_rehearsal_isolate(const struct spec *expanded, struct arena *arena);
+/* Removes the schedules from the configuration of a temporary volume. */
+void backup_rehearsal_isolate_volume(struct settings *config, struct arena *arena);
+
+/* ---- rehearse_schedule.c ---- */
+extern struct timetable backup_rehearsal_timetable;
+
+/* ---- rehearse.c: at start ---- */
+void backup_rehearsals_bind(void);
+
+#endif
