@@ -332,10 +332,12 @@ static int make_like(struct pull *in, struct error *err)
                                            .delta_of = is_delta ? in->like : NULL, .delta_scope = COPY_MIRROR};
     const int status = in->spec ? instances__make_beside(in->host, in->spec, &content, err)
                                 : volumes__receive(in->host, in->volume, &content, err);
-    if (status != STATUS_OK || !is_delta)
+    if (status != STATUS_OK || !in->streamed.keep_base) /* an interrupted request may have left a delta */
         return status;
     char *path = xasprintf("%.*s/%s", (int)(strrchr(in->like, '/') - in->like), in->like, in->spec ? in->spec->volume : in->volume->id);
     const int completed = deltas__complete(path, err);
+    if (completed != STATUS_OK) /* a whole copy would take it for its result */
+        volumes__drop(in->host, path, ERROR_IGNORED);
     free(path);
     return completed;
 }
@@ -580,9 +582,10 @@ static int pull_volume(struct host *host, const Covey__Internal__V1__PullVolumeR
         return error_set(err, STATUS_INVALID_ARGUMENT, "Request has no source or no target");
     struct opened_volume target; /* a move takes over the snapshots of a replica */
     const bool exists = !volume__locate(host, request->target, &target, ERROR_IGNORED) && !target.pool.driver->shared && !volume__is_root(request->target) && access(target.path, F_OK) == 0;
+    const int completed = exists && request->keep_base ? deltas__complete(target.path, err) : STATUS_OK; /* after an interrupted request */
     volume__close(&target);
     if (exists)
-        return STATUS_OK;
+        return completed;
     in.address = request->address;
     in.source = request->source;
     if (request->like)
