@@ -176,6 +176,7 @@ def check_backups(one, two, name, history, pool):
         two.covey("import", str(backup), "restored")
         check_copy(two, "restored", history)
         one.covey("delete", "restored")
+    assert " backup.unshared " not in two.log_tail(10000)
 
 
 def check_publishing(member, name, state):
