@@ -278,7 +278,7 @@ def nesting():
 
 
 @scenario(1200)
-def ci_application_like_runc():
+def application_like_runc():
     in_machine(USER_MODE, "env", "COVEY_TEST_HOST=real", f"PYTHONPATH={ROOT}/tests/lib", sys.executable, "-B",
                os.path.join(ROOT, "tests", "compat", "like_runc.py"))
 
