@@ -30,7 +30,7 @@ def create_pool(cluster, driver, thick):
     rest = cluster[1].rest
     for member in cluster:
         config = {"size": "1GiB", NAME_KEYS[driver]: f"own-{member.name}"} if driver in NAME_KEYS else {}
-        config |= {"size": "184MiB"} if thick else {}
+        config |= {"size": "316MiB"} if thick else {}  # the pool's directory takes 128 MiB
         rest.post(f"/1.0/storage-pools?target={member.name}", {"name": "own", "driver": driver, "config": config})
     config = {"volume.size": "64MiB"} | ({"ceph.osd.pg_num": "8"} if driver == "ceph" else {})
     config |= {"lvm.use_thinpool": "false"} if thick else {}

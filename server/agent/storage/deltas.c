@@ -1,5 +1,5 @@
-/* See deltas.h. A delta is a plain directory on every driver. It has the segments that `record-changes` has written,
- * each of which may be applied again after an interruption. Its base has one marker for each delta. */
+/* See deltas.h. A delta has the segments that `record-changes` has written, each of which may be applied again after
+ * an interruption. Its base has one marker for each delta. */
 #include "deltas.h"
 
 #include "idmaps.h"
@@ -97,6 +97,11 @@ bool deltas__is_delta(const char *path)
     return has_file(path, RECORD);
 }
 
+char *deltas__segment_directory(const char *path)
+{
+    return xasprintf("%s%s", path, has_file(path, "rootfs") ? "/rootfs" : "");
+}
+
 bool deltas__are_needed(struct host *host, const PoolSpec *spec, const char *base)
 {
     struct pool pool;
@@ -124,6 +129,17 @@ static int write_marks(const struct volume_plan *plan, const char *folder, int64
     return written ? STATUS_OK : (int)err->code;
 }
 
+/* The directory of a pool with sized volumes is small, so the segments get a volume. The instance's other volumes may
+ * need deltas too. */
+static int create_directory(const struct pool *pool, const char *folder, struct error *err)
+{
+    int64_t used = 0, total = 0;
+    if (pool->driver->sized && pool->driver->space(pool, &used, &total, err) != STATUS_OK) {
+        return (int)err->code;
+    }
+    return pool->driver->volume_make(pool, folder, (total - used) / 2, err);
+}
+
 int deltas__begin(const struct volume_plan *plan, const char *folder, int64_t limit, struct error *err)
 {
     const char *base = plan->content->delta_of;
@@ -133,7 +149,7 @@ int deltas__begin(const struct volume_plan *plan, const char *folder, int64_t li
     }
     /* A resize can fail for lack of space, so it must not wait for the merge. */
     if ((plan->pool->driver->sized && volumes__set_limit(plan->pool, base, limit, err) != STATUS_OK) ||
-        pool_dir__create_volume(folder, err) != STATUS_OK) {
+        create_directory(plan->pool, folder, err) != STATUS_OK) {
         return (int)err->code;
     }
     log_info("volume.delta", "volume=%s base=%s", id_of(plan->path), id_of(base));
@@ -165,7 +181,8 @@ int deltas__complete(const char *path, struct error *err)
 
 /* ---- merging ---- */
 
-static int apply_segment(struct host *host, const struct delta *delta, const char *segment, struct error *err)
+static int apply_segment(struct host *host, const struct delta *delta, const char *directory, const char *segment,
+                         struct error *err)
 {
     struct id_ranges ids = {0};
     if (delta->scope == COPY_MAPPED && id_ranges_of_volume(delta->base, host->map.size, &ids, err) != STATUS_OK) {
@@ -181,17 +198,19 @@ static int apply_segment(struct host *host, const struct delta *delta, const cha
     if (remove_file(segment, err) != STATUS_OK) {
         return (int)err->code;
     }
-    return host__sync_dir(delta->path, err); /* it must not be applied again after a later segment */
+    return host__sync_dir(directory, err); /* it must not be applied again after a later segment */
 }
 
 static int apply_segments(struct host *host, struct delta *delta, struct error *err)
 {
     char **segments = NULL;
     size_t count = 0;
-    int status = list_files(delta->path, VOLUME_MARKS COPY_SEGMENT_PREFIX, &segments, &count, &delta->arena, err);
+    char *directory = deltas__segment_directory(delta->path);
+    int status = list_files(directory, VOLUME_MARKS COPY_SEGMENT_PREFIX, &segments, &count, &delta->arena, err);
     for (size_t i = 0; i < count && status == STATUS_OK; i++) {
-        status = apply_segment(host, delta, segments[i], err);
+        status = apply_segment(host, delta, directory, segments[i], err);
     }
+    free(directory);
     return status;
 }
 
@@ -263,6 +282,9 @@ static int merge_locked(const struct pool *pool, const char *path, struct error 
 int deltas__merge(const struct pool *pool, const char *path, struct error *err)
 {
     struct path_lock lock;
+    if (pool->driver->volume_mount != NULL && pool->driver->volume_mount(path, err) != STATUS_OK) {
+        return (int)err->code;
+    }
     path_lock__take(&lock, path);
     const int status = merge_locked(pool, path, err);
     path_lock__release(&lock);

@@ -10,6 +10,8 @@
 /* Whether the volume that replaces `base`, which is mounted, must be a delta. */
 bool deltas__are_needed(struct host *host, const PoolSpec *spec, const char *base);
 bool deltas__is_delta(const char *path);
+/* Returns the directory for the segments of a delta. The caller frees it. */
+char *deltas__segment_directory(const char *path);
 
 /* For volumes__make(): creates `folder` as a delta without changes. `limit` is that of the merged volume, or 0. */
 int deltas__begin(const struct volume_plan *plan, const char *folder, int64_t limit, struct error *err);

@@ -623,8 +623,8 @@ int volumes__find(const struct pool *pool, const char *path, enum volume_need ne
     if (need != VOLUME_DIRECTORY && access(path, F_OK) < 0 && pool__there(pool, err) != STATUS_OK) {
         return (int)err->code;
     }
-    if (!pool__clones(pool) && deltas__is_delta(path)) {
-        return need == VOLUME_FILES ? deltas__merge(pool, path, err) : STATUS_OK;
+    if (need == VOLUME_FILES && !pool__clones(pool) && deltas__is_delta(path)) {
+        return deltas__merge(pool, path, err);
     }
     int status = driver->volume_find != NULL ? driver->volume_find(pool, path, &why) : STATUS_OK;
     if (status == STATUS_OK && need != VOLUME_DIRECTORY && driver->volume_mount != NULL) {

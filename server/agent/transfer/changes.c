@@ -10,6 +10,7 @@
 #include <errno.h>
 #include <fcntl.h>
 #include <inttypes.h>
+#include <stdlib.h>
 #include <unistd.h>
 
 /* Helpers inherit no descriptors, so they open them by path. -1 gives "". */
@@ -86,8 +87,12 @@ static const char *apply_command(const struct change_target *target)
 /* NULL if a path is not UTF-8. */
 static json_t *apply_arguments(const struct change_target *target)
 {
-    return json_pack("{s:s, s:i, s:o, s:b, s:s*}", "target", target->folder, "scope", (int)target->scope, "ids",
-                     id_ranges_json(&target->ids), "empty", (int)(target->manifest < 0), "manifest", target->next);
+    char *segments = deltas__is_delta(target->folder) ? deltas__segment_directory(target->folder) : NULL;
+    json_t *arguments = json_pack("{s:s, s:i, s:o, s:b, s:s*}", "target", segments != NULL ? segments : target->folder,
+                                  "scope", (int)target->scope, "ids", id_ranges_json(&target->ids), "empty",
+                                  (int)(target->manifest < 0), "manifest", target->next);
+    free(segments);
+    return arguments;
 }
 
 /* Takes `arguments` and `stream`. */

@@ -126,6 +126,14 @@ const char *helper__entry_path(const char *path, char *out, size_t size, struct 
     return out;
 }
 
+/* The directory of a thick LVM pool is smaller than the reserve, and holds none of a volume's files. */
+static bool is_only_mount_point(const struct statvfs *fs)
+{
+    struct stat top, root;
+    return (int64_t)(fs->f_blocks * fs->f_frsize) <= FREE_BYTES_MIN && stat("/", &top) == 0 &&
+           lstat("/rootfs", &root) == 0 && top.st_dev != root.st_dev;
+}
+
 int helper__check_space(int64_t *unchecked, int64_t more, struct error *err)
 {
     struct statvfs fs;
@@ -133,7 +141,7 @@ int helper__check_space(int64_t *unchecked, int64_t more, struct error *err)
     if (*unchecked < FREE_CHECK_BYTES)
         return STATUS_OK;
     *unchecked = 0;
-    if (statvfs("/", &fs) == 0 && (int64_t)fs.f_bavail * (int64_t)fs.f_frsize < FREE_BYTES_MIN)
+    if (statvfs("/", &fs) == 0 && (int64_t)fs.f_bavail * (int64_t)fs.f_frsize < FREE_BYTES_MIN && !is_only_mount_point(&fs))
         return error_set(err, STATUS_RESOURCE_EXHAUSTED, "No space left for the instance's files");
     helper__start_writeback(open("/", O_RDONLY | O_DIRECTORY | O_CLOEXEC));
     return STATUS_OK;
