@@ -25,7 +25,7 @@ static struct {
 static char *search_program(struct stat *file)
 {
     const char *given = getenv("COVEY_RESTIC");
-    if (!str_empty(given)) {
+    if (given != NULL && *given != '\0') {
         return stat(given, file) == 0 ? xstrdup(given) : NULL;
     }
     for (const char *at = HOST_TOOLS_PATH; *at != '\0'; at += strspn(at, ":")) {

@@ -71,10 +71,10 @@ bool restic_is_due(const struct bucket *bucket, enum restic_task task, int64_t s
 const char *restic_describe_damage(const struct restic_survey *repositories, size_t count, struct arena *arena);
 
 /* ---- restic_watch.c: on the leader ---- */
-/* Waits until no other task runs on the target. After success, call restic_watch_end(). */
-int restic_watch_begin(struct op *op, const char *target, struct error *err);
-/* `failure` is NULL after a success. That of a scheduled task becomes a condition. Never blocks. */
-void restic_watch_end(const char *target, enum restic_task task, bool scheduled, const struct error *failure);
+/* Waits until no other task runs on the named target. After success, call restic_watch_end(). */
+int restic_watch_begin(struct op *op, const char *name, struct error *err);
+/* `failure` counts unless `status` is STATUS_OK. That of a scheduled task becomes a condition. Never blocks. */
+void restic_watch_end(const char *name, enum restic_task task, bool scheduled, int status, const struct error *failure);
 /* Never blocks. */
 void restic_watch_deletion(void);
 

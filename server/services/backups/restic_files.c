@@ -135,7 +135,7 @@ static int list_directory(struct reading *in, const Covey__V1__ListBackupFilesRe
 int list_backup_files(struct rpc_call *call, const Covey__V1__ListBackupFilesRequest *request,
                       Covey__V1__ListBackupFilesResponse **response, struct error *err, void *ud)
 {
-    struct reading in = {.call = call};
+    struct reading in = {.call = call, .path = "", .name = ""};
     const int status = list_directory(&in, request, response, err);
     restic_upload_close(&in.backup);
     return status;
@@ -169,7 +169,7 @@ static int send_file(struct reading *in, const Covey__V1__PullBackupFileRequest 
     if (list_entries(in, true, "", &found, err) != STATUS_OK) {
         return (int)err->code;
     }
-    if (found->n_files == 0) {
+    if (found == NULL || found->n_files == 0) {
         return error_set(err, STATUS_NOT_FOUND, "The backup has no file \"%.200s\"", request->path);
     }
     const Covey__V1__BackupFile *file = found->files[0];
@@ -201,7 +201,7 @@ static int send_file(struct reading *in, const Covey__V1__PullBackupFileRequest 
 int pull_backup_file(struct rpc_call *call, const Covey__V1__PullBackupFileRequest *request,
                      Covey__V1__ExportImageResponse **response, struct error *err, void *ud)
 {
-    struct reading in = {.call = call};
+    struct reading in = {.call = call, .path = "", .name = ""};
     const int status = send_file(&in, request, err);
     restic_upload_close(&in.backup);
     return status;

@@ -321,7 +321,7 @@ static int run_task(struct op *op, enum restic_task task, const ProtobufCMessage
     }
     in.bucket.patient = true;
     const int status = maintain_target(&in, err);
-    restic_watch_end(target, task, in.scheduled, status != STATUS_OK ? err : NULL);
+    restic_watch_end(target, task, in.scheduled, status, err);
     return task == RESTIC_VERIFY ? report_damage(&in, status, err) : status;
 }
 

@@ -86,14 +86,14 @@ int restic_watch_begin(struct op *op, const char *name, struct error *err)
     return STATUS_OK;
 }
 
-void restic_watch_end(const char *name, enum restic_task task, bool scheduled, const struct error *failure)
+void restic_watch_end(const char *name, enum restic_task task, bool scheduled, int status, const struct error *failure)
 {
     pthread_mutex_lock(&lock.mutex);
     struct target *target = target_named(name);
     struct task *ended = &target->tasks[task];
     target->busy = false;
     target->changed = true;
-    if (failure == NULL) {
+    if (status == STATUS_OK) {
         ended->not_before_ms = 0;
         *ended->failure = '\0';
     } else if (scheduled && failure->code != STATUS_UNKNOWN && !failure->not_leader) {

@@ -261,7 +261,7 @@ def restic_restores_a_new_cluster():
     member.covey("backup", "recover", "off", "c1", "--in-place", seconds=SECONDS)
     member.covey("stop", "--force", "c1")
     assert_restored(deleted[0], f"{root_of(member, 'c1', 'deleted')}/root/files")
-    fresh = Cluster(0, formed=False).add().bootstrap(directory_config())
+    fresh = cluster.add().bootstrap(directory_config())
     fresh.covey("storage", "create", "own", "dir")
     fresh.covey("backup", "restore", "off", seconds=SECONDS)
     for one in (member, fresh):
