@@ -86,6 +86,19 @@ int run_queue_claim(struct sql *sql, const struct caller *caller, const struct t
                     "sis", timetable->key_prefix, object, operation);
 }
 
+int run_queue_repeated_minute(struct sql *sql, const char *operation, int64_t *minute, struct error *err)
+{
+    bool known = false;
+    *minute = 0;
+    const int status = db_schema_has(sql, SCHEMA_STEP, &known, err);
+    if (status != STATUS_OK || !known) {
+        return status;
+    }
+    return sql_get_int(sql, minute, err,
+                       "SELECT coalesce(max(minute), 0) FROM scheduled_runs WHERE operation = ?1 AND failures > 0", "s",
+                       operation);
+}
+
 /* A run that is already waiting for a later scheduled time takes the place of the repetition. */
 static int release_run(struct sql *sql, const char *operation, bool repeat, struct error *err)
 {

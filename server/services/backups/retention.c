@@ -4,7 +4,10 @@
 #include "former.h"
 #include "server/core/base/keys.h"
 #include "server/core/base/local_time.h"
+#include "server/core/scheduler/run_queue.h"
 #include <string.h>
+
+enum { MS_PER_MINUTE = 60 * 1000 };
 
 /* ---- the keys ---- */
 
@@ -124,6 +127,29 @@ static bool keeps_all(const struct candidates *list)
     return true;
 }
 
+struct repetition {
+    struct op *op;
+    int64_t minute;
+};
+
+static int read_repetition(struct sql *sql, void *ud, struct error *err)
+{
+    struct repetition *in = ud;
+    return run_queue_repeated_minute(sql, op_uuid(in->op), &in->minute, err);
+}
+
+/* Each attempt of a failing instance stores its volumes again. Those backups replace each other instead of displacing
+ * the volume's earlier ones. Sets *since_ms to the time at which they begin; without any, to that of `fresh`. */
+static int find_attempts(struct op *op, const struct stored_name *fresh, int64_t *since_ms, struct error *err)
+{
+    struct repetition in = {.op = op};
+    const int status =
+        fresh->kind == STORED_VOLUME ? daemon_read(the_daemon, DB_LOCAL, read_repetition, &in, NULL, err) : STATUS_OK;
+    const int64_t scheduled_ms = in.minute * MS_PER_MINUTE;
+    *since_ms = scheduled_ms > 0 && scheduled_ms < fresh->created_ms ? scheduled_ms : fresh->created_ms;
+    return status;
+}
+
 int retention_apply(struct op *op, const struct bucket *bucket, const struct stored_name *fresh,
                     const struct retention *keep, struct error *err)
 {
@@ -131,8 +157,10 @@ int retention_apply(struct op *op, const struct bucket *bucket, const struct sto
     struct bucket patient = *bucket;
     struct stored *stored = NULL;
     size_t count = 0;
+    int64_t attempts_ms = 0;
     patient.patient = true;
-    if (former_list_all(&patient, stored_directory(fresh, arena), arena, &stored, &count, err) != STATUS_OK) {
+    if (find_attempts(op, fresh, &attempts_ms, err) != STATUS_OK ||
+        former_list_all(&patient, stored_directory(fresh, arena), arena, &stored, &count, err) != STATUS_OK) {
         return (int)err->code;
     }
     struct candidates list = {0};
@@ -140,12 +168,19 @@ int retention_apply(struct op *op, const struct bucket *bucket, const struct sto
     add_candidate(&list, fresh->created_ms, arena);
     /* Newer backups neither count nor are deleted, so two overlapping runs cannot delete each other's. */
     for (size_t i = count; i-- > 0;) {
-        if (stored_competes(fresh, &stored[i].name) && stored[i].name.created_ms < fresh->created_ms) {
+        if (stored_competes(fresh, &stored[i].name) && stored[i].name.created_ms < attempts_ms) {
             older[list.count] = &stored[i];
             add_candidate(&list, stored[i].name.created_ms, arena);
         }
     }
     retention_select(keep, list.times, list.count);
+    for (size_t i = 0; i < count; i++) { /* only an instance's backup can keep those of earlier attempts */
+        const struct stored_name *name = &stored[i].name;
+        if (stored_competes(fresh, name) && name->created_ms >= attempts_ms && name->created_ms < fresh->created_ms) {
+            older[list.count] = &stored[i];
+            add_candidate(&list, name->created_ms, arena);
+        }
+    }
     if (fresh->kind == STORED_VOLUME && !keeps_all(&list) &&
         keep_sets(&patient, fresh, &list, arena, err) != STATUS_OK) {
         return (int)err->code;
