@@ -83,7 +83,7 @@ SERVER = {
     **each(("default/server", "default", "default/nonesuch"), "storage.backups_volume storage.images_volume"),
     **each(("off", "a/b"), "backups.database.target backups.target.off.bucket backups.target.off.access_key "
                            "backups.target.off.region"),
-    **each(("7", "seven"), "backups.database.keep backups.target.off.grace_period"),
+    **each(("7", "seven"), "backups.concurrency backups.database.keep backups.target.off.grace_period"),
     **each(("7", "seven"), "backups.database.keep.daily backups.database.keep.weekly backups.database.keep.monthly "
                            "backups.target.off.verify_percent"),
     **each(("@weekly", "sometimes"), "backups.target.off.prune_schedule backups.target.off.verify_schedule"),
@@ -142,7 +142,7 @@ PROFILE = {
                  "security.syscalls.intercept.mknod security.syscalls.intercept.mount "
                  "security.syscalls.intercept.mount.shift security.syscalls.intercept.sched_setscheduler "
                  "security.syscalls.intercept.setxattr security.syscalls.intercept.sysinfo snapshots.schedule.stopped "
-                 "volumes.follow"),
+                 "volumes.follow backups.freeze backups.snapshots security.protection.state"),
     **each(NUMBER, "boot.autostart.priority boot.stop.priority backups.keep replica.members"),
     **each(("7", "seven", "0", "-1"), "boot.autostart.delay"),
     **each(("30", "seven", "0", "-1"), "boot.host_shutdown_timeout"),
@@ -251,7 +251,7 @@ PROJECT = {
 }
 
 VOLUME = {
-    **each(BOOL, "security.shifted security.unmapped"),
+    **each(BOOL, "security.shifted security.unmapped backups.snapshots"),
     "backups.keep": ("7", "0"),
     "backups.schedule": ("@daily", "@startup"),
     **each(("700", "some"), "initial.gid initial.mode initial.uid"),

@@ -52,11 +52,11 @@ DIFFERENCES = {
     "Additional keys": (COVEY_ONLY, [
         r"server (cluster\.healing_threshold|core\.timezone|instances\.[\w.]+)=(?s:.*)",
         r"server cluster\.(evacuation_parallelism|healing_restore_delay|shutdown_\w+)=.*",
-        r"(server backups\.(database\.|target\.|unconfirmed_restore)|volume backups\.).*",
+        r"(server backups\.(concurrency|database\.|target\.|unconfirmed_restore)|volume backups\.).*",
         r"profile (backups\.|placement\.|replica\.|volumes\.|boot\.autorestart|boot\.host_shutdown_action).*",
         r"profile security\.syscalls\.intercept\.sysinfo=.*",
         r"server (acme\.|audit\.|oidc\.|images\.max_unpacked_size|vm\.).*",
-        r"profile (healthcheck\.|oci\.|security\.csm).*",
+        r"profile (healthcheck\.|oci\.|security\.csm|security\.protection\.state).*",
         r"project restricted\.images\.servers=.*",
         r"(volume |pool volume\.)initial\..*",
         r"disk io\.(bus|cache)=.*",
