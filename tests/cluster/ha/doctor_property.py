@@ -3,9 +3,13 @@ the directory `faults`, and tests/lib/faults.py explains how to add one. Each sc
 its faults share."""
 import re
 
+from background import speed_up
+from clock import Clock
 from faults import load_faults, run_faults
-from harness import ROOT, main, test
+from harness import ROOT, Cluster, main, test
 from host_cluster import HostCluster
+from restic_program import use_restic
+from restic_targets import directory_config
 
 
 @test(1200)
@@ -17,6 +21,22 @@ def doctor_names_faults_of_a_cluster():
         cluster.import_image()
         return cluster
     run_faults("cluster", create)
+
+
+@test(600)
+def restic_faults_are_named_by_the_doctor():
+    """The lab "restic": one member with the target `off`, and its wall clock as `cluster.clock`."""
+    def create():
+        cluster = Cluster(0, formed=False)
+        cluster.clock = Clock()
+        member = cluster.add(start=False)
+        member.extra_environment["COVEY_TEST_CLOCK_OFFSET_S"] = f"@{cluster.clock.path}"
+        member.start()
+        cluster.form(config=directory_config())
+        return cluster
+    use_restic()
+    speed_up(10)
+    run_faults("restic", create)
 
 
 def read(path):

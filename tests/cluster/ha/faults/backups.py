@@ -1,5 +1,8 @@
 """Faults of backups to S3. tests/cluster/transfer/s3_backups.py has those that need a bucket."""
+import pathlib
+
 from faults import Finding, fault, run_fix
+from restic_targets import back_up, configure, query, repository
 
 
 @fault("backup", "restore-unconfirmed")
@@ -22,3 +25,24 @@ def backup_cannot_be_restored(cluster):
     yield Finding("rehearsal", "unproven", "covey backup rehearse", url="/1.0/instances/unproven")
     member.covey("delete", "unproven")
     member.covey("config", "unset", "backups.target.gone.directory")
+
+
+@fault("backup-damage", "backup-maintenance", lab="restic")
+def repository_is_damaged_or_missing(cluster):
+    member = cluster[1]
+    member.covey("storage", "volume", "create", "default", "v")
+    key = back_up(member, "/1.0/storage-pools/default/volumes/custom/v")
+    top = repository()
+    snapshot, = pathlib.Path(top, "snapshots").iterdir()
+    snapshot.unlink()
+    assert member.covey("backup", "verify", "off", check=False).returncode == 1
+    yield Finding("backup-damage", key, "covey backup verify")
+    member.rest.delete(query("backups", key))
+    yield
+    away = top.rename(top.with_name("away"))
+    configure(member, prune_schedule="0 * * * *")
+    cluster.clock.next_hour()
+    yield Finding("backup-maintenance", "pruning", "has failed")
+    away.rename(top)
+    member.covey("backup", "prune", "off")
+    member.covey("storage", "volume", "delete", "default", "v")
