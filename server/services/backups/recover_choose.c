@@ -512,5 +512,10 @@ int recovery__choose(struct recovery *recovery, struct error *err)
         read_backups(&search, err) != STATUS_OK) {
         return (int)err->code;
     }
+    if (!str_empty(request->source) && str_empty(request->cluster) &&
+        !same_cluster(&recovery->backup->name, &search.wanted)) {
+        recovery__note(recovery, "This cluster has no such backup, so that of cluster %s is used",
+                       recovery->backup->name.cluster);
+    }
     return isolate_for_rehearsal(recovery, err);
 }

@@ -9,6 +9,7 @@
 #include "server/services/instances/rules.h"
 #include "server/services/instances/run/lifecycle.h"
 #include "server/services/volumes/admission.h"
+#include "server/services/volumes/devices.h"
 #include <stdarg.h>
 #include <string.h>
 
@@ -327,6 +328,23 @@ static int compose_volume(struct sql *sql, struct recovery *recovery, struct rec
     return STATUS_OK;
 }
 
+/* Whether another volume has merely taken the name, for example after the one in the backup was renamed. */
+static bool is_unrelated(const struct recovery *recovery, const struct recovery_volume *part)
+{
+    if (recovery->root == NULL || part->present == NULL || part->present->id == part->backup->name.id) {
+        return false;
+    }
+    const struct instance *present = recovery->root->present;
+    for (size_t i = 0; present != NULL && i < present->expanded.devices.count; i++) {
+        const struct device_settings *device = &present->expanded.devices.items[i];
+        if (str_eq(volume_of_device(device, recovery->arena), part->present->name) &&
+            str_eq(settings_get(&device->options, "pool"), part->present->pool)) {
+            return false;
+        }
+    }
+    return true;
+}
+
 static int decide_volume(struct sql *sql, struct recovery *recovery, struct recovery_volume *part, struct error *err)
 {
     const struct volume_filter *place = &part->import.place;
@@ -352,6 +370,12 @@ static int decide_volume(struct sql *sql, struct recovery *recovery, struct reco
                        place->name, other)
             ->incomplete = true;
         return STATUS_OK;
+    }
+    if (is_unrelated(recovery, part)) {
+        error_set(err, STATUS_ALREADY_EXISTS,
+                  "Volume %s/%s is not the one that was backed up, and the instance does not attach it", place->pool,
+                  place->name);
+        return error_hint(err, "rename that volume, or attach it to have it replaced");
     }
     part->action = part->present != NULL ? RECOVERY_REPLACE : RECOVERY_CREATE;
     if (part->backup->name.created_ms != recovery->backup->name.created_ms) {

@@ -196,5 +196,11 @@ def recover_with_faults():
     holds(holder, "first")
     check_no_leftovers(cluster, 2, 2)
 
+    holder.covey("stop", "--force", "web")
+    holder.covey("storage", "volume", "detach", "default", "data", "web")
+    holder.covey("storage", "volume", "rename", "default", "data", "former")
+    holder.covey("storage", "volume", "create", "default", "data", "--target", holder.name)
+    recover(holder, "web", "--in-place", fails="not the one that was backed up")
+
 
 main()
