@@ -15,6 +15,7 @@ def web_ui_recover():
                  "-c", "user.state=saved")
     member.covey("storage", "volume", "attach", "default", "data", "web", "/data")
     member.covey("backup", "create", "off", "web")
+    member.covey("backup", "rehearse", "off", "web", "--command", "true")
     member.rest.post("/1.0/instances/web/backups", {"name": "monday"})
     member.covey("config", "set", "web", "user.state=changed")
     run_script(cluster, "recover.js")

@@ -48,4 +48,7 @@ await inBrowser(async (open) => {
   await fillDialog(page, { "New name": "third" });
   await closed(page);
   assert.equal((await api("/instances/third")).location, "node2");
+
+  await follow(page, "Overview");
+  await row(page, "Backup in a bucket").getByText(/ ago$/).waitFor(); // the rehearsal
 });

@@ -76,6 +76,7 @@ static int attempt(struct rehearsal_run *run, struct error *err)
         rehearse__create_project(run, err) != STATUS_OK) {
         return (int)err->code;
     }
+    op_set_metadata(run->op, "stage", json_string("waiting"));
     op_set_metadata(run->op, "temporary_project", json_string(run->project));
     /* An earlier attempt may use the disk space that this one needs. If its member is down, its project has to wait. */
     rehearse__delete_projects(op_uuid(run->op), run->project_id, ERROR_IGNORED);

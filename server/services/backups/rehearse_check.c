@@ -10,6 +10,7 @@
 enum {
     STABLE_MS = 5000,       /* without any other check, the copy must run this long */
     RETRY_SHARE = 10,       /* the pause before a command is repeated is this part of the time so far */
+    COMMAND_MS_MIN = 10000, /* a command that begins just before the time limit may still take this long */
     OUTPUT_BYTES_MAX = 300, /* of the end of a log, in a message */
 };
 
@@ -161,7 +162,9 @@ static int try_command(struct check *check, bool *passed, struct arena *arena, s
     if (start_command(check, &operation, arena, &check->reason) != STATUS_OK) {
         error_prefix(&check->reason, "The command cannot be run");
     } else {
-        const int status = rehearse__await(check->run, &operation, check->until_ms, err);
+        const int64_t least_ms = time_mono_ms() + COMMAND_MS_MIN;
+        const int status =
+            rehearse__await(check->run, &operation, check->until_ms > least_ms ? check->until_ms : least_ms, err);
         if (status == STATUS_DEADLINE_EXCEEDED) {
             *err = (struct error)ERROR_INIT;
             error_set(&check->reason, status, "The command has not ended");
@@ -245,7 +248,7 @@ static int wait_for_check(struct check *check, struct error *err)
             return (int)err->code;
         }
         if (time_mono_ms() >= check->until_ms) {
-            check->retry_ms = INT64_MAX; /* the reason stays that of the last command that had time to run */
+            check->retry_ms = INT64_MAX; /* the last look starts no command */
         }
     }
 }

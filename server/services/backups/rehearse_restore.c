@@ -176,7 +176,6 @@ int rehearse__restore(struct rehearsal_run *run, struct error *err)
     request.name = run->request->instance;
     request.without_snapshots = true;
     request.allow_incomplete = true;
-    op_set_metadata(run->op, "stage", json_string("waiting"));
     if (occupy_member(run, &request, err) != STATUS_OK) {
         return (int)err->code;
     }

@@ -106,8 +106,8 @@ def check_copy(member, directory, project):
     keys = set(copy["expanded_config"])
     assert {"limits.processes", "environment.COLOUR"} <= keys and not keys & {
         "security.privileged", "security.protection.delete", "backups.schedule", "snapshots.schedule", "raw.lxc"}, keys
-    script = ("ls /sys/class/net; cat /note /data/note; ls /host /dev/mine 2>/dev/null; echo copy >/data/note; "
-              "awk '{print $2 != 0}' /proc/self/uid_map")
+    script = ("ls /sys/class/net; cat /note /data/note; ls /host/files; test -c /dev/mine && echo device; "
+              "echo copy >/data/note; awk '{print $2 != 0}' /proc/self/uid_map")
     seen = member.covey("exec", "web", "--project", project, "--", "sh", "-c", script).stdout.split()
     assert seen == ["lo", "root", "volume", "1"], seen
     volume = member.rest.get(f"/1.0/storage-pools/default/volumes/custom/data?project={project}")
