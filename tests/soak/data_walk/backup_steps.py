@@ -1,4 +1,4 @@
-"""Steps that back up instances and volumes to files, to their member and to S3, and restore them."""
+"""Steps that back up instances and volumes to files and to their member, and restore them."""
 import json
 import pathlib
 
@@ -8,24 +8,22 @@ from . import actions, instance_steps, volume_steps
 from .model import Volume
 from .session import require, step
 
-BUCKET_BACKUPS_MAX = 4
-
 
 def backup_file():
     return pathlib.Path(harness.CURRENT.dir, "backup")
 
 
-def import_backup(walk, saved, key=None, **place):
-    """Creates an instance or a volume from backup_file(), or from the object `key` of the bucket."""
+def import_backup(walk, saved, stored=None, **place):
+    """Creates an instance or a volume from backup_file(), or from `stored`, which is a target and a key."""
     if isinstance(saved, Volume):
         copy = saved.copy(**volume_steps.anywhere(walk) | place)
-        command = (f"backup import offsite {key} --storage {copy.pool}" if key
+        command = (f"backup import {stored} --storage {copy.pool}" if stored
                    else f"storage volume import {copy.pool} {backup_file()}")
         walk.covey(f"{command} {copy.name} --target {copy.member}")
         walk.model.volumes.append(copy)
         return copy
     copy = saved.copy(**instance_steps.anywhere(walk) | place)
-    command = f"backup import offsite {key}" if key else f"import {backup_file()}"
+    command = f"backup import {stored}" if stored else f"import {backup_file()}"
     with actions.arriving(walk, copy):
         walk.covey(f"{command} {copy} --storage {copy.pool} --target {copy.member}")
     return copy
@@ -61,27 +59,6 @@ def restore_from_member(walk, instance):
     actions.admit(walk, import_from_member(walk, disk, name))
     walk.covey(f"query --wait -X DELETE {disk.url(f'/backups/{name}')}")
     del disk.backups[name]
-
-
-def list_bucket(walk):
-    return {one["key"]: one["name"] for one in json.loads(walk.covey("backup list offsite --format json"))
-            if one["kind"] in ("instance", "volume")}
-
-
-@step(0.7)
-def back_up_to_s3(walk, instance):
-    require(len(walk.model.bucket) < BUCKET_BACKUPS_MAX)
-    walk.covey(f"backup create offsite {instance}")
-    added = {name: key for key, name in list_bucket(walk).items() if key not in walk.model.bucket}
-    assert set(added) == {disk.name for disk in walk.model.disks(instance)}, f"the bucket has gained {added}"
-    walk.model.bucket |= {added[disk.name]: disk.copy() for disk in walk.model.disks(instance)}
-
-
-@step(1)
-def restore_from_s3(walk, _):
-    key = walk.dice.choice(require(list(walk.model.bucket)))
-    actions.admit(walk, import_backup(walk, walk.model.bucket.pop(key), key))
-    walk.covey(f"backup delete offsite {key}")
 
 
 def check_saved_copies(walk, disk):

@@ -146,4 +146,5 @@ def check_everything_is_freed(walk):
         return volumes + [os.path.join(parent, name) for member in walk.hosts for kind in ("backups", "images")
                           for parent, _, names in os.walk(f"{member.dir}/{kind}") for name in names]
     eventually(walk, "left after everything was deleted", left)
+    eventually(walk, "temporary projects", lambda: "rehearsal" in str(walk.rest.get("/1.0/projects")))
     eventually(walk, "the doctor's report after everything was deleted", lambda: problems(walk))

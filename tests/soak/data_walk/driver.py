@@ -2,11 +2,12 @@
 import contextlib
 
 from . import (actions, application_steps, backup_steps, checks, failover_steps, fault_steps, instance_steps,
-               volume_steps)
+               target_steps, volume_steps)
 from .session import Walk
 
 # Importing these registers their steps.
-STEP_MODULES = (instance_steps, volume_steps, application_steps, backup_steps, failover_steps, fault_steps)
+STEP_MODULES = (instance_steps, volume_steps, application_steps, backup_steps, target_steps, failover_steps,
+                fault_steps)
 MACHINE_SEEDS = 10  # multiples of this have a virtual machine, whose steps take ten times as long
 
 
@@ -21,9 +22,7 @@ def finish(walk):
         actions.examine_volume(walk, volume)
     for disk in model.instances + model.volumes:
         backup_steps.check_saved_copies(walk, disk)
-    while model.bucket:
-        backup_steps.restore_from_s3(walk, None)
-    assert not backup_steps.list_bucket(walk), "the bucket lists deleted backups"
+    target_steps.check_all_sets(walk)
     for disk in model.instances + model.volumes:
         actions.delete(walk, disk)
     walk.covey("image delete", *walk.kinds)

@@ -38,6 +38,9 @@ def adopt_outcome(walk, models):
             complaints.append(wrong)
         return complaints
     checks.wait_for_operations(walk)
+    for warning in walk.rest.get("/1.0/warnings?recursion=1&all-projects=true"):
+        if warning["type"] == "Rehearsal of a backup has failed":  # which a fault may cause
+            walk.rest.delete(f"/1.0/warnings/{warning['uuid']}")
     checks.eventually(walk, "the interrupted step is neither complete nor undone", matches_none)
 
 

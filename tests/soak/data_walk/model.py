@@ -68,11 +68,29 @@ class Instance(Disk):
         return f"--project {self.project} {self.name}"
 
 
+@dataclasses.dataclass(eq=False)
+class BackupSet:
+    target: str
+    disks: dict  # by key, each a result of copy(): an instance, and then any volume that it attached
+
+    @property
+    def key(self):
+        return next(iter(self.disks))
+
+    @property
+    def instance(self):
+        return self.disks[self.key]
+
+    @property
+    def volume(self):
+        return next((disk for disk in self.disks.values() if isinstance(disk, Volume)), None)
+
+
 @dataclasses.dataclass
 class Model:
     instances: list = dataclasses.field(default_factory=list)
     volumes: list = dataclasses.field(default_factory=list)
-    bucket: dict = dataclasses.field(default_factory=dict)  # backups in S3 by key, each a result of copy()
+    sets: list = dataclasses.field(default_factory=list)  # in the targets, oldest first
 
     def volume(self, key):
         return next((one for one in self.volumes if one.key == key), None)

@@ -10,6 +10,7 @@ import machines
 from harness import program
 from namespaces import NETWORK
 from overlay_cluster import GATEWAY, NAME, OUTSIDE
+from restic_program import use_restic
 from s3_server import S3Server
 
 from . import guests
@@ -17,6 +18,7 @@ from .hosts import Hosts
 from .model import Model
 
 PROJECTS = ("default", "second")
+TARGETS = {"archives": "archive", "incremental": "restic"}  # with their formats
 ADDRESS = f"{NETWORK}.50"
 THRESHOLD_SECONDS = 12
 COMMAND_SECONDS = 400
@@ -61,13 +63,15 @@ class Walk:
         self.failures = None  # while this is a list, it collects failed commands, which then raise nothing
         self.taken = []  # the names of the steps so far
         background.speed_up()
+        use_restic()
         self.hosts = Hosts(3, config={"cluster.offline_threshold": str(THRESHOLD_SECONDS)})
         self.client, self.environment = program("covey"), {one.name: one.environment() for one in self.hosts}
         self.hosts.create_pools(3072 if with_machine else 512)
         if with_machine:
             machines.allow_emulation(*self.hosts)
         self.s3 = S3Server(OUTSIDE, launcher=("nsenter", f"--net=/run/netns/{self.hosts.switch}"), tls=False)
-        self.rest.patch("/1.0", {"config": self.s3.config("offsite")})
+        for name, kind in TARGETS.items():
+            self.rest.patch("/1.0", {"config": self.s3.config(name, path=name, format=kind)})
         for kind in self.kinds:
             self.covey(f"image import --alias {kind}", *guests.image_files(kind))
         for line in (

@@ -1,0 +1,115 @@
+"""Steps that send an instance with its volume to a target of either format, and import, recover or rehearse them."""
+import hashlib
+import json
+import shlex
+
+from . import actions, checks, guests, instance_steps
+from .backup_steps import import_backup
+from .model import BackupSet
+from .session import TARGETS, require, step
+
+SETS_MAX = 3
+
+
+def list_backups(walk, target):
+    return {one["key"]: one for one in json.loads(walk.covey(f"backup list {target} --format json"))
+            if one["kind"] in ("instance", "volume")}
+
+
+def delete_set(walk, saved):
+    for key in saved.disks:
+        walk.covey(f"backup delete {saved.target} {key}")
+    walk.model.sets.remove(saved)
+
+
+@step(1.5)
+def back_up_to_target(walk, instance):
+    if len(walk.model.sets) == SETS_MAX:
+        delete_set(walk, walk.model.sets[0])
+    target, disks = walk.dice.choice(list(TARGETS)), walk.model.disks(instance)
+    walk.covey(f"backup create {target} {instance}")
+    known = {key for saved in walk.model.sets for key in saved.disks}
+    added = {one["name"]: one for key, one in list_backups(walk, target).items() if key not in known}
+    assert set(added) == {disk.name for disk in disks}, f"the target has gained {added}"
+    marks = {(one["format"], one["set"]) for one in added.values()}
+    assert marks == {(TARGETS[target], added[instance.name]["key"])}, f"these are not one set: {added}"
+    walk.model.sets.append(BackupSet(target, {added[disk.name]["key"]: disk.copy() for disk in disks}))
+
+
+@step(0.7)
+def import_from_target(walk, _):
+    saved = walk.dice.choice(require(walk.model.sets))
+    key = walk.dice.choice(list(saved.disks))
+    actions.admit(walk, import_backup(walk, saved.disks[key], f"{saved.target} {key}"))
+
+
+def recover_copy(walk, saved, keep=True):
+    """The copy and its snapshots attach a volume of their own, or none."""
+    copy = saved.instance.copy(**instance_steps.anywhere(walk))
+    walk.covey(f"backup recover {saved.target} {saved.key} {copy.name} --target {copy.member} --storage {copy.pool} "
+               f"--target-project {copy.project}")
+    copy.attached, volume = checks.attached_volume(walk.rest.get(copy.url())), None
+    assert bool(copy.attached) == bool(saved.volume), f"{copy.name} attaches {copy.attached}"
+    if saved.volume:
+        assert not walk.model.volume(copy.attached), f"{copy.name} attaches the existing volume {copy.attached}"
+        volume = saved.volume.copy(member=copy.member, pool=copy.pool, name=copy.attached[1])
+        walk.model.volumes.append(volume)
+    for snapshot in copy.snapshots.values():
+        snapshot.attached = copy.attached if snapshot.attached == saved.instance.attached else None
+    walk.model.instances.append(copy)
+    checks.check_volumes_of_snapshots(walk)
+    actions.admit(walk, copy, keep and len(walk.model.volumes) <= actions.VOLUMES_MAX)
+    if volume and copy not in walk.model.instances:
+        actions.admit(walk, volume, keep=False)
+
+
+@step(1)
+def recover_beside(walk, _):
+    recover_copy(walk, walk.dice.choice(require(walk.model.sets)))
+
+
+def sets_of(walk, instance):
+    return require([saved for saved in walk.model.sets
+                    if (saved.instance.project, saved.instance.name) == (instance.project, instance.name)])
+
+
+@step(3, atomic=True)
+def recover_in_place(walk, instance):
+    """Existing snapshots stay, and deleted ones come back."""
+    saved = walk.dice.choice(sets_of(walk, instance))
+    require(saved.instance.attached == instance.attached)
+    walk.covey(f"backup recover {saved.target} {saved.key} --in-place")
+    for disk, former in zip(walk.model.disks(instance), saved.disks.values()):
+        disk.store(former.files)
+        disk.snapshots = former.copy().snapshots | disk.snapshots
+
+
+def comparison(saved):
+    """A script that succeeds only in a guest without a network that has exactly the files of the set."""
+    files = saved.instance.files
+    if saved.volume:
+        files = {path: file for path, file in files.items() if not path.startswith("data/")} | saved.volume.files
+    lines = [f"{guests.OPEN_BLOCK_VOLUME}cp -a /work ." if saved.instance.kind == guests.MACHINE else "cd /",
+             '[ "$(ls /sys/class/net)" = lo ]',
+             f"[ $(busybox find work data ! -type d ! -name {guests.STAGE} | busybox wc -l) = {len(files)} ]"]
+    for path, file in files.items():
+        lines.append(f"[ $(busybox readlink {path}) = {file.target} ]" if file.target
+                     else f'[ "$(busybox sha1sum <{path})" = "{hashlib.sha1(file.data).hexdigest()}  -" ]')
+    return "\n".join(lines)
+
+
+@step(3, atomic=True)
+def rehearse(walk, instance):
+    """The check after each step finds whatever the rehearsal leaves or changes."""
+    newest = sets_of(walk, instance)[-1]
+    output = walk.covey(f"backup rehearse {newest.target} {instance} --command",
+                        shlex.join(["sh", "-exc", comparison(newest)]))
+    assert newest.key in output or walk.failures, f"another backup than {newest.key} was rehearsed: {output}"
+
+
+def check_all_sets(walk):
+    """Every set restores, and can be deleted."""
+    for saved in list(walk.model.sets):
+        recover_copy(walk, saved, keep=False)
+        delete_set(walk, saved)
+    assert not any(list_backups(walk, target) for target in TARGETS), "a target lists deleted backups"
