@@ -1,5 +1,5 @@
-/* The settings that the temporary copy of a rehearsal keeps. They are listed, so that a future key or device type is left
- * out until someone has decided that it reaches neither a network nor the host. Pure. */
+/* The settings that the temporary copy of a rehearsal keeps. They are listed, so that a future key or device type is
+ * left out until someone has decided that it reaches neither a network nor the host. Pure. */
 #include "rehearse.h"
 
 #include "server/model/device_rules.h"
