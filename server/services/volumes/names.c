@@ -55,6 +55,9 @@ void volume_name_follow(const struct volume *volume)
         volume_name_add(&names, VOLUME_CUSTOM, volume->volume,
                         arena_printf(&arena, "%s_%s", volume->project, volume->name), &arena);
         for (size_t i = 0; i < in.backup_count; i++) {
+            if (in.backups[i].member != volume->member) { /* the file has stayed behind in a move */
+                continue;
+            }
             volume_name_add(&names, VOLUME_BACKUP, in.backups[i].file,
                             arena_printf(&arena, "%s_%s/%s", volume->project, volume->name, in.backups[i].name),
                             &arena);

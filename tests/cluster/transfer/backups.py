@@ -323,6 +323,21 @@ def backups():
 
 
 @test(120)
+def moved_volume_leaves_no_backup_link():
+    """A backup's file stays on its member, so a link on the volume's new member would never be removed."""
+    first, second = Cluster(2)
+    volumes_url = "/1.0/storage-pools/default/volumes/custom"
+    first.rest.post(f"{volumes_url}?target={first.name}", {"name": "data"})
+    first.rest.post(f"{volumes_url}/data/backups", {"name": "kept"})
+    first.covey("storage", "volume", "move", "default/data", "default/data", "--target", first.name,
+                "--destination-target", second.name)
+    assert len(first.rest.get(f"{volumes_url}/data/backups")) == 1
+    first.rest.delete(f"{volumes_url}/data")
+    wait_until(lambda: not any(os.path.exists(f"{one.dir}/backups/custom") for one in (first, second)), 30,
+               "the removal of the links")
+
+
+@test(120)
 def import_that_lost_its_file():
     """The leader, which also holds the upload, dies after creating the empty volume. Nothing remains."""
     os.environ["COVEY_TEST_CRASH_AT"] = f"@{harness.CURRENT.dir}/crash"
