@@ -16,6 +16,7 @@ struct search {
     struct recovery *recovery;
     struct stored_name wanted; /* the cluster and the epoch are this cluster's; `id` is 0 if no object has the name */
     int64_t before_ms;
+    bool rehearses;
     struct stored *list;
     size_t count;
 };
@@ -92,7 +93,11 @@ static enum match match_wanted(const struct search *search, const struct stored_
     if (!same_name(name, &search->wanted)) {
         return MATCH_NONE;
     }
-    return same_cluster(name, &search->wanted) ? MATCH_NAME : MATCH_OTHER_CLUSTER;
+    const bool is_own = same_cluster(name, &search->wanted);
+    if (search->rehearses) { /* the result counts for the instance that has the name, if there is one */
+        return is_own && search->wanted.id == 0 ? MATCH_NAME : MATCH_NONE;
+    }
+    return is_own ? MATCH_NAME : MATCH_OTHER_CLUSTER;
 }
 
 static int choose_backup(struct search *search, struct error *err)
@@ -118,6 +123,10 @@ static int choose_backup(struct search *search, struct error *err)
                   recovery->bucket.label,
                   search->before_ms != INT64_MAX || !str_empty(recovery->request->cluster) ? "matching " : "",
                   stored_kind_name(search->wanted.kind), recovery->request->source, search->wanted.project);
+        if (search->rehearses) {
+            error_hint(err, "a rehearsal needs a backup that this cluster has made of this very instance, and after "
+                            "any recovery of the database");
+        }
         return STATUS_NOT_FOUND;
     }
     if (rival != NULL && best_match == MATCH_OTHER_CLUSTER) {
@@ -125,6 +134,12 @@ static int choose_backup(struct search *search, struct error *err)
                   "cluster: must choose among the clusters with such a backup, such as %s and %s", best->name.cluster,
                   rival->name.cluster);
         return STATUS_INVALID_ARGUMENT;
+    }
+    if (best_match == MATCH_OTHER_CLUSTER && recovery->request->in_place && str_empty(recovery->request->cluster)) {
+        error_set(err, STATUS_FAILED_PRECONDITION, "in_place: only another cluster has a backup of %s \"%.128s\"",
+                  stored_kind_name(search->wanted.kind), recovery->request->source);
+        error_hint(err, "to use that backup, name its key or the cluster %s", best->name.cluster);
+        return STATUS_FAILED_PRECONDITION;
     }
     recovery->backup = best;
     return STATUS_OK;
@@ -171,6 +186,8 @@ static int find_requested(struct search *search, struct error *err)
         return status;
     }
     if (daemon_read(the_daemon, DB_LINEARIZABLE, read_wanted_id, search, NULL, err) != STATUS_OK ||
+        (!str_empty(request->to_project) &&
+         backup_rehearsal_owns(request->to_project, &search->rehearses, err) != STATUS_OK) ||
         list_backups(search, err) != STATUS_OK) {
         return (int)err->code;
     }

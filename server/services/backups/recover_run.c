@@ -562,6 +562,9 @@ static int recovery_run(struct op *op, struct error *err)
     }
     if (run.restarts != 0 && start_instance(&run, err) != STATUS_OK) {
         log_warn("backup.recover", "error=\"the former instance has not started again: %s\"", err->text);
+        error_prefix(&failure,
+                     "The former instance was stopped and has not started again (%.160s). The recovery failed",
+                     err->text);
     }
     *err = failure;
     return (int)err->code;

@@ -17,15 +17,16 @@ enum { TIMEOUT_S_MAX = 24 * 3600 };
 
 /* ---- results ---- */
 
-/* `failure` is NULL after a success. The instance may not exist. */
-static int record_result(struct sql *sql, const char *project, const char *name, const char *failure, struct error *err)
+/* `failure` is NULL after a success. The instance may not exist, or another may have taken its name meanwhile. */
+static int record_result(struct sql *sql, const struct rehearsal_run *run, const char *failure, struct error *err)
 {
+    const char *project = run->source_project, *name = run->request->instance;
     int64_t id = 0;
     int status = sql_get_int(sql, &id, err,
                              "SELECT coalesce(max(i.id), 0) FROM instances i JOIN projects p ON p.id = i.project_id"
                              " WHERE p.name = ?1 AND i.name = ?2",
                              "ss", project, name);
-    if (status != STATUS_OK || id == 0) {
+    if (status != STATUS_OK || id == 0 || (failure == NULL && id != run->source_id)) {
         return status;
     }
     struct arena arena;
@@ -59,7 +60,7 @@ struct verdict {
 static int write_verdict(struct sql *sql, void *ud, struct buf *result, struct error *err)
 {
     const struct verdict *in = ud;
-    return record_result(sql, in->run->source_project, in->run->request->instance, in->failure, err);
+    return record_result(sql, in->run, in->failure, err);
 }
 
 /* ---- the operation ---- */
@@ -213,7 +214,7 @@ static int rehearse_backup(struct rpc_call *call, const Request *request, Covey_
     const char *project = project_or_default(request->project);
     const int checks = is_scheduler(rpc_caller(call)) ? STATUS_OK : check_request(request, arena, err);
     struct admission_request admission = {call, request};
-    /* The backup may be of a project that has been deleted, or that only another cluster has. */
+    /* The backup may be of a project that has been deleted. */
     const bool has_project =
         daemon_read(the_daemon, DB_LINEARIZABLE, find_project, (void *)request, NULL, ERROR_IGNORED) == STATUS_OK;
     const struct op_spec op = {.kind = &rehearsal_kind,

@@ -1,6 +1,7 @@
 /* Restores the newest backup into the project of a rehearsal, with the same method that a real recovery uses. */
 #include "rehearse_run.h"
 
+#include "bucket.h"
 #include "covey/v1/backup_recovery.pb-c.h"
 #include "server/cluster/members.h"
 #include "server/services/volumes/volumes.h"
@@ -186,6 +187,8 @@ int rehearse__restore(struct rehearsal_run *run, struct error *err)
         check_pools(run, plan, run->member, err) != STATUS_OK) {
         return (int)err->code;
     }
+    struct stored_name chosen = {0};
+    run->source_id = stored_parse(plan->objects[0]->key, op_arena(run->op), &chosen) ? chosen.id : 0;
     list_pools(run, plan);
     run->has_begun = true;
     request.key = plan->objects[0]->key;

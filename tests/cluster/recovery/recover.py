@@ -77,6 +77,23 @@ def check_copy(member):
     recover(member, "default/data", "--in-place", fails="running instance")
 
 
+def check_failed_restart(member):
+    """After the stop, another instance attaches the volume to replace, and a disk of the original loses its source."""
+    source = os.path.join(member.test.dir, "vanishing")
+    os.mkdir(source)
+    member.covey("config", "device", "add", "web", "host", "disk", f"source={source}", "path=/host")
+    request = {"source": "web", "in_place": True}
+    with waiting_at(member, "recover:stopped", lambda: member.rest.post(RECOVER, request, wait=False)) as operation:
+        os.rmdir(source)
+        member.covey("storage", "volume", "attach", "default", "data", "web2", "shared", "/shared")
+    failure = wait_until(lambda: member.rest.get(f"/1.0/operations/{operation['id']}")["err"], SECONDS, "the failure")
+    assert "has not started again" in failure, failure
+    member.covey("config", "device", "remove", "web2", "shared")
+    member.covey("config", "device", "remove", "web", "host")
+    member.covey("start", "web")
+    holds(member, "third")
+
+
 def check_in_place(member, first_key):
     identity = member.rest.get("/1.0/instances/web")["config"]["volatile.uuid"]
     member.covey("snapshot", "web", "late")
@@ -139,6 +156,7 @@ def recover_from_backups():
     member.covey("backup", "create", "off", "web")
     write(member, "third")
     check_copy(member)
+    check_failed_restart(member)
     check_in_place(member, first_key)
     check_changed_surroundings(member, server)
     check_no_leftovers(cluster, 2, 2)

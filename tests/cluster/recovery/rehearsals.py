@@ -176,6 +176,10 @@ def rehearsal_is_isolated():
     member.covey("storage", "volume", "set", "default", "data", "backups.schedule=@never")
     rehearse(member, "web", "--command", "test ! -e /data/note")
     wait_until_gone(cluster, before)
+    member.covey("config", "unset", "web", "security.protection.delete")
+    member.covey("delete", "--force", "web")
+    member.covey("init", "busybox", "web")
+    fails(member, "no backup", "web", "--command", "true")  # the target has only that of the deleted instance
 
 
 @test(240)

@@ -118,11 +118,17 @@ def s3_backups_of_release_restore():
     server.start()
     member = Cluster(1, config=server.config("off"))[1]
     assert "without groups and roles" in member.covey("backup", "restore", "off").stderr
+    for text, *command in (("only another cluster", "recover", "off", "db", "--in-place"),
+                           ("no backup", "rehearse", "off", "db")):
+        result = member.covey("backup", *command, check=False)
+        assert result.returncode == 1 and text in result.stderr, result
+    released = max((one for one in member.rest.get("/1.0/backup-targets/off/backups")
+                    if (one["kind"], one["name"]) == ("instance", "db")), key=lambda one: one["created_at"])
     member.covey("backup", "confirm")
     assert read(member, "db/version") == "1.0.2"
     check_database(member)
     check_application(member)
-    member.covey("backup", "recover", "off", "db", "--in-place")
+    member.covey("backup", "recover", "off", "db", "--in-place", "--cluster", released["cluster"])
     assert read(member, "db/version") == "1.0.2"
     check_database(member)
 
