@@ -181,8 +181,13 @@ static int run_maintenance(struct cli *cli, struct covey_client *client, const c
     {
         printf("Damaged: %s\n", json_string_value(key));
     }
+    const json_t *faulty = json_object_get(json_object_get(final, "metadata"), "damaged_repositories");
+    for (size_t k = 0; k < json_array_size(faulty); k++) {
+        fprintf(stderr, "Warning: the storage has damaged or lost files in the repository of project %s\n",
+                json_string_value(json_array_get(faulty, k)));
+    }
     if (status == STATUS_OK) {
-        cli_say(cli, "%s\n", done);
+        cli_say(cli, "%s\n", json_array_size(faulty) > 0 ? "No backup needs the damaged data" : done);
     }
     json_decref(final);
     json_decref(operation);

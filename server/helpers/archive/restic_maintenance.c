@@ -176,8 +176,9 @@ static int find_intact(struct restic_session *session, struct checking *checking
     return restic__run(session, &run, err);
 }
 
-/* Input: "subset" (of the data to read, as "PART/PARTS") and "copies" (a directory). Output: "unrepaired" if there is
- * damage of unknown extent. It takes no lock, so that backups continue; the caller prevents a prune meanwhile. */
+/* Input: "subset" (of the data to read, as "PART/PARTS") and "copies" (a directory). Output: "has_errors" if restic
+ * reports any, and "unrepaired" if there is damage of unknown extent. It takes no lock, so that backups continue; the
+ * caller prevents a prune meanwhile. */
 int helper__restic_check(const json_t *in, json_t *out, struct error *err)
 {
     struct restic_session session;
@@ -200,6 +201,7 @@ int helper__restic_check(const json_t *in, json_t *out, struct error *err)
         return restic__result(&run, err);
     }
     struct error failure = ERROR_INIT;
+    json_object_set_new(out, "has_errors", json_true());
     checking.intact = json_object();
     if (find_intact(&session, &checking, &failure) != STATUS_OK) {
         json_object_clear(checking.intact);

@@ -17,6 +17,8 @@ struct maintenance {
     struct bucket bucket;
     struct restic_survey *repositories, *current;
     size_t count;
+    const char **faulty; /* the projects in whose repositories restic has reported errors */
+    size_t faulty_count;
     bool waits; /* as the progress shows */
 };
 
@@ -158,6 +160,12 @@ static int verify_repository(struct maintenance *in, struct error *err)
     if (run_command(in, "restic-check", json_pack("{s:s}", "subset", subset), &answer, err) != STATUS_OK) {
         return (int)err->code;
     }
+    if (json_is_true(json_object_get(answer, "has_errors"))) { /* even if no backup needs the damaged data */
+        log_warn("backup.verify", "repository=%s error=\"%s has damaged or lost files\"", in->current->path,
+                 in->bucket.label);
+        in->faulty = arena_grow(in->arena, in->faulty, in->faulty_count, sizeof *in->faulty);
+        in->faulty[in->faulty_count++] = in->current->project;
+    }
     json_t *by_key = snapshots_by_key(answer);
     const int status = find_damaged(in, by_key, parts, err);
     state->unrepaired = arena_strdup(in->arena, restic_text(answer, "unrepaired"));
@@ -295,6 +303,11 @@ static int report_damage(const struct maintenance *in, int status, struct error 
         }
     }
     op_set_metadata(in->op, "damaged", keys);
+    json_t *projects = json_array();
+    for (size_t i = 0; i < in->faulty_count; i++) {
+        json_array_append_new(projects, json_string(in->faulty[i]));
+    }
+    op_set_metadata(in->op, "damaged_repositories", projects);
     const char *damage = restic_describe_damage(in->repositories, in->count, in->arena);
     return status != STATUS_OK || damage == NULL
                ? status

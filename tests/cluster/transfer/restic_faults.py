@@ -90,11 +90,25 @@ def check_killed_prune(member, clock):
     assert pull(member, other, "data") == kept
 
 
+def check_damage_of_unused_data(member):
+    """No backup is affected, but the result says that the storage has damaged a pack."""
+    configure(member, prune_schedule="@never")
+    fill(member, "gone", MIB)
+    before = set(files_in(repository() / "data"))
+    member.rest.delete(query("backups", back_up(member, f"{VOLUMES}/gone")))
+    with max(set(files_in(repository() / "data")) - before, key=os.path.getsize).open("r+b") as pack:
+        pack.seek(1000)
+        pack.write(b"oops")
+    result = member.rest.post(f"{TARGET}/verify", {}, timeout=SECONDS)["metadata"]
+    assert (result["damaged"], result["damaged_repositories"]) == ([], ["default"]), result
+
+
 @test(600)
 def restic_damage_and_a_killed_prune():
     cluster, clock, _ = start_cluster(1)
     check_damage(cluster[1], clock)
     check_killed_prune(cluster[1], clock)
+    check_damage_of_unused_data(cluster[1])
 
 
 def check_lost_parts(member):
