@@ -11,6 +11,7 @@
 #include "server/cluster/members.h"
 #include "server/core/base/cluster_calls.h"
 #include "server/core/base/project.h"
+#include "server/core/base/restrictions.h"
 #include "server/services/transfer/file_calls.h"
 
 #define VISITS_SERVICE "covey.internal.v1.VolumeVisits"
@@ -25,12 +26,30 @@ struct volume_lookup {
     Covey__Internal__V1__VolumeSpec *spec;
 };
 
+/* A project that may not attach the default project's volumes may not reach their files either. */
+static int check_shared_volume(struct sql *sql, const struct volume_lookup *in, struct error *err)
+{
+    int64_t project = 0;
+    bool blocked = false;
+    if (project_id(sql, in->filter.project, &project, err) != STATUS_OK ||
+        (project != in->volume->project_id &&
+         project_blocks(sql, project, "restricted.devices.disk", &blocked, err) != STATUS_OK)) {
+        return (int)err->code;
+    }
+    return blocked ? error_set(err, STATUS_PERMISSION_DENIED,
+                               "Project \"%s\" has restricted.devices.disk=block, which forbids access to the files of "
+                               "the default project's volumes",
+                               in->filter.project)
+                   : STATUS_OK;
+}
+
 static int read_accessible(struct sql *sql, void *ud, struct error *err)
 {
     struct volume_lookup *in = ud;
     bool serves = false;
     if (volume_require_level(sql, COVEY_API_0_3, err) != STATUS_OK ||
         volume_find(sql, &in->filter, in->arena, &in->volume, err) != STATUS_OK ||
+        check_shared_volume(sql, in, err) != STATUS_OK ||
         volume_serves(sql, in->volume->id, &serves, err) != STATUS_OK) {
         return (int)err->code;
     }

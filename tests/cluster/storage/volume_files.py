@@ -93,6 +93,12 @@ def check_tenant(member):
     tenant.post(f"{VOLUMES}/data/files?project=shop&path=/own", b"own")
     assert tenant.get(f"{VOLUMES}/data/files?project=shop&path=/") == ["own"]
     assert tenant.request("GET", f"{VOLUMES}/data/files?path=/").code == 403
+    member.covey("project", "create", "guest", "-c", "restricted=true", "-c", "features.storage.volumes=false")
+    guest, url = holder(member, "guest", None, ("guest",)).client(member), f"{VOLUMES}/data/files?project=guest&path=/"
+    assert guest.request("GET", url).code == 200
+    member.covey("project", "set", "guest", "restricted.devices.disk=block")
+    refused(403, "restricted.devices.disk", guest.get, url)
+    refused(403, "restricted.devices.disk", guest.post, f"{url}planted", b"text")
 
 
 def check_owners(member):
