@@ -1,5 +1,6 @@
 /** Launches an application with variables, a volume and a port, and updates it from the registry that it came from. */
 import assert from "node:assert/strict";
+import { Buffer } from "node:buffer";
 
 import { act, api, button, field, fill, follow, host, inBrowser, loginLink, screenshot, sees } from "./support.js";
 
