@@ -259,7 +259,7 @@ static const struct value_type integer = {VALUE_INTEGER, INVALID_INTEGER, .min =
 static const struct value_type uint32 = {VALUE_INTEGER, INVALID_INTEGER, .max = UINT32_MAX};
 static const struct value_type backup_count = {VALUE_INTEGER, INVALID_INTEGER, .min = 1, .max = 1000};
 static const struct value_type backup_periods = {VALUE_INTEGER, INVALID_INTEGER, .max = 1000};
-static const struct value_type rehearsal_seconds = {VALUE_INTEGER, INVALID_INTEGER, .min = 1, .max = 24 * 3600};
+static const struct value_type rehearsal_seconds = {VALUE_INTEGER, INVALID_INTEGER, .min = 1, .max = 86400};
 static const struct value_type replica_count = {VALUE_INTEGER, INVALID_INTEGER, .max = 16};
 static const struct value_type process_limit = {VALUE_INTEGER, INVALID_INTEGER, is_process_limit, .min = -1,
                                                 .max = INT32_MAX};

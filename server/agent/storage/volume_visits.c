@@ -133,7 +133,7 @@ void volume_visit_end(struct volume_visit *visit)
         volume__close(&visit->volume);
     }
     lock_visits();
-    DL_DELETE(visits.list, visit);
+    DL_DELETE(visits.list, visit); // NOLINT(clang-analyzer-core.NullDereference): it misreads utlist
     pthread_cond_broadcast(&visits.lock.changed);
     pthread_mutex_unlock(&visits.lock.mutex);
     free(visit);

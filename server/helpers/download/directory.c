@@ -407,7 +407,7 @@ static int directory_begin(const json_t *in, json_t *out, struct error *err)
 static int directory_complete(const json_t *in, json_t *out, struct error *err)
 {
     struct place place;
-    struct stat st;
+    struct stat st = {0};
     if (open_place(in, false, &place, err) != STATUS_OK) {
         return (int)err->code;
     }

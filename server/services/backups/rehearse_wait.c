@@ -73,7 +73,7 @@ static int compare_space(const char *pool, const Covey__V1__StoragePoolResources
     return error_set(err, STATUS_RESOURCE_EXHAUSTED,
                      "Storage pool \"%s\" has %llu MiB free, but the copy needs %llu MiB and %llu MiB must stay free",
                      pool, (unsigned long long)(available / BYTES_PER_MIB),
-                     (unsigned long long)(bytes / BYTES_PER_MIB + 1), (unsigned long long)(reserve / BYTES_PER_MIB));
+                     (unsigned long long)(bytes / BYTES_PER_MIB) + 1, (unsigned long long)(reserve / BYTES_PER_MIB));
 }
 
 int rehearse__check_space(const char *pool, uint64_t member, int64_t bytes, struct error *err)

@@ -186,6 +186,7 @@ static int delete_backup_target(struct rpc_call *call, const Covey__V1__DeleteBa
     if (show_target(request->name, arena, &target, err) != STATUS_OK) {
         return (int)err->code;
     }
+    covey_assert(target != NULL);
     if (target->n_used_by == 0 || request->force) {
         return target_store(call, request->name, &before, &none, err);
     }

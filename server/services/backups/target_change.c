@@ -383,7 +383,7 @@ int update_backup_target(struct rpc_call *call, const Covey__V1__UpdateBackupTar
     /* Another spelling of the same directory must not mark the mount point of a missing mount. */
     const char *old = settings_get(&before, "directory"), *directory = draft.bucket.directory;
     draft.unmarked =
-        *directory != '\0' && !str_eq(old, directory) && !str_eq(old, arena_printf(draft.arena, "%s/", directory));
+        !str_empty(directory) && !str_eq(old, directory) && !str_eq(old, arena_printf(draft.arena, "%s/", directory));
     if (!request->force && any_differs(&before, &draft.keys, tested) &&
         check_change(&draft, &before, err) != STATUS_OK) {
         return (int)err->code;

@@ -70,26 +70,19 @@ static bool is_on_root(const struct bucket *bucket, struct arena *arena)
     return on_root;
 }
 
-/* The report concerns one target, so its messages need not begin with the label. */
-static char *without_label(const struct bucket *bucket, const struct error *err, struct arena *arena)
-{
-    const char *label = arena_printf(arena, "%s: ", bucket->label);
-    return arena_strdup(arena, err->text + (str_prefix(err->text, label) ? strlen(label) : 0));
-}
-
 static void probe_storage(const struct bucket *bucket, const char *witness, struct arena *arena, Probe *out)
 {
     struct error err = ERROR_INIT;
     const char *key = new_probe_key(arena), *region = NULL;
     if (write_probe(bucket, key, arena, &region, &err) != STATUS_OK ||
         check_list(bucket, key, witness, arena, &err) != STATUS_OK) {
-        out->problem = without_label(bucket, &err, arena);
+        out->problem = arena_strdup(arena, err.text);
         if (err.code != STATUS_UNAVAILABLE && err.code != STATUS_DEADLINE_EXCEEDED) {
             bucket_delete(bucket, key, arena, ERROR_IGNORED); /* it may not exist */
         }
     } else if (bucket_delete(bucket, key, arena, &err) != STATUS_OK) {
         out->warning = arena_printf(arena, "Retention will fail, because objects cannot be deleted: %s",
-                                    without_label(bucket, &err, arena));
+                                    arena_strdup(arena, err.text));
     } else if (is_on_root(bucket, arena)) {
         out->warning =
             arena_printf(arena, "%s is on the host's root file system, so its backups would be lost with that disk.",

@@ -10,6 +10,8 @@
 
 #include "tests/unit/error_text.h"
 
+struct daemon *the_daemon;
+
 static void check_canonical(const char *text, const char *expected)
 {
     char out[300];

@@ -32,8 +32,11 @@ def dead_member(cluster):
     wait_until(lambda: state_of(cluster, dead)[0] == "Evacuated", SECONDS, "the status of the healed member")
     message = state_of(cluster, dead)[1]
     assert message.startswith("No heartbeat for") and offline["severity"] == "high", message
-    listed = first.covey("warning", "list", "-c", "omF", "-f", "csv").stdout
-    assert f'{web},"It should run' in listed and f"cluster restore {dead.name}" in listed, listed
+
+    def warnings():  # the next health check after the healing changes the text
+        listed = first.covey("warning", "list", "-c", "omF", "-f", "csv").stdout
+        return f'{web},"It should run' in listed and f"cluster restore {dead.name}" in listed
+    wait_until(warnings, SECONDS, "the warning that web should run", every=0.5)
     first.rest.post("/1.0/instances/wide/replicas", {})
     yield Finding("replica-missing", "Only 1 of the 2", f"{dead.name}: is offline", url="/1.0/instances/wide")
 
