@@ -30,12 +30,14 @@ struct volume_lookup {
 static int check_shared_volume(struct sql *sql, const struct volume_lookup *in, struct error *err)
 {
     int64_t project = 0;
-    bool blocked = false;
+    struct restrictions restrictions = {0};
     if (project_id(sql, in->filter.project, &project, err) != STATUS_OK ||
         (project != in->volume->project_id &&
-         project_blocks(sql, project, "restricted.devices.disk", &blocked, err) != STATUS_OK)) {
+         restrictions_load(sql, project, &restrictions, in->arena, err) != STATUS_OK)) {
         return (int)err->code;
     }
+    const bool blocked =
+        restrictions.on && str_eq(restriction_value(&restrictions, "restricted.devices.disk"), "block");
     return blocked ? error_set(err, STATUS_PERMISSION_DENIED,
                                "Project \"%s\" has restricted.devices.disk=block, which forbids access to the files of "
                                "the default project's volumes",

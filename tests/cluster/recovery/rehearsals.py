@@ -65,6 +65,8 @@ def traces(cluster):
 
 
 def wait_until_gone(cluster, before):
+    before = {one for one in before if "/.tmp-gone-" not in one}  # deleted earlier, and still being removed
+
     def gone():
         if traces(cluster) != before:
             raise ValueError(traces(cluster) ^ before)
