@@ -156,6 +156,7 @@ def check_bad_images(member, registry, front):
     front.fault = None
     fails(member, "not found in the registry", "init", "public:demo/bad:missing", "bad")
     fails(member, "Invalid image name", "init", "public:Demo", "bad")
+    member.rest.patch("/1.0", {"config": {"vm.emulation": "true"}})  # without KVM, placement might refuse first
     fails(member, "only run as a container", "init", "public:small", "bad", "--vm")
     member.covey("remote", "add", "untrusted", registry.url, "--protocol=oci")
     fails(member, "certificate", "init", "untrusted:demo/bad:good", "bad")
