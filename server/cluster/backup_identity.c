@@ -45,6 +45,13 @@ int backup_identity_read(struct sql *sql, struct arena *arena, struct backup_ide
 
 int backup_identity_inherit(struct sql *sql, struct error *err)
 {
+    bool known = false;
+    if (db_schema_has(sql, SCHEMA_STEP, &known, err) != STATUS_OK) {
+        return (int)err->code;
+    }
+    if (!known) { /* the step will record the former ID */
+        return STATUS_OK;
+    }
     struct arena arena;
     arena_init(&arena);
     const int status = sql_exec(sql, err,
