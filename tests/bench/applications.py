@@ -98,7 +98,7 @@ def log_rows(member):
 
 def part_applications(kind, options):
     """pulling an OCI image compared with skopeo and umoci, and launching it compared with a system container"""
-    if kind != "covey":
+    if kind == "lxd":
         return {}
     loads.begin_test(kind, "applications")
     try:
