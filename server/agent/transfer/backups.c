@@ -96,7 +96,10 @@ void host_backup_remove(struct host *host, const char *id)
         }
         free(finished);
         own_folders__unpin(host);
-        backup_streams__forget(host, id);
+        /* Only uploads are restored. A pool that is deleting the backup's temporary snapshot would make this wait. */
+        if (!was_finished) {
+            backup_streams__forget(host, id);
+        }
         restic_upload_remove(id);
     }
     links__tidy_backups(host);

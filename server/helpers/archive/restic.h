@@ -51,6 +51,8 @@ struct restic_run {
     void (*on_output)(void *ud, const char *line);
     /* Receives each error that restic reports and survives. Returns true if it is harmless. */
     bool (*on_error)(void *ud, const char *message);
+    /* Called once, while restic runs. An error stops restic. */
+    int (*meanwhile)(void *ud, struct error *err);
     void *ud;
 
     /* The result. */

@@ -28,6 +28,7 @@ int helper__restic_init(const json_t *in, json_t *out, struct error *err)
 
 struct saving {
     struct restic_session session;
+    const json_t *volumes;
     struct id_ranges ids;        /* of the last volume */
     struct restic_mount *mounts; /* the volumes, and then their flags if there are any */
     json_t *flagged;             /* the prefixes of those volumes, as keys */
@@ -36,15 +37,15 @@ struct saving {
 };
 
 /* A snapshot may have another map than the volume has now. An idmapped mount then shows it with the current one. */
-static int mount_volumes(struct saving *saving, const json_t *volumes, struct error *err)
+static int mount_volumes(struct saving *saving, struct error *err)
 {
     const int64_t size = helper__number(saving->session.in, "size", 0);
-    const size_t count = json_array_size(volumes);
+    const size_t count = json_array_size(saving->volumes);
     struct id_ranges former = {0};
     int users = -1;
     saving->mounts = arena_alloc(&saving->session.arena, (count + 1) * sizeof *saving->mounts);
     for (size_t i = count; i-- > 0;) {
-        const json_t *volume = json_array_get(volumes, i);
+        const json_t *volume = json_array_get(saving->volumes, i);
         struct id_ranges ids = {0}, shift = {0};
         if (id_ranges_of_volume(helper__text(volume, "volume"), size, &ids, err) != STATUS_OK) {
             return (int)err->code;
@@ -67,15 +68,15 @@ static int mount_volumes(struct saving *saving, const json_t *volumes, struct er
     return STATUS_OK;
 }
 
-static int list_flags(struct saving *saving, const json_t *volumes, struct error *err)
+static int list_flags(void *ud, struct error *err)
 {
+    struct saving *saving = ud;
     struct arena *arena = &saving->session.arena;
     const char *directory = arena_printf(arena, "%s/flags", helper__text(saving->session.in, "run"));
     const json_t *volume = NULL;
     size_t i = 0;
-    saving->flagged = json_object();
-    saving->mounts[json_array_size(volumes)] = (struct restic_mount){directory, RESTIC_FLAGS, false, -1};
-    json_array_foreach(volumes, i, volume)
+    saving->mounts[json_array_size(saving->volumes)] = (struct restic_mount){directory, RESTIC_FLAGS, false, -1};
+    json_array_foreach(saving->volumes, i, volume)
     {
         const char *prefix = helper__text(volume, "prefix");
         bool found = false;
@@ -107,6 +108,7 @@ static void read_status(void *ud, const char *line)
     struct saving *saving = ud;
     json_t *status = json_loads(line, 0, NULL);
     if (str_eq(helper__text(status, "message_type"), "summary")) {
+        json_decref(saving->summary);
         saving->summary = status;
         saving->added_bytes += helper__number(status, "data_added_packed", 0);
         return;
@@ -115,18 +117,32 @@ static void read_status(void *ud, const char *line)
     json_decref(status);
 }
 
-static int save_snapshot(struct saving *saving, const json_t *volumes, struct error *err)
+static int run_until_complete(struct restic_session *session, struct restic_run *run, struct error *err)
+{
+    unsigned attempts = 0;
+    do {
+        if (restic__try(session, run, err) != STATUS_OK) {
+            return (int)err->code;
+        }
+    } while (run->exit_code == RESTIC_EXIT_INCOMPLETE && ++attempts < ATTEMPTS_MAX);
+    return restic__result(run, err);
+}
+
+/* The search for flags takes a fifth as long as a backup without changes, and few volumes have any. It therefore runs
+ * beside restic, and a second snapshot adds the flags. A prune forgets the first one. */
+static int save_snapshot(struct saving *saving, struct error *err)
 {
     struct restic_session *session = &saving->session;
-    const size_t count = json_array_size(volumes);
-    const bool machine = json_is_true(json_object_get(json_array_get(volumes, 0), "machine"));
+    const size_t count = json_array_size(saving->volumes);
+    const bool machine = json_is_true(json_object_get(json_array_get(saving->volumes, 0), "machine"));
     struct restic_run run = {.lock = RESTIC_SHARED_LOCK,
                              .mounts = saving->mounts,
-                             .mount_count = count + (json_object_size(saving->flagged) > 0),
+                             .mount_count = count,
                              .file = "/backup/index.json",
                              .file_text = json_dumps(json_object_get(session->in, "index"), JSON_INDENT(1)),
                              .ids = &saving->ids,
                              .on_output = read_status,
+                             .meanwhile = list_flags,
                              .ud = saving};
     RESTIC_ADD(session, &run, "backup", "--json", "--no-scan", "--host", helper__text(session->in, "host"), "--tag",
                helper__text(session->in, "key"), "--tag", helper__text(session->in, "subject"), "/backup");
@@ -136,13 +152,12 @@ static int save_snapshot(struct saving *saving, const json_t *volumes, struct er
         exclude_host_files(session, &run,
                            arena_printf(&session->arena, "%.*s/*", (int)(strrchr(first, '/') - first), first), machine);
     }
-    unsigned attempts = 0;
-    do {
-        if (restic__try(session, &run, err) != STATUS_OK) {
-            return (int)err->code;
-        }
-    } while (run.exit_code == RESTIC_EXIT_INCOMPLETE && ++attempts < ATTEMPTS_MAX);
-    return restic__result(&run, err);
+    const int status = run_until_complete(session, &run, err);
+    if (status != STATUS_OK || json_object_size(saving->flagged) == 0) {
+        return status;
+    }
+    run.mount_count++;
+    return run_until_complete(session, &run, err);
 }
 
 /* An older key has opened the repository. The new backup must be readable with the first key alone. */
@@ -161,13 +176,12 @@ static int add_first_key(struct restic_session *session, struct error *err)
  * "flagged". */
 int helper__restic_backup(const json_t *in, json_t *out, struct error *err)
 {
-    struct saving saving = {0};
-    const json_t *volumes = json_object_get(in, "volumes");
-    if (json_array_size(volumes) == 0) {
+    struct saving saving = {.volumes = json_object_get(in, "volumes"), .flagged = json_object()};
+    if (json_array_size(saving.volumes) == 0) {
         return error_set(err, STATUS_INVALID_ARGUMENT, "The backup has no volume");
     }
-    if (restic__open(in, &saving.session, err) != STATUS_OK || mount_volumes(&saving, volumes, err) != STATUS_OK ||
-        list_flags(&saving, volumes, err) != STATUS_OK || save_snapshot(&saving, volumes, err) != STATUS_OK) {
+    if (restic__open(in, &saving.session, err) != STATUS_OK || mount_volumes(&saving, err) != STATUS_OK ||
+        save_snapshot(&saving, err) != STATUS_OK) {
         return (int)err->code;
     }
     if (*helper__text(saving.summary, "snapshot_id") == '\0') {

@@ -140,6 +140,13 @@ static int read_lines(struct restic_run *run, struct pollfd *pipe, struct buf *t
     return STATUS_OK;
 }
 
+static int check_run(const struct restic_session *session, struct restic_run *run, struct error *err)
+{
+    const int status = run->meanwhile != NULL ? run->meanwhile(run->ud, err) : STATUS_OK;
+    run->meanwhile = NULL;
+    return status != STATUS_OK ? status : check_wanted(session, 0, err);
+}
+
 /* `pipes` are restic's output and its messages. After a failure, restic gets a moment to remove its lock. */
 static int follow(const struct restic_session *session, struct restic_run *run, pid_t pid, struct pollfd pipes[2],
                   struct error *err)
@@ -150,7 +157,7 @@ static int follow(const struct restic_session *session, struct restic_run *run, 
     while ((pipes[0].fd >= 0 || pipes[1].fd >= 0) && time_mono_ms() < kill_ms) {
         struct error failure = ERROR_INIT;
         const bool ready = poll(pipes, 2, CHECK_MS) > 0;
-        int step = check_wanted(session, 0, &failure);
+        int step = check_run(session, run, &failure);
         for (size_t i = 0; i < 2 && ready; i++) {
             if (pipes[i].revents != 0 && read_lines(run, &pipes[i], &texts[i], i == 1, &failure) != STATUS_OK) {
                 step = (int)failure.code;

@@ -77,6 +77,9 @@ def check_states(cluster, member, snapshots, exports):
     done = member.rest.post("/1.0/instances/c1/backups", {"target": {"name": "off"}, "freeze": True},
                             timeout=SECONDS)["metadata"]
     key, (volume_key,) = done["key"], done["volumes"]
+    if exports:  # the files have flags, so each of the three backups has left a snapshot without them
+        member.rest.post(f"{TARGET}/prune", {}, timeout=SECONDS)
+        assert len(os.listdir(repository() / "snapshots")) == 3
     restore(member, volume_key, "copy")
     restore(member, key, "copy")
     if exports:
