@@ -5,6 +5,7 @@ import pathlib
 import shutil
 import statistics
 import subprocess
+import sys
 import threading
 import time
 from collections.abc import Callable
@@ -33,20 +34,14 @@ def add_options(parser: argparse.ArgumentParser) -> None:
     parser.add_argument("--backup-image", help="of the part backups, instead of deploy/make-debian-image's")
 
 
-def timed(action: Callable[[], object]) -> float:
-    os.sync()
-    started = time.monotonic()
-    action()
-    return time.monotonic() - started
-
-
 def free_bytes(path: str | pathlib.Path) -> int:
     space = os.statvfs(path)
     return space.f_bfree * space.f_frsize
 
 
 class Scratch(threading.Thread):
-    """The peak of what the member keeps for backups outside the pool, apart from restic's cache."""
+    """The peak of what the member keeps for backups outside the pool, apart from restic's cache and the unnamed
+    files in which restic assembles its packs."""
 
     def __init__(self, member: harness.Member):
         super().__init__(daemon=True)
@@ -77,18 +72,37 @@ class Subject:
                 copy = self.root / f"copy{number}" / path.relative_to(self.root)
                 copy.parent.mkdir(parents=True, exist_ok=True)
                 copy.write_bytes(path.read_bytes().translate(table))
+            subprocess.run(["chown", "-R", f"--reference={self.root}", self.root / f"copy{number}"], check=True)
         self.original_bytes = self.used_bytes() - before  # with the image's unpacked volume, whose data it shares
         small = sorted(path for path in originals if path.stat().st_size < 64 << 10 and path.stat().st_nlink == 1)
         self.changing = small[::max(1, len(small) // CHANGED_FILES)][:CHANGED_FILES]
 
     def used_bytes(self) -> int:
-        subprocess.run(["btrfs", "subvolume", "sync", self.pool], check=True, capture_output=True)
-        subprocess.run(["btrfs", "filesystem", "sync", self.pool], check=True)
+        self.settle()
         return -free_bytes(self.pool)
+
+    def settle(self) -> None:
+        """Waits until deleted volumes are gone. The first sync wakes the kernel's cleaner."""
+        harness.wait_until(lambda: not list(pathlib.Path(self.pool).glob("*/.*-*")), SECONDS, "the removal of volumes")
+        for kind in ("filesystem", "subvolume", "filesystem"):
+            subprocess.run(["btrfs", kind, "sync", self.pool], check=True, capture_output=True)
+        os.sync()
+
+    def compare(self, step: str, ours: Callable[[], object], plain: Callable[[], object]) -> float:
+        """Neither side pays for what the other has left to the background."""
+        seconds = []
+        for action in (ours, plain):
+            self.settle()
+            started = time.monotonic()
+            action()
+            seconds.append(time.monotonic() - started)
+        print(f"{self.name}, {step}: covey {seconds[0]:.2f} s, restic {seconds[1]:.2f} s", file=sys.stderr, flush=True)
+        return seconds[0] / seconds[1]
 
     def restic(self, *arguments: object) -> None:
         subprocess.run([RESTIC, "-q", "-r", self.plain / "repository", "--cache-dir", self.plain / "cache",
-                        *map(str, arguments)], env={"RESTIC_PASSWORD": ENCRYPTION_KEY}, check=True)
+                        *map(str, arguments)], env={"RESTIC_PASSWORD": ENCRYPTION_KEY}, check=True,
+                       stdout=subprocess.DEVNULL)
 
     def back_up(self, url: str = "") -> str:
         done = self.member.rest.post(f"{url or '/1.0/instances/' + self.name}/backups", {"target": {"name": "off"}},
@@ -116,29 +130,22 @@ class Subject:
         keys, result = [], {}
         sizes = [stored_bytes(self.top)]
         for step in ("first backup", "second backup"):
-            result[step] = timed(lambda: keys.append(self.back_up())) / timed(lambda: self.restic("backup", self.root))
+            result[step] = self.compare(step, lambda: keys.append(self.back_up()),
+                                        lambda: self.restic("backup", self.root))
             sizes.append(stored_bytes(self.top))
             for path in self.changing:
                 with path.open("ab") as file:
                     file.write(os.urandom(16))
         result["sent"] = 100 * (sizes[2] - sizes[1]) / (sizes[1] - sizes[0])
-        result["restore"] = timed(lambda: self.restore(keys[-1])) / timed(self.restore_plainly)
+        result["restore"] = self.compare("restore", lambda: self.restore(keys[-1]), self.restore_plainly)
         shutil.rmtree(f"{self.pool}/plain")
-        self.delete("restored")
+        self.member.covey("delete", "restored", seconds=SECONDS)
         return result
-
-    def delete(self, name: str) -> None:
-        self.member.covey("delete", name, seconds=SECONDS)
-        self.wait_for_removals()
-
-    def wait_for_removals(self) -> None:
-        harness.wait_until(lambda: not list(pathlib.Path(self.pool).glob("*/.*-*")), SECONDS, "the removal of volumes")
 
     def measure_space(self) -> float:
         for _ in range(SNAPSHOTS):
             self.member.rest.post(f"/1.0/instances/{self.name}/snapshots", {}, timeout=SECONDS)
         key = self.back_up()
-        self.wait_for_removals()
         before = self.used_bytes()
         self.restore(key)
         return (self.used_bytes() - before) / self.original_bytes
