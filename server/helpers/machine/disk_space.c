@@ -1,23 +1,18 @@
-/* Pauses the guest before the file system of a watched disk is full. This is for NVMe drives, whose failed writes QEMU
- * passes to the guest instead of repeating them. The disks are on local file systems, so fstatfs() does not block. */
+/* Pauses the guest before the pool of a watched disk is full. This is for NVMe drives, whose failed writes QEMU passes
+ * to the guest instead of repeating them. */
 #include "parts.h"
 #include "server/helpers/common/command.h"
+#include "spare_space.h"
 #include <errno.h>
 #include <fcntl.h>
-#include <linux/magic.h>
 #include <stdlib.h>
-#include <sys/stat.h>
-#include <sys/vfs.h>
 #include <unistd.h>
 
 #define PLENTY_BYTES (INT64_C(8) << 30) /* more than a host writes between two slow checks */
 
 enum {
-    MARGIN_BYTES = 256 << 20, /* likewise between two fast ones */
-    MARGIN_DIVISOR = 32,      /* a small file system has this share as its margin */
     FAST_MS = 50,
     SLOW_MS = 1000,
-    ZFS_MAGIC = 0x2fc12fc1,
 };
 
 struct watched_disk {
@@ -31,27 +26,11 @@ static struct {
     uv_timer_t timer;
 } watch;
 
-/* Returns the available bytes beyond the margin. Without copy-on-write, only the disk's holes need space. */
-static int64_t measure_spare(int fd)
-{
-    struct statfs fs;
-    struct stat file;
-    if (fstatfs(fd, &fs) < 0 || fstat(fd, &file) < 0) {
-        return 0;
-    }
-    const int64_t available = (int64_t)fs.f_bavail * fs.f_bsize,
-                  share = (int64_t)fs.f_blocks * fs.f_bsize / MARGIN_DIVISOR;
-    const bool copies = fs.f_type == BTRFS_SUPER_MAGIC || fs.f_type == ZFS_MAGIC;
-    const int64_t holes = copies ? INT64_MAX : file.st_size - file.st_blocks * S_BLKSIZE;
-    const int64_t margin = share < MARGIN_BYTES ? share : MARGIN_BYTES;
-    return available - (holes < margin ? holes : margin);
-}
-
 static void check_disks(uv_timer_t *timer)
 {
     int64_t least = INT64_MAX;
     for (const struct watched_disk *disk = watch.disks; disk != NULL; disk = disk->next) {
-        const int64_t spare = measure_spare(disk->fd);
+        const int64_t spare = spare_space__measure(disk->fd);
         least = spare < least ? spare : least;
     }
     /* Without disks, the checks go on until a guest that was paused for them runs again. */

@@ -8,3 +8,7 @@ install(TARGETS covey-machine RUNTIME DESTINATION ${CMAKE_INSTALL_LIBEXECDIR}/co
 add_dependencies(coveyd covey-machine)
 
 target_sources(covey_host PRIVATE "${CMAKE_CURRENT_LIST_DIR}/control.c" "${CMAKE_CURRENT_LIST_DIR}/cgroups.c")
+
+covey_unit_test(helpers/spare_space covey_helper)
+target_sources(test_helpers_spare_space PRIVATE "${CMAKE_CURRENT_LIST_DIR}/spare_space.c")
+target_link_options(test_helpers_spare_space PRIVATE "LINKER:--wrap=access,--wrap=open,--wrap=open64,--wrap=ioctl")
