@@ -141,7 +141,9 @@ int instances__apply(struct host *host, const InstanceSpec *spec, bool running_o
         return err->code;
     /* Changes on this member wait for the sweep, so the sweep must not wait for a busy container without need. */
     if (running_only && has_limits(host, spec))
-        return kernel_modules_need(config__get(spec, "linux.kernel_modules"), true, err);
+        return kernel_modules_need(config__get(spec, "linux.kernel_modules"), true, err) != STATUS_OK
+                   ? error_prefix(err, "Instance \"%s\"", spec->name)
+                   : STATUS_OK;
     int status = instances__enter(host, spec, false, &one, err);
     if (status)
         return status == STATUS_NOT_FOUND ? STATUS_OK : status; /* removed meanwhile */

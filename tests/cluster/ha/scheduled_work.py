@@ -108,6 +108,24 @@ def failing_retry_for_an_instance_is_a_condition():
 
 
 @test(300)
+def failing_sweep_of_limits_is_a_condition():
+    """The stored configuration of a running instance cannot be applied. No request triggers the later success."""
+    cluster, server, _ = create_server()
+    cluster.import_image(member=server)
+    server.covey("launch", "busybox", "web", "-s", "default")
+    sql(server, "INSERT INTO instances_config (instance_id, key, value) SELECT id, 'linux.kernel_modules',"
+                " 'covey_absent' FROM instances WHERE name = 'web'")
+    server.restart()
+
+    def reported():
+        return any(one["check"] == "schedule" and '"web"' in one["description"] and "covey_absent" in one["description"]
+                   for one in server.rest.get("/1.0/cluster/problems"))
+    wait_until(reported, SECONDS, "the condition", every=2)
+    sql(server, "DELETE FROM instances_config WHERE key = 'linux.kernel_modules'")
+    wait_until(lambda: not reported(), SECONDS, "the retry to succeed", every=1)
+
+
+@test(300)
 def metrics_show_the_copies_that_exist():
     cluster, server, _ = create_server()
 

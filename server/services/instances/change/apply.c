@@ -2,6 +2,7 @@
 #include "apply.h"
 
 #include "apply_order.h"
+#include "proto/core/speedup.h"
 #include "server/cluster/agents.h"
 #include "server/cluster/members.h"
 #include "server/core/base/repair_round.h"
@@ -446,11 +447,14 @@ static struct {
     uint64_t repair;             /* each repair round begins with all members */
     uint64_t missed[MISSED_MAX]; /* members that were unreachable */
     size_t missed_count;
+    struct error failure; /* of any other member */
+    int64_t retry_ms;
 } last;
 
 static bool sweep_due(unsigned now, uint64_t repair)
 {
-    bool due = now != last.changes || repair != last.repair;
+    bool due = now != last.changes || repair != last.repair ||
+               (last.failure.code != STATUS_OK && time_mono_ms() >= last.retry_ms);
     for (size_t i = 0; i < last.missed_count && !due; i++) {
         due = member_online(the_daemon, last.missed[i]);
     }
@@ -471,13 +475,8 @@ static bool any_starting(const struct instance_list *users)
     return false;
 }
 
-void apply_sweep(void)
+static void sweep_members(unsigned now, uint64_t repair)
 {
-    unsigned now = atomic_load(&changes);
-    uint64_t repair = repair_round(the_daemon);
-    if (!sweep_due(now, repair)) {
-        return;
-    }
     struct error err = ERROR_INIT;
     struct apply_round round = {.running_only = true};
     arena_init(&round.arena);
@@ -492,6 +491,8 @@ void apply_sweep(void)
         last.changes = now;
         last.repair = repair;
         last.missed_count = 0;
+        last.failure = (struct error)ERROR_INIT;
+        last.retry_ms = time_mono_ms() + speedup_shorten(SCHEDULER_RETRY_MS);
     } else {
         scheduler_fail(&err);
     }
@@ -501,7 +502,22 @@ void apply_sweep(void)
             last.missed[last.missed_count++] = work->member;
         } else if (work->status != STATUS_OK) {
             log_warn("instances.limits", "member=%llu error=\"%s\"", (unsigned long long)work->member, work->err.text);
+            if (work->status != STATUS_UNIMPLEMENTED) { /* an older member applies limits at the next start */
+                last.failure = work->err;
+            }
         }
     }
     arena_clear(&round.arena);
+}
+
+void apply_sweep(void)
+{
+    const unsigned now = atomic_load(&changes);
+    const uint64_t repair = repair_round(the_daemon);
+    if (sweep_due(now, repair)) {
+        sweep_members(now, repair);
+    }
+    if (last.failure.code != STATUS_OK) { /* also in the rounds between two attempts */
+        scheduler_fail(&last.failure);
+    }
 }
