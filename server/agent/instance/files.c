@@ -23,8 +23,10 @@ enum { HEAD_BYTES_MAX = 4096 };
 
 struct host_file {
     struct host *host;
-    const InstanceSpec *spec;   /* borrowed; NULL for a custom volume */
-    struct volume_visit *visit; /* borrowed; only for a custom volume */
+    const InstanceSpec *spec;    /* borrowed; NULL for a custom volume */
+    struct volume_visit *visit;  /* borrowed; only for a custom volume */
+    struct volume_visit *change; /* only while a container's files are being changed */
+    char *key;                   /* the ID of that visit */
     char *volume;
     char *relay;           /* the helper program of a virtual machine, or NULL */
     struct instance *held; /* the stopped container that is being written to, or NULL */
@@ -91,6 +93,8 @@ static void file_free(struct host_file *file)
     if (file->held) {
         instances__leave(file->host, file->held);
     }
+    volume_visit_end(file->change);
+    free(file->key);
     free(file->volume);
     free(file->relay);
     free(file);
@@ -127,9 +131,11 @@ static int find_relay(struct host_file *file, const struct runtime *runtime, str
     return file->root >= 0 ? STATUS_OK : error_errno(err, reason, "Failed to open the run-time directory");
 }
 
-/* With `holds`, keeps a stopped container from being moved or started until the transfer ends. */
-static int locate_files(struct host_file *file, bool holds, struct error *err)
+/* The commands that have an `aside` change files for as long as a client wants, so they keep a stopped container from
+ * being moved or started until the transfer ends. */
+static int locate_files(struct host_file *file, struct file_pipes pipes, struct error *err)
 {
+    const bool holds = pipes.aside != ASIDE_NONE;
     if (file->visit != NULL) {
         file->volume = xstrdup(volume_visit_path(file->visit));
         return STATUS_OK;
@@ -144,6 +150,12 @@ static int locate_files(struct host_file *file, bool holds, struct error *err)
     }
     if (runtime->find_file_relay != NULL) {
         return find_relay(file, runtime, err);
+    }
+    if (holds || pipes.stream == STREAM_NONE) { /* the command changes files */
+        file->key = instances__key(file->spec->project, file->spec->name);
+        if (volume_visit_begin(file->host, file->key, &file->change, err) != STATUS_OK) {
+            return (int)err->code;
+        }
     }
     status = find_root(file, err);
     if (status != STATUS_OK || file->root >= 0 || !holds) {
@@ -219,8 +231,7 @@ static int open_descriptors(struct host_file *file, struct file_pipes pipes, int
     return pipes.aside == ASIDE_PIPE ? open_pipe(&theirs[FILE_FD_ASIDE], &file->aside, err) : STATUS_OK;
 }
 
-/* Takes `request`, which is NULL if the path could not be encoded. The commands that have an `aside` change files
- * for as long as a client wants, so they hold a stopped container. Returns NULL on failure. */
+/* Takes `request`, which is NULL if the path could not be encoded. Returns NULL on failure. */
 static struct host_file *begin_command(struct host *host, struct host_files files, json_t *request,
                                        struct file_pipes pipes, struct error *err)
 {
@@ -233,8 +244,8 @@ static struct host_file *begin_command(struct host *host, struct host_files file
                                    .fds = {-1, -1, -1},
                                    .timeout_ms =
                                        pipes.stream == STREAM_NONE ? HELPER_QUICK_MS_MAX : HELPER_TRANSFER_MS_MAX};
-    const bool opened = locate_files(file, pipes.aside != ASIDE_NONE, err) == STATUS_OK &&
-                        open_descriptors(file, pipes, command.fds, err) == STATUS_OK;
+    const bool opened =
+        locate_files(file, pipes, err) == STATUS_OK && open_descriptors(file, pipes, command.fds, err) == STATUS_OK;
     command.program = file->relay != NULL ? file->relay : host_helper_path(host);
     command.volume = file->volume;
     const int status = opened ? file_helper__begin(host, &command, &file->helper, err) : (int)err->code;
@@ -371,12 +382,11 @@ static bool instance_is_unchanged(const struct host_file *file)
 
 int host_sftp_check(const struct host_file *file, struct error *err)
 {
-    if (file->visit != NULL) {
-        return volume_visit_is_awaited(file->visit)
-                   ? error_set(err, STATUS_UNAVAILABLE, "Another operation needs the storage volume: connect again")
-                   : STATUS_OK;
+    const struct volume_visit *visit = file->visit != NULL ? file->visit : file->change;
+    if (visit != NULL && volume_visit_is_awaited(visit)) {
+        return error_set(err, STATUS_UNAVAILABLE, "Another operation needs the storage volume: connect again");
     }
-    return instance_is_unchanged(file)
+    return file->visit != NULL || instance_is_unchanged(file)
                ? STATUS_OK
                : error_set(err, STATUS_UNAVAILABLE, "The instance was started or stopped: connect again");
 }

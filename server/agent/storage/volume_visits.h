@@ -1,5 +1,6 @@
 /* A visit is a client's access to the files of a custom volume. Work that moves, replaces or removes the volume, or
  * changes the owners of its files, ends the visits first, so that no acknowledged write is lost.
+ * A client that changes a container's files is a visit too, with the instance's key as its ID.
  *
  * The leader locks a volume and then calls EndVisits. A visitor begins its visit and then asks the leader about the
  * lock. One side therefore always sees the other. Any thread; blocks. */

@@ -2,12 +2,15 @@
 #include "replica_service.h"
 
 #include "covey/internal/v1/replica_copies.rpc.h"
+#include "server/agent/registry/registry.h"
 #include "server/agent/storage/held_volumes.h"
 #include "server/agent/storage/quiesce.h"
 #include "server/agent/storage/volume_access.h"
 #include "server/agent/storage/volume_scan.h"
+#include "server/agent/storage/volume_visits.h"
 #include "server/agent/system/host_context.h"
 #include "volume_copies.h"
+#include <stdlib.h>
 #include <unistd.h>
 
 typedef Covey__Internal__V1__SnapshotVolumeRequest SnapshotRequest;
@@ -28,6 +31,7 @@ struct hold_part {
     int64_t bytes; /* that a copy takes; 0 if the pool clones */
     struct volume_reading reading;
     struct held_volume held;
+    struct volume_visit *exclusion;
 };
 
 struct hold {
@@ -35,6 +39,7 @@ struct hold {
     struct hold_part *parts; /* the root first */
     size_t count;
     int64_t bytes;
+    char *key; /* of the instance; owned */
 };
 
 static int open_parts(struct hold *hold, const SnapshotRequest *request, struct error *err)
@@ -69,6 +74,21 @@ static bool copies_fit(const struct hold *hold)
         }
     }
     return true;
+}
+
+/* Freezing stops only the instance's own processes. Clients reach all its volumes through its root. */
+static int exclude_clients(struct hold *hold, struct error *err)
+{
+    const InstanceSpec *instance = &hold->parts[0].volume.instance;
+    hold->key = instances__key(instance->project, instance->name);
+    for (size_t i = 0; i < hold->count; i++) {
+        struct hold_part *part = &hold->parts[i];
+        if (volume_visits__exclude(hold->host, i == 0 ? hold->key : part->volume.spec->id, &part->exclusion, err) !=
+            STATUS_OK) {
+            return (int)err->code;
+        }
+    }
+    return STATUS_OK;
 }
 
 static int hold_part(struct host *host, struct hold_part *part, struct error *err)
@@ -111,9 +131,9 @@ static int hold_volumes(struct rpc_call *call, const SnapshotRequest *request, C
     struct quiesce quiesce = {0};
     int status = open_parts(&hold, request, err);
     if (status == STATUS_OK && !copies_fit(&hold)) {
-        status = quiesce__begin(ud, &hold.parts[0].volume.instance, true, &quiesce, err) == STATUS_OK
-                     ? hold_frozen(&hold, call, err)
-                     : (int)err->code;
+        const bool frozen = exclude_clients(&hold, err) == STATUS_OK &&
+                            quiesce__begin(ud, &hold.parts[0].volume.instance, true, &quiesce, err) == STATUS_OK;
+        status = frozen ? hold_frozen(&hold, call, err) : (int)err->code;
     }
     for (size_t i = 0; i < hold.count; i++) { /* before the thaw: a volume that is still held has not changed */
         held_volumes__remove(&hold.parts[i].held);
@@ -121,8 +141,10 @@ static int hold_volumes(struct rpc_call *call, const SnapshotRequest *request, C
     }
     quiesce__end(&quiesce);
     for (size_t i = 0; i < hold.count; i++) {
+        volume_visit_end(hold.parts[i].exclusion);
         volume__close(&hold.parts[i].volume);
     }
+    free(hold.key);
     return status;
 }
 
