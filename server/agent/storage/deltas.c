@@ -4,6 +4,7 @@
 
 #include "idmaps.h"
 #include "server/agent/storage/drivers/path_lock.h"
+#include "server/agent/system/conditions.h"
 #include "server/agent/system/files.h"
 #include "server/agent/system/helper.h"
 #include "server/agent/system/host_context.h"
@@ -12,6 +13,7 @@
 #include "volume_scan.h"
 #include <dirent.h>
 #include <errno.h>
+#include <pthread.h>
 #include <stdlib.h>
 #include <string.h>
 #include <unistd.h>
@@ -179,6 +181,37 @@ int deltas__complete(const char *path, struct error *err)
     return marked ? STATUS_OK : (int)err->code;
 }
 
+/* ---- failed merges ---- */
+
+/* The leader counts a replica as unusable while one of its volumes is the part of such a condition. `failure` is NULL
+ * once the delta is merged or deleted. */
+static void report_merge(const struct pool *pool, const char *path, const struct error *failure)
+{
+    static pthread_mutex_t lock = PTHREAD_MUTEX_INITIALIZER; /* no other code sets this kind on a member */
+    struct arena arena;
+    size_t count = 0;
+    arena_init(&arena);
+    pthread_mutex_lock(&lock);
+    const struct condition_list before = conditions_list(false, &arena);
+    struct condition *list = arena_alloc(&arena, (before.count + 1) * sizeof *list);
+    for (size_t i = 0; i < before.count; i++) {
+        if (!str_eq(before.items[i].part, id_of(path))) {
+            list[count++] = before.items[i];
+        }
+    }
+    if (failure != NULL) {
+        list[count++] = (struct condition){
+            .kind = WARNING_POOL_UNWRITABLE,
+            .object = CONDITION_POOL,
+            .name = pool->spec->name,
+            .part = id_of(path),
+            .cause = arena_printf(&arena, "The changes to a replica cannot be applied: %s.", failure->text)};
+    }
+    conditions_replace(WARNING_POOL_UNWRITABLE, false, list, count); /* also resolves those of a former daemon */
+    pthread_mutex_unlock(&lock);
+    arena_clear(&arena);
+}
+
 /* ---- merging ---- */
 
 static int apply_segment(struct host *host, const struct delta *delta, const char *directory, const char *segment,
@@ -271,10 +304,14 @@ static int merge_locked(const struct pool *pool, const char *path, struct error 
     }
     struct delta delta;
     int status = read_delta(path, &delta, err);
-    if (status == STATUS_OK) {
-        status = str_eq(delta.base, path) ? error_set(err, STATUS_NOT_FOUND, "The replica was replaced meanwhile")
-                                          : merge_complete(pool, &delta, err);
+    if (status == STATUS_OK && str_eq(delta.base, path)) {
+        arena_clear(&delta.arena);
+        return error_set(err, STATUS_NOT_FOUND, "The replica was replaced meanwhile");
     }
+    if (status == STATUS_OK) {
+        status = merge_complete(pool, &delta, err);
+    }
+    report_merge(pool, path, status == STATUS_OK ? NULL : err);
     arena_clear(&delta.arena);
     return status;
 }
@@ -319,6 +356,7 @@ int deltas__release_base(const struct pool *pool, const char *base, struct error
     const char *delta = NULL;
     arena_init(&arena);
     path_lock__take(&lock, base);
+    report_merge(pool, base, NULL);
     int status = find_complete(base, &delta, &arena, err);
     path_lock__release(&lock);
     if (status == STATUS_OK && delta != NULL) {

@@ -1,7 +1,8 @@
 /* A delta is a new volume that consists of the recorded changes to a sibling, its base. It replaces a replica in a pool
  * that can neither clone nor hold a second copy. The base stays untouched until the leader has switched to the new
  * volume, which shows when its files are needed or the base is deleted. The changes are then merged into the base,
- * which takes the delta's place. An interrupted merge continues at the next use. Any thread; blocks on the disk. */
+ * which takes the delta's place. A delta reserves the space for its merge. An interrupted merge continues at the next
+ * use, and a failed one is a condition. Any thread; blocks on the disk. */
 #ifndef COVEY_SERVER_AGENT_STORAGE_DELTAS_H
 #define COVEY_SERVER_AGENT_STORAGE_DELTAS_H
 

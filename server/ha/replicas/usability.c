@@ -55,6 +55,31 @@ static const char *find_data_fault(const struct subject *in, const struct replic
     return missing != NULL ? arena_printf(in->arena, "the replica lacks the volume \"%s\"", missing->name) : NULL;
 }
 
+static bool replica_has_volume(const struct subject *in, const struct replica *replica, const char *volume)
+{
+    const struct replica_parts *parts = &in->out->parts;
+    bool found = str_eq(replica->volume, volume);
+    for (size_t i = 0; i < parts->count && !found; i++) {
+        found = str_eq(parts->items[i].volume, volume);
+    }
+    return found;
+}
+
+/* A member reports each volume whose changes it has failed to merge (server/agent/storage/deltas.h). */
+static int find_merge_fault(struct sql *sql, const struct subject *in, const struct replica *replica,
+                            const char **fault, struct error *err)
+{
+    struct sql_stmt *rows =
+        sql_query(sql, "SELECT part FROM warnings WHERE type_code = ?1 AND node_id = ?2 AND status <> ?3", "iii",
+                  (int64_t)WARNING_POOL_UNWRITABLE, (int64_t)replica->member, (int64_t)WARNING_RESOLVED);
+    while (*fault == NULL && sql_next(rows)) {
+        if (replica_has_volume(in, replica, sql_text(rows, 0))) {
+            *fault = "the changes of the last update could not be applied";
+        }
+    }
+    return sql_done(rows, err);
+}
+
 static int find_pool_fault(struct sql *sql, const struct subject *in, uint64_t member, const char **fault,
                            struct error *err)
 {
@@ -68,7 +93,7 @@ static int find_pool_fault(struct sql *sql, const struct subject *in, uint64_t m
         int64_t active = 0;
         if (sql_get_int(sql, &active, err,
                         "SELECT count(*) FROM warnings WHERE type_code IN (?1, ?2) AND node_id = ?3 AND entity = ?4"
-                        " AND status <> ?5",
+                        " AND status <> ?5 AND (type_code = ?1 OR part = '')",
                         "iiisi", (int64_t)WARNING_POOL_UNAVAILABLE, (int64_t)WARNING_POOL_UNWRITABLE, (int64_t)member,
                         condition_url(&pool, in->arena), (int64_t)WARNING_RESOLVED) != STATUS_OK) {
             return (int)err->code;
@@ -83,7 +108,8 @@ static int assess_replica(struct sql *sql, const struct subject *in, struct repl
     const struct replica *replica = status->replica;
     const char *fault = find_data_fault(in, replica);
     bool can_be_exact = false, exact = false;
-    if (replicas_exact_known(sql, &can_be_exact, err) != STATUS_OK ||
+    if (find_merge_fault(sql, in, replica, &fault, err) != STATUS_OK ||
+        replicas_exact_known(sql, &can_be_exact, err) != STATUS_OK ||
         replica_is_exact(sql, replica, &exact, err) != STATUS_OK) {
         return (int)err->code;
     }

@@ -1,7 +1,8 @@
 /* `record-changes`: stores a stream of changes (changes.h) for a later `apply-changes`, and the manifest for the next
  * pass. The changes are split into segments, so that applying them needs little more space than it frees. Each segment
- * is a stream of its own, which may be applied again after an interruption. The first has all removals and holes, so
- * that the copy never grows beyond its final size. Runs in a confined child. */
+ * is a stream of its own, which may be applied again after an interruption. The first is empty, and reserves the space
+ * for applying any other. The second has all removals and holes, so that the copy never grows beyond its final size.
+ * Runs in a confined child. */
 #include "changes.h"
 
 #include "archive_io.h"
@@ -12,6 +13,7 @@
 #include <errno.h>
 #include <fcntl.h>
 #include <string.h>
+#include <sys/param.h>
 #include <sys/statvfs.h>
 #include <unistd.h>
 
@@ -20,13 +22,14 @@
 
 enum {
     SEGMENT_BYTES = 32 << 20,
-    FILE_BYTES = 4096, /* the most that a new file takes beyond its data */
+    SPARE_BYTES = 1 << 20, /* reserved for new directories and the file system's own records */
+    FILE_BYTES = 4096,     /* the most that a new file takes beyond its data */
 };
 
 struct recorder {
     struct confined to;
     FILE *in;
-    FILE *removals, *out; /* the first segment of this pass, and the current one */
+    FILE *removals, *out; /* the second segment of this pass, and the current one */
     unsigned segments;    /* including those of earlier passes */
     int64_t weight;       /* the bytes that applying the current segment may take */
     int64_t heaviest;
@@ -90,7 +93,7 @@ static int begin_next_segment(struct recorder *recorder, struct error *err)
         open_segment(recorder, &recorder->out, err) != STATUS_OK) {
         return (int)err->code;
     }
-    recorder->heaviest = recorder->weight;
+    recorder->heaviest = MAX(recorder->heaviest, recorder->weight);
     recorder->weight = 0;
     for (const char *name = recorder->path; *name == '/';) {
         const size_t length = strcspn(++name, "/");
@@ -279,19 +282,21 @@ static int record_confined(void *ud, struct confined_result *result, struct erro
 {
     struct recorder *recorder = ud;
     struct statvfs fs;
+    FILE *reserve = NULL;
     recorder->result = result;
-    if (helper__enter_root(&recorder->to, err) != STATUS_OK ||
+    if (helper__enter_root(&recorder->to, err) != STATUS_OK || open_segment(recorder, &reserve, err) != STATUS_OK ||
         open_segment(recorder, &recorder->removals, err) != STATUS_OK ||
         open_segment(recorder, &recorder->out, err) != STATUS_OK || record_changes(recorder, err) != STATUS_OK ||
         close_segment(recorder->removals, 0, err) != STATUS_OK ||
         close_segment(recorder->out, recorder->weight, err) != STATUS_OK) {
         return (int)err->code;
     }
-    const int64_t needed = recorder->heaviest > recorder->weight ? recorder->heaviest : recorder->weight;
+    const int64_t needed = MAX(recorder->heaviest, recorder->weight) + SPARE_BYTES;
     if (statvfs("/", &fs) == 0 && (int64_t)(fs.f_bavail * fs.f_frsize) < needed) {
         return error_set(err, STATUS_RESOURCE_EXHAUSTED, "No space left for the instance's files");
     }
-    return STATUS_OK;
+    changes__put_number(reserve, CHANGE_SKIP);
+    return close_segment(reserve, needed, err);
 }
 
 /* The arguments and results are those of `apply-changes`, but "target" is the directory for the segments. */

@@ -1,5 +1,7 @@
 """Copies equal their sources, and moves and repairs never cost the last usable replica."""
+import concurrent.futures
 import contextlib
+import glob
 import os
 import shutil
 import subprocess
@@ -64,20 +66,28 @@ def evacuation_of_a_full_pool():
     wait_for_empty(cluster, "own")
 
 
-def fill_dir_pool():
-    """Returns two members, and a subject that has grown to 70 % of their pools since its last replica update."""
+def small_pool_of(member):
+    return f"{member.dir}/storage-pools/small"
+
+
+def start_with_small_dir_pool():
     cluster = start_cluster("dir")
     for member in cluster:
-        disk = f"{member.dir}/storage-pools/small"
+        disk = small_pool_of(member)
         os.mkdir(disk)
         # A copy leaves 128 MiB free, which must fit into the other 30 %.
         subprocess.run(["mkfs.ext4", "-q", "-m", "0", "-b", "4096", f"{member.dir}.img", "600M"], check=True)
         subprocess.run(["mount", f"{member.dir}.img", disk], check=True)
         os.rmdir(f"{disk}/lost+found")
     create_pool(cluster, "small", "dir")
-    subject = Subject(cluster, "small")
+    return cluster, Subject(cluster, "small")
+
+
+def fill_dir_pool():
+    """Returns two members, and a subject that has grown to 70 % of their pools since its last replica update."""
+    cluster, subject = start_with_small_dir_pool()
     for share in (4, 3):
-        size = shutil.disk_usage(disk).total * share // 10
+        size = shutil.disk_usage(small_pool_of(cluster[1])).total * share // 10
         subject.covey("exec", "c1", "--", "sh", "-c", f"yes {share} | head -c {size} >>/root/bulk")
         if share == 4:
             subject.change()
@@ -139,6 +149,77 @@ def interruptions_in_a_full_dir_pool():
     subject.move(second)
     subject.check(wanted)
     assert bulk_checksum(subject) == checksum
+
+
+def leave_free(member, size):
+    """Resizes a file that takes the rest of the member's small pool."""
+    with open(f"{small_pool_of(member)}/filler", "wb", buffering=0) as filler:
+        os.sync()
+        os.posix_fallocate(filler.fileno(), 0, shutil.disk_usage(small_pool_of(member)).free - size - MIB)
+        filler.seek(0, os.SEEK_END)
+        with contextlib.suppress(OSError):
+            while size == 0:
+                filler.write(bytes(4096))
+
+
+def start_update(member):
+    return member.rest.post("/1.0/instances/c1/replicas", {}, wait=False)
+
+
+@test(300)
+def pool_fills_before_a_merge():
+    """A delta has reserved the space for its merge. If that fails nevertheless, the replica counts as unusable."""
+    cluster, subject = start_with_small_dir_pool()
+    first, second = cluster
+    subject.replicate()
+
+    def replica():
+        return first.rest.get("/1.0/instances/c1/replicas")[0]
+
+    def update_while_filling(name, takes_reserve):
+        subject.covey("exec", "c1", "--", "dd", "if=/dev/urandom", f"of=/{name}", "bs=1M", "count=8")
+        wanted = subject.change()
+        leave_free(second, 100 * MIB)
+        with waiting_at(first, "replica:fetched", lambda: start_update(first)) as operation:
+            reserves = set(map(os.path.realpath, glob.glob(f"{small_pool_of(second)}/*/*/*.changes.0000000000")))
+            assert len(reserves) == 2, reserves
+            for reserve in reserves if takes_reserve else ():
+                os.truncate(reserve, os.path.getsize(reserve))
+            leave_free(second, 0)
+        first.rest.wait(f"/1.0/operations/{operation['id']}", 120)
+        return wanted
+
+    subject.check_merged_replica(update_while_filling("one", takes_reserve=False), second)
+    wanted = update_while_filling("two", takes_reserve=True)
+    wait_until(lambda: "could not be applied" in str(replica()), 60, "the failure of the merge")
+    assert not replica()["usable"]
+    assert "cannot be applied" in first.covey("admin", "doctor", check=False).stdout
+    os.unlink(f"{small_pool_of(second)}/filler")
+    subject.check_merged_replica(wanted, second)
+    wait_until(lambda: replica()["usable"], 60, "a usable replica")
+    assert "cannot be applied" not in first.covey("admin", "doctor", check=False).stdout
+
+
+@test(300)
+def clients_wait_for_a_frozen_update():
+    """The source has no space for snapshots, so the target reads the volumes themselves."""
+    cluster, subject = start_with_small_dir_pool()
+    first, second = cluster
+    wanted = subject.change()
+    subject.replicate()
+    leave_free(first, 100 * MIB)
+    changes = (("storage", "volume", "file", "push", __file__, "small", "data/files/direct"),
+               ("file", "push", __file__, "c1/data/files/pushed"), ("file", "delete", "c1/root/files/always"))
+    with concurrent.futures.ThreadPoolExecutor() as threads:
+        with waiting_at(first, "replica:fetched", lambda: start_update(first)) as operation:
+            clients = [threads.submit(subject.covey, *change) for change in changes]
+            assert not concurrent.futures.wait(clients, 3, concurrent.futures.FIRST_COMPLETED).done
+            subject.check(wanted)
+        first.rest.wait(f"/1.0/operations/{operation['id']}", 120)
+        for client in clients:
+            client.result()
+    subject.check_replica(wanted, second)
+    subject.covey("exec", "c1", "--", "sh", "-c", "cd /data/files && cmp direct pushed && ! ls /root/files/always")
 
 
 @test(300)
