@@ -96,6 +96,11 @@ def lvm_damaged_volume():
 
 
 @scenario(HOUR)
+def lvm_pauses_an_nvme_machine():
+    in_machine(USER_MODE, script("lvm-nvme"))
+
+
+@scenario(HOUR)
 def lvm_life_cycle():
     in_machine(USER_MODE, script("life-cycle"), "lvm", "size=4GiB")
 
