@@ -184,7 +184,9 @@ void link_replace(const char *path, const char *target)
         return;
     }
     const char *name = strrchr(path, '/') + 1;
-    char *next = xasprintf("%.*s" VOLUME_UNFINISHED "link-%s", (int)(name - path), path, name);
+    char digest[65]; /* the name itself may leave no space for a prefix */
+    sha256_hex(name, strlen(name), digest);
+    char *next = xasprintf("%.*s" VOLUME_UNFINISHED "link-%s", (int)(name - path), path, digest);
     struct stat st;
     const bool may_replace = lstat(path, &st) < 0 || S_ISLNK(st.st_mode);
     unlink(next);

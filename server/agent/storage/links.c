@@ -10,6 +10,7 @@
 #include "link_index.h"
 #include "pools.h"
 #include "server/agent/registry/registry.h"
+#include "server/agent/storage/drivers/layout.h"
 #include "storage_state.h"
 #include <dirent.h>
 #include <errno.h>
@@ -53,7 +54,8 @@ void links__follow_owner(const char *volume)
 
 static bool name_ok(const char *name)
 {
-    return *name != '\0' && *name != '.' && strchr(name, '/') == NULL && strlen(name) < NAME_MAX - 16;
+    return *name != '\0' && !str_eq(name, ".") && !str_eq(name, "..") && !str_prefix(name, VOLUME_UNFINISHED) &&
+           strchr(name, '/') == NULL && strlen(name) <= NAME_MAX;
 }
 
 /* Only root may reach the files of a privileged container, because they may include set-user-ID programs. */

@@ -147,6 +147,9 @@ def custom(member):
     member.rest.post(f"{pool}/v4/backups/foo", {"name": "bar"})
     assert os.path.getsize(on_host(f"{member.dir}/backups/custom/default/default_v4/bar")) > 0
     assert len(files(member)) == 1 and "/v4/backups/bar" in member.rest.get(f"{pool}/v4/backups")[0]
+    longest = ".b" + "r" * 253
+    member.rest.post(f"{pool}/v4/backups/bar", {"name": longest})
+    assert os.path.getsize(on_host(f"{member.dir}/backups/custom/default/default_v4/{longest}")) > 0
     for name in ("v2", "v3", "v4"):
         member.lxc("storage", "volume", "delete", "default", name)
     assert not os.path.exists(f"{member.dir}/backups/custom")
