@@ -289,12 +289,30 @@ static const char *find_former(struct restore *run, const json_t *backups, const
     return best != NULL ? json_text(best, "cluster") : "";
 }
 
+/* Whether a clone of the first member has used the former ID after the cluster's first backup. */
+static bool is_shared(const json_t *backups, const char *former, const char *cluster)
+{
+    const json_t *one = NULL;
+    int64_t first_ns = INT64_MAX, last_ns = 0;
+    size_t i = 0;
+    json_array_foreach(backups, i, one)
+    {
+        const int64_t ns = created_ns(one);
+        first_ns = str_eq(json_text(one, "cluster"), cluster) && ns < first_ns ? ns : first_ns;
+        last_ns = str_eq(json_text(one, "cluster"), former) && ns > last_ns ? ns : last_ns;
+    }
+    return last_ns >= first_ns;
+}
+
 /* Completes the catalog's "former_cluster": the ID that the cluster had before `cluster enable`, or "". */
 static int settle_former(struct restore *run, const json_t *backups, const char *cluster, const char *rival,
                          struct error *err)
 {
     if (json_object_get(run->catalog, "former_cluster") == NULL) {
         json_object_set_new(run->catalog, "former_cluster", json_string(find_former(run, backups, cluster)));
+    }
+    if (is_shared(backups, json_text(run->catalog, "former_cluster"), cluster)) {
+        json_object_set_new(run->catalog, "former_cluster", json_string(""));
     }
     return rival == NULL || str_eq(rival, json_text(run->catalog, "former_cluster"))
                ? STATUS_OK

@@ -24,16 +24,46 @@ int upload_identify(struct stored_name *name, struct arena *arena, struct error 
     return status;
 }
 
-int former_adopt(struct stored *list, size_t count, struct arena *arena, struct error *err)
+/* A cluster stops using its former ID before it stores the first backup under the present one. */
+static int find_other_user(const struct bucket *bucket, const struct backup_identity *identity, struct arena *arena,
+                           bool *found, struct error *err)
+{
+    struct stored *former = NULL, *own = NULL;
+    size_t former_count = 0, own_count = 0;
+    int64_t first_ms = INT64_MAX;
+    if (bucket_list(bucket, arena_printf(arena, "%s/", identity->former), arena, &former, &former_count, err) !=
+            STATUS_OK ||
+        bucket_list(bucket, arena_printf(arena, "%s/", identity->id), arena, &own, &own_count, err) != STATUS_OK) {
+        return (int)err->code;
+    }
+    for (size_t i = 0; i < own_count; i++) {
+        first_ms = own[i].name.created_ms < first_ms ? own[i].name.created_ms : first_ms;
+    }
+    *found = false;
+    for (size_t i = 0; i < former_count; i++) {
+        *found = *found || former[i].name.created_ms >= first_ms;
+    }
+    return STATUS_OK;
+}
+
+int former_adopt(const struct bucket *bucket, struct stored *list, size_t count, struct arena *arena, struct error *err)
 {
     struct identity_query query = {.arena = arena};
-    const int status = daemon_read(the_daemon, DB_LOCAL, read_identity, &query, NULL, err);
-    for (size_t i = 0; i < count && status == STATUS_OK; i++) {
-        if (str_eq(list[i].name.cluster, query.identity.former)) {
-            list[i].name.cluster = query.identity.id;
-        }
+    bool checked = false, shared = false;
+    if (daemon_read(the_daemon, DB_LOCAL, read_identity, &query, NULL, err) != STATUS_OK) {
+        return (int)err->code;
     }
-    return status;
+    for (size_t i = 0; i < count; i++) {
+        if (!str_eq(list[i].name.cluster, query.identity.former)) {
+            continue;
+        }
+        if (!checked && find_other_user(bucket, &query.identity, arena, &shared, err) != STATUS_OK) {
+            return (int)err->code;
+        }
+        checked = true;
+        list[i].name.cluster = shared ? query.identity.former : query.identity.id;
+    }
+    return STATUS_OK;
 }
 
 int former_list_all(const struct bucket *bucket, const char *prefix, struct arena *arena, struct stored **out,
@@ -53,6 +83,11 @@ int former_list_all(const struct bucket *bucket, const char *prefix, struct aren
                                        count, err) != STATUS_OK) {
         return (int)err->code;
     }
+    bool shared = false;
+    if (*count > 0 && find_other_user(bucket, &query.identity, arena, &shared, err) != STATUS_OK) {
+        return (int)err->code;
+    }
+    *count = shared ? 0 : *count;
     for (size_t i = 0; i < present_count; i++) {
         *out = arena_grow(arena, *out, *count, sizeof **out);
         (*out)[(*count)++] = present[i];

@@ -40,7 +40,8 @@ static bool same_name(const struct stored_name *a, const struct stored_name *b)
 /* A request that names a cluster gets exactly that ID. */
 static int adopt_former(const struct recovery *recovery, struct stored *list, size_t count, struct error *err)
 {
-    return str_empty(recovery->request->cluster) ? former_adopt(list, count, recovery->arena, err) : STATUS_OK;
+    return str_empty(recovery->request->cluster) ? former_adopt(&recovery->bucket, list, count, recovery->arena, err)
+                                                 : STATUS_OK;
 }
 
 static int list_backups(struct search *search, struct error *err)

@@ -4,7 +4,9 @@
 #include "former.h"
 #include "server/core/base/keys.h"
 #include "server/core/base/local_time.h"
+#include "server/core/base/project.h"
 #include "server/core/scheduler/run_queue.h"
+#include "stored.h"
 #include <string.h>
 
 enum { MS_PER_MINUTE = 60 * 1000 };
@@ -67,54 +69,58 @@ static void add_candidate(struct candidates *list, int64_t created_ms, struct ar
 
 /* ---- in a target ---- */
 
-struct users { /* the projects whose instances can attach a project's volumes */
-    const char *owner;
-    struct arena *arena;
-    const char **projects;
-    size_t count;
-};
-
-static int read_users(struct sql *sql, void *ud, struct error *err)
-{
-    struct users *in = ud;
-    struct sql_stmt *s = sql_query(sql,
-                                   "SELECT name FROM projects p WHERE name = ?1 OR (?1 = 'default' AND EXISTS (SELECT 1"
-                                   " FROM projects_config WHERE project_id = p.id AND key = 'features.storage.volumes'"
-                                   " AND lower(value) IN ('false', '0', 'no', 'off')))",
-                                   "s", in->owner);
-    in->projects = NULL;
-    in->count = 0;
-    while (sql_next(s)) {
-        in->projects = arena_grow(in->arena, in->projects, in->count, sizeof *in->projects);
-        in->projects[in->count++] = arena_strdup(in->arena, sql_text(s, 0));
-    }
-    return sql_done(s, err);
-}
-
-/* Any instance may have attached the volume in the past, so the backups of all that could have are considered. */
+/* Any instance may have attached the volume in the past. The volumes of the default project can also have been used by
+ * other projects, which may have been deleted or reconfigured since. */
 static int keep_sets(const struct bucket *bucket, const struct stored_name *volume, const struct candidates *list,
                      struct arena *arena, struct error *err)
 {
-    struct users users = {.owner = volume->project, .arena = arena};
-    if (daemon_read(the_daemon, DB_LOCAL, read_users, &users, NULL, err) != STATUS_OK) {
+    const bool shared = str_eq(volume->project, default_project);
+    const struct stored_name any = {volume->cluster, STORED_INSTANCE, shared ? "" : volume->project, "", ""};
+    const char *directory = stored_directory(&any, arena); /* each empty name adds a slash */
+    const char *prefix = arena_strndup(arena, directory, strlen(directory) - (shared ? 2 : 1));
+    struct stored *instances = NULL;
+    size_t count = 0;
+    if (former_list_all(bucket, prefix, arena, &instances, &count, err) != STATUS_OK) {
         return (int)err->code;
     }
-    for (size_t p = 0; p < users.count; p++) {
-        const struct stored_name any = {volume->cluster, STORED_INSTANCE, users.projects[p], "", ""};
-        const char *directory = stored_directory(&any, arena); /* ends with the slash of the empty name */
-        struct stored *instances = NULL;
-        size_t count = 0;
-        if (former_list_all(bucket, arena_strndup(arena, directory, strlen(directory) - 1), arena, &instances, &count,
-                            err) != STATUS_OK) {
-            return (int)err->code;
-        }
-        int64_t *times = arena_alloc(arena, (count + 1) * sizeof *times);
-        for (size_t i = 0; i < count; i++) {
-            times[i] = instances[i].name.created_ms;
-        }
-        retention_keep_sets(times, count, list->times, list->count);
+    int64_t *times = arena_alloc(arena, (count + 1) * sizeof *times);
+    for (size_t i = 0; i < count; i++) {
+        times[i] = instances[i].name.created_ms;
     }
+    retention_keep_sets(times, count, list->times, list->count);
     return STATUS_OK;
+}
+
+struct origin {
+    const struct stored_name *name;
+    int64_t created_ns;
+};
+
+static int read_origin(struct sql *sql, void *ud, struct error *err)
+{
+    struct origin *in = ud;
+    return sql_get_int(sql, &in->created_ns, err,
+                       in->name->kind == STORED_INSTANCE ? "SELECT creation_date FROM instances WHERE id = ?1"
+                                                         : "SELECT creation_date FROM storage_volumes WHERE id = ?1",
+                       "i", in->name->id);
+}
+
+/* A server from the same disk image has the cluster's former ID too, and may have used the same name and row ID. Such a
+ * backup is therefore deleted only if its index shows that it is of the object. That of a database has no index. */
+static bool is_own(const struct bucket *bucket, const struct stored_name *fresh, const struct stored *backup,
+                   struct arena *arena)
+{
+    struct origin object = {.name = fresh};
+    json_t *index = NULL;
+    if (str_eq(backup->name.cluster, fresh->cluster)) {
+        return true;
+    }
+    const bool same = fresh->kind != STORED_DATABASE &&
+                      daemon_read(the_daemon, DB_LOCAL, read_origin, &object, NULL, ERROR_IGNORED) == STATUS_OK &&
+                      stored_read_index(bucket, backup, arena, &index, ERROR_IGNORED) == STATUS_OK &&
+                      stored_origin_ns(index) == object.created_ns;
+    json_decref(index);
+    return same;
 }
 
 static bool keeps_all(const struct candidates *list)
@@ -186,7 +192,8 @@ int retention_apply(struct op *op, const struct bucket *bucket, const struct sto
         return (int)err->code;
     }
     for (size_t i = 1; i < list.count; i++) {
-        if (!list.times[i].keep && bucket_delete(&patient, older[i]->key, arena, err) != STATUS_OK) {
+        if (!list.times[i].keep && is_own(&patient, fresh, older[i], arena) &&
+            bucket_delete(&patient, older[i]->key, arena, err) != STATUS_OK) {
             return (int)err->code;
         }
     }

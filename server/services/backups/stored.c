@@ -134,6 +134,14 @@ int stored_read_index(const struct bucket *bucket, const struct stored *backup, 
     return status;
 }
 
+int64_t stored_origin_ns(const json_t *index)
+{
+    const char *field = str_eq(backup_text(index, "type"), "custom") ? "volume" : "container";
+    const char *text = backup_text(json_object_get(json_object_get(index, "config"), field), "created_at");
+    int64_t ns = 0;
+    return time_parse_rfc3339(text, &ns) == 0 && ns > 0 ? ns : 0;
+}
+
 static int send_progress(void *call, int64_t bytes, struct error *err)
 {
     Covey__Internal__V1__FetchBackupResponse step = COVEY__INTERNAL__V1__FETCH_BACKUP_RESPONSE__INIT;

@@ -9,6 +9,10 @@
 int stored_read_index(const struct bucket *bucket, const struct stored *backup, struct arena *arena, json_t **index,
                       struct error *err);
 
+/* The creation time of the instance or volume in an index; 0 if it has none. Unlike names and row IDs, it identifies
+ * the object: a rename and a restore keep it. */
+int64_t stored_origin_ns(const json_t *index);
+
 Internal_BackupFetches_FetchBackup fetch_backup;
 
 #endif

@@ -145,31 +145,80 @@ def backups_carry_their_configuration():
     assert server.covey("backup", "create", "off", "c1").stdout.split("/")[0] == key.split("/")[0]
 
 
+def scheduled_backup(server, path, query=""):
+    return server.rest.post(f"/1.0/{path}/backups{query}", TO_TARGET | {"scheduled": True})["metadata"]["key"]
+
+
+@test(120)
+def retention_keeps_sets_of_deleted_projects():
+    server, bucket, _ = start_server()
+    for command in ("project create guest -c features.profiles=false -c features.storage.volumes=false",
+                    "storage volume create default data", "init --empty c1 --project guest",
+                    "storage volume attach default data c1 /data --project guest",
+                    "config set c1 backups.schedule=@yearly backups.target=off --project guest"):
+        server.covey(*command.split())
+    scheduled_backup(server, "instances/c1", "?project=guest")
+    of_set, = bucket.objects("/volume/")
+    server.covey("delete", "c1", "--project", "guest")
+    server.covey("project", "delete", "guest")
+    server.covey("storage", "volume", "set", "default", "data", "backups.keep=1")
+    keys = [scheduled_backup(server, "storage-pools/default/volumes/custom/data") for _ in range(2)]
+    assert bucket.objects("/volume/") == [of_set, keys[1]]
+    assert "volume default/copy-data: new" in server.covey("backup", "recover", "off", "c1", "copy", "--project",
+                                                           "guest").stdout
+
+
+def replace_objects(bucket, objects):
+    """None deletes one."""
+    bucket.stop()
+    for key, data in objects.items():
+        path = bucket.bucket / key
+        path.parent.mkdir(parents=True, exist_ok=True)
+        if data is None:
+            path.unlink()
+        else:
+            path.write_bytes(data)
+    bucket.start()
+
+
+def check_clone(server, bucket, key, own, other):
+    """A server from the same disk image uses the former ID: with another c1, and then with a copy of this one."""
+    year = os.path.basename(key)[:4]
+    earlier, later = (key.replace(f"/c1/{year}", f"/c1/{int(year) + offset}") for offset in (-1, 1))
+    for objects in ({earlier: other}, {earlier: own, later: own}):
+        replace_objects(bucket, objects)
+        newest = scheduled_backup(server, "instances/c1")
+        assert bucket.objects("/c1/") == sorted([newest, *objects])
+    plan = server.rest.post("/1.0/backup-targets/off/recover", {"source": "c1", "in_place": True, "dry_run": True},
+                            wait=False)["plan"]
+    assert plan["objects"][0]["key"] == newest, plan
+    replace_objects(bucket, {earlier: None, later: None})
+
+
 @test(120)
 def backups_under_a_former_id():
     """Version 0.2 gave a server a new ID when it became a cluster, and did not record the former one in the target."""
     server, bucket, _ = start_server()
     for name in ("c1", "c2"):
         server.covey("init", "--empty", name, "-c", "backups.keep=1")
-    old = [server.rest.post(f"/1.0/instances/{name}/backups", TO_TARGET | {"scheduled": True})["metadata"]["key"]
-           for name in ("c1", "c2")]
+    old = [scheduled_backup(server, f"instances/{name}") for name in ("c1", "c2")]
+    contents = [(bucket.bucket / key).read_bytes() for key in old]
     server.covey("config", "set", f"core.https_address={server.address}")
     server.covey("cluster", "enable", "node1")
     sql(server, "UPDATE cluster SET former_backup_id = backup_id, backup_id = ''")
-    new = server.rest.post("/1.0/instances/c1/backups", TO_TARGET | {"scheduled": True})["metadata"]["key"]
+    new = scheduled_backup(server, "instances/c1")
     assert new.split("/")[0] != old[0].split("/")[0] and bucket.objects("/instance/") == sorted([new, old[1]])
+    check_clone(server, bucket, old[0], *contents)
     server.covey("rename", "c2", "renamed")
     server.covey("backup", "recover", "off", "renamed", "copy")
 
     for name in ("c1", "renamed", "copy"):
         server.covey("delete", name)
     assert server.covey("backup", "restore", "off", "--dry-run").stdout.count(": backup of") == 2
-    bucket.stop()
-    path = bucket.bucket / bucket.objects(new.split("/")[0] + "/configuration/")[-1]
-    catalog = json.loads(path.read_text(encoding="utf-8"))
+    key = bucket.objects(new.split("/")[0] + "/configuration/")[-1]
+    catalog = json.loads((bucket.bucket / key).read_bytes())
     del catalog["former_cluster"]
-    path.write_text(json.dumps(catalog), encoding="utf-8")
-    bucket.start()
+    replace_objects(bucket, {key: json.dumps(catalog).encode()})
     server.covey("backup", "restore", "off")
     assert server.covey("list", "-f", "csv", "-c", "n").stdout.split() == ["c1", "c2"]
 
