@@ -26,7 +26,8 @@ int member_call(struct daemon *daemon, uint64_t member, const char *service, con
         options.metadata = metadata;
     }
     *response = NULL;
-    if (rehearsal_active() && strcmp(method, "GetNetworkLeases") != 0) { /* validation needs the leases */
+    if (rehearsal_active() && !str_eq(method, "GetNetworkLeases") && !str_eq(method, "ListHostNetworks") &&
+        !str_eq(method, "GetChassis")) { /* validation needs these, which only read */
         return error_set(err, STATUS_FAILED_PRECONDITION, "A rehearsal cannot call cluster members");
     }
     if (!member_online(daemon, member)) {

@@ -4,25 +4,37 @@
 #include "server/cluster/noun.h"
 #include "server/core/base/rehearsal.h"
 
-#include <stdatomic.h>
-
-enum {
-    REHEARSALS_MAX = 4, /* at a time; each holds a copy of the database */
-    CALL_TIMEOUT_MS = 60000,
-};
+enum { CALL_TIMEOUT_MS = 60000 };
 
 /* Only handlers that are known to have no effect outside the database while a rehearsal is active. */
 static const struct {
     const char *service, *name;
 } methods[] = {
-    {"covey.v1.Certificates", "CreateCertificate"}, {"covey.v1.ClusterGroups", "CreateClusterGroup"},
-    {"covey.v1.Images", "CreateImageAlias"},        {"covey.v1.Instances", "CreateInstance"},
-    {"covey.v1.NetworkAcls", "CreateNetworkAcl"},   {"covey.v1.NetworkForwards", "CreateNetworkForward"},
-    {"covey.v1.NetworkZones", "CreateNetworkZone"}, {"covey.v1.NetworkZones", "CreateNetworkZoneRecord"},
-    {"covey.v1.Networks", "CreateNetwork"},         {"covey.v1.Profiles", "CreateProfile"},
-    {"covey.v1.Profiles", "UpdateProfile"},         {"covey.v1.Projects", "CreateProject"},
-    {"covey.v1.Projects", "UpdateProject"},         {"covey.v1.StorageVolumes", "CreateStorageVolume"},
+    {"covey.v1.AuthGroups", "CreateAuthGroup"},
+    {"covey.v1.AuthGroups", "UpdateAuthGroup"},
     {"covey.v1.BackupRecovery", "RecoverBackup"},
+    {"covey.v1.Certificates", "CreateCertificate"},
+    {"covey.v1.ClusterGroups", "CreateClusterGroup"},
+    {"covey.v1.Identities", "ExtendIdentity"},
+    {"covey.v1.Identities", "UpdateIdentityState"},
+    {"covey.v1.Images", "CreateImageAlias"},
+    {"covey.v1.Instances", "CreateInstance"},
+    {"covey.v1.NetworkAcls", "CreateNetworkAcl"},
+    {"covey.v1.NetworkAcls", "UpdateNetworkAcl"},
+    {"covey.v1.NetworkForwards", "CreateNetworkForward"},
+    {"covey.v1.NetworkPeers", "CreateNetworkPeer"},
+    {"covey.v1.NetworkPeers", "UpdateNetworkPeer"},
+    {"covey.v1.NetworkZones", "CreateNetworkZone"},
+    {"covey.v1.NetworkZones", "CreateNetworkZoneRecord"},
+    {"covey.v1.Networks", "CreateNetwork"},
+    {"covey.v1.Networks", "UpdateNetwork"},
+    {"covey.v1.Profiles", "CreateProfile"},
+    {"covey.v1.Profiles", "UpdateProfile"},
+    {"covey.v1.Projects", "CreateProject"},
+    {"covey.v1.Projects", "UpdateProject"},
+    {"covey.v1.ProviderGroups", "CreateProviderGroup"},
+    {"covey.v1.ProviderGroups", "UpdateProviderGroup"},
+    {"covey.v1.StorageVolumes", "CreateStorageVolume"},
 };
 
 static const struct method *find_method(const char *name)
@@ -35,14 +47,10 @@ static const struct method *find_method(const char *name)
     return NULL;
 }
 
-/* These variants of the methods above reach hosts or OVN before their write. */
+/* These variants of the methods above reach hosts before their write. */
 static int check_variant(const struct method *method, const json_t *request, struct error *err)
 {
-    const char *type = json_string_value(json_object_get(request, "type"));
     const char *source = json_string_value(json_object_get(json_object_get(request, "source"), "type"));
-    if (str_eq(method->name, "CreateNetwork") && (str_empty(type) || str_eq(type, "ovn"))) {
-        return error_set(err, STATUS_INVALID_ARGUMENT, "type: a rehearsal needs a network type other than \"ovn\"");
-    }
     if (str_eq(method->name, "CreateStorageVolume") && str_empty(source)) {
         return error_set(err, STATUS_INVALID_ARGUMENT, "source.type: a rehearsal needs a volume with a source");
     }
@@ -115,7 +123,6 @@ static int run_calls(struct rpc_call *call, const Covey__V1__RehearseRequest *re
 static int rehearse(struct rpc_call *call, const Covey__V1__RehearseRequest *request,
                     Covey__V1__RehearseResponse **response, struct error *err, void *ud)
 {
-    static atomic_int running;
     for (size_t i = 0; i < request->n_calls; i++) {
         if (find_method(request->calls[i]->method) == NULL) {
             return error_set(err, STATUS_INVALID_ARGUMENT, "calls[%zu].method: \"%.64s\" cannot be rehearsed", i,
@@ -124,14 +131,11 @@ static int rehearse(struct rpc_call *call, const Covey__V1__RehearseRequest *req
     }
     Covey__V1__RehearseResponse *out = arena_alloc(rpc_arena(call), sizeof *out);
     covey__v1__rehearse_response__init(out);
-    int status = atomic_fetch_add(&running, 1) < REHEARSALS_MAX
-                     ? rehearsal_begin(err)
-                     : error_set(err, STATUS_RESOURCE_EXHAUSTED, "More than %d rehearsals are running", REHEARSALS_MAX);
+    int status = rehearsal_begin(err);
     if (status == STATUS_OK) {
         status = run_calls(call, request, out, err);
         rehearsal_end();
     }
-    atomic_fetch_sub(&running, 1);
     *response = out;
     return status;
 }

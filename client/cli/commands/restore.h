@@ -76,6 +76,7 @@ void restore_profiles(struct restore *run);
 void restore_settings(struct restore *run);
 /* Groups with their roles, provider groups, and the identities that are in groups or blocked. */
 void restore_roles(struct restore *run);
+void restore_warn_untrusted(const char *label);
 
 /* ---- restore_check.c ---- */
 /* Consumes the request. */

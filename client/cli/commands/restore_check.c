@@ -6,49 +6,27 @@
 #include <stdlib.h>
 #include <string.h>
 
-/* A rehearsal cannot create an OVN network, so the NICs in those stay unchecked. */
-static bool is_ovn_network(const struct restore *run, const char *name)
+/* The others only replace descriptions, lists of members, DNS data or the server's settings. */
+static bool can_rehearse(const char *method)
 {
-    const json_t *network = NULL;
-    size_t i = 0;
-    json_array_foreach(json_object_get(run->catalog, "networks"), i, network)
-    {
-        if (str_eq(json_text(network, "name"), name) && str_eq(json_text(network, "type"), "ovn")) {
-            return true;
+    static const char *const others[] = {"UpdateClusterGroup", "UpdateNetworkZone", "UpdateNetworkZoneRecord",
+                                         "UpdateServer"};
+    for (size_t i = 0; i < sizeof others / sizeof *others; i++) {
+        if (str_eq(others[i], method)) {
+            return false;
         }
     }
-    return false;
-}
-
-static bool can_rehearse(const char *method, const json_t *request)
-{
-    static const char *const methods[] = {"CreateClusterGroup",      "CreateNetworkAcl", "CreateNetworkZone",
-                                          "CreateNetworkZoneRecord", "CreateProfile",    "CreateProject",
-                                          "UpdateProfile",           "UpdateProject",    "RecoverBackup"};
-    for (size_t i = 0; i < sizeof methods / sizeof *methods; i++) {
-        if (str_eq(methods[i], method)) {
-            return true;
-        }
-    }
-    return str_eq(method, "CreateNetwork") && !str_eq(json_text(request, "type"), "ovn");
+    return true;
 }
 
 void restore_record(struct restore *run, const char *method, json_t *request)
 {
-    const char *bare = strchr(method, '/') + 1, *name = NULL;
-    json_t *copy = restore_own(run, json_deep_copy(restore_own(run, request))), *device = NULL;
-    json_t *devices = json_object_get(copy, "devices");
-    void *next = NULL;
-    if (!can_rehearse(bare, copy)) {
+    const char *bare = strchr(method, '/') + 1;
+    restore_own(run, request);
+    if (!can_rehearse(bare)) {
         return;
     }
-    json_object_foreach_safe(devices, next, name, device)
-    {
-        if (is_ovn_network(run, json_text(device, "network"))) {
-            json_object_del(devices, name);
-        }
-    }
-    char *text = json_dumps(copy, JSON_COMPACT);
+    char *text = json_dumps(request, JSON_COMPACT);
     json_array_append_new(run->calls, json_pack("{s:s, s:s}", "method", bare, "request", text));
     json_array_append_new(run->call_labels, json_string(run->label));
     free(text);
@@ -57,7 +35,12 @@ void restore_record(struct restore *run, const char *method, json_t *request)
 static void report_result(struct restore *run, const json_t *call, const char *label, const json_t *result)
 {
     const int code = (int)json_integer_value(json_object_get(result, "code"));
-    if (code != STATUS_OK && !(code == STATUS_ALREADY_EXISTS && str_eq(json_text(call, "method"), "CreateNetwork"))) {
+    if (code == STATUS_NOT_FOUND && str_prefix(label, "identity tls/")) {
+        if (str_eq(json_text(call, "method"), "ExtendIdentity")) {
+            restore_warn_untrusted(label);
+        }
+    } else if (code != STATUS_OK &&
+               !(code == STATUS_ALREADY_EXISTS && str_eq(json_text(call, "method"), "CreateNetwork"))) {
         fprintf(stderr, "Would fail: %s: %s\n", label, json_text(result, "error"));
         run->failures++;
     }
@@ -65,10 +48,7 @@ static void report_result(struct restore *run, const json_t *call, const char *l
     size_t i = 0;
     json_array_foreach(json_object_get(json_object_get(metadata, "plan"), "notes"), i, note)
     {
-        if (!str_eq(json_text(note, "missing_kind"), "network") ||
-            !is_ovn_network(run, json_text(note, "missing_name"))) {
-            restore_note(run, label, note);
-        }
+        restore_note(run, label, note);
     }
 }
 

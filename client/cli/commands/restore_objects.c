@@ -2,6 +2,7 @@
  * once, so a repetition keeps what the administrator has corrected since. See restore.h. */
 #include "client/cli/commands/restore.h"
 
+#include "server/model/network_reach.h"
 #include "server/model/network_rules.h"
 #include <string.h>
 
@@ -158,13 +159,6 @@ static bool adapt_acl(struct restore *run, json_t *request, const json_t *presen
 
 /* ---- networks ---- */
 
-/* With these, a network announces its subnets or serves DHCP beyond the cluster. */
-static bool reaches_outside(const char *key)
-{
-    return str_prefix(key, "bgp.peers.") || str_prefix(key, "tunnel.") || str_eq(key, "bridge.external_interfaces") ||
-           str_eq(key, "overlay.interfaces");
-}
-
 /* The new cluster chooses these, or its administrator does. */
 static bool belongs_to_cluster(const char *key)
 {
@@ -209,7 +203,7 @@ static bool is_created(const json_t *network)
 static bool adapt_network(struct restore *run, json_t *request, const json_t *present, bool replaces)
 {
     json_decref(take_keys(request, belongs_to_cluster));
-    json_decref(take_keys(request, reaches_outside));
+    json_decref(take_keys(request, network_key_reaches_outside));
     return replaces || !is_created(present);
 }
 
@@ -231,7 +225,7 @@ static int define_on_members(struct restore *run, json_t *request, struct error 
     {
         json_t *own = restore_own(run, member_request(run, request, json_string_value(member)));
         struct error refusal = ERROR_INIT;
-        json_decref(take_keys(own, reaches_outside));
+        json_decref(take_keys(own, network_key_reaches_outside));
         if (!run->clustered) {
             json_object_update(json_object_get(request, "config"), json_object_get(own, "config"));
         } else if (restore_change(run, "Networks/CreateNetwork", json_incref(own), &refusal) != STATUS_OK &&
@@ -275,7 +269,7 @@ static void add_publication(struct restore *run, const char *kind, const json_t 
 /* Takes `request`, which has all keys of the network or of one member. */
 static void defer_keys(struct restore *run, const json_t *network, json_t *request)
 {
-    json_t *keys = take_keys(request, reaches_outside);
+    json_t *keys = take_keys(request, network_key_reaches_outside);
     if (json_object_size(keys) > 0) {
         add_publication(run, "network", network,
                         json_pack("{s:s, s:s, s:s, s:O, s:s}", "project", json_text(network, "project"), "name",
@@ -391,6 +385,7 @@ static int restore_identity(struct restore *run, const json_t *identity, const c
     if (earlier != NULL && json_object_get(earlier, label) == NULL) {
         return STATUS_OK;
     }
+    run->label = label;
     if (restore_change(run, "Identities/ExtendIdentity",
                        json_pack("{s:s, s:s, s:O*, s:s, s:s}", "authentication_method", method, "id", id, "groups",
                                  json_object_get(identity, "groups"), "issuer", json_text(identity, "issuer"), "name",
@@ -404,6 +399,12 @@ static int restore_identity(struct restore *run, const json_t *identity, const c
     return restore_change(run, "Identities/UpdateIdentityState",
                           json_pack("{s:s, s:s, s:s}", "authentication_method", method, "id", id, "action", "block"),
                           err);
+}
+
+void restore_warn_untrusted(const char *label)
+{
+    fprintf(stderr, "Warning: %s: This cluster does not trust the certificate, so its groups are not restored\n",
+            label);
 }
 
 void restore_roles(struct restore *run)
@@ -424,9 +425,7 @@ void restore_roles(struct restore *run)
         }
         json_object_set_new(run->unreplaced, label, json_true());
         if (err.code == STATUS_NOT_FOUND && str_eq(method, "tls")) {
-            fprintf(stderr,
-                    "Warning: %s: This cluster does not trust the certificate, so its groups are not restored\n",
-                    label);
+            restore_warn_untrusted(label);
         } else {
             restore_report(run, label, &err);
         }

@@ -1,7 +1,12 @@
 /* See rehearsal.h. */
 #include "rehearsal.h"
 
+#include <stdatomic.h>
+
+enum { REHEARSALS_MAX = 4 }; /* at a time; each holds a copy of the database */
+
 static _Thread_local struct sql *copy;
+static atomic_int running;
 
 static int load_copy(struct sql *sql, void *ud, struct error *err)
 {
@@ -23,9 +28,14 @@ int rehearsal_begin(struct error *err)
 {
     struct sql *memory = NULL;
     covey_assert(copy == NULL);
+    if (atomic_fetch_add(&running, 1) >= REHEARSALS_MAX) {
+        atomic_fetch_sub(&running, 1);
+        return error_set(err, STATUS_RESOURCE_EXHAUSTED, "More than %d rehearsals are running", REHEARSALS_MAX);
+    }
     if (sql_open(":memory:", SQL_CREATE, &memory, err) != STATUS_OK ||
         daemon_read(the_daemon, DB_LINEARIZABLE, load_copy, memory, NULL, err) != STATUS_OK) {
         sql_close(memory);
+        atomic_fetch_sub(&running, 1);
         return (int)err->code;
     }
     copy = memory;
@@ -36,6 +46,7 @@ void rehearsal_end(void)
 {
     sql_close(copy);
     copy = NULL;
+    atomic_fetch_sub(&running, 1);
 }
 
 bool rehearsal_active(void)

@@ -2,7 +2,7 @@
  *
  * It belongs to one thread. While it lasts, that thread's daemon_read() and daemon_write() use the copy, a change ends
  * after its `write`, an operation ends after its `prepare`, events are dropped, and calls to members fail, except
- * the one that reads DHCP leases. A handler that does more after its write must ask rehearsal_active().
+ * those that read DHCP leases, subnets and MTUs. A handler that does more after its write must ask rehearsal_active().
  * server/daemon/rehearse.c lists the handlers that do. */
 #ifndef COVEY_SERVER_BASE_REHEARSAL_H
 #define COVEY_SERVER_BASE_REHEARSAL_H

@@ -12,6 +12,7 @@
 #include "server/core/base/change.h"
 #include "server/core/base/etag.h"
 #include "server/core/base/mask.h"
+#include "server/core/base/rehearsal.h"
 #include "server/cluster/members.h"
 #include "server/services/ovn/ovn.h"
 #include "server/services/snapshots/references.h"
@@ -277,7 +278,7 @@ static int update_locked(struct rpc_call *call, struct update *in, struct error 
     }
     int status = plan(in, &before, err);
     status = status == STATUS_OK ? try_update(in, err) : status;
-    bool changed = !same(&in->shared, &in->next_shared) || !same(&in->local, &in->next_local);
+    bool changed = !rehearsal_active() && (!same(&in->shared, &in->next_shared) || !same(&in->local, &in->next_local));
     if (status != STATUS_OK) {
         return status;
     }
@@ -372,7 +373,7 @@ int network_update(struct rpc_call *call, const Covey__V1__UpdateNetworkRequest 
         return err->code;
     }
     in.member = in.target != 0 ? in.target : daemon_clustered(the_daemon) ? 0 : daemon_id(the_daemon);
-    return change_start(call, &change, &in, sizeof in, err);
+    return rehearsal_active() ? update_locked(call, &in, err) : change_start(call, &change, &in, sizeof in, err);
 }
 
 /* ---- rename ---- */

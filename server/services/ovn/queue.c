@@ -6,6 +6,7 @@
 #include "reconcile.h"
 #include "server/agent/system/conditions.h"
 #include "server/core/base/background_task.h"
+#include "server/core/base/rehearsal.h"
 #include "server/core/warnings/warnings.h"
 
 enum {
@@ -394,6 +395,9 @@ static void wake_worker(void)
 /* It runs on the database's executor, so it does not ask for the term. A new term compares everything anyway. */
 static void mark_change(struct ovn_mark mark)
 {
+    if (rehearsal_active()) {
+        return;
+    }
     pthread_mutex_lock(&queue.lock);
     ovn_marks_add(&queue.marks, mark);
     queue.uncommitted = true;

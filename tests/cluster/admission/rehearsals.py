@@ -53,7 +53,9 @@ def rehearsals():
         (("CreateNetworkZone", {"name": "example.test"}), ""),
         (("CreateNetworkZoneRecord", {"zone": "example.test", "name": "a", "entries": [{"type": "A", "value": "x"}]}),
          "entr"),
-        (("CreateNetwork", {"name": "net1", "type": "ovn"}), "a rehearsal needs"),
+        (("CreateNetwork", {"name": "net1", "type": "ovn", "config": {"network": "absent"}}), "uplink"),
+        (("UpdateNetwork", {"name": "net0", "config": {"ipv4.address": "10.7.0.1/24"}}), ""),
+        (instance("f", devices={"eth0": nic["eth0"] | {"ipv4.address": "10.9.0.6"}}), "subnet"),
         (("CreateProject", []), "JSON object"),
     ]
     events = member.events("lifecycle")

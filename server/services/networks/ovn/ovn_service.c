@@ -4,6 +4,7 @@
 #include "server/services/networks/read/ovn_wait.h"
 
 #include "server/core/base/quota.h"
+#include "server/core/base/rehearsal.h"
 #include "server/services/ovn/ovn.h"
 
 #include <stdlib.h>
@@ -199,7 +200,7 @@ int ovn_network_create(struct rpc_call *call, const Covey__V1__CreateNetworkRequ
                            : daemon_write_call(call, "create", refuse_write, &refusal, &result, NULL, err);
     in.id = network_remembered_id(&result);
     buf_free(&result);
-    if (status != STATUS_OK) {
+    if (status != STATUS_OK || rehearsal_active()) {
         return status;
     }
     crash_point("network:stored");
