@@ -23,11 +23,15 @@ static int check_request(const Covey__V1__RecoverBackupRequest *request, struct 
     return STATUS_OK;
 }
 
-static char *metadata_of(const struct recovery *recovery)
+static char *metadata_of(const struct recovery *recovery, const Covey__V1__RecoveryPlan *created)
 {
     struct buf text = {0};
     buf_puts(&text, "{\"plan\":");
     codec_to_json(&recovery__show(recovery)->base, &text);
+    if (created != NULL && created->n_notes > 0) {
+        buf_puts(&text, ",\"" RECOVERY_CREATED_KEY "\":");
+        codec_to_json(&created->base, &text);
+    }
     buf_puts(&text, "}");
     char *out = arena_strdup(recovery->arena, text.data);
     buf_free(&text);
@@ -41,7 +45,7 @@ static int answer_dry_run(const struct recovery *recovery, Covey__V1__Operation 
         return (int)err->code;
     }
     (*response)->location = (char *)recovery->member_name;
-    (*response)->metadata = codec_struct_from_json(metadata_of(recovery), recovery->arena, err);
+    (*response)->metadata = codec_struct_from_json(metadata_of(recovery, NULL), recovery->arena, err);
     return (*response)->metadata != NULL ? STATUS_OK : (int)err->code;
 }
 
@@ -50,13 +54,14 @@ static int recover_backup(struct rpc_call *call, const Covey__V1__RecoverBackupR
 {
     struct recovery recovery = {.arena = rpc_arena(call), .request = request};
     Covey__V1__RecoverBackupRequest stored = *request;
+    Covey__V1__RecoveryPlan created = COVEY__V1__RECOVERY_PLAN__INIT;
     struct op_spec op = {.kind = &recovery__kind, .request = &stored.base};
     if (check_request(request, err) != STATUS_OK) {
         return (int)err->code;
     }
     int checks = recovery__choose(&recovery, err);
     if (checks == STATUS_OK) {
-        checks = recovery__plan(&recovery, err);
+        checks = recovery__plan_request(call, &recovery, &created, err);
     }
     if (request->dry_run) {
         return checks == STATUS_OK ? answer_dry_run(&recovery, response, err) : checks;
@@ -65,7 +70,7 @@ static int recover_backup(struct rpc_call *call, const Covey__V1__RecoverBackupR
         stored.key = (char *)recovery.backup->key; /* a newer backup may arrive before the operation runs again */
         op.project = recovery.project;
         op.member = recovery.member;
-        op.metadata_json = metadata_of(&recovery);
+        op.metadata_json = metadata_of(&recovery, &created);
         op.resources_json = recovery.root != NULL ? instance_resources(recovery.arena, recovery.project, recovery.name)
                                                   : volume_resources(&recovery.volumes[0].import.place, recovery.arena);
     }

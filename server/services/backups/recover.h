@@ -1,6 +1,7 @@
 /* A recovery restores an instance with its volumes, or one volume, from a backup target. On the leader.
  *
  *   recover_choose.c    chooses the backups, and reads their indexes
+ *   recover_missing.c   creates a missing project, networks and ACLs again, before the operation
  *   recover_plan.c      decides the member, and what happens to each object
  *   recover_settings.c  adapts the instance's settings to the cluster as it is now
  *   recover_store.c     the one transaction that creates or replaces all objects
@@ -28,6 +29,7 @@ struct recovery_volume {
     const char *former_pool, *former_name; /* as in the backup */
     const struct stored *backup;           /* NULL if there is none */
     int64_t data_bytes;                    /* 0 if unknown */
+    int64_t origin_ns;                     /* see stored_origin_ns() */
     const char *driver;                    /* see backup_needed_driver() */
     struct volume_import import; /* the plan sets `place`, and leaves out the snapshots that are not restored */
 
@@ -74,6 +76,7 @@ struct recovery {
     struct recovery_instance *root; /* NULL if the result is one volume */
     struct recovery_volume *volumes;
     size_t volume_count;
+    const char *dependencies; /* the JSON of dependencies.c; "" in a backup of version 0.2 */
 
     /* The plan. */
     uint64_t member;
@@ -99,6 +102,13 @@ static inline bool recovery__may_attach(const struct recovery *recovery)
 /* Sets everything above "The plan" from `arena` and `request`. Blocks on the target. */
 int recovery__choose(struct recovery *recovery, struct error *err);
 
+/* ---- recover_missing.c ---- */
+/* recovery__plan() for a new request. If the project or a network is missing, it first creates those from the backup's
+ * configuration, and then chooses and plans again. A dry run does that on a copy of the database. *created has only
+ * the notes about this, which the recovery has too. Blocks. */
+int recovery__plan_request(struct rpc_call *call, struct recovery *recovery, Covey__V1__RecoveryPlan *created,
+                           struct error *err);
+
 /* ---- recover_plan.c ---- */
 /* Decides the rest, and tries recovery__store(). Changes nothing, except the copy of an active rehearsal. Blocks. */
 int recovery__plan(struct recovery *recovery, struct error *err);
@@ -107,6 +117,8 @@ int recovery__try_again(struct recovery *recovery, struct error *err);
 /* Adds a note, whose other fields the caller may set. */
 Covey__V1__RecoveryNote *recovery__note(struct recovery *recovery, const char *fmt, ...)
     __attribute__((format(printf, 2, 3)));
+/* Adds the notes of another plan, which must outlive the recovery. */
+void recovery__add_notes(struct recovery *recovery, const Covey__V1__RecoveryPlan *plan);
 Covey__V1__RecoveryPlan *recovery__show(const struct recovery *recovery);
 
 /* ---- recover_settings.c: inside a transaction ---- */
@@ -126,6 +138,7 @@ int recovery__other_user(struct sql *sql, const struct volume *volume, const str
                          struct arena *arena, const char **out, struct error *err);
 
 /* ---- recover_run.c ---- */
+#define RECOVERY_CREATED_KEY "created" /* in the operation's metadata: the result of recovery__plan_request() */
 extern const struct op_kind recovery__kind;
 
 /* ---- recover.c ---- */

@@ -234,8 +234,12 @@ static int read_volume_backup(struct recovery *recovery, const struct stored *ba
     }
     const json_t *volume = json_object_get(json_object_get(index, "config"), "volume");
     *location = arena_strdup(recovery->arena, backup_text(volume, "location"));
+    if (backup == recovery->backup) {
+        recovery->dependencies = arena_strdup(recovery->arena, backup_text(index, "dependencies"));
+    }
     out->backup = backup;
     out->data_bytes = json_integer_value(json_object_get(index, "data_bytes"));
+    out->origin_ns = stored_origin_ns(index);
     out->driver = backup_needed_driver(index, recovery->arena);
     if (recovery->request->without_snapshots) {
         out->import.snapshot_count = 0;
@@ -278,7 +282,8 @@ static int read_instance_backup(struct recovery *recovery, struct recovery_insta
         status = backup_instance_read(index, arena, &root->old, err);
     }
     root->data_bytes = json_integer_value(json_object_get(index, "data_bytes"));
-    *dependencies = json_loads(backup_text(index, "dependencies"), 0, NULL);
+    recovery->dependencies = arena_strdup(arena, backup_text(index, "dependencies"));
+    *dependencies = json_loads(recovery->dependencies, 0, NULL);
     json_decref(index);
     const Covey__V1__Instance *was = root->old.was;
     if (status != STATUS_OK || spec_check_maps(0, was->expanded_devices, was->n_expanded_devices, err) != STATUS_OK) {

@@ -11,27 +11,43 @@
 #include "server/services/volumes/admission.h"
 #include "server/services/volumes/devices.h"
 #include <stdarg.h>
+#include <stdlib.h>
 #include <string.h>
 
 enum {
-    NOTE_BYTES_MAX = 512,
     SUFFIX_BYTES = 4, /* "-99" and the final NUL */
     SUFFIX_MAX = 99,
     SECOND_NS = 1000000000,
 };
 
+static void add_note(struct recovery *recovery, Covey__V1__RecoveryNote *note)
+{
+    recovery->notes = arena_grow(recovery->arena, recovery->notes, recovery->note_count, sizeof(void *));
+    recovery->notes[recovery->note_count++] = note;
+}
+
 Covey__V1__RecoveryNote *recovery__note(struct recovery *recovery, const char *fmt, ...)
 {
     Covey__V1__RecoveryNote *note = arena_alloc(recovery->arena, sizeof *note);
     va_list arguments;
+    char *text = NULL;
     covey__v1__recovery_note__init(note);
-    note->text = arena_alloc(recovery->arena, NOTE_BYTES_MAX);
     va_start(arguments, fmt);
-    vsnprintf(note->text, NOTE_BYTES_MAX, fmt, arguments);
+    if (vasprintf(&text, fmt, arguments) < 0) {
+        core_oom();
+    }
     va_end(arguments);
-    recovery->notes = arena_grow(recovery->arena, recovery->notes, recovery->note_count, sizeof(void *));
-    recovery->notes[recovery->note_count++] = note;
+    note->text = arena_strdup(recovery->arena, text);
+    free(text);
+    add_note(recovery, note);
     return note;
+}
+
+void recovery__add_notes(struct recovery *recovery, const Covey__V1__RecoveryPlan *plan)
+{
+    for (size_t i = 0; i < plan->n_notes; i++) {
+        add_note(recovery, plan->notes[i]);
+    }
 }
 
 static const char *new_id(struct arena *arena)
@@ -83,6 +99,12 @@ struct planning {
     bool decides, passed;
 };
 
+/* `origin_ns` is the creation time that the backup records. Without one, the row ID must do. */
+static bool is_backup_of(const struct stored *backup, int64_t origin_ns, int64_t id, int64_t created_ns)
+{
+    return origin_ns > 0 ? origin_ns == created_ns : backup->name.id == id;
+}
+
 /* ---- the instance ---- */
 
 static int find_present(struct sql *sql, struct recovery *recovery, struct error *err)
@@ -103,6 +125,12 @@ static int find_present(struct sql *sql, struct recovery *recovery, struct error
         return found->phase != PHASE_CREATED ? instance_hint_leftover(sql, found->id, err)
                : recovery->is_copy           ? (int)err->code
                                              : error_hint(err, "give the copy another name, or restore in place");
+    }
+    if (!is_backup_of(root->backup, root->old.from.created_ns, found->id, found->created_ns)) {
+        error_set(err, STATUS_ALREADY_EXISTS,
+                  "Instance \"%s\" is not the one that was backed up, and only has its name", recovery->name);
+        return error_hint(err,
+                          "rename or delete that instance, name the original if it was renamed, or restore a copy");
     }
     root->present = found;
     return STATUS_OK;
@@ -331,10 +359,11 @@ static int compose_volume(struct sql *sql, struct recovery *recovery, struct rec
 /* Whether another volume has merely taken the name, for example after the one in the backup was renamed. */
 static bool is_unrelated(const struct recovery *recovery, const struct recovery_volume *part)
 {
-    if (recovery->root == NULL || part->present == NULL || part->present->id == part->backup->name.id) {
+    if (part->present == NULL ||
+        is_backup_of(part->backup, part->origin_ns, part->present->id, part->present->created_ns)) {
         return false;
     }
-    const struct instance *present = recovery->root->present;
+    const struct instance *present = recovery->root != NULL ? recovery->root->present : NULL;
     for (size_t i = 0; present != NULL && i < present->expanded.devices.count; i++) {
         const struct device_settings *device = &present->expanded.devices.items[i];
         if (str_eq(volume_of_device(device, recovery->arena), part->present->name) &&
@@ -372,10 +401,10 @@ static int decide_volume(struct sql *sql, struct recovery *recovery, struct reco
         return STATUS_OK;
     }
     if (is_unrelated(recovery, part)) {
-        error_set(err, STATUS_ALREADY_EXISTS,
-                  "Volume %s/%s is not the one that was backed up, and the instance does not attach it", place->pool,
-                  place->name);
-        return error_hint(err, "rename that volume, or attach it to have it replaced");
+        error_set(err, STATUS_ALREADY_EXISTS, "Volume %s/%s is not the one that was backed up, and only has its name",
+                  place->pool, place->name);
+        return error_hint(err, "rename that volume, or %s",
+                          recovery->root != NULL ? "attach it to have it replaced" : "restore a copy");
     }
     part->action = part->present != NULL ? RECOVERY_REPLACE : RECOVERY_CREATE;
     if (part->backup->name.created_ms != recovery->backup->name.created_ms) {

@@ -25,7 +25,8 @@ enum {
 struct run {
     struct op *op;
     const Covey__V1__RecoverBackupRequest *request;
-    Covey__V1__RecoveryPlan *stored; /* NULL until the objects are */
+    Covey__V1__RecoveryPlan *stored;  /* NULL until the objects are */
+    Covey__V1__RecoveryPlan *created; /* NULL unless the request has recreated objects */
     int64_t restarts;
     struct recovery recovery; /* of the current attempt */
 };
@@ -46,6 +47,17 @@ static void show_plan(struct op *op, const Covey__V1__RecoveryPlan *plan)
     buf_free(&text);
 }
 
+static int read_plan(const struct run *run, const json_t *json, Covey__V1__RecoveryPlan **out, struct error *err)
+{
+    *out = NULL;
+    if (json == NULL) {
+        return STATUS_OK;
+    }
+    *out =
+        (Covey__V1__RecoveryPlan *)codec_from_json(&covey__v1__recovery_plan__descriptor, json, op_arena(run->op), err);
+    return *out != NULL ? STATUS_OK : (int)err->code;
+}
+
 /* Gives up what earlier attempts have created. As a write, it follows any of theirs whose result is unknown. */
 static int write_reset(struct sql *sql, void *ud, struct buf *result, struct error *err)
 {
@@ -54,11 +66,11 @@ static int write_reset(struct sql *sql, void *ud, struct buf *result, struct err
     json_t *metadata = sql_next(s) ? json_loads(sql_text(s, 0), 0, NULL) : NULL;
     int status = sql_done(s, err);
     run->restarts = json_integer_value(json_object_get(metadata, RESTARTS_KEY));
-    run->stored = NULL;
-    if (status == STATUS_OK && json_object_get(metadata, STORED_KEY) != NULL) {
-        run->stored = (Covey__V1__RecoveryPlan *)codec_from_json(
-            &covey__v1__recovery_plan__descriptor, json_object_get(metadata, "plan"), op_arena(run->op), err);
-        status = run->stored != NULL ? STATUS_OK : (int)err->code;
+    const json_t *stored = json_object_get(metadata, STORED_KEY) != NULL ? json_object_get(metadata, "plan") : NULL;
+    if (status == STATUS_OK &&
+        (read_plan(run, stored, &run->stored, err) != STATUS_OK ||
+         read_plan(run, json_object_get(metadata, RECOVERY_CREATED_KEY), &run->created, err) != STATUS_OK)) {
+        status = (int)err->code;
     }
     json_decref(metadata);
     if (status != STATUS_OK) {
@@ -412,6 +424,9 @@ static int attempt(struct run *run, struct error *err)
     struct arena arena;
     arena_init(&arena);
     run->recovery = (struct recovery){.arena = &arena, .request = run->request, .op = run->op};
+    if (run->created != NULL) {
+        recovery__add_notes(&run->recovery, run->created);
+    }
     const int status = plan_and_restore(run, err);
     run->recovery = (struct recovery){0};
     arena_clear(&arena);

@@ -233,13 +233,31 @@ static int adapt_nics(struct sql *sql, struct adaptation *in, struct error *err)
     return STATUS_OK;
 }
 
+/* The steps below account for the root disk, and for the volumes that are restored or left out. */
+static void note_lost_devices(const struct adaptation *in)
+{
+    const struct device_set *was = &in->recovery->root->expanded.devices, now = expand_devices(in);
+    for (size_t i = 0; i < was->count; i++) {
+        const struct device_settings *device = &was->items[i];
+        const struct recovery_volume *volume = find_volume(in->recovery, device);
+        if (devices_find(&now, device->name) == NULL && device != root_device(was) &&
+            (volume == NULL || volume->action == RECOVERY_KEEP)) {
+            recovery__note(in->recovery, "The instance's profiles no longer have device %s", device->name);
+        }
+    }
+}
+
 int recovery__adapt_settings(struct sql *sql, struct recovery *recovery, struct error *err)
 {
     struct backup_instance *old = &recovery->root->old;
     struct adaptation in = {.recovery = recovery};
     spec_overlay(&in.own, &recovery->root->own, recovery->arena);
     if (project_id(sql, recovery->project, &in.project, err) != STATUS_OK ||
-        adapt_profiles(sql, &in, err) != STATUS_OK || adapt_nics(sql, &in, err) != STATUS_OK) {
+        adapt_profiles(sql, &in, err) != STATUS_OK) {
+        return (int)err->code;
+    }
+    note_lost_devices(&in);
+    if (adapt_nics(sql, &in, err) != STATUS_OK) {
         return (int)err->code;
     }
     adapt_volume_devices(&in);

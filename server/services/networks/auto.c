@@ -1,4 +1,5 @@
 /* Subnets for addresses "auto": random ones that nobody uses, as far as the online members and the database tell. Blocks on agents. */
+#include "free_subnets.h"
 #include "networks.h"
 #include "server/cluster/members.h"
 
@@ -123,6 +124,23 @@ int network_auto_pick(const struct network_driver *driver, const char *project, 
     ask_members(&taken);
     if (!pick(&taken, AF_INET, driver->auto_prefix, out->ipv4) || !pick(&taken, AF_INET6, 64, out->ipv6)) {
         return error_set(err, STATUS_FAILED_PRECONDITION, "Failed to find a free subnet in %d tries", NETWORK_SUBNET_TRIES_MAX);
+    }
+    return STATUS_OK;
+}
+
+int network_check_subnets_free(const char *project, const char *subnets, struct arena *arena, struct error *err)
+{
+    struct taken taken = {.arena = arena, .project = project};
+    char *rest = NULL;
+    if (daemon_read(the_daemon, DB_LINEARIZABLE, read_addresses, &taken, NULL, err) != STATUS_OK) {
+        return (int)err->code;
+    }
+    ask_members(&taken);
+    for (const char *text = strtok_r(arena_strdup(arena, subnets), ", ", &rest); text != NULL; text = strtok_r(NULL, ", ", &rest)) {
+        struct subnet subnet;
+        if (subnet_parse(text, &subnet) == 0 && !is_free(&taken, &subnet)) {
+            return error_set(err, STATUS_FAILED_PRECONDITION, "Another network or a host uses addresses of %s", text);
+        }
     }
     return STATUS_OK;
 }

@@ -127,10 +127,11 @@ def check_changed_surroundings(member, server):
     recover(member, "web", fails="Volume default/data already exists")
     member.covey("project", "create", "tight", "-c", "limits.instances=0")
     recover(member, "web", "--target-project", "tight", "--dry-run", fails="maximum number")
-    assert "Profile small does not exist" in recover(member, "web", "--keep-volumes", fails="Network side").stderr
+    notes = recover(member, "web", "--keep-volumes").stderr
+    assert "Profile small does not exist" in notes and "Network side is missing" in notes, notes
     web = member.rest.get("/1.0/instances/web")
     assert (web["profiles"], web["config"]["user.size"]) == (["default"], "small"), web
-    assert list(web["devices"]) == ["data"] and web["devices"]["data"]["source"] == "data", web
+    assert sorted(web["devices"]) == ["data", "eth0"] and web["devices"]["data"]["source"] == "data", web
     for key in server.objects("/volume/"):
         member.covey("backup", "delete", "off", key)
     recover(member, "web", "web3", fails="Volume default/data has no backup")
