@@ -301,7 +301,8 @@ def run_current_runc(*system):
         for path in "bin/runc", "lib/libseccomp.so.2":
             os.mkdir(f"{visible}/{os.path.dirname(path)}")
             shutil.copy(f"{cache}/runc/{path}", f"{visible}/{path}")
-        run(*system, script("run"), script("nested-runc"), f"{visible}/bin/runc", machine=USER_MODE)
+        run(*system, script("run"), script("nested-runc"), f"{visible}/bin/runc", f"{cache}/runc/lib",
+            machine=USER_MODE)
 
 
 @scenario(HOUR)
