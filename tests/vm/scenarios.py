@@ -295,7 +295,6 @@ def run_current_runc(*system):
         raise harness.Skip("deploy/deps has not installed a current runc")
     if system:
         os.environ["XDG_CACHE_HOME"] = cache  # which that system sees too
-    run(script("run"), "--prepare", machine=USER_MODE)
     with tempfile.TemporaryDirectory(dir=BUILD) as visible:
         os.chmod(visible, 0o755)
         for path in "bin/runc", "lib/libseccomp.so.2":
@@ -312,7 +311,7 @@ def current_runc():
 
 @scenario(2 * HOUR)
 def current_runc_on_debian13():
-    """The machine has that release's liblxc, whose profile differs, and this host's kernel package."""
+    """The machine has that release's kernel, AppArmor and liblxc, whose profile differs."""
     system = os.path.join(ROOT, "tests", "lib", "on-debian13")
     run(system, "--install")
     run_current_runc(system)
