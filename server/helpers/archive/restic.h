@@ -26,7 +26,8 @@ struct restic_session {
     int alive;        /* the run directory, with a lock that restic inherits */
     const char *keys; /* the target's keys, from the one that is in use */
     const char *host; /* the host name in this session's locks */
-    int guarded;      /* a directory whose file system must keep "free_bytes_min", or -1 */
+    int guarded;      /* a directory whose file system must keep `free_bytes_min`, or -1 */
+    int64_t free_bytes_min;
 };
 
 /* A volume's directory, or another one, in restic's root directory. */

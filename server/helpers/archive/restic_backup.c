@@ -6,11 +6,15 @@
 #include "server/helpers/common/confine.h"
 #include "server/helpers/common/portable_files.h"
 #include "server/model/machine_state_keys.h"
+#include <fcntl.h>
 #include <string.h>
+#include <sys/statvfs.h>
 
 enum {
-    /* restic also reports an incomplete snapshot when it has stored a damaged file again, or one has just vanished. */
+    /* restic also reports an incomplete snapshot when it has stored a damaged file again, or one has just changed. */
     ATTEMPTS_MAX = 3,
+    RESERVE_PERCENT = 5, /* of a directory target's file system stay free, but at most the next number */
+    RESERVE_BYTES_MAX = 256 << 20,
 };
 
 int helper__restic_init(const json_t *in, json_t *out, struct error *err)
@@ -34,6 +38,7 @@ struct saving {
     json_t *flagged;             /* the prefixes of those volumes, as keys */
     json_t *summary;
     int64_t added_bytes;
+    bool has_vanished_files; /* in the last run */
 };
 
 /* A snapshot may have another map than the volume has now. An idmapped mount then shows it with the current one. */
@@ -117,12 +122,28 @@ static void read_status(void *ud, const char *line)
     json_decref(status);
 }
 
-static int run_until_complete(struct restic_session *session, struct restic_run *run, struct error *err)
+/* A pool without snapshots lets files vanish while restic reads them. restic would store a vanished link without its
+ * target, and could not restore that. */
+static bool is_vanished_file(void *ud, const char *message)
+{
+    struct saving *saving = ud;
+    const bool vanished = str_eq(strrchr(message, ':'), ": no such file or directory") &&
+                          strstr(message, " /backup/") != NULL && strstr(message, "readlink /backup/") == NULL &&
+                          strstr(message, "could not be loaded") == NULL;
+    saving->has_vanished_files = saving->has_vanished_files || vanished;
+    return vanished;
+}
+
+static int run_until_complete(struct saving *saving, struct restic_run *run, struct error *err)
 {
     unsigned attempts = 0;
     do {
-        if (restic__try(session, run, err) != STATUS_OK) {
+        saving->has_vanished_files = false;
+        if (restic__try(&saving->session, run, err) != STATUS_OK) {
             return (int)err->code;
+        }
+        if (run->exit_code == RESTIC_EXIT_INCOMPLETE && run->errors == 0 && saving->has_vanished_files) {
+            return STATUS_OK;
         }
     } while (run->exit_code == RESTIC_EXIT_INCOMPLETE && ++attempts < ATTEMPTS_MAX);
     return restic__result(run, err);
@@ -142,6 +163,7 @@ static int save_snapshot(struct saving *saving, struct error *err)
                              .file_text = json_dumps(json_object_get(session->in, "index"), JSON_INDENT(1)),
                              .ids = &saving->ids,
                              .on_output = read_status,
+                             .on_error = is_vanished_file,
                              .meanwhile = list_flags,
                              .ud = saving};
     RESTIC_ADD(session, &run, "backup", "--json", "--no-scan", "--host", helper__text(session->in, "host"), "--tag",
@@ -152,12 +174,24 @@ static int save_snapshot(struct saving *saving, struct error *err)
         exclude_host_files(session, &run,
                            arena_printf(&session->arena, "%.*s/*", (int)(strrchr(first, '/') - first), first), machine);
     }
-    const int status = run_until_complete(session, &run, err);
+    const int status = run_until_complete(saving, &run, err);
     if (status != STATUS_OK || json_object_size(saving->flagged) == 0) {
         return status;
     }
     run.mount_count++;
-    return run_until_complete(session, &run, err);
+    return run_until_complete(saving, &run, err);
+}
+
+/* On a full file system, no backup could be deleted or pruned. restic reports a directory that cannot be opened. */
+static void keep_reserve(struct restic_session *session)
+{
+    const char *directory = helper__text(session->repository, "directory");
+    struct statvfs space;
+    session->guarded = *directory != '\0' ? open(directory, O_RDONLY | O_DIRECTORY | O_CLOEXEC) : -1;
+    if (session->guarded >= 0 && fstatvfs(session->guarded, &space) == 0) {
+        const uint64_t share = space.f_blocks * space.f_frsize / 100 * RESERVE_PERCENT;
+        session->free_bytes_min = share < RESERVE_BYTES_MAX ? (int64_t)share : RESERVE_BYTES_MAX;
+    }
 }
 
 /* An older key has opened the repository. The new backup must be readable with the first key alone. */
@@ -180,8 +214,11 @@ int helper__restic_backup(const json_t *in, json_t *out, struct error *err)
     if (json_array_size(saving.volumes) == 0) {
         return error_set(err, STATUS_INVALID_ARGUMENT, "The backup has no volume");
     }
-    if (restic__open(in, &saving.session, err) != STATUS_OK || mount_volumes(&saving, err) != STATUS_OK ||
-        save_snapshot(&saving, err) != STATUS_OK) {
+    if (restic__open(in, &saving.session, err) != STATUS_OK || mount_volumes(&saving, err) != STATUS_OK) {
+        return (int)err->code;
+    }
+    keep_reserve(&saving.session);
+    if (save_snapshot(&saving, err) != STATUS_OK) {
         return (int)err->code;
     }
     if (*helper__text(saving.summary, "snapshot_id") == '\0') {

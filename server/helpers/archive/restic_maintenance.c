@@ -105,6 +105,13 @@ int helper__restic_prune(const json_t *in, json_t *out, struct error *err)
         remove_temporary_files(&session);
     }
     RESTIC_ADD(&session, &prune, "prune", "--json");
+    const int status = restic__run(&session, &prune, err);
+    if (status != STATUS_RESOURCE_EXHAUSTED) {
+        return status;
+    }
+    /* Whole packs can go without copying anything. That gives the next prune the space for the others. */
+    *err = (struct error)ERROR_INIT;
+    RESTIC_ADD(&session, &prune, "--max-repack-size=0");
     return restic__run(&session, &prune, err);
 }
 

@@ -251,6 +251,7 @@ int restic__restore_for_export(const json_t *in, const json_t *volume, struct er
         return (int)err->code;
     }
     restoring.session.guarded = restoring.directory;
+    restoring.session.free_bytes_min = helper__number(in, "free_bytes_min", 0);
     if (restore_volume(&restoring, err) != STATUS_OK || visit_entries(&restoring, give_to_nobody, err) != STATUS_OK) {
         return (int)err->code;
     }

@@ -83,8 +83,9 @@ static int check_wanted(const struct restic_session *session, int ms, struct err
         return error_set(err, STATUS_CANCELLED, "restic was interrupted");
     }
     if (session->guarded >= 0 && fstatvfs(session->guarded, &space) == 0 &&
-        (int64_t)(space.f_bavail * space.f_frsize) < helper__number(session->in, "free_bytes_min", 0)) {
-        return error_set(err, STATUS_RESOURCE_EXHAUSTED, "No space left for the backup");
+        (int64_t)(space.f_bavail * space.f_frsize) < session->free_bytes_min) {
+        return error_set(err, STATUS_RESOURCE_EXHAUSTED, "No space left for the backup; %lld MiB must stay free",
+                         (long long)(session->free_bytes_min >> 20));
     }
     return STATUS_OK;
 }

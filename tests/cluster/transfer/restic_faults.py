@@ -1,6 +1,8 @@
 """Damage, kills, outages and missing parts cost no restic backup unnoticed, and the schedules go on."""
 import os
 import pathlib
+import subprocess
+import threading
 import time
 
 from background import speed_up, wait_for_background
@@ -173,6 +175,67 @@ def restic_with_missing_parts():
     check_lost_parts(member)
     check_lost_records(member, key)
     check_missing_program(member, clock)
+
+
+def free_bytes(directory):
+    space = os.statvfs(directory)
+    return space.f_bavail * space.f_frsize
+
+
+def check_full_directory(member, top):
+    """The first prune lacks the space to copy the file that shares its pack with deleted data."""
+    kept = fill(member, "v", 6 * MIB)
+    deleted = pathlib.Path(member.dir, "storage-pools/default/custom/default_v/deleted")
+    deleted.write_bytes(os.urandom(6 * MIB))
+    fill(member, "large", 10 * MIB)
+    keys = [back_up(member, f"{VOLUMES}/{name}") for name in ("v", "large")]
+    deleted.unlink()
+    key = back_up(member, f"{VOLUMES}/v")
+    (top / "filler").write_bytes(bytes(free_bytes(top) - MIB))
+    refused(400, "must stay free", back_up, member, f"{VOLUMES}/v")
+    for one in keys:
+        member.rest.delete(query("backups", one))
+    for freed in (10 * MIB, 16 * MIB):
+        member.rest.post(f"{TARGET}/prune", {}, timeout=SECONDS)
+        assert free_bytes(top) > freed
+    assert pull(member, key, "data") == pull(member, back_up(member, f"{VOLUMES}/v"), "data") == kept
+
+
+@test(600)
+def restic_frees_a_full_directory():
+    cluster, _, _ = start_cluster(1)
+    top = pathlib.Path(cluster[1].test.dir, "backups")
+    subprocess.run(["mount", "-t", "tmpfs", "-o", "size=48m", "backups", top], check=True)
+    try:
+        directory_config()
+        check_full_directory(cluster[1], top)
+    finally:
+        subprocess.run(["umount", "--lazy", top], check=True)
+
+
+@test(600)
+def restic_ignores_files_that_vanish():
+    """A volume in a `dir` pool is read while it is in use, here like a mail queue."""
+    cluster, _, _ = start_cluster(1)
+    member, done = cluster[1], threading.Event()
+    data, top = fill(member, "v", 1000), pathlib.Path(member.dir, "storage-pools/default/custom/default_v")
+    paths = [top / f"{number}" for number in range(400)]
+    for path in paths:
+        path.write_bytes(os.urandom(50_000))
+
+    def rename_files():
+        while not done.is_set():
+            paths[:] = [path.rename(path.with_suffix("" if path.suffix else ".sent")) for path in paths]
+    writer = threading.Thread(target=rename_files)
+    writer.start()
+    try:
+        keys = [back_up(member, f"{VOLUMES}/v") for _ in range(3)]
+    finally:
+        done.set()
+        writer.join()
+    assert len(files_in(repository() / "snapshots")) == len(keys)
+    restore(member, keys[-1], "copy")
+    assert (top.with_name("default_copy") / "data").read_bytes() == data
 
 
 def wait_for_progress(member, operation, key):
