@@ -1,12 +1,15 @@
 """Restoring backups in the browser; gateway/ui/test/recover.js has the steps."""
 from browser import run_script
+from crashes import allow_crashes
 from harness import Cluster, main, test
 from s3_server import S3Server
 
 
 @test(300)
 def web_ui_recover():
-    cluster = Cluster(2, formed=False)
+    cluster = Cluster(0, formed=False)
+    for _ in range(2):
+        allow_crashes(cluster.add(start=False)).start()
     cluster.form(config=S3Server(f"{cluster.prefix}.50").config("off"))
     cluster.import_image()
     member = cluster[2]

@@ -3,6 +3,7 @@ import assert from "node:assert/strict";
 import { readFileSync } from "node:fs";
 
 import {
+  acceptFailedRequests,
   act,
   api,
   button,
@@ -91,6 +92,7 @@ await inBrowser(async (open) => {
   const key = await addTarget(page, directory);
   await editTarget(page, key);
   await readBackup(page);
+  acceptFailedRequests(/\/nas\/(backups|repositories)$/); // the target's card reloads together with the list
   await act(page, page, "Remove");
   await sees(page, "No backup targets");
 

@@ -27,7 +27,11 @@ await inBrowser(async (open) => {
   await screenshot(page, "recover-copy");
   await fill(page.locator("dialog"), { Name: "web" });
   await sees(page.locator("dialog"), "already exists");
+  await host("hold", "recover:filled");
   await fillDialog(page, { Name: "second", Member: "node1" });
+  await sees(page.locator("dialog"), /(Downloading|Restoring) second: /);
+  await screenshot(page, "recover-progress");
+  await host("release");
   await closed(page);
   const copy = await api("/instances/second");
   assert.deepEqual([copy.location, copy.devices.data.source], ["node1", "second-data"]);

@@ -141,7 +141,7 @@ function VerifyDialog({ name }: { name: string }): JSX.Element {
     <Dialog
       title={`Verify the backups in ${name}`}
       button="Verify"
-      command={command`covey backup verify ${name} --percent ${percent}`}
+      command={command`backup verify ${name} --percent ${percent}`}
       submit={submit}
     >
       <p>Reads the data of the restic backups back. The verification continues if you close this dialog.</p>

@@ -169,11 +169,13 @@ function TargetDialog({ target }: { target?: BackupTarget }): JSX.Element {
       {field(["encryption_key", { label: "Encryption key", hint: keyHint, secret: true }])}
       <details>
         <summary>More options</summary>
-        {Object.entries({ format, ...(isBucket && MORE_OF_BUCKET), ...MORE }).map(field)}
-        <label class="choice">
-          <input type="checkbox" checked={force} onChange={(event) => setForce(event.currentTarget.checked)} />
-          Save it even if the test fails, or backups become unreadable
-        </label>
+        <div class="key-form">
+          {Object.entries({ format, ...(isBucket && MORE_OF_BUCKET), ...MORE }).map(field)}
+          <label class="choice">
+            <input type="checkbox" checked={force} onChange={(event) => setForce(event.currentTarget.checked)} />
+            Save it even if the test fails, or backups become unreadable
+          </label>
+        </div>
       </details>
     </Dialog>
   );

@@ -16,6 +16,7 @@ const ROWS_PER_PAGE = 100;
 
 interface StoredBackup {
   key: string;
+  cluster: string;
   kind: string;
   project: string;
   pool: string;
@@ -31,6 +32,8 @@ interface Repository {
   damaged: string[];
 }
 
+const nameOf = ({ pool, name }: StoredBackup): string => (pool ? `${pool}/${name}` : name);
+
 function BackupActions({ target, backup }: { target: string; backup: StoredBackup }): JSX.Element {
   const { key, kind } = backup;
   const path = segments`/backup-targets/${target}`;
@@ -38,7 +41,10 @@ function BackupActions({ target, backup }: { target: string; backup: StoredBacku
     <>
       {(kind === "instance" || kind === "volume") && <RecoverButton target={target} backup={backup} />}
       {backup.format === "restic" && <FilesButton path={path} backup={backup} />}
-      <DeleteButton what={`backup ${key}`} url={apiUrl(`${path}/backups`, { key })} />
+      <DeleteButton
+        what={`the backup of ${nameOf(backup) || "the database"} from ${formatTime(backup.created_at)}`}
+        url={apiUrl(`${path}/backups`, { key })}
+      />
     </>
   );
 }
@@ -61,11 +67,13 @@ function Target({ target }: { target: BackupTarget }): JSX.Element {
   const rows = (stored.value ?? [])
     .filter(({ key, kind }) => kind !== "configuration" && key.includes(filter))
     .sort((a, b) => Date.parse(b.created_at) - Date.parse(a.created_at));
+  const hasSeveralClusters = new Set(stored.value?.map(({ cluster }) => cluster)).size > 1;
+  const bandwidth = target.config.bandwidth_limit?.replace(/(\/s)?$/, "/s for each transfer");
   const facts: [string, string][] = [
     ["Location", target.location],
     ["Format", target.format === "restic" ? "Incremental (restic)" : "Complete archives"],
     ["Encrypted", target.encrypted ? "Yes" : "No"],
-    ["Bandwidth limit", target.config.bandwidth_limit ?? "None"],
+    ["Bandwidth limit", bandwidth ?? "None"],
   ];
   if (repositories.value) {
     facts.push(["Last verified", lastVerified(repositories.value)]);
@@ -90,13 +98,16 @@ function Target({ target }: { target: BackupTarget }): JSX.Element {
         {() => (
           <Table
             rows={rows.slice(0, limit)}
-            empty={["No backups", "Name this target on an instance's Snapshots tab."]}
+            empty={
+              filter ? ["No backups match", ""] : ["No backups", "Name this target on an instance's Snapshots tab."]
+            }
             columns={[
               ["Created", (backup) => formatTime(backup.created_at)],
               ["Kind", (backup) => backup.kind],
-              ["Name", (backup) => backup.name],
+              ["Name", nameOf],
               ["Project", (backup) => backup.project],
-              ["Size", (backup) => (backup.format === "restic" ? "Shared" : formatBytes(backup.size))],
+              hasSeveralClusters && ["Cluster", (backup) => backup.cluster.slice(0, 8)],
+              ["Size", (backup) => (backup.format === "restic" ? "Incremental" : formatBytes(backup.size))],
               [
                 "Note",
                 ({ key, scheduled }) =>

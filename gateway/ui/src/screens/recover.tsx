@@ -6,8 +6,10 @@ import { Notice, Table } from "../components/basics";
 import { NAME_FIELD } from "../components/collection";
 import { Dialog, Field, openDialog } from "../components/dialog";
 import { notify } from "../components/feedback";
+import { Progress } from "../components/progress";
 import { useWritable } from "../components/writable";
 import { apiUrl, change, messageOf, post, segments } from "../data/api";
+import { isRunning, operations } from "../data/events";
 import { formatTime } from "../data/format";
 import { type Resource, useResource } from "../data/resource";
 import { isAdministrator, isClustered, members } from "../data/session";
@@ -27,7 +29,7 @@ interface Backup {
 
 interface Plan {
   location: string;
-  objects: { kind: string; pool: string; name: string; action: string; key: string; created_at: string }[];
+  objects: { kind: string; pool: string; name: string; action: string; created_at: string }[];
   notes: { text: string; incomplete: boolean }[];
 }
 
@@ -56,13 +58,15 @@ function Preview({ plan: { value, error } }: { plan: Resource<Plan> }): JSX.Elem
   }
   return (
     <>
+      <p>
+        From the backup of <strong>{formatTime(value.objects[0]?.created_at ?? "")}</strong>:
+      </p>
       <Table
         rows={value.objects}
         empty={["Nothing to restore", ""]}
         columns={[
           ["Object", ({ kind, pool, name }) => (kind === "volume" ? `Volume ${pool}/${name}` : `Instance ${name}`)],
           ["Result", ({ action }) => `${ACTIONS[action]}${isClustered() ? `, on ${value.location}` : ""}`],
-          ["Backup", ({ key, created_at }) => (key ? formatTime(created_at) : "")],
         ]}
       />
       {value.notes.map(({ text, incomplete }) => (
@@ -89,6 +93,12 @@ function RecoverDialog({ target, backup }: { target: string; backup: Backup }): 
     ...(inPlace ? { in_place: true } : { name, pool: place.pool, disk: mode === "disk" }),
   };
   const plan = usePlan(url, request);
+  const running = useStore(operations).find(
+    (one) =>
+      isRunning(one) &&
+      one.project === project &&
+      (one.metadata?.plan as Plan | undefined)?.objects?.[0]?.name === name,
+  );
   // The user accepts only the omissions that the preview has shown.
   const incomplete = plan.value?.notes.some((note) => note.incomplete) ?? false;
   const submit = async (): Promise<void> => {
@@ -137,6 +147,7 @@ function RecoverDialog({ target, backup }: { target: string; backup: Backup }): 
         </>
       )}
       <Preview plan={plan} />
+      {running && <Progress operation={running} />}
     </Dialog>
   );
 }

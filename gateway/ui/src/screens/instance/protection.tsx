@@ -25,7 +25,10 @@ const SCHEDULE_FIELDS: Record<string, FieldSpec> = {
   "backups.keep.daily": { label: "Also keep daily backups", hint: "The number of days." },
   "backups.keep.weekly": { label: "Also keep weekly backups", hint: "The number of weeks." },
   "backups.keep.monthly": { label: "Also keep monthly backups", hint: "The number of months." },
-  "backups.target": { label: "Backup target", hint: "The name of a bucket. Empty keeps the backups on the member." },
+  "backups.target": {
+    label: "Backup target",
+    hint: "A name from the Backups screen. Empty keeps the backups on the member.",
+  },
   "backups.snapshots": { label: "Include snapshots", hint: "true or false. Empty means true." },
   "backups.freeze": {
     label: "Freeze during a backup",
