@@ -213,6 +213,61 @@ static void replace_nic(struct adaptation *in, const char *name, const char *net
     }
 }
 
+/* Sets *reason if the NIC cannot have this fixed address. The original and its copies have the same creation time. */
+static int check_address(struct sql *sql, const struct recovery *recovery, const struct stored_network *network,
+                         const struct setting *address, const char **reason, struct error *err)
+{
+    const char *range = settings_get(&network->config, address->key);
+    struct subnet subnet, fixed;
+    int64_t holders = 0;
+    if (recovery->is_copy &&
+        sql_get_int(sql, &holders, err,
+                    "SELECT count(*) FROM instances i JOIN instances_devices d ON d.instance_id = i.id"
+                    " JOIN instances_devices_config c ON c.instance_device_id = d.id"
+                    " WHERE i.creation_date = ?1 AND c.key = ?2 AND c.value = ?3",
+                    "iss", recovery->root->old.from.created_ns, address->key, address->value) != STATUS_OK) {
+        return (int)err->code;
+    }
+    *reason = holders > 0 ? "the original has it" : NULL;
+    if (range != NULL && subnet_parse(range, &subnet) == 0 && address_parse(address->value, &fixed) == 0 &&
+        !subnet_contains(&subnet, &fixed)) {
+        *reason = arena_printf(recovery->arena, "network %s now has %s", network->row.name, range);
+    }
+    return STATUS_OK;
+}
+
+/* A profile's NIC is as the administrator wants it today. */
+static int adapt_addresses(struct sql *sql, struct adaptation *in, const struct device_settings *device, int64_t id,
+                           struct error *err)
+{
+    static const char *const keys[] = {"ipv4.address", "ipv6.address", "hwaddr"};
+    struct arena *arena = in->recovery->arena;
+    struct device_settings next = {.name = device->name};
+    struct stored_network network;
+    if (devices_find(&in->own.devices, device->name) == NULL) {
+        return STATUS_OK;
+    }
+    if (network_load_id(sql, id, &network, arena, err) != STATUS_OK) {
+        return (int)err->code;
+    }
+    settings_overlay(&next.options, &device->options, arena);
+    for (size_t i = 0; i < sizeof keys / sizeof *keys; i++) {
+        const struct setting address = {keys[i], settings_get(&device->options, keys[i])};
+        const char *reason = NULL;
+        if (address.value != NULL && !str_eq(address.value, "none") &&
+            check_address(sql, in->recovery, &network, &address, &reason, err) != STATUS_OK) {
+            return (int)err->code;
+        }
+        if (reason != NULL) {
+            recovery__note(in->recovery, "Device %s loses %s=%s, because %s", device->name, address.key, address.value,
+                           reason);
+            settings_set(&next.options, address.key, NULL, arena);
+            put_device(&in->own.devices, &next, arena);
+        }
+    }
+    return STATUS_OK;
+}
+
 static int adapt_nics(struct sql *sql, struct adaptation *in, struct error *err)
 {
     const struct device_set now = expand_devices(in);
@@ -228,6 +283,8 @@ static int adapt_nics(struct sql *sql, struct adaptation *in, struct error *err)
         }
         if (id == 0) {
             replace_nic(in, device->name, network);
+        } else if (adapt_addresses(sql, in, device, id, err) != STATUS_OK) {
+            return (int)err->code;
         }
     }
     return STATUS_OK;

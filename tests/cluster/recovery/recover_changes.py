@@ -130,11 +130,24 @@ def check_bridges(cluster):
     assert list(member.rest.get("/1.0/instances/c1")["devices"]) == ["plain"]
 
 
+def check_fixed_addresses(member):
+    run(member, "config device set c1 plain ipv4.address=10.61.0.7 hwaddr=00:16:3e:00:00:07")
+    backup(member, "create off c1")
+    assert "loses ipv4.address=10.61.0.7, because the original has it" in backup(member, "recover off c1 c2").stderr
+    run(member, "delete c1")
+    assert backup(member, "recover off c1 --dry-run").stderr == ""
+    run(member, "network set plain ipv4.address=10.63.0.1/24")
+    assert "because network plain now has 10.63.0.1/24" in backup(member, "recover off c1").stderr
+    options = [sorted(member.rest.get(f"/1.0/instances/{name}")["devices"]["plain"]) for name in ("c1", "c2")]
+    assert options == [["hwaddr", "network", "type"], ["network", "type"]], options
+
+
 @test(300)
 def recover_creates_missing_objects():
     cluster = HostCluster(2)
     add_target(cluster[1])
     check_bridges(cluster)
+    check_fixed_addresses(cluster[2])
     set_up_ovn(cluster)
     check_project(cluster[2])
 

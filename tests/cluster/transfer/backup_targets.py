@@ -184,6 +184,8 @@ def check_lists(member):
     short, = (line.split()[1] for line in lines if "default/own" in line)
     fails(member, "no backup with the ID", "delete", "nas", "default/own", "--project", "team")
     assert "default/twin" in member.covey("backup", "recover", "nas", short, "twin").stdout
+    assert "is imported into project default" in member.covey("backup", "import", "nas", short).stderr
+    assert member.rest.get("/1.0/storage-pools/default/volumes/custom/own")["name"] == "own"
     member.covey("backup", "delete", "nas", short)
     assert stored(member, "nas", "--project", "team") == []
 
