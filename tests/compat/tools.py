@@ -18,7 +18,8 @@ PACKAGE = {
     "debian/changelog": "t (1) unstable; urgency=low\n\n  * Test.\n\n"
                         " -- T <t@example.org>  Mon, 01 Jan 2024 00:00:00 +0000\n",
     "debian/control": "Source: t\n\nPackage: t\nArchitecture: all\n",
-    "debian/tests/control": 'Test-Command: [ "$AUTOPKGTEST_REBOOT_MARK" ] || /tmp/autopkgtest-reboot again\n'
+    # The reboot script needs the test's shell as its parent, and bash replaces itself with its last command.
+    "debian/tests/control": 'Test-Command: [ "$AUTOPKGTEST_REBOOT_MARK" ] || /tmp/autopkgtest-reboot again; true\n'
                             "Depends: dpkg-dev\nRestrictions: needs-root, needs-reboot\n",
 }
 
@@ -108,7 +109,8 @@ def running_lxcfs():
 
 @test(1200, real_network=True)
 def tool_autopkgtest():
-    """The tool recognizes a reboot by a falling /proc/uptime. Its image has no package sources and no NIC."""
+    """The tool recognizes a reboot by a falling /proc/uptime. It fails on lxc's notice about a missing NIC, so
+    the test bed gets one that leads nowhere."""
     image = write_files("image", {"metadata.yaml": f"architecture: {platform.machine()}\ncreation_date: {MTIME}\n"})
     subprocess.run([os.path.join(ROOT, "deploy/make-debian-image"), "--bare", "bookworm", image / "rootfs",
                     "--include=systemd-sysv,dpkg-dev", "--dpkgopt=force-unsafe-io"], check=True, timeout=900)
@@ -117,6 +119,7 @@ def tool_autopkgtest():
     with running_lxcfs():
         member = Cluster(1)[1]
         member.lxc("image", "import", f"{image}.tar", "--alias", "debian")
+        member.lxc("profile", "device", "add", "default", "eth0", "nic", "nictype=p2p")
         result = member.run(["autopkgtest", "--no-built-binaries", str(write_files("package", PACKAGE)), "--", "lxd",
                              "debian"], stdin="", seconds=600, env={"LXD_CONF": f"{harness.CURRENT.dir}/lxc"})
         assert "requested reboot with marker again" in result.stderr and " PASS" in result.stderr, result
