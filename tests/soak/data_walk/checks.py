@@ -46,8 +46,9 @@ def list_names(walk, disk, kind):
 
 
 def attached_volume(record):
-    device = record["devices"].get("data")
-    return device and (device["pool"], device["source"])
+    """A recovered copy has a device of the type none instead of a volume that was not in the backup."""
+    device = record["devices"].get("data", {"type": "none"})
+    return None if device["type"] == "none" else (device["pool"], device["source"])
 
 
 def wrong_records(walk, model):
