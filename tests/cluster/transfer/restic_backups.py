@@ -7,7 +7,7 @@ import subprocess
 
 import machines
 from exact_copies import HOLE_BYTES, Subject, sql
-from harness import ROOT, Cluster, main, refused, test
+from harness import ROOT, Cluster, main, refused, test, wait_until
 from hostile_writer import assert_same, describe
 from moving import create_pool
 from restic_program import RESTIC, use_restic
@@ -64,7 +64,7 @@ def export(member, key):
     reply, file = member.rest.request("GET", query("export", key), timeout=SECONDS), f"{member.test.dir}/export"
     assert reply.code == 200, reply.body
     pathlib.Path(file).write_bytes(reply.body)
-    assert os.listdir(f"{member.dir}/backups") == []
+    wait_until(lambda: not os.listdir(f"{member.dir}/backups"), SECONDS, "the removal of the exported file")
     return file
 
 

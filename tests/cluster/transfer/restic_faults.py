@@ -265,11 +265,19 @@ def check_killed_member(cluster, locks):
     assert pull(victim, key, "data") == data
 
 
-def with_outage(member, server, operation, progress, seconds):
-    wait_for_progress(member, operation, progress)
+def loopback_bytes():
+    return int(pathlib.Path("/proc/self/net/dev").read_text(encoding="ascii").split("lo:")[1].split()[0])
+
+
+def with_outage(member, server, operation, progress):
+    """The traffic shows that the transfer has begun. restic reports a restore's progress only after a whole pack."""
+    before = loopback_bytes()
+    wait_until(lambda: loopback_bytes() > before + 3 * MIB, SECONDS, "the transfer")
     server.stop()
-    time.sleep(seconds)  # the outage itself
+    time.sleep(60)  # the outage itself
+    assert member.rest.get(operation)["status"] == "Running"
     server.start()
+    wait_for_progress(member, operation, progress)
     return member.rest.wait(operation, SECONDS)
 
 
@@ -279,11 +287,11 @@ def restic_on_s3_with_kills_and_outages():
     check_killed_member(cluster, lambda: repository(server.bucket / "a b#%") / "locks")
     member = cluster.leader()
     data = fill(member, "w", 24 * MIB)
-    configure(member, bandwidth_limit="3MiB")
+    configure(member, bandwidth_limit="1500kB")
     operation = start(member, f"{VOLUMES}/w/backups", target={"name": "off"})
-    key = with_outage(member, server, operation, "read_backup_progress", 60)["metadata"]["key"]
+    key = with_outage(member, server, operation, "read_backup_progress")["metadata"]["key"]
     operation = start(member, f"{TARGET}/import?target={member.name}", key=key, name="copy")
-    with_outage(member, server, operation, "restore_backup_progress", 60)
+    with_outage(member, server, operation, "restore_backup_progress")
     assert pathlib.Path(member.dir, "storage-pools/default/custom/default_copy/data").read_bytes() == data
 
 
