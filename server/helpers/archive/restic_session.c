@@ -145,7 +145,10 @@ static int check_run(const struct restic_session *session, struct restic_run *ru
 {
     const int status = run->meanwhile != NULL ? run->meanwhile(run->ud, err) : STATUS_OK;
     run->meanwhile = NULL;
-    return status != STATUS_OK ? status : check_wanted(session, 0, err);
+    if (status != STATUS_OK) {
+        return status;
+    }
+    return check_wanted(session, 0, err);
 }
 
 /* `pipes` are restic's output and its messages. After a failure, restic gets a moment to remove its lock. */
