@@ -109,20 +109,41 @@ static int send_named(const struct sending *in, const char *name, struct error *
     return status;
 }
 
+static int send_database(const struct sending *in, struct error *err)
+{
+    json_t *request = json_pack("{s:s}", "backup_target", in->target);
+    return send_backup(in, "BackupTargets/CreateDatabaseBackup", request, &(bool){false}, err);
+}
+
+/* One failure does not prevent the other backups. */
+static int send_all(const struct sending *in, struct error *err)
+{
+    const int names = in->cli->argc - 1, count = names + cli_switch(in->cli, "backup-database");
+    int failures = 0;
+    for (int i = 0; i < count; i++) {
+        struct error failure = ERROR_INIT;
+        const int status = i < names ? send_named(in, in->cli->argv[i + 1], &failure) : send_database(in, &failure);
+        if (status != STATUS_OK && (count == 1 || status == STATUS_CANCELLED)) {
+            *err = failure;
+            return status;
+        }
+        if (status != STATUS_OK) {
+            fprintf(stderr, "%s%s\n", i < names ? "" : "Database: ", failure.text);
+            failures++;
+        }
+    }
+    return failures == 0 ? STATUS_OK
+                         : error_set(err, STATUS_FAILED_PRECONDITION, "%d of %d backups have failed", failures, count);
+}
+
 int run_backup_create(struct cli *cli, struct error *err)
 {
     struct sending in = {.cli = cli};
     if (cli->argc == 1 && !cli_switch(cli, "backup-database")) {
         return error_set(err, STATUS_INVALID_ARGUMENT, "Name an instance or a POOL/VOLUME, or give --database");
     }
-    int status = cli_resolve(cli, cli->argv[0], &in.client, &in.target, err);
-    for (int i = 1; i < cli->argc && status == STATUS_OK; i++) {
-        status = send_named(&in, cli->argv[i], err);
-    }
-    if (status == STATUS_OK && cli_switch(cli, "backup-database")) {
-        status = send_backup(&in, "BackupTargets/CreateDatabaseBackup", json_pack("{s:s}", "backup_target", in.target),
-                             &(bool){false}, err);
-    }
+    const int status =
+        cli_resolve(cli, cli->argv[0], &in.client, &in.target, err) == STATUS_OK ? send_all(&in, err) : (int)err->code;
     free(in.target);
     return status;
 }

@@ -186,7 +186,9 @@ static int run_maintenance(struct cli *cli, struct covey_client *client, const c
         fprintf(stderr, "Warning: the storage has damaged or lost files in the repository of project %s\n",
                 json_string_value(json_array_get(faulty, k)));
     }
-    if (status == STATUS_OK) {
+    if (status == STATUS_OK && json_is_true(json_object_get(json_object_get(final, "metadata"), "partial"))) {
+        cli_say(cli, "The target was too full to free all space at once. Run the command again\n");
+    } else if (status == STATUS_OK) {
         cli_say(cli, "%s\n", json_array_size(faulty) > 0 ? "No backup needs the damaged data" : done);
     }
     json_decref(final);

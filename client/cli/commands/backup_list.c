@@ -48,6 +48,32 @@ static int fetch_backups(struct covey_client *client, const char *target, json_t
     return STATUS_OK;
 }
 
+struct scope {
+    const char *project, *of_volumes;
+};
+
+/* A project may use the volumes of the default project. One that no longer exists counts as having its own. */
+static struct scope scope_of(struct covey_client *client, const char *project)
+{
+    json_t *record = NULL;
+    bool own = true;
+    if (!str_empty(project) && !str_eq(project, "default") &&
+        client_call(client, "Projects/GetProject", json_pack("{s:s}", "name", project), &record, ERROR_IGNORED) ==
+            STATUS_OK) {
+        const char *value = json_text(json_object_get(record, "config"), "features.storage.volumes");
+        own = *value == '\0' || parse_bool(value, &own) != 0 || own;
+    }
+    json_decref(record);
+    return (struct scope){project, own ? project : "default"};
+}
+
+static bool is_in(const json_t *backup, struct scope scope)
+{
+    const char *project = json_text(backup, "project");
+    return str_eq(project, scope.project) ||
+           (str_eq(json_text(backup, "kind"), "volume") && str_eq(project, scope.of_volumes));
+}
+
 /* ---- finding one ---- */
 
 static const char *time_in_key(const json_t *backup)
@@ -55,9 +81,10 @@ static const char *time_in_key(const json_t *backup)
     return strrchr(json_text(backup, "key"), '/'); /* the rest sorts by time */
 }
 
-static int choose_backup(const json_t *backups, const char *text, const char *project, const json_t **out,
+static int choose_backup(const json_t *backups, const char *text, struct scope scope, const json_t **out,
                          struct error *err)
 {
+    const char *project = scope.project;
     const json_t *one = NULL, *newest = NULL;
     bool has_several_clusters = false;
     size_t i = 0;
@@ -68,7 +95,7 @@ static int choose_backup(const json_t *backups, const char *text, const char *pr
             *out = one;
             return STATUS_OK;
         }
-        if (project != NULL && str_eq(json_text(one, "project"), project) && is_named(one, text)) {
+        if (project != NULL && is_in(one, scope) && is_named(one, text)) {
             has_several_clusters = has_several_clusters ||
                                    (newest != NULL && !str_eq(json_text(one, "cluster"), json_text(newest, "cluster")));
             newest = newest == NULL || strcmp(time_in_key(one), time_in_key(newest)) > 0 ? one : newest;
@@ -109,7 +136,8 @@ static int resolve_key(struct cli *cli, struct covey_client *client, enum backup
         return (int)err->code;
     }
     struct error missing = ERROR_INIT;
-    int status = choose_backup(backups, cli->argv[1], kind == BACKUP_OR_NEWEST ? project : NULL, &found, &missing);
+    int status = choose_backup(backups, cli->argv[1], scope_of(client, kind == BACKUP_OR_NEWEST ? project : NULL),
+                               &found, &missing);
     if (status == STATUS_OK) {
         json_object_set(request, "key", json_object_get(found, "key"));
     } else if (kind == BACKUP_OR_ANY_TEXT) {
@@ -222,13 +250,13 @@ static void fill_for_people(struct table *table, const json_t *backups, const js
     }
 }
 
-static json_t *filter_backups(const json_t *backups, const char *project, const char *name)
+static json_t *filter_backups(const json_t *backups, struct scope scope, const char *name)
 {
     json_t *kept = json_array(), *one = NULL;
     size_t i = 0;
     json_array_foreach(backups, i, one)
     {
-        if ((*project == '\0' || str_eq(json_text(one, "project"), project)) && (name == NULL || is_named(one, name))) {
+        if ((str_empty(scope.project) || is_in(one, scope)) && (name == NULL || is_named(one, name))) {
             json_array_append(kept, one);
         }
     }
@@ -246,8 +274,8 @@ int run_backup_list(struct cli *cli, struct error *err)
         json_decref(request);
         return (int)err->code;
     }
-    const char *project = cli_flag(cli, "project");
-    json_t *backups = filter_backups(all, project != NULL ? project : "", cli->argc > 1 ? cli->argv[1] : NULL);
+    json_t *backups =
+        filter_backups(all, scope_of(client, cli_flag(cli, "project")), cli->argc > 1 ? cli->argv[1] : NULL);
     struct table table;
     if (isatty(STDOUT_FILENO) && (format == NULL || str_eq(format, "table"))) { /* scripts read the keys */
         json_t *damaged = fetch_damaged(client, target, backups);
@@ -261,5 +289,44 @@ int run_backup_list(struct cli *cli, struct error *err)
     json_decref(backups);
     json_decref(all);
     json_decref(request);
+    return status;
+}
+
+/* ---- deleting ---- */
+
+/* Returns the key of the instance's backup that a volume's belongs to, or NULL. The caller frees it. */
+static char *find_set(struct covey_client *client, const json_t *request)
+{
+    const char *key = json_text(request, "key");
+    json_t *backups = NULL, *one = NULL;
+    char *set = NULL;
+    size_t i = 0;
+    if (!str_prefix(key + strcspn(key, "/"), "/volume/") ||
+        fetch_backups(client, json_text(request, "backup_target"), &backups, ERROR_IGNORED) != STATUS_OK) {
+        return NULL;
+    }
+    json_array_foreach(backups, i, one)
+    {
+        if (set == NULL && str_eq(json_text(one, "key"), key) && *json_text(one, "set") != '\0') {
+            set = xstrdup(json_text(one, "set"));
+        }
+    }
+    json_decref(backups);
+    return set;
+}
+
+int run_backup_delete(struct cli *cli, struct error *err)
+{
+    struct covey_client *client = NULL;
+    json_t *request = backup_request(cli, BACKUP_EXACT, &client, err);
+    if (request == NULL) {
+        return (int)err->code;
+    }
+    char *set = find_set(client, request);
+    const int status = client_call(client, "BackupTargets/DeleteStoredBackup", request, NULL, err);
+    if (status == STATUS_OK && set != NULL) {
+        fprintf(stderr, "Warning: the backup %s now lacks this volume\n", set);
+    }
+    free(set);
     return status;
 }

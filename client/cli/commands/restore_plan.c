@@ -3,6 +3,7 @@
 
 #include "client/cli/core/call.h"
 #include "client/cli/core/output.h"
+#include "proto/core/hint.h"
 #include <string.h>
 
 enum {
@@ -86,8 +87,9 @@ static const json_t *choose_catalog(struct restore *run, const json_t *backups, 
     return chosen;
 }
 
-static int read_catalog(struct restore *run, const char *key, struct error *err)
+static int read_catalog(struct restore *run, const json_t *entry, struct error *err)
 {
+    const char *key = json_text(entry, "key");
     struct buf text = {0};
     const int status = cli_read_file(run->cli, run->client, "BackupTargets/ExportStoredBackup",
                                      json_pack("{s:s, s:s}", "backup_target", run->target, "key", key), &text, err);
@@ -95,6 +97,10 @@ static int read_catalog(struct restore *run, const char *key, struct error *err)
     buf_free(&text);
     if (status == STATUS_OK && number_of(run->catalog, "format") != CATALOG_FORMAT) {
         return error_set(err, STATUS_DATA_LOSS, "The backup %s is damaged, or needs a newer version of covey", key);
+    }
+    if (status == STATUS_FAILED_PRECONDITION || status == STATUS_DATA_LOSS) {
+        error_prefix(err, "The configuration %s cannot be read", key);
+        return error_hint(err, "to use an earlier one, give --before %s", json_text(entry, "created_at"));
     }
     json_object_set_new(run->state, "configuration", json_string(key));
     return status;
@@ -450,7 +456,7 @@ int restore_plan(struct restore *run, struct error *err)
     const json_t *backups = json_object_get(list, "backups");
     const char *rival = NULL;
     const json_t *catalog = list != NULL ? choose_catalog(run, backups, before_ns, &rival, err) : NULL;
-    if (catalog == NULL || read_catalog(run, json_text(catalog, "key"), err) != STATUS_OK ||
+    if (catalog == NULL || read_catalog(run, catalog, err) != STATUS_OK ||
         settle_former(run, backups, json_text(catalog, "cluster"), rival, err) != STATUS_OK ||
         (!run->resumed && check_empty(run, err) != STATUS_OK) || check_pools(run, err) != STATUS_OK ||
         map_members(run, err) != STATUS_OK) {

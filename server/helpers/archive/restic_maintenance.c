@@ -111,6 +111,7 @@ int helper__restic_prune(const json_t *in, json_t *out, struct error *err)
     }
     /* Whole packs can go without copying anything. That gives the next prune the space for the others. */
     *err = (struct error)ERROR_INIT;
+    json_object_set_new(out, "partial", json_true());
     RESTIC_ADD(&session, &prune, "--max-repack-size=0");
     return restic__run(&session, &prune, err);
 }

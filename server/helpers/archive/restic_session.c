@@ -239,6 +239,12 @@ int restic__result(const struct restic_run *run, struct error *err)
         break;
     }
     const char *cause = run->errors > 0 ? run->first_error : run->last_message;
+    if (strstr(cause, "Unknown blob") != NULL || strstr(cause, "ciphertext verification failed") != NULL) {
+        return error_set(err, STATUS_INTERNAL,
+                         "Data in the target is damaged, and \"covey backup verify\" names the affected backups; "
+                         "restic has failed: %s",
+                         cause);
+    }
     return error_set(err,
                      strstr(cause, "no space left") != NULL || strstr(cause, "quota exceeded") != NULL
                          ? STATUS_RESOURCE_EXHAUSTED

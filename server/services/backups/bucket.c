@@ -133,6 +133,9 @@ int bucket_of_target(const char *name, struct arena *arena, struct bucket *out, 
         return error_set(err, STATUS_INVALID_ARGUMENT, "The name of the backup target must not be empty");
     }
     const struct settings keys = bucket_settings(name, arena);
+    if (keys.count == 0) {
+        return error_set(err, STATUS_NOT_FOUND, "Backup target \"%.64s\" not found", name);
+    }
     return bucket_of_settings(name, &keys, arena, out, err);
 }
 

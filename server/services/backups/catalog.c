@@ -10,6 +10,7 @@
 #include "server/core/base/project.h"
 #include "server/model/sql_values.h"
 #include "server/model/storage_keys.h"
+#include "target.h"
 #include <stdlib.h>
 #include <string.h>
 
@@ -294,6 +295,41 @@ static int upload_text(struct op *op, const struct bucket *bucket, const struct 
     return status;
 }
 
+/* An object that cannot be read contradicts no key. */
+static bool has_other_key(const struct bucket *bucket, const struct stored *object, struct arena *arena)
+{
+    enum key_fit fit = KEY_FITS;
+    return target_check_key(bucket, object, arena, &fit, ERROR_IGNORED) == STATUS_OK && fit == KEY_IS_WRONG;
+}
+
+/* With a wrong key, the backup would fail in restic, and leave a newest configuration that the right key cannot read.
+ * `previous` is the newest one so far. */
+static int check_new_key(const struct bucket *bucket, const struct stored *previous, struct arena *arena,
+                         struct error *err)
+{
+    const struct stored *record = NULL;
+    struct stored *list = NULL;
+    size_t count = 0;
+    if (bucket->format != BACKUP_FORMAT_RESTIC || !has_other_key(bucket, previous, arena)) {
+        return STATUS_OK;
+    }
+    if (bucket_list(bucket, arena_printf(arena, "%s/", previous->name.cluster), arena, &list, &count, err) !=
+        STATUS_OK) {
+        return (int)err->code;
+    }
+    for (size_t i = 0; i < count; i++) {
+        if (list[i].name.restic && (record == NULL || list[i].name.created_ms > record->name.created_ms)) {
+            record = &list[i];
+        }
+    }
+    if (record == NULL || !has_other_key(bucket, record, arena)) {
+        return STATUS_OK;
+    }
+    return error_set(err, STATUS_FAILED_PRECONDITION,
+                     "%s: No key in encryption_key opens its restic backups. To change the key, set NEW,OLD",
+                     bucket->label);
+}
+
 /* Fills the empty `catalog`, and adds its key. */
 static int store_if_changed(struct op *op, const struct bucket *bucket, json_t *catalog, struct error *err)
 {
@@ -320,6 +356,10 @@ static int store_if_changed(struct op *op, const struct bucket *bucket, json_t *
         name.created_ms = newest->created_ms + 1;
     }
     const bool same = newest != NULL && newest->id == name.id && newest->epoch == name.epoch;
+    if (!same && newest != NULL && check_new_key(bucket, &list[count - 1], arena, err) != STATUS_OK) {
+        free(text);
+        return (int)err->code;
+    }
     const int status = same ? STATUS_OK : upload_text(op, bucket, &name, text, err);
     json_object_set_new(catalog, "key", json_string(stored_key(same ? newest : &name, arena)));
     free(text);

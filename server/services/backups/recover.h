@@ -1,6 +1,7 @@
 /* A recovery restores an instance with its volumes, or one volume, from a backup target. On the leader.
  *
  *   recover_choose.c    chooses the backups, and reads their indexes
+ *   recover_damage.c    refuses backups that are known to be damaged
  *   recover_missing.c   creates a missing project, networks and ACLs again, before the operation
  *   recover_plan.c      decides the member, and what happens to each object
  *   recover_settings.c  adapts the instance's settings to the cluster as it is now
@@ -29,6 +30,7 @@ struct recovery_volume {
     const char *former_pool, *former_name; /* as in the backup */
     const struct stored *backup;           /* NULL if there is none */
     int64_t data_bytes;                    /* 0 if unknown */
+    bool of_set;                           /* it was backed up together with the instance */
     int64_t origin_ns;                     /* see stored_origin_ns() */
     const char *driver;                    /* see backup_needed_driver() */
     struct volume_import import; /* the plan sets `place`, and leaves out the snapshots that are not restored */
@@ -101,6 +103,10 @@ static inline bool recovery__may_attach(const struct recovery *recovery)
 /* ---- recover_choose.c ---- */
 /* Sets everything above "The plan" from `arena` and `request`. Blocks on the target. */
 int recovery__choose(struct recovery *recovery, struct error *err);
+
+/* ---- recover_damage.c ---- */
+/* After recovery__choose(). Blocks on the target. */
+int recovery__check_damage(const struct recovery *recovery, struct error *err);
 
 /* ---- recover_missing.c ---- */
 /* recovery__plan() for a new request. If the project or a network is missing, it first creates those from the backup's

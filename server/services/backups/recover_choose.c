@@ -395,7 +395,7 @@ static int read_sharing(struct sql *sql, void *ud, struct error *err)
     return status == STATUS_NOT_FOUND ? STATUS_OK : status;
 }
 
-static int64_t carried_id(const json_t *dependencies, const struct recovery_volume *volume)
+static const json_t *carried_volume(const json_t *dependencies, const struct recovery_volume *volume)
 {
     const json_t *one = NULL;
     size_t i = 0;
@@ -403,10 +403,10 @@ static int64_t carried_id(const json_t *dependencies, const struct recovery_volu
     {
         if (str_eq(backup_text(one, "parent"), volume->former_pool) &&
             str_eq(backup_text(one, "name"), volume->former_name)) {
-            return json_integer_value(json_object_get(one, "id"));
+            return one;
         }
     }
-    return 0;
+    return NULL;
 }
 
 /* The newest backup of an instance goes with the newest ones of its volumes, and an older one with the nearest. */
@@ -448,7 +448,9 @@ static int choose_volumes(struct search *search, const json_t *dependencies, str
         in.name.kind = STORED_VOLUME;
         in.name.pool = volume->former_pool;
         in.name.name = volume->former_name;
-        in.name.id = carried_id(dependencies, volume);
+        const json_t *carried = carried_volume(dependencies, volume);
+        in.name.id = json_integer_value(json_object_get(carried, "id"));
+        volume->of_set = *backup_text(carried, "key") != '\0';
         if (choose_volume_backup(&in, volume, err) != STATUS_OK) {
             return (int)err->code;
         }
@@ -532,7 +534,8 @@ int recovery__choose(struct recovery *recovery, struct error *err)
     search.before_ms = request->before != NULL ? (before_ns + 999999) / 1000000 : INT64_MAX;
     recovery->bucket.patient = recovery->op != NULL;
     if (find_requested(&search, err) != STATUS_OK || name_result(&search, err) != STATUS_OK ||
-        read_backups(&search, err) != STATUS_OK) {
+        read_backups(&search, err) != STATUS_OK ||
+        (recovery->op == NULL && recovery__check_damage(recovery, err) != STATUS_OK)) {
         return (int)err->code;
     }
     if (!str_empty(request->source) && str_empty(request->cluster) &&

@@ -250,7 +250,10 @@ static int choose_member(struct sql *sql, const struct planning *in, struct erro
         recovery->member = answers(&recovery->online, in->former) ? in->former : daemon_id(the_daemon);
     }
     if (!has_id(recovery->online.ids, recovery->online.count, recovery->member)) {
-        error_set(err, STATUS_UNAVAILABLE, "The cluster member for the recovery is offline");
+        const struct view *view = view_get();
+        const Covey__Internal__V1__ViewMember *member = view_member_by_id(view, recovery->member);
+        error_set(err, STATUS_UNAVAILABLE, "Cluster member %s is offline", member != NULL ? member->name : "(unknown)");
+        view_unref(view);
         return in->target != 0 ? (int)err->code : error_hint(err, "a copy under another name can go to another member");
     }
     return STATUS_OK;
@@ -288,6 +291,31 @@ static int name_copy(struct sql *sql, struct recovery *recovery, struct recovery
     return STATUS_OK;
 }
 
+/* Finds the volume under its present name, if the instance to replace attaches it. A restored copy of the volume has its
+ * creation time too, and therefore counts only if `place` is free. */
+static int follow_attached(struct sql *sql, struct recovery *recovery, struct recovery_volume *part, struct error *err)
+{
+    const struct device_set *devices = &recovery->root->present->expanded.devices;
+    struct volume_filter *place = &part->import.place;
+    for (size_t i = 0; i < devices->count; i++) {
+        const struct volume_filter attached = {.pool = settings_get(&devices->items[i].options, "pool"),
+                                               .name = volume_of_device(&devices->items[i], recovery->arena),
+                                               .member = recovery->member};
+        struct volume *found = NULL;
+        size_t count = 0;
+        if (attached.name != NULL && find_volumes(sql, recovery, attached, &found, &count, err) != STATUS_OK) {
+            return (int)err->code;
+        }
+        if (count > 0 && is_backup_of(part->backup, part->origin_ns, found->id, found->created_ns) &&
+            (part->present == NULL || found->id == part->backup->name.id)) {
+            part->present = found;
+            place->pool = attached.pool;
+            place->name = attached.name;
+        }
+    }
+    return STATUS_OK;
+}
+
 static int choose_place(struct sql *sql, struct recovery *recovery, struct recovery_volume *part, struct error *err)
 {
     const bool alone = recovery->root == NULL, requested = !str_empty(recovery->request->pool);
@@ -304,6 +332,10 @@ static int choose_place(struct sql *sql, struct recovery *recovery, struct recov
         return (int)err->code;
     }
     part->present = count > 0 ? found : NULL;
+    if (!alone && recovery->root->present != NULL && part->backup != NULL &&
+        follow_attached(sql, recovery, part, err) != STATUS_OK) {
+        return (int)err->code;
+    }
     if (alone || part->present != NULL || part->backup == NULL) {
         return STATUS_OK;
     }
@@ -410,8 +442,11 @@ static int decide_volume(struct sql *sql, struct recovery *recovery, struct reco
     if (part->backup->name.created_ms != recovery->backup->name.created_ms) {
         char time[40];
         time_rfc3339(part->backup->name.created_ms / 1000 * SECOND_NS, time, sizeof time);
-        recovery__note(recovery, "Volume %s/%s was backed up separately, at %s", part->former_pool, part->former_name,
-                       time);
+        recovery__note(recovery, "Volume %s/%s %s %s", part->former_pool, part->former_name,
+                       part->of_set ? "has lost the backup that was made with the instance's, and gets its data from"
+                                    : "was backed up separately, at",
+                       time)
+            ->incomplete = part->of_set;
     }
     return compose_volume(sql, recovery, part, err);
 }

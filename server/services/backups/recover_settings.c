@@ -304,6 +304,30 @@ static void note_lost_devices(const struct adaptation *in)
     }
 }
 
+static bool attaches(const struct device_set *devices, const char *pool, const char *name, struct arena *arena)
+{
+    for (size_t i = 0; i < devices->count; i++) {
+        if (str_eq(volume_of_device(&devices->items[i], arena), name) &&
+            str_eq(settings_get(&devices->items[i].options, "pool"), pool)) {
+            return true;
+        }
+    }
+    return false;
+}
+
+static void note_detached_volumes(struct recovery *recovery, const struct device_set *result)
+{
+    const struct instance *present = recovery->root->present;
+    for (size_t i = 0; present != NULL && i < present->expanded.devices.count; i++) {
+        const struct device_settings *device = &present->expanded.devices.items[i];
+        const char *pool = settings_get(&device->options, "pool"), *name = volume_of_device(device, recovery->arena);
+        if (name != NULL && !attaches(result, pool, name, recovery->arena)) {
+            recovery__note(recovery, "Volume %s/%s is not part of the backup, so it is detached and keeps its data",
+                           pool, name);
+        }
+    }
+}
+
 int recovery__adapt_settings(struct sql *sql, struct recovery *recovery, struct error *err)
 {
     struct backup_instance *old = &recovery->root->old;
@@ -319,6 +343,7 @@ int recovery__adapt_settings(struct sql *sql, struct recovery *recovery, struct 
     }
     adapt_volume_devices(&in);
     const struct device_set expanded = expand_devices(&in);
+    note_detached_volumes(recovery, &expanded);
     backup_source_place_root(&old->from, &expanded, &in.own.devices, recovery->arena);
     old->own = in.own;
     return STATUS_OK;

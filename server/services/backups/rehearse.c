@@ -197,6 +197,9 @@ static int check_request(const Request *request, struct arena *arena, struct err
     if (!str_empty(request->target) && target_resolve(the_daemon, request->target, &member, err) != STATUS_OK) {
         return (int)err->code;
     }
+    if (member != 0 && !member_online(the_daemon, member)) { /* that says nothing about the backup */
+        return error_set(err, STATUS_FAILED_PRECONDITION, "Cluster member %s is offline", request->target);
+    }
     return bucket_of_target(request->backup_target, arena, &bucket, err);
 }
 

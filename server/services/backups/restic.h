@@ -61,6 +61,9 @@ struct restic_survey {
 /* Lists the repositories that have backups or deleted ones. */
 int restic_survey(const struct bucket *bucket, struct arena *arena, struct restic_survey **out, size_t *count,
                   struct error *err);
+/* Needs `path` and `backups`, and sets `state` for those. */
+int restic_load_state(const struct bucket *bucket, struct restic_survey *repository, struct arena *arena,
+                      struct error *err);
 int restic_store_state(const struct bucket *bucket, const struct restic_survey *repository, struct error *err);
 const struct stored *restic_find_backup(const struct restic_survey *repository, const char *key);
 /* Whether the schedule concerns the repository. If so, its times after *since_ms are still to be made up for. */

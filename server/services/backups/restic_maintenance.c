@@ -225,9 +225,14 @@ static int prune_repository(struct maintenance *in, struct error *err)
     }
     json_t *by_key = snapshots_by_key(answer), *ids = json_array();
     int status = choose_snapshots(in, by_key, ids, err);
+    json_t *pruned = NULL;
     if (status == STATUS_OK) {
-        status = run_command(in, "restic-prune", json_pack("{s:O}", "forget", ids), NULL, err);
+        status = run_command(in, "restic-prune", json_pack("{s:O}", "forget", ids), &pruned, err);
     }
+    if (json_is_true(json_object_get(pruned, "partial"))) {
+        op_set_metadata(in->op, "partial", json_true());
+    }
+    json_decref(pruned);
     json_decref(ids);
     json_decref(by_key);
     json_decref(answer);

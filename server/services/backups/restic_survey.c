@@ -57,7 +57,7 @@ static void read_state(const json_t *state, struct restic_survey *repository, st
 }
 
 /* A state that is damaged, or encrypted with a former key, counts as none. A verification is then due. */
-static int load_state(const struct bucket *bucket, struct restic_survey *repository, struct arena *arena,
+int restic_load_state(const struct bucket *bucket, struct restic_survey *repository, struct arena *arena,
                       struct error *err)
 {
     struct error why = ERROR_INIT;
@@ -160,7 +160,7 @@ int restic_survey(const struct bucket *bucket, struct arena *arena, struct resti
         }
     }
     for (size_t i = 0; i < in.count; i++) {
-        if (load_state(bucket, &in.list[i], arena, err) != STATUS_OK) {
+        if (restic_load_state(bucket, &in.list[i], arena, err) != STATUS_OK) {
             return (int)err->code;
         }
     }

@@ -46,6 +46,8 @@ enum key_fit {
     KEY_IS_WRONG,
     KEY_IS_UNUSED, /* the backups are not encrypted */
 };
+int target_check_key(const struct bucket *bucket, const struct stored *backup, struct arena *arena, enum key_fit *out,
+                     struct error *err);
 struct target_content {
     bool is_empty;
     int64_t backups; /* other than configurations */

@@ -47,15 +47,29 @@ static void add_note(struct draft *draft, const char *text)
 
 /* ---- the keys ---- */
 
+static int hint_field(const char *given, struct error *err)
+{
+    static const char prefix[] = "backups.target.*.";
+    const char *best = NULL;
+    size_t best_distance = HINT_DISTANCE_MAX + 1;
+    for (size_t i = 0; i < server_keys.count; i++) {
+        const char *name = server_keys.keys[i].name;
+        const size_t distance = str_prefix(name, prefix) ? edit_distance(given, name + strlen(prefix)) : SIZE_MAX;
+        if (distance < best_distance) {
+            best = name + strlen(prefix);
+            best_distance = distance;
+        }
+    }
+    return best != NULL ? error_hint(err, "did you mean \"%s\"?", best) : (int)err->code;
+}
+
 static int apply_key(struct draft *draft, const struct settings *before, const struct setting *given, struct error *err)
 {
     const char *name = target_key(draft->name, given->key, draft->arena), *old = settings_get(before, given->key);
     const struct config_key *key = strchr(given->key, '.') == NULL ? config_key_find(name) : NULL;
     if (key == NULL) {
         error_set(err, STATUS_INVALID_ARGUMENT, "Unknown key \"%.64s\" of a backup target", given->key);
-        return server_key_hint(
-            target_key(draft->name, arena_strndup(draft->arena, given->key, strcspn(given->key, ".")), draft->arena),
-            "", err);
+        return hint_field(given->key, err);
     }
     const char *value = spelling_normalize(&server_keys, name, given->value, draft->arena);
     struct error reason = ERROR_INIT;
@@ -190,9 +204,11 @@ static int refuse(struct draft *draft, const char *problem, bool force, struct e
 static int check_members(struct draft *draft, bool force, struct error *err)
 {
     const char *problem = find_problem(draft, false);
-    return refuse(draft,
-                  problem != NULL ? arena_printf(draft->arena, "The test of the target failed. %s", problem) : NULL,
-                  force, err);
+    if (problem == NULL || refuse(draft, arena_printf(draft->arena, "The test of the target failed. %s", problem),
+                                  force, err) == STATUS_OK) {
+        return STATUS_OK;
+    }
+    return error_hint(err, "--force saves the target anyway");
 }
 
 /* Returns why the target cannot have the format restic, or NULL. */

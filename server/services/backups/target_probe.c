@@ -169,7 +169,7 @@ struct target_probe target_probe_members(const struct bucket *bucket, const stru
     return probe;
 }
 
-static int check_key(const struct bucket *bucket, const struct stored *backup, struct arena *arena, enum key_fit *out,
+int target_check_key(const struct bucket *bucket, const struct stored *backup, struct arena *arena, enum key_fit *out,
                      struct error *err)
 {
     const bool has_key = *bucket->encryption_keys != '\0';
@@ -184,6 +184,13 @@ static int check_key(const struct bucket *bucket, const struct stored *backup, s
     *out = !has_key ? KEY_IS_MISSING : json_is_true(json_object_get(answer, "fits")) ? KEY_FITS : KEY_IS_WRONG;
     json_decref(answer);
     return STATUS_OK;
+}
+
+/* A configuration is also stored before a backup that then fails, so its key proves less. */
+static bool is_better_witness(const struct stored_name *name, const struct stored_name *other)
+{
+    const bool has_data = name->kind != STORED_CONFIGURATION, other_has_data = other->kind != STORED_CONFIGURATION;
+    return has_data != other_has_data ? has_data : name->created_ms > other->created_ms;
 }
 
 int target_inspect(const struct bucket *bucket, struct arena *arena, struct target_content *out, struct error *err)
@@ -203,11 +210,11 @@ int target_inspect(const struct bucket *bucket, struct arena *arena, struct targ
             format_ms = name->created_ms;
             out->format = name->restic ? BACKUP_FORMAT_RESTIC : BACKUP_FORMAT_ARCHIVE;
         }
-        newest = newest == NULL || name->created_ms > newest->name.created_ms ? &list[i] : newest;
+        newest = newest == NULL || is_better_witness(name, &newest->name) ? &list[i] : newest;
         if (i + 1 < count && str_eq(list[i + 1].name.cluster, name->cluster)) {
             continue;
         }
-        if (out->key != KEY_FITS && check_key(bucket, newest, arena, &out->key, err) != STATUS_OK) {
+        if (out->key != KEY_FITS && target_check_key(bucket, newest, arena, &out->key, err) != STATUS_OK) {
             return (int)err->code;
         }
         newest = NULL;

@@ -1,11 +1,14 @@
 """Restores into a cluster in which objects were replaced or deleted since the backup, and the checks of a plan."""
 import json
+import os
 import pathlib
 
 from harness import Cluster, main, needs_covey, test
 from host_cluster import HostCluster
 from ovn_lab import Central
-from restic_targets import directory_config
+from restic_program import use_restic
+from restic_targets import configure, directory_config, files_in, repository
+from s3_server import ENCRYPTION_KEY
 
 OVN = "--type ovn network=up bridge.mtu=1442 ipv4.nat=true ipv6.address=none"
 
@@ -48,6 +51,64 @@ def recover_replaces_only_the_original():
         backup(member, f"recover off {key}")
         assert "replaced by" in backup(member, f"recover off {key} --in-place").stdout
         assert member.covey(*get.split()).stdout == "original\n", name
+
+
+def check_wrong_key(member, directory):
+    wrong, before = "e" * 64, sorted(directory.glob("*/configuration/*"))
+    configure(member, encryption_key=wrong)
+    backup(member, "create off web --database", fails="2 of 2 backups have failed")
+    assert sorted(directory.glob("*/configuration/*")) == before
+    configure(member, format="archive")  # as if the configuration had been stored, but no backup
+    backup(member, "delete off " + backup(member, "create off --database").stdout)
+    configure(member, format="restic")
+    backup(member, "target test off", fails="does not open")
+    backup(member, f"target edit off encryption_key={ENCRYPTION_KEY} --force")
+    backup(member, "target test off")
+    backup(member, "restore off", fails="to use an earlier one, give --before 2")
+
+
+def check_changed_volumes(member):
+    run(member, "storage volume rename default data renamed", "storage volume create default later",
+        "storage volume attach default later web /later")
+    done = backup(member, "recover off web --in-place")
+    assert "volume default/renamed: replaced" in done.stdout and "default/later is not part of" in done.stderr, done
+    assert [one["source"] for one in member.rest.get("/1.0/instances/web")["devices"].values()] == ["renamed"]
+
+
+def check_incomplete_set(member):
+    key, of_volume = backup(member, "create off absent web", fails="1 of 2 backups have failed").stdout.split()
+    assert f"{key} now lacks this volume" in backup(member, f"delete off {of_volume}").stderr
+    backup(member, "recover off web copy --dry-run", fails="Incomplete: Volume default/renamed has lost the backup")
+    backup(member, f"delete off {key}")
+
+
+def check_damage(member, intact):
+    member.rest.post("/1.0/instances/web/files?path=/data.bin", os.urandom(1 << 20))
+    key = backup(member, "create off web --no-volumes").stdout.strip()
+    with max(files_in(repository() / "data"), key=os.path.getsize).open("r+b") as pack:
+        pack.seek(1 << 19)
+        pack.write(b"oops")
+    backup(member, "recover off web copy", fails='"covey backup verify" names the affected backups')
+    backup(member, "verify off", fails="damaged")
+    backup(member, "recover off web copy --dry-run", fails=f"{key} is damaged; the newest intact one is {intact}")
+
+
+@test(600)
+def recover_after_mistakes():
+    use_restic()
+    member, config = Cluster(1)[1], directory_config()
+    member.rest.patch("/1.0", {"config": config})
+    run(member, "init --empty web", "storage volume create default data", "storage volume attach default data web /d",
+        "project create guest -c features.storage.volumes=false")
+    first, of_volume = backup(member, "create off web").stdout.split()
+    assert of_volume in backup(member, "list off default/data --project guest --format csv").stdout
+    backup(member, "files off default/data --project guest")
+    backup(member, "recover of web", fails='Backup target "of" not found')
+    backup(member, "target edit off formt=restic", fails='did you mean "format"?')
+    check_wrong_key(member, pathlib.Path(config["backups.target.off.directory"]))
+    check_changed_volumes(member)
+    check_incomplete_set(member)
+    check_damage(member, first)
 
 
 def create_on_hosts(cluster, name, kind, shared, own=""):

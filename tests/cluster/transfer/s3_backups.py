@@ -78,7 +78,7 @@ def check_settings(member, server):
         error = refused(400, rule, member.rest.patch, "/1.0", {"config": {f"backups.target.off.{key}": value}})
         assert key in error.text and "hunter2" not in error.text, error.text
     fails(member, "backups.target", "config", "set", "c1", "backups.target=a/b")
-    fails(member, "lacks backups.target.none.url", "backup", "create", "none", "c1")
+    fails(member, 'target "none" not found', "backup", "create", "none", "c1")
     for changes, text in (({"secret_key": "wrong"}, "SignatureDoesNotMatch"), ({"ca_cert": ""}, "certificate"),
                           ({"bucket": "absent"}, "NoSuchBucket")):
         member.rest.patch("/1.0", {"config": server.config("bad", **changes)})
