@@ -172,7 +172,7 @@ static int confirm(struct cli *cli, const struct state_change *change, bool *sur
         "Are you sure you want to %s cluster member \"%s\"? (yes/no) [default=no]: ", change->action, change->member);
     const int status = cli_ask_bool(cli, question, "no", sure, err);
     free(question);
-    return status;
+    return status == STATUS_OK ? STATUS_OK : error_prefix(err, "The question was not answered; --force skips it");
 }
 
 /* A failed operation also says what it has done. */
@@ -200,7 +200,7 @@ static int apply(struct cli *cli, const struct state_change *change, struct erro
     }
     if (status != STATUS_OK && outcomes != NULL && str_eq(change->action, "restore")) {
         char *advice = xasprintf("remove the cause, and run \"covey cluster restore %s\" again", change->member);
-        warn("The member is still evacuated", advice);
+        warn("The restore is incomplete", advice);
         free(advice);
     }
     json_decref(operation);

@@ -39,6 +39,9 @@ static void format_time(const json_t *replica, char taken[CLI_SHORT_TIME_SIZE], 
 /* Empty for a server that does not report it. */
 static const char *state_text(const json_t *replica)
 {
+    if (str_empty(json_text(replica, "location"))) {
+        return "no replica";
+    }
     return json_is_true(json_object_get(replica, "usable")) ? "usable" : json_text(replica, "problem");
 }
 
@@ -298,11 +301,19 @@ static void print_promotion(const char *name, const json_t *plan)
     printf("%s would %s %s, from the replica of %s (%s ago).\n", name,
            json_is_true(json_object_get(plan, "starts")) ? "start on" : "stay stopped and continue on",
            json_text(replica, "location"), taken, age);
-    puts(json_is_true(json_object_get(replica, "final")) ? "The replica has the last changes, so none would be lost."
-                                                         : "All changes since then would be lost.");
+    puts(json_is_true(json_object_get(replica, "final"))
+             ? "The replica has the last changes, so none of the replicated data would be lost."
+             : "All changes since then would be lost.");
     if (snapshots > 0) {
         printf("The replica lacks %d snapshot%s.\n", snapshots, snapshots == 1 ? "" : "s");
     }
+    const json_t *volumes = json_object_get(replica, "volumes");
+    printf("The replica has the root disk");
+    for (size_t i = 0; i < json_array_size(volumes); i++) {
+        printf(", volume %s", json_string_value(json_array_get(volumes, i)));
+    }
+    printf(". Any other local volume stays on %s; \"covey cluster what-if %s\" names those.\n",
+           json_text(plan, "former_location"), json_text(plan, "former_location"));
     printf("%s keeps its data and local backups as a separate, stopped instance.\n",
            json_text(plan, "former_location"));
 }
@@ -318,7 +329,7 @@ static int confirm_and_promote(struct cli *cli, struct covey_client *client, con
 {
     bool sure = cli_switch(cli, "force-yes");
     if (!sure && cli_ask_bool(cli, "Promote this replica? (yes/no) [default=no]: ", "no", &sure, err) != STATUS_OK) {
-        return (int)err->code;
+        return error_prefix(err, "The question was not answered; --force skips it");
     }
     if (!sure) {
         return error_set(err, STATUS_CANCELLED, "The replica was not promoted");

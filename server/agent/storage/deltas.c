@@ -185,7 +185,7 @@ int deltas__complete(const char *path, struct error *err)
 
 /* The leader counts a replica as unusable while one of its volumes is the part of such a condition. `failure` is NULL
  * once the delta is merged or deleted. */
-static void report_merge(const struct pool *pool, const char *path, const struct error *failure)
+static void report_merge(const char *pool, const char *path, const struct error *failure)
 {
     static pthread_mutex_t lock = PTHREAD_MUTEX_INITIALIZER; /* no other code sets this kind on a member */
     struct arena arena;
@@ -203,13 +203,22 @@ static void report_merge(const struct pool *pool, const char *path, const struct
         list[count++] = (struct condition){
             .kind = WARNING_POOL_UNWRITABLE,
             .object = CONDITION_POOL,
-            .name = pool->spec->name,
+            .name = pool,
             .part = id_of(path),
             .cause = arena_printf(&arena, "The changes to a replica cannot be applied: %s.", failure->text)};
     }
     conditions_replace(WARNING_POOL_UNWRITABLE, false, list, count); /* also resolves those of a former daemon */
     pthread_mutex_unlock(&lock);
     arena_clear(&arena);
+}
+
+void deltas__report_unmerged(const char *pool, const char *path)
+{
+    if (has_file(path, COMPLETE) && deltas__is_delta(path)) {
+        struct error pending = ERROR_INIT;
+        error_set(&pending, STATUS_ABORTED, "The member was restarted, and will try again");
+        report_merge(pool, path, &pending);
+    }
 }
 
 /* ---- merging ---- */
@@ -311,7 +320,7 @@ static int merge_locked(const struct pool *pool, const char *path, struct error 
     if (status == STATUS_OK) {
         status = merge_complete(pool, &delta, err);
     }
-    report_merge(pool, path, status == STATUS_OK ? NULL : err);
+    report_merge(pool->spec->name, path, status == STATUS_OK ? NULL : err);
     arena_clear(&delta.arena);
     return status;
 }
@@ -356,7 +365,7 @@ int deltas__release_base(const struct pool *pool, const char *base, struct error
     const char *delta = NULL;
     arena_init(&arena);
     path_lock__take(&lock, base);
-    report_merge(pool, base, NULL);
+    report_merge(pool->spec->name, base, NULL);
     int status = find_complete(base, &delta, &arena, err);
     path_lock__release(&lock);
     if (status == STATUS_OK && delta != NULL) {

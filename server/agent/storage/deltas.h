@@ -19,6 +19,8 @@ int deltas__begin(const struct volume_plan *plan, const char *folder, int64_t li
 /* Permits the merge, once all changes are recorded. ABORTED if the base was deleted meanwhile. Does nothing for
  * other volumes. */
 int deltas__complete(const char *path, struct error *err);
+/* At startup, for each volume: an earlier merge may have failed, or have given up the reserved space. */
+void deltas__report_unmerged(const char *pool, const char *path);
 /* For volumes__find(). */
 int deltas__merge(const struct pool *pool, const char *path, struct error *err);
 /* Call this before deleting a volume: merges its complete delta, and gives up unfinished ones. UNAVAILABLE while it has

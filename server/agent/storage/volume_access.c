@@ -10,6 +10,7 @@
 #include "server/model/instance_type.h"
 #include "shared_uses.h"
 #include "volume_ids.h"
+#include <errno.h>
 #include <stdlib.h>
 #include <unistd.h>
 
@@ -114,6 +115,16 @@ int volume__check_exists(const struct opened_volume *volume, struct error *err)
                      volume->spec->pool->name);
 }
 
+int volume__check_files(const struct opened_volume *volume, struct error *err)
+{
+    char *root = xasprintf("%s/rootfs", volume->path);
+    const int status = access(root, F_OK) != 0 && errno == ENOENT
+                           ? error_set(err, STATUS_DATA_LOSS, "The volume has lost its files: %s is missing", root)
+                           : STATUS_OK;
+    free(root);
+    return status;
+}
+
 int volume__open_existing(struct host *host, const VolumeSpec *spec, enum volume_need need, struct opened_volume *out,
                           struct error *err)
 {
@@ -171,6 +182,7 @@ static int read_volume(struct host *host, const VolumeSpec *spec, bool freeze,
     struct quiesce quiesce = {0};
     struct volume_reading reading = {0};
     const bool ready = volume__open_existing(host, spec, VOLUME_FILES, &volume, err) == STATUS_OK &&
+                       volume__check_files(&volume, err) == STATUS_OK &&
                        (!freeze || !volume__is_root(spec) ||
                         quiesce__begin(host, &volume.instance, true, &quiesce, err) == STATUS_OK) &&
                        volumes__read_begin(volume.path, &reading, err) == STATUS_OK;

@@ -29,6 +29,8 @@ int volume__open_existing(struct host *host, const VolumeSpec *spec, enum volume
  * another member may be using. */
 int volume__open_local(struct host *host, const VolumeSpec *spec, struct opened_volume *out, struct error *err);
 int volume__check_exists(const struct opened_volume *volume, struct error *err);
+/* After a successful open with VOLUME_FILES: DATA_LOSS if the volume has lost its directory `rootfs`. */
+int volume__check_files(const struct opened_volume *volume, struct error *err);
 void volume__close(struct opened_volume *volume);
 
 /* Whether the volume is in a shared pool and is not available on this member. */

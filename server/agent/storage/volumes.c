@@ -591,6 +591,13 @@ static int clean_entry(void *ud, const char *folder, const char *name, struct er
     bool image = str_eq(strrchr(folder, '/') + 1, "images") && !image_volumes__has_file(host, name);
     char *pool = xasprintf("%.*s", (int)(strrchr(folder, '/') - folder), folder);
     const bool orphan = str_eq(strrchr(folder, '/') + 1, "snapshots") && bases__is_orphan(pool, name);
+    if (name[0] != '.') {
+        char *volume = xasprintf("%s/%s", folder, name), *real = realpath(volume, NULL);
+        if (real != NULL && str_eq(strrchr(real, '/') + 1, name)) /* not a link to it */
+            deltas__report_unmerged(strrchr(pool, '/') + 1, volume);
+        free(real);
+        free(volume);
+    }
     free(pool);
     if (str_prefix(name, VOLUME_GONE))
         removal__wake(host);

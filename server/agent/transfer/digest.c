@@ -33,7 +33,7 @@ int digest__volume(struct rpc_call *call, const VolumeSpec *request, Covey__Inte
     covey__internal__v1__volume_digest__init(*response);
     (*response)->digest = arena_strdup(rpc_arena(call), digest != NULL ? digest : "");
     json_decref(job.answer);
-    if (status == STATUS_NOT_FOUND && !job.opened) {
+    if ((status == STATUS_NOT_FOUND || status == STATUS_DATA_LOSS) && !job.opened) {
         *err = (struct error)ERROR_INIT;
         return STATUS_OK;
     }

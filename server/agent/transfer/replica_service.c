@@ -10,6 +10,7 @@
 #include "server/agent/storage/volume_visits.h"
 #include "server/agent/system/host_context.h"
 #include "volume_copies.h"
+#include <dirent.h>
 #include <stdlib.h>
 #include <unistd.h>
 
@@ -48,7 +49,8 @@ static int open_parts(struct hold *hold, const SnapshotRequest *request, struct 
         struct hold_part *part = &hold->parts[hold->count];
         *part = (struct hold_part){.request = hold->count == 0 ? request : request->others[hold->count - 1]};
         hold->count++;
-        if (volume__open_existing(hold->host, part->request->volume, VOLUME_FILES, &part->volume, err) != STATUS_OK) {
+        if (volume__open_existing(hold->host, part->request->volume, VOLUME_FILES, &part->volume, err) != STATUS_OK ||
+            volume__check_files(&part->volume, err) != STATUS_OK) {
             return (int)err->code;
         }
         if (part->request->snapshot == NULL || volume__is_root(part->volume.spec) != (part == hold->parts)) {
@@ -150,13 +152,45 @@ static int hold_volumes(struct rpc_call *call, const SnapshotRequest *request, C
 
 /* ---- the other methods ---- */
 
+static bool is_empty_directory(const char *path)
+{
+    DIR *directory = opendir(path);
+    if (directory == NULL) {
+        return false;
+    }
+    const struct dirent *entry = readdir(directory);
+    while (entry != NULL && (str_eq(entry->d_name, ".") || str_eq(entry->d_name, ".."))) {
+        entry = readdir(directory);
+    }
+    const bool empty = entry == NULL;
+    closedir(directory);
+    return empty;
+}
+
+/* A container that was created empty has no metadata, whereas one from an image has files. */
+static int check_not_emptied(const struct opened_volume *volume, struct error *err)
+{
+    if (!volume__is_root(volume->spec) || volume->spec->machine) {
+        return STATUS_OK;
+    }
+    char *root = xasprintf("%s/rootfs", volume->path), *metadata = xasprintf("%s/metadata.yaml", volume->path);
+    const int status = access(metadata, F_OK) == 0 && is_empty_directory(root)
+                           ? error_set(err, STATUS_DATA_LOSS, "The volume has lost its files: %s is empty", root)
+                           : STATUS_OK;
+    free(root);
+    free(metadata);
+    return status;
+}
+
+/* The leader also calls this to learn whether a volume has its files: if not, it gets NOT_FOUND or DATA_LOSS. */
 static int merge_volume(struct rpc_call *call, const VolumeSpec *request, Covey__V1__Empty **response,
                         struct error *err, void *ud)
 {
     struct opened_volume volume;
-    const int status = volume__open_existing(ud, request, VOLUME_FILES, &volume, err);
+    const bool whole = volume__open_existing(ud, request, VOLUME_FILES, &volume, err) == STATUS_OK &&
+                       volume__check_files(&volume, err) == STATUS_OK && check_not_emptied(&volume, err) == STATUS_OK;
     volume__close(&volume);
-    return status;
+    return whole ? STATUS_OK : (int)err->code;
 }
 
 static int check_unchanged(void *ud, const char *path, struct error *err)

@@ -79,6 +79,9 @@ static int create_from(struct copy_source *from, const struct pool *pool, create
     const bool cloned = pool__clones(&source->pool) && str_eq(source->pool.folder, pool->folder);
     const bool freeze = !cloned || (driver->volume_needs_freeze != NULL && driver->volume_needs_freeze(source->path));
     struct quiesce quiesce = {0};
+    if (volume__check_files(source, err) != STATUS_OK) {
+        return (int)err->code;
+    }
     if (volume__is_root(source->spec) && !from->frozen &&
         quiesce__begin(source->pool.host, &source->instance, freeze, &quiesce, err) != STATUS_OK) {
         return (int)err->code;

@@ -138,13 +138,13 @@ static const char *predict_replicated(struct forecast *forecast, const struct su
     }
     set_target(forecast, subject, &replicas->place, chosen->replica->member);
     if (chosen->final) {
-        return arena_printf(forecast->arena, "It would continue from its replica on %s, which has its last changes.",
-                            subject->result->target);
+        return arena_printf(forecast->arena, "It would continue from its replica on %s, which has its last changes.%s",
+                            subject->result->target, replicas->left_behind);
     }
     const int64_t age_ns = time_unix_ns() - chosen->replica->taken_ns;
     subject->result->data_loss_seconds = age_ns > 0 ? age_ns / NS_PER_S : 0;
-    return arena_printf(forecast->arena, "It would continue from its replica on %s and lose the changes since then.",
-                        subject->result->target);
+    return arena_printf(forecast->arena, "It would continue from its replica on %s and lose the changes since then.%s",
+                        subject->result->target, replicas->left_behind);
 }
 
 static int predict_failover(struct sql *sql, struct forecast *forecast, const struct subject *subject,

@@ -7,6 +7,7 @@
 #include "server/core/operations/operations.h"
 #include "server/core/warnings/warnings.h"
 #include "server/ha/evacuation/rules.h"
+#include "server/ha/replicas/suspension.h"
 #include "server/services/instances/instance.h"
 #include "server/services/instances/run/power.h"
 
@@ -15,11 +16,12 @@ struct absent {
     uint64_t id;
     const char *name;
     bool online, evacuated, healed;
+    bool shut_down; /* it has reported that its instances have stopped */
 };
 
 static const char *describe_stranded(const struct absent *member, struct arena *arena)
 {
-    if (!member->online && !member->evacuated) {
+    if (!member->online && !member->evacuated && !member->shut_down) {
         return arena_printf(arena,
                             "Its state is unknown: its member %s is offline, and it has not failed over. It may still "
                             "run if only the daemon is down.",
@@ -78,13 +80,16 @@ static int check_stranded(struct sql *sql, struct findings *findings, const stru
 static int check_absent(struct sql *sql, struct findings *findings, struct absent *member, struct error *err)
 {
     int64_t operations = 0;
-    if (member_healed(sql, member->id, &member->healed, err) != STATUS_OK ||
+    struct planned_shutdown shutdown;
+    if (planned_shutdown_load(sql, member->id, &shutdown, err) != STATUS_OK ||
+        member_healed(sql, member->id, &member->healed, err) != STATUS_OK ||
         sql_get_int(sql, &operations, err,
                     "SELECT count(*) FROM operations WHERE node_id = ?1 AND type IN (?2, ?3) AND status = ?4", "iiii",
                     (int64_t)member->id, (int64_t)KIND_EVACUATE, (int64_t)KIND_RESTORE,
                     (int64_t)OP_RUNNING) != STATUS_OK) {
         return (int)err->code;
     }
+    member->shut_down = shutdown.stopped_ns != 0;
     findings->unsettled = true;
     if (member->online && operations > 0) {
         return STATUS_OK; /* its instances are on their way */

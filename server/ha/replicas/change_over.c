@@ -188,6 +188,7 @@ int change_over_write(struct sql *sql, void *ud, struct buf *result, struct erro
     }
     work.chosen = chosen->replica;
     in->was = work.now;
+    in->left_behind = work.replicas.left_behind;
     in->member = work.chosen->member;
     if (followers_load(sql, work.now, in->arena, &in->volumes.followers, err) != STATUS_OK ||
         keep_lost_copy(sql, &work, err) != STATUS_OK || switch_to_replica(sql, &work, err) != STATUS_OK ||

@@ -8,6 +8,7 @@
 #include "server/services/instances/machines/state_files.h"
 #include "server/services/pools/remote.h"
 #include "server/services/pools/rules.h"
+#include "verify.h"
 
 enum { PLACES_MAX = 8 }; /* members that are tried for an instance that fails to start */
 
@@ -17,6 +18,7 @@ static int switch_to_replica(struct relocation *relocation, struct error *err)
 {
     struct change_over *over = relocation->ud;
     char id[37];
+    replicas_probe(relocation->held->instance->project, relocation->held->instance->name);
     online_members(&over->online, over->arena);
     uuid_new(id); /* every run performs the step again */
     if (op_write(relocation->held->op, arena_printf(over->arena, "take-%s", id), change_over_write, over, NULL, err) !=

@@ -23,7 +23,8 @@ static const char *describe(const struct change_over *over, const struct replica
     time_rfc3339(chosen->replica->taken_ns / NS_PER_S * NS_PER_S, taken, sizeof taken);
     const char *moved =
         arena_printf(arena, "Instance \"%s\" moved to %s with %s", over->was->name, chosen->replica->location,
-                     chosen->final ? "all its data" : arena_printf(arena, "its data as of %s", taken));
+                     chosen->final ? (*over->left_behind != '\0' ? "all its replicated data" : "all its data")
+                                   : arena_printf(arena, "its data as of %s", taken));
     if (over->gone) {
         return chosen->final
                    ? moved
@@ -41,7 +42,8 @@ int failover_warning_raise(struct sql *sql, struct change_over *over, const stru
                                     .member = over->gone ? 0 : was->member,
                                     .project = was->project,
                                     .entity_url = instance_url(over->arena, "instances", was->project, was->name),
-                                    .message = describe(over, chosen)};
+                                    .message = arena_printf(over->arena, "%s%s%s", describe(over, chosen),
+                                                            *over->left_behind != '\0' ? "." : "", over->left_behind)};
     bool known = false;
     over->report = warning.message;
     /* The acknowledgement of an earlier failover does not cover this one. */

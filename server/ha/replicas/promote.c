@@ -7,6 +7,7 @@
 #include "server/services/instances/run/power.h"
 #include "server/services/pools/rules.h"
 #include "suspension.h"
+#include "verify.h"
 
 typedef Covey__V1__PromoteInstanceReplicaRequest Request;
 typedef Covey__Internal__V1__Promotion Promotion;
@@ -44,9 +45,11 @@ static int check_stopped(struct sql *sql, const struct promotion_check *in, stru
         return (int)err->code;
     }
     if (shutdown.stopped_ns == 0 && member_online(the_daemon, instance->member)) {
-        return error_set(err, STATUS_FAILED_PRECONDITION,
-                         "The instance's member %s is online; \"covey move\" relocates it without losing data",
-                         instance->member_name);
+        return error_set(
+            err, STATUS_FAILED_PRECONDITION,
+            "The instance's member %s is online; \"covey move\" relocates it without losing data. "
+            "If that member has lost the instance's files, run \"covey admin shutdown --force\" there first",
+            instance->member_name);
     }
     if (lease_ms == 0 && !in->request->host_is_off) {
         return error_set(err, STATUS_FAILED_PRECONDITION,
@@ -119,6 +122,7 @@ int promote_instance_replica(struct rpc_call *call, const Request *request, Cove
                                  .plan = COVEY__V1__REPLICA_PROMOTION_PLAN__INIT};
     const char *project = project_or_default(request->project);
     in.promotion.host_is_off = request->host_is_off;
+    replicas_probe(project, request->instance);
     online_members(&in.online, in.arena);
     const int checks = daemon_read(the_daemon, DB_LINEARIZABLE, check_promotion, &in, NULL, err);
     if (request->dry_run) {

@@ -13,6 +13,7 @@
 #include "server/cluster/members.h"
 #include "server/core/base/names.h"
 #include "server/core/warnings/warnings.h"
+#include "server/services/instances/move/replica_swap.h"
 #include "server/services/instances/move/root_transfer.h"
 #include "server/services/volumes/replica_exact.h"
 #include "verify.h"
@@ -189,6 +190,9 @@ static int snapshot_locked(struct sending *in, struct error *err)
     }
     request->volume = root_volume(in->spec, arena);
     request->snapshot = snapshot_volume(in->source, in->spec, arena);
+    if (replica_check_source(in->op, in->instance->member, request->volume, err) != STATUS_OK) {
+        return (int)err->code;
+    }
     sent_volumes_add_to(&in->volumes, request);
     in->taken_ns = time_unix_ns();
     /* the time identifies the newest replica, even if clocks were set back */

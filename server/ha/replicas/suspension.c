@@ -131,6 +131,9 @@ static int check_last_changes(struct sql *sql, void *ud, struct error *err)
     if (replicas_wanted(instance) == 0) {
         return error_set(err, STATUS_ALREADY_EXISTS, "The instance needs no replicas");
     }
+    if (!str_empty(instance->power.error)) { /* its files may be damaged */
+        return error_set(err, STATUS_FAILED_PRECONDITION, "The instance has failed: %s", instance->power.error);
+    }
     if (!shutdown.planned) {
         return STATUS_OK; /* during an upgrade */
     }

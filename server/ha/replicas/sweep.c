@@ -12,7 +12,9 @@
 #include "server/core/scheduler/timetable.h"
 #include "server/core/warnings/warnings.h"
 #include "server/model/key_table.h"
+#include "server/services/instances/run/power.h"
 #include "suspension.h"
+#include "verify.h"
 #include <stdatomic.h>
 #include <stdlib.h>
 #include <string.h>
@@ -123,8 +125,15 @@ static int check_instance(struct sql *sql, struct sweep *in, const struct instan
         return STATUS_OK;
     }
     const char *schedule = settings_get(&one->expanded.config, REPLICA_SCHEDULE);
+    struct power power = {0};
     due.minute =
         timetable_due(in->round, key_value(&instance_keys, REPLICA_SCHEDULE, schedule), one->id, one->created_ns);
+    if (due.minute != 0 && power_read(sql, one->id, scratch, &power, err) != STATUS_OK) {
+        return (int)err->code;
+    }
+    if (!str_empty(power.error)) { /* the files of an instance that has failed may be damaged */
+        due.minute = 0;
+    }
     if (repair_find(sql, one, &in->online, &assessment, &due.need, scratch, err) != STATUS_OK ||
         (due.need == NULL && warned != NULL && review_warning(sql, in, warned, &due, scratch, err) != STATUS_OK)) {
         return (int)err->code;
@@ -251,6 +260,7 @@ int replicas_check(struct error *err)
 {
     struct sweep in = {0};
     arena_init(&in.arena);
+    replicas_probe_all();
     const int status = look(&in, err);
     if (status == STATUS_OK) {
         clean_up(&in, ERROR_IGNORED); /* the doctor also works while nothing can be written */

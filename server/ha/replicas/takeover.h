@@ -65,10 +65,11 @@ struct change_over {
     const char *operation;        /* the takeover that will start the instance; NULL if none runs */
     struct online_members online; /* the candidates */
 
-    struct instance *was; /* The write sets the rest: the instance before the switch, */
-    uint64_t member;      /* its new member, */
-    const char *report;   /* the text of the warning, */
-    const char *left;     /* and the name of the instance that keeps the lost member's copy. */
+    struct instance *was;    /* The write sets the rest: the instance before the switch, */
+    uint64_t member;         /* its new member, */
+    const char *left_behind; /* see struct replica_assessment, */
+    const char *report;      /* the text of the warning, */
+    const char *left;        /* and the name of the instance that keeps the lost member's copy. */
     struct changed_volumes volumes;
     bool done; /* false if the instance no longer needed a takeover */
 };

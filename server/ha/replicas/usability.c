@@ -3,6 +3,7 @@
 
 #include "replicas.h"
 #include "server/core/warnings/warnings.h"
+#include "server/services/volumes/devices.h"
 #include "server/services/volumes/replica_exact.h"
 #include "suspension.h"
 
@@ -129,6 +130,27 @@ static int assess_replica(struct sql *sql, const struct subject *in, struct repl
     return STATUS_OK;
 }
 
+static int describe_left_behind(struct sql *sql, const struct subject *in, struct error *err)
+{
+    const struct instance *instance = in->instance;
+    const struct device_set others =
+        volumes_other_devices(&instance->expanded.devices, in->followers.volumes, in->followers.count, in->arena);
+    struct volume *volumes = NULL;
+    size_t count = 0;
+    if (volumes_attached(sql, instance->project_id, instance->member, &others, in->arena, &volumes, &count, err) !=
+        STATUS_OK) {
+        return (int)err->code;
+    }
+    for (size_t i = 0; i < count; i++) {
+        if (!volumes[i].remote) {
+            in->out->left_behind = arena_printf(
+                in->arena, "%s Volume \"%s\" is not replicated: it stays on %s, and another of that name is attached.",
+                in->out->left_behind, volumes[i].name, instance->member_name);
+        }
+    }
+    return STATUS_OK;
+}
+
 static void summarize(const struct subject *in)
 {
     struct replica_assessment *out = in->out;
@@ -149,7 +171,7 @@ int replicas_assess(struct sql *sql, const struct instance *instance, const stru
                     struct error *err)
 {
     struct subject in = {.instance = instance, .arena = arena, .out = out};
-    *out = (struct replica_assessment){0};
+    *out = (struct replica_assessment){.left_behind = ""};
     if (replicas_load(sql, &(struct replica_filter){.instance = instance->id}, arena, &out->rows, &out->row_count,
                       err) != STATUS_OK) {
         return (int)err->code;
@@ -164,6 +186,7 @@ int replicas_assess(struct sql *sql, const struct instance *instance, const stru
         return STATUS_OK;
     }
     if (followers_load(sql, instance, arena, &in.followers, err) != STATUS_OK ||
+        describe_left_behind(sql, &in, err) != STATUS_OK ||
         replica_parts_load(sql, instance->id, arena, &out->parts, err) != STATUS_OK ||
         planned_shutdown_load(sql, instance->member, &in.shutdown, err) != STATUS_OK ||
         failover_query_load(sql, instance, &in.followers, online, assumed, &out->place, arena, err) != STATUS_OK) {

@@ -25,6 +25,7 @@ struct replica_assessment {
     int64_t newest_usable_ns; /* 0 if none is usable */
     const char *problems;     /* of all unusable replicas; NULL if there is no such replica */
     bool suspended;           /* a planned shutdown forbids an automatic failover, because no usable replica is final */
+    const char *left_behind;  /* a sentence about attached local volumes that no replica has, after a space; or "" */
 
     struct replica *rows; /* including those of snapshots */
     size_t row_count;

@@ -4,7 +4,9 @@
  * digest. A copy that differs is marked or dropped, and the sweep repairs it. */
 #include "verify.h"
 
+#include "covey/internal/v1/replica_copies.call.h"
 #include "replicas.h"
+#include "server/cluster/agents.h"
 #include "server/cluster/members.h"
 #include "server/core/base/names.h"
 #include "server/core/scheduler/self_request.h"
@@ -280,6 +282,95 @@ static int compare_all(struct verification *in, bool snapshots, struct error *er
     return STATUS_OK;
 }
 
+/* ---- the check without contents ---- */
+
+enum { PROBE_MS = 3000 };
+
+struct probe_round {
+    struct arena arena;
+    Request *requests;
+    size_t count;
+    uint64_t *silent; /* members that are not asked again */
+    size_t silent_count;
+};
+
+static void probe_copy(struct probe_round *round, struct verification *in, struct comparison *one)
+{
+    const uint64_t member = one->replica->member;
+    struct error why = ERROR_INIT;
+    if (one->is_snapshot || one->copy == NULL || one->replica->state == REPLICA_DAMAGED ||
+        !member_online(the_daemon, member) || members_contain(round->silent, round->silent_count, member)) {
+        return;
+    }
+    const int status = replica_agent_merge_volume(to_agent(member, in->arena, PROBE_MS), one->copy, NULL, &why);
+    if (status == STATUS_UNAVAILABLE || status == STATUS_DEADLINE_EXCEEDED) {
+        round->silent = arena_grow(&round->arena, round->silent, round->silent_count, sizeof member);
+        round->silent[round->silent_count++] = member;
+    } else if (status == STATUS_NOT_FOUND || status == STATUS_DATA_LOSS) {
+        in->current = one;
+        if (daemon_write(the_daemon, NULL, write_difference, in, NULL, NULL, NULL, ERROR_IGNORED) == STATUS_OK) {
+            log_warn("replicas.damaged", "instance=%s member=%s error=\"%s\"", in->instance->name,
+                     one->replica->location, why.text);
+        }
+    }
+}
+
+static void add_request(struct probe_round *round, const char *project, const char *name)
+{
+    Request request = COVEY__V1__INSTANCE_REPLICAS_REQUEST__INIT;
+    request.project = arena_strdup(&round->arena, project);
+    request.instance = arena_strdup(&round->arena, name);
+    round->requests = arena_grow(&round->arena, round->requests, round->count, sizeof request);
+    round->requests[round->count++] = request;
+}
+
+static void run_probes(struct probe_round *round)
+{
+    for (size_t i = 0; i < round->count; i++) {
+        struct arena arena;
+        struct verification in = {.request = &round->requests[i], .arena = &arena};
+        arena_init(&arena);
+        online_members(&in.online, &arena);
+        if (daemon_read(the_daemon, DB_LOCAL, read_plan, &in, NULL, ERROR_IGNORED) == STATUS_OK) {
+            for (size_t k = 0; k < in.count; k++) {
+                probe_copy(round, &in, &in.items[k]);
+            }
+        }
+        arena_clear(&arena);
+    }
+}
+
+void replicas_probe(const char *project, const char *name)
+{
+    struct probe_round round = {0};
+    arena_init(&round.arena);
+    add_request(&round, project, name);
+    run_probes(&round);
+    arena_clear(&round.arena);
+}
+
+static int read_replicated(struct sql *sql, void *ud, struct error *err)
+{
+    struct sql_stmt *rows = sql_query(sql,
+                                      "SELECT p.name, i.name FROM instances i JOIN projects p ON p.id = i.project_id"
+                                      " WHERE i.id IN (SELECT instance_id FROM instances_replicas)",
+                                      "");
+    while (sql_next(rows)) {
+        add_request(ud, sql_text(rows, 0), sql_text(rows, 1));
+    }
+    return sql_done(rows, err);
+}
+
+void replicas_probe_all(void)
+{
+    struct probe_round round = {0};
+    arena_init(&round.arena);
+    if (daemon_read(the_daemon, DB_LOCAL, read_replicated, &round, NULL, ERROR_IGNORED) == STATUS_OK) {
+        run_probes(&round);
+    }
+    arena_clear(&round.arena);
+}
+
 /* ---- the operation ---- */
 
 /* A replica that a move or an earlier version has left has no known source. An update gives it one. */
@@ -347,12 +438,25 @@ static const struct op_kind verify_kind = {.type = KIND_VERIFY_REPLICAS,
                                            .ends_at_stop = true,
                                            .run = verify_run};
 
+/* With a stored digest, a copy can be verified without the instance's member. */
+static bool needs_source(const struct verification *in)
+{
+    bool known = false;
+    for (size_t i = 0; i < in->count; i++) {
+        known = known || in->items[i].expected != NULL;
+    }
+    return !known;
+}
+
 int verify_instance_replicas(struct rpc_call *call, const Request *request, Covey__V1__Operation **response,
                              struct error *err, void *ud)
 {
     struct verification in = {.request = request, .arena = rpc_arena(call)};
     const char *project = project_or_default(request->project);
-    const int checks = plan(&in, err);
+    int checks = plan(&in, err);
+    if (checks == STATUS_OK && needs_source(&in) && instance_reachable(in.instance, err) != STATUS_OK) {
+        checks = error_prefix(err, "The replicas cannot be compared with their source");
+    }
     const struct op_spec op = {.kind = &verify_kind,
                                .project = project,
                                .resources_json = instance_resources(in.arena, project, request->instance),

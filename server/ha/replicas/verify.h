@@ -10,6 +10,10 @@ struct sent_volumes;
 /* ---- verify.c ---- */
 Api_Replicas_VerifyInstanceReplicas verify_instance_replicas;
 void verify_register(void);
+/* Asks the members whether the instance's replicas have their root and volumes, and marks those that do not as damaged.
+ * Reads no contents. A replica that cannot be checked keeps its state. Blocks. */
+void replicas_probe(const char *project, const char *name);
+void replicas_probe_all(void);
 
 /* ---- digests.c; these block ---- */
 /* Has the member read the volume. *digest lives in `arena`, and is "" if the member has no such volume. */

@@ -5,6 +5,7 @@ import os
 import pathlib
 import re
 import shutil
+import signal
 
 import leftovers
 from harness import main, test, wait_until
@@ -167,6 +168,88 @@ def absent_holder_is_a_passing_shortage():
         assert not problems(first, "replica-impossible")
         return any("can be placed" in one for one in problems(first, "replica-missing"))
     wait_until(reported, SECONDS, "the shortage", every=1)
+
+
+def launch_marked(home, name):
+    create(home, name, count=0)
+    home.covey("file", "push", "-", f"{name}/is-{name}", stdin="kept")
+    home.covey("config", "set", name, "replica.members=2")
+
+
+def root_of(member, name):
+    return os.path.dirname(only_copy(member, "default", "containers", f"is-{name}"))
+
+
+@test(400)
+def lost_files_do_not_replace_replicas():
+    """The source has lost files; then the manual's rescue."""
+    first, second, home = start_cluster({"cluster.offline_threshold": "6"})
+    names = ("missing", "emptied", "broken")
+    for name in names:
+        launch_marked(home, name)
+    settle(first)
+    missing, emptied, broken = (root_of(home, name) for name in names)
+    shutil.rmtree(missing)
+    shutil.rmtree(emptied)
+    os.mkdir(emptied)
+    for name in names[:2]:
+        fails(first, "has lost its files", "replica", "update", name)
+        fails(first, "has lost its files", "move", name, "--target", second.name)
+        fails(first, "shutdown --force", "replica", "promote", name, "--force")
+    for entry in ("is-broken", "bin/busybox"):
+        os.unlink(f"{broken}/{entry}")
+    assert first.covey("start", "broken", check=False).returncode != 0
+    home.stop(signal.SIGPWR, SECONDS)
+    assert root_of(first, "broken") and root_of(second, "broken"), "a failed instance sends no last changes"
+    first.covey("replica", "promote", "broken", "--force", seconds=2 * SECONDS)
+    for name in names[:2]:
+        first.covey("replica", "promote", name, "--force", seconds=2 * SECONDS)
+    for name in names:
+        assert first.covey("file", "pull", f"{name}/is-{name}", "-").stdout == "kept"
+
+
+@test(400)
+def rescue_after_a_forced_shutdown():
+    """The manual's steps for damage that no check can tell from the instance's own changes."""
+    first, _, home = start_cluster({"cluster.offline_threshold": "6"})
+    launch_marked(home, "db")
+    settle(first)
+    os.unlink(f"{root_of(home, 'db')}/is-db")
+    first.covey("config", "set", "db", "replica.schedule=@never")
+    home.expected_down = True
+    home.admin("shutdown", "--force")
+    first.covey("replica", "promote", "db", "--force", seconds=2 * SECONDS)
+    assert first.covey("file", "pull", "db/is-db", "-").stdout == "kept"
+
+
+@test(400)
+def failover_avoids_a_replica_without_files():
+    first, second, home = start_cluster(HEALING)
+    names = ("x1", "x2", "y1", "y2")
+    for member in (first, second, home):
+        first.covey("storage", "volume", "create", "default", "local", "--target", member.name)
+    for name in names:
+        launch_marked(home, name)
+    first.covey("storage", "volume", "attach", "default", "local", "x1", "/local")
+    settle(first)
+    assert '"local" is not replicated' in forecast(first, home)["x1"]["reason"]
+    shutil.rmtree(root_of(first, "x1"))
+    first.covey("admin", "doctor", check=False)
+    assert "replicas.damaged" in pathlib.Path(first.logfile).read_text()
+    settle(first)
+    first.covey("replica", "update", *names)
+    for member, suffix in ((first, "1"), (second, "2")):
+        shutil.rmtree(os.path.dirname(root_of(member, f"x{suffix}")))
+        shutil.rmtree(root_of(member, f"y{suffix}"))
+    leftovers.power_off(home)
+    wait_until(lambda: home.name not in map(locations(first).get, names), SECONDS, "the failover")
+    assert [locations(first)[name] for name in names] == [second.name, first.name] * 2
+    for name in names:
+        assert first.covey("file", "pull", f"{name}/is-{name}", "-").stdout == "kept"
+    assert any('"local" is not replicated' in one for one in problems(first, "failover"))
+    for warning in first.rest.get("/1.0/warnings"):
+        first.rest.put(warning, {"status": "acknowledged"})
+    assert not problems(first, "failover")
 
 
 main()

@@ -146,8 +146,25 @@ static int check_snapshot(const struct transfer *transfer, struct transfer_part 
     return op_write(transfer->op, replacement.id, write_replacement, &replacement, NULL, err);
 }
 
+int replica_check_source(struct op *op, uint64_t member, const Covey__Internal__V1__VolumeSpec *root, struct error *err)
+{
+    struct error why = ERROR_INIT; /* the copy reports any other failure */
+    if (replica_agent_merge_volume(to_agent_until_cancelled(op, member, TRANSFER_MS), root, NULL, &why) !=
+        STATUS_DATA_LOSS) {
+        return STATUS_OK;
+    }
+    return error_set(err, STATUS_DATA_LOSS,
+                     "%s. To continue from a replica, run \"covey admin shutdown --force\" on that member, and then "
+                     "\"covey replica promote\"",
+                     why.text);
+}
+
 int replica_swap_check_snapshots(const struct replica_swap *swap, struct error *err)
 {
+    const struct transfer *root = swap->count > 0 ? swap->volumes[0].transfer : NULL;
+    if (root != NULL && replica_check_source(root->op, root->from, root->volume.source, err) != STATUS_OK) {
+        return (int)err->code;
+    }
     for (size_t i = 0; i < swap->count; i++) {
         const struct transfer *transfer = swap->volumes[i].transfer;
         for (size_t k = 0; k < transfer->snapshot_count; k++) {

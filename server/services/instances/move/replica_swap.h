@@ -26,6 +26,9 @@ int replica_swap_check_snapshots(const struct replica_swap *swap, struct error *
 void replica_swap_release_source(const struct replica_swap *swap);
 /* At the end of the write that switches. ABORTED if a snapshot that the move takes over was dropped meanwhile. */
 int replica_swap_switch(struct sql *sql, const struct replica_swap *swap, struct error *err);
+/* DATA_LOSS if the instance's root has lost its files, so that it must not replace a replica. Blocks. */
+int replica_check_source(struct op *op, uint64_t member, const Covey__Internal__V1__VolumeSpec *root,
+                         struct error *err);
 /* After the switch: completes volumes that have arrived as deltas, which may take longer than a start may. Blocks. */
 void replica_swap_merge(const struct replica_swap *swap);
 /* After the switch: removes the source's links by name. Blocks. */
