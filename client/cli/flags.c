@@ -103,7 +103,7 @@ const struct flag flag_table[] = {
     {"wait-healthy", "wait", 0, NULL, "Start the instance, and wait until it is healthy"},
     {"healthy-timeout", "timeout", 0, "seconds", "Time limit of --wait (default: 300)"},
     {"logs-follow", "follow", 'f', NULL, "Print new output until interrupted"},
-    {"logs-since", "since", 0, "time", "Only from this time on: an age such as 10min, or RFC 3339"},
+    {"logs-since", "since", 0, "time", "Only from this time on: an age such as 10min, a date, or RFC 3339"},
     {"logs-tail", "tail", 'n', "lines", "Only this many final lines"},
     {"console-log", "show-log", 0, NULL, "Print the console log instead of attaching"},
     {"console-follow", "follow", 0, NULL, "Print the console log, and then new output until interrupted"},

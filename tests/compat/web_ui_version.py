@@ -22,6 +22,7 @@ def web_ui_new_version():
                                 "certificate": pathlib.Path(registry.certificate).read_text()}
         run_script(cluster, "version.js", host=host)
     wait_for_log(cluster[1], "web", "version 2|a b||it's\ntwo|")
+    assert cluster[1].covey("exec", "web", "--", "sh", "-c", 'echo "$KEY|$x"').stdout == "one\nx=y|\n"
     assert fetch("http://127.0.0.1:18080/") == "page 1", "the volume has the files of the first version"
 
 

@@ -52,8 +52,9 @@ static int profile_device(struct cli *cli, struct covey_client *client, const js
         int status = cli_call(cli, client, "Profiles/GetProfile",
                               json_pack("{s:s}", "name", json_string_value(profile_name)), &profile, err);
         if (status)
-            return error_prefix(err, "Failed loading profile \"%s\" for device override",
-                                json_string_value(profile_name));
+            return name == NULL ? status
+                                : error_prefix(err, "Failed loading profile \"%s\" for device override",
+                                               json_string_value(profile_name));
         json_t *device = json_object_get(json_object_get(profile, "devices"), name);
         if (name == NULL)
             json_object_update(devices, json_object_get(profile, "devices"));
@@ -281,19 +282,6 @@ static int add_launch_options(struct launch *launch, json_t *request, struct err
     return status;
 }
 
-static int finish_new_instance(struct launch *launch, const char *name, bool start, struct error *err)
-{
-    bool started = false;
-    if (launch_complete(launch, name, err) == STATUS_OK &&
-        (!start || launch_start(launch, name, &started, err) == STATUS_OK)) {
-        return logs_wait_until_healthy(launch->cli, launch->client, name, err);
-    }
-    if (!started) { /* a program that has run may have written data */
-        launch_undo(launch, name, err);
-    }
-    return (int)err->code;
-}
-
 static int submit_new_instance(struct cli *cli, const struct new_instance *new, bool start, struct error *err)
 {
     const bool dry_run = cli_switch(cli, "dry-run");
@@ -310,8 +298,12 @@ static int submit_new_instance(struct cli *cli, const struct new_instance *new, 
     if (done && dry_run) {
         done = placement_dry_run(cli, new->client, new->name, json_incref(request), err) == STATUS_OK;
     } else if (done) {
-        done = create_and_wait(cli, new->client, json_incref(request), new->name, &made, err) == STATUS_OK &&
-               finish_new_instance(&launch, made, start, err) == STATUS_OK;
+        done = launch_create_volumes(&launch, request, err) == STATUS_OK &&
+               create_and_wait(cli, new->client, json_incref(request), new->name, &made, err) == STATUS_OK;
+        if (!done) {
+            launch_undo(&launch, NULL, err); /* an instance of this name may be another one */
+        }
+        done = done && launch_finish(&launch, made, start, err) == STATUS_OK;
     }
     launch_clear(&launch);
     json_decref(request);

@@ -1,5 +1,6 @@
 /* file push and create, for instances and volumes. */
 #include "client/cli/commands/commands.h"
+#include "client/cli/commands/file_attributes.h"
 #include "client/cli/commands/file_place.h"
 #include "client/cli/core/command.h"
 #include "client/cli/core/upload_window.h"
@@ -52,6 +53,20 @@ static int given_attributes(const struct cli *cli, json_t *attributes, struct er
         return (int)err->code;
     }
     return number_flag(cli, "file-mode", OCTAL, attributes, err);
+}
+
+/* In a volume, the flags also apply to a file that exists. They apply before the write, so that the new content never
+ * has the old permissions. For instances, released commands keep the file's attributes. */
+static int change_existing_file(const struct cli *cli, const struct file_place *place, const char *path,
+                                struct error *err)
+{
+    json_t *given = json_object();
+    int status = given_attributes(cli, given, err);
+    if (status == STATUS_OK && cli->pool != NULL && json_object_size(given) > 0) {
+        status = file_attributes_change(cli, place, path, given, err);
+    }
+    json_decref(given);
+    return status;
 }
 
 /* Checks whether a path exists, following symbolic links. */
@@ -231,6 +246,9 @@ static int push_tree(struct cli *cli, const struct file_place *place, char *sour
 static int push_file(struct cli *cli, const struct file_place *place, const char *source, struct error *err)
 {
     const bool input = strcmp(source, "-") == 0;
+    if (input && place->folder) {
+        return error_set(err, STATUS_INVALID_ARGUMENT, "Standard input has no name: end the target with a file name");
+    }
     const int fd = input ? dup(STDIN_FILENO) : open(source, O_RDONLY | O_CLOEXEC);
     struct stat info;
     if (fd < 0 || fstat(fd, &info) < 0) {
@@ -248,6 +266,9 @@ static int push_file(struct cli *cli, const struct file_place *place, const char
                      : given_attributes(cli, attributes, err);
     if (status == STATUS_OK && cli_switch(cli, "create-dirs")) {
         status = create_parents(cli, place, path, attributes, err);
+    }
+    if (status == STATUS_OK) {
+        status = change_existing_file(cli, place, path, err);
     }
     if (status == STATUS_OK) {
         status = file_put(cli, place, path, json_incref(attributes), fd, source, "", err);
@@ -312,6 +333,7 @@ static int create_item(struct cli *cli, const struct file_place *place, struct e
     }
     json_t *attributes = json_pack("{s:s}", "type", type);
     if (given_attributes(cli, attributes, err) != STATUS_OK ||
+        (str_eq(type, "file") && change_existing_file(cli, place, place->path, err) != STATUS_OK) ||
         (cli_switch(cli, "create-dirs") && create_parents(cli, place, place->path, attributes, err) != STATUS_OK)) {
         json_decref(attributes);
         return (int)err->code;

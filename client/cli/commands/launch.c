@@ -2,8 +2,11 @@
 #include "client/cli/commands/launch.h"
 
 #include "client/cli/commands/instance.h"
+#include "client/cli/commands/logs.h"
+#include "client/cli/commands/variables.h"
 #include "client/cli/core/call.h"
 #include "client/cli/core/remote.h"
+#include "client/cli/core/signals.h"
 #include "client/cli/core/terminal.h"
 #include "proto/core/hint.h"
 #include "server/model/oci_rules.h"
@@ -12,16 +15,21 @@
 #include <stdlib.h>
 #include <string.h>
 
-enum { ENVIRONMENT_BYTES_MAX = 1 << 20, EXIT_REPORT_MS_MAX = 3000, POLL_MS = 100 };
+enum { EXIT_REPORT_MS_MAX = 3000, POLL_MS = 100 };
 
 void launch_init(struct launch *launch, struct cli *cli, struct covey_client *client)
 {
-    *launch = (struct launch){.cli = cli, .client = client, .missing = json_object(), .created = json_array()};
+    *launch = (struct launch){
+        .cli = cli, .client = client, .missing = json_object(), .fillable = json_object(), .created = json_array()};
+    arena_init(&launch->arena);
 }
 
 void launch_clear(struct launch *launch)
 {
+    signals_set_farewell(NULL);
+    arena_clear(&launch->arena);
     json_decref(launch->missing);
+    json_decref(launch->fillable);
     json_decref(launch->created);
 }
 
@@ -40,40 +48,6 @@ static int patch_instance(const struct launch *launch, const char *name, const c
 }
 
 /* ---- variables ---- */
-
-/* A name without a value takes this process's, if it has one. Errors quote nothing, because it may be a secret. */
-static int add_variable(json_t *variables, const char *text, struct error *err)
-{
-    const size_t length = strcspn(text, "=");
-    const char *value = text[length] == '=' ? text + length + 1 : getenv(text);
-    if (length == 0 || strcspn(text, " \t") < length ||
-        (value != NULL && json_object_setn_new(variables, text, length, json_string(value)) != 0)) {
-        return error_set(err, STATUS_INVALID_ARGUMENT,
-                         "A variable must be NAME or NAME=VALUE in UTF-8, without spaces in the name");
-    }
-    return STATUS_OK;
-}
-
-static int read_variables(json_t *variables, const char *path, struct error *err)
-{
-    static const char byte_order_mark[] = "\xef\xbb\xbf";
-    struct buf text = {0};
-    int status = file_read(path, ENVIRONMENT_BYTES_MAX, &text, err);
-    char *rest =
-        text.len > 0 && str_prefix(text.data, byte_order_mark) ? text.data + strlen(byte_order_mark) : text.data;
-    for (size_t number = 1; status == STATUS_OK && rest != NULL; number++) {
-        char *line = strsep(&rest, "\n"), *last = strrchr(line, '\r');
-        if (last != NULL && last[1] == '\0') {
-            *last = '\0';
-        }
-        line += strspn(line, " \t");
-        if (*line != '\0' && *line != '#' && add_variable(variables, line, err) != STATUS_OK) {
-            status = error_prefix(err, "%s:%zu", path, number);
-        }
-    }
-    buf_free(&text);
-    return status;
-}
 
 /* The keys environment.* cannot hold empty values or line breaks. */
 static void store_variables(json_t *variables, json_t *config, struct arena *arena)
@@ -108,7 +82,7 @@ static int add_environment(struct cli *cli, json_t *config, struct arena *arena,
     for (size_t k = 0; k < sizeof flags / sizeof *flags; k++) {
         const size_t count = cli_flag_list(cli, flags[k], values, CLI_FLAGS_MAX);
         for (size_t i = 0; i < count && status == STATUS_OK; i++) {
-            status = (str_eq(flags[k], "env") ? add_variable : read_variables)(variables, values[i], err);
+            status = (str_eq(flags[k], "env") ? variables_add : variables_read)(variables, values[i], err);
         }
     }
     store_variables(variables, config, arena);
@@ -129,6 +103,19 @@ static const char *unused_name(const struct launch *launch, const json_t *device
     }
 }
 
+/* Checks a list of ports and ranges. With port 0, the kernel would choose one that nobody knows. */
+static bool has_port_zero(const char *ports)
+{
+    for (; *ports != '\0'; ports += strspn(ports, ",-")) {
+        const size_t length = strcspn(ports, ",-");
+        if (length > 0 && strspn(ports, "0") == length) {
+            return true;
+        }
+        ports += length;
+    }
+    return false;
+}
+
 static int add_port(const struct launch *launch, json_t *devices, const char *text, struct arena *arena,
                     struct error *err)
 {
@@ -139,18 +126,49 @@ static int add_port(const struct launch *launch, json_t *devices, const char *te
                          text);
     }
     *inner++ = '\0';
-    json_object_set_new(
-        devices, unused_name(launch, devices, "port", arena),
-        json_pack("{s:s, s:o, s:o}", "type", "proxy", "listen",
-                  json_sprintf("%s:%s%s", protocol, strchr(outer, ':') != NULL ? "" : "0.0.0.0:", outer), "connect",
-                  json_sprintf("%s:" OCI_PUBLISHED_ADDRESS ":%s", protocol, inner)));
+    const char *colon = strrchr(outer, ':');
+    if (has_port_zero(inner) || has_port_zero(colon != NULL ? colon + 1 : outer)) {
+        return error_set(err, STATUS_INVALID_ARGUMENT, "--publish needs ports from 1 to 65535, not \"%s\"", text);
+    }
+    json_object_set_new(devices, unused_name(launch, devices, "port", arena),
+                        json_pack("{s:s, s:o, s:o}", "type", "proxy", "listen",
+                                  json_sprintf("%s:%s%s", protocol, colon != NULL ? "" : "0.0.0.0:", outer), "connect",
+                                  json_sprintf("%s:" OCI_PUBLISHED_ADDRESS ":%s", protocol, inner)));
     return STATUS_OK;
 }
 
 static json_t *volume_request(const struct launch *launch, const json_t *disk, const char *member)
 {
-    return json_pack("{s:s, s:s, s:s, s:s, s:s}", "pool", json_text(disk, "pool"), "type", "custom", "name",
-                     json_text(disk, "source"), "project", cli_project(launch->cli, launch->client), "target", member);
+    const char *source = json_text(disk, "source"); /* may have a subpath */
+    return json_pack("{s:s, s:s, s:s%, s:s, s:s}", "pool", json_text(disk, "pool"), "type", "custom", "name", source,
+                     strcspn(source, "/"), "project", cli_project(launch->cli, launch->client), "target", member);
+}
+
+/* Filling would replace the owner and mode that the volume's creator has chosen. */
+static bool has_chosen_owner(const json_t *volume)
+{
+    const json_t *config = json_object_get(volume, "config");
+    return *json_text(config, "initial.uid") != '\0' || *json_text(config, "initial.gid") != '\0' ||
+           *json_text(config, "initial.mode") != '\0';
+}
+
+/* Takes `disk`. */
+static void add_volume_disk(struct launch *launch, json_t *request, const char *name, json_t *disk)
+{
+    json_t *volume = NULL;
+    /* The creation reports any other error. */
+    const bool is_missing = client_call(launch->client, "StorageVolumes/GetStorageVolume",
+                                        volume_request(launch, disk, ""), &volume, ERROR_IGNORED) == STATUS_NOT_FOUND;
+    if (json_object_get(disk, "readonly") == NULL && !has_chosen_owner(volume)) {
+        if (str_eq(json_text(json_object_get(request, "source"), "protocol"), "oci")) {
+            json_object_set_new(disk, "initial.copy", json_string("true"));
+        } else { /* only the new instance shows whether the image is an application */
+            json_object_set(launch->fillable, name, disk);
+        }
+    }
+    json_decref(volume);
+    json_object_set_new(is_missing ? launch->missing : json_object_get(request, "devices"), name, disk);
+    json_object_update_missing_new(json_object_get(request, "config"), json_pack("{s:s}", "volumes.follow", "true"));
 }
 
 static int add_volume(struct launch *launch, json_t *request, const char *pool, const char *text, struct arena *arena,
@@ -167,14 +185,11 @@ static int add_volume(struct launch *launch, json_t *request, const char *pool, 
     pool = !on_host && strchr(source, '/') != NULL ? strsep(&source, "/") : pool;
     json_t *disk = json_pack("{s:s, s:s, s:s, s:s*, s:s*}", "type", "disk", "source", source, "path", path, "pool",
                              on_host ? NULL : pool, "readonly", read_only ? "true" : NULL);
-    /* The creation reports any other error. */
-    const bool is_missing =
-        !on_host && client_call(launch->client, "StorageVolumes/GetStorageVolume", volume_request(launch, disk, ""),
-                                NULL, ERROR_IGNORED) == STATUS_NOT_FOUND;
-    json_object_set_new(is_missing ? launch->missing : devices, unused_name(launch, devices, "volume", arena), disk);
-    if (!on_host) {
-        json_object_update_missing_new(json_object_get(request, "config"),
-                                       json_pack("{s:s}", "volumes.follow", "true"));
+    const char *name = unused_name(launch, devices, "volume", arena);
+    if (on_host) {
+        json_object_set_new(devices, name, disk);
+    } else {
+        add_volume_disk(launch, request, name, disk);
     }
     return STATUS_OK;
 }
@@ -204,45 +219,116 @@ static bool is_application(const json_t *instance)
     return *json_text(json_object_get(instance, "config"), OCI_INSTANCE_KEY) != '\0';
 }
 
-static int create_volume(struct launch *launch, const json_t *instance, json_t *disk, struct error *err)
+/* *member is "" on a single server. The creation then chooses the same member, because only that has the volumes. */
+static int choose_member(struct launch *launch, const json_t *request, const char **member, struct error *err)
 {
-    const char *location = json_text(instance, "location");
-    json_t *request = volume_request(launch, disk, str_eq(location, "none") ? "" : location);
-    if (is_application(instance) && json_object_get(disk, "readonly") == NULL) {
-        json_object_set_new(disk, "initial.copy", json_string("true"));
+    json_t *trial = json_deep_copy(request), *operation = NULL;
+    json_object_set_new(trial, "dry-run", json_true());
+    if (cli_call(launch->cli, launch->client, "Instances/CreateInstance", trial, &operation, err) != STATUS_OK) {
+        return (int)err->code;
     }
-    const int status = client_call(launch->client, "StorageVolumes/CreateStorageVolume", json_copy(request), NULL, err);
-    if (status == STATUS_OK) {
-        json_array_append(launch->created, request);
+    const json_t *placement = json_object_get(operation, "metadata"), *all = json_object_get(placement, "members");
+    const char *chosen = arena_strdup(&launch->arena, json_text(placement, "member"));
+    *member = str_eq(chosen, "none") ? "" : chosen;
+    const int status =
+        *chosen != '\0' ? STATUS_OK : error_set(err, STATUS_FAILED_PRECONDITION, "No member can take the instance");
+    for (size_t i = 0; status != STATUS_OK && i < json_array_size(all); i++) {
+        error_hint(err, "%s: %s", json_text(json_array_get(all, i), "member"),
+                   json_text(json_array_get(all, i), "why"));
     }
-    json_decref(request);
-    return status == STATUS_OK ? STATUS_OK
-                               : error_prefix(err, "Failed to create the volume \"%s\"", json_text(disk, "source"));
+    json_decref(operation);
+    return status;
 }
 
-int launch_complete(struct launch *launch, const char *name, struct error *err)
+/* Returns, for example, `"data", "logs"`. */
+static const char *new_volumes(struct launch *launch)
 {
-    json_t *instance = NULL;
-    if (json_object_size(launch->missing) == 0 && !launch->needs_application) {
+    const char *names = "";
+    for (size_t i = 0; i < json_array_size(launch->created); i++) {
+        names = arena_printf(&launch->arena, "%s%s\"%s\"", names, i > 0 ? ", " : "",
+                             json_text(json_array_get(launch->created, i), "name"));
+    }
+    return names;
+}
+
+static bool limits_disk_space(const struct launch *launch)
+{
+    const char *name = cli_project(launch->cli, launch->client);
+    json_t *project = NULL;
+    call_by_name(launch, "Projects/GetProject", *name != '\0' ? name : "default", &project, ERROR_IGNORED);
+    const bool limits = *json_text(json_object_get(project, "config"), "limits.disk") != '\0';
+    json_decref(project);
+    return limits;
+}
+
+static int create_volume(struct launch *launch, const json_t *disk, const char *member, struct error *err)
+{
+    json_t *request = volume_request(launch, disk, member);
+    for (size_t i = 0; i < json_array_size(launch->created); i++) {
+        if (json_equal(request, json_array_get(launch->created, i)) != 0) { /* for another path */
+            json_decref(request);
+            return STATUS_OK;
+        }
+    }
+    const char *name = arena_strdup(&launch->arena, json_text(request, "name"));
+    if (client_call(launch->client, "StorageVolumes/CreateStorageVolume", json_copy(request), NULL, err) == STATUS_OK) {
+        json_array_append_new(launch->created, request);
         return STATUS_OK;
     }
-    int status = call_by_name(launch, "Instances/GetInstance", name, &instance, err);
-    if (status == STATUS_OK && launch->needs_application &&
-        (!is_application(instance) ||
-         *json_text(json_object_get(instance, "expanded_config"), "oci.streams") == '\0')) {
-        status = error_set(err, STATUS_FAILED_PRECONDITION,
-                           "--publish, and variables that are empty or have several lines, need an OCI image and "
-                           "version 0.3 on all members");
+    json_decref(request);
+    if (limits_disk_space(launch)) {
+        error_hint(err, "the project has limits.disk, so first run \"%s storage volume create %s %s size=SIZE\"",
+                   launch->cli->program, json_text(disk, "pool"), name);
     }
-    for (void *at = json_object_iter(launch->missing); at != NULL && status == STATUS_OK;
-         at = json_object_iter_next(launch->missing, at)) {
-        status = create_volume(launch, instance, json_object_iter_value(at), err);
+    return error_prefix(err, "Failed to create the volume \"%s\"", name);
+}
+
+int launch_create_volumes(struct launch *launch, json_t *request, struct error *err)
+{
+    const char *member = "", *name = NULL;
+    json_t *disk = NULL;
+    if (json_object_size(launch->missing) > 0 && choose_member(launch, request, &member, err) != STATUS_OK) {
+        return (int)err->code;
     }
+    json_object_foreach(launch->missing, name, disk)
+    {
+        if (create_volume(launch, disk, member, err) != STATUS_OK) {
+            return (int)err->code;
+        }
+        json_object_set(json_object_get(request, "devices"), name, disk);
+        signals_set_farewell(arena_printf(
+            &launch->arena, "Interrupted; the instance may exist, with all its disks. New volumes remain: %s",
+            new_volumes(launch)));
+    }
+    return STATUS_OK;
+}
+
+static int complete_instance(struct launch *launch, const char *name, struct error *err)
+{
+    json_t *instance = NULL, *disk = NULL;
+    const char *device = NULL;
+    if (json_object_size(launch->fillable) == 0 && !launch->needs_application) {
+        return STATUS_OK;
+    }
+    if (call_by_name(launch, "Instances/GetInstance", name, &instance, err) != STATUS_OK) {
+        return (int)err->code;
+    }
+    const bool application = is_application(instance),
+               has_streams = *json_text(json_object_get(instance, "expanded_config"), "oci.streams") != '\0';
     json_decref(instance);
-    if (status != STATUS_OK || json_object_size(launch->missing) == 0) {
-        return status;
+    if (launch->needs_application && (!application || !has_streams)) {
+        return error_set(err, STATUS_FAILED_PRECONDITION,
+                         "--publish, and variables that are empty or have several lines, need an OCI image and "
+                         "version 0.3 on all members");
     }
-    return patch_instance(launch, name, "devices", json_incref(launch->missing), err);
+    if (!application || json_object_size(launch->fillable) == 0) {
+        return STATUS_OK;
+    }
+    json_object_foreach(launch->fillable, device, disk)
+    {
+        json_object_set_new(disk, "initial.copy", json_string("true"));
+    }
+    return patch_instance(launch, name, "devices", json_incref(launch->fillable), err);
 }
 
 static int delete_instance(const struct launch *launch, const char *name, struct error *err)
@@ -260,10 +346,10 @@ void launch_undo(struct launch *launch, const char *name, struct error *err)
     for (size_t i = 0; i < sizeof flags / sizeof *flags; i++) {
         applies = applies || cli_flag(launch->cli, flags[i]) != NULL;
     }
-    if (!applies) {
+    if (!applies || (name == NULL && json_array_size(launch->created) == 0)) {
         return;
     }
-    int status = delete_instance(launch, name, &why);
+    int status = name != NULL ? delete_instance(launch, name, &why) : STATUS_OK;
     for (size_t i = 0; i < json_array_size(launch->created) && status == STATUS_OK; i++) {
         status = client_call(launch->client, "StorageVolumes/DeleteStorageVolume",
                              json_copy(json_array_get(launch->created, i)), NULL, &why);
@@ -272,7 +358,8 @@ void launch_undo(struct launch *launch, const char *name, struct error *err)
     if (status == STATUS_OK) {
         error_hint(err, "nothing was kept");
     } else {
-        error_hint(err, "the instance or its new volumes remain: %s", why.text);
+        error_hint(err, "the instance or its new volumes (%s) remain: %s",
+                   json_array_size(launch->created) > 0 ? new_volumes(launch) : "none", why.text);
     }
 }
 
@@ -337,44 +424,76 @@ static bool has_default_streams(struct cli *cli, const json_t *instance)
     return str_eq(json_text(json_object_get(instance, "config"), "oci.streams"), "unattended");
 }
 
-/* An ephemeral application is persistent during the session, because its log would be deleted with it. */
-static int run_attached(const struct launch *launch, const json_t *instance, bool *started, struct error *err)
+/* ---- starting ---- */
+
+/* `instance` is NULL unless the log is needed. Sets *started unless the start has failed. */
+static int start_and_watch(const struct launch *launch, const char *name, const json_t *instance, bool *started,
+                           struct error *err)
 {
-    const char *name = json_text(instance, "name");
-    const bool ephemeral = json_is_true(json_object_get(instance, "ephemeral"));
-    struct error why = ERROR_INIT;
-    if ((has_default_streams(launch->cli, instance) &&
+    struct cli *cli = launch->cli;
+    const bool console = cli_switch(cli, "console");
+    if ((console && is_application(instance) && has_default_streams(cli, instance) &&
          patch_instance(launch, name, "config", json_pack("{s:s}", "oci.streams", "terminal"), err) != STATUS_OK) ||
-        (ephemeral && patch_instance(launch, name, "ephemeral", json_false(), err) != STATUS_OK)) {
+        cli_change_and_wait(cli, launch->client, name, "start", -1, false, err) != STATUS_OK) {
         return (int)err->code;
     }
-    *started = cli_change_and_wait(launch->cli, launch->client, name, "start", -1, false, err) == STATUS_OK;
-    const int status = *started ? attach_to_application(launch, name, err) : (int)err->code;
-    if (ephemeral && patch_instance(launch, name, "ephemeral", json_true(), &why) != STATUS_OK) {
+    *started = true;
+    if (!console) {
+        return logs_wait_until_healthy(cli, launch->client, name, err);
+    }
+    return is_application(instance) ? attach_to_application(launch, name, err)
+                                    : cli_console(cli, launch->client, name, NULL, NULL, err);
+}
+
+/* An ephemeral instance is persistent as long as its log is needed, because the log would be deleted with it. */
+static int start_as_persistent(struct launch *launch, const json_t *instance, bool *started, struct error *err)
+{
+    const char *name = json_text(instance, "name");
+    struct error why = ERROR_INIT;
+    signals_set_farewell(
+        arena_printf(&launch->arena, "Interrupted; the instance \"%s\" remains, and is not ephemeral%s%s", name,
+                     json_array_size(launch->created) > 0 ? ". New volumes remain: " : "", new_volumes(launch)));
+    if (patch_instance(launch, name, "ephemeral", json_false(), err) != STATUS_OK) {
+        return (int)err->code;
+    }
+    const int status = start_and_watch(launch, name, instance, started, err);
+    if (patch_instance(launch, name, "ephemeral", json_true(), &why) != STATUS_OK) {
         return error_set(err, why.code, "Instance \"%s\" is no longer ephemeral: %s", name, why.text);
     }
-    if (ephemeral && *started && has_exited(launch, name, false)) {
+    if (*started && has_exited(launch, name, false)) {
         delete_instance(launch, name, &why); /* fails if the server is deleting or restarting it */
     }
     return status;
 }
 
-int launch_start(struct launch *launch, const char *name, bool *started, struct error *err)
+static int start_instance(struct launch *launch, const char *name, bool *started, struct error *err)
 {
     struct cli *cli = launch->cli;
+    const bool waits = cli_switch(cli, "wait-healthy");
     json_t *instance = NULL;
     cli_say(cli, "Starting %s\n", name);
-    if (cli_switch(cli, "console") &&
+    if ((waits || cli_switch(cli, "console")) &&
         call_by_name(launch, "Instances/GetInstance", name, &instance, err) != STATUS_OK) {
         return (int)err->code;
     }
-    const bool attaches_itself = is_application(instance);
-    const int status = attaches_itself ? run_attached(launch, instance, started, err)
-                                       : cli_change_and_wait(cli, launch->client, name, "start", -1, false, err);
+    const int status = json_is_true(json_object_get(instance, "ephemeral")) && (waits || is_application(instance))
+                           ? start_as_persistent(launch, instance, started, err)
+                           : start_and_watch(launch, name, instance, started, err);
     json_decref(instance);
-    if (status != STATUS_OK || attaches_itself) {
-        return status;
+    return status;
+}
+
+int launch_finish(struct launch *launch, const char *name, bool start, struct error *err)
+{
+    bool started = false;
+    if (complete_instance(launch, name, err) == STATUS_OK &&
+        (!start || start_instance(launch, name, &started, err) == STATUS_OK)) {
+        return STATUS_OK;
     }
-    *started = true;
-    return cli_switch(cli, "console") ? cli_console(cli, launch->client, name, NULL, NULL, err) : STATUS_OK;
+    if (!started) { /* a program that has run may have written data */
+        launch_undo(launch, name, err);
+    } else if (json_array_size(launch->created) > 0) {
+        error_hint(err, "new volumes remain: %s", new_volumes(launch));
+    }
+    return (int)err->code;
 }

@@ -16,6 +16,7 @@
 
 enum {
     POLL_MS = 250,
+    POSITION_NEW_LOG = 1, /* the server announces that a log follows from its first byte on */
     RECONNECT_MS_MAX = 5 * 60 * 1000,
     WAIT_S_DEFAULT = 300,
     STABLE_MS = 5000, /* for which an instance without a health check has to run */
@@ -24,7 +25,24 @@ enum {
 struct follower {
     int64_t position; /* of the next byte; 0 if the log has no positions */
     bool connected;
+    bool cut_off; /* the last stream may have ended before its log did */
 };
+
+static void track_position(struct follower *follower, const Covey__V1__ExportImageResponse *part)
+{
+    if (part->position != 0) {
+        if (follower->position > POSITION_NEW_LOG && part->position != follower->position &&
+            (part->position != POSITION_NEW_LOG || follower->cut_off)) {
+            fputs("Warning: Output may be missing here, because the log was replaced or has grown too quickly\n",
+                  stderr);
+        }
+        follower->position = part->position;
+        follower->cut_off = false;
+    }
+    if (part->data.len > 0) {
+        follower->position = follower->position > POSITION_NEW_LOG ? follower->position + (int64_t)part->data.len : 0;
+    }
+}
 
 static int print_stream(struct covey_client *client, json_t *request, struct follower *follower, struct error *err)
 {
@@ -36,18 +54,14 @@ static int print_stream(struct covey_client *client, json_t *request, struct fol
     }
     while (terminal_flush() && (status = client_stream_receive(stream, &message, err)) == STATUS_OK) {
         const Covey__V1__ExportImageResponse *part = (const Covey__V1__ExportImageResponse *)message;
-        if (part->position != 0 && follower->position != 0 && part->position != follower->position) {
-            fputs("Warning: Output may be missing here, because the log was replaced or has grown too quickly\n",
-                  stderr);
-        }
-        follower->position = part->position != 0 ? part->position : follower->position;
-        follower->position += follower->position != 0 ? (int64_t)part->data.len : 0;
+        track_position(follower, part);
         follower->connected = true;
         terminal_write_raw(stdout, part->data.len > 0 ? (const void *)part->data.data : "", part->data.len);
     }
     if (status == STATUS_OUT_OF_RANGE) {
         status = rpc_status(stream->call, err);
     }
+    follower->cut_off = follower->cut_off || (follower->connected && status != STATUS_ABORTED);
     covey_stream_free(stream);
     return status;
 }
@@ -72,18 +86,35 @@ int logs_print(struct cli *cli, struct covey_client *client, json_t *request, st
     return status == STATUS_NOT_FOUND && follower.position != 0 ? error_prefix(err, "The log has ended") : status;
 }
 
+static bool parse_local_time(const char *text, int64_t *unix_s)
+{
+    static const char *const formats[] = {"%Y-%m-%d", "%Y-%m-%dT%H:%M", "%Y-%m-%dT%H:%M:%S", "%Y-%m-%d %H:%M",
+                                          "%Y-%m-%d %H:%M:%S"};
+    for (size_t i = 0; i < sizeof formats / sizeof *formats; i++) {
+        struct tm parts = {.tm_isdst = -1};
+        const char *end = strptime(text, formats[i], &parts);
+        if (end != NULL && *end == '\0') {
+            const int day = parts.tm_mday;
+            *unix_s = mktime(&parts);
+            return parts.tm_mday == day; /* mktime() turns February 30 into a day of March */
+        }
+    }
+    return false;
+}
+
 static int parse_since(const char *text, int64_t *unix_s, struct error *err)
 {
     int64_t age = 0;
     int32_t nanos = 0;
-    if (text == NULL || time_parse_rfc3339_parts(text, unix_s, &nanos) == 0) {
+    if (text == NULL || time_parse_rfc3339_parts(text, unix_s, &nanos) == 0 || parse_local_time(text, unix_s)) {
         return STATUS_OK;
     }
     if (duration_parse(text, &age)) {
         age /= 1000;
     } else if (text[strspn(text, "0123456789")] == '\0' || spelling_seconds(text, 0, time(NULL), &age) != 0) {
-        return error_set(err, STATUS_INVALID_ARGUMENT,
-                         "--since must be an age such as 10min or 2d, or a time such as 2026-01-31T08:00:00Z");
+        return error_set(
+            err, STATUS_INVALID_ARGUMENT,
+            "--since must be an age such as 10min or 2d, or a time such as 2026-01-31 or 2026-01-31T08:00:00Z");
     }
     *unix_s = time(NULL) - age;
     return STATUS_OK;
@@ -95,6 +126,9 @@ int run_logs(struct cli *cli, struct error *err)
     struct covey_client *client = NULL;
     char *name = NULL;
     int64_t since = 0;
+    if (tail != NULL && *tail == '\0') {
+        return error_set(err, STATUS_INVALID_ARGUMENT, "--tail must be a number of lines, or \"all\"");
+    }
     if (parse_since(cli_flag(cli, "logs-since"), &since, err) != STATUS_OK ||
         cli_resolve(cli, cli->argv[0], &client, &name, err) != STATUS_OK) {
         return (int)err->code;
@@ -112,8 +146,15 @@ int logs_wait_limit(struct cli *cli, int64_t *limit_ms, struct error *err)
     const char *text = cli_flag(cli, "healthy-timeout");
     const bool waits = cli_switch(cli, "wait-healthy");
     int64_t seconds = WAIT_S_DEFAULT;
-    if (text != NULL && (!waits || spelling_seconds(text, 1, INT32_MAX, &seconds) != 0)) {
-        return error_set(err, STATUS_INVALID_ARGUMENT, "--timeout needs --wait, and a duration such as 90s");
+    int64_t given_ms = 0;
+    if (text != NULL && !waits) {
+        return error_set(err, STATUS_INVALID_ARGUMENT, "--timeout needs --wait");
+    }
+    if (text != NULL && duration_parse(text, &given_ms) && given_ms >= 1000) {
+        seconds = given_ms / 1000;
+    } else if (text != NULL && spelling_seconds(text, 1, INT32_MAX, &seconds) != 0) {
+        return error_set(err, STATUS_INVALID_ARGUMENT,
+                         "--timeout must be a duration of at least one second, such as 90s or 2m");
     }
     if (waits && cli_switch(cli, "console")) {
         return error_set(err, STATUS_INVALID_ARGUMENT, "--wait cannot be combined with --console");
@@ -142,6 +183,25 @@ static int check_state(const json_t *state, int64_t *pid, bool is_late, struct e
     return STATUS_OK;
 }
 
+/* A daemon may restart while its instances keep running. */
+static int read_state(struct cli *cli, struct covey_client *client, const char *name, int64_t until_ms, json_t **state,
+                      struct error *err)
+{
+    for (;;) {
+        struct error why = ERROR_INIT;
+        poll(NULL, 0, POLL_MS);
+        const int status =
+            cli_call(cli, client, "Instances/GetInstanceState", json_pack("{s:s}", "name", name), state, &why);
+        if (status == STATUS_OK) {
+            return STATUS_OK;
+        }
+        if (status != STATUS_UNAVAILABLE || time_mono_ms() >= until_ms) {
+            *err = why;
+            return error_prefix(err, "Instance \"%s\" was started, but its health is unknown", name);
+        }
+    }
+}
+
 int logs_wait_until_healthy(struct cli *cli, struct covey_client *client, const char *name, struct error *err)
 {
     const int64_t since_ms = time_mono_ms();
@@ -149,9 +209,7 @@ int logs_wait_until_healthy(struct cli *cli, struct covey_client *client, const 
     int status = logs_wait_limit(cli, &limit_ms, err);
     for (bool healthy = limit_ms == 0; status == STATUS_OK && !healthy;) {
         json_t *state = NULL;
-        poll(NULL, 0, POLL_MS);
-        if (cli_call(cli, client, "Instances/GetInstanceState", json_pack("{s:s}", "name", name), &state, err) !=
-            STATUS_OK) {
+        if (read_state(cli, client, name, since_ms + limit_ms, &state, err) != STATUS_OK) {
             return (int)err->code;
         }
         const int64_t waited_ms = time_mono_ms() - since_ms;

@@ -186,7 +186,7 @@ static void interrupted(int signal_number, void *ud)
     if (signal_number != SIGINT && signal_number != SIGTERM && signal_number != SIGHUP && signal_number != SIGQUIT)
         return;
     if (++waiting->seen > 1)
-        _exit(128 + signal_number); /* the user insists; the operation goes on without us */
+        signals_exit(signal_number); /* the user insists; the operation goes on without us */
     struct error e = ERROR_INIT;
     if (client_cancel(waiting->client, waiting->id, &e))
         fprintf(stderr, "\n%s (interrupt again to leave it running)\n", e.text);

@@ -35,6 +35,18 @@ static void drop_partial(size_t slot)
     partial[slot].name = NULL;
 }
 
+/* lock held. */
+_Noreturn void signals_exit(int signal_number)
+{
+    if (saved_fd >= 0)
+        tcsetattr(saved_fd, TCSANOW, &saved);
+    for (size_t i = 0; i < PARTIAL_FILES; i++)
+        drop_partial(i);
+    if (farewell)
+        dprintf(STDERR_FILENO, "\n%s\n", farewell);
+    _exit(128 + signal_number);
+}
+
 static void *wait_for_signals(void *ud)
 {
     (void)ud;
@@ -47,15 +59,8 @@ static void *wait_for_signals(void *ud)
         pthread_mutex_lock(&lock);
         if (handler)
             handler(number, handler_ud);
-        else if (number != SIGWINCH && number != SIGCONT) {
-            if (saved_fd >= 0)
-                tcsetattr(saved_fd, TCSANOW, &saved);
-            for (size_t i = 0; i < PARTIAL_FILES; i++)
-                drop_partial(i);
-            if (farewell)
-                dprintf(STDERR_FILENO, "\n%s\n", farewell);
-            _exit(128 + number);
-        }
+        else if (number != SIGWINCH && number != SIGCONT)
+            signals_exit(number);
         pthread_mutex_unlock(&lock);
     }
     return NULL;

@@ -99,7 +99,7 @@
 {"storage volume file push", "", "<path>... [<remote>:]<pool> <volume>/<path>", 3, -1,
  "target,recursive,create-dirs,file-uid,file-gid,file-mode",
  "Copy files into a volume", run_volume_file_push,
- .description = "A source path of - reads standard input.",
+ .description = "A source path of - reads standard input. --uid, --gid and --mode also apply to a file that exists.",
  .examples = "covey storage volume file push password default secrets/ --uid 999 --mode 0400"},
 {"storage volume file pull", "", "[<remote>:]<pool> <volume>/<path>... <path>", 3, -1, "target,recursive,create-dirs",
  "Copy files from a volume", run_volume_file_pull,

@@ -21,7 +21,7 @@ await inBrowser(async (open) => {
     Volumes: "data",
     "Published ports": `127.0.0.1:${takenPort}:80`,
   });
-  const buffer = Buffer.from("\ufeff# comment\r\nA=a b\r\nEMPTY=\r\n");
+  const buffer = Buffer.from('\ufeff# comment\r\nA=a b\rKEY="one\r\nx=y"\r\nEMPTY=\r\n', "utf16le");
   await field(page, "Add variables from a file").setInputFiles({ name: "env", mimeType: "text/plain", buffer });
   await sees(page, "--env EMPTY=");
   await button(page, "Launch").click();

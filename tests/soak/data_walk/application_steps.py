@@ -23,11 +23,9 @@ def argument(volume, path):
 
 @step(3, degraded=True)
 def push_to_volume(walk, instance):
-    """An existing file keeps its mode and owner."""
     volume, token, path = choose_files(walk, instance), walk.new_name("t"), "data/pushed"
     walk.covey(f"storage volume file push --uid 7 --gid 7 --mode 0640 - {argument(volume, path)}", stdin=token)
-    file = volume.files.get(path, guests.File(mode=0o640, owner=7))
-    volume.store(volume.files | {path: file._replace(data=token.encode())})
+    volume.store(volume.files | {path: guests.File(token.encode(), 0o640, 7)})
 
 
 @step(1, atomic=True)

@@ -12,6 +12,7 @@
 #include <stdio.h>
 #include <stdlib.h>
 #include <string.h>
+#include <sys/stat.h>
 #include <unistd.h>
 
 enum {
@@ -55,15 +56,15 @@ static struct mount_point *find_cover(const struct layout *layout, const struct 
     return cover;
 }
 
-/* Returns false if it is not a link. That includes what cannot be opened; the mount reports the reason later. */
-static bool read_link(const struct layout *layout, const struct mount_point *self, const char *path, char out[PATH_MAX])
+/* Opens the entry that the container will see at the path, with O_PATH. Returns -1 if that is not possible. */
+static int open_entry(const struct layout *layout, const struct mount_point *self, const char *path)
 {
     struct mount_point *cover = find_cover(layout, self, path);
     int directory = layout->root;
     if (cover != NULL) {
         path += strlen(cover->path);
         if (*path++ == '\0') {
-            return false;
+            return -1;
         }
         if (!cover->opened) {
             struct error unused = ERROR_INIT;
@@ -72,10 +73,16 @@ static bool read_link(const struct layout *layout, const struct mount_point *sel
         }
         directory = cover->tree;
     } else if (!layout->mounted && (is_within(path, "dev") || is_within(path, "proc") || is_within(path, "sys"))) {
-        return false; /* liblxc mounts separate file systems over these */
+        return -1; /* liblxc mounts separate file systems over these */
     }
-    const int fd =
-        helper__open_within(directory, path, O_PATH | O_NOFOLLOW | O_CLOEXEC, 0, RESOLVE_BENEATH | RESOLVE_NO_SYMLINKS);
+    return helper__open_within(directory, path, O_PATH | O_NOFOLLOW | O_CLOEXEC, 0,
+                               RESOLVE_BENEATH | RESOLVE_NO_SYMLINKS);
+}
+
+/* Returns false if it is not a link. That includes what cannot be opened; the mount reports the reason later. */
+static bool read_link(const struct layout *layout, const struct mount_point *self, const char *path, char out[PATH_MAX])
+{
+    const int fd = open_entry(layout, self, path);
     if (fd < 0) {
         return false;
     }
@@ -165,12 +172,30 @@ static int resolve_all(const struct layout *layout, struct error *err)
     return refuse_path(changed, "has symbolic links that lead back and forth between disks", err);
 }
 
+/* liblxc would fail with several lines about its own paths. */
+static bool covers_file_with_directory(const struct layout *layout, const struct mount_point *place)
+{
+    if (layout->mounted || !json_is_true(json_object_get(place->mount, "folder"))) {
+        return false;
+    }
+    struct stat entry;
+    const int fd = open_entry(layout, place, place->path);
+    const bool is_file = fd >= 0 && fstat(fd, &entry) == 0 && S_ISREG(entry.st_mode);
+    if (fd >= 0) {
+        close(fd);
+    }
+    return is_file;
+}
+
 static int list_paths(const struct layout *layout, json_t *out, struct error *err)
 {
     json_t *paths = json_array();
     json_object_set_new(out, "paths", paths);
     for (size_t i = 0; i < layout->count; i++) {
         const struct mount_point *place = &layout->places[i];
+        if (covers_file_with_directory(layout, place)) {
+            return refuse_path(place, "is a file in the instance, so a directory cannot be mounted there", err);
+        }
         if (json_array_append_new(paths, place->indirect ? json_string(place->path) : json_null()) < 0) {
             return refuse_path(place, "leads to a name that is not UTF-8", err);
         }

@@ -1,15 +1,24 @@
 /* See console_follow.h. The files stay open, and their positions are what has been sent. */
 #include "console_follow.h"
 
+#include "covey/internal/v1/instance.pb-c.h"
 #include "covey/v1/image.pb-c.h"
 #include "server/core/base/bytes.h"
+#include "server/core/base/cluster_calls.h"
 #include "server/helpers/common/console_index.h"
 
 #include <sys/param.h>
 #include <sys/stat.h>
 #include <unistd.h>
 
-enum { POLL_MS = 100, FILES = 2, DEFAULT_BYTES_MAX = 256 << 10, BLOCK_BYTES = 8192 };
+enum {
+    POLL_MS = 100,
+    POLLS_PER_LOCATION = 10,
+    FILES = 2,
+    DEFAULT_BYTES_MAX = 256 << 10,
+    BLOCK_BYTES = 8192,
+    POSITION_NEW_LOG = 1, /* precedes the positions of every log, so a request for it selects everything */
+};
 
 /* Returns 0 without an index. */
 static int64_t first_position(const struct host_console_log *log, size_t file)
@@ -23,6 +32,14 @@ static int send_position(struct rpc_call *call, const struct host_console_log *l
     Covey__V1__ExportImageResponse message = COVEY__V1__EXPORT_IMAGE_RESPONSE__INIT;
     message.position = first_position(log, file) + offset;
     return message.position != offset ? rpc_send(call, &message.base, err) : STATUS_OK;
+}
+
+/* Announces that a log follows from its first byte on. An empty log has no other position to continue at. */
+static int send_new_log(struct rpc_call *call, struct error *err)
+{
+    Covey__V1__ExportImageResponse message = COVEY__V1__EXPORT_IMAGE_RESPONSE__INIT;
+    message.position = POSITION_NEW_LOG;
+    return rpc_send(call, &message.base, err);
 }
 
 /* ---- selecting: offsets count from the beginning of the older file ---- */
@@ -100,6 +117,10 @@ int console_send(struct rpc_call *call, const Covey__V1__InstanceConsoleLogReque
         bytes_send_name(call, CONSOLE_LOG, log->sizes[0] + log->sizes[1] - offset, err) != STATUS_OK) {
         return (int)err->code;
     }
+    if (request->follow && offset == 0 && log->fds[0] < 0 && (log->sizes[1] == 0 || first_position(log, 1) != 0) &&
+        send_new_log(call, err) != STATUS_OK) {
+        return (int)err->code;
+    }
     for (size_t i = 0; i < FILES; i++) {
         const int64_t skipped = MIN(offset, log->sizes[i]);
         offset -= skipped;
@@ -160,20 +181,43 @@ static int send_news(struct rpc_call *call, const Covey__Internal__V1__InstanceS
     }
     if (status == STATUS_OK && exists(log) && !exists(&next)) {
         status = error_set(err, STATUS_ABORTED, "The log has ended: the instance was moved, rebuilt or deleted");
+    } else if (status == STATUS_OK && exists(log) && next.fds[0] < 0 && !is_same_file(log->fds[1], next.fds[1])) {
+        status = send_new_log(call, err);
     }
     host_console_close(log);
     *log = next;
     return status;
 }
 
+/* Without a log, no file shows that the instance has left. The wait continues if the leader cannot be reached. */
+static int check_location(struct rpc_call *call, const Covey__Internal__V1__InstanceSpec *spec, struct error *err)
+{
+    Covey__Internal__V1__LocateInstanceRequest request = COVEY__INTERNAL__V1__LOCATE_INSTANCE_REQUEST__INIT;
+    ProtobufCMessage *response = NULL;
+    struct arena arena;
+    arena_init(&arena);
+    request.project = spec->project;
+    request.name = spec->name;
+    const int status = ask_cluster(call, "covey.internal.v1.Instances", "LocateInstance", &request.base, &response,
+                                   &arena, ERROR_IGNORED);
+    const Covey__Internal__V1__LocateInstanceResponse *now = (const void *)response;
+    const bool has_left =
+        status == STATUS_NOT_FOUND ||
+        (status == STATUS_OK && (now->member != daemon_id(the_daemon) || !str_eq(now->spec->volume, spec->volume)));
+    arena_clear(&arena);
+    return has_left ? error_set(err, STATUS_ABORTED, "The log has ended: the instance was moved, rebuilt or deleted")
+                    : STATUS_OK;
+}
+
 int console_follow(struct rpc_call *call, const Covey__Internal__V1__InstanceSpec *spec, struct host_console_log *log,
                    struct error *err)
 {
-    while (!rpc_call_cancelled(call)) {
+    for (unsigned polls = 1; !rpc_call_cancelled(call); polls++) {
         if (!background_pause(POLL_MS)) {
             return error_set(err, STATUS_UNAVAILABLE, "The instance's cluster member is shutting down");
         }
-        if (send_news(call, spec, log, err) != STATUS_OK) {
+        if (send_news(call, spec, log, err) != STATUS_OK ||
+            (!exists(log) && polls % POLLS_PER_LOCATION == 0 && check_location(call, spec, err) != STATUS_OK)) {
             return (int)err->code;
         }
     }

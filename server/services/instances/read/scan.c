@@ -2,6 +2,8 @@
  * with them, so the cost depends on the selected instances and not on the others. */
 #include "scan.h"
 
+#include "server/model/oci_rules.h"
+
 #include <stdlib.h>
 #include <string.h>
 #include <uthash.h>
@@ -95,11 +97,61 @@ static void merge_config(const struct spec *const *layers, size_t count, struct 
     }
 }
 
+/* Maps the key environment.NAME to `layer` for each NAME=VALUE in a value of oci.environment. */
+static void note_variables(json_t *layer_of, const char *text, size_t layer, struct arena *arena)
+{
+    json_t *words = NULL;
+    command_split(text, &words, ERROR_IGNORED); /* it was validated when it was set */
+    for (size_t i = 0; i < json_array_size(words); i++) {
+        const char *word = json_string_value(json_array_get(words, i));
+        json_object_set_new(layer_of, arena_printf(arena, "environment.%.*s", (int)strcspn(word, "="), word),
+                            json_integer((json_int_t)layer));
+    }
+    json_decref(words);
+}
+
+static bool is_set_from(const struct spec *const *layers, size_t first, size_t count, const char *key)
+{
+    while (first < count && settings_get(&layers[first]->config, key) == NULL) {
+        first++;
+    }
+    return first < count;
+}
+
+/* Each variable comes from the last layer that sets it, whether in oci.environment or in environment.*. */
+static void merge_variables(const struct spec *const *layers, size_t count, struct settings *out, struct arena *arena)
+{
+    static const char list_key[] = "oci.environment";
+    if (settings_get(out, list_key) == NULL) {
+        return;
+    }
+    json_t *layer_of = json_object();
+    const char *joined = NULL;
+    for (size_t i = 0; i < count; i++) {
+        const char *text = settings_get(&layers[i]->config, list_key);
+        if (text != NULL) {
+            note_variables(layer_of, text, i, arena);
+            joined = joined != NULL ? arena_printf(arena, "%s %s", joined, text) : text;
+        }
+    }
+    size_t kept = 0;
+    for (size_t i = 0; i < out->count; i++) {
+        const json_t *layer = json_object_get(layer_of, out->items[i].key);
+        if (layer == NULL || is_set_from(layers, (size_t)json_integer_value(layer), count, out->items[i].key)) {
+            out->items[kept++] = out->items[i];
+        }
+    }
+    out->count = kept;
+    settings_set(out, list_key, joined, arena);
+    json_decref(layer_of);
+}
+
 /* The result has its own lists, which the caller may change, and borrows all text from the layers. */
 static struct spec expand(const struct spec *const *layers, size_t count, struct arena *arena)
 {
     struct spec out = {0};
     merge_config(layers, count, &out.config, arena);
+    merge_variables(layers, count, &out.config, arena);
     for (size_t i = 0; i < count; i++) {
         for (size_t d = 0; d < layers[i]->devices.count; d++) {
             const struct device_settings *from = &layers[i]->devices.items[d];

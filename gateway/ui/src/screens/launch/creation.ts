@@ -1,8 +1,8 @@
 /** Creates and starts an instance with the options of options.tsx, in the same steps as `covey launch`. */
-import { apiUrl, change, createdInstance, get, messageOf, segments } from "../../data/api";
+import { apiUrl, change, createdInstance, get, messageOf, post, segments } from "../../data/api";
 import { command, shellWord } from "../../data/format";
 import { instanceUrl } from "../../data/instances";
-import type { Config, Devices, Instance } from "../../data/types";
+import type { Config, Devices, Instance, Placement } from "../../data/types";
 import type { Options } from "./options";
 
 /** The address of an application to which its published ports connect. */
@@ -22,15 +22,35 @@ function entriesOf(text: string): string[] {
     .filter((line) => line && !line.startsWith("#"));
 }
 
-function variablesOf({ variables, longVariables }: Options): string[] {
+/** Joins the lines of a quoted value. An entry is undefined if its quote is not closed at the end of a later line. */
+function variableEntries(text: string): (string | undefined)[] {
+  const [lines, entries] = [text.split("\n").reverse(), [] as (string | undefined)[]];
+  while (lines.length > 0) {
+    const line = (lines.pop() ?? "").trimStart();
+    const [, name = "", quote, first = ""] = /^([^#=][^=]*=)(["'])(.*)$/s.exec(line) ?? [];
+    if (quote && !first.includes(quote)) {
+      const parts = [first];
+      while (lines.length > 0 && !parts.at(-1)?.includes(quote)) {
+        parts.push(lines.pop() ?? "");
+      }
+      const [value = "", ...after] = parts.join("\n").split(quote);
+      entries.push(after.length === 1 && !after[0]?.trim() ? name + value : undefined);
+    } else if (line && !line.startsWith("#")) {
+      entries.push(line);
+    }
+  }
+  return entries;
+}
+
+function variablesOf({ variables, longVariables }: Options): (string | undefined)[] {
   const filled = longVariables.filter(([name, value]) => name || value);
-  return [...entriesOf(variables), ...filled.map(([name, value]) => `${name.trim()}=${value}`)];
+  return [...variableEntries(variables), ...filled.map(([name, value]) => `${name.trim()}=${value}`)];
 }
 
 /** The flags of the equivalent command. */
 export function optionWords(options: Options): string[] {
   return [
-    ...variablesOf(options).map((one) => command`--env ${one}`),
+    ...variablesOf(options).map((one) => command`--env ${one ?? ""}`),
     ...entriesOf(options.volumes).map((one) => command`--volume ${one.trim()}`),
     ...entriesOf(options.ports).map((one) => command`--publish ${one.trim()}`),
   ];
@@ -40,9 +60,12 @@ export function optionWords(options: Options): string[] {
 function withVariables(config: Config, options: Options): Config {
   const variables = new Map(
     variablesOf(options).map((text, index) => {
-      const [, name, value = ""] = /^([^\s=]+)=(.*)$/s.exec(text) ?? [];
+      if (text === undefined) {
+        throw new Error(`Variables: entry ${index + 1} opens a quote, so the next such quote must end a later line`);
+      }
+      const [, name, value = ""] = /^([^\s="']+)=(.*)$/s.exec(text) ?? [];
       if (!name) {
-        throw new Error(`Variables: entry ${index + 1} must be NAME=VALUE, without spaces in the name`);
+        throw new Error(`Variables: entry ${index + 1} must be NAME=VALUE, without spaces or quotes in the name`);
       }
       return [name, value];
     }),
@@ -62,6 +85,9 @@ function portDevice(text: string): Config {
   const [, address = "0.0.0.0", outer, inner, protocol = "tcp"] = PORT.exec(text.trim()) ?? [];
   if (!outer) {
     throw new Error(`Published ports: "${text}" must be [ADDRESS:]HOST_PORT:PORT[/udp]`);
+  }
+  if (/\b0+\b/.test(`${outer},${inner}`)) {
+    throw new Error(`Published ports: "${text}" needs ports from 1 to 65535`);
   }
   return {
     type: "proxy",
@@ -87,54 +113,100 @@ function volumesUrl(disk: Config, query: Record<string, string>, name = ""): str
   return apiUrl(segments`/storage-pools/${disk.pool ?? ""}/volumes/custom` + (name && segments`/${name}`), query);
 }
 
-async function isMissing(disk: Config, project: string): Promise<boolean> {
-  const listed = disk.pool && (await get<{ name: string }[]>(volumesUrl(disk, { project, recursion: "1" })));
-  return Array.isArray(listed) && !listed.some(({ name }) => name === disk.source);
+interface Volume {
+  name: string;
+  config?: Config;
 }
 
-/** The disks whose volumes do not exist yet are in `missing`, because their member is known only after placement. */
+async function findVolume(disk: Config, project: string): Promise<Volume | undefined> {
+  return (await get<Volume[]>(volumesUrl(disk, { project, recursion: "1" }))).find(({ name }) => name === disk.source);
+}
+
+/** Names of disk devices. */
+export interface Disks {
+  /** Their volumes do not exist yet. */
+  missing: string[];
+  /** They get initial.copy if the instance is an application. */
+  fillable: string[];
+}
+
 export async function withOptions(
   body: Body,
   options: Options,
   { project, rootPool }: Record<"project" | "rootPool", string>,
-): Promise<Body & { missing: Devices }> {
-  const [config, devices, missing] = [withVariables(body.config, options), { ...body.devices }, {} as Devices];
+): Promise<Body & { disks: Disks }> {
+  const [config, devices] = [withVariables(body.config, options), { ...body.devices }];
+  const disks: Disks = { missing: [], fillable: [] };
   for (const [index, text] of entriesOf(options.ports).entries()) {
     devices[`port${index}`] = portDevice(text);
   }
-  const disks = entriesOf(options.volumes).map((text) => diskDevice(text, rootPool));
-  for (const [index, disk] of disks.entries()) {
-    ((await isMissing(disk, project)) ? missing : devices)[`volume${index}`] = disk;
+  const given = entriesOf(options.volumes).map((text) => diskDevice(text, rootPool));
+  for (const [index, disk] of given.entries()) {
+    const [name, volume] = [`volume${index}`, disk.pool ? await findVolume(disk, project) : undefined];
+    devices[name] = disk;
+    if (disk.pool && !volume) {
+      disks.missing.push(name);
+    }
+    // Filling would replace the owner and mode that the volume's creator has chosen.
+    if (disk.pool && !disk.readonly && !["uid", "gid", "mode"].some((key) => volume?.config?.[`initial.${key}`])) {
+      disks.fillable.push(name);
+    }
   }
-  return {
-    config: { ...(disks.some(({ pool }) => pool) && { "volumes.follow": "true" }), ...config },
-    devices,
-    missing,
-  };
+  return { config: { ...(given.some(({ pool }) => pool) && { "volumes.follow": "true" }), ...config }, devices, disks };
 }
 
-type Named = Pick<Instance, "project" | "name">;
+interface Creation {
+  project: string;
+  target: string;
+  request: Body & { name: string; source: object };
+  options: Options;
+  disks: Disks;
+  starts: boolean;
+}
 
-/** Adds the URL of each new volume to `created`. */
-async function complete(named: Named, options: Options, missing: Devices, created: string[]): Promise<void> {
-  const { config, expanded_config, location } = await get<Instance>(instanceUrl(named));
+/**
+ * Creates the missing volumes on the member that a dry run chooses, so that the instance never exists without its
+ * disks. Adds the URL of each new volume to `created`.
+ */
+async function createVolumes({ project, target, request, disks }: Creation, created: string[]): Promise<void> {
+  const devices = Object.fromEntries(Object.entries(request.devices).filter(([name]) => !disks.missing.includes(name)));
+  const trial = apiUrl("/instances", { project, target, "dry-run": 1 });
+  const { member, members } = await post<Placement>(trial, { ...request, devices });
+  if (!member) {
+    throw new Error(
+      ["No member can take the instance", ...members.map((one) => `${one.member}: ${one.why}`)].join("; "),
+    );
+  }
+  const place = { project, target: member === "none" ? "" : member };
+  for (const disk of disks.missing.map((name) => request.devices[name] ?? {})) {
+    const url = volumesUrl(disk, place, disk.source);
+    if (!created.includes(url)) {
+      await change("POST", volumesUrl(disk, place), { name: disk.source }).catch((error: unknown) => {
+        throw new Error(`${messageOf(error)}; if the project has limits.disk, first create the volume with a size`);
+      });
+      created.push(url);
+    }
+  }
+}
+
+function filledDisks({ request, disks }: Creation): Devices {
+  return Object.fromEntries(disks.fillable.map((name) => [name, { ...request.devices[name], "initial.copy": "true" }]));
+}
+
+/** For other images, only the new instance shows whether it is an application. */
+function isFromRegistry({ request: { source } }: Creation): boolean {
+  return "protocol" in source && source.protocol === "oci";
+}
+
+async function complete(named: Pick<Instance, "project" | "name">, creation: Creation): Promise<void> {
+  const { config, expanded_config } = await get<Instance>(instanceUrl(named));
   const isApplication = Boolean(config["volatile.container.oci"]);
-  const needsApplication = entriesOf(options.ports).length > 0 || config["oci.environment"];
+  const needsApplication = entriesOf(creation.options.ports).length > 0 || config["oci.environment"];
   if (needsApplication && !(isApplication && expanded_config["oci.streams"])) {
     throw new Error("Ports, and empty or multi-line variables, need an OCI image and version 0.3 on all members");
   }
-  const place = { project: named.project, target: location === "none" ? "" : location };
-  const devices: Devices = {};
-  for (const [name, disk] of Object.entries(missing)) {
-    const url = volumesUrl(disk, place, disk.source);
-    if (!created.includes(url)) {
-      await change("POST", volumesUrl(disk, place), { name: disk.source });
-      created.push(url);
-    }
-    devices[name] = { ...disk, ...(isApplication && !disk.readonly && { "initial.copy": "true" }) };
-  }
-  if (created.length > 0) {
-    await change("PATCH", instanceUrl(named), { devices });
+  if (isApplication && !isFromRegistry(creation) && creation.disks.fillable.length > 0) {
+    await change("PATCH", instanceUrl(named), { devices: filledDisks(creation) });
   }
 }
 
@@ -150,31 +222,31 @@ async function undo(urls: string[]): Promise<string> {
   }
 }
 
-interface Creation {
-  project: string;
-  target: string;
-  request: Body & { name: string };
-  options: Options;
-  missing: Devices;
-  starts: boolean;
-}
-
 /** Returns the instance's name. A launch with any of the options keeps nothing if it fails. */
-export async function create({ project, target, request, options, missing, starts }: Creation): Promise<string> {
-  const operation = await change("POST", apiUrl("/instances", { project, target }), request);
-  const named = { project, name: request.name || createdInstance(operation) };
-  const [hasOptions, created] = [optionWords(options).length > 0, [] as string[]];
+export async function create(creation: Creation): Promise<string> {
+  const { project, target, request, options, disks, starts } = creation;
+  const [hasOptions, created, named] = [optionWords(options).length > 0, [] as string[], { project, name: "" }];
   try {
+    if (disks.missing.length > 0) {
+      await createVolumes(creation, created);
+    }
+    const devices = { ...request.devices, ...(isFromRegistry(creation) && filledDisks(creation)) };
+    const operation = await change("POST", apiUrl("/instances", { project, target }), { ...request, devices });
+    named.name = request.name || createdInstance(operation);
+    created.unshift(instanceUrl(named));
     if (hasOptions) {
-      await complete(named, options, missing, created);
+      await complete(named, creation);
     }
     if (starts) {
       await change("PUT", instanceUrl(named, "/state"), { action: "start" });
     }
   } catch (error) {
+    if (created.length === 0) {
+      throw error;
+    }
     throw new Error(
       hasOptions
-        ? `${messageOf(error).split("\n")[0]}; ${await undo([instanceUrl(named), ...created])}`
+        ? `${messageOf(error).split("\n")[0]}; ${await undo(created)}`
         : `${named.name} was created, but did not start: ${messageOf(error)}`,
     );
   }

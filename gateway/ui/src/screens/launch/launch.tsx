@@ -139,10 +139,10 @@ export function LaunchScreen(): JSX.Element {
     event.preventDefault();
     setProgress({ busy: true, error: "" });
     try {
-      const { missing, ...extended } = await withOptions(body, options, { project, rootPool });
+      const { disks, ...extended } = await withOptions(body, options, { project, rootPool });
       const request = { ...body, ...extended, name: form.name, source: source.request };
       const isEmpty = source.word === "--empty"; // it needs an installation medium first
-      const name = await create({ project, target: form.target, request, options, missing, starts: !isEmpty });
+      const name = await create({ project, target: form.target, request, options, disks, starts: !isEmpty });
       if (route.value[0] === "launch") {
         navigate("instances", project, name, isEmpty ? "configuration" : "summary");
       }

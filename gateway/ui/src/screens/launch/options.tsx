@@ -22,7 +22,14 @@ async function readVariables(file: File): Promise<string> {
   if (file.size > FILE_BYTES_MAX) {
     throw new Error(`${file.name} is larger than 1 MiB.`);
   }
-  return new TextDecoder("utf-8", { fatal: true }).decode(await file.arrayBuffer()).replace(/\r\n/g, "\n");
+  const bytes = new Uint8Array(await file.arrayBuffer());
+  const encoding = { "255,254": "utf-16le", "254,255": "utf-16be" }[bytes.subarray(0, 2).join()] ?? "utf-8";
+  const text = new TextDecoder(encoding, { fatal: true }).decode(bytes).replace(/\r*\n|\r/g, "\n");
+  if (text.includes("\0")) {
+    const line = text.slice(0, text.indexOf("\0")).split("\n").length;
+    throw new Error(`${file.name}:${line}: A line cannot have a null byte; save the file as UTF-8.`);
+  }
+  return text;
 }
 
 interface Props {
@@ -72,7 +79,7 @@ export function OptionFields({ options, onChange }: Props): JSX.Element {
       <div class="key-form">
         <Field
           label="Variables"
-          hint="One NAME=VALUE per line, without quotes."
+          hint="One NAME=VALUE per line. Use quotes only around a value with several lines."
           names={["Variables"]}
           multiline
           {...bind("variables")}
