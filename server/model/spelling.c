@@ -1,6 +1,7 @@
 /* See spelling.h. */
 #include "spelling.h"
 
+#include "device_rules.h"
 #include "proto/core/hint.h"
 #include "proto/core/size.h"
 #include "server_keys.h"
@@ -62,14 +63,52 @@ int spelling_check_size(const char *value, const char *stored, const char *unit,
     return value[strspn(value, DIGITS)] == '\0' ? error_hint(err, "did you mean %s%s?", value, unit) : (int)err->code;
 }
 
-int spelling_check_unit(const char *name, const char *value, struct error *err)
+/* A number without a unit counts bytes or bits. Below the minimum, it was meant in a larger unit. Whoever wants such
+ * an amount can still write it with its unit. */
+static const struct {
+    const char *device; /* the type of device that has the options; NULL for configuration keys */
+    const char *names;
+    const char *minimum;
+    const char *likely_units;
+} minimums[] = {
+    {NULL, "size volume.size limits.disk images.max_unpacked_size", "1MB", "GiB"},
+    {NULL, "limits.memory lvm.thinpool_metadata_size", "1MB", "MiB"},
+    {NULL, "audit.max_size", "1MiB", "MiB"},
+    {NULL, "limits.hugepages.64KB limits.hugepages.1MB limits.hugepages.2MB", "64KiB", "MiB"},
+    {NULL, "limits.hugepages.1GB", "1MB", "GiB"},
+    {NULL, "volume.lvm.stripes.size", "4KiB", "KiB"},
+    {NULL, "bandwidth_limit", "100kB", "MB Mbit"},
+    {"disk", "size", "64KiB", "MiB"},
+    {"disk", "limits.read limits.write limits.max", "16KiB", "MB iops"},
+    {"nic", "limits.ingress limits.egress limits.max", "16kbit", "Mbit"},
+};
+
+int spelling_check_unit(const char *device, const char *name, const char *value, struct error *err)
 {
-    const bool is_size = words_contain("size volume.size limits.disk limits.memory images.max_unpacked_size", name);
-    if (!is_size || str_empty(value) || value[strspn(value, DIGITS)] != '\0' ||
-        spelling_check_size(value, NULL, str_eq(name, "limits.memory") ? "MiB" : "GiB", err) == STATUS_OK) {
+    int64_t amount = 0, minimum = 0;
+    if (str_empty(value) || parse_i64(value, 1, INT64_MAX, &amount) != 0) {
         return STATUS_OK;
     }
-    return error_prefix(err, "Invalid %s", name);
+    for (size_t i = 0; i < sizeof minimums / sizeof *minimums; i++) {
+        if (!str_eq(minimums[i].device, device) || !words_contain(minimums[i].names, name)) {
+            continue;
+        }
+        const bool counts_bits = rate_parse(minimums[i].minimum, &minimum) == 0;
+        if ((!counts_bits && size_parse(minimums[i].minimum, &minimum) != 0) || amount >= minimum) {
+            return STATUS_OK;
+        }
+        struct buf likely = {0};
+        char unit[WORD_BYTES_MAX];
+        for (const char *units = minimums[i].likely_units; words_next(&units, unit);) {
+            buf_printf(&likely, "%s%" PRId64 "%s", likely.len > 0 ? " or " : "", amount, unit);
+        }
+        error_set(err, STATUS_INVALID_ARGUMENT, "Invalid %s: must be at least %s, but is %" PRId64 " %s", name,
+                  minimums[i].minimum, amount, counts_bits ? "bits" : "bytes");
+        error_hint(err, "did you mean %s?", likely.data);
+        buf_free(&likely);
+        return (int)err->code;
+    }
+    return STATUS_OK;
 }
 
 /* ---- durations ---- */

@@ -22,7 +22,8 @@ bool spelling_is_secret(const char *name);
 /* Refuses a size that is too small for memory or a disk, and suggests `unit` if it has none. Accepts NULL, 0, and a
  * value that equals `stored`. */
 int spelling_check_size(const char *value, const char *stored, const char *unit, struct error *err);
-/* The same for a number without a unit in a size key of a pool, a project or the server. Accepts every other key. */
-int spelling_check_unit(const char *name, const char *value, struct error *err);
+/* Refuses a number without a unit that is too small for a size or a rate, and suggests the unit. `device` is the type
+ * of the device that has this option, or NULL for a key. Accepts every other name and value. */
+int spelling_check_unit(const char *device, const char *name, const char *value, struct error *err);
 
 #endif

@@ -51,8 +51,12 @@ static int check_setting(const struct config_key *key, const char *name, const c
 {
     struct error reason = ERROR_INIT;
     const bool sets_target = str_prefix(key->name, "backups.target.*.") && !str_empty(text);
+    const char *own_name = sets_target ? key->name + strlen("backups.target.*.") : name;
+    if (!config_restore_unconfirmed() && spelling_check_unit(NULL, own_name, text, err) != STATUS_OK) {
+        return (int)err->code;
+    }
     if ((!sets_target || check_target_name(name, &reason) == STATUS_OK) && config_key_check(key, text, &reason) == STATUS_OK) {
-        return config_restore_unconfirmed() ? STATUS_OK : spelling_check_unit(name, text, err);
+        return STATUS_OK;
     }
     struct config_key named = *key;
     named.name = name;

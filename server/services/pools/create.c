@@ -114,7 +114,7 @@ int pool_create(struct rpc_call *call, const Covey__V1__CreateStoragePoolRequest
     for (size_t i = 0; i < request->n_config; i++) {
         const char *key = request->config[i]->key, *value = request->config[i]->value;
         if (pool_key_check(request->driver, key, value, err) != STATUS_OK ||
-            spelling_check_unit(key, value, err) != STATUS_OK) {
+            spelling_check_unit(NULL, key, value, err) != STATUS_OK) {
             return err->code;
         }
         settings_set(pool_key_member(key) ? &in.local : &in.shared, key, value, arena);

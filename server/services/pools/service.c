@@ -179,7 +179,7 @@ static int check_keys(const struct update *in, uint64_t member, struct error *er
     for (size_t i = 0; i < in->request->n_config; i++) {
         const char *key = in->request->config[i]->key, *value = in->request->config[i]->value;
         bool local = pool_key_member(key), same = str_eq(settings_get(local ? &in->local : &in->shared, key), value);
-        if (!same && (pool_key_check(in->row.type, key, value, err) != STATUS_OK || spelling_check_unit(key, value, err) != STATUS_OK)) { /* what an earlier version took stays */
+        if (!same && (pool_key_check(in->row.type, key, value, err) != STATUS_OK || spelling_check_unit(NULL, key, value, err) != STATUS_OK)) { /* what an earlier version took stays */
             return err->code;
         }
         if (local && member == 0) {

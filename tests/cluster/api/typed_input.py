@@ -62,15 +62,31 @@ def typed_sizes_without_unit() -> None:
                   ("storage", "create", "fast", "btrfs", "size=32"), ("storage", "set", "default", "volume.size=32"),
                   ("project", "create", "p", "-c", "limits.disk=32"), ("config", "set", "images.max_unpacked_size=32")):
         assert "did you mean 32GiB?" in member.covey(*words, check=False).stderr
+    for command, meant in (
+            ("config device add c1 d disk source=tmpfs: path=/d size=32", "32MiB"),
+            ("profile device add default d disk source=tmpfs: path=/d size=4096", "4096MiB"),
+            ("init --empty c2 -d root,limits.write=30", "30MB or 30iops"),
+            ("profile device set default root limits.max=1000", "1000MB or 1000iops"),
+            ("config device add c1 n nic nictype=p2p limits.egress=100", "100Mbit"),
+            ("profile device add default n nic nictype=p2p limits.max=10000", "10000Mbit"),
+            ("config set c1 limits.hugepages.2MB=512", "512MiB"), ("config set audit.max_size=256", "256MiB"),
+            ("config set backups.target.a.bandwidth_limit=10", "10MB or 10Mbit"),
+            ("storage create thin lvm lvm.thinpool_metadata_size=128", "128MiB"),
+            ("storage create striped lvm volume.lvm.stripes.size=64", "64KiB")):
+        assert f"did you mean {meant}?" in member.covey(*command.split(), check=False).stderr, command
+    member.covey("config", "device", "add", "c1", "n", "nic", "nictype=p2p", "limits.ingress=1kbit", "limits.egress=0")
 
     # A value that an earlier version stored is kept.
     member.covey("config", "set", "c1", "limits.memory=7GiB")
-    member.admin("sql", "global", "UPDATE instances_config SET value = '2048' WHERE value = '7GiB'")
+    member.covey("config", "device", "add", "c1", "d", "disk", "source=tmpfs:", "path=/d", "size=7GiB")
+    for table in ("instances_config", "instances_devices_config"):
+        member.admin("sql", "global", f"UPDATE {table} SET value = '2048' WHERE value = '7GiB'")
     backup = f"{member.dir}/c1.tar"
-    for command in ("config set c1 user.a=b", "snapshot c1 old", "copy c1 c2", f"export c1 {backup}",
-                    f"import {backup} c3", "config set c1 limits.memory=1GiB", "restore c1 old"):
+    for command in ("config set c1 user.a=b", "config device set c1 d path=/e", "snapshot c1 old", "copy c1 c2",
+                    f"export c1 {backup}", f"import {backup} c3", "config set c1 limits.memory=1GiB",
+                    "config device remove c1 d", "restore c1 old"):
         member.covey(*command.split())
-    assert member.covey("list", "-c", "limits.memory", "-f", "csv").stdout.split() == ["2048"] * 3
+    assert member.covey("list", "-c", "limits.memory,devices:d.size", "-f", "csv").stdout.split() == ["2048,2048"] * 3
 
 
 @test(120)

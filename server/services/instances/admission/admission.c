@@ -122,6 +122,19 @@ static const char *root_size(const struct spec *spec)
     return root != NULL ? settings_get(&root->options, "size") : NULL;
 }
 
+static int check_units(const char *device_type, const struct settings *stored, const struct settings *next,
+                       struct error *err)
+{
+    for (size_t i = 0; i < next->count; i++) {
+        const struct setting *one = &next->items[i];
+        if ((stored == NULL || !str_eq(settings_get(stored, one->key), one->value)) &&
+            spelling_check_unit(device_type, one->key, one->value, err) != STATUS_OK) {
+            return (int)err->code;
+        }
+    }
+    return STATUS_OK;
+}
+
 /* Only for values that are typed now: a stored one may have been harmless, such as a size on a pool without quotas. */
 static int check_usable_sizes(const struct spec *stored, const struct spec *next, struct error *err)
 {
@@ -132,7 +145,15 @@ static int check_usable_sizes(const struct spec *stored, const struct spec *next
     if (spelling_check_size(root_size(next), root_size(stored), "GiB", err) != STATUS_OK) {
         return error_prefix(err, "Invalid devices: size of the root disk");
     }
-    return STATUS_OK;
+    for (size_t i = 0; i < next->devices.count; i++) {
+        const struct device_settings *device = &next->devices.items[i];
+        const struct device_settings *old = devices_find(&stored->devices, device->name);
+        if (check_units(settings_get(&device->options, "type"), old != NULL ? &old->options : NULL, &device->options,
+                        err) != STATUS_OK) {
+            return error_prefix(err, "Invalid devices: device \"%s\"", device->name);
+        }
+    }
+    return check_units(NULL, &stored->config, &next->config, err);
 }
 
 static int check_device_set(const struct check *check, struct error *err)
