@@ -1,6 +1,7 @@
 /* See conditions.h. */
 #include "conditions.h"
 
+#include "project_name.h"
 #include "proto/core/url.h"
 #include <string.h>
 
@@ -446,9 +447,8 @@ const char *condition_default_fix(enum warning_kind kind, const char *url, const
         const char *name, *value;
     } variables[] = {
         {"{name}", object.name},
-        {"{object}",
-         str_empty(object.project) ? object.name : arena_printf(arena, "%s --project %s", object.name, object.project)},
-        {"{project}", str_empty(object.project) ? "default" : object.project},
+        {"{object}", arena_printf(arena, "%s%s", object.name, project_option(object.project, arena))},
+        {"{project}", str_empty(object.project) ? "default" : project_word(object.project, arena)},
         {"{member}", str_empty(member) ? "MEMBER" : member},
         {"{uuid}", uuid},
     };

@@ -33,3 +33,15 @@ char *project_instance_key(const char *project, const char *name)
     sha256_hex(project, strlen(project), digest);
     return xasprintf("p_%.*s_%s", DIGEST_DIGITS, digest, name); /* no project has "_" in its name */
 }
+
+const char *project_word(const char *project, struct arena *arena)
+{
+    /* No project has a quote in its name. */
+    return plain_name_valid(project, PROJECT_NAME_MAX) ? project : arena_printf(arena, "'%s'", project);
+}
+
+const char *project_option(const char *project, struct arena *arena)
+{
+    const bool is_default = str_empty(project) || str_eq(project, "default");
+    return is_default ? "" : arena_printf(arena, " --project %s", project_word(project, arena));
+}

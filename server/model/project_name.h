@@ -10,4 +10,9 @@ int project_name_check(const char *name, struct error *err);
  * otherwise PROJECT_NAME. A project name that is unsafe there is replaced by a digest. The caller frees the result. */
 char *project_instance_key(const char *project, const char *name);
 
+/* For commands that messages suggest: the name as one word of a shell, and " --project WORD", which is "" for the
+ * default project. */
+const char *project_word(const char *project, struct arena *arena);
+const char *project_option(const char *project, struct arena *arena);
+
 #endif

@@ -6,6 +6,7 @@
 #include "client/cli/core/remote.h"
 #include "proto/core/hint.h"
 #include "proto/core/url.h"
+#include "server/model/project_name.h"
 
 #include <stdlib.h>
 #include <string.h>
@@ -229,10 +230,12 @@ static void warn_if_unrestricted(struct cli *cli, struct covey_client *client, c
     bool restricted = false;
     if (noun_get_named(cli, &noun_projects, client, name, &project, NULL, ERROR_IGNORED) == STATUS_OK &&
         (parse_bool(json_text(json_object_get(project, "config"), "restricted"), &restricted) != 0 || !restricted)) {
+        struct arena arena = {0};
         fprintf(stderr,
                 "Warning: project %s is not restricted, so its operators can become root on the hosts. "
                 "Run \"covey project set %s restricted=true\".\n",
-                name, name);
+                name, project_word(name, &arena));
+        arena_clear(&arena);
     }
     json_decref(project);
 }

@@ -6,6 +6,7 @@
 #include "server/core/base/table_watch.h"
 #include "server/core/base/view_roles.h"
 #include "server/core/scheduler/scheduler.h"
+#include "server/model/project_name.h"
 
 #include <stdatomic.h>
 
@@ -30,7 +31,7 @@ static void add_finding(struct findings *found, struct sql_stmt *row)
                               "Project %s is not restricted, so its operators, such as the group %s, can become root "
                               "on the hosts",
                               project, sql_text(row, 1)),
-        .fix = arena_printf(arena, "Run \"covey project set %s restricted=true\".", project)};
+        .fix = arena_printf(arena, "Run \"covey project set %s restricted=true\".", project_word(project, arena))};
 }
 
 static int read_findings(struct sql *sql, void *ud, struct error *err)

@@ -9,6 +9,7 @@
 #include "server/cluster/members.h"
 #include "server/core/scheduler/scheduler.h"
 #include "server/core/warnings/warnings.h"
+#include "server/model/project_name.h"
 #include "server/services/instances/instance.h"
 #include <pthread.h>
 #include <stdlib.h>
@@ -155,9 +156,7 @@ static int examine(struct sql *sql, struct findings_of_round *findings, struct m
     }
     one->power = instance->power;
     one->since_ms = one->power.pending ? time_mono_ms() : find_since(one);
-    const char *object = str_eq(instance->project, "default")
-                             ? instance->name
-                             : arena_printf(arena, "%s --project %s", instance->name, instance->project);
+    const char *object = arena_printf(arena, "%s%s", instance->name, project_option(instance->project, arena));
     if (power_should_run(one->power.state) && restart_delay_loops(one->id, &instance->used_ns, time_mono_ms())) {
         add_finding(findings, instance, "Its program keeps exiting soon after boot.autorestart has started it",
                     arena_printf(arena, "Look for the cause with \"covey console %s --show-log\".", object));

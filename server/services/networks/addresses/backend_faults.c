@@ -8,6 +8,7 @@
 #include "server/core/base/table_watch.h"
 #include "server/core/scheduler/scheduler.h"
 #include "server/model/acl_rules.h"
+#include "server/model/project_name.h"
 #include "server/services/networks/delivery/drain.h"
 #include "server/services/ovn/monitors.h"
 
@@ -55,11 +56,6 @@ static void add_condition(struct check *check, struct condition condition)
     condition.by_leader = true;
     check->found = arena_grow(&check->arena, check->found, check->found_count, sizeof condition);
     check->found[check->found_count++] = condition;
-}
-
-static const char *project_option(const char *project, struct arena *arena)
-{
-    return str_eq(project, "default") ? "" : arena_printf(arena, " --project %s", project);
 }
 
 /* ---- names without an address ---- */
