@@ -479,6 +479,10 @@ int network_key_check(int64_t type, const char *network, const char *key, const 
                   value ? value : "");
         if (verdict == KEY_UNKNOWN)
             return key_hint_name(&network_keys, network_type_name(type), key, err);
+        if (verdict == KEY_VALID)
+            return error_hint(err,
+                              "the tunnel's interface, NETWORK-TUNNEL, needs a plain name of at most %d characters",
+                              NETWORK_NAME_MAX);
         return verdict == KEY_BREAKS_RULE ? error_hint(err, "it must be %s", row->type->rule) : (int)err->code;
     }
     if (verdict == KEY_VALID)

@@ -33,6 +33,7 @@ storage volume set default v sise=1GiB | did you mean "size"?
 profile device add web d dsk | Invalid device type dsk; use none, disk, nic
 profile device add web d disk path=/a sorce=/a | did you mean "source"?
 profile device add web d nic nictype=p2p limits.max=100M | a rate like 100Mbit; use 100Mbit
+network set br0 tunnel.to-the-other-site.protocol=vxlan | a plain name of at most 15 characters
 network set br0 ipv4.adress=none | did you mean "ipv4.address"?
 network set br0 dns.domain=a..b | it must be a domain name
 network create wlan --type wifi | Unrecognised network type "wifi"; use bridge, macvlan, ovn or physical
