@@ -108,7 +108,7 @@ def without_world(name):
 
 
 def world_patterns(world, kind):
-    """The patterns of suites/worlds/WORLD that follow the word `kind`: ci, all or except."""
+    """The patterns of suites/worlds/WORLD that follow the word `kind`, such as ci, all or except."""
     return [line.split()[1] for line in read_patterns(f"worlds/{world}") if line.split()[0] == kind]
 
 
@@ -120,8 +120,12 @@ def world_tests(world, build, scenarios, named):
         variables["COVEY_PREFIX"] = os.path.join(build, "stage")
     launcher = [os.path.join(HERE, "lib", "on-debian13")] if world == "debian13" else []
     included, excluded = world_patterns(world, "ci") + world_patterns(world, "all"), world_patterns(world, "except")
+
+    def environment_of(test):
+        in_default = matches(test.name, world_patterns(world, "default-project"))
+        return test.environment | variables | ({"COVEY_DEFAULT_PROJECT": "1"} if in_default else {})
     return [dataclasses.replace(test, name=f"{world}/{test.name}", seconds=test.seconds * TIME_FACTOR.get(world, 1),
-                                command=launcher + test.command, environment=test.environment | variables, group=world)
+                                command=launcher + test.command, environment=environment_of(test), group=world)
             for test in unit_tests(build) + scenarios
             if f"{world}/{test.name}" in named or matches(test.name, included) and not matches(test.name, excluded)]
 

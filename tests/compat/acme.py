@@ -2,6 +2,7 @@
 import hashlib
 import os
 import pathlib
+import shutil
 import signal
 import socket
 import ssl
@@ -92,7 +93,7 @@ def fails_and_recovers(cluster, authority, fingerprint):
         configure(cluster[1], {"acme.http.port": f"{cluster[2].host}:80"})
         failure = cluster[3].covey("acme", "renew", check=False)
     assert failure.returncode == 1 and "connection refused" in failure.stderr, failure
-    assert "node2: Cannot answer challenges" in failure.stderr, failure
+    assert f"{cluster[2].name}: Cannot answer challenges" in failure.stderr, failure
     assert "was not renewed" in "".join(problems(cluster[2]))
     wait_presented(cluster, DOMAIN, fingerprint)
     authority.resolve_all_to(cluster[2].host)
@@ -136,7 +137,12 @@ def acme_certificate():
     os.environ["COVEY_TEST_CLOCK_OFFSET_S"] = f"@{clock}"
     cluster = Cluster(3)
     base = client_certificate(OWN_NAME)
-    cluster[1].covey("cluster", "update-certificate", f"{base}.crt", f"{base}.key")
+    if cluster.single:
+        for ending in ("crt", "key"):
+            shutil.copy(f"{base}.{ending}", f"{cluster[1].dir}/server.{ending}")
+        cluster[1].restart()
+    else:
+        cluster[1].covey("cluster", "update-certificate", f"{base}.crt", f"{base}.key")
     own = cluster[1].rest.get("/1.0")["environment"]["certificate_fingerprint"]
     with open("/etc/hosts", "a", encoding="ascii") as hosts:
         hosts.write(f"\n{cluster[2].host} {DOMAIN}\n")
@@ -149,8 +155,9 @@ def acme_certificate():
         settings = authority.settings(f"{DOMAIN}, {SECOND.upper()}")
         wrong_settings(cluster[2], settings)
         incus(cluster[1], "remote", "add", "pinned", DOMAIN, "--accept-certificate", "--token", trust_token(cluster[1]))
-        cluster[1].covey("config", "set", "cluster.join_token_expiry=10y")
-        join_token = cluster[1].token("node4")
+        if not cluster.single:
+            cluster[1].covey("config", "set", "cluster.join_token_expiry=10y")
+            join_token = cluster[1].token("node4")
 
         # The members share one network namespace, so only one of them can have the port.
         authority.resolve_all_to(cluster[3].host)
@@ -169,6 +176,10 @@ def acme_certificate():
 
         # After two thirds of the lifetime, while a member is down.
         second = cluster[2].rest.get("/1.0/acme")["fingerprint"]
+        if cluster.single:
+            move_clock(LIFETIME_SECONDS * 2 // 3 + 60)
+            wait_presented(cluster, DOMAIN, wait_new(cluster[1], second)["fingerprint"])
+            return
         down = next(one for one in (cluster[3], cluster[1]) if one is not cluster.leader())
         down.kill()
         move_clock(LIFETIME_SECONDS * 2 // 3 + 60)

@@ -500,7 +500,7 @@ def oidc_behind_haproxy():
     (directory / "proxy.pem").write_text("".join((directory / f"provider.{end}").read_text() for end in ("crt", "key")))
     (directory / "proxy.cfg").write_text(
         recipe.replace(":443", f"{proxy_host}:443").replace("192.0.2.11:8443", f"{member.host}:8444")
-        + f"source {proxy_host}\nlisten http\nmode http\nserver a {member.core_address} ssl verify none\n"
+        + f"source {proxy_host}\nlisten http\nmode http\nserver a {member.host}:8444 ssl verify none\n"
         + f"bind {proxy_host}:444 ssl crt {directory}/proxy.pem alpn h2,http/1.1\n")
     with subprocess.Popen(["haproxy", "-q", "-db", "-n", "100", "-f", directory / "proxy.cfg"]) as proxy:
         try:

@@ -5,6 +5,7 @@ command's usage has a name, and responses lose it. Names that the server generat
 that are not plain words, with which scenarios test refusals.
 """
 import functools
+import hashlib
 import json
 import os
 import re
@@ -16,27 +17,34 @@ STRANGE = "%41+&?#=;$\\"
 KINDS = {
     "instance": (63, "--0"), "acl": (63, "--0"), "member": (63, "._-"), "pool": (63, "._-"), "network": (15, "._"),
     "project": (63, STRANGE + "@ü"), "group": (255, STRANGE + "@*ü"), "auth-group": (255, STRANGE + " '\"ü"),
-    "profile": (128, STRANGE + " '\"*_ü"), "alias": (255, STRANGE + " '\"*_/ü"), "volume": (63, STRANGE + " '\",*@ü"),
-    "snapshot": (63, STRANGE + "'\",*@ü"), "backup": (255, STRANGE + " '\",:*ü"), "device": (64, STRANGE + "'\",:/ü"),
+    "profile": (128, STRANGE + " '\"*_ü"), "alias": (255, STRANGE + " '\"*_/ü"), "volume": (63, STRANGE + " '\"*@ü"),
+    "snapshot": (63, STRANGE + "'\",*@ü"), "backup": (255, STRANGE + " '\",:*ü"), "device": (64, STRANGE + "'\":/ü"),
 }
 ONLY_IF_CREATED = ("network", "acl", "alias")  # the same fields also name interfaces, addresses and fingerprints
 UNCHANGED = re.compile(r"default|none|all|root|eth0|(snap|backup)\d+")
 PLAIN = re.compile(r"[a-z]([a-z0-9-]{0,20}[a-z0-9])?")
 MEMBER = re.compile(r"(?<![\w-])node\d+(?![\w-]|\.\w)")
-SUFFIX = re.compile(rf"{START}(?:(?!{START}).){{0,1200}}?{END}", re.DOTALL)
+LOST = r"-lost\d*"  # A failover appends this to the names that it leaves behind, in place of their ends.
+SUFFIX = re.compile(rf"{START}(?:(?!{START}).){{0,1200}}?(?:{END}|(?={LOST}))", re.DOTALL)
+BACKUP_KEY = re.compile(r"(?<=/)(instance|volume)/((?:[\w-]+/){2,3})(?=\d{8}T)")
 QUOTED_CELL = re.compile(rf'(?<![^,\n])"(?=[\w/-]*{START})((?:{SUFFIX.pattern}|(?!{START})[\w/-])+)"(?![^,\n])')
+PEER = re.compile(r"(?<=@)[\w-]+(?=/)")  # the network of a peer in an ACL's rule
 GUEST = re.compile(r"[\w-]+(?=\.lxd\b)")
 DEFAULT_IN_URL = re.compile(rf"\?project=default{SUFFIX.pattern}(&|\\u0026)?", re.DOTALL)
+DEFAULT_IN_TEXT = re.compile(rf" (?:in project |--project )(?:default{SUFFIX.pattern}|'default{SUFFIX.pattern}')")
 
 COLLECTIONS = {"instances": "instance", "containers": "instance", "virtual-machines": "instance",
                "container": "instance", "virtual-machine": "instance", "snapshots": "snapshot", "backups": "backup",
                "profiles": "profile", "projects": "project", "storage-pools": "pool", "custom": "volume",
                "networks": "network", "network-acls": "acl", "members": "member", "groups": "group", "aliases": "alias"}
+OTHER_COLLECTIONS = {"volumes": "volume", "images": "image", "import": "backed-up", "recover": "backed-up",
+                     "identities": "identity", "identity-provider-groups": "identity"}
 FIELDS = {"project": "project", "projects": "project", "target_project": "project", "profiles": "profile",
           "pool": "pool", "restore": "snapshot", "groups": "group", "members": "member", "server_name": "member",
           "target": "target", "instance": "instance", "target_instance": "instance", "target_address": "instance",
           "alias": "alias", "restricted.cluster.groups": "group", "storage.backups_volume": "pool/volume",
-          "storage.images_volume": "pool/volume"}
+          "storage.images_volume": "pool/volume", "key": "key", "snapshot": "snapshot",
+          "target_network": "network", "auth_groups": "auth-group"}
 WITHOUT_PROJECT = re.compile(r"/1\.0(/(audit|auth|certificates|cluster|metrics|projects|warnings)\b.*)?|/(?!1\.0/).*")
 
 PLACEHOLDERS = {"instance": "instance/snapshot", "volume": "volume/snapshot", "image": "alias", "ACL": "acl",
@@ -46,11 +54,12 @@ PLACEHOLDERS = {"instance": "instance/snapshot", "volume": "volume/snapshot", "i
 NEW_NAMES = {"snapshot": "snapshot", "cluster group": "group", "cluster": "member", "image alias": "alias",
              "profile": "profile", "network acl": "acl", "network create": "network", "network rename": "network",
              "storage volume": "volume/snapshot", "storage": "pool", "project": "project", "auth group": "auth-group",
-             "backup": "instance", **dict.fromkeys(("launch", "init", "rename", "move", "copy", "import"),
-                                                   "instance/snapshot")}
+             "backup target": "", "backup": "backed-up",
+             **dict.fromkeys(("launch", "init", "rename", "move", "copy", "import"), "instance/snapshot")}
 FLAGS = {"--project": "project", "--target-project": "project", "--projects": "project", "--target": "target",
          "--destination-target": "target", "--member": "member", "-p": "profile", "--profile": "profile", "-s": "pool",
-         "--storage": "pool", "-n": "network", "--network": "network", "--volume": "volume"}
+         "--storage": "pool", "-n": "network", "--network": "network", "--volume": "volume",
+         "--snapshot": "snapshot"}
 COMMANDS_WITHOUT_PROJECT = re.compile(r"(admin|audit|auth|cluster|config trust|project|query|remote|rpc|warning)\b")
 
 
@@ -71,15 +80,18 @@ def usages():
 
 def restore(text):
     """Removes the suffixes, however they are quoted or escaped."""
+    text = re.sub(f"{START}--0z*{END}".lower(), "", text)  # dnsmasq reports host names in lower case
     if START not in text:
         return text
+    text = DEFAULT_IN_TEXT.sub("", text)
     return SUFFIX.sub("", DEFAULT_IN_URL.sub(lambda found: "?" if found.group(1) else "", text))
 
 
 class Names:
     def __init__(self):
         self.created = {}  # the kinds of ONLY_IF_CREATED, by name
-        self.suffixes = set()
+        self.suffixes = set()  # their beginnings
+        self.projects = {}  # what hosts put before the names of instances and volumes, and its short form
         self.default_project = None  # the project that stands in for "default", once it exists
 
     def name(self, kind, text, new=False):
@@ -88,6 +100,10 @@ class Names:
             return text
         if "," in text:
             return ",".join(self.name(kind, item, new) for item in text.split(","))
+        if kind == "backed-up":  # the key of a backup, an instance or a volume
+            kind = "key" if text.count("/") > 2 else "pool/volume" if "/" in text else "instance"
+        if kind == "key":
+            return self.backup_key(text)
         if kind == "target":
             return "@" + self.name("group", text[1:]) if text.startswith("@") else self.name("member", text)
         if "/" in kind:
@@ -99,6 +115,8 @@ class Names:
             return self.default_project or text
         if kind not in KINDS or not PLAIN.fullmatch(text) or UNCHANGED.fullmatch(text):
             return text
+        if kind in ("instance", "volume") and (lost := re.fullmatch(f"(.+)({LOST})", text)):
+            return self.name(kind, lost[1]).encode()[:KINDS[kind][0] - len(lost[2])].decode(errors="ignore") + lost[2]
         if kind in ONLY_IF_CREATED and new:
             self.created[text] = kind
         return text if kind in ONLY_IF_CREATED and self.created.get(text) != kind else self.lengthen(kind, text)
@@ -110,13 +128,39 @@ class Names:
             return text
         padding = "ü" * (left // 2) + "z" * (left % 2) if "ü" in characters else "z" * left
         suffix = START + characters + padding + END
-        self.suffixes.add(suffix)
+        self.suffixes.add(START + characters)
+        if kind == "project":
+            self.projects[f"p_{hashlib.sha256((text + suffix).encode()).hexdigest()[:32]}_"] = f"{text}_"
         return text + suffix
+
+    def backup_key(self, key):
+        def translate(found):
+            kinds = ("project", "instance") if found.group(1) == "instance" else ("project", "pool", "volume")
+            names = [self.name(*pair) for pair in zip(kinds, found.group(2).split("/"))]
+            escaped = [urllib.parse.quote(name, safe="") for name in names]
+            return "/".join([found.group(1), *(re.sub("%(..)", lambda byte: "~" + byte.group(1).lower(), name)
+                                               for name in escaped), ""])
+        return BACKUP_KEY.sub(translate, key)
 
     def text(self, value):
         """A value of unknown type, which may mention members, or list networks or ACLs."""
         items = [self.name(self.created.get(item, "").replace("alias", ""), item) for item in value.split(",")]
-        return MEMBER.sub(lambda found: self.name("member", found.group()), ",".join(items))
+        value = PEER.sub(lambda found: self.name("network", found.group()), ",".join(items))
+        return MEMBER.sub(lambda found: self.name("member", found.group()), value)
+
+    # ---- hosts ----
+
+    def from_host(self, text):
+        return restore(re.sub(r"p_[0-9a-f]{32}_", lambda found: self.projects.get(found[0], found[0]), text))
+
+    def for_host(self, word):
+        """An argument of a host's program, which may mention networks and the DNS names of instances."""
+        word = re.sub(r"(?<![a-z\d-])[a-z][a-z\d-]*", lambda found: self.name("network", found[0]), word)
+        return self.document(word, "", "command")
+
+    def sql(self, query):
+        return re.sub(r"([\w.]*\bname) = '([\w-]+)'", rf"(\1 = '\2' OR \1 GLOB '\2{START}*')", query) \
+            if query.startswith("SELECT") else query
 
     # ---- the API ----
 
@@ -131,17 +175,18 @@ class Names:
             else:
                 expected = "auth-group" if segments[index - 1:index + 1] == ["auth", "groups"] else \
                     COLLECTIONS.get(segment, "")
-                kind = expected or ("volume" if segment == "volumes" else "image" if segment == "images" else "")
+                kind = expected or OTHER_COLLECTIONS.get(segment, kind if kind == "identity" else "")
         pairs = [pair.partition("=") for pair in query.split("&") if pair]
         if self.default_project and not WITHOUT_PROJECT.fullmatch(route) and "project" not in query:
-            pairs.append(("project", "=", "default"))
+            # The events of the server belong to no project.
+            pairs.append(("all-projects", "=", "true") if route == "/1.0/events" else ("project", "=", "default"))
         query = "&".join(key + sign + urllib.parse.quote(self.name(FIELDS[key], urllib.parse.unquote(value)))
                          if key in FIELDS else key + sign + value for key, sign, value in pairs)
         return "/".join(segments) + ("?" + query if query else ""), kind
 
     def document(self, value, kind="", key=""):
         """A request's body, or a part of it that has this key. `kind` is that of the object that it describes."""
-        if isinstance(value, list):
+        if isinstance(value, (list, tuple)):
             return [self.document(item, "alias" if key == "aliases" else "", key) for item in value]
         if isinstance(value, dict) and key == "devices":
             return {self.name("device", name): self.document(device, "volume" if isinstance(device, dict) and
@@ -150,12 +195,26 @@ class Names:
         if isinstance(value, dict):
             if key == "source":
                 return self._source(value, kind)
+            if kind == "backed-up" and "/volume/" in value.get("key", ""):
+                kind = "volume"
+            if kind == "identity" and "groups" in value:
+                return value | {"groups": self.document(value["groups"], "", "auth_groups")}
+            if key == "target":  # of a backup
+                return value
             return {field: self.document(item, kind if field in ("name", "source") else "", field)
                     if key != "device" or field != "name" else item for field, item in value.items()}
         if not isinstance(value, str) or key == "description" or key.startswith("user."):
             return value
+        if key == "name" and not kind and not MEMBER.fullmatch(value):  # of a zone, a peer or a backend
+            return value
+        if key == "url" and value.startswith("/1.0/projects/"):
+            return self.path(value)[0]
+        if key == "query":
+            return self.sql(value)
         if key == "command":
-            return GUEST.sub(lambda found: self.name("instance", found.group()), value)
+            return GUEST.sub(lambda found: self.name("instance", found.group().lower()), value)
+        if key == "source" and kind == "backed-up":
+            return self.name(kind, value)
         if key in ("name", "source") and kind:
             return self.name(kind, value, new=True) if key == "name" else self.name(f"{kind}/path", value)
         return self.name(FIELDS[key], value) if key in FIELDS else self.text(value)
@@ -188,6 +247,8 @@ class Names:
         end = words.index("--") if "--" in words else len(words)
         leading = [word for index, word in enumerate(words[:end])
                    if not word.startswith("-") and words[index - 1] != "--project"]
+        if leading[:1] == ["create"]:  # Incus's name
+            return self.command(["init" if word == "create" else word for word in words])
         command = next((name for count in (4, 3, 2, 1) if (name := " ".join(leading[:count])) in usages()), None)
         if command is None:
             return words, ""
@@ -226,6 +287,9 @@ class Names:
         if flag == "--volume":
             volume, sign, path = value.partition(":")
             return self.name("pool/volume" if "/" in volume else "volume", volume) + sign + path
+        if flag in ("-d", "--device") and command != "query":
+            device, *options = value.split(",")
+            return ",".join([self.name("device", device), *self._settings(options, "device")])
         if flag in ("-c", "--config") and "=" in value:
             return self._settings([value], "config")[0]
         return self.name(FLAGS[flag], value) if flag in FLAGS and command != "logs" else value
@@ -249,10 +313,16 @@ class Names:
         for word, placeholder in zip(self._settings(words, "device" if " device " in command else "config"),
                                      placeholders):
             names = re.findall(r"<([^>]*)>", placeholder.partition("[,")[0])
-            kinds = [kind if name == "name" else PLACEHOLDERS.get(name, "") for name in names]
+            own = ("name", "new-name", "backup") if kind == "backed-up" else ("name",)
+            if command == "backup import" and translated and "/volume/" in translated[-1]:
+                kind = "volume"
+            kinds = [kind if name in own else PLACEHOLDERS.get(name, "") for name in names]
+            if placeholder.startswith("[<project>/]") and "/" not in word:
+                kinds = kinds[1:]
             if len(kinds) > 1:
                 kinds = [one.partition("/")[0] for one in kinds]
             remote, sign, rest = word.partition(":") if re.match(r"[\w-]+:", word) else ("", "", word)
             new = names == ["name"] or command == "image alias create"
-            translated.append(remote + sign + self.name("/".join(kinds), rest, new))
+            of_image_server = kinds == ["alias"] and remote not in ("", "local")
+            translated.append(word if of_image_server else remote + sign + self.name("/".join(kinds), rest, new))
         return translated + words[len(translated):]

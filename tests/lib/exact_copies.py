@@ -89,7 +89,7 @@ class Subject:
                 JOIN nodes n ON n.id = r.node_id LEFT JOIN {snapshots} s ON s.id = r.snapshot_id
                 WHERE n.name = '{member.name}' AND coalesce(s.name, '') = '{snapshot}'""".strip())
             folder = "snapshots" if snapshot else kind
-            found.append(f"{member.dir}/storage-pools/{pool}/{folder}/{volume}/rootfs/{path}")
+            found.append(harness.on_host(f"{member.dir}/storage-pools/{pool}/{folder}/{volume}/rootfs/{path}"))
         return found
 
     def check_replica(self, wanted: State, member: Member, snapshot: str = "") -> None:

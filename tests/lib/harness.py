@@ -10,6 +10,7 @@ import fcntl
 import http.client
 import json
 import os
+import pathlib
 import re
 import shutil
 import signal
@@ -66,6 +67,24 @@ def program(name):
 def on_host(path):
     """A path in a state directory that contains names of objects, as it is in this world."""
     return worlds.CURRENT.path(path)
+
+
+class HostPath(pathlib.PosixPath):
+    """A directory whose entries contain names of objects. The operator / finds them as on_host() does."""
+
+    def __truediv__(self, name):
+        return HostPath(on_host(os.path.join(self, name)))
+
+
+def in_world(*command):
+    """A client's command as it is in this world, for scenarios that start the process themselves."""
+    return worlds.CURRENT.command(list(command), None)[0]
+
+
+def request_in_world(head):
+    """The same for the bytes of an HTTP request."""
+    method, path, rest = head.split(b" ", 2)
+    return b" ".join([method, worlds.CURRENT.request(method.decode(), path.decode(), None)[1].encode(), rest])
 
 
 def volumes_in(folder):
@@ -293,7 +312,7 @@ class Member:
                 with open(path, encoding="utf-8", errors="replace") as file:
                     tail = file.readlines()[-lines:]
                 text += f"--- {os.path.basename(path)}\n" + "".join(tail)
-        return text
+        return worlds.CURRENT.host_text(text)
 
     def log_defects(self):
         """Lines of the logs that fail a test whatever else happened."""
@@ -378,7 +397,7 @@ class Member:
         """A join token for `name` made by this member, as a client builds it from the operation."""
         import base64
         data = self.rest.post("/1.0/cluster/members", {"server_name": name}, wait=False)["metadata"]
-        text = {"server_name": worlds.CURRENT.member_name(data["serverName"]), "fingerprint": data["fingerprint"], "addresses": data["addresses"],
+        text = {"server_name": worlds.CURRENT.name("member", data["serverName"]), "fingerprint": data["fingerprint"], "addresses": data["addresses"],
                 "secret": data["secret"], "expires_at": data["expiresAt"]}
         return base64.b64encode(json.dumps(text).encode()).decode()
 
@@ -428,7 +447,7 @@ class Cluster:
         return self.members[0 if self.single else number - 1]
 
     def __iter__(self):
-        return iter(self.members * (self.size if self.single else 1))
+        return iter(self.members * (max(self.size, 1) if self.single else 1))
 
     def add(self, split=False, start=True):
         index = len(self.members) + 1

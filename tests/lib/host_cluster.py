@@ -4,7 +4,8 @@ import os
 import subprocess
 
 import crashes
-from harness import execute, needs_covey
+import worlds
+from harness import execute, needs_covey, on_host
 from namespaces import NetworkCluster, NetworkMember
 
 LEASE = "udhcpc -i eth0 -n -q -f -s /usr/share/udhcpc/default.script"
@@ -37,7 +38,8 @@ class HostMember(NetworkMember):
         return self.start()
 
     def shell(self, *command):
-        return subprocess.run([*self.inside, *command], check=True, capture_output=True, text=True).stdout
+        command = [*self.inside, *worlds.CURRENT.host_command(command)]
+        return worlds.CURRENT.host_text(subprocess.run(command, check=True, capture_output=True, text=True).stdout)
 
     def interfaces(self):
         return {one["ifname"] for one in json.loads(self.shell("ip", "-j", "link"))}
@@ -51,10 +53,11 @@ class HostMember(NetworkMember):
 
     def dns(self, network):
         """Pid of the running DHCP server of a network, None without."""
+        directory = on_host(f"{self.dir}/networks/{network}")
         for pid in os.listdir("/proc"):
             try:
                 with open(f"/proc/{pid}/cmdline", "rb") as file:
-                    if f"--pid-file={self.dir}/networks/{network}/dnsmasq.pid\0".encode() in file.read():
+                    if f"--pid-file={directory}/dnsmasq.pid\0".encode() in file.read():
                         return int(pid)
             except OSError:
                 pass

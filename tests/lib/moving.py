@@ -67,11 +67,11 @@ class Mover:
         return next(one for one in self.cluster if one.name == location)
 
     def root(self, member: Member) -> str:
-        return f"{member.dir}/storage-pools/{self.pool}/containers/{self.name}/rootfs"
+        return harness.on_host(f"{member.dir}/storage-pools/{self.pool}/containers/{self.name}/rootfs")
 
     def data(self, member: Member) -> str:
         """The files of the pool's only custom volume on that member."""
-        found, = (path for path in glob.glob(f"{member.dir}/storage-pools/{self.pool}/custom/*")
+        found, = (path for path in glob.glob(harness.on_host(f"{member.dir}/storage-pools/{self.pool}") + "/custom/*")
                   if not os.path.islink(path))
         return f"{found}/rootfs"
 

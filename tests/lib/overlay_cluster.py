@@ -7,6 +7,7 @@ import struct
 import subprocess
 import types
 
+import worlds
 from harness import wait_until
 from host_cluster import HostCluster, pid_of
 from namespaces import NETWORK, inside
@@ -37,10 +38,11 @@ class Place:
             return socket.socket(family, kind, protocol)
 
     def run(self, *command):
+        command = worlds.CURRENT.host_command(command)
         result = subprocess.run(["nsenter", f"--net=/run/netns/{self.namespace}", *command], text=True, check=False,
                                 stdout=subprocess.PIPE, stderr=subprocess.STDOUT, timeout=SECONDS)
         assert result.returncode == 0, (command, result.stdout)
-        return result.stdout
+        return worlds.CURRENT.host_text(result.stdout)
 
     def link(self, name):
         return json.loads(self.run("ip", "-j", "addr", "show", "dev", name))[0]
@@ -79,6 +81,7 @@ class Place:
 
     def resolve(self, name, ipv6=False):
         """The addresses in the gateway's first answer. Like any resolver, it repeats a query that gets none."""
+        name, = worlds.CURRENT.host_command([name])
         labels = b"".join(bytes([len(label)]) + label.encode() for label in name.split(".")) + b"\0"
         query = struct.pack("!6H", 1, 0x0100, 1, 0, 0, 0) + labels + struct.pack("!2H", 28 if ipv6 else 1, 1)
         gateway = self.gateway()

@@ -272,7 +272,7 @@ class OvnCluster(HostCluster):
                  f"addr add {OUTSIDE}/24 dev outside", f"addr add {OUTSIDE6}/64 dev outside nodad",
                  f"route add {ROUTES} dev outside", f"route add {ROUTES6} dev outside")
         self.central = Central(northd=True, launcher=("nsenter", f"--net=/run/netns/{self.switch}", "--"))
-        for member in self:
+        for member in self.members:
             self.connect(member)
             if member.index not in without:
                 self.install(member)

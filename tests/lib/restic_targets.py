@@ -28,8 +28,9 @@ def configure(member: Member, **keys: str) -> None:
 
 def repository(top: pathlib.Path | None = None, project: str = "default") -> pathlib.Path:
     """The only cluster's repository in the target's directory, or in the directory of a bucket."""
-    config, = (top or pathlib.Path(harness.CURRENT.dir, "backups")).glob(f"restic/*/{project}/config")
-    return config.parent
+    clusters = (top or pathlib.Path(harness.CURRENT.dir, "backups")).glob("restic/*")
+    found, = [path for one in clusters if ((path := harness.HostPath(one) / project) / "config").exists()]
+    return found
 
 
 def files_in(directory: pathlib.Path) -> list[pathlib.Path]:

@@ -5,6 +5,7 @@ import pathlib
 import subprocess
 
 import harness
+import worlds
 from harness import Skip, needs_covey, wait_until
 from self_signed import self_signed
 
@@ -22,7 +23,7 @@ class S3Server:
             raise Skip(f"{RCLONE} is missing; see deploy/deps")
         self.address, self.launcher = f"{address}:{port}", launcher
         self.url = f"{'https' if tls else 'http'}://{self.address}"
-        self.root = pathlib.Path(harness.CURRENT.dir, f"s3-{port}")
+        self.root = harness.HostPath(harness.CURRENT.dir, f"s3-{port}")
         self.bucket = self.root / BUCKET
         self.bucket.mkdir(parents=True)
         self.certificate = self_signed(f"s3-{port}", address) if tls else None
@@ -54,6 +55,7 @@ class S3Server:
 
     def put(self, name, content):
         """Replaces an object. The server would not notice a change of its file."""
+        name = (self.bucket / name).relative_to(self.bucket)
         subprocess.run([*self.launcher, "curl", "--fail", "-s", "--cacert", f"{self.certificate}.crt", "-X", "PUT",
                         "--aws-sigv4", "aws:amz:us-east-1:s3", "--user", f"{ACCESS_KEY}:{SECRET_KEY}", "-H",
                         f"x-amz-content-sha256: {hashlib.sha256(content).hexdigest()}", "-H", "Content-Type: a/b",
@@ -63,4 +65,4 @@ class S3Server:
         """The names that contain `part`, in order."""
         names = (os.path.relpath(os.path.join(directory, name), self.bucket)
                  for directory, _, files in os.walk(self.bucket) for name in files)
-        return sorted(name for name in names if part in name)
+        return sorted(name for name in map(worlds.CURRENT.output, names) if part in name)

@@ -30,12 +30,20 @@ class World:
     def preseed(self, document):
         return document
 
-    def member_name(self, name):
-        """The name by which the daemons know a member."""
+    def name(self, kind, name):
+        """The name by which the daemons know an object, such as a "member" or an "instance"."""
         return name
 
     def path(self, path):
         return path
+
+    def host_command(self, words):
+        """Returns the command to run on a member's host, for programs other than covey's clients."""
+        return words
+
+    def host_text(self, text):
+        """Returns a log, or the output of such a command, as the scenario expects it."""
+        return text
 
     def bootstrapped(self, client):
         """Called when a server has been initialized."""
@@ -122,6 +130,8 @@ class AwkwardNames(World):
                       if os.path.basename(word) in ("covey", "lxc", "incus")), None)
         if start is None:
             return words, stdin
+        if "--destination-target" in words:  # lxc 5.0 does not escape the volume's name in this request.
+            words[start - 1] = os.path.join(os.environ["COVEY_PREFIX"], "bin", "covey")
         arguments, kind = self.names.command(words[start:])
         if stdin and {"edit", "create", "init", "launch"} & set(arguments) and not {"admin", "--"} & set(arguments):
             import yaml
@@ -135,19 +145,26 @@ class AwkwardNames(World):
         return {key: [self.names.document(item, kinds[key]) for item in value] if key in kinds
                 else self.names.document(value) for key, value in document.items()}
 
-    def member_name(self, name):
-        return self.names.name("member", name)
+    def name(self, kind, name):
+        return self.names.name(kind, name)
 
     def path(self, path):
         if os.path.lexists(path):
             return path
         parent, name = self.path(os.path.dirname(path)), os.path.basename(path)
         entries = os.listdir(parent) if os.path.isdir(parent) else []
-        # Hosts put the project, or a digest of its name, before the names of instances.
-        short = {re.sub(r"^p_[0-9a-f]{32}_", "", awkward_names.restore(entry)): entry for entry in entries}
+        short = {self.names.from_host(entry): entry for entry in entries}
         return os.path.join(parent, short.get(name) or short.get(f"default_{name}") or name)
 
+    def host_command(self, words):
+        return [self.names.for_host(str(word)) for word in words]
+
+    def host_text(self, text):
+        return self.names.from_host(text).replace(" default_", " ")
+
     def bootstrapped(self, client):
+        if os.environ.get("COVEY_DEFAULT_PROJECT"):
+            return
         project = self.names.lengthen("project", "default")
         shared = dict.fromkeys(("features.images", "features.profiles", "features.networks"), "false")
         client.post("/1.0/projects", {"name": project, "config": shared})

@@ -63,7 +63,7 @@ def act_as_tenant(cluster):
     with socket.socket(socket.AF_UNIX) as sftp:
         sftp.connect(os.path.join(entry.dir, "unix.socket"))
         request = f"GET {url % '/sftp'} HTTP/1.1\r\nHost: x\r\nConnection: Upgrade\r\nUpgrade: sftp\r\n\r\n"
-        sftp.sendall(request.encode())
+        sftp.sendall(harness.request_in_world(request.encode()))
         assert b" 101 " in sftp.recv(4096)
     alice.put(url % "/state", {"action": "stop", "force": True})
     return entry, holder
@@ -132,7 +132,8 @@ def audit_records_requests():
     assert not select(own, method="Instances/GetInstance")
 
     everything = records(entry, "--since", "1h")
-    only(everything, method="Server/UpdateServer", location=holder.name, identity="root", protocol="unix")
+    only(everything, method="Server/UpdateServer", location=holder.name, identity="root", protocol="unix",
+         keys=["core.trust_password", "audit.journal"])
     only(everything, method="Admin/SqlGlobal")
     only(everything, method="Instances/ServeInstanceFiles", result="opened", project="shop")
     assert {one["project"] for one in records(entry, "--project", "shop")} == {"shop"}

@@ -108,8 +108,8 @@ def check_removal(rest):
     rest.post("/1.0/network-zones/a/records", {"name": "a"})
     for path in ("", "/projects/t", "/profiles/default", "/instances/c", "/networks/br0", "/network-acls/a",
                  "/network-zones/a", "/storage-pools/default", "/storage-pools/default/volumes/custom/a",
-                 "/networks/br0/forwards/192.0.2.1", "/network-zones/a/records/a", "/cluster/members/node1",
-                 "/storage-pools/default/volumes/container/c"):
+                 "/networks/br0/forwards/192.0.2.1", "/network-zones/a/records/a",
+                 "/storage-pools/default/volumes/container/c", *([] if Cluster.single else ["/cluster/members/node1"])):
         for value in ("set", ""):
             rest.patch(f"/1.0{path}", config("user.note", value))
             assert rest.get(f"/1.0{path}")["config"].get("user.note") == (value or None), path

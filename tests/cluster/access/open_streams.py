@@ -6,6 +6,7 @@ import struct
 import subprocess
 import types
 
+import worlds
 from harness import Cluster, certificate_body, client_certificate, main, needs_covey, program, refused, test, wait_until
 from rest import CLOSE, Client, RestError
 
@@ -59,7 +60,7 @@ def log_in(member, base):
 def begin(client, method, path, headers=None, body=None):
     """Sends a request, and returns its socket without reading the response."""
     connection = client.connect(SECONDS)
-    connection.request(method, path, body, headers or {})
+    connection.request(*worlds.CURRENT.request(method, path, body), headers or {})
     return connection.sock
 
 

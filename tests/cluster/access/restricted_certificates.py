@@ -49,7 +49,7 @@ def many_projects(cluster):
     for name in names:
         cluster[1].rest.post("/1.0/projects", {"name": name})
     base = trust(cluster[1], client_certificate("many"), "client", names)
-    for member in cluster:
+    for member in cluster.members:
         client = member.tls(cert=base)
         assert len(client.get("/1.0/projects")) == MANY_PROJECTS
         client.post(f"/1.0/profiles?project={names[-1]}", {"name": member.name})
@@ -84,8 +84,9 @@ def restricted_certificates():
     first.rest.post("/1.0/projects", {"name": "tenant", "config": shared})
     metrics(cluster, first, second)
     many_projects(cluster)
-    placement(second)
-    failed_join(cluster, first)
+    if not cluster.single:
+        placement(second)
+        failed_join(cluster, first)
 
 
 main()

@@ -103,7 +103,8 @@ def check_secrets_of_operations(cluster, viewers, operator):
     waiting = actor.post("/1.0/instances/c/exec?project=team", command | {"wait-for-websocket": True}, wait=False)
     running = actor.post("/1.0/instances/c/exec?project=team", command, wait=False)
     migration = actor.post("/1.0/storage-pools/default/volumes/custom/v?project=team", {"migration": True}, wait=False)
-    join = admin.post("/1.0/cluster/members", {"server_name": "later"}, wait=False)
+    join = admin.post(*(("/1.0/certificates", {"name": "later", "type": "client", "token": True}) if cluster.single
+                        else ("/1.0/cluster/members", {"server_name": "later"})), wait=False)
     secrets = ["password1", "password2", *waiting["metadata"]["fds"].values(), *migration["metadata"].values(),
                join["metadata"]["secret"]]
     assert waiting["requestor"]["username"] == operator.fingerprint and waiting["requestor"]["protocol"] == "tls"
@@ -155,7 +156,8 @@ def check_host_network(cluster, auditor, operator):
     peer = {"bgp.peers.top.address": "127.0.0.9", "bgp.peers.top.asn": "65001", key: "password6"}
     admin.post("/1.0/networks", {"name": "up", "type": "physical", "config": peer})
     for member in cluster:
-        assert auditor.client(member).get("/1.0/networks/up")["config"] == peer | {key: "true"}
+        own = {"parent": "lo"} if cluster.single else {}
+        assert auditor.client(member).get("/1.0/networks/up")["config"] == peer | own | {key: "true"}
         assert "password6" not in str(auditor.client(member).get("/1.0/networks?recursion=1"))
         refused(403, "the role admin of the server", operator.client(member).delete, "/1.0/networks/up?project=team")
     admin.delete("/1.0/networks/up")

@@ -4,6 +4,7 @@ import json
 import pathlib
 import urllib.parse
 
+from background import wait_for_background
 from harness import Cluster, Member, client_certificate, main, needs_covey, refused, test
 
 SPELLINGS = {
@@ -157,7 +158,12 @@ def typed_names() -> None:
     member.kill()
     member.start()
     assert covey("list -c ns -f csv") == "c1,RUNNING\n" and covey("exec c1 hostname") == "c1\n"
-    covey("delete c1 --force")
+    covey("stop c1 --force")
+    wait_for_background(member)
+    member.admin("sql", "global", "DELETE FROM instances")
+    member.admin("recover", stdin="yes\nyes\n")
+    assert covey("list -c nS -f csv") == "c1,1\n"
+    covey("delete c1")
     member.covey("project", "delete", project, "--force", stdin="yes\n")
     member.covey("network", "delete", "br0")
 

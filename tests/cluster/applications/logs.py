@@ -47,6 +47,8 @@ def application_log_follows():
         try:
             expect(1)
             member.covey("move", "a", "--stateless", "--target", cluster[2].name)
+            if cluster.single:
+                member.covey("restart", "a")
             expect(2)
             cluster[2].restart()
             cluster.wait_online()

@@ -10,7 +10,7 @@ import subprocess
 import tarfile
 
 import harness
-from harness import Cluster, main, refused, test
+from harness import Cluster, main, on_host, refused, test
 from image_server import ImageServer
 from oci_images import ARCHITECTURE, base_layer, directory, entry, layer, link, shell
 from oci_registry import DOCKER, Front, Registry, digest
@@ -78,7 +78,7 @@ def check_formats(member, registry):
     assert "security.capability" in expected["ping"][4] and "opaque/old" not in expected
     for tag in ("gzip", "index", "list"):
         member.covey("init", f"plain:demo/tree:{tag}", tag)
-        found = describe_tree(f"{member.dir}/storage-pools/default/containers/{tag}/rootfs")
+        found = describe_tree(on_host(f"{member.dir}/storage-pools/default/containers/{tag}/rootfs"))
         assert found == expected, (tag, [(name, found.get(name), expected.get(name)) for name in found | expected
                                          if found.get(name) != expected.get(name)])
     fails(member, "not available for Linux on", "init", "plain:demo/tree:foreign", "bad")

@@ -141,12 +141,13 @@ def check_restart_loop(member, registry):
 def check_log(member):
     """The follower sees a restart and rotations."""
     path = os.path.join(harness.CURRENT.dir, "followed")
+    command = harness.in_world(program("covey"), "console", "flaky", "--follow")
 
     def followed():
         with open(path, encoding="ascii", newline="") as file:
             return file.read().replace("\r", "")
-    with open(path, "wb") as out, subprocess.Popen([program("covey"), "console", "flaky", "--follow"], stdout=out,
-                                                   stderr=out, env=member.environment()) as follower:
+    with open(path, "wb") as out, subprocess.Popen(command, stdout=out, stderr=out,
+                                                   env=member.environment()) as follower:
         try:
             wait_until(lambda: "stays" in followed(), SECONDS, "the earlier output")
             member.covey("config", "set", "flaky", f"oci.cmd='echo again; {IDLE}'")

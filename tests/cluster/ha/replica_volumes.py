@@ -33,8 +33,7 @@ def streams(member):
 
 def on_disk(member, folder, pool="fast"):
     """Without unfinished volumes, and those that are being removed."""
-    path = f"{member.dir}/storage-pools/{pool}/{folder}"
-    return [name for name in volumes_in(path) if name[0] != "."] if os.path.isdir(path) else []
+    return [name for name in volumes_in(f"{member.dir}/storage-pools/{pool}/{folder}") if name[0] != "."]
 
 
 def disk_usage(member):

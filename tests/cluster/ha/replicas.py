@@ -4,6 +4,7 @@ import threading
 import time
 
 import leftovers
+import worlds
 from background import speed_up
 from harness import execute, main, refused, test, volumes_in, wait_until
 from namespaces import NetworkCluster
@@ -16,7 +17,7 @@ class Watch:
     """Continuously watches the instance's processes on all members, which share this machine."""
 
     def __init__(self, cluster, name):
-        self.titles = {f"[lxc monitor] {member.dir}/containers {name}".encode(): member.name for member in cluster}
+        self.titles = {f"[lxc monitor] {member.dir}/containers {name}": member.name for member in cluster}
         self.looks, self.places, self.end, self.others = 0, [], False, {}
         self.thread = threading.Thread(target=self._run, daemon=True)
         self.thread.start()
@@ -24,8 +25,8 @@ class Watch:
     def _monitored(self, pid):
         """The member that owns this monitor process. A monitor gets its name shortly after it starts."""
         if self.others.get(pid, 0) < NAME_LOOKS:
-            with open(f"/proc/{pid}/cmdline", "rb") as file:
-                member = self.titles.get(file.read().split(b"\0")[0])
+            with open(f"/proc/{pid}/cmdline", encoding="utf-8", errors="replace") as file:
+                member = self.titles.get(worlds.CURRENT.host_text(file.read().split("\0")[0]))
             if member:
                 return member
             self.others[pid] = self.others.get(pid, 0) + 1

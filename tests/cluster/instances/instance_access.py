@@ -9,7 +9,7 @@ import struct
 import subprocess
 import time
 
-from harness import Cluster, execute, main, program, refused, test, wait_until
+from harness import Cluster, execute, in_world, main, program, refused, request_in_world, test, wait_until
 from rest import Console, RestError
 
 URL = "/1.0/instances/c1/files?path="
@@ -148,7 +148,7 @@ def check_console(cluster):
 def attach(member, command, environment):
     """A client in a terminal reads the console, types, and detaches with <ctrl>+a q."""
     ours, theirs = pty.openpty()
-    with subprocess.Popen([*command, "console", "c1"], stdin=theirs, stdout=theirs, stderr=theirs,
+    with subprocess.Popen(in_world(*command, "console", "c1"), stdin=theirs, stdout=theirs, stderr=theirs,
                           env={**member.environment(), **environment}) as client:
         os.close(theirs)
         seen = b""
@@ -193,7 +193,7 @@ def sftp_answers(member, data, end):
     with socket.socket(socket.AF_UNIX) as stream:
         stream.settimeout(10)
         stream.connect(f"{member.dir}/unix.socket")
-        stream.sendall(upgrade.encode())
+        stream.sendall(request_in_world(upgrade.encode()))
         head = stream.recv(4096)
         assert head.startswith(b"HTTP/1.1 101 ") and head.endswith(b"\r\n\r\n"), head
         stream.sendall(data)
@@ -230,7 +230,7 @@ def check_sftp(member, root):
     with open(local, "wb") as file:
         file.write(os.urandom(5 << 20))
     shell(member, "mkdir -p /root/s; echo text > /root/s/file; ln -sf / /root/s/top")
-    with subprocess.Popen(["lxc", "file", "mount", "c1", f"--listen=127.0.0.1:{port}", "--no-auth"],
+    with subprocess.Popen(in_world("lxc", "file", "mount", "c1", f"--listen=127.0.0.1:{port}", "--no-auth"),
                           env={**member.environment(), "LXD_CONF": conf}) as listener:
         try:
             wait_until(lambda: socket.create_connection(("127.0.0.1", port), 1).close() is None, 20, "the listener")
@@ -256,7 +256,8 @@ def check_mount(member):
     """`covey file mount` of a stopped container. Starting the container ends the mount."""
     folder = os.path.join(member.test.dir, "mounted")
     os.mkdir(folder)
-    with subprocess.Popen([program("covey"), "file", "mount", "c1/root", folder], env=member.environment()) as client:
+    with subprocess.Popen(in_world(program("covey"), "file", "mount", "c1/root", folder),
+                          env=member.environment()) as client:
         try:
             wait_until(lambda: os.path.ismount(folder), 20, "the mount")
             with open(f"{folder}/by-mount", "w", encoding="utf-8") as file:

@@ -211,12 +211,13 @@ def power_state():
     share = make_share(host)
     check_busy_requests(leader, share)
     check_resumed_starts(leader, share)
-    check_absent_member(leader, host)
-    launch(host, "last", share, LAST)
-    check_interrupted_stops(leader, host, share)
-    check_slow_shutdown(leader, host, share)
-    check_evacuation(leader, host)
-    check_boot(leader, host)
+    if not cluster.single:
+        check_absent_member(leader, host)
+        launch(host, "last", share, LAST)
+        check_interrupted_stops(leader, host, share)
+        check_slow_shutdown(leader, host, share)
+        check_evacuation(leader, host)
+        check_boot(leader, host)
     check_ephemeral_stop(leader, share)
 
 

@@ -96,7 +96,7 @@ def check_bridge(cluster, router):
     cluster[1].lxc("network", "forward", "create", "br0", "198.51.100.3", "--target", "node3")
     rest.patch(BRIDGE, {"config": {"ipv4.nat.address": "198.51.100.9"}})
     shared = (f"{LISTEN}/32", f"{LISTEN6}/128", "198.51.100.9/32")
-    router.expect_all(cluster.members[:2], on_bridge(*shared))
+    router.expect_all(cluster.members[:-1], on_bridge(*shared))
     router.expect_all([cluster[3]], on_bridge(*shared, "198.51.100.3/32"))
     plan = cluster[3].rest.get("/internal/testing/bgp")
     assert plan["peers"] == [{"address": OUTSIDE, "asn": ROUTER_ASN, "holdtime": 180}], plan
@@ -114,7 +114,7 @@ def check_bridge(cluster, router):
     listeners = {line.split()[3] for line in cluster[1].shell("ss", "-Htln", "sport", "179").splitlines()}
     assert listeners == {f"{cluster[1].host}:179", f"[{own6(cluster[1])}]:179"}, listeners
     rest.patch(BRIDGE, {"config": {"bgp.peers.six.address": "", "ipv4.nat.address": ""}})
-    router.expect("node1_v6", {})
+    router.expect(f"{cluster[1].name}_v6", {})
     router.expect_all(cluster, on_bridge())
     assert [router.connection(member) for member in cluster] == sessions, "no change has reset a session"
 
@@ -206,8 +206,9 @@ def bgp_with_a_second_router():
     config = f"{cluster[1].dir}/bgp/bird.conf"
     assert os.stat(config).st_mode & 0o027 == 0, "others cannot read the passwords"
     check_instances(cluster, router)
-    check_failures(cluster, router)
-    check_ends(cluster, router)
+    if not cluster.single:
+        check_failures(cluster, router)
+        check_ends(cluster, router)
     for member in cluster:
         assert "secret}" not in member.log_tail(1 << 20) and "hidden" not in member.log_tail(1 << 20)
 

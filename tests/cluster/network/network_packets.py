@@ -207,7 +207,7 @@ def check_tunnels(member):
     enter = ("nsenter", "-m", "-t", str(member.process.pid), "sh", "-ec")
     member.shell(*enter, f"mount -t tmpfs mock /usr/local/sbin; cd /usr/local/sbin; cat >ip <<'END'\n{IP}END\n"
                  "chmod 755 ip")
-    member.rest.post("/1.0/networks", {"name": "br2", "config": {"ipv4.address": "none", "ipv6.address": "none"} | {
+    member.rest.post("/1.0/networks", {"name": "b_2", "config": {"ipv4.address": "none", "ipv6.address": "none"} | {
         f"tunnel.{name}.{key}": value for name in ("gre", "vxlan")
         for key, value in (("protocol", name), ("local", member.host), ("remote", "192.0.2.9"))}})
     gre, vxlan = member.shell(*enter, "sort /usr/local/sbin/asked; umount -l /usr/local/sbin").splitlines()

@@ -333,9 +333,10 @@ def ovn_packets():
     check_acls(cluster, one, two, far)
     check_move(cluster, router, one, two)
     cluster.asked().lxc("delete", "-f", "far")
-    check_draining(cluster, one)
-    cluster.asked().lxc("delete", "-f", "one")
-    check_tenants(cluster)
+    if not cluster.single:
+        check_draining(cluster, one)
+        cluster.asked().lxc("delete", "-f", "one")
+        check_tenants(cluster)
     assert_all_flows_parse(cluster)
 
 

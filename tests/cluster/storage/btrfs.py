@@ -227,6 +227,9 @@ def btrfs_pools():
         (options,) = [line.split()[3] for line in mounts if line.split()[1] == f"{first.dir}/storage-pools/fast"]
     assert "noatime" in options.split(","), options
 
+    if cluster.single:
+        return
+
     # A joining member creates its own part of the pool.
     first.preseed({"cluster": {"server_name": "node1", "enabled": True}})
     second.join(first, member_config=[{"entity": "storage-pool", "name": "fast", "key": "size", "value": "200MiB"}])

@@ -19,7 +19,8 @@ def place(member, key, volume):
 def refusals(one, other):
     """Unsuitable volumes are refused, and nothing is moved."""
     one.lxc("storage", "volume", "create", "default", "disk", "--type", "block", "size=10MiB")
-    other.lxc("storage", "volume", "create", "default", "far")
+    if not Cluster.single:
+        other.lxc("storage", "volume", "create", "default", "far")
     one.lxc("storage", "volume", "create", "default", "full")
     one.lxc("storage", "volume", "create", "default", "kept")
     one.lxc("storage", "volume", "snapshot", "default", "kept")
@@ -36,11 +37,12 @@ def refusals(one, other):
     assert "not empty" in place(one, "backups", "default/full").stderr
     assert not os.path.islink(f"{one.dir}/images") and "storage.images_volume" not in one.rest.get("/1.0")["config"]
     assert one.rest.get(f"{VOLUMES}/full")["used_by"] == []
-    older = f"VALUES ('node9', '{one.address}9', 14, 2, 0, 2)"
-    one.admin("sql", "global", f"INSERT INTO nodes (name, address, schema, api_extensions, state, arch) {older}")
     one.lxc("storage", "volume", "create", "default", "free")
-    assert "Wait for other cluster nodes to upgrade" in place(one, "images", "default/free").stderr
-    one.admin("sql", "global", "DELETE FROM nodes WHERE name = 'node9'")
+    if not Cluster.single:
+        older = f"VALUES ('node9', '{one.address}9', 14, 2, 0, 2)"
+        one.admin("sql", "global", f"INSERT INTO nodes (name, address, schema, api_extensions, state, arch) {older}")
+        assert "Wait for other cluster nodes to upgrade" in place(one, "images", "default/free").stderr
+        one.admin("sql", "global", "DELETE FROM nodes WHERE name = 'node9'")
     for volume in ("disk", "free", "full", "kept"):
         one.lxc("storage", "volume", "delete", "default", volume)
 
@@ -128,7 +130,7 @@ def own_volumes():
         assert os.path.isdir(f"{one.dir}/storage-pools/default/custom/default_{volume}/{volume}")
         while_used(one, volume)
     assert (files(one, "images"), files(one, "backups")) == (images, backups)
-    assert "storage.images_volume" not in other.rest.get("/1.0")["config"]
+    assert cluster.single or "storage.images_volume" not in other.rest.get("/1.0")["config"]
 
     # Everything keeps working, also after a restart.
     one.lxc("publish", "c1", "--alias", "mine", "--force")

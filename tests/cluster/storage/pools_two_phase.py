@@ -1,7 +1,7 @@
 """Storage pools of a cluster: one step on a single member, member by member in larger ones; what fails half-way is finished later."""
 import os
 
-from harness import Cluster, Member, main, needs_covey, refused, test, wait_until
+from harness import Cluster, Member, main, needs_covey, on_host, refused, test, wait_until
 
 
 def define(member, name, targets, config=None):
@@ -35,7 +35,7 @@ def pool_phases():
             {"name": "data", "driver": "dir", "config": {"rsync.bwlimit": "1MB"}})
     refused(404, "Cluster member not found", post, "/1.0/storage-pools?target=node9", {"name": "data", "driver": "dir", "config": {}})
     define(second, "data", [first])
-    assert status(second, "data") == "Pending" and not os.path.exists(os.path.join(first.dir, "storage-pools", "data"))
+    assert status(second, "data") == "Pending" and not os.path.exists(on_host(f"{first.dir}/storage-pools/data"))
     refused((400, 500), 'The storage pool already defined on member "node1"', define, second, "data", [first])
     refused((400, 500), "Pool not defined on nodes: node2", create, second, "data")
     define(second, "data", [second])
@@ -45,7 +45,7 @@ def pool_phases():
     for member in cluster:
         pool = member.rest.get("/1.0/storage-pools/data")
         assert pool["status"] == "Created" and sorted(pool["locations"]) == ["node1", "node2"], pool
-        assert os.path.exists(os.path.join(member.dir, "storage-pools", "data"))
+        assert os.path.exists(on_host(f"{member.dir}/storage-pools/data"))
     refused((400, 500), "The storage pool is already created", create, second, "data")
     # Changing keys follows the same line.
     refused((400, 500), 'Config key "source" is cluster member specific', second.rest.patch, "/1.0/storage-pools/data", {"config": {"source": "/x"}})

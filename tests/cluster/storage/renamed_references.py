@@ -1,9 +1,9 @@
 """What snapshots and recovery descriptions record by name follows a rename."""
-import pathlib
+import re
 
 from background import speed_up
 from exact_copies import sql
-from harness import main, test, wait_until
+from harness import HostPath, main, test, wait_until
 from host_cluster import HostCluster
 from ovn_lab import OvnCluster
 
@@ -26,13 +26,13 @@ def snapshots_follow_renames():
     untouched = member.rest.get("/1.0/instances/c1/snapshots/disks?project=apart")
     run(member, "config device add c1 eth0 nic network=net1", "snapshot c1 all",
         "config device remove c1 eth0 data", "profile remove c1 first", "config set c1 user.mark=described")
-    description = pathlib.Path(member.dir, "storage-pools/default/containers/c1/backup.yaml")
+    description = HostPath(member.dir) / "storage-pools/default/containers/c1/backup.yaml"
     wait_until(lambda: "described" in description.read_text(), 60, "the description before the renames")
 
     run(member, "storage volume rename default data orders", "storage volume move default/orders second/sales",
         "network rename net1 net2", "profile rename first renamed",
         "storage volume create default data", "profile create first")
-    wait_until(lambda: "sales/part" in description.read_text(), 60, "the new name in the description")
+    wait_until(lambda: re.search("sales.*/part", description.read_text()), 60, "the new name in the description")
     run(member, "restore c1 all")
     restored = member.rest.get("/1.0/instances/c1")
     devices = restored["devices"]

@@ -26,7 +26,7 @@ def open_request(member, head):
     stream = socket.socket(socket.AF_UNIX)
     stream.settimeout(SECONDS)
     stream.connect(f"{member.dir}/unix.socket")
-    stream.sendall(head)
+    stream.sendall(harness.request_in_world(head))
     return stream
 
 

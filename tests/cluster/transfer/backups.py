@@ -6,6 +6,7 @@ import os
 import tarfile
 
 import harness
+import worlds
 from background import speed_up
 from crashes import crash_at, crash_during
 from harness import Cluster, main, on_host, refused, test, volumes_in, wait_until
@@ -265,7 +266,7 @@ def backups():
     # a running instance, through another member; the client then deletes the backup
     one.lxc("export", "c1", target)
     with tarfile.open(target) as tar:
-        names = tar.getnames()
+        names = list(map(worlds.CURRENT.host_text, tar.getnames()))
         assert names[0] == "backup/index.yaml" and "backup/snapshots/before/rootfs/root/linked" in names, names[:5]
         assert "backup/container/backup.yaml" in names and not [name for name in names if "/instance." in name]
         assert "backup/snapshots/before/rootfs/root/later" not in names

@@ -6,8 +6,9 @@ import stat
 import subprocess
 
 import machines
+import worlds
 from exact_copies import HOLE_BYTES, Subject, sql
-from harness import ROOT, Cluster, main, refused, test, wait_until
+from harness import ROOT, Cluster, main, on_host, refused, test, wait_until
 from hostile_writer import assert_same, describe
 from moving import create_pool
 from restic_program import RESTIC, use_restic
@@ -37,12 +38,12 @@ def assert_restored(wanted, top):
 
 def volume_path(member, table, condition, directory):
     (volume,), = sql(member, f"SELECT volume FROM {table} WHERE {condition}")
-    return f"{member.dir}/storage-pools/own/{directory}/{volume}/rootfs"
+    return on_host(f"{member.dir}/storage-pools/own/{directory}/{volume}/rootfs")
 
 
 def root_of(member, name, snapshot=""):
     if not snapshot:
-        return f"{member.dir}/containers/{name}/rootfs"
+        return on_host(f"{member.dir}/containers/{name}/rootfs")
     owner = f"instance_id = (SELECT id FROM instances WHERE name = '{name}')"
     return volume_path(member, "instances_snapshots", f"name = '{snapshot}' AND {owner}", "snapshots")
 
@@ -113,7 +114,7 @@ def follow_manual(member, subject):
     """Runs the manual's commands for a recovery with restic alone, and returns the directory that they ran in."""
     page = pathlib.Path(ROOT, "docs", "guide", "incremental-backups.md").read_text(encoding="utf-8")
     block = re.search(r"^## Recover with restic alone$.*?^```sh\n(.*?)^```$", page, re.DOTALL | re.MULTILINE)[1]
-    location = member.rest.get(f"{TARGET}/repositories")[0]["location"]
+    location = on_host(member.rest.get(f"{TARGET}/repositories")[0]["location"])
     for example, value in (("/mnt/backups/restic/CLUSTER/default", location), ("ENCRYPTION_KEY", ENCRYPTION_KEY),
                            ("instance/web", subject)):
         assert example in block, example
@@ -127,7 +128,8 @@ def follow_manual(member, subject):
 
 def check_restic_alone(member):
     """The files have the IDs that the container sees."""
-    source, copy = f"{root_of(member, 'c1')}/root/files", follow_manual(member, "instance/c1") / "web/rootfs/root/files"
+    tag = "instance/" + worlds.CURRENT.name("instance", "c1")
+    source, copy = f"{root_of(member, 'c1')}/root/files", follow_manual(member, tag) / "web/rootfs/root/files"
     shift = os.stat(source).st_uid
     assert_same({name: [facts[0], facts[1] - shift, *facts[3:5]] for name, facts in describe(source).items()},
                 {name: [*facts[:2], *facts[3:5]] for name, facts in describe(copy).items()})
