@@ -19,7 +19,7 @@ def own6(member):
 
 
 class Router:
-    """The protocol `nodeN` is the session with that member over IPv4, and `nodeN_v6` the one over IPv6."""
+    """`nodeN` names the session with that member over IPv4, and `nodeN_v6` the one over IPv6."""
 
     def __init__(self, cluster):
         assert shutil.which("bird"), "the package bird2 is needed"
@@ -30,7 +30,7 @@ class Router:
             member.shell("ip", "addr", "add", f"{own6(member)}/64", "dev", "eth0", "nodad")
             for name, address, password in ((member.name, member.host, f'password "{PASSWORD}";'),
                                             (f"{member.name}_v6", own6(member), "")):
-                text += (f"protocol bgp '{name}' {{ local as {ROUTER_ASN}; neighbor {address} as {CLUSTER_ASN};"
+                text += (f"protocol bgp to_{name} {{ local as {ROUTER_ASN}; neighbor {address} as {CLUSTER_ASN};"
                          f" multihop; passive; {password} graceful restart on; error wait time 1, 1;"
                          " ipv4 { import all; export none; }; ipv6 { import all; export none; }; }\n")
         with open(f"{self.path}.conf", "w", encoding="utf-8") as file:
@@ -44,7 +44,7 @@ class Router:
     def routes(self, session):
         """Maps the prefixes that came through a session to their next hops."""
         found = re.findall(r"^(\S+/\d+) .*?BGP\.origin: (\w+).*?BGP\.as_path: (\d+).*?BGP\.next_hop: (\S+)",
-                           self.ask(f"show route all protocol '{session}'"), re.M | re.S)
+                           self.ask(f"show route all protocol to_{session}"), re.M | re.S)
         assert all((origin, path) == ("IGP", str(CLUSTER_ASN)) for _, origin, path, _ in found), found
         return {prefix: hop for prefix, _, _, hop in found}
 
@@ -53,7 +53,7 @@ class Router:
             wait_until(lambda: self.routes(session) == routes, SECONDS, f"the routes of {session}", every=0.2)
         except AssertionError:
             raise AssertionError(f"{session}: {self.routes(session)} instead of {routes}\n"
-                                 + self.ask(f"show protocols all '{session}'")) from None
+                                 f"{self.ask(f'show protocols all to_{session}')}") from None
 
     def expect_all(self, members, routes_of):
         for member in members:

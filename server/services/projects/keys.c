@@ -21,7 +21,8 @@ int projects__check_new(const struct settings *before, const struct settings *af
         const struct setting *setting = &after->items[i];
         if (!str_eq(setting->value, settings_get(before, setting->key)) &&
             (project_key_check_new(setting->key, setting->value, err) != STATUS_OK ||
-             (!config_restore_unconfirmed() && spelling_check_unit(NULL, setting->key, setting->value, err) != STATUS_OK))) {
+             (!config_restore_unconfirmed() &&
+              spelling_check_unit(NULL, setting->key, setting->value, err) != STATUS_OK))) {
             return (int)err->code;
         }
     }

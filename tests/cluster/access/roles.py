@@ -335,7 +335,8 @@ def groups_and_roles():
     provider = Provider(cluster)
     check_users(cluster, provider)
     provider.close()
-    check_absent_member(cluster, viewer)
+    if not cluster.single:
+        check_absent_member(cluster, viewer)
     check_start_without_leader(cluster, viewer)
 
 

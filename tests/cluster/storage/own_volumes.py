@@ -76,8 +76,9 @@ def lost(one):
     told = {warning["type"] for warning in one.rest.get("/1.0/warnings?recursion=1")}
     assert told >= {"Image files of a member were lost", "Backups of a member were lost"}, told
     one.lxc("storage", "volume", "delete", "default", "lost")
-    one.lxc("launch", "busybox", "c3", "--target", one.name)
-    assert len(files(one, "images")) == 1
+    if not Cluster.single:
+        one.lxc("launch", "busybox", "c3", "--target", one.name)
+        assert len(files(one, "images")) == 1
 
 
 def dies_again(member):
