@@ -20,6 +20,8 @@ def host_lacks_requirements(cluster):
 
 @fault("disk", "audit")
 def state_directory_fills_up(cluster):
+    """The member is a spare. With a copy of the database, it would restart whenever that copy had to grow."""
+    cluster[1].covey("config", "set", "cluster.max_standby=0")
     member = cluster.add(start=False)
     subprocess.run(["mount", "-t", "tmpfs", "-o", "size=1g,mode=711", "tmpfs", member.dir], check=True)
     member.start().join(cluster[1])
@@ -37,6 +39,7 @@ def state_directory_fills_up(cluster):
     yield
     cluster[1].covey("cluster", "remove", member.name)
     cluster.members.remove(member.stop())
+    cluster[1].covey("config", "unset", "cluster.max_standby")
 
 
 @fault("acme")
