@@ -291,8 +291,8 @@ static int name_copy(struct sql *sql, struct recovery *recovery, struct recovery
     return STATUS_OK;
 }
 
-/* Finds the volume under its present name, if the instance to replace attaches it. A restored copy of the volume has its
- * creation time too, and therefore counts only if `place` is free. */
+/* Finds the volume under its present name, if the instance to replace attaches it. A restored copy has the same
+ * creation time, and therefore counts only if `place` is free. */
 static int follow_attached(struct sql *sql, struct recovery *recovery, struct recovery_volume *part, struct error *err)
 {
     const struct device_set *devices = &recovery->root->present->expanded.devices;
