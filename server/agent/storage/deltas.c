@@ -320,7 +320,11 @@ static int merge_locked(const struct pool *pool, const char *path, struct error 
     if (status == STATUS_OK) {
         status = merge_complete(pool, &delta, err);
     }
-    report_merge(pool->spec->name, path, status == STATUS_OK ? NULL : err);
+    if (status == STATUS_OK) {
+        report_merge(pool->spec->name, path, NULL);
+    } else {
+        report_merge(pool->spec->name, path, err);
+    }
     arena_clear(&delta.arena);
     return status;
 }

@@ -161,8 +161,11 @@ int replica_check_source(struct op *op, uint64_t member, const Covey__Internal__
 
 int replica_swap_check_snapshots(const struct replica_swap *swap, struct error *err)
 {
-    const struct transfer *root = swap->count > 0 ? swap->volumes[0].transfer : NULL;
-    if (root != NULL && replica_check_source(root->op, root->from, root->volume.source, err) != STATUS_OK) {
+    if (swap->count == 0) {
+        return STATUS_OK;
+    }
+    const struct transfer *root = swap->volumes[0].transfer;
+    if (replica_check_source(root->op, root->from, root->volume.source, err) != STATUS_OK) {
         return (int)err->code;
     }
     for (size_t i = 0; i < swap->count; i++) {
