@@ -243,9 +243,12 @@ static bool is_idmap_size(const char *value)
 
 static int check_replica_schedule(const char *value, struct error *err)
 {
-    return schedule_check(value, err) == STATUS_OK && schedule_at_start(value)
+    if (schedule_check(value, err) != STATUS_OK) {
+        return (int)err->code;
+    }
+    return schedule_at_start(value)
                ? error_set(err, STATUS_INVALID_ARGUMENT, "\"@startup\" is not supported for replicas")
-               : (int)err->code;
+               : STATUS_OK;
 }
 
 /* ---- keys ---- */
