@@ -349,7 +349,7 @@ static void wait_text(struct session *s, int i, const char *wanted)
 static void test_terminal(void **state)
 {
     NEEDS_ROOT();
-    static const char *const command[] = {"sh", "-c", "trap 'stty size; echo changed' WINCH; tty; stty size; until read x; do :; done; echo got:$x; exit 3", NULL};
+    static const char *const command[] = {"sh", "-c", "trap 'stty size; changed=1' WINCH; tty; stty size; until [ $changed ]; do sleep 0.05; done; read x; echo got:$x; exit 3", NULL};
     struct session *s = session_new(true, true, command);
     s->request.width = 91;
     s->request.height = 27;
