@@ -9,7 +9,7 @@ from restic_targets import back_up, configure, query, repository
 def backups_do_not_run(cluster):
     member = cluster[1]
     member.covey("config", "set", "backups.database.target=absent")
-    yield Finding("backup", "Database", "backups.target.absent.url")
+    yield Finding("backup", "Database", 'Backup target "absent" not found')
     member.covey("config", "set", "backups.database.target=", 'backups.unconfirmed_restore={"complete": true}')
     for problem in (yield (Finding("restore-unconfirmed", "paused"),)):
         run_fix(member, problem)
