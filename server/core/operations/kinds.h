@@ -83,6 +83,7 @@
     KIND(KIND_TAKEOVER, 131)                                                                                           \
     KIND(KIND_VERIFY_REPLICAS, 132)                                                                                    \
     KIND(KIND_PROMOTE_REPLICA, 133)                                                                                    \
+    KIND(KIND_PROTECT, 139)                                                                                            \
     KIND(KIND_BACKUP_VERIFY, 140)                                                                                      \
     KIND(KIND_BACKUP_PRUNE, 141)
 
