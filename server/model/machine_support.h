@@ -9,6 +9,7 @@ enum { MACHINE_PROBLEM_BYTES = 160 };
 
 struct machine_support {
     int64_t memory_bytes;                /* of the host; 0 until the member has reported */
+    int64_t reserved_bytes;              /* the part of that memory which Ceph's daemons need */
     uint64_t stamp;                      /* changes with its CPU and QEMU (machine_cpu.h); 0 if it has none */
     bool emulated;                       /* vm.emulation is set */
     char problem[MACHINE_PROBLEM_BYTES]; /* why it cannot run them, or "" */

@@ -49,6 +49,7 @@
     KIND(KIND_RESTART_PATIENT, 61)                                                                                     \
     KIND(KIND_ALL_STOP_PATIENT, 62)                                                                                    \
     KIND(KIND_ALL_RESTART_PATIENT, 63)                                                                                 \
+    KIND(KIND_CEPH_CHANGE, 65)                                                                                         \
     KIND(KIND_PROJECT_RENAME, 70)                                                                                      \
     KIND(KIND_SNAPSHOT_UPDATE, 80)                                                                                     \
     KIND(KIND_SNAPSHOT_RESTORE, 81)                                                                                    \
