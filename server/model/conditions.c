@@ -163,6 +163,12 @@ static const struct condition_kind kinds[WARNING_KIND_END] = {
                              .fix = "Remove the cause, and run \"covey restart {object}\".",
                              .severity = WARNING_HIGH,
                              .periodic = true},
+    [WARNING_CRASH_CONSISTENT] = {.check = "crash-consistent",
+                                  .name = "Copies of a virtual machine are only crash-consistent",
+                                  .fix = "Run covey's agent or qemu-guest-agent in the guest, and remove the cause. To "
+                                         "accept such copies, run \"covey config set {object} agent.freeze=false\".",
+                                  .severity = WARNING_LOW,
+                                  .periodic = true},
     [WARNING_NETWORK_RULES] = {.check = "network-rules",
                                .name = "Network rules are not applied",
                                .fix = "Remove the cause on {member}; \"journalctl -u covey\" there has the details.",

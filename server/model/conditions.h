@@ -72,7 +72,8 @@ enum warning_kind {
     WARNING_FORWARDING = 66, /* a published address does not lead to its target */
     WARNING_SCHEDULE = 67,   /* scheduled work or a periodic job has failed */
     WARNING_BACKUP_REHEARSAL = 72,
-    WARNING_ALERT_RECEIVER = 77, /* alerts cannot be delivered */
+    WARNING_ALERT_RECEIVER = 77,   /* alerts cannot be delivered */
+    WARNING_CRASH_CONSISTENT = 79, /* a guest did not freeze its file systems for the last copy of its disks */
     WARNING_BACKUP_DAMAGED = 80,
     WARNING_BACKUP_MAINTENANCE = 81, /* a repository is not verified or pruned as scheduled */
     WARNING_KIND_END

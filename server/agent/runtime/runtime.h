@@ -14,6 +14,7 @@
 struct device_view;
 struct metrics;
 struct mounts;
+struct runtime_capture;
 
 struct runtime_status {
     enum { RUNTIME_STOPPED, RUNTIME_RUNNING, RUNTIME_FROZEN, RUNTIME_CHANGING } state;
@@ -81,6 +82,8 @@ struct runtime {
     int (*kill)(struct host *host, const char *key, struct error *err);
     int (*freeze)(struct host *host, const char *key, struct error *err);
     int (*thaw)(struct host *host, const char *key, struct error *err);
+    /* NULL unless guests have file systems of their own, on disks that can be copied while they run (capture.h). */
+    const struct runtime_capture *capture;
 
     /* Fills one element of `out` for each key of the array. */
     int (*list)(struct host *host, json_t *keys, struct runtime_status *out, struct error *err);

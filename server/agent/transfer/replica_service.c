@@ -108,7 +108,8 @@ static int hold_part(struct host *host, struct hold_part *part, struct error *er
 
 static int hold_frozen(const struct hold *hold, struct rpc_call *call, struct error *err)
 {
-    static const Covey__V1__Empty begun = COVEY__V1__EMPTY__INIT;
+    static const Covey__Internal__V1__SnapshotVolumeResponse begun =
+        COVEY__INTERNAL__V1__SNAPSHOT_VOLUME_RESPONSE__INIT;
     const int64_t until_ms = time_mono_ms() + HOLD_MS_MIN + hold->bytes / HOLD_BYTES_PER_MS;
     for (size_t i = 0; i < hold->count; i++) {
         if (hold_part(hold->host, &hold->parts[i], err) != STATUS_OK) {
@@ -125,8 +126,8 @@ static int hold_frozen(const struct hold *hold, struct rpc_call *call, struct er
     return STATUS_OK;
 }
 
-static int hold_volumes(struct rpc_call *call, const SnapshotRequest *request, Covey__V1__Empty **response,
-                        struct error *err, void *ud)
+static int hold_volumes(struct rpc_call *call, const SnapshotRequest *request,
+                        Covey__Internal__V1__SnapshotVolumeResponse **response, struct error *err, void *ud)
 {
     struct hold hold = {.host = ud,
                         .parts = arena_alloc(rpc_arena(call), (request->n_others + 1) * sizeof *hold.parts)};

@@ -94,7 +94,7 @@ static int get_volume_usage(struct rpc_call *call, const VolumeSpec *request,
 }
 
 static int snapshot_volume(struct rpc_call *call, const Covey__Internal__V1__SnapshotVolumeRequest *request,
-                           Covey__V1__Empty **response, struct error *err, void *ud)
+                           Covey__Internal__V1__SnapshotVolumeResponse **response, struct error *err, void *ud)
 {
     return volumes__snapshot(ud, request, err);
 }

@@ -15,13 +15,14 @@
 #ifndef COVEY_SERVER_HELPERS_MACHINE_DESCRIPTION_H
 #define COVEY_SERVER_HELPERS_MACHINE_DESCRIPTION_H
 
-/* QEMU's descriptors. The first three are connected to the supervisor. */
+/* QEMU's descriptors. All but the files are connected to the supervisor. */
 enum {
     DESCRIPTION_MONITOR_FD = 3,
     DESCRIPTION_SERIAL_FD = 4,
     DESCRIPTION_AGENT_FD = 5,
     DESCRIPTION_FIRST_FILE_FD = 6,
     DESCRIPTION_FILES_MAX = 64,
+    DESCRIPTION_QEMU_AGENT_FD = DESCRIPTION_FIRST_FILE_FD + DESCRIPTION_FILES_MAX,
 };
 
 /* In QEMU's root directory: a file system for the guest's memory, with transparent huge pages if the host has them.
@@ -35,5 +36,8 @@ enum { DESCRIPTION_MEMORY_ALIGN_BYTES = 2 << 20 };
 /* The virtio-serial port of the guest agent, and its ID in QMP events. */
 #define DESCRIPTION_AGENT_PORT "org.covey.agent"
 #define DESCRIPTION_AGENT_PORT_ID "agent"
+/* The same for qemu-guest-agent. */
+#define DESCRIPTION_QEMU_AGENT_PORT "org.qemu.guest_agent.0"
+#define DESCRIPTION_QEMU_AGENT_PORT_ID "qemu-agent"
 
 #endif

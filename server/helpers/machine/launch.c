@@ -15,12 +15,12 @@
 #include <unistd.h>
 
 enum {
-    FDS_MAX = DESCRIPTION_FIRST_FILE_FD + DESCRIPTION_FILES_MAX,
+    FDS_MAX = DESCRIPTION_QEMU_AGENT_FD + 1,
     /* QEMU's UID and GID are this plus the supervisor's PID. The range lies above the usual subordinate IDs. */
     FIRST_USER = 0x70000000,
 };
 
-/* fds[i] becomes QEMU's descriptor i. */
+/* fds[i] becomes QEMU's descriptor i, unless it is -1. */
 struct descriptors {
     int fds[FDS_MAX];
     size_t count;
@@ -83,16 +83,23 @@ static int open_descriptors(struct supervisor *supervisor, struct descriptors *t
         }
         theirs->fds[theirs->count++] = fd;
     }
-    return STATUS_OK;
+    while (theirs->count < DESCRIPTION_QEMU_AGENT_FD) {
+        theirs->fds[theirs->count++] = -1;
+    }
+    return add_channel(theirs, &supervisor->qemu_agent_fd, err);
 }
 
 static bool place_descriptors(struct descriptors *theirs)
 {
     for (size_t i = 0; i < theirs->count; i++) {
-        theirs->fds[i] = fcntl(theirs->fds[i], F_DUPFD, FDS_MAX);
+        if (theirs->fds[i] >= 0 && (theirs->fds[i] = fcntl(theirs->fds[i], F_DUPFD, FDS_MAX)) < 0) {
+            return false;
+        }
     }
     for (size_t i = 0; i < theirs->count; i++) {
-        if (dup2(theirs->fds[i], (int)i) < 0) {
+        if (theirs->fds[i] < 0) {
+            close((int)i);
+        } else if (dup2(theirs->fds[i], (int)i) < 0) {
             return false;
         }
     }
@@ -141,7 +148,9 @@ int launch__qemu(struct supervisor *supervisor, int *output, struct error *err)
     }
     supervisor->qemu_pid = pid;
     for (size_t i = 0; i < theirs.count; i++) {
-        close(theirs.fds[i]);
+        if (theirs.fds[i] >= 0) {
+            close(theirs.fds[i]);
+        }
     }
     return STATUS_OK;
 }

@@ -11,6 +11,7 @@ struct supervisor {
     const json_t *description;    /* see description.h */
     const char *directory, *logs; /* the run-time directory and the log directory */
     int agent_fd;                 /* the host's end of the guest agent's port: a non-blocking stream socket */
+    int qemu_agent_fd;            /* likewise for qemu-guest-agent */
     int serial_fd;                /* likewise for the serial line */
     int monitor_fd;               /* likewise for QMP */
     pid_t qemu_pid;

@@ -139,7 +139,7 @@ static int create_volume(struct creation *in, struct error *err)
     request.volume = target->volume;
     request.snapshot = target->snapshot_volume;
     const struct agent_route route = to_agent_as_leader(target->object.member, target->arena, in->owner->copy_ms);
-    const int status = in->owner->take != NULL ? in->owner->take(target, route, &request, err)
+    const int status = in->owner->take != NULL ? in->owner->take(target, route, &request, NULL, err)
                                                : agent_snapshot_volume(route, &request, NULL, err);
     crash_point("snapshot:made");
     if (status != STATUS_OK || write_step(in->op, "taken", target->object.id, write_complete, in, err) != STATUS_OK) {

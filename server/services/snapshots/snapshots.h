@@ -23,6 +23,7 @@ struct snapshot_request {
     bool keeps_expiry;                             /* an update ignores expires_at */
     bool stateful;                                 /* instances only: a new snapshot includes the running state */
     int64_t state_bytes;                           /* the space that this state counts as */
+    bool with_companions;                          /* a creation or deletion includes those of companions.h */
 };
 
 /* An instance or a custom volume. */
@@ -42,6 +43,8 @@ struct snapshot_target {
     struct snapshot_row row;
     Covey__Internal__V1__VolumeSpec *volume, *snapshot_volume; /* set by load_volumes */
 };
+
+struct snapshot_companions;
 
 struct snapshot_owner {
     const char *noun; /* in messages and logs */
@@ -77,12 +80,19 @@ struct snapshot_owner {
     char *(*resources)(const struct snapshot_request *request, struct arena *arena); /* JSON, for operations */
     const char *resource_key; /* of the snapshot's URL among the resources of its creation */
     char *(*url)(const struct snapshot_target *target);
+    /* Stores what the member has reported about a new snapshot (server/model/consistency.h). */
+    int (*store_consistency)(struct sql *sql, const struct snapshot_target *target, const char *consistency,
+                             struct error *err);
+    /* Optional: finds the snapshots of other objects that belong to this one, and whose rows have this `operation`. */
+    int (*find_companions)(struct sql *sql, const struct snapshot_target *target, const char *operation,
+                           struct snapshot_companions *out, struct error *err);
 
     /* ---- outside a transaction; these may block ---- */
     int (*check_mounted)(uint64_t member, const Covey__Internal__V1__VolumeSpec *volume, struct error *err);
-    /* Optional: replaces the plain call to the member that takes a snapshot. */
+    /* Optional: replaces the plain call to the member that takes a snapshot. It may leave *response unchanged. */
     int (*take)(const struct snapshot_target *target, struct agent_route route,
-                const Covey__Internal__V1__SnapshotVolumeRequest *request, struct error *err);
+                const Covey__Internal__V1__SnapshotVolumeRequest *request,
+                Covey__Internal__V1__SnapshotVolumeResponse **response, struct error *err);
     void (*link)(const struct snapshot_target *target); /* optional: the host links the volume by its new name */
 };
 

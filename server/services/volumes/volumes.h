@@ -102,8 +102,9 @@ int volume_check_pool_mounted(uint64_t member, const Covey__Internal__V1__Volume
 struct volume_snapshot {
     int64_t id, volume_id, created_ns, expires_ns; /* expires_ns 0 = never */
     const char *name, *description;
-    const char *volume;     /* its ID on disk, in the pool and on the member of its volume */
-    struct settings config; /* the volume's configuration at the time */
+    const char *volume;      /* its ID on disk, in the pool and on the member of its volume */
+    struct settings config;  /* the volume's configuration at the time */
+    const char *consistency; /* see server/model/consistency.h; NULL counts as "" */
 };
 struct volume_snapshot_filter {   /* 0 and NULL = all */
     int64_t id, volume;           /* rows */

@@ -220,7 +220,8 @@ static int read_run(struct sql *sql, void *ud, struct error *err)
 }
 
 static int take_snapshot(const struct snapshot_target *target, struct agent_route route,
-                         const Covey__Internal__V1__SnapshotVolumeRequest *volumes, struct error *err)
+                         const Covey__Internal__V1__SnapshotVolumeRequest *volumes,
+                         Covey__Internal__V1__SnapshotVolumeResponse **response, struct error *err)
 {
     const struct snapshot_instance *record = target->object.record;
     Covey__Internal__V1__SnapshotMachineRequest request = COVEY__INTERNAL__V1__SNAPSHOT_MACHINE_REQUEST__INIT;
@@ -230,7 +231,7 @@ static int take_snapshot(const struct snapshot_target *target, struct agent_rout
         return (int)err->code;
     }
     if (in.run == NULL) {
-        return agent_snapshot_volume(route, volumes, NULL, err) == STATUS_OK
+        return agent_snapshot_volume(route, volumes, response, err) == STATUS_OK
                    ? state_files_discard(record->instance, volumes->snapshot, target->arena, err)
                    : (int)err->code;
     }
