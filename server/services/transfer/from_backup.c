@@ -11,6 +11,7 @@ static Covey__Internal__V1__UnpackBackupRequest *unpack_request(const struct tra
     request->custom = transfer->instance == NULL;
     request->snapshot = (char *)(part->name != NULL ? part->name : "");
     request->target = part->target;
+    request->disk = transfer->disk;
     return request;
 }
 
@@ -49,6 +50,7 @@ static int unpack_volume(struct transfer *transfer, struct error *err)
     Covey__Internal__V1__CreateInstanceRequest request = COVEY__INTERNAL__V1__CREATE_INSTANCE_REQUEST__INIT;
     request.backup = (char *)transfer->upload;
     request.like = newest;
+    request.disk = transfer->disk;
     return transfer__create_root(transfer, &request, err);
 }
 
@@ -73,4 +75,12 @@ void transfer_from_raw_upload(struct transfer *transfer, const char *upload)
     static const struct transfer_source source = {.fetch_volume = copy_raw_upload};
     transfer->source = &source;
     transfer->upload = upload;
+}
+
+void transfer_from_uploaded_disk(struct transfer *transfer, const char *upload, Covey__Internal__V1__UploadedDisk *disk)
+{
+    static const struct transfer_source source = {.fetch_volume = unpack_volume};
+    transfer->source = &source;
+    transfer->upload = upload;
+    transfer->disk = disk;
 }

@@ -65,6 +65,7 @@ struct transfer {
     Covey__Internal__V1__InstanceSpec *moved; /* optional: the instance that moves, so that its logs travel too */
     const char *image;
     const char *upload;
+    Covey__Internal__V1__UploadedDisk *disk; /* in that upload, if it is no backup */
     struct restore_route *restore;
     const Covey__Internal__V1__MigrationOffer *offer;
     const char *sender_id_map;      /* optional: volatile.idmap.last of a custom volume from another server */
@@ -95,6 +96,9 @@ int transfer_from_member(struct sql *sql, struct transfer *transfer, uint64_t me
 void transfer_from_backup(struct transfer *transfer, const char *upload);
 /* The same for an upload that is the disk of a custom volume. */
 void transfer_from_raw_upload(struct transfer *transfer, const char *upload);
+/* The same for a disk from another hypervisor, which the destination converts. */
+void transfer_from_uploaded_disk(struct transfer *transfer, const char *upload,
+                                 Covey__Internal__V1__UploadedDisk *disk);
 /* The source of a root volume is an image that the destination has. With "", an existing root stays and a new one is
  * empty. migration.h has the last kind of source: another server. */
 void transfer_from_image(struct transfer *transfer, const char *fingerprint);
