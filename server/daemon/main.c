@@ -97,7 +97,7 @@ static int parse(int argc, char **argv, struct options *options)
 
 static struct rpc_channel *host_channel(void *ud, const char *address)
 {
-    return member_channel_by_address(ud, address);
+    return address != NULL ? member_channel_by_address(ud, address) : member_channel(ud, daemon_id(ud), ERROR_IGNORED);
 }
 
 static int load_identity(struct daemon *daemon, struct error *err)

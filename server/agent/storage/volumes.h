@@ -39,6 +39,7 @@ struct volume_plan {
     const struct volume_content *content;
     bool machine;    /* it holds a machine's disk (machine_volume.h), and `size` is that of the disk */
     bool grows_disk; /* the disk is new, and gets `size` or the default */
+    bool block;      /* it holds the writable disk of a custom volume (disk.h) */
 };
 int volumes__make(const struct volume_plan *plan, struct error *err);
 

@@ -12,7 +12,8 @@ struct host_config {
     const char *state_dir;
     /* The covey-instance program; NULL searches for it (proto/core/program.h). */
     const char *helper_path;
-    /* Returns a referenced channel to the member with this cluster address, or NULL if it is unreachable. */
+    /* Returns a referenced channel to the member with this cluster address, or NULL if it is unreachable. The address
+     * NULL is this member's. */
     struct rpc_channel *(*channel)(void *ud, const char *address);
     void *ud;
     /* Reports a change of a container's status, including an exit or a reboot from inside. Called without locks from

@@ -63,6 +63,7 @@ struct transfer {
     uint64_t from;
     const char *from_address, *from_name;
     Covey__Internal__V1__InstanceSpec *moved; /* optional: the instance that moves, so that its logs travel too */
+    bool moves; /* the volume is locked for a move, so only its present user can write to it */
     const char *image;
     const char *upload;
     Covey__Internal__V1__UploadedDisk *disk; /* in that upload, if it is no backup */

@@ -79,6 +79,8 @@ struct storage_driver {
      * 0700; `bytes` is 0 if no size is known. Without `volume_clone`, files are copied. */
     int (*volume_make)(const struct pool *pool, const char *path, int64_t bytes, struct error *err);
     int (*volume_clone)(const struct pool *pool, const char *from, const char *to, struct error *err);
+    /* Optional. Tunes an empty volume for the small writes to a disk, before that disk is created in it. */
+    int (*volume_prepare_disk)(const struct pool *pool, const char *path, struct error *err);
     /* Optional. With `open`, makes everything in a clone of `from` writable, so that it can be filled. Without it,
      * makes the parts read-only again that are read-only in `from`. */
     int (*volume_open)(const char *from, const char *clone, bool open, struct error *err);
