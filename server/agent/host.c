@@ -2,15 +2,14 @@
 #include "host.h"
 
 #include "proto/rpc/workers.h"
+#include "runtimes.h"
 #include "server/agent/application/application.h"
 #include "server/agent/devices/devices.h"
 #include "server/agent/devices/nic_reconnect.h"
 #include "server/agent/images/images.h"
 #include "server/agent/instance/exec.h"
 #include "server/agent/instance/watcher.h"
-#include "server/agent/lxc/lxc_runtime.h"
 #include "server/agent/network/networks.h"
-#include "server/agent/qemu/qemu_runtime.h"
 #include "server/agent/registry/registry.h"
 #include "server/agent/storage/drivers/drivers.h"
 #include "server/agent/storage/own_folders.h"
@@ -30,8 +29,6 @@
 #include <errno.h>
 #include <stdlib.h>
 #include <sys/stat.h>
-
-static const struct runtime *const runtimes[] = {&runtime_lxc, &runtime_qemu, NULL};
 
 static void tick(struct host *host)
 {

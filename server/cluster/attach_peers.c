@@ -3,10 +3,11 @@
 #include "attach_peers.h"
 
 #include "reported.h"
-#include "server/agent/qemu/capability.h"
+#include "server/agent/runtimes.h"
 #include "server/core/base/keys.h"
 #include "server/core/base/phase.h"
 #include "server/core/base/state.h"
+#include "server/model/machine_support.h"
 #include <inttypes.h>
 #include <stdlib.h>
 #include <string.h>
@@ -305,7 +306,7 @@ bool attach_member_ready(uint64_t member)
 void attach_machine_support(uint64_t member, struct machine_support *out)
 {
     if (member == daemon_id(attach.daemon)) {
-        qemu_find_support(out);
+        runtimes_virtualization()->find_support(out);
         return;
     }
     pthread_mutex_lock(&attach.lock);

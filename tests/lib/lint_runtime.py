@@ -13,7 +13,7 @@ COMMANDS = "start|stop|halt|freeze|unfreeze|list|settle|limit|check-lines|state|
 RULES = [
     (r"#include <lxc/", "includes liblxc", HELPER),
     (r'#include "[^"]*(lxc/(?!lxc_runtime\.h)|own_groups\.h)', "includes a private header of the runtime", RUNTIME),
-    (r'#include "[^"]*lxc/lxc_runtime\.h', "bypasses struct runtime", (*RUNTIME, "server/agent/host.c")),
+    (r'#include "[^"]*lxc/lxc_runtime\.h', "bypasses struct runtime", (*RUNTIME, "server/agent/runtimes.c")),
     (rf'"lxcpath"|host__helper\([^,;]*,\s*"({COMMANDS})"', "sends a command to liblxc", RUNTIME),
     # Only the title identifies a monitor that version 0.1 started, until it has been recorded.
     (r"\[lxc monitor\]", "depends on a process title", ("server/helpers/instance/container/monitor.c",)),

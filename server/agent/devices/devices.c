@@ -57,7 +57,7 @@ const json_t *devices__now(const struct device_view *view, const char *device, c
 
 bool devices__is_machine(const struct device_view *view)
 {
-    return !view->runtime->watches_init;
+    return view->runtime->virtualization != NULL;
 }
 
 static int describe_device(struct device_view *view, const struct device *device, struct error *err)

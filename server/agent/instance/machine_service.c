@@ -4,7 +4,9 @@
 #include "covey/internal/v1/agent.rpc.h"
 #include "covey/internal/v1/saved_state.rpc.h"
 #include "saved_state.h"
-#include "server/agent/qemu/cpu_model.h"
+#include "server/agent/runtime/abilities.h"
+#include "server/model/instance_type.h"
+#include "server/model/machine_cpu.h"
 
 static int describe_host(struct rpc_call *call, const Covey__V1__Empty *request,
                          Covey__Internal__V1__MachineHost **response, struct error *err, void *ud)
@@ -12,7 +14,9 @@ static int describe_host(struct rpc_call *call, const Covey__V1__Empty *request,
     Covey__Internal__V1__MachineHost *out = arena_alloc(rpc_arena(call), sizeof *out);
     struct machine_model model = {"", ""};
     covey__internal__v1__machine_host__init(out);
-    if (machine_cpu__describe_host(rpc_arena(call), &model, &out->stamp, err) != STATUS_OK) {
+    const struct runtime *runtime = runtime_find(ud, instance_type_name(INSTANCE_TYPE_MACHINE), err);
+    if (runtime == NULL ||
+        runtime->virtualization->describe_host(rpc_arena(call), &model, &out->stamp, err) != STATUS_OK) {
         return (int)err->code;
     }
     out->cpu = (char *)model.cpu;

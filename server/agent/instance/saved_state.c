@@ -3,26 +3,31 @@
 
 #include "instance.h"
 #include "proto/core/hint.h"
-#include "server/agent/qemu/machine_state.h"
-#include "server/agent/qemu/mobility.h"
-#include "server/agent/qemu/state_file.h"
 #include "server/agent/registry/exit_reason.h"
 #include "server/agent/registry/registry.h"
+#include "server/agent/runtime/abilities.h"
 #include "server/agent/runtime/unsettled_move.h"
 #include "server/agent/storage/quiesce.h"
 #include "server/agent/storage/volume_access.h"
-#include "server/model/instance_type.h"
 #include "server/model/machine_state_keys.h"
 #include <stdlib.h>
 
 /* ---- the files ---- */
 
+/* Returns NULL if instances of this type cannot save their state. */
+static const struct runtime_saving *find_ability(const struct host *host, const InstanceSpec *spec)
+{
+    const struct runtime *runtime = runtime_find(host, spec->type, ERROR_IGNORED);
+    return runtime != NULL ? runtime->saving : NULL;
+}
+
 /* *record is NULL if there is none. */
 static int find_state(struct host *host, const InstanceSpec *spec, const char *run, json_t **record, struct error *err)
 {
     char *volume = NULL;
-    const int status = spec->pool != NULL ? volumes__root(host, spec, &volume, err) : STATUS_OK;
-    *record = status == STATUS_OK && volume != NULL ? state_file__find(volume, run) : NULL;
+    const struct runtime_saving *ability = find_ability(host, spec);
+    const int status = spec->pool != NULL && ability != NULL ? volumes__root(host, spec, &volume, err) : STATUS_OK;
+    *record = status == STATUS_OK && volume != NULL ? ability->find(volume, run) : NULL;
     free(volume);
     return status;
 }
@@ -43,7 +48,7 @@ int saved_state__discard(struct host *host, const VolumeSpec *spec, struct error
     struct opened_volume volume;
     int status = volume__open_existing(host, spec, VOLUME_FILES, &volume, err);
     if (status == STATUS_OK) {
-        status = state_file__discard(volume.path, err);
+        status = runtime_discard_state(host, volume.path, err);
     }
     volume__close(&volume);
     return status;
@@ -61,8 +66,9 @@ int saved_state__start(struct host *host, const InstanceSpec *spec, struct arena
                        Covey__Internal__V1__StartInstanceResponse **out, struct error *err)
 {
     const bool needs_state = config__bool(spec, MACHINE_NEEDS_STATE_KEY);
+    const struct runtime_saving *ability = find_ability(host, spec);
     json_t *record = NULL;
-    if (!instance_type_is_machine(spec->type) || instances__check_spec(spec, ERROR_IGNORED) != STATUS_OK ||
+    if (ability == NULL || instances__check_spec(spec, ERROR_IGNORED) != STATUS_OK ||
         instances__status(host, spec, NULL) != INSTANCE_STOPPED) {
         return instances__start(host, spec, arena, out, err);
     }
@@ -77,7 +83,7 @@ int saved_state__start(struct host *host, const InstanceSpec *spec, struct arena
         return instances__start(host, spec, arena, out, err);
     }
     const struct runtime_arrival arrival = {
-        .layout = json_object_get(record, "layout"), .load = state_file__load, .ud = record};
+        .layout = json_object_get(record, "layout"), .load = ability->load, .ud = record};
     struct error why = ERROR_INIT;
     const int status = instances__start_from(host, spec, &arrival, arena, out, &why);
     json_decref(record);
@@ -97,6 +103,7 @@ int saved_state__start(struct host *host, const InstanceSpec *spec, struct arena
 
 struct saving {
     struct host *host;
+    const struct runtime_saving *ability;
     struct arena arena;
     struct quiesce quiesce;
     const char *volume; /* NULL until the machine's state is being written */
@@ -113,14 +120,18 @@ static int save(struct saving *saving, const InstanceSpec *spec, const char *run
     if (!instances__alive(instances__status(host, spec, NULL))) {
         return error_set(err, STATUS_FAILED_PRECONDITION, "The instance isn't running");
     }
+    saving->ability = instances__runtime(host, key)->saving;
+    if (saving->ability == NULL) {
+        return error_set(err, STATUS_FAILED_PRECONDITION, "Only virtual machines can save their state");
+    }
     if (unsettled_move__admit(host, key, NULL, err) != STATUS_OK ||
-        machine__release_config_share(host, key, err) != STATUS_OK ||
+        saving->ability->prepare(host, key, err) != STATUS_OK ||
         quiesce__begin(host, spec, true, &saving->quiesce, err) != STATUS_OK) {
         return (int)err->code;
     }
     saving->outdated = exit_reason__admit_generation(host, key, spec->generation, err) != STATUS_OK;
-    if (saving->outdated || machine__release_config_share(host, key, err) != STATUS_OK ||
-        state_file__write(host, key, run, &saving->arena, &saving->volume, err) != STATUS_OK) {
+    if (saving->outdated || saving->ability->prepare(host, key, err) != STATUS_OK ||
+        saving->ability->write(host, key, run, &saving->arena, &saving->volume, err) != STATUS_OK) {
         return (int)err->code;
     }
     crash_point("state:written");
@@ -135,10 +146,10 @@ static void continue_machine(struct saving *saving)
         return;
     }
     const char *key = saving->quiesce.one->key;
-    if (state_file__discard(saving->volume, &err) != STATUS_OK) { /* no start will have its run */
+    if (saving->ability->discard(saving->volume, &err) != STATUS_OK) { /* no start will have its run */
         log_warn("machine.state", "instance=%s text=\"%s\"", key, err.text);
     }
-    if (machine_state__resume(saving->host, key, saving->quiesce.mark == NULL, &err) != STATUS_OK) {
+    if (saving->ability->resume(saving->host, key, saving->quiesce.mark == NULL, &err) != STATUS_OK) {
         log_error("machine.state", "instance=%s text=\"%s\"", key, err.text);
     }
 }
@@ -166,7 +177,7 @@ static int kill_and_commit(struct saving *saving, bool final_stop, struct error 
     if (one->runtime->kill(saving->host, one->key, err) != STATUS_OK) {
         return (int)err->code;
     }
-    return state_file__commit(saving->volume, err);
+    return saving->ability->commit(saving->volume, err);
 }
 
 static bool has_stopped_with_state(struct host *host, const InstanceSpec *spec, const char *run)
@@ -209,7 +220,7 @@ int saved_state__snapshot(struct host *host, const InstanceSpec *spec, const cha
     }
     arena_init(&saving.arena);
     const bool saved =
-        save(&saving, spec, run, err) == STATUS_OK && state_file__commit(saving.volume, err) == STATUS_OK;
+        save(&saving, spec, run, err) == STATUS_OK && saving.ability->commit(saving.volume, err) == STATUS_OK;
     const int status = saved ? take(host, ud, err) : refuse_saving(err);
     continue_machine(&saving);
     end_saving(&saving);

@@ -5,7 +5,6 @@
 #include "machine.h"
 #include "server/agent/system/step.h"
 #include "server/helpers/machine/config_share.h"
-#include "server/model/instance_type.h"
 #include "server/model/key_table.h"
 #include "server/model/machine_cpu.h"
 #include <poll.h>
@@ -79,9 +78,6 @@ static const char *device_obstacle(const InstanceSpec *spec, const struct device
 
 const char *machine_obstacle(const InstanceSpec *spec, enum mobility use, struct arena *arena)
 {
-    if (!instance_type_is_machine(spec->type)) {
-        return "it is a container";
-    }
     if (!key_bool(&instance_keys, "migration.stateful", config__get(spec, "migration.stateful"))) {
         return "migration.stateful is false";
     }

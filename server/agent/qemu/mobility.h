@@ -2,13 +2,7 @@
 #ifndef COVEY_SERVER_AGENT_QEMU_MOBILITY_H
 #define COVEY_SERVER_AGENT_QEMU_MOBILITY_H
 
-#include "server/agent/system/specs.h"
-
-enum mobility {
-    MOBILITY_SAVE,     /* a stateful stop */
-    MOBILITY_SNAPSHOT, /* the state is loaded after the other disks may have changed */
-    MOBILITY_MOVE,
-};
+#include "server/agent/runtime/abilities.h"
 
 /* Returns the reason why the configuration rules this out, or NULL. Pure. */
 const char *machine_obstacle(const InstanceSpec *spec, enum mobility use, struct arena *arena);

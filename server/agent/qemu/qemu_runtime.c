@@ -1,6 +1,7 @@
 /* Implements struct runtime with QEMU and its supervisor, covey-machine. */
 #include "qemu_runtime.h"
 
+#include "abilities.h"
 #include "guest.h"
 #include "hardware.h"
 #include "machine.h"
@@ -46,6 +47,9 @@ static int spawn_exec(struct host *host, const int fds[4], pid_t *pid)
 const struct runtime runtime_qemu = {
     .type = "virtual-machine",
     .devices = hardware_devices,
+    .virtualization = &qemu__virtualization,
+    .saving = &qemu__saving,
+    .live_move = &qemu__live_move,
     .clean = clean,
     .version = machine__version,
     .validate = machine__validate,

@@ -15,6 +15,9 @@ struct device_view;
 struct metrics;
 struct mounts;
 struct runtime_capture;
+struct runtime_live_move;
+struct runtime_saving;
+struct runtime_virtualization;
 
 struct runtime_status {
     enum { RUNTIME_STOPPED, RUNTIME_RUNNING, RUNTIME_FROZEN, RUNTIME_CHANGING } state;
@@ -25,7 +28,7 @@ struct runtime_start;
 
 /* A start that continues a virtual machine instead of booting it. */
 struct runtime_arrival {
-    const json_t *layout; /* from machine_state__describe() */
+    const json_t *layout; /* from runtime_live_move.describe, or from a saved state */
     bool trusted;         /* it comes from a member. Otherwise it cannot override the raw.* keys. */
     const char *move;     /* the ID of a live move, whose end attaches the devices outside QEMU; else NULL */
     /* Called when QEMU has its devices and waits for the state. An error fails the start. */
@@ -60,6 +63,11 @@ struct runtime {
     const char *type;  /* as in InstanceSpec.type */
     bool watches_init; /* the watched process is the guest's init, so its namespaces are the guest's */
     const struct runtime_device *devices; /* ends with a NULL type */
+
+    /* Abilities (abilities.h). Each is NULL if the runtime lacks it. Ask for these instead of the type. */
+    const struct runtime_virtualization *virtualization;
+    const struct runtime_saving *saving;
+    const struct runtime_live_move *live_move;
 
     /* At the daemon's start: removes what stopped instances have left. May be NULL. */
     void (*clean)(const struct host *host);

@@ -5,7 +5,7 @@
 #include "backups.h"
 #include "machine_import.h"
 #include "received_owners.h"
-#include "server/agent/qemu/state_file.h"
+#include "server/agent/runtime/abilities.h"
 #include "server/agent/storage/idmaps.h"
 #include "server/agent/storage/volumes.h"
 #include "server/agent/system/helper.h"
@@ -134,9 +134,9 @@ static int write_config(const char *volume, const json_t *config, struct error *
 }
 
 /* The disk, the firmware's variables and the TPM's state join the metadata. No import would use the guest's memory. */
-static int flatten_machine(const char *volume, struct error *err)
+static int flatten_machine(const struct host *host, const char *volume, struct error *err)
 {
-    if (state_file__discard(volume, err) != STATUS_OK) {
+    if (runtime_discard_state(host, volume, err) != STATUS_OK) {
         return (int)err->code;
     }
     char *root = xasprintf("%s/rootfs", volume);
@@ -344,7 +344,7 @@ static int prepare_copy(struct backup_sender *in, const char *path, const char *
     if (driver->volume_open != NULL && driver->volume_open(path, shaped, true, err) != STATUS_OK) {
         return (int)err->code;
     }
-    if (machine && flatten_machine(shaped, err) != STATUS_OK) {
+    if (machine && flatten_machine(in->host, shaped, err) != STATUS_OK) {
         return (int)err->code;
     }
     return to_lxd_layout(shaped, custom, snapshot == NULL ? json_object_get(in->index, "config") : NULL, err);

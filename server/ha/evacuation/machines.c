@@ -1,11 +1,12 @@
 /* See machines.h. */
 #include "machines.h"
 
+#include "server/agent/runtimes.h"
 #include "server/services/instances/machines/mobility.h"
 
 bool transfer_prefers_live(const struct transfer *transfer, const struct instance *instance)
 {
-    return instance->type == INSTANCE_TYPE_MACHINE && !transfer->abandoned &&
+    return runtimes_can_move_live(instance->type) && !transfer->abandoned &&
            evacuation_allows_live(transfer->mode, &instance->expanded.config);
 }
 
@@ -45,7 +46,7 @@ void held_explain_live(struct transfer *transfer, struct held *held, const struc
 
 int held_stop_with_state(struct transfer *transfer, struct held *held, struct error *err)
 {
-    if (held->instance->type == INSTANCE_TYPE_MACHINE) {
+    if (runtimes_can_save(held->instance->type)) {
         const int status = held_stop(held, HELD_SAVE_STATE, err);
         if (status != STATUS_FAILED_PRECONDITION || relocation_resumes_after(err)) {
             return status;

@@ -4,7 +4,7 @@
 
 #include "option_checks.h"
 #include "server/agent/devices/device_check.h"
-#include "server/agent/qemu/guest_check.h"
+#include "server/agent/runtimes.h"
 #include "server/agent/system/conditions.h"
 #include "server/core/base/table_watch.h"
 #include "server/core/scheduler/scheduler.h"
@@ -50,7 +50,7 @@ static void check_own(bool probe)
     arena_init(&arena);
     pthread_mutex_lock(&own_lock);
     check_host(&findings, probe);
-    host_check_guests(the_daemon->host);
+    runtimes_virtualization()->check_guests(the_daemon->host);
     check_certificates(&findings, false);
     replace_kinds(&findings, false, kinds);
     pthread_mutex_unlock(&own_lock);

@@ -1,5 +1,5 @@
 /* Applies this member's keys vm.*. */
-#include "server/agent/qemu/cpu_model.h"
+#include "server/agent/runtimes.h"
 #include "server/agent/system/acceleration.h"
 #include "server/cluster/cluster.h"
 #include "server/cluster/noun.h"
@@ -14,7 +14,7 @@ static void apply_emulation(const char *value)
 static void keys_changed(const struct settings *values)
 {
     apply_emulation(settings_get(values, "vm.emulation"));
-    machine_cpu_hide_flags(settings_get(values, "vm.cpu.hidden_flags"));
+    runtimes_virtualization()->hide_cpu_flags(settings_get(values, "vm.cpu.hidden_flags"));
     attach_report_now();
 }
 
@@ -25,7 +25,7 @@ static void bind(struct daemon *daemon)
     struct arena arena;
     arena_init(&arena);
     apply_emulation(config_effective("vm.emulation", &arena));
-    machine_cpu_hide_flags(config_effective("vm.cpu.hidden_flags", &arena));
+    runtimes_virtualization()->hide_cpu_flags(config_effective("vm.cpu.hidden_flags", &arena));
     arena_clear(&arena);
     config_watch(&watcher);
 }

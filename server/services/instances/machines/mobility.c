@@ -1,7 +1,7 @@
 /* See mobility.h. */
 #include "mobility.h"
 
-#include "server/agent/qemu/mobility.h"
+#include "server/agent/runtimes.h"
 #include "server/services/placement/machine_hosts.h"
 #include <stdlib.h>
 
@@ -77,7 +77,7 @@ int machine_check_live_move(const struct instance *instance, const Covey__Intern
                             uint64_t target, struct arena *arena, struct error *err)
 {
     struct question in = {.instance = instance, .target = target, .arena = arena};
-    const char *obstacle = machine_obstacle(spec, MOBILITY_MOVE, arena);
+    const char *obstacle = runtimes_find_obstacle(spec, MOBILITY_MOVE, arena);
     if (obstacle != NULL) {
         return error_set(err, STATUS_FAILED_PRECONDITION, "Instance \"%s\" cannot move live: %s", instance->name,
                          obstacle);

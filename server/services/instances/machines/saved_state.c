@@ -2,7 +2,7 @@
 #include "saved_state.h"
 
 #include "mobility.h"
-#include "server/agent/qemu/mobility.h"
+#include "server/agent/runtimes.h"
 #include "server/cluster/agents.h"
 #include "server/cluster/cluster.h"
 #include "server/core/base/quota.h"
@@ -12,7 +12,7 @@
 int saved_state_check(const struct instance *instance, const Covey__Internal__V1__InstanceSpec *spec, bool snapshot,
                       struct arena *arena, struct error *err)
 {
-    const char *obstacle = machine_obstacle(spec, snapshot ? MOBILITY_SNAPSHOT : MOBILITY_SAVE, arena);
+    const char *obstacle = runtimes_find_obstacle(spec, snapshot ? MOBILITY_SNAPSHOT : MOBILITY_SAVE, arena);
     if (obstacle == NULL && !snapshot && instance->ephemeral) {
         obstacle = "it is ephemeral";
     }
@@ -21,7 +21,7 @@ int saved_state_check(const struct instance *instance, const Covey__Internal__V1
     }
     return error_set(err, STATUS_FAILED_PRECONDITION, "Unable to %s of instance \"%s\": %s%s",
                      snapshot ? "create a stateful snapshot" : "save the state", instance->name, obstacle,
-                     instance->type == INSTANCE_TYPE_MACHINE ? "" : ", and only virtual machines can save their state");
+                     runtimes_can_save(instance->type) ? "" : ", and only virtual machines can save their state");
 }
 
 int64_t saved_state_host_memory(uint64_t member)
@@ -66,7 +66,7 @@ int saved_state_record(struct sql *sql, const struct instance *instance, int64_t
 int saved_state_check_quota(struct sql *sql, const struct instance *instance, struct error *err)
 {
     int64_t count = 0;
-    if (instance->type == INSTANCE_TYPE_MACHINE &&
+    if (runtimes_can_save(instance->type) &&
         sql_get_int(sql, &count, err, "SELECT count(*) FROM saved_states WHERE instance_id = ?1", "i", instance->id) !=
             STATUS_OK) {
         return (int)err->code;
@@ -76,7 +76,7 @@ int saved_state_check_quota(struct sql *sql, const struct instance *instance, st
 
 int saved_state_forget(struct sql *sql, const struct instance *instance, struct error *err)
 {
-    if (instance->type != INSTANCE_TYPE_MACHINE) {
+    if (!runtimes_can_save(instance->type)) {
         return STATUS_OK;
     }
     if (sql_exec(sql, err, "DELETE FROM saved_states WHERE instance_id = ?1 AND snapshot_id IS NULL", "i",
@@ -89,7 +89,7 @@ int saved_state_forget(struct sql *sql, const struct instance *instance, struct 
 int saved_state_pass_snapshot(struct sql *sql, const struct instance *instance, int64_t from, int64_t to,
                               struct error *err)
 {
-    if (instance->type != INSTANCE_TYPE_MACHINE) {
+    if (!runtimes_can_save(instance->type)) {
         return STATUS_OK;
     }
     return sql_exec(sql, err,
@@ -100,7 +100,7 @@ int saved_state_pass_snapshot(struct sql *sql, const struct instance *instance, 
 
 int saved_state_fail_over(struct sql *sql, const struct instance *instance, struct error *err)
 {
-    if (instance->type != INSTANCE_TYPE_MACHINE) {
+    if (!runtimes_can_save(instance->type)) {
         return STATUS_OK;
     }
     if (sql_exec(sql, err,

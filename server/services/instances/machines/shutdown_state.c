@@ -3,9 +3,10 @@
 
 #include "covey/internal/v1/saved_state.rpc.h"
 #include "saved_state.h"
-#include "server/agent/qemu/capability.h"
+#include "server/agent/runtimes.h"
 #include "server/core/base/cluster_calls.h"
 #include "server/core/base/quota.h"
+#include "server/model/machine_support.h"
 
 enum { REPORT_MS = 3000 }; /* enough for an election; the last members of a cluster wait this long in vain */
 
@@ -28,7 +29,7 @@ static int write_step(struct sql *sql, void *ud, struct buf *result, struct erro
     if (instance_load(sql, report->project, report->name, in->arena, &instance, err) != STATUS_OK) {
         return (int)err->code;
     }
-    if (instance->type != INSTANCE_TYPE_MACHINE || instance->member != report->member ||
+    if (!runtimes_can_save(instance->type) || instance->member != report->member ||
         !str_eq(settings_get(&instance->own.config, MACHINE_RUN_KEY), report->run)) {
         return error_set(err, STATUS_ABORTED, "The instance was changed meanwhile");
     }
@@ -104,7 +105,7 @@ static int check_locally(struct sql *sql, void *ud, struct error *err)
     if (instance_load(sql, in->project, in->name, in->all->arena, &instance, err) != STATUS_OK) {
         return (int)err->code;
     }
-    qemu_find_support(&host);
+    runtimes_virtualization()->find_support(&host);
     struct unreserved_state *state = arena_alloc(in->all->arena, sizeof *state);
     *state = (struct unreserved_state){in->all->unreserved, instance->project_id,
                                        saved_state_bytes(instance, host.memory_bytes)};

@@ -3,6 +3,7 @@
 
 #include "covey/internal/v1/saved_state.call.h"
 #include "saved_state.h"
+#include "server/agent/runtimes.h"
 #include "server/cluster/agents.h"
 #include "server/cluster/cluster.h"
 #include "server/cluster/members.h"
@@ -54,7 +55,7 @@ static int check_root(struct instance *instance, const Covey__Internal__V1__Inst
 void state_files_check(struct instance *instance, const Covey__Internal__V1__InstanceSpec *spec, struct arena *arena)
 {
     struct error err = ERROR_INIT;
-    if (instance->type == INSTANCE_TYPE_MACHINE && check_root(instance, spec, arena, &err) != STATUS_OK) {
+    if (runtimes_can_save(instance->type) && check_root(instance, spec, arena, &err) != STATUS_OK) {
         log_info("machine.state", "instance=%s project=%s error=\"%s\"", instance->name, instance->project, err.text);
         scheduler_fail_instance(instance->project, instance->name, &err);
     }
@@ -123,7 +124,7 @@ void state_files_sweep(void)
 int state_files_discard(const struct instance *instance, const Covey__Internal__V1__VolumeSpec *volume,
                         struct arena *arena, struct error *err)
 {
-    if (instance->type != INSTANCE_TYPE_MACHINE) {
+    if (!runtimes_can_save(instance->type)) {
         return STATUS_OK;
     }
     return saved_state_agent_discard_saved_state(to_agent_as_leader(instance->member, arena, DISCARD_MS), volume, NULL,

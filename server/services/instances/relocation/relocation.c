@@ -2,6 +2,7 @@
 #include "relocation.h"
 
 #include "crash_watch.h"
+#include "server/agent/runtimes.h"
 #include "server/cluster/members.h"
 #include "server/services/instances/run/halted.h"
 #include "server/services/pools/rules.h"
@@ -97,7 +98,7 @@ static int move_running(struct relocation_work *work, struct error *err)
 {
     struct held *held = work->held;
     struct destination to = work->relocation->to;
-    if (held->instance->type != INSTANCE_TYPE_MACHINE) {
+    if (!runtimes_can_move_live(held->instance->type)) {
         return error_set(err, STATUS_FAILED_PRECONDITION,
                          "Failed stopping instance \"%s\": Unable to perform container live migration; --stateless "
                          "stops it and starts it there",

@@ -1,6 +1,7 @@
 /* Validates a request to move an instance, and creates its operation. See move_operation.h. */
 #include "move_operation.h"
 
+#include "server/agent/runtimes.h"
 #include "server/cluster/members.h"
 #include "server/core/base/project.h"
 #include "server/services/instances/admission/admission.h"
@@ -192,7 +193,7 @@ static int find_instance(struct move_plan *plan, const char *name, struct error 
     }
     /* If the member is silent, the desired power state decides. The move would cancel the start after its boot. */
     request->was_running = !request->keep_running && instance_live_status(instance, spec, plan->arena) != CODE_STOPPED;
-    plan->live = request->keep_running && instance->type == INSTANCE_TYPE_MACHINE &&
+    plan->live = request->keep_running && runtimes_can_move_live(instance->type) &&
                  code_alive(instance_live_status(instance, spec, plan->arena));
     plan->choice.instance = instance;
     plan->choice.arena = plan->arena;

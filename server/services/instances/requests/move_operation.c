@@ -3,6 +3,7 @@
 #include "move_operation.h"
 
 #include "proto/core/hint.h"
+#include "server/agent/runtimes.h"
 #include "server/cluster/members.h"
 #include "server/services/instances/move/move.h"
 #include "server/services/instances/move/relocate.h"
@@ -121,7 +122,7 @@ static int relocate_held(struct rename_run *run, struct held *held, struct error
         return error_set(err, STATUS_NOT_FOUND, "Instance not found");
     }
     if (result == RELOCATION_FAILED && relocation.state.failed == RELOCATION_LIVE &&
-        err->code == STATUS_FAILED_PRECONDITION && held->instance->type == INSTANCE_TYPE_MACHINE) {
+        err->code == STATUS_FAILED_PRECONDITION && runtimes_can_move_live(held->instance->type)) {
         return error_hint(err, "--stateless moves it with a restart");
     }
     return relocation_status(result, err);

@@ -6,6 +6,7 @@
 #include "halted.h"
 #include "proto/core/hint.h"
 #include "ready.h"
+#include "server/agent/runtimes.h"
 #include "server/cluster/agents.h"
 #include "server/cluster/members.h"
 #include "server/core/base/levels.h"
@@ -171,7 +172,7 @@ static int write_not_ready(struct sql *sql, void *ud, struct buf *result, struct
 static int call_start(struct op *op, uint64_t member, Covey__Internal__V1__InstanceSpec *spec, struct arena *arena,
                       const Covey__Internal__V1__StartInstanceResponse **out, struct error *err)
 {
-    const int64_t timeout_ms = instance_type_is_machine(spec->type) ? SAVED_STATE_MS : INSTANCE_START_MS;
+    const int64_t timeout_ms = runtimes_can_save(instance_type_of(spec->type)) ? SAVED_STATE_MS : INSTANCE_START_MS;
     for (bool shows_progress = false;; shows_progress = true) {
         Covey__Internal__V1__StartInstanceResponse *answer = NULL;
         int status = leads_still(err);
@@ -194,7 +195,7 @@ int instance_start_accepted(struct op *op, const struct instance *instance, Cove
 {
     struct start_record in = {.instance = instance, .by_operation = op != NULL};
     struct remote_volumes volumes;
-    if (instance->type == INSTANCE_TYPE_MACHINE) { /* its host refuses a start until it has the outcome of a move */
+    if (runtimes_can_move_live(instance->type)) { /* its host refuses a start until it has the outcome of a move */
         live_settle_earlier(instance->id);
     }
     if (disk_size_check_start(instance, spec, arena, err) != STATUS_OK ||
