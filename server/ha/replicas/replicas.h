@@ -20,6 +20,8 @@ enum { REPLICAS_MAX = 16 }; /* of one instance; the validator of replica.members
 
 /* How many replicas the instance should have. */
 size_t replicas_wanted(const struct instance *instance);
+/* Takes REPLICAS_LOCK. Blocks while another update or a verification of the instance runs, which can take hours. */
+int replicas_lock(const char *url, struct error *err);
 
 /* ---- lease.c: the leader's side of leases ---- */
 

@@ -26,6 +26,7 @@ typedef Covey__Internal__V1__VolumeSpec VolumeSpec;
 enum {
     GUARD_MS = 10000,
     LOCK_MS = 300000, /* the wait for another operation on the instance; a move holds the lock while it copies */
+    TURN_MS = 24 * 3600 * 1000,
     ATTEMPTS_MAX = 6, /* of an update whose instance changes each time; one move can cost two */
 };
 
@@ -535,7 +536,20 @@ static int update_replicas(struct op *op, const Covey__V1__InstanceReplicasReque
     }
 }
 
-static const char lock_kind[] = REPLICAS_LOCK;
+int replicas_lock(const char *url, struct error *err)
+{
+    const int64_t until_ms = time_mono_ms() + TURN_MS;
+    while (name_lock(REPLICAS_LOCK, url, ERROR_IGNORED) != STATUS_OK) { /* each try waits */
+        if (!daemon_leads(the_daemon)) {
+            return error_set(err, STATUS_UNAVAILABLE, "This member is no longer the leader");
+        }
+        if (time_mono_ms() >= until_ms) {
+            return error_set(err, STATUS_FAILED_PRECONDITION,
+                             "Another update or verification of the instance's replicas has run for more than a day");
+        }
+    }
+    return STATUS_OK;
+}
 
 static int replicate_run(struct op *op, struct error *err)
 {
@@ -545,11 +559,11 @@ static int replicate_run(struct op *op, struct error *err)
         return (int)err->code;
     }
     const char *url = instance_url(op_arena(op), "instances", project_or_default(request->project), request->instance);
-    if (name_lock(lock_kind, url, err) != STATUS_OK) { /* scheduled and requested runs take turns */
+    if (replicas_lock(url, err) != STATUS_OK) { /* scheduled and requested runs take turns */
         return (int)err->code;
     }
     const int status = update_replicas(op, request, err);
-    name_unlock(lock_kind, url);
+    name_unlock(REPLICAS_LOCK, url);
     return status;
 }
 

@@ -421,7 +421,7 @@ static int verify_run(struct op *op, struct error *err)
     update_if_unknown(&in);
     /* An update replaces the copies of the volumes, but not those of their snapshots. */
     const char *url = instance_url(in.arena, "instances", in.instance->project, in.instance->name);
-    if (name_lock(REPLICAS_LOCK, url, err) != STATUS_OK) {
+    if (replicas_lock(url, err) != STATUS_OK) {
         return (int)err->code;
     }
     const bool compared = plan(&in, err) == STATUS_OK && compare_all(&in, false, err) == STATUS_OK;

@@ -223,6 +223,22 @@ def clients_wait_for_a_frozen_update():
 
 
 @test(300)
+def replica_requests_wait_for_a_long_update():
+    """A first update of a large instance takes longer than the minute for which other locks wait."""
+    first, second = cluster = start_cluster("dir")
+    subject = Subject(cluster, "own")
+    subject.replicate()
+    with concurrent.futures.ThreadPoolExecutor() as threads:
+        with waiting_at(first, "replica:fetched", lambda: start_update(first)):
+            wanted = subject.change()
+            clients = [threads.submit(subject.covey, "replica", verb, "c1") for verb in ("update", "verify")]
+            assert not concurrent.futures.wait(clients, 65, concurrent.futures.FIRST_COMPLETED).done
+        for client in clients:
+            client.result()
+    subject.check_replica(wanted, second)
+
+
+@test(300)
 def move_replaces_an_altered_snapshot():
     """On btrfs, a move takes the snapshots of a replica over without reading their contents."""
     _, second = cluster = start_cluster("btrfs")
