@@ -11,6 +11,7 @@ from hostile_writer import OLD_NS, Writer, assert_same, describe, files_of
 SECONDS = 900
 HOLE_BYTES = 4 << 20
 PLACES = ("root/files", "data/files")
+PARTS = ("copies", "replicas")
 State = list[dict[str, Any]]
 
 
@@ -179,14 +180,16 @@ def check_replicas(subject: Subject) -> None:
         subject.check_replica(wanted, subject.cluster[2])
 
 
-def check_every_way(cluster: Cluster, pool: str, driver: str) -> None:
-    """The cluster has two members and the image."""
+def check_every_way(cluster: Cluster, pool: str, driver: str, parts: tuple[str, ...] = PARTS) -> None:
+    """The cluster has two members and the image. `parts` lets an emulated host divide the work."""
     subject = Subject(cluster, pool, "d" if driver == "zfs" else "SdA")
-    check_copies(subject)
-    check_archives(subject)
+    if "copies" in parts:
+        check_copies(subject)
+        check_archives(subject)
     snapshots = {"early": subject.snapshot("early")}
-    check_moves(subject, replicas=False)
-    if driver != "ceph":  # a shared pool needs no replicas
+    if "copies" in parts:
+        check_moves(subject, replicas=False)
+    if "replicas" in parts and driver != "ceph":  # a shared pool needs no replicas
         check_replicas(subject)
         subject.check_replica(snapshots["early"], cluster[2], "early")
         snapshots["late"] = subject.snapshot("late")

@@ -2,7 +2,7 @@
 """For tests/vm/run: a running container and the volume that follows it move between two members, and back.
 
     cluster_moves.py zfs|lvm
-    cluster_moves.py zfs|lvm|ceph exact    runs the test of exactness instead
+    cluster_moves.py zfs|lvm|ceph exact    runs the test of exactness instead; a further word selects one part
     cluster_moves.py lvm full              a replicated container fills 70 % of a pool without thin provisioning
 """
 import pathlib
@@ -13,7 +13,7 @@ sys.path.append(str(pathlib.Path(__file__).resolve().parents[1] / "lib"))
 sys.dont_write_bytecode = True
 import harness  # noqa: E402
 import leftovers  # noqa: E402
-from exact_copies import Subject, check_every_way  # noqa: E402
+from exact_copies import PARTS, Subject, check_every_way  # noqa: E402
 
 BULK_BYTES = 4 << 20
 SECONDS = 900
@@ -83,8 +83,8 @@ def check(driver, mode):
         create_pool(cluster, driver, thick=mode == ["full"])
         if mode == ["full"]:
             check_full_pool(cluster)
-        elif mode == ["exact"]:
-            check_every_way(cluster, "own", driver)
+        elif mode[:1] == ["exact"]:
+            check_every_way(cluster, "own", driver, tuple(mode[1:]) or PARTS)
         else:
             create_instance(cluster)
             check_moves(cluster, driver)

@@ -145,7 +145,13 @@ def lvm_full_pool():
 @scenario(2 * HOUR)
 def zfs_exact_copies():
     run(script("add-zfs"))
-    in_machine(QEMU, script("cluster_moves.py"), "zfs", "exact")
+    in_machine(QEMU, script("cluster_moves.py"), "zfs", "exact", "copies")
+
+
+@scenario(2 * HOUR)
+def zfs_exact_replicas():
+    run(script("add-zfs"))
+    in_machine(QEMU, script("cluster_moves.py"), "zfs", "exact", "replicas")
 
 
 @scenario(HOUR)
