@@ -185,8 +185,10 @@ static const struct value_type disk_rate = {VALUE_STRING, "a rate like 30MB or 1
 static const struct value_type propagation = {
     VALUE_STRING, "one of private, shared, slave, unbindable, optionally prefixed with r",
     .choices = "private shared slave unbindable rprivate rshared rslave runbindable"};
-static const struct value_type disk_bus = {VALUE_STRING, "virtio-scsi, virtio-blk or nvme",
-                                           .choices = "virtio-scsi virtio-blk nvme"};
+static const struct value_type disk_bus = {VALUE_STRING, "virtio-scsi, virtio-blk, nvme, sata or usb",
+                                           .choices = "virtio-scsi virtio-blk nvme sata usb"};
+static const struct value_type sector_size = {VALUE_STRING, "512 or 4096", .choices = "512 4096"};
+static const struct value_type nic_model = {VALUE_STRING, "virtio or e1000e", .choices = "virtio e1000e"};
 static const struct value_type disk_cache = {VALUE_STRING, "none, writeback or unsafe",
                                              .choices = "none writeback unsafe"};
 static const struct value_type mount_options = {VALUE_STRING, "options as for mount -o, without spaces", is_options};
@@ -232,7 +234,11 @@ static const struct config_key disk_rows[] = {
     {"limits.max", &disk_rate, NULL, KEY_LIVE, "Sets and overrides both `limits.read` and `limits.write`."},
     BOOT_PRIORITY,
     {"io.bus", &disk_bus, "virtio-scsi", KEY_NEXT_START,
-     "Bus of a virtual machine's drive: `virtio-scsi`, `virtio-blk` or `nvme`."},
+     "Bus of a virtual machine's drive: `virtio-scsi`, `virtio-blk`, `nvme`, `sata` or `usb`. The default "
+     "of a CD is `hardware.cd_bus`."},
+    {"io.sector_size", &sector_size, NULL, KEY_NEXT_START,
+     "Sector size of a virtual machine's drive: `512` or `4096`. Default: 512, except for a block device of the host "
+     "that has and uses larger sectors."},
     {"io.cache", &disk_cache, "none", KEY_NEXT_START,
      "Host cache of a virtual machine's drive: `none`, `writeback`, or `unsafe`, which ignores the guest's flushes."},
     {"readonly", &boolean, "false", KEY_LIVE, "Mount read-only. For a root disk, this applies at the next start."},
@@ -266,6 +272,8 @@ static const struct config_key nic_rows[] = {
     {"host_name", &interface_name, NULL, KEY_LIVE, "Name of the host's end of the veth pair."},
     {"mtu", &mtu, NULL, KEY_LIVE, "MTU of the interface."},
     BOOT_PRIORITY,
+    {"model", &nic_model, "virtio", KEY_LIVE,
+     "Network card of a virtual machine: `virtio`, or `e1000e` for a guest without that driver. Containers ignore it."},
     {"queue.tx.length", &number, NULL, KEY_LIVE, "Length of the transmit queue.", .only = "bridged p2p routed"},
     {"ipv4.address", &ipv4_addresses, NULL, KEY_LIVE,
      "Static IPv4 lease (bridged, ovn), or comma-separated addresses (routed, ipvlan). With ipvlan mode `l2`, each may "

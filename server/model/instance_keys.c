@@ -6,6 +6,7 @@
 #include "id_ranges.h"
 #include "instance_type.h"
 #include "key_hints.h"
+#include "machine_hardware.h"
 #include "oci_rules.h"
 #include "proto/core/hint.h"
 #include "schedule.h"
@@ -297,6 +298,9 @@ static const struct value_type retry_count = {VALUE_INTEGER, INVALID_INTEGER, .m
 static const struct value_type stream_mode = {VALUE_STRING, INVALID, .choices = "unattended pipes terminal console"};
 static const struct value_type variable_list = {VALUE_STRING, .check = oci_check_variables};
 static const struct value_type restart_condition = {VALUE_STRING, INVALID, .choices = "always on-failure"};
+static const struct value_type cd_bus = {VALUE_STRING, INVALID, .choices = "virtio-scsi sata usb"};
+static const struct value_type clock_base = {VALUE_STRING, INVALID, .choices = "utc localtime"};
+static const struct value_type drive_id_scheme = {VALUE_STRING, INVALID, .choices = MACHINE_DRIVE_ID_SCHEMES};
 static const struct value_type idmap_lines = {VALUE_LINES, .check = check_idmap};
 static const struct value_type lxc_lines = {VALUE_LINES, .check = raw_lxc_check};
 static const struct value_type syscall_lines = {VALUE_LINES, .check = check_syscalls};
@@ -352,6 +356,12 @@ static const struct config_key rows[] = {
     {"environment.*", &one_line, NULL, KEY_LIVE,
      "Environment variables for `exec`, and from the next start for the init process. Values cannot contain line "
      "breaks."},
+    {"hardware.cd_bus", &cd_bus, "virtio-scsi", KEY_NEXT_START,
+     "Bus of the CDs that have no `io.bus`: `virtio-scsi`, `sata` or `usb`.", MACHINES},
+    {"hardware.clock", &clock_base, "utc", KEY_NEXT_START,
+     "Time that the machine's hardware clock shows: `utc`, or the member's `localtime`.", MACHINES},
+    {"hardware.hyperv", &boolean, "false", KEY_NEXT_START,
+     "Offer the features of Hyper-V that make Windows faster under KVM, and that allow live moves.", MACHINES},
     {"healthcheck.command", &command_line, NULL, KEY_LIVE,
      "Command that checks an application's health, or `none`. Default: the image's.", CONTAINERS},
     {"healthcheck.interval", &interval, "30s", KEY_LIVE, "Time between health checks, unless the image sets it.",
@@ -468,7 +478,9 @@ static const struct config_key rows[] = {
      CONTAINERS},
     {"security.idmap.size", &idmap_size, "auto", KEY_NEXT_START,
      "Number of IDs in an isolated UID/GID map; `auto` means 65536.", CONTAINERS},
-    {"security.nesting", &boolean, "false", KEY_NEXT_START, "Allow containers inside the container.", CONTAINERS},
+    {"security.nesting", &boolean, NULL, KEY_NEXT_START,
+     "Allow containers inside a container, or virtual machines inside a virtual machine. Default: `false` for a "
+     "container, `true` for a machine."},
     {"security.privileged", &boolean, "false", KEY_NEXT_START,
      "Run without a user namespace: the container's root is the host's root. Use it only for fully trusted workloads.",
      CONTAINERS},
@@ -531,6 +543,10 @@ static const struct config_key rows[] = {
     {"snapshots.schedule.stopped", &boolean, "false", KEY_LIVE,
      "Create scheduled snapshots also while the instance is stopped."},
     USER_KEYS,
+    {MACHINE_DRIVE_IDS_KEY, &drive_id_scheme, "hashed", KEY_NEXT_START,
+     "How the IDs of drives are derived from the names of their devices: `whole` (set for new machines), `hashed`, "
+     "`lxd`, `lxd-short`, `incus` or `incus-short`.",
+     MACHINES, .instance_only = true},
     {"volatile.*", &any_string, NULL, KEY_NEXT_START, "Internal state that covey maintains.", .instance_only = true},
     {"volumes.follow", &boolean, "false", KEY_LIVE,
      "Move and replicate the custom volumes that only this instance attaches together with the instance. "

@@ -51,6 +51,7 @@ static const struct {
     {&instance_keys, "backups.", "backups"},
     {&instance_keys, "boot.", "boot"},
     {&instance_keys, "cloud-init.", "cloud-init"},
+    {&instance_keys, "hardware.", "hardware"},
     {&instance_keys, "limits.", "resource-limits"},
     {&instance_keys, "migration.", "migration"},
     {&instance_keys, "nvidia.", "nvidia"},

@@ -54,9 +54,37 @@ static char *find_similar(const struct key_table *table, const char *variant, co
     return found;
 }
 
+/* Keys of LXD and Incus that users of virtual machines may expect. docs/guide/machines.md has the reasons. */
+static const char *find_advice(const struct key_table *table, const char *name)
+{
+    static const struct {
+        const char *neighbor; /* identifies the table, which not every program has */
+        const char *name, *advice;
+    } absent[] = {
+        {"security.csm", "boot.mode", "security.secureboot and security.csm select the firmware"},
+        {"security.csm", "security.guestapi", "use security.devlxd"},
+        {"security.csm", "security.guestapi.images", "use security.devlxd.images"},
+        {"core.https_address", "instances.migration.stateful",
+         "migration.stateful is true by default, and a profile can turn it off"},
+        {"security.shifted", "security.shared",
+         "only one running machine can use a block volume; share a filesystem volume instead"},
+        {"io.bus", "io.threads", "a shared directory always has virtiofsd's default threads"},
+    };
+    for (size_t i = 0; i < sizeof absent / sizeof *absent; i++) {
+        if (str_eq(absent[i].name, name) && key_find(table, NULL, absent[i].neighbor) != NULL) {
+            return absent[i].advice;
+        }
+    }
+    return NULL;
+}
+
 int key_hint_name(const struct key_table *table, const char *variant, const char *name, struct error *err)
 {
     const struct config_key *other = key_find(table, NULL, name);
+    const char *advice = find_advice(table, name);
+    if (advice != NULL) {
+        return error_hint(err, "%s", advice);
+    }
     if (other != NULL && !key_has_variant(other, variant)) {
         return error_hint(err, "the type \"%s\" does not have this key", variant);
     }

@@ -4,6 +4,14 @@
 #include <stdlib.h>
 #include <string.h>
 
+#define SVM_FLAGS                                                                                                      \
+    "svm,npt,lbrv,svm-lock,nrip-save,tsc-scale,vmcb-clean,flushbyasid,decodeassists,pause-filter,pfthreshold,avic,"    \
+    "v-vmsave-vmload,vgif,vnmi,svme-addr-chk"
+/* KVM implements these on every CPU since Linux 5.3, and none ties a machine to its host. The emulator ignores them. */
+#define HYPERV_FLAGS                                                                                                   \
+    "hv-relaxed=on,hv-vapic=on,hv-spinlocks=0x1fff,hv-vpindex=on,hv-runtime=on,hv-time=on,hv-synic=on,hv-stimer=on,"   \
+    "hv-stimer-direct=on,hv-tlbflush=on,hv-ipi=on"
+
 enum { MISSING_FLAGS_SHOWN = 8 };
 
 struct word {
@@ -80,6 +88,43 @@ static const char *filter(const char *list, const char *other, bool in_other, st
 const char *machine_list_without(const char *list, const char *unwanted, struct arena *arena)
 {
     return filter(list, unwanted, false, arena);
+}
+
+const char *machine_cpu_without_nesting(const char *cpu, struct arena *arena)
+{
+    struct buf kept = {0};
+    for (struct word word; next_word(&cpu, &word);) {
+        if (!str_prefix(word.text, "vmx") && !has_word(SVM_FLAGS, word)) {
+            add_word(&kept, word);
+        }
+    }
+    return finish(&kept, arena);
+}
+
+const char *machine_cpu_with_family(const char *cpu, struct arena *arena)
+{
+    static const char missing[] = ",family=0,model=0,stepping=0,";
+    const char *at = strstr(cpu, missing);
+    return at == NULL ? cpu
+                      : arena_printf(arena, "%.*s,family=15,model=107,stepping=1,%s", (int)(at - cpu), cpu,
+                                     at + strlen(missing));
+}
+
+/* QEMU's model "base" has no flags of its own, and never changes. An invariant TSC would prevent moves. */
+const char *machine_cpu_option(const char *cpu, struct machine_cpu_extras extras, struct arena *arena)
+{
+    struct buf option = {0};
+    if (str_eq(cpu, MACHINE_CPU_HOST)) {
+        buf_printf(&option, "host,invtsc=on%s", extras.hides_nesting ? ",vmx=off,svm=off" : "");
+        const char *hidden = extras.hidden_flags != NULL ? extras.hidden_flags : "";
+        for (struct word word; next_word(&hidden, &word);) {
+            buf_printf(&option, ",%.*s=off", (int)word.length, word.text);
+        }
+    } else {
+        buf_printf(&option, "base,model-id=Virtual CPU%s", cpu + strcspn(cpu, ","));
+    }
+    buf_puts(&option, extras.hyperv ? "," HYPERV_FLAGS : "");
+    return finish(&option, arena);
 }
 
 bool machine_list_valid(const char *text)

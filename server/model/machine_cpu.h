@@ -36,5 +36,18 @@ struct machine_model machine_model_intersect(struct machine_model a, struct mach
 const char *machine_model_misfit(struct machine_model host, const char *cpu, const char *version, struct arena *arena);
 /* Returns the list without the words of `unwanted`. */
 const char *machine_list_without(const char *list, const char *unwanted, struct arena *arena);
+/* Returns the CPU without the flags with which a guest can run virtual machines itself. */
+const char *machine_cpu_without_nesting(const char *cpu, struct arena *arena);
+/* QEMU 8.1 and later describe the emulated CPU without its family. Returns the CPU with that of earlier versions. */
+const char *machine_cpu_with_family(const char *cpu, struct arena *arena);
+
+struct machine_cpu_extras {
+    bool hyperv;
+    /* Only for MACHINE_CPU_HOST, because a list has neither of these. */
+    const char *hidden_flags;
+    bool hides_nesting;
+};
+/* Returns the value of QEMU's option -cpu for a list, or for MACHINE_CPU_HOST. */
+const char *machine_cpu_option(const char *cpu, struct machine_cpu_extras extras, struct arena *arena);
 
 #endif

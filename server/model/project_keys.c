@@ -180,6 +180,8 @@ static const struct config_key rows[] = {
     {"restricted.snapshots", &allow_or_block, "block", KEY_LIVE, "Whether to `allow` or `block` creating snapshots."},
     {"restricted.virtual-machines.lowlevel", &allow_or_block, "block", KEY_LIVE,
      "Whether to `allow` or `block` `raw.qemu` and similar keys."},
+    {"restricted.virtual-machines.nesting", &allow_or_block, "allow", KEY_NEXT_START,
+     "Whether to `allow` or `block` virtual machines inside virtual machines."},
     USER_KEYS,
 };
 const struct key_table project_keys = {KEY_ROWS(rows)};

@@ -80,6 +80,12 @@ int machine_check_firmware(const char *csm, const char *secureboot, struct error
 
 /* ---- devices ---- */
 
+bool machine_source_is_cd(const char *path)
+{
+    const size_t length = strlen(path);
+    return length > strlen(".iso") && strcasecmp(path + length - strlen(".iso"), ".iso") == 0;
+}
+
 bool device_type_applies(const char *device_type, enum instance_type type)
 {
     return type == INSTANCE_TYPE_MACHINE ? !words_contain("unix-char unix-block unix-hotplug infiniband", device_type)
@@ -116,7 +122,23 @@ static int check_container_device(const struct device *device, const char *type,
         return device__invalid(device, err, "Disks with source=%s are only supported by virtual machines",
                                device_get(device, "source"));
     }
-    return refuse_options(device, "io.bus io.cache", "Option \"%s\" is only supported by virtual machines", err);
+    return refuse_options(device, "io.bus io.cache io.sector_size",
+                          "Option \"%s\" is only supported by virtual machines", err);
+}
+
+/* Only the member knows whether a volume is a CD. */
+static int check_sata_disk(const struct device *device, struct error *err)
+{
+    const char *source = device_get(device, "source");
+    const bool is_disk =
+        source == NULL || (device_get(device, "pool") == NULL && source[0] == '/' && !machine_source_is_cd(source));
+    if (is_disk && is_true(device_get(device, "readonly"))) {
+        return device__invalid(device, err, "A disk with io.bus=sata cannot have %s", "readonly=true");
+    }
+    if (str_eq(device_get(device, "io.sector_size"), "4096")) {
+        return device__invalid(device, err, "A disk with io.bus=sata cannot have %s", "io.sector_size=4096");
+    }
+    return STATUS_OK;
 }
 
 static int check_machine_device(const struct device *device, const char *type, struct error *err)
@@ -132,6 +154,9 @@ static int check_machine_device(const struct device *device, const char *type, s
     }
     if (device_get(device, "pool") == NULL && str_eq(device_get(device, "source"), DEVICE_TMPFS)) {
         return device__invalid(device, err, "Disks with source=%s are only supported by containers", DEVICE_TMPFS);
+    }
+    if (str_eq(device_get(device, "io.bus"), "sata") && check_sata_disk(device, err) != STATUS_OK) {
+        return (int)err->code;
     }
     return refuse_options(device, "shift propagation recursive initial.copy",
                           "Option \"%s\" is only supported by containers", err);

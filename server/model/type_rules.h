@@ -16,6 +16,8 @@ int machine_check_cpus(const char *limit, struct error *err);
 int machine_check_raw(const char *arguments, const char *sections, struct error *err);
 int machine_check_firmware(const char *csm, const char *secureboot, struct error *err);
 
+/* Whether a machine sees this file of the host as a CD. */
+bool machine_source_is_cd(const char *path);
 /* Whether instances of this type can have such a device at all. They ignore others in their profiles. */
 bool device_type_applies(const char *device_type, enum instance_type type);
 int device_check_type(const struct device *device, enum instance_type type, struct error *err);

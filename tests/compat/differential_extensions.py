@@ -7,7 +7,7 @@ NOT_ANNOUNCED = {
         gpu_mdev gpu_sriov disk_state_quota vsock_api instance_generation_id amd_sev
         disk_io_bus_cache_filesystem qemu_raw_qmp qemu_scriptlet instances_state_os_info
         instance_console_screenshot instance_debug_memory instance_smbios11 security_iommu network_io_bus
-        disk_io_bus_usb shared_custom_block_volumes""",
+        shared_custom_block_volumes""",
     "live migration": """
         container_snapshot_stateful_migration migration_pre_copy
         migration_vm_live container_migration_stateful storage_live_migration""",

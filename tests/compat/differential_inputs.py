@@ -170,6 +170,10 @@ PROFILE = {
     "oci.init": BOOL[:2],
     "oci.streams": ("pipes", "some"),
     "security.csm": BOOL[:2],
+    "hardware.cd_bus": ("usb", "ide"),
+    "hardware.clock": ("localtime", "some"),
+    "hardware.hyperv": BOOL[:2],
+    "volatile.drive_ids": ("some",),  # Both refuse it.
     **each(("7", "-1"), "backups.keep.daily backups.keep.weekly backups.keep.monthly"),
     "backups.target": ("off", "a/b"),
     "backups.rehearsal.command": ("pg_isready -q", "'open"),
@@ -234,7 +238,8 @@ PROJECT = {
                   "restricted.containers.nesting restricted.devices.gpu restricted.devices.infiniband "
                   "restricted.devices.pci restricted.devices.proxy restricted.devices.unix-block "
                   "restricted.devices.unix-char restricted.devices.unix-hotplug restricted.devices.usb "
-                  "restricted.snapshots restricted.virtual-machines.lowlevel restricted.devices.nic.routes"),
+                  "restricted.snapshots restricted.virtual-machines.lowlevel restricted.devices.nic.routes "
+                  "restricted.virtual-machines.nesting"),
     **each(MANAGED, "restricted.devices.disk restricted.devices.nic"),
     **each(ID_RANGES, "restricted.idmap.uid restricted.idmap.gid"),
     **each(LIST, "restricted.cluster.groups restricted.networks.access restricted.networks.uplinks "
@@ -408,7 +413,7 @@ DEVICES = {
     "disk": ({"type": "disk", "path": "/mnt", "source": "{dir}"}, {
         **each(BOOL, "readonly required optional recursive shift"),
         **each(("x",), "initial.copy initial.uid initial.gid initial.mode"),  # Both refuse them.
-        "io.bus": ("nvme", "ide"), "io.cache": ("unsafe", "some"),
+        "io.bus": ("nvme", "ide"), "io.cache": ("unsafe", "some"), "io.sector_size": ("some",),
         "path": ("/srv/a", "", "srv", "/srv/a/", "/srv//a", "/srv/./a", "/srv/../a", "/srv/a b", "/srv/..a"),
         "source": ("{dir}/", "relative", "{dir}/../shared", "{dir}/nonesuch", "/dev/null", "tmpfs:", "ceph:pool/image",
                    "cephfs:fs/path", "cloud-init:config"),
@@ -437,7 +442,8 @@ DEVICES = {
         "name": INTERFACE[:2], "mtu": MTU[:2], "hwaddr": MAC[:2], "vlan": VLAN[:2], "gvrp": BOOL[:2]}),
     "sriov-nic": ({"type": "nic", "nictype": "sriov", "parent": "port0"}, {
         "mtu": MTU[:2], "hwaddr": MAC[:2], "vlan": VLAN[:2], "security.mac_filtering": BOOL[:1]}),
-    "p2p-nic": ({"type": "nic", "nictype": "p2p"}, {key: form[:2] for key, form in (NIC_LINK | NIC_VETH).items()}),
+    "p2p-nic": ({"type": "nic", "nictype": "p2p"}, {
+        **{key: form[:2] for key, form in (NIC_LINK | NIC_VETH).items()}, "model": ("e1000e", "some")}),
     "routed-nic": ({"type": "nic", "nictype": "routed", "ipv4.address": "192.0.2.9", "ipv6.address": "2001:db8::9"}, {
         "ipv4.address": ("192.0.2.8, 192.0.2.9", "192.0.2.9/24", "192.0.2.9,192.0.2.9", ""),
         "ipv6.address": ("2001:db8::8,2001:db8::9", "2001:db8::9/64"), "parent": ("port0",), "vlan": VLAN[:1],

@@ -1,4 +1,4 @@
-"""Checks that only the runtime of containers knows liblxc, and that one function names the run-time directory."""
+"""Checks that only their runtimes know liblxc and QEMU, and that one function names the run-time directory."""
 import re
 import sys
 from collections.abc import Iterator
@@ -7,6 +7,8 @@ from pathlib import Path
 ROOT = Path(__file__).resolve().parent.parent.parent
 HELPER = ("server/helpers/instance/", "server/helpers/common/own_groups.")  # own_groups.c is linked into both
 RUNTIME = ("server/agent/lxc/", *HELPER)
+MACHINES = ("server/agent/qemu/", "server/helpers/machine/", "server/agent/transfer/machine_move",
+            *(ROOT / "tests/lint.old").read_text().split())
 COMMANDS = "start|stop|halt|freeze|unfreeze|list|settle|limit|check-lines|state|guest-socket|disk|proxy|version"
 
 # The pattern, what it finds, and the paths that may contain it.
@@ -15,6 +17,9 @@ RULES = [
     (r'#include "[^"]*(lxc/(?!lxc_runtime\.h)|own_groups\.h)', "includes a private header of the runtime", RUNTIME),
     (r'#include "[^"]*lxc/lxc_runtime\.h', "bypasses struct runtime", (*RUNTIME, "server/agent/runtimes.c")),
     (rf'"lxcpath"|host__helper\([^,;]*,\s*"({COMMANDS})"', "sends a command to liblxc", RUNTIME),
+    (r'#include "[^"]*qemu/(?!qemu_runtime\.h)', "includes a private header of the runtime of machines", MACHINES),
+    (r'#include "[^"]*qemu/qemu_runtime\.h', "bypasses struct runtime", (*MACHINES, "server/agent/runtimes.c")),
+    (r'\b(qemu|hardware)__(qmp|call|run)\(|"qmp(_capabilities)?"|qemu-system-\w+", "-', "sends a command to QEMU", MACHINES),
     # Only the title identifies a monitor that version 0.1 started, until it has been recorded.
     (r"\[lxc monitor\]", "depends on a process title", ("server/helpers/instance/container/monitor.c",)),
     # The log files are named by the API, and instance_keys.c has the syntax of the key raw.lxc.

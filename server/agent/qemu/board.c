@@ -1,4 +1,4 @@
-/* The hardware that every machine has. Where LXD has the same section, it has LXD's name, for raw.qemu.conf. Pure. */
+/* The hardware that every machine has. raw.qemu.conf names its sections, also as LXD does (raw_keys.c). Pure. */
 #include "machine.h"
 #include "server/helpers/machine/description.h"
 #include "server/model/raw_qemu.h"
@@ -73,14 +73,17 @@ static void add_core(json_t *sections, const struct board *board)
         add(sections, "global", "driver=cfi.pflash01;property=secure;value=on");
     }
     add(sections, "boot-opts", "strict=on");
+    if (board->has_local_clock) { /* Windows also counts the clock's interrupts, so none may be lost. */
+        add(sections, "rtc", "base=localtime;driftfix=slew");
+    }
 }
 
-char *board__describe_port(int number, char separator)
+char *board__describe_port(int number, bool has_io_space, char separator)
 {
     /* The I/O space has room for only about ten bridges. Virtio devices on PCIe need none, but VGA modes do. */
     char *text =
         xasprintf("driver=pcie-root-port;bus=pcie.0;addr=%x.%d;chassis=%d%s%s", 1 + number / FUNCTIONS_PER_SLOT,
-                  number % FUNCTIONS_PER_SLOT, number, number == GPU_PORT ? "" : ";io-reserve=0",
+                  number % FUNCTIONS_PER_SLOT, number, has_io_space ? "" : ";io-reserve=0",
                   number % FUNCTIONS_PER_SLOT == 0 ? ";multifunction=on" : "");
     for (char *c = text; *c != '\0'; c++) {
         *c = (char)(*c == ';' ? separator : *c);
@@ -91,7 +94,7 @@ char *board__describe_port(int number, char separator)
 static void add_ports(json_t *sections)
 {
     for (int i = 0; i < QEMU_FIRST_FREE_PORT; i++) {
-        char *header = xasprintf("device \"port%d\"", i), *properties = board__describe_port(i, ';');
+        char *header = xasprintf("device \"port%d\"", i), *properties = board__describe_port(i, i == GPU_PORT, ';');
         add(sections, header, "%s", properties);
         free(header);
         free(properties);
@@ -115,13 +118,17 @@ static void add_serial_ports(json_t *sections)
 
 static void add_devices(json_t *sections, const struct board *board)
 {
+    char queues[sizeof ";num_queues=-9223372036854775808"] = "";
+    if (board->disk_queues > 0) { /* QEMU would count only the CPU with which the machine starts */
+        snprintf(queues, sizeof queues, ";num_queues=%lld", (long long)board->disk_queues);
+    }
     add(sections, "device \"qemu_balloon\"", "driver=virtio-balloon-pci;bus=port0;addr=0.0;multifunction=on");
     add(sections, "object \"qemu_rng\"", "qom-type=rng-builtin");
     add(sections, "device \"dev-qemu_rng\"", "driver=virtio-rng-pci;rng=qemu_rng;bus=port0;addr=0.1");
     add(sections, "device \"usb0\"", "driver=qemu-xhci;bus=port0;addr=0.2;p2=8;p3=8");
     add(sections, "device \"qemu_tablet\"", "driver=usb-tablet;bus=usb0.0");
     add_serial_ports(sections);
-    add(sections, "device \"scsi0\"", "driver=virtio-scsi-pci;bus=port1;addr=0.0;multifunction=on");
+    add(sections, "device \"scsi0\"", "driver=virtio-scsi-pci;bus=port1;addr=0.0;multifunction=on%s", queues);
     add(sections, "fsdev \"qemu_config\"", "fsdriver=local;security_model=none;readonly=on;path=/" QEMU_CONFIG_SHARE);
     add(sections, "device \"dev-qemu_config-drive-9p\"",
         "driver=virtio-9p-pci;bus=port1;addr=0.1;fsdev=qemu_config;mount_tag=config");
@@ -132,6 +139,14 @@ static void add_devices(json_t *sections, const struct board *board)
         add(sections, "chardev \"qemu_spice-chardev\"", "backend=spicevmc;name=vdagent"); /* for the clipboard */
         add(sections, "device \"qemu_spice\"",
             "driver=virtserialport;bus=serial0.0;name=com.redhat.spice.0;chardev=qemu_spice-chardev");
+    }
+    if (board->has_qemu_agent_port) { /* QEMU numbers the ports in this order */
+        add(sections, "chardev \"qemu-agent-port\"", "backend=socket;fd=%d", DESCRIPTION_QEMU_AGENT_FD);
+        add(sections, "device \"" DESCRIPTION_QEMU_AGENT_PORT_ID "\"",
+            "driver=virtserialport;bus=serial0.0;name=" DESCRIPTION_QEMU_AGENT_PORT ";chardev=qemu-agent-port");
+    }
+    if (board->generation != NULL) {
+        add(sections, "device \"vmgenid0\"", "driver=vmgenid;guid=%s", board->generation);
     }
 }
 

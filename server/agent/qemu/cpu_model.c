@@ -1,6 +1,7 @@
 /* See cpu_model.h. */
 #include "cpu_model.h"
 
+#include "layout.h"
 #include "machine.h"
 #include "proto/core/program.h"
 #include "server/agent/devices/devices.h"
@@ -27,6 +28,7 @@ static struct {
     pthread_mutex_t lock; /* protects the other fields; held while QEMU runs */
     uint64_t stamp;
     char cpu[MACHINE_CPU_BYTES_MAX], versions[MACHINE_CPU_BYTES_MAX];
+    char hidden_flags[MACHINE_CPU_BYTES_MAX]; /* those that the CPU has; QEMU would refuse an unknown name */
 } known = {.lock = PTHREAD_MUTEX_INITIALIZER};
 
 void machine_cpu_hide_flags(const char *flags)
@@ -113,6 +115,7 @@ static bool slows_emulation(const char *flag)
     return str_eq(flag, "la57") || str_eq(flag, "erms") || str_eq(flag, "fsrm");
 }
 
+/* The caller holds the lock of `known`. */
 static const char *list_flags(json_t *properties, bool emulated, struct arena *arena)
 {
     const char **flags = (const char **)arena_alloc(arena, (json_object_size(properties) + 1) * sizeof *flags);
@@ -128,7 +131,10 @@ static const char *list_flags(json_t *properties, bool emulated, struct arena *a
     pthread_mutex_lock(&settings.lock);
     const char *hidden = arena_strdup(arena, settings.hidden_flags != NULL ? settings.hidden_flags : "");
     pthread_mutex_unlock(&settings.lock);
-    return machine_list_without(join_sorted(flags, count, compare_texts, arena), hidden, arena);
+    const char *all = join_sorted(flags, count, compare_texts, arena),
+               *shown = machine_list_without(all, hidden, arena);
+    snprintf(known.hidden_flags, sizeof known.hidden_flags, "%s", machine_list_without(all, shown, arena));
+    return shown;
 }
 
 static const char *describe_cpu(json_t *properties, bool emulated, struct arena *arena)
@@ -212,6 +218,19 @@ int machine_cpu__describe_host(struct arena *arena, struct machine_model *out, u
 
 /* ---- one machine ---- */
 
+static const char *list_hidden_flags(struct arena *arena)
+{
+    pthread_mutex_lock(&known.lock);
+    const char *flags = arena_strdup(arena, known.hidden_flags);
+    pthread_mutex_unlock(&known.lock);
+    return flags;
+}
+
+static bool allows_nesting(const InstanceSpec *spec)
+{
+    return str_empty(config__get(spec, "security.nesting")) || config__bool(spec, "security.nesting");
+}
+
 static int choose_for_boot(const struct runtime_start *start, struct machine_model *out, struct error *err)
 {
     const InstanceSpec *spec = start->view->spec;
@@ -226,6 +245,8 @@ static int choose_for_boot(const struct runtime_start *start, struct machine_mod
         machine_cpus_alike(out->cpu, others.cpu)) {
         *out = machine_model_intersect(*out, others, arena);
     }
+    out->cpu =
+        machine_cpu_with_family(allows_nesting(spec) ? out->cpu : machine_cpu_without_nesting(out->cpu, arena), arena);
     out->versions = arena_printf(arena, "%.*s", (int)strcspn(out->versions, ","), out->versions);
     return STATUS_OK;
 }
@@ -254,13 +275,16 @@ int machine_cpu__choose(const struct runtime_start *start, struct machine_cpu *o
     if ((start->arrival != NULL ? take_from_layout : choose_for_boot)(start, &model, err) != STATUS_OK) {
         return (int)err->code;
     }
+    struct machine_cpu_extras extras = {
+        .hyperv = key_bool(&instance_keys, "hardware.hyperv", layout__key(start, "hardware.hyperv"))};
     *out = (struct machine_cpu){.cpu = model.cpu, .version = model.versions};
-    /* QEMU's model "base" has no flags of its own, and never changes. */
-    out->option = arena_printf(start->view->arena, "base,model-id=Virtual CPU%s", model.cpu + strcspn(model.cpu, ","));
     if (start->arrival == NULL && str_prefix(model.cpu, "kvm") &&
         !key_bool(&instance_keys, "migration.stateful", config__get(start->view->spec, "migration.stateful"))) {
-        *out = (struct machine_cpu){.cpu = MACHINE_CPU_HOST, .version = model.versions, .option = "host"};
+        out->cpu = MACHINE_CPU_HOST;
+        extras.hidden_flags = list_hidden_flags(start->view->arena);
+        extras.hides_nesting = !allows_nesting(start->view->spec);
     }
+    out->option = machine_cpu_option(out->cpu, extras, start->view->arena);
     out->address_bits = machine_cpu_address_bits(model.cpu);
     devices__decide(start->view, "vm", "cpu", out->cpu);
     devices__decide(start->view, "vm", "definition", out->version);

@@ -1,4 +1,4 @@
-/* What a live move needs of hardware_drives.c. Any thread; blocks. */
+/* The back ends of drives: their files, and QEMU's block nodes. Any thread; blocks. */
 #ifndef COVEY_SERVER_AGENT_QEMU_DRIVES_H
 #define COVEY_SERVER_AGENT_QEMU_DRIVES_H
 
@@ -13,6 +13,10 @@ int drives__open(const json_t *part, bool writable, int *fd, struct error *err);
 /* Opens the disk of a part as the block node with this name. A `size` above 0 hides the rest of a larger disk. */
 int drives__add_back_end(const struct part_owner *owner, const json_t *part, const char *node, int64_t size,
                          struct error *err);
+/* Succeeds if QEMU does not have the node. */
+int drives__remove_back_end(const struct part_owner *owner, const char *id, struct error *err);
+/* Returns QEMU's modes of asynchronous I/O for a disk, the best first, separated by spaces. Pure. */
+const char *drives__list_io_modes(bool direct, bool is_device, bool io_uring);
 
 struct drive_node {
     char name[DRIVES_NODE_BYTES];

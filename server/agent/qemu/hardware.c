@@ -1,6 +1,8 @@
 /* Adds devices to QEMU and removes them. See hardware.h and hardware_parts.h. */
 #include "hardware.h"
 
+#include "drive_buses.h"
+#include "generated_cds.h"
 #include "hardware_parts.h"
 #include "layout.h"
 #include "server/agent/devices/device_process.h"
@@ -118,8 +120,9 @@ int hardware__add_fixed(struct device_view *view, json_t *part, struct error *er
 
 static void add_ports(const json_t *parts, struct qemu_plan *plan)
 {
+    const int64_t io_ports = hardware__number(hardware__find_root(parts), "io_ports");
     for (int i = QEMU_FIRST_FREE_PORT; i < hardware__count_ports(parts); i++) {
-        char *properties = board__describe_port(i, ',');
+        char *properties = board__describe_port(i, (io_ports & INT64_C(1) << i) != 0, ',');
         qemu__add_option(plan, "-device", "%s,id=port%d", properties, i);
         free(properties);
     }
@@ -138,7 +141,12 @@ static int prepare_devices(const struct runtime_start *start, struct qemu_plan *
         return (int)err->code;
     }
     hardware__fit_ports(view->parts);
-    if (layout__place_parts(start, err) != STATUS_OK ||
+    hardware__reserve_io_space(view->parts);
+    if (hardware__revision(view) > 0) {
+        json_object_set_new((json_t *)hardware__find_root(view->parts), "revision",
+                            json_integer(hardware__revision(view)));
+    }
+    if (layout__place_parts(start, err) != STATUS_OK || generated_cds__restore(start, err) != STATUS_OK ||
         devices__begin(view->host, view->key, view->ids, view, err) != STATUS_OK) {
         return (int)err->code;
     }
@@ -150,6 +158,8 @@ static int prepare_devices(const struct runtime_start *start, struct qemu_plan *
             machine_tpm__plan(&owner, part, plan);
         } else if (parts__kind(part) == &vfio_part) {
             vfio__plan(part, plan);
+        } else if (drive_buses__plan(&owner, view->parts, i, plan, err) != STATUS_OK) {
+            return (int)err->code;
         }
     }
     return STATUS_OK;
@@ -224,6 +234,13 @@ int64_t hardware__number(const json_t *part, const char *key)
 bool hardware__flag(const json_t *part, const char *key)
 {
     return json_is_true(json_object_get(part, key));
+}
+
+void hardware__copy_field(json_t *to, const json_t *from, const char *name)
+{
+    if (json_object_set(to, name, json_object_get(from, name)) < 0) {
+        json_object_del(to, name);
+    }
 }
 
 bool hardware__differ_only_in(const json_t *a, const json_t *b, const char *const *keys)

@@ -1,33 +1,23 @@
 /* The disks and CDs of a virtual machine: its root disk, block and ISO volumes, files and block devices of the host,
  * and generated CDs. All are raw. The daemon opens them, and QEMU receives only descriptors. */
+#include "drive_buses.h"
+#include "drive_ids.h"
+#include "drive_sectors.h"
 #include "drives.h"
+#include "generated_cds.h"
 #include "hardware_parts.h"
-#include "iso.h"
-#include "machine.h"
-#include "server/agent/storage/machine_volume.h"
+#include "proto/core/hint.h"
 #include "server/agent/storage/volumes.h"
+#include "server/model/key_table.h"
+#include "server/model/machine_hardware.h"
+#include "server/model/type_rules.h"
 #include <errno.h>
-#include <fcntl.h>
-#include <linux/magic.h>
-#include <linux/openat2.h>
-#include <poll.h>
-#include <stdio.h>
 #include <stdlib.h>
 #include <string.h>
 #include <sys/stat.h>
-#include <sys/statfs.h>
-#include <sys/syscall.h>
 #include <unistd.h>
 
-enum {
-    ZFS_MAGIC = 0x2fc12fc1,
-    DIRECT_IO_BYTES = 4096, /* QEMU may refuse direct writes to a file whose size is not a multiple of this */
-    PCI_SERIAL_BYTES = 21,  /* of virtio-blk and NVMe */
-    RELEASE_MS_MAX = 5000,  /* for QEMU to let go of a removed device's disk */
-    RELEASE_POLL_MS = 20,
-};
-
-/* ---- describing a drive ---- */
+/* ---- the source of a drive ---- */
 
 /* "source" names a volume as it does for containers, so that disks__user() finds the machine. */
 static void set_volume(json_t *part, const char *directory)
@@ -87,41 +77,10 @@ static int add_volume(const struct device_view *view, const struct device *devic
     return STATUS_OK;
 }
 
-static int write_cd(const struct device_view *view, bool is_agent, const char *path, struct error *err)
-{
-    if (!is_agent) {
-        return cloud_init_disk__write(view, path, err);
-    }
-    char *share = runtime_file(view->host, view->key, QEMU_CONFIG_SHARE);
-    const int status = iso__write(view->host, share, "incus-agent", path, err);
-    free(share);
-    return status;
-}
-
-/* The CD has the content of the time when it was attached. */
-static int add_generated(const struct device_view *view, const char *source, json_t *part, struct error *err)
-{
-    const struct part_owner owner = {view->host, view->key, 0};
-    const bool is_agent = str_eq(source, DEVICE_AGENT);
-    char *path = hardware__file(&owner, part, is_agent ? "agent.iso" : "iso");
-    const json_t *now = devices__now(view, part_text(part, "device"), drive_part.name);
-    json_object_set_new(part, "source", json_string(path));
-    json_object_set_new(part, "cdrom", json_true());
-    if (is_agent) { /* the loader of Incus's images looks for this */
-        json_object_set_new(part, "serial", json_string("incus_agent"));
-    }
-    const int status =
-        view->dry_run || str_eq(part_text(now, "source"), path) ? STATUS_OK : write_cd(view, is_agent, path, err);
-    free(path);
-    return status == STATUS_OK ? STATUS_OK
-                               : error_prefix(err, "Failed to start device \"%s\"", part_text(part, "device"));
-}
-
 /* Leaves the part without a source if an optional one is missing. */
 static int add_host_file(const struct device_view *view, const struct device *device, json_t *part, struct error *err)
 {
     const char *source = device_get(device, "source");
-    const size_t length = strlen(source);
     struct stat st;
     if (disks__validate(device, err) != STATUS_OK) {
         return (int)err->code;
@@ -136,7 +95,7 @@ static int add_host_file(const struct device_view *view, const struct device *de
                          "path of a file, a block device or a directory",
                          device->name);
     }
-    json_object_set_new(part, "cdrom", json_boolean(length > 4 && strcasecmp(source + length - 4, ".iso") == 0));
+    json_object_set_new(part, "cdrom", json_boolean(machine_source_is_cd(source)));
     json_object_set_new(part, "of_host", json_true());
     return disks__restrict_source(view, device, part, err);
 }
@@ -150,7 +109,7 @@ static int add_source(const struct device_view *view, const struct device *devic
     if (device_get(device, "pool") != NULL) {
         return add_volume(view, device, part, err);
     }
-    return device_source_is_generated(source) ? add_generated(view, source, part, err)
+    return device_source_is_generated(source) ? generated_cds__describe(view, source, part, err)
                                               : add_host_file(view, device, part, err);
 }
 
@@ -162,34 +121,132 @@ static json_t *describe_limits(const struct device *device)
                      (json_int_t)disk_limits__rate(device, "limits.write", true));
 }
 
-/* The guest must not lose its root disk, so its bus and cache mode change at the next start. */
-static void keep_root(const struct device_view *view, json_t *part)
+/* ---- what the guest sees of a drive ---- */
+
+/* Returns the part with which the running machine has this disk, or NULL. */
+static const json_t *find_present(const struct device_view *view, const json_t *part)
 {
-    static const char *const kept[] = {"device",    "bus",  "cache", "readonly", "source",
-                                       "directory", "port", "slot",  "ports"};
-    const json_t *now = NULL;
-    size_t i = 0;
-    json_array_foreach(view->now, i, now)
-    {
-        for (size_t k = 0; k < sizeof kept / sizeof *kept && hardware__flag(now, "root"); k++) {
-            json_object_set(part, kept[k], json_object_get(now, kept[k])); /* ignores a missing key */
+    if (hardware__flag(part, "root")) {
+        return hardware__find_root(view->now);
+    }
+    const json_t *now = devices__now(view, part_text(part, "device"), drive_part.name);
+    return str_eq(part_text(now, "source"), part_text(part, "source")) ? now : NULL;
+}
+
+/* The guest must not lose its root disk, so its bus and cache mode change at the next start. */
+static void keep_root(const json_t *now, json_t *part)
+{
+    static const char *const kept[] = {"device",   "bus",  "cache",  "readonly", "source", "directory",
+                                       "port",     "slot", "sata",   "usb",      "ports",  "io_ports",
+                                       "revision", "ids",  "queues", "sector"};
+    for (size_t i = 0; i < sizeof kept / sizeof *kept; i++) {
+        hardware__copy_field(part, now, kept[i]);
+    }
+}
+
+/* A change from or to SATA, and one of hardware.cd_bus, waits for the next start. */
+static const char *choose_bus(const struct device_view *view, const struct device *device, const json_t *part,
+                              const json_t *now)
+{
+    const char *bus = device_get(device, "io.bus");
+    const bool is_cd = hardware__flag(part, "cdrom");
+    if (is_cd && bus == NULL) {
+        return now != NULL ? part_text(now, "bus")
+                           : key_value(&instance_keys, "hardware.cd_bus", config__get(view->spec, "hardware.cd_bus"));
+    }
+    if (now != NULL && (drive_buses__is_sata(now) || str_eq(bus, "sata"))) {
+        return part_text(now, "bus");
+    }
+    return bus == NULL || (is_cd && !words_contain("sata usb", bus)) ? "virtio-scsi" : bus;
+}
+
+/* The key remembers the choice for a disk whose contents do not tell. */
+static bool detect_large_sectors(struct device_view *view, const json_t *part)
+{
+    const char *device = part_text(part, "device"), *source = part_text(part, "source");
+    const char *last = config__get(view->spec, arena_printf(view->arena, "volatile.%s.large_sectors", device));
+    int fd = -1;
+    if (drives__open(part, false, &fd, ERROR_IGNORED) != STATUS_OK) { /* attaching it reports that */
+        return false;
+    }
+    const bool large = drive_sectors__detect_large(fd, str_eq(last, source));
+    close(fd);
+    if (large || last != NULL) {
+        devices__decide(view, device, "large_sectors", large ? source : NULL);
+    }
+    return large;
+}
+
+static bool has_large_sectors(struct device_view *view, const struct device *device, const json_t *part,
+                              const json_t *now)
+{
+    const char *size = device_get(device, "io.sector_size");
+    if (hardware__flag(part, "cdrom") || drive_buses__is_sata(part)) {
+        return false;
+    }
+    if (size != NULL) {
+        return str_eq(size, "4096");
+    }
+    if (now != NULL) {
+        return json_object_get(now, "sector") != NULL;
+    }
+    return hardware__flag(part, "of_host") && hardware__revision(view) > 0 && detect_large_sectors(view, part);
+}
+
+/* A field that has the value of version 0.2 is absent, so that the parts which that version has recorded stay equal. */
+static void choose_properties(struct device_view *view, const struct device *device, json_t *part, const json_t *now)
+{
+    json_object_set_new(part, "bus", json_string(choose_bus(view, device, part, now)));
+    if (has_large_sectors(view, device, part, now)) {
+        json_object_set_new(part, "sector", json_integer(SECTOR_LARGE_BYTES));
+    }
+    if (str_eq(part_text(now, "bus"), part_text(part, "bus"))) {
+        hardware__copy_field(part, now, "ids");
+        hardware__copy_field(part, now, "queues");
+    } else if (hardware__revision(view) > 0) {
+        json_object_set_new(part, "ids",
+                            json_integer(drive_ids__find_scheme(config__get(view->spec, MACHINE_DRIVE_IDS_KEY))));
+        if (str_eq(part_text(part, "bus"), "virtio-blk")) {
+            json_object_set_new(part, "queues", json_integer(hardware__count_queues(view->spec, HARDWARE_QUEUES_MAX)));
         }
     }
 }
 
-static int complete_drive(struct device_view *view, json_t *part, struct error *err)
+/* The boot order changes at the next start. */
+static bool can_change_in_place(const json_t *from, const json_t *to)
 {
-    const bool is_root = hardware__flag(part, "root");
-    if (is_root) {
-        keep_root(view, part);
+    return hardware__differ_only_in(from, to, (const char *const[]){"priority", "limits", NULL});
+}
+
+static int check_sata(const struct device_view *view, const json_t *part, const json_t *now, struct error *err)
+{
+    if (hardware__flag(part, "readonly") && !hardware__flag(part, "cdrom")) {
+        return error_set(err, STATUS_INVALID_ARGUMENT,
+                         "Failed to start device \"%s\": A disk with io.bus=sata cannot be read-only",
+                         part_text(part, "device"));
     }
+    if (view->now != NULL && (now == NULL || !can_change_in_place(now, part))) {
+        hardware__refuse_change(NULL, part, err);
+        return error_hint(err, "unlike SATA, io.bus=usb allows that while it runs");
+    }
+    return STATUS_OK;
+}
+
+static int complete_drive(struct device_view *view, const struct device *device, json_t *part, struct error *err)
+{
+    const json_t *now = find_present(view, part);
     if (hardware__flag(part, "cdrom")) {
         json_object_set_new(part, "readonly", json_true());
-        json_object_set_new(part, "bus", json_string("virtio-scsi")); /* the others have no CD drives */
     }
-    if (json_object_get(part, "port") == NULL &&
-        (str_eq(part_text(part, "bus"), "virtio-scsi") ? hardware__choose_slot(view, part, is_root, err)
-                                                       : hardware__choose_port(view, part, false, err)) != STATUS_OK) {
+    if (hardware__flag(part, "root") && now != NULL) {
+        keep_root(now, part);
+    } else {
+        choose_properties(view, device, part, now);
+        if (drive_buses__choose_address(view, part, err) != STATUS_OK) {
+            return (int)err->code;
+        }
+    }
+    if (drive_buses__is_sata(part) && check_sata(view, part, now, err) != STATUS_OK) {
         return (int)err->code;
     }
     json_array_append(view->parts, part);
@@ -199,18 +256,17 @@ static int complete_drive(struct device_view *view, json_t *part, struct error *
 int drives__describe(struct device_view *view, const struct device *device, struct error *err)
 {
     const bool is_root = device_get(device, "source") == NULL;
-    const char *bus = device_get(device, "io.bus"), *cache = device_get(device, "io.cache");
-    json_t *part = json_pack("{s:s, s:s, s:b, s:s, s:s, s:b, s:I, s:o}", "device", device->name, "kind",
-                             drive_part.name, "root", is_root, "bus", bus != NULL ? bus : "virtio-scsi", "cache",
-                             cache != NULL ? cache : "none", "readonly", devices__flag(device, "readonly", false),
-                             "priority", (json_int_t)hardware__priority(device, is_root ? BOOT_ROOT : BOOT_DRIVE),
-                             "limits", describe_limits(device));
+    const char *cache = device_get(device, "io.cache");
+    json_t *part = json_pack(
+        "{s:s, s:s, s:b, s:s, s:b, s:I, s:o}", "device", device->name, "kind", drive_part.name, "root", is_root,
+        "cache", cache != NULL ? cache : "none", "readonly", devices__flag(device, "readonly", false), "priority",
+        (json_int_t)hardware__priority(device, is_root ? BOOT_ROOT : BOOT_DRIVE), "limits", describe_limits(device));
     if (part == NULL) {
         return error_set(err, STATUS_INVALID_ARGUMENT, "A name of device \"%s\" is not UTF-8", device->name);
     }
     int status = add_source(view, device, part, err);
     if (status == STATUS_OK && json_object_get(part, "source") != NULL) {
-        status = complete_drive(view, part, err);
+        status = complete_drive(view, device, part, err);
     }
     if (hardware__flag(part, "of_host") && device_get(device, "path") != NULL) {
         devices__decide(view, device->name, HARDWARE_DRIVE_KEY, part_text(part, "source"));
@@ -219,212 +275,7 @@ int drives__describe(struct device_view *view, const struct device *device, stru
     return status;
 }
 
-/* ---- the back end ---- */
-
-/* No link may lead out of the directory that the project allows. */
-static int open_beneath(const json_t *part, int flags)
-{
-    const char *directory = part_text(part, "beneath"), *rest = part_text(part, "source") + strlen(directory);
-    const struct open_how how = {.flags = (uint64_t)flags, .resolve = RESOLVE_BENEATH | RESOLVE_NO_MAGICLINKS};
-    if (str_eq(directory, part_text(part, "source"))) { /* the project allows exactly this file */
-        return open(directory, flags | O_NOFOLLOW);
-    }
-    const int top = open(directory, O_PATH | O_DIRECTORY | O_CLOEXEC);
-    if (top < 0) {
-        return -1;
-    }
-    const int fd = (int)syscall(SYS_openat2, top, rest + strspn(rest, "/"), &how, sizeof how), failure = errno;
-    close(top);
-    errno = failure;
-    return fd;
-}
-
-/* A volume may have any size, such as 9MB, but QEMU writes only to a disk of whole blocks. */
-static int open_volume(const json_t *part, bool writable, int *fd, struct error *err)
-{
-    struct stat st;
-    const int status = machine_volume__open_disk(part_text(part, "directory"), writable, fd, err);
-    if (status != STATUS_OK || !writable || hardware__flag(part, "root")) {
-        return status;
-    }
-    if (fstat(*fd, &st) == 0 &&
-        (machine_volume__round(st.st_size) == st.st_size || ftruncate(*fd, machine_volume__round(st.st_size)) == 0)) {
-        return STATUS_OK;
-    }
-    const int failure = errno;
-    close(*fd);
-    return error_errno(err, failure, "Failed to extend the volume to whole blocks");
-}
-
-int drives__open(const json_t *part, bool writable, int *fd, struct error *err)
-{
-    const char *source = part_text(part, "source");
-    const int flags = (writable ? O_RDWR : O_RDONLY) | O_CLOEXEC | O_NOCTTY | O_NONBLOCK;
-    struct stat st;
-    if (json_object_get(part, "directory") != NULL) {
-        return open_volume(part, writable, fd, err);
-    }
-    *fd = json_object_get(part, "beneath") != NULL ? open_beneath(part, flags) : open(source, flags);
-    if (*fd < 0 && errno == EXDEV) {
-        return error_set(err, STATUS_PERMISSION_DENIED, "Disk source path not allowed: %s is not within %s", source,
-                         part_text(part, "beneath"));
-    }
-    if (*fd < 0) {
-        return error_errno(err, errno, "Failed to open %s", source);
-    }
-    if (fstat(*fd, &st) < 0 || (!S_ISREG(st.st_mode) && !S_ISBLK(st.st_mode)) || fcntl(*fd, F_SETFL, 0) < 0) {
-        close(*fd);
-        return error_set(err, STATUS_FAILED_PRECONDITION, "%s is neither a file nor a block device", source);
-    }
-    return STATUS_OK;
-}
-
-/* btrfs and ZFS compute checksums of pages that a guest may change during a direct write. */
-static bool enable_direct_io(int fd, bool is_device)
-{
-    struct statfs fs;
-    if (!is_device && (fstatfs(fd, &fs) < 0 || fs.f_type == BTRFS_SUPER_MAGIC || fs.f_type == ZFS_MAGIC)) {
-        return false;
-    }
-    return fcntl(fd, F_SETFL, O_DIRECT) == 0;
-}
-
-/* Turns the options of a file into those of a node that shows only its first bytes. */
-static void limit_size(json_t *options, int64_t size)
-{
-    json_t *file = json_pack("{s:O, s:O}", "driver", json_object_get(options, "driver"), "filename",
-                             json_object_get(options, "filename"));
-    json_object_del(options, "filename");
-    json_object_update_new(options,
-                           json_pack("{s:s, s:I, s:o}", "driver", "raw", "size", (json_int_t)size, "file", file));
-}
-
-int drives__add_back_end(const struct part_owner *owner, const json_t *part, const char *node, int64_t size,
-                         struct error *err)
-{
-    const bool readonly = hardware__flag(part, "readonly");
-    struct stat st;
-    int64_t set = 0;
-    int fd = -1;
-    if (drives__open(part, !readonly, &fd, err) != STATUS_OK) {
-        return (int)err->code;
-    }
-    const bool is_device = fstat(fd, &st) == 0 && S_ISBLK(st.st_mode);
-    const off_t file_size = lseek(fd, 0, SEEK_END);
-    const bool direct = str_eq(part_text(part, "cache"), "none") && !hardware__flag(part, "cdrom") &&
-                        (is_device || file_size % DIRECT_IO_BYTES == 0) && enable_direct_io(fd, is_device);
-    if (hardware__pass_file(owner, fd, &set, err) != STATUS_OK) {
-        return (int)err->code;
-    }
-    /* Discarded and zeroed blocks become holes, so that the disk stays sparse. */
-    json_t *options = json_pack(
-        "{s:s, s:s, s:o, s:b, s:s, s:s, s:{s:b, s:b}}", "driver", is_device ? "host_device" : "file", "node-name", node,
-        "filename", json_sprintf("/dev/fdset/%lld", (long long)set), "read-only", readonly, "discard", "unmap",
-        "detect-zeroes", "unmap", "cache", "direct", direct, "no-flush", str_eq(part_text(part, "cache"), "unsafe"));
-    if (size > 0 && size < file_size) {
-        limit_size(options, size);
-    }
-    const int status = hardware__run(owner, "blockdev-add", options, err);
-    hardware__drop_file(owner, set);
-    return status;
-}
-
-static int has_back_end(const struct part_owner *owner, const char *id, bool *out, struct error *err)
-{
-    json_t *nodes = NULL;
-    *out = false;
-    if (qemu__qmp(owner->host, owner->key, "query-named-block-nodes", json_pack("{s:b}", "flat", true), -1, &nodes,
-                  err) != STATUS_OK) {
-        return (int)err->code;
-    }
-    for (size_t i = 0; i < json_array_size(nodes); i++) {
-        *out = *out || str_eq(part_text(json_array_get(nodes, i), "node-name"), id);
-    }
-    json_decref(nodes);
-    return STATUS_OK;
-}
-
-/* QEMU names the device of a disk by its ID, by a path that contains the ID, or by its drive. */
-int drives__find_node(const struct part_owner *owner, const char *id, struct drive_node *out, struct error *err)
-{
-    json_t *drives = NULL;
-    *out = (struct drive_node){0};
-    if (qemu__qmp(owner->host, owner->key, "query-block", NULL, -1, &drives, err) != STATUS_OK) {
-        return (int)err->code;
-    }
-    for (size_t i = 0; i < json_array_size(drives); i++) {
-        const json_t *drive = json_array_get(drives, i);
-        if (str_eq(part_text(drive, "device"), id) || strstr(part_text(drive, "qdev"), id) != NULL) {
-            const json_t *node = json_object_get(drive, "inserted");
-            snprintf(out->name, sizeof out->name, "%s", part_text(node, "node-name"));
-            out->size = hardware__number(json_object_get(node, "image"), "virtual-size");
-        }
-    }
-    json_decref(drives);
-    return *out->name != '\0' ? STATUS_OK
-                              : error_set(err, STATUS_FAILED_PRECONDITION, "QEMU does not have the disk %s", id);
-}
-
-/* QEMU frees a removed device a moment later, and its disk is in use until then. */
-static int remove_back_end(const struct part_owner *owner, const char *id, struct error *err)
-{
-    const int64_t until = time_mono_ms() + RELEASE_MS_MAX;
-    for (;; poll(NULL, 0, RELEASE_POLL_MS)) {
-        struct error why = ERROR_INIT;
-        bool present = false;
-        if (hardware__run(owner, "blockdev-del", json_pack("{s:s}", "node-name", id), &why) == STATUS_OK) {
-            return STATUS_OK;
-        }
-        if (has_back_end(owner, id, &present, err) != STATUS_OK) {
-            return (int)err->code;
-        }
-        if (!present) {
-            return STATUS_OK;
-        }
-        if (time_mono_ms() >= until) {
-            *err = why;
-            return (int)err->code;
-        }
-    }
-}
-
 /* ---- the part ---- */
-
-/* A full pool also shows as EDQUOT or EIO, so any failed write to a volume pauses the guest. The guest may handle the
- * faults of a host's disk itself. A supervisor that version 0.2 has started would kill a paused guest. */
-static const char *choose_write_error_action(const struct part_owner *owner, const json_t *part)
-{
-    json_t *status = NULL;
-    const bool is_old = machine__status(owner->host, owner->key, &status, ERROR_IGNORED) == STATUS_OK &&
-                        json_object_get(status, "write_error") == NULL;
-    json_decref(status);
-    if (is_old || hardware__flag(part, "readonly")) {
-        return "report";
-    }
-    return hardware__flag(part, "of_host") ? "enospc" : "stop";
-}
-
-static json_t *describe_device(const struct part_owner *owner, const json_t *part, const char *id)
-{
-    const char *bus = part_text(part, "bus");
-    const bool scsi = str_eq(bus, "virtio-scsi"), nvme = str_eq(bus, "nvme");
-    const json_int_t slot = hardware__number(part, "slot");
-    char label[HARDWARE_LABEL_BYTES];
-    hardware__label(part_text(part, "device"), label, scsi ? sizeof label : PCI_SERIAL_BYTES);
-    const char *serial = json_object_get(part, "serial") != NULL ? part_text(part, "serial") : label;
-    json_t *device =
-        json_pack("{s:s, s:s, s:s}", "driver", nvme ? "nvme" : "virtio-blk-pci", "drive", id, "serial", serial);
-    if (scsi) {
-        json_object_update_new(device, json_pack("{s:s, s:s, s:I, s:I, s:s}", "driver",
-                                                 hardware__flag(part, "cdrom") ? "scsi-cd" : "scsi-hd", "bus",
-                                                 "scsi0.0", "scsi-id", slot % HARDWARE_SCSI_TARGETS, "lun",
-                                                 slot / HARDWARE_SCSI_TARGETS, "device_id", serial));
-    }
-    if (!nvme) { /* QEMU's NVMe controller reports every error to the guest. */
-        json_object_set_new(device, "werror", json_string(choose_write_error_action(owner, part)));
-    }
-    return device;
-}
 
 static int set_limits(const struct part_owner *owner, const json_t *part, struct error *err)
 {
@@ -484,7 +335,7 @@ static int detach_drive(const struct part_owner *owner, const json_t *part, stru
     if (hardware__flag(part, "root")) {
         return hardware__refuse_change(owner, part, err);
     }
-    if (hardware__remove_device(owner, part, err) != STATUS_OK || remove_back_end(owner, id, err) != STATUS_OK) {
+    if (drive_buses__unplug(owner, part, err) != STATUS_OK || drives__remove_back_end(owner, id, err) != STATUS_OK) {
         return (int)err->code;
     }
     return watch_space(owner, part, false, err);
@@ -502,12 +353,11 @@ static int attach_drive(const struct part_owner *owner, const json_t *part, stru
         return STATUS_OK;
     }
     /* An interrupted attempt may have left the back end. */
-    if ((!hardware__flag(part, "at_start") && remove_back_end(owner, id, err) != STATUS_OK) ||
+    if ((!hardware__flag(part, "at_start") && drives__remove_back_end(owner, id, err) != STATUS_OK) ||
         drives__add_back_end(owner, part, id, 0, err) != STATUS_OK) {
         return (int)err->code;
     }
-    if (watch_space(owner, part, true, err) != STATUS_OK ||
-        hardware__add_device(owner, part, describe_device(owner, part, id), err) != STATUS_OK ||
+    if (watch_space(owner, part, true, err) != STATUS_OK || drive_buses__plug(owner, part, err) != STATUS_OK ||
         (is_limited(part) && set_limits(owner, part, err) != STATUS_OK)) {
         if (!hardware__flag(part, "at_start")) {
             detach_drive(owner, part, ERROR_IGNORED);
@@ -517,11 +367,10 @@ static int attach_drive(const struct part_owner *owner, const json_t *part, stru
     return STATUS_OK;
 }
 
-/* The boot order changes at the next start. */
 static int change_drive(const struct part_owner *owner, const json_t *from, const json_t *to, bool *done,
                         struct error *err)
 {
-    *done = hardware__differ_only_in(from, to, (const char *const[]){"priority", "limits", NULL});
+    *done = can_change_in_place(from, to);
     return *done ? set_limits(owner, to, err) : STATUS_OK;
 }
 

@@ -1,5 +1,5 @@
 /* The NICs of a virtual machine. server/agent/devices creates the host's side, and a part of the kind "adapter"
- * connects a virtio network card to it. */
+ * connects a virtio or e1000e network card to it. */
 #include "hardware_parts.h"
 #include "server/agent/system/sysfs.h"
 #include <errno.h>
@@ -26,23 +26,17 @@ static const json_t *find_host_side(const struct device_view *view, const struct
     return part;
 }
 
-/* One for each CPU. */
-static int64_t count_queues(const struct device_view *view)
-{
-    const char *limit = config__get(view->spec, "limits.cpu");
-    int64_t count = 1;
-    if (limit == NULL || cpu_limit_parse(limit, &count, ERROR_IGNORED) != STATUS_OK || count < 1) {
-        return 1;
-    }
-    return count < QUEUES_MAX ? count : QUEUES_MAX;
-}
-
 /* Adds what is chosen when the card is plugged in, and must not replace it later. */
 static void add_choices(const struct device_view *view, const struct device *device, const json_t *nic, json_t *part)
 {
     static const char *const kept[] = {"hwaddr", "queues", "offload", "rom", "mtu"};
     const json_t *now = devices__now(view, device->name, adapter_part.name);
-    if (json_equal(json_object_get(now, "nic"), json_object_get(part, "nic"))) {
+    const bool is_e1000e = str_eq(device_get(device, "model"), "e1000e");
+    if (is_e1000e) {
+        json_object_set_new(part, "e1000e", json_true());
+    }
+    if (json_equal(json_object_get(now, "nic"), json_object_get(part, "nic")) &&
+        hardware__flag(now, "e1000e") == is_e1000e) {
         for (size_t i = 0; i < sizeof kept / sizeof *kept; i++) {
             json_object_set(part, kept[i], json_object_get(now, kept[i]));
         }
@@ -51,11 +45,14 @@ static void add_choices(const struct device_view *view, const struct device *dev
     char *parents = sysfs_text("", "/sys/class/net/%s/address", part_text(nic, "parent"));
     const char *hwaddr = *part_text(nic, "hwaddr") != '\0' ? part_text(nic, "hwaddr") : parents;
     json_object_set_new(part, "hwaddr", json_string(hwaddr)); /* "" if the parent is a VLAN that does not exist yet */
-    json_object_set_new(part, "queues", json_integer(count_queues(view)));
+    json_object_set_new(part, "queues", json_integer(is_e1000e ? 1 : hardware__count_queues(view->spec, QUEUES_MAX)));
     json_object_set_new(part, "offload", json_boolean(nic_ovn__offloads(view, device)));
-    json_object_set_new(part, "rom", json_boolean(config__bool(view->spec, "security.csm"))); /* UEFI has a driver */
+    /* Only a boot from the network needs the card's ROM, and UEFI has its own driver for virtio. */
+    json_object_set_new(part, "rom",
+                        json_boolean(config__bool(view->spec, "security.csm") ||
+                                     (is_e1000e && hardware__number(part, "priority") > 0)));
     int64_t mtu = 0;
-    if (parse_i64(part_text(nic, "mtu"), 1, UINT16_MAX, &mtu) == 0) {
+    if (!is_e1000e && parse_i64(part_text(nic, "mtu"), 1, UINT16_MAX, &mtu) == 0) {
         json_object_set_new(part, "mtu", json_integer(mtu));
     }
     free(parents);
@@ -136,7 +133,7 @@ static void drop_queues(const struct part_owner *owner, const json_t *part, cons
 static int add_back_end(const struct part_owner *owner, const json_t *part, const char *id, struct error *err)
 {
     struct buf taps = {0}, vhosts = {0};
-    const bool vhost = has_vhost(owner);
+    const bool vhost = !hardware__flag(part, "e1000e") && has_vhost(owner);
     int status = pass_queues(owner, part, false, &taps, err);
     if (status == STATUS_OK && vhost) {
         status = pass_queues(owner, part, true, &vhosts, err);
@@ -169,7 +166,8 @@ static json_t *describe_card(const json_t *part, const char *id)
     char *address = *part_text(part, "hwaddr") != '\0'
                         ? xstrdup(part_text(part, "hwaddr"))
                         : sysfs_text("", "/sys/class/net/%s/address", interface_of(part));
-    json_t *card = json_pack("{s:s, s:s, s:s}", "driver", "virtio-net-pci", "netdev", id, "mac", address);
+    json_t *card = json_pack("{s:s, s:s, s:s}", "driver", hardware__flag(part, "e1000e") ? "e1000e" : "virtio-net-pci",
+                             "netdev", id, "mac", address);
     free(address);
     if (queues > 1) { /* an interrupt for each direction of each queue, for the control queue, and for changes */
         json_object_set_new(card, "mq", json_true());

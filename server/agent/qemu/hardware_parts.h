@@ -39,6 +39,8 @@ enum {
     HARDWARE_SPARE_PORTS = 6,   /* for hot-plug; under emulation, each port lengthens a short boot by 1.5 % */
     HARDWARE_SCSI_TARGETS = 32, /* OVMF looks at this many targets, and at 8 LUNs of each */
     HARDWARE_SCSI_SLOTS = 8 * HARDWARE_SCSI_TARGETS,
+    HARDWARE_QUEUES_MAX = 64,  /* of a disk or its controller */
+    HARDWARE_IO_PORTS_MAX = 8, /* the I/O space has room for only about ten bridges */
     HARDWARE_ID_BYTES = 24,
     HARDWARE_LABEL_BYTES = 37, /* the limit of both SCSI serials and virtiofs tags */
 };
@@ -52,8 +54,21 @@ int hardware__choose_port(struct device_view *view, json_t *part, bool is_nic, s
 void hardware__fit_ports(json_t *parts);
 /* Returns the recorded number, or HARDWARE_PORTS_MAX if `parts` is NULL or has none. */
 int64_t hardware__count_ports(const json_t *parts);
-/* Sets the "slot" of a new part on the SCSI bus. */
-int hardware__choose_slot(const struct device_view *view, json_t *part, bool is_root, struct error *err);
+/* For the parts of a machine that is about to start: records on the root drive which ports get I/O space. */
+void hardware__reserve_io_space(json_t *parts);
+
+struct slot_bus {
+    const char *field, *name; /* of the part's address; for errors */
+    int count;
+    bool reserves_root; /* the first slot stays empty if the root disk is on another bus */
+};
+/* Sets the address of a new drive on this bus. The root disk gets the first. */
+int hardware__choose_slot(const struct device_view *view, json_t *part, const struct slot_bus *bus, struct error *err);
+const json_t *hardware__find_root(const json_t *parts); /* NULL if `parts` is */
+/* Returns the revision of the running machine's board (machine_hardware.h), or the one that a boot would give. */
+int64_t hardware__revision(const struct device_view *view);
+/* One for each CPU. */
+int64_t hardware__count_queues(const InstanceSpec *spec, int64_t max);
 int64_t hardware__priority(const struct device *device, int64_t otherwise);
 /* Returns the position of parts[index] in the boot order, or -1. */
 int hardware__boot_index(const json_t *parts, size_t index);
@@ -66,6 +81,8 @@ void hardware__label(const char *device, char *out, size_t size);
 
 int64_t hardware__number(const json_t *part, const char *key);
 bool hardware__flag(const json_t *part, const char *key);
+/* Copies a field, or its absence. */
+void hardware__copy_field(json_t *to, const json_t *from, const char *name);
 /* Like qemu__qmp(), without a descriptor or a result. */
 int hardware__run(const struct part_owner *owner, const char *execute, json_t *arguments, struct error *err);
 /* Gives QEMU a descriptor under a name, which the next command that uses it consumes. Closes `fd`. */

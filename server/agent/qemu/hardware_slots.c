@@ -1,5 +1,7 @@
 /* Chooses the addresses and names of a machine's devices, and their boot order. See hardware_parts.h. */
 #include "hardware_parts.h"
+#include "machine.h"
+#include "server/model/machine_hardware.h"
 #include <stdio.h>
 #include <string.h>
 
@@ -148,20 +150,82 @@ void hardware__fit_ports(json_t *parts)
     }
 }
 
-int hardware__choose_slot(const struct device_view *view, json_t *part, bool is_root, struct error *err)
+const json_t *hardware__find_root(const json_t *parts)
+{
+    for (size_t i = 0; i < json_array_size(parts); i++) {
+        if (hardware__flag(json_array_get(parts, i), "root")) {
+            return json_array_get(parts, i);
+        }
+    }
+    return NULL;
+}
+
+/* An e1000e card has I/O ports, and a guest may not start a card whose resources it cannot assign. */
+void hardware__reserve_io_space(json_t *parts)
+{
+    int64_t ports = 0;
+    for (size_t i = 0, count = 0; i < json_array_size(parts) && count < HARDWARE_IO_PORTS_MAX; i++) {
+        if (hardware__flag(json_array_get(parts, i), "e1000e")) {
+            ports |= INT64_C(1) << hardware__number(json_array_get(parts, i), "port");
+            count++;
+        }
+    }
+    if (ports != 0) {
+        json_object_set_new((json_t *)hardware__find_root(parts), "io_ports", json_integer(ports));
+    }
+}
+
+/* At a start, the root disk may be described after other drives. */
+static bool awaits_root(const struct device_view *view, const char *bus)
+{
+    if (view->now != NULL) {
+        return str_eq(part_text(hardware__find_root(view->now), "bus"), bus);
+    }
+    for (size_t i = 0; i < view->count; i++) {
+        const struct device *device = &view->devices[i];
+        if (str_eq(device_get(device, "type"), "disk") && device_get(device, "source") == NULL) {
+            return str_eq(device_get(device, "io.bus"), bus);
+        }
+    }
+    return false;
+}
+
+int hardware__choose_slot(const struct device_view *view, json_t *part, const struct slot_bus *bus, struct error *err)
 {
     const char *device = part_text(part, "device");
-    int64_t slot = is_root ? 0 : current_address(view, part, "slot");
-    for (int64_t i = 1; i < HARDWARE_SCSI_SLOTS && slot < 0; i++) {
-        slot = is_taken(view, device, "slot", i) ? -1 : i;
+    const int64_t first = bus->reserves_root || awaits_root(view, part_text(part, "bus")) ? 1 : 0;
+    int64_t slot = hardware__flag(part, "root") ? 0 : current_address(view, part, bus->field);
+    for (int64_t i = first; i < bus->count && slot < 0; i++) {
+        slot = is_taken(view, device, bus->field, i) ? -1 : i;
     }
     if (slot < 0) {
         return error_set(err, STATUS_FAILED_PRECONDITION,
-                         "Failed to start device \"%s\": A virtual machine can have at most %d SCSI disks", device,
-                         HARDWARE_SCSI_SLOTS);
+                         "Failed to start device \"%s\": A virtual machine can have at most %d %s disks", device,
+                         bus->count, bus->name);
     }
-    json_object_set_new(part, "slot", json_integer(slot));
+    json_object_set_new(part, bus->field, json_integer(slot));
     return STATUS_OK;
+}
+
+/* ---- what depends on the whole machine ---- */
+
+int64_t hardware__revision(const struct device_view *view)
+{
+    if (view->now != NULL) {
+        return hardware__number(hardware__find_root(view->now), "revision");
+    }
+    const char *text = config__get(view->spec, MACHINE_COMMON_REVISION_KEY);
+    int64_t common = 0;
+    if (text == NULL || parse_i64(text, 0, INT64_MAX, &common) != 0) {
+        return 0;
+    }
+    return common < MACHINE_REVISION ? common : MACHINE_REVISION;
+}
+
+int64_t hardware__count_queues(const InstanceSpec *spec, int64_t max)
+{
+    const int64_t cpus = machine__count_cpus(spec);
+    return cpus < max ? cpus : max;
 }
 
 /* ---- the boot order ---- */

@@ -1,15 +1,20 @@
 /* See layout.h. */
 #include "layout.h"
 
+#include "drive_ids.h"
+#include "drive_sectors.h"
 #include "hardware_parts.h"
+#include "server/model/key_table.h"
+#include "server/model/machine_hardware.h"
 #include <sys/stat.h>
 
-enum { PORTS_MAX = 24, QUEUES_MAX = 8, CPUS_MAX = 255, MODULES_MAX = 16 };
+enum { PORTS_MAX = 24, CPUS_MAX = 255, MODULES_MAX = 16 };
 
-static const char *const board_keys[] = {"security.secureboot", "security.csm", "raw.qemu", "raw.qemu.conf"};
-static const char *const board_facts[] = {"emulated",       "smm",    "hugepages", "spice",      "virtio_vga",
-                                          "firmware_bytes", "memory", "max_cpus",  "max_memory", "memory_slots",
-                                          "fills_functions"};
+static const char *const board_keys[] = {"security.secureboot", "security.csm",   "raw.qemu",
+                                         "raw.qemu.conf",       "hardware.clock", "hardware.hyperv"};
+static const char *const board_facts[] = {"emulated",        "smm",      "hugepages",  "spice",      "virtio_vga",
+                                          "firmware_bytes",  "memory",   "max_cpus",   "max_memory", "memory_slots",
+                                          "fills_functions", "revision", "disk_queues"};
 
 /* The fields of a part that the guest sees, and that the configuration does not decide. */
 static const struct {
@@ -18,12 +23,19 @@ static const struct {
 } part_fields[] = {{"port", PORTS_MAX - 1},
                    {"ports", PORTS_MAX},
                    {"slot", HARDWARE_SCSI_SLOTS - 1},
-                   {"queues", QUEUES_MAX},
+                   {"queues", HARDWARE_QUEUES_MAX},
                    {"mtu", UINT16_MAX},
                    {"offload", 0},
-                   {"rom", 0}};
+                   {"rom", 0},
+                   {"e1000e", 0},
+                   {"sata", MACHINE_SATA_DRIVES_MAX - 1},
+                   {"usb", MACHINE_USB_DRIVES_MAX - 1},
+                   {"sector", SECTOR_LARGE_BYTES},
+                   {"ids", DRIVE_IDS_INCUS_SHORT},
+                   {"io_ports", (1 << PORTS_MAX) - 1},
+                   {"revision", MACHINE_REVISION}};
 /* The root disk keeps these while the machine runs, whatever the configuration says. */
-static const char *const root_fields[] = {"device", "bus", "readonly"};
+static const char *const root_fields[] = {"device", "readonly"};
 
 static bool is_hardware(const json_t *part)
 {
@@ -32,21 +44,25 @@ static bool is_hardware(const json_t *part)
            kind == &usb_part || kind == &vfio_part;
 }
 
-/* Copies a field, or its absence. */
-static void copy_field(json_t *to, const json_t *from, const char *name)
+/* Version 0.2 has recorded the bus only for the root disk. */
+static const char *bus_of(const json_t *drive)
 {
-    if (json_object_set(to, name, json_object_get(from, name)) < 0) {
-        json_object_del(to, name);
+    if (json_object_get(drive, "bus") != NULL) {
+        return part_text(drive, "bus");
     }
+    return json_object_get(drive, "port") != NULL ? "virtio-blk" : "virtio-scsi";
 }
 
 static void copy_part_fields(json_t *to, const json_t *from, bool is_root)
 {
     for (size_t i = 0; i < sizeof part_fields / sizeof *part_fields; i++) {
-        copy_field(to, from, part_fields[i].name);
+        hardware__copy_field(to, from, part_fields[i].name);
     }
     for (size_t i = 0; i < sizeof root_fields / sizeof *root_fields && is_root; i++) {
-        copy_field(to, from, root_fields[i]);
+        hardware__copy_field(to, from, root_fields[i]);
+    }
+    if (parts__kind(from) == &drive_part) {
+        json_object_set_new(to, "bus", json_string(bus_of(from)));
     }
 }
 
@@ -105,9 +121,16 @@ static bool is_valid_part(const json_t *part)
             return false;
         }
     }
-    const char *bus = part_text(part, "bus");
-    return !str_empty(part_text(part, "device")) &&
-           (!hardware__flag(part, "root") || str_eq(bus, "virtio-scsi") || str_eq(bus, "virtio-blk"));
+    return !str_empty(part_text(part, "device")) && words_contain("virtio-scsi virtio-blk sata usb", bus_of(part));
+}
+
+static bool is_valid_revision(const json_t *layout)
+{
+    if (json_object_get(layout, "revision") == NULL) {
+        return json_object_get(layout, "disk_queues") == NULL;
+    }
+    return is_within(layout, "revision", 1, MACHINE_REVISION) &&
+           is_within(layout, "disk_queues", 1, HARDWARE_QUEUES_MAX) && uuid_valid(part_text(layout, "generation"));
 }
 
 static bool is_valid(const json_t *layout)
@@ -117,7 +140,7 @@ static bool is_valid(const json_t *layout)
     bool valid = json_is_array(parts) && json_is_array(modules) && json_array_size(modules) <= MODULES_MAX &&
                  is_within(layout, "memory", 1, memory_max) && is_within(layout, "max_cpus", 1, CPUS_MAX) &&
                  is_within(layout, "cpus", 1, hardware__number(layout, "max_cpus")) &&
-                 is_within(layout, "memory_slots", 0, MODULES_MAX);
+                 is_within(layout, "memory_slots", 0, MODULES_MAX) && is_valid_revision(layout);
     for (size_t i = 0; i < json_array_size(parts); i++) {
         valid = valid && is_valid_part(json_array_get(parts, i));
     }
@@ -161,6 +184,27 @@ const char *layout__key(const struct runtime_start *start, const char *key)
     return json_string_value(json_object_get(json_object_get(arrival->layout, "config"), key));
 }
 
+int64_t layout__revision(const struct runtime_start *start)
+{
+    return start->arrival != NULL ? hardware__number(start->arrival->layout, "revision")
+                                  : hardware__revision(start->view);
+}
+
+/* The ID is no part of QEMU's state. When the state is loaded, QEMU gives the guest the one that it was started with. */
+static void add_generation(const struct runtime_start *start, json_t *facts)
+{
+    const bool moves = start->arrival != NULL && start->arrival->move != NULL;
+    const char *id = moves ? part_text(start->arrival->layout, "generation")
+                           : config__get(start->view->spec, MACHINE_GENERATION_KEY);
+    char fresh[37];
+    if (id == NULL || !uuid_valid(id)) {
+        uuid_new(fresh);
+        id = fresh;
+    }
+    json_object_set_new(facts, "generation", json_string(id));
+    devices__decide(start->view, "uuid", "generation", id);
+}
+
 static json_t *choose_new_board(const struct runtime_start *start, bool emulated, bool smm, long address_bits,
                                 struct error *err)
 {
@@ -172,11 +216,16 @@ static json_t *choose_new_board(const struct runtime_start *start, bool emulated
     if (emulated && smm) { /* it cannot get more CPUs (size.c), and empty sockets lengthen the boot */
         json_object_set(facts, "max_cpus", json_object_get(limits, "cpus"));
     }
-    copy_field(facts, limits, "memory");
-    copy_field(facts, limits, "hugepages");
+    hardware__copy_field(facts, limits, "memory");
+    hardware__copy_field(facts, limits, "hugepages");
     json_object_update_new(facts, json_pack("{s:b, s:b, s:b, s:b}", "fills_functions", true, "emulated", emulated,
                                             "spice", machine__has_module("ui-spice-core"), "virtio_vga",
                                             machine__has_module("hw-display-virtio-vga")));
+    if (layout__revision(start) > 0) {
+        json_object_update_new(facts,
+                               json_pack("{s:I, s:I}", "revision", (json_int_t)layout__revision(start), "disk_queues",
+                                         (json_int_t)hardware__count_queues(start->view->spec, HARDWARE_QUEUES_MAX)));
+    }
     json_decref(limits);
     return facts;
 }
@@ -191,7 +240,7 @@ static json_t *repeat_board(const json_t *layout, bool smm, int64_t firmware_byt
     }
     json_t *facts = json_object();
     for (size_t i = 0; i < sizeof board_facts / sizeof *board_facts; i++) {
-        copy_field(facts, layout, board_facts[i]);
+        hardware__copy_field(facts, layout, board_facts[i]);
     }
     return facts;
 }
@@ -206,6 +255,9 @@ json_t *layout__choose_board(const struct runtime_start *start, const struct fir
                         : choose_new_board(start, emulated, firmware->needs_smm, address_bits, err);
     if (facts == NULL) {
         return NULL;
+    }
+    if (layout__revision(start) > 0) {
+        add_generation(start, facts);
     }
     json_t *config = json_object();
     for (size_t i = 0; i < sizeof board_keys / sizeof *board_keys; i++) {

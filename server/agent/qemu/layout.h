@@ -3,13 +3,15 @@
  *
  *   emulated, smm, hugepages, spice, virtio_vga, firmware_bytes, cpu, version
  *   memory, max_cpus, max_memory, memory_slots     the size at the boot, and its bounds
+ *   revision, disk_queues, generation              absent in revision 0 of the board (machine_hardware.h)
  *   config                                         the values at the boot of the keys that shape the board
  *   cpus, modules                                  the number of CPUs; the "slot", "addr" and "size" of added memory
  *   parts                                          the addresses and options of the devices
+ *   cds                                            the checksums of generated CDs (generated_cds.h)
  *   booted                                         the guest's agent has applied the templates
  *   paused                                         a user has paused the machine
  *
- * The first three lines are the supervisor's facts about the machine. A layout is stored with a saved state, so fields
+ * The first four lines are the supervisor's facts about the machine. A layout is stored with a saved state, so fields
  * may only be added. Any thread. */
 #ifndef COVEY_SERVER_AGENT_QEMU_LAYOUT_H
 #define COVEY_SERVER_AGENT_QEMU_LAYOUT_H
@@ -25,6 +27,7 @@ int layout__check(const json_t *layout, bool emulated, struct error *err);
 
 /* Returns the value of a key that shapes the board, or NULL. */
 const char *layout__key(const struct runtime_start *start, const char *key);
+int64_t layout__revision(const struct runtime_start *start);
 /* Returns the facts about the board, which the caller releases, or NULL with an error. */
 json_t *layout__choose_board(const struct runtime_start *start, const struct firmware *firmware, bool emulated,
                              long address_bits, struct error *err);

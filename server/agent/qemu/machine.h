@@ -43,6 +43,8 @@ int variables__prepare(const struct firmware *firmware, const char *volume, stru
 /* ---- size.c: limits.cpu and limits.memory ---- */
 /* Returns "cpus", "pinned" (an array of the host's CPUs, or an empty one), "memory" in bytes, and "hugepages". */
 json_t *machine__describe_limits(const struct host *host, const InstanceSpec *spec, struct error *err);
+/* Returns 1 for a limit that machine__describe_limits() refuses. */
+int64_t machine__count_cpus(const InstanceSpec *spec);
 /* Returns the bounds within which a machine that starts with these limits can change: "max_cpus", "max_memory" and
  * "memory_slots". There are no slots if the CPU's addresses are too short for more memory. */
 json_t *machine__size_bounds(const json_t *limits, long address_bits);
@@ -60,6 +62,11 @@ struct board {
     const char *version; /* such as "pc-q35-7.2" */
     bool emulated, has_spice, has_virtio_vga;
     bool fills_functions; /* false for a machine that version 0.2 has booted */
+    bool has_local_clock;
+    /* These are 0, NULL and false in revision 0 (machine_hardware.h). */
+    int64_t disk_queues;
+    const char *generation;
+    bool has_qemu_agent_port;
 };
 /* Returns the hardware that every machine has, as sections of QEMU's configuration file (server/model/raw_qemu.h). */
 json_t *board__describe(const struct board *board);

@@ -1,6 +1,7 @@
 /* See machine_state.h and state_stream.h. */
 #include "machine_state.h"
 
+#include "generated_cds.h"
 #include "layout.h"
 #include "server/agent/system/host_context.h"
 #include "server/agent/system/step.h"
@@ -230,11 +231,17 @@ static int check_devices(const struct part_owner *machine, struct error *err)
 
 int machine_state__describe(const struct host *host, const char *key, json_t **layout, struct error *err)
 {
+    const struct part_owner machine = {(struct host *)host, key, 0};
     *layout = NULL;
-    if (check_devices(&(struct part_owner){(struct host *)host, key, 0}, err) != STATUS_OK) {
+    if (check_devices(&machine, err) != STATUS_OK || layout__describe(host, key, layout, err) != STATUS_OK) {
         return (int)err->code;
     }
-    return layout__describe(host, key, layout, err);
+    if (generated_cds__store(&machine, *layout, err) != STATUS_OK) {
+        json_decref(*layout);
+        *layout = NULL;
+        return (int)err->code;
+    }
+    return STATUS_OK;
 }
 
 int machine_state__save(const struct host *host, const char *key, int fd, struct error *err)

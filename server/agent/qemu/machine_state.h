@@ -6,7 +6,8 @@
 
 #include "qemu.h"
 
-/* Returns the layout, which the caller releases. FAILED_PRECONDITION if a device prevents saving the state. */
+/* Returns the layout, which the caller releases. FAILED_PRECONDITION if a device prevents saving the state.
+ * Copies the generated CDs into the root volume, where a start with this layout expects them. */
 int machine_state__describe(const struct host *host, const char *key, json_t **layout, struct error *err);
 /* Pauses the machine and writes its state to the borrowed descriptor, without flushing it. The disks are flushed. The
  * machine stays paused, after a failure too. */

@@ -7,6 +7,7 @@
 #include "server/helpers/machine/config_share.h"
 #include "server/model/key_table.h"
 #include "server/model/machine_cpu.h"
+#include "server/model/type_rules.h"
 #include <poll.h>
 #include <stdlib.h>
 #include <string.h>
@@ -40,15 +41,13 @@ static const char *volume_obstacle(const InstanceSpec *spec, const struct device
 static const char *host_disk_obstacle(const InstanceSpec *spec, const struct device *device, enum mobility use)
 {
     const char *source = device_get(device, "source");
-    const size_t length = strlen(source);
     char *key = xasprintf("volatile.%s." HARDWARE_DRIVE_KEY, device->name);
     const bool is_drive = device_get(device, "path") == NULL || str_eq(config__get(spec, key), source);
     free(key);
     if (!is_drive) {
         return "is a shared directory";
     }
-    const bool is_cd = length > 4 && strcasecmp(source + length - 4, ".iso") == 0;
-    if (use == MOBILITY_SAVE || is_cd || devices__flag(device, "readonly", false)) {
+    if (use == MOBILITY_SAVE || machine_source_is_cd(source) || devices__flag(device, "readonly", false)) {
         return NULL;
     }
     return use == MOBILITY_MOVE ? "is a writable file or block device of the host"

@@ -14,7 +14,7 @@
  * others. */
 enum { QEMU_FIRST_FREE_PORT = 4 };
 /* board.c: returns the properties of a port as KEY=VALUE pairs with this separator. The caller frees them. */
-char *board__describe_port(int number, char separator);
+char *board__describe_port(int number, bool has_io_space, char separator);
 
 /* ---- plan.c: the description of a machine that is about to start ---- */
 

@@ -90,6 +90,14 @@ static int describe_cpus(const InstanceSpec *spec, json_t *limits, struct error 
     return STATUS_OK;
 }
 
+int64_t machine__count_cpus(const InstanceSpec *spec)
+{
+    json_t *limits = json_object();
+    const int64_t count = describe_cpus(spec, limits, ERROR_IGNORED) == STATUS_OK ? number(limits, "cpus") : 1;
+    json_decref(limits);
+    return count;
+}
+
 static int describe_memory(const InstanceSpec *spec, json_t *limits, struct error *err)
 {
     const char *text = config__get(spec, "limits.memory");

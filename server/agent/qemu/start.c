@@ -5,6 +5,7 @@
 #include "layout.h"
 #include "proto/core/passing.h"
 #include "proto/core/program.h"
+#include "raw_keys.h"
 #include "server/agent/devices/devices.h"
 #include "server/agent/storage/machine_volume.h"
 #include "server/agent/system/acceleration.h"
@@ -21,6 +22,8 @@
 #include <string.h>
 #include <sys/stat.h>
 #include <unistd.h>
+
+#define TIME_ZONE_PATH "/etc/localtime"
 
 enum { LOG_BYTES_MAX = 1 << 20 };
 
@@ -101,9 +104,9 @@ static int write_board(const struct runtime_start *start, struct qemu_plan *plan
                        struct error *err)
 {
     json_t *sections = board__describe(board);
-    if (raw_qemu_override(sections, layout__key(start, "raw.qemu.conf"), err) != STATUS_OK) {
+    if (raw_keys__override_board(start, sections, err) != STATUS_OK) {
         json_decref(sections);
-        return error_prefix(err, "Invalid raw.qemu.conf");
+        return (int)err->code;
     }
     if (board->fills_functions) {
         board__fill_first_functions(sections);
@@ -119,6 +122,13 @@ static int write_board(const struct runtime_start *start, struct qemu_plan *plan
     qemu__add_mount(plan, path, "/qemu.conf");
     qemu__add_option(plan, "-readconfig", "/qemu.conf");
     return status;
+}
+
+/* QEMU refuses a second port of the same name. */
+static bool has_own_qemu_agent_port(const struct runtime_start *start)
+{
+    return strstr(raw_keys__get(start, "raw.qemu"), DESCRIPTION_QEMU_AGENT_PORT) != NULL ||
+           strstr(raw_keys__get(start, "raw.qemu.conf"), DESCRIPTION_QEMU_AGENT_PORT) != NULL;
 }
 
 static int add_board(const struct runtime_start *start, struct qemu_plan *plan, struct error *err)
@@ -145,7 +155,14 @@ static int add_board(const struct runtime_start *start, struct qemu_plan *plan, 
                                 .emulated = plan->emulated,
                                 .fills_functions = json_is_true(json_object_get(facts, "fills_functions")),
                                 .has_spice = json_is_true(json_object_get(facts, "spice")),
-                                .has_virtio_vga = json_is_true(json_object_get(facts, "virtio_vga"))};
+                                .has_virtio_vga = json_is_true(json_object_get(facts, "virtio_vga")),
+                                .has_local_clock = str_eq(layout__key(start, "hardware.clock"), "localtime"),
+                                .disk_queues = json_integer_value(json_object_get(facts, "disk_queues")),
+                                .generation = json_string_value(json_object_get(facts, "generation")),
+                                .has_qemu_agent_port = layout__revision(start) > 0 && !has_own_qemu_agent_port(start)};
+    if (board.has_local_clock && access(TIME_ZONE_PATH, R_OK) == 0) {
+        qemu__add_mount(plan, TIME_ZONE_PATH, TIME_ZONE_PATH);
+    }
     return write_board(start, plan, &board, err);
 }
 
@@ -158,17 +175,6 @@ static int add_arrival(const struct runtime_start *start, struct qemu_plan *plan
     json_object_set_new(plan->description, "arrival",
                         json_pack("{s:b}", "booted", json_is_true(json_object_get(start->arrival->layout, "booted"))));
     return layout__check(start->arrival->layout, plan->emulated, err);
-}
-
-static int add_raw_arguments(const struct runtime_start *start, struct qemu_plan *plan, struct error *err)
-{
-    json_t *words = raw_qemu_arguments(layout__key(start, "raw.qemu"), err);
-    if (words == NULL) {
-        return error_prefix(err, "Invalid raw.qemu");
-    }
-    json_array_extend(json_object_get(plan->description, "arguments"), words);
-    json_decref(words);
-    return STATUS_OK;
 }
 
 static int make_directories(const struct runtime_start *start, struct error *err)
@@ -199,7 +205,7 @@ static int fill_plan(struct runtime_start *start, struct qemu_plan *plan, struct
         return (int)err->code;
     }
     guest_agent__configure(start, plan);
-    return add_raw_arguments(start, plan, err);
+    return raw_keys__add_arguments(start, plan, err);
 }
 
 int machine__configure(struct runtime_start *start, struct error *err)
@@ -310,5 +316,6 @@ int machine__start(struct runtime_start *start, struct error *err)
     if (exited) {
         machine__explain_exit(start->logs, "QEMU failed to start", err);
     }
+    raw_keys__explain(start, err);
     return (int)err->code;
 }

@@ -1,6 +1,7 @@
 /* See state_file.h. */
 #include "state_file.h"
 
+#include "generated_cds.h"
 #include "hardware_parts.h"
 #include "machine_state.h"
 #include "proto/core/passing.h"
@@ -214,6 +215,9 @@ int state_file__discard(const char *volume, struct error *err)
     }
     if (directory >= 0) {
         close(directory);
+    }
+    if (status == STATUS_OK) {
+        generated_cds__discard(volume);
     }
     return status;
 }

@@ -110,6 +110,7 @@ static const char *const names[] = {
     "directory_manipulation",
     "disk_io_bus",
     "disk_io_bus_virtio_blk",
+    "disk_io_bus_usb",
     "disk_io_cache",
     "disk_volume_subpath",
     "entity_description",

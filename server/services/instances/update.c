@@ -20,6 +20,7 @@
 #include "server/core/base/mask.h"
 #include "server/cluster/cluster.h"
 #include "server/cluster/members.h"
+#include "server/services/instances/machines/new_hardware.h"
 #include <stdatomic.h>
 #include <string.h>
 
@@ -46,6 +47,7 @@ void instance_keep_volatile(const struct settings *old, struct settings *next, s
         }
     }
     settings_set(next, QUOTA_LEFT, settings_get(old, QUOTA_LEFT), arena);
+    machine_keep_hardware_keys(old, next, arena);
 }
 
 /* Everything of a running instance changes at once or with its next start, but its root disk: of that only the size and the limits. */

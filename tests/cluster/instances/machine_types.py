@@ -50,7 +50,7 @@ def lists_by_type(member):
 
 def settings_by_type(member):
     rest = member.rest
-    for config, text in (({"security.nesting": "true"}, "only containers can have this key"),
+    for config, text in (({"security.privileged": "true"}, "only containers can have this key"),
                          ({"limits.memory": "32MiB"}, "at least 64MiB"),
                          ({"limits.memory": "200%"}, "limits.memory"),
                          ({"limits.cpu": "256"}, "at most 255 CPUs"),

@@ -36,6 +36,7 @@ static void test_validation(void **state)
         {"{\"modules\": [{\"slot\": 0, \"addr\": 4096, \"size\": 128}]}", ""},
         {"{\"emulated\": true}", "ran under emulation, but this member uses KVM"},
         {"{\"cpus\": 5}", "invalid"},
+        {"{\"revision\": 1, \"disk_queues\": 2, \"generation\": \"auto\"}", "invalid"},
         {"{\"memory\": 401}", "invalid"},
         {"{\"memory\": \"100\"}", "invalid"},
         {"{\"parts\": {}}", "invalid"},
@@ -82,7 +83,7 @@ static void test_placing_parts(void **state)
     hardware__register();
     assert_int_equal(layout__place_parts(&start, &err), STATUS_OK);
     json_t *expected = parse("[" ROOT "}, {\"device\": \"data\", \"kind\": \"drive\", \"slot\": 7, "
-                             "\"source\": \"/own\", \"readonly\": true}]");
+                             "\"bus\": \"virtio-scsi\", \"source\": \"/own\", \"readonly\": true}]");
     assert_true(json_equal(parts, expected));
     json_array_append_new(parts, parse("{\"device\": \"more\", \"kind\": \"drive\"}"));
     assert_int_equal(layout__place_parts(&start, &err), STATUS_FAILED_PRECONDITION);

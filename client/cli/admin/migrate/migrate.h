@@ -209,6 +209,8 @@ const char *translate_host(const struct migration *run, const char *location);
 /* Returns the destination member for a member of the source ("" on a standalone server), or NULL if there is none. */
 const char *translate_member(const struct migration *run, const char *location);
 json_t *translate_config(struct migration *run, const struct item *item, const json_t *config);
+/* Replaces LXD's key boot.mode by the two that select the firmware here. */
+void translate_boot_mode(json_t *config);
 json_t *translate_devices(struct migration *run, const json_t *devices);
 /* Builds item->wanted from item->record. */
 void translate_item(struct migration *run, struct item *item);

@@ -2,6 +2,9 @@
  * the original's by the mappings, by what replaces a kept default profile, and by fixed addresses. */
 #include "client/cli/admin/migrate/migrate.h"
 #include "server/lib/migration/incus_keys.h"
+#include "server/model/machine_cpu.h"
+#include "server/model/machine_hardware.h"
+#include <string.h>
 
 /* Returns the record that a profile of this name will have, or NULL. With `intended`, a masked profile is the
  * source's. */
@@ -74,6 +77,7 @@ static void complete_settings(struct migration *run, const struct item *item, js
 {
     const char *name = NULL;
     json_t *device = NULL;
+    translate_boot_mode(json_object_get(settings, "config"));
     mask_profiles(run, item, settings);
     json_t *expanded = expand(run, item, settings, "devices", false);
     json_object_foreach(expanded, name, device)
@@ -85,9 +89,27 @@ static void complete_settings(struct migration *run, const struct item *item, js
     }
 }
 
+/* Returns the scheme of the IDs that the machine's drives have at the source, or NULL for that of version 0.2. */
+static const char *find_drive_ids(const struct migration *run, const struct item *instance)
+{
+    const json_t *config = json_object_get(instance->record, "config");
+    const char *version = json_text(run->source.environment, "server_version");
+    if (json_object_get(config, MACHINE_DRIVE_IDS_KEY) != NULL || json_object_get(config, MACHINE_CPU_KEY) != NULL) {
+        return json_string_value(json_object_get(config, MACHINE_DRIVE_IDS_KEY)); /* it has run under covey */
+    }
+    if (!str_eq(json_text(run->source.environment, "server"), "incus")) {
+        return strverscmp(version, "6.4") >= 0 ? "lxd" : "lxd-short";
+    }
+    return strverscmp(version, str_prefix(version, "6.0.") ? "6.0.4" : "6.9") >= 0 ? "incus" : "incus-short";
+}
+
 void settings_complete(struct migration *run, struct item *instance)
 {
     complete_settings(run, instance, instance->wanted);
+    if (str_eq(json_text(instance->record, "type"), "virtual-machine")) {
+        json_object_set_new(json_object_get(instance->wanted, "config"), MACHINE_DRIVE_IDS_KEY,
+                            json_string(find_drive_ids(run, instance))); /* skips NULL */
+    }
     if (instance->renews_uuid) {
         json_object_del(json_object_get(instance->wanted, "config"), "volatile.uuid");
     }

@@ -106,6 +106,17 @@ static void set_missing(json_t *config, const char *const *keys, const char *val
     }
 }
 
+void translate_boot_mode(json_t *config)
+{
+    const char *mode = json_text(config, "boot.mode");
+    if (!str_empty(mode)) {
+        json_object_set_new(config, "security.csm", json_string(str_eq(mode, "bios") ? "true" : "false"));
+        json_object_set_new(config, "security.secureboot",
+                            json_string(str_eq(mode, "uefi-secureboot") ? "true" : "false"));
+        json_object_del(config, "boot.mode");
+    }
+}
+
 json_t *translate_config(struct migration *run, const struct item *item, const json_t *config)
 {
     json_t *out = migrate_own(run, json_object()), *value = NULL;
@@ -116,6 +127,7 @@ json_t *translate_config(struct migration *run, const struct item *item, const j
             json_object_set(out, key_from_incus(key), value);
         }
     }
+    translate_boot_mode(out);
     if (item->kind == ITEM_PROJECT) {
         set_missing(out, default_features, "false");
     } else if (item->kind == ITEM_NETWORK && str_eq(json_text(item->record, "type"), "bridge")) {

@@ -66,15 +66,12 @@ static int check_keys_known(struct sql *sql, const struct settings *before, cons
     static const struct {
         const char *key;
         int64_t level;
-    } newer[] = {{"backups.target", COVEY_API_BUCKETS},
-                 {"backups.keep.daily", COVEY_API_0_3},
-                 {"backups.keep.monthly", COVEY_API_0_3},
-                 {"backups.keep.weekly", COVEY_API_0_3},
-                 {VOLUMES_FOLLOW, COVEY_API_BUCKETS},
-                 {"oci.environment", COVEY_API_0_3},
-                 {"oci.streams", COVEY_API_0_3},
-                 {"security.csm", COVEY_API_MACHINES},
-                 {"security.protection.state", COVEY_API_0_3}};
+    } newer[] = {{"backups.target", COVEY_API_BUCKETS},   {"backups.keep.daily", COVEY_API_0_3},
+                 {"backups.keep.monthly", COVEY_API_0_3}, {"backups.keep.weekly", COVEY_API_0_3},
+                 {"hardware.cd_bus", COVEY_API_0_3},      {"hardware.clock", COVEY_API_0_3},
+                 {"hardware.hyperv", COVEY_API_0_3},      {VOLUMES_FOLLOW, COVEY_API_BUCKETS},
+                 {"oci.environment", COVEY_API_0_3},      {"oci.streams", COVEY_API_0_3},
+                 {"security.csm", COVEY_API_MACHINES},    {"security.protection.state", COVEY_API_0_3}};
     for (size_t i = 0; i < after->count; i++) {
         const char *key = after->items[i].key;
         if ((str_prefix(key, "oci.") || str_prefix(key, "healthcheck.") || str_prefix(key, "boot.autorestart.")) &&
@@ -95,14 +92,20 @@ static int check_keys_known(struct sql *sql, const struct settings *before, cons
     return STATUS_OK;
 }
 
+static bool is_new_option(const struct setting *option)
+{
+    return str_prefix(option->key, "initial.") || str_eq(option->key, "io.sector_size") ||
+           str_eq(option->key, "model") ||
+           (str_eq(option->key, "io.bus") && (str_eq(option->value, "sata") || str_eq(option->value, "usb")));
+}
+
 /* The same for the options of devices. */
 static int check_options_known(struct sql *sql, const struct device_set *devices, struct error *err)
 {
     for (size_t i = 0; i < devices->count; i++) {
         const struct settings *options = &devices->items[i].options;
         for (size_t k = 0; k < options->count; k++) {
-            if (str_prefix(options->items[k].key, "initial.") &&
-                volume_require_level(sql, COVEY_API_0_3, err) != STATUS_OK) {
+            if (is_new_option(&options->items[k]) && volume_require_level(sql, COVEY_API_0_3, err) != STATUS_OK) {
                 return error_prefix(err, "Cannot set %s yet", options->items[k].key);
             }
         }
@@ -231,6 +234,12 @@ static int check_type(struct sql *sql, const struct check *check, struct error *
     if (admission->now == NULL && admission->next->type == INSTANCE_TYPE_MACHINE &&
         volume_require_level(sql, COVEY_API_MACHINES, err) != STATUS_OK) {
         return error_prefix(err, "Cannot create virtual machines yet");
+    }
+    if (admission->next->type == INSTANCE_TYPE_MACHINE &&
+        settings_get(&admission->next->own.config, "security.nesting") != NULL &&
+        settings_get(&check->own->config, "security.nesting") == NULL &&
+        volume_require_level(sql, COVEY_API_0_3, err) != STATUS_OK) {
+        return error_prefix(err, "Cannot set security.nesting of a virtual machine yet");
     }
     const struct spec accepted = {.config = check->accepted->config, .devices = check->expanded->devices};
     return admission_check_type(admission->next, &accepted, check->arena, err);

@@ -1,6 +1,7 @@
 /* See by_type.h. */
 #include "by_type.h"
 
+#include "server/model/machine_hardware.h"
 #include "server/model/type_rules.h"
 
 static int check_keys(const struct instance *next, const struct settings *accepted, struct arena *arena,
@@ -30,13 +31,31 @@ static int check_keys(const struct instance *next, const struct settings *accept
     return machine_check_firmware(settings_get(all, "security.csm"), settings_get(all, "security.secureboot"), err);
 }
 
-static size_t count_tpms(const struct device_set *devices)
+static size_t count_with(const struct device_set *devices, const char *option, const char *value)
 {
     size_t count = 0;
     for (size_t i = 0; i < devices->count; i++) {
-        count += str_eq(settings_get(&devices->items[i].options, "type"), "tpm");
+        count += str_eq(settings_get(&devices->items[i].options, option), value);
     }
     return count;
+}
+
+static int check_counts(const struct device_set *changed, const struct device_set *all, struct error *err)
+{
+    static const struct {
+        const char *bus;
+        size_t max;
+    } buses[] = {{"sata", MACHINE_SATA_DRIVES_MAX}, {"usb", MACHINE_USB_DRIVES_MAX}};
+    if (count_with(changed, "type", "tpm") > 0 && count_with(all, "type", "tpm") > 1) {
+        return error_set(err, STATUS_INVALID_ARGUMENT, "A virtual machine can have only one device of type tpm");
+    }
+    for (size_t i = 0; i < sizeof buses / sizeof *buses; i++) {
+        if (count_with(all, "io.bus", buses[i].bus) > buses[i].max) {
+            return error_set(err, STATUS_INVALID_ARGUMENT,
+                             "A virtual machine can have at most %zu disks with io.bus=%s", buses[i].max, buses[i].bus);
+        }
+    }
+    return STATUS_OK;
 }
 
 static int check_devices(const struct instance *next, const struct device_set *accepted, struct arena *arena,
@@ -52,10 +71,7 @@ static int check_devices(const struct instance *next, const struct device_set *a
             return (int)err->code;
         }
     }
-    if (next->type == INSTANCE_TYPE_MACHINE && count_tpms(&changed) > 0 && count_tpms(&next->expanded.devices) > 1) {
-        return error_set(err, STATUS_INVALID_ARGUMENT, "A virtual machine can have only one device of type tpm");
-    }
-    return STATUS_OK;
+    return next->type == INSTANCE_TYPE_MACHINE ? check_counts(&changed, &next->expanded.devices, err) : STATUS_OK;
 }
 
 int admission_check_type(const struct instance *next, const struct spec *accepted, struct arena *arena,

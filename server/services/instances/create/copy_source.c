@@ -4,6 +4,7 @@
 
 #include "create.h"
 #include "server/core/base/project.h"
+#include "server/model/machine_hardware.h"
 #include "server/services/instances/move/root_transfer.h"
 #include "server/services/instances/run/disk_size.h"
 #include "server/services/snapshots/references.h"
@@ -79,7 +80,8 @@ const char *copy_source_settings(const struct spec *source, struct spec *own, st
 {
     spec_overlay(own, source, arena);
     for (size_t i = 0; i < source->config.count; i++) {
-        if (str_prefix(source->config.items[i].key, "volatile.")) {
+        if (str_prefix(source->config.items[i].key, "volatile.") &&
+            !str_eq(source->config.items[i].key, MACHINE_DRIVE_IDS_KEY)) {
             settings_set(&own->config, source->config.items[i].key, NULL, arena);
         }
     }

@@ -1,4 +1,5 @@
 /* Decides the settings and the member of a new instance, in the transaction that inserts its operation and its row. */
+#include "backup_source.h"
 #include "create.h"
 #include "server/cluster/cluster.h"
 #include "server/core/base/instance_sizes.h"
@@ -8,9 +9,11 @@
 #include "server/services/instances/admission/admission.h"
 #include "server/services/instances/admission/nics.h"
 #include "server/services/instances/guest/guest_changes.h"
+#include "server/services/instances/machines/new_hardware.h"
 #include "server/services/instances/run/lifecycle.h"
 #include "server/services/networks/addresses/proxy_ports.h"
 #include "server/services/placement/candidates.h"
+#include "server/services/volumes/admission.h"
 #include <string.h>
 
 void creation_note_members(struct creation *work)
@@ -218,13 +221,29 @@ static int apply_request(struct sql *sql, struct creation *work, struct error *e
     return instance_keep_own_macs(sql, 0, &(struct settings){0}, &work->own.config, arena, err);
 }
 
+/* Older members would ignore the keys, or refuse them. */
+static int complete_hardware(struct sql *sql, struct creation *work, struct error *err)
+{
+    struct spec expanded = {0};
+    if (work->type != INSTANCE_TYPE_MACHINE || volume_require_level(sql, COVEY_API_0_3, ERROR_IGNORED) != STATUS_OK) {
+        return STATUS_OK;
+    }
+    if (instance_expand(sql, work->profile_ids, work->profile_count, &work->own, &expanded, work->arena, err) !=
+        STATUS_OK) {
+        return (int)err->code;
+    }
+    const struct settings *original = work->backup != NULL ? &work->backup->was : &expanded.config;
+    machine_complete_hardware(&work->own, &expanded, work->source->has_original ? original : NULL, work->arena);
+    return STATUS_OK;
+}
+
 static int compose_settings(struct sql *sql, struct creation *work, struct error *err)
 {
     const struct instance_source *source = work->source;
     struct settings *config = &work->own.config;
     if (apply_request(sql, work, err) != STATUS_OK ||
         (source->adjust != NULL && source->adjust(sql, work, err) != STATUS_OK) ||
-        admit_settings(sql, work, err) != STATUS_OK ||
+        complete_hardware(sql, work, err) != STATUS_OK || admit_settings(sql, work, err) != STATUS_OK ||
         instance_find_pool(sql, &work->expanded.devices, &work->pool_id, err) != STATUS_OK) {
         return (int)err->code;
     }

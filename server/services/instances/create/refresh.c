@@ -10,6 +10,7 @@
 #include "copy_source.h"
 #include "server/cluster/members.h"
 #include "server/core/base/project.h"
+#include "server/model/machine_hardware.h"
 #include "server/services/instances/machines/saved_state.h"
 #include "server/services/instances/move/root_transfer.h"
 #include "server/services/transfer/migration.h"
@@ -51,7 +52,8 @@ static int read_target(struct sql *sql, void *ud, struct error *err)
 static int write_begin(struct sql *sql, void *ud, struct buf *result, struct error *err)
 {
     const struct refresh *in = ud;
-    if (root_transfer_begin(sql, &in->transfer, in->now, err) != STATUS_OK) {
+    if (root_transfer_begin(sql, &in->transfer, in->now, err) != STATUS_OK ||
+        config_put(sql, in->now->id, MACHINE_GENERATION_KEY, NULL, err) != STATUS_OK) {
         return (int)err->code;
     }
     /* The trigger is set before the files travel. A pushing client reads the configuration once all files have arrived,

@@ -2,6 +2,9 @@
 #include "mobility.h"
 
 #include "server/agent/runtimes.h"
+#include "server/cluster/members.h"
+#include "server/core/base/restrictions.h"
+#include "server/model/machine_hardware.h"
 #include "server/services/placement/machine_hosts.h"
 #include <stdlib.h>
 
@@ -10,6 +13,7 @@ struct question {
     uint64_t target;
     struct arena *arena;
     struct machine_model common;
+    bool is_upgraded, blocks_nesting; /* all members; the project */
 };
 
 void machine_spec_set(Covey__Internal__V1__InstanceSpec *spec, const char *key, const char *value, struct arena *arena)
@@ -21,10 +25,24 @@ void machine_spec_set(Covey__Internal__V1__InstanceSpec *spec, const char *key, 
         settings_to_map(&config, &covey__internal__v1__instance_spec__config_entry__descriptor, &spec->n_config, arena);
 }
 
+static bool may_move(const struct instance *instance)
+{
+    return config_flag(&instance->expanded.config, "migration.stateful", true);
+}
+
 static int read_common(struct sql *sql, void *ud, struct error *err)
 {
     struct question *in = ud;
-    return machine_hosts_common(sql, in->instance->member, in->arena, &in->common, err);
+    int64_t older = 0;
+    if (sql_get_int(sql, &older, err, "SELECT count(*) FROM nodes WHERE state <> ?1 AND api_extensions < ?2", "ii",
+                    (int64_t)MEMBER_PENDING, (int64_t)COVEY_API_0_3) != STATUS_OK ||
+        project_blocks(sql, in->instance->project_id, "restricted.virtual-machines.nesting", &in->blocks_nesting,
+                       err) != STATUS_OK) {
+        return (int)err->code;
+    }
+    in->is_upgraded = older == 0;
+    return may_move(in->instance) ? machine_hosts_common(sql, in->instance->member, in->arena, &in->common, err)
+                                  : STATUS_OK;
 }
 
 int machine_prepare_start(const struct instance *instance, Covey__Internal__V1__InstanceSpec *spec, struct arena *arena,
@@ -34,13 +52,17 @@ int machine_prepare_start(const struct instance *instance, Covey__Internal__V1__
     if (instance->type != INSTANCE_TYPE_MACHINE) {
         return STATUS_OK;
     }
-    if (config_flag(&instance->expanded.config, "migration.stateful", true) &&
-        (machine_hosts_refresh(arena, err) != STATUS_OK ||
-         daemon_read(the_daemon, DB_LINEARIZABLE, read_common, &in, NULL, err) != STATUS_OK)) {
+    if ((may_move(instance) && machine_hosts_refresh(arena, err) != STATUS_OK) ||
+        daemon_read(the_daemon, DB_LINEARIZABLE, read_common, &in, NULL, err) != STATUS_OK) {
         return (int)err->code;
     }
     machine_spec_set(spec, MACHINE_COMMON_CPU_KEY, in.common.cpu, arena);
     machine_spec_set(spec, MACHINE_COMMON_VERSIONS_KEY, in.common.versions, arena);
+    machine_spec_set(spec, MACHINE_COMMON_REVISION_KEY,
+                     arena_printf(arena, "%d", in.is_upgraded ? MACHINE_REVISION : 0), arena);
+    if (in.blocks_nesting) {
+        machine_spec_set(spec, "security.nesting", "false", arena);
+    }
     return STATUS_OK;
 }
 

@@ -5,7 +5,8 @@
 
 #include "server/services/instances/instance.h"
 
-/* Before a machine starts: adds the CPU flags and machine versions that the other members have to `spec`. */
+/* Before a machine starts: adds to `spec` the CPU flags, machine versions and board that the other members have,
+ * and turns off nesting if the project blocks it. */
 int machine_prepare_start(const struct instance *instance, Covey__Internal__V1__InstanceSpec *spec, struct arena *arena,
                           struct error *err);
 /* FAILED_PRECONDITION if the instance cannot move live to this member. With a `target` of 0, checks only the instance.

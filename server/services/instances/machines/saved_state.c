@@ -7,6 +7,7 @@
 #include "server/cluster/cluster.h"
 #include "server/core/base/quota.h"
 #include "server/model/key_rules.h"
+#include "server/model/machine_hardware.h"
 #include "server/model/machine_support.h"
 
 int saved_state_check(const struct instance *instance, const Covey__Internal__V1__InstanceSpec *spec, bool snapshot,
@@ -106,7 +107,8 @@ int saved_state_fail_over(struct sql *sql, const struct instance *instance, stru
     if (sql_exec(sql, err,
                  "UPDATE saved_states SET instance_id = (SELECT s.instance_id FROM instances_snapshots s"
                  " WHERE s.id = snapshot_id) WHERE instance_id = ?1 AND snapshot_id IS NOT NULL",
-                 "i", instance->id) != STATUS_OK) {
+                 "i", instance->id) != STATUS_OK ||
+        config_put(sql, instance->id, MACHINE_GENERATION_KEY, NULL, err) != STATUS_OK) {
         return (int)err->code;
     }
     return sql_exec(sql, err, "UPDATE instances SET stateful = 0 WHERE id = ?1 AND stateful", "i", instance->id);

@@ -197,12 +197,22 @@ static int send_machine(const struct live_move *live, struct error *err)
     return status;
 }
 
+/* Describing the machine puts its generated CDs into its root volume, whose files travel first. */
+static int store_cds(const struct live_move *live, struct error *err)
+{
+    const struct transfer *root = live->root;
+    const Covey__Internal__V1__LiveMove source = side_of(live, root->moved);
+    return live_move_agent_describe_machine(to_agent_until_cancelled(root->op, root->from, CALL_MS), &source, NULL,
+                                            err);
+}
+
 int live_copy(struct live_move *live, const struct instance *there, struct error *err)
 {
     struct transfer *root = live->root;
     const bool leaves = root->member != root->from;
     show_progress(live, "Copying the snapshots");
-    if (cargo_copy_without_disks(live->cargo, root, err) != STATUS_OK) {
+    if ((leaves && store_cds(live, err) != STATUS_OK) ||
+        cargo_copy_without_disks(live->cargo, root, err) != STATUS_OK) {
         return (int)err->code;
     }
     crash_point("live:prepared");

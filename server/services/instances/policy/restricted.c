@@ -3,6 +3,7 @@
 
 #include "server/model/device_rules.h"
 #include "server/model/id_ranges.h"
+#include "server/model/machine_hardware.h"
 #include <stdio.h>
 #include <stdlib.h>
 #include <string.h>
@@ -110,9 +111,14 @@ static int forbid_low_level(const struct restricted_subject *subject, const char
                      kind_of(subject), subject->name, subject->project);
 }
 
-/* The keys of containers have no effect on a machine, except for the two that both types have. */
-static int check_machine_setting(const struct restricted_subject *subject, const char *key, struct error *err)
+/* The keys of containers have no effect on a machine, except for those that both types have. */
+static int check_machine_setting(const struct restricted_subject *subject, const struct setting *setting, bool on,
+                                 struct error *err)
 {
+    const char *key = setting->key;
+    if (on && str_eq(key, "security.nesting") && rule_is(subject, "restricted.virtual-machines.nesting", "block")) {
+        return forbid_setting(subject, setting, "Nested virtual machines are forbidden", err);
+    }
     const bool low_level =
         is_low_level_of_machines(key) || str_eq(key, "raw.apparmor") || str_eq(key, "security.devlxd.images");
     return low_level && !rule_is(subject, low_level_rule(subject), "allow") ? forbid_low_level(subject, key, err)
@@ -126,7 +132,7 @@ static int check_setting(const struct restricted_subject *subject, const struct 
     bool on = false;
     on = parse_bool(setting->value, &on) == 0 && on;
     if (!may_be(subject, INSTANCE_TYPE_CONTAINER)) {
-        return check_machine_setting(subject, key, err);
+        return check_machine_setting(subject, setting, on, err);
     }
     if (low_level && strcmp(key, "raw.idmap") == 0) {
         return check_ids(subject, setting->value, err);
@@ -343,7 +349,7 @@ int restricted_check_new(const struct restricted_subject *subject, const struct 
 static bool is_protected(const char *key)
 {
     static const char *const keys[] = {"volatile.apply_template", "volatile.base_image", "volatile.container.oci",
-                                       "volatile.last_state.power"};
+                                       "volatile.last_state.power", MACHINE_DRIVE_IDS_KEY};
     const char *end = strrchr(key, '.');
     return str_prefix(key, "volatile.") && !AMONG(keys, key) && strcmp(end, ".apply_quota") != 0 &&
            strcmp(end, ".hwaddr") != 0;

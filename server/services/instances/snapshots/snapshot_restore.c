@@ -15,6 +15,7 @@
 #include "server/cluster/members.h"
 #include "server/core/base/project.h"
 #include "server/model/device_rules.h"
+#include "server/model/machine_hardware.h"
 #include "server/services/volumes/volumes.h"
 #include <inttypes.h>
 #include <string.h>
@@ -116,6 +117,7 @@ static int compose_restored(struct sql *sql, const struct instance *now, const C
     out->expanded = then.expanded;
     settings_set(config, owners, former, arena);
     settings_set(config, MACHINE_RUN_KEY, NULL, arena); /* only a stateful restore uses state that the snapshot has */
+    settings_set(config, MACHINE_GENERATION_KEY, NULL, arena);
     return STATUS_OK;
 }
 

@@ -1,0 +1,120 @@
+/* The rules behind a machine's hardware: drive IDs, sector sizes, I/O modes, the CPU, and what a state keeps. */
+#include "server/agent/qemu/drive_ids.h"
+#include "server/agent/qemu/drive_sectors.h"
+#include "server/agent/qemu/drives.h"
+#include "server/agent/qemu/hardware.h"
+#include "server/agent/qemu/layout.h"
+#include "server/model/machine_cpu.h"
+#include <setjmp.h>
+#include <stdarg.h>
+#include <stddef.h>
+#include <string.h>
+/* cmocka needs the headers above */
+#include <cmocka.h>
+
+#define LONG_NAME "pvc-postgres-primary-data-volume"
+
+static void test_drive_ids(void **state)
+{
+    static const struct {
+        const char *scheme, *device, *scsi, *short_serial;
+    } cases[] = {
+        {NULL, "my-data", "lxd_my--data", "lxd_my--data"},
+        {NULL, LONG_NAME, "lxd_pvc--postgres--primary--d-763593", "lxd_pvc--post-763593"},
+        {"whole", LONG_NAME, "lxd_pvc--postgres--primary--data--volume", "lxd_pvc--post-763593"},
+        {"lxd", LONG_NAME, "lxd_pvc--postgres--primary--data--volume", "lxd_pvc--postgres--p"},
+        {"lxd-short", LONG_NAME, "lxd_pvc--postgres--p", "lxd_pvc--postgres--p"},
+        {"incus", "my-data", "incus_my--data", "incus_my--data"},
+        {"incus", LONG_NAME, "incus_6HV9gzR5daYjC2Y_cqCkQ76Zi", "incus_6HV9gzR5daYjC2"},
+        {"incus-short", LONG_NAME, "incus_pvc--postgres-", "incus_pvc--postgres-"},
+    };
+    for (size_t i = 0; i < sizeof cases / sizeof *cases; i++) {
+        struct drive_ids ids;
+        drive_ids__derive(drive_ids__find_scheme(cases[i].scheme), cases[i].device, true, &ids);
+        assert_string_equal(ids.scsi, cases[i].scsi);
+        assert_true(strlen(ids.serial) < HARDWARE_LABEL_BYTES);
+        drive_ids__derive(drive_ids__find_scheme(cases[i].scheme), cases[i].device, false, &ids);
+        assert_string_equal(ids.serial, cases[i].short_serial);
+    }
+}
+
+static bool chooses_large(size_t offset, const char *data, size_t length, bool had_large)
+{
+    static unsigned char head[SECTOR_HEAD_BYTES];
+    memset(head, 0, sizeof head);
+    memcpy(head + offset, data, length);
+    return drive_sectors__choose_large(head, 64 << 20, had_large);
+}
+
+static void test_sector_sizes(void **state)
+{
+    assert_true(chooses_large(0, "", 0, false));
+    assert_true(chooses_large(4096, "EFI PART", 8, false));
+    assert_false(chooses_large(512, "EFI PART", 8, true));
+    assert_false(chooses_large(0, "XFSB", 4, false));
+    assert_true(chooses_large(0, "XFSB", 4, true));
+    const char large_mbr[58] = {0, 1, 0, 0, 0, 0x3f, [56] = 0x55, (char)0xaa};
+    const char small_mbr[58] = {0, 8, 0, 0, 0, 0x10, [56] = 0x55, (char)0xaa};
+    assert_true(chooses_large(454, large_mbr, sizeof large_mbr, false));
+    assert_false(chooses_large(454, small_mbr, sizeof small_mbr, false));
+}
+
+static void test_io_modes(void **state)
+{
+    assert_string_equal(drives__list_io_modes(true, false, true), "io_uring threads");
+    assert_string_equal(drives__list_io_modes(true, false, false), "threads");
+    assert_string_equal(drives__list_io_modes(true, true, false), "native threads");
+    assert_string_equal(drives__list_io_modes(false, true, true), "threads");
+}
+
+static void test_cpu(void **state)
+{
+    const struct machine_cpu_extras restricted = {.hidden_flags = "avx512f,sse4.2", .hides_nesting = true};
+    struct arena arena;
+    arena_init(&arena);
+    assert_string_equal(machine_cpu_without_nesting("kvm,family=6,aes,npt,svm,vmx,vmx-ept,xsave", &arena),
+                        "kvm,family=6,aes,xsave");
+    assert_string_equal(machine_cpu_with_family("tcg,family=0,model=0,stepping=0,aes", &arena),
+                        "tcg,family=15,model=107,stepping=1,aes");
+    assert_string_equal(machine_cpu_with_family("kvm,family=6,model=0,stepping=0,aes", &arena),
+                        "kvm,family=6,model=0,stepping=0,aes");
+    assert_string_equal(machine_cpu_option("kvm,aes", (struct machine_cpu_extras){0}, &arena),
+                        "base,model-id=Virtual CPU,aes");
+    assert_string_equal(machine_cpu_option(MACHINE_CPU_HOST, restricted, &arena),
+                        "host,invtsc=on,vmx=off,svm=off,avx512f=off,sse4.2=off");
+    assert_non_null(
+        strstr(machine_cpu_option("kvm,aes", (struct machine_cpu_extras){.hyperv = true}, &arena), ",hv-time=on,"));
+    arena_clear(&arena);
+}
+
+/* The configuration and this version would choose other hardware than version 0.2 has recorded. */
+static void test_earlier_layout(void **state)
+{
+    static const char earlier[] = "[{\"device\": \"data\", \"kind\": \"drive\", \"port\": 9},"
+                                  "{\"device\": \"eth0\", \"kind\": \"adapter\", \"port\": 4, \"queues\": 2}]";
+    struct error err = ERROR_INIT;
+    json_t *layout = json_pack("{s:o}", "parts", json_loads(earlier, 0, NULL));
+    json_t *parts =
+        json_loads("[{\"device\": \"data\", \"kind\": \"drive\", \"bus\": \"sata\", \"sata\": 0, \"ids\": 1},"
+                   "{\"device\": \"eth0\", \"kind\": \"adapter\", \"e1000e\": true, \"queues\": 1}]",
+                   0, NULL);
+    json_t *expected = json_loads(earlier, 0, NULL);
+    json_object_set_new(json_array_get(expected, 0), "bus", json_string("virtio-blk"));
+    const struct runtime_start start = {.view = &(struct device_view){.parts = parts},
+                                        .arrival = &(struct runtime_arrival){.layout = layout}};
+    hardware__register();
+    assert_int_equal(layout__place_parts(&start, &err), STATUS_OK);
+    assert_true(json_equal(parts, expected));
+    assert_int_equal(layout__revision(&start), 0);
+    json_decref(expected);
+    json_decref(parts);
+    json_decref(layout);
+}
+
+int main(void)
+{
+    const struct CMUnitTest tests[] = {cmocka_unit_test(test_drive_ids), cmocka_unit_test(test_sector_sizes),
+                                       cmocka_unit_test(test_io_modes), cmocka_unit_test(test_cpu),
+                                       cmocka_unit_test(test_earlier_layout)};
+    return cmocka_run_group_tests(tests, NULL, NULL);
+}
