@@ -2,6 +2,7 @@
  * order. The fields of a row are those of `struct command`. */
 #include "client/cli/admin/commands.h"
 #include "client/cli/admin/migrate/migrate.h"
+#include "client/cli/commands/alert.h"
 #include "client/cli/commands/auth.h"
 #include "client/cli/commands/commands.h"
 #include "client/cli/commands/noun.h"
@@ -25,6 +26,7 @@ const struct command command_table[] = {
 #include "client/cli/table/zones.inc"
 #include "client/cli/table/storage.inc"
 #include "client/cli/table/backups.inc"
+#include "client/cli/table/alerts.inc"
 #include "client/cli/table/projects.inc"
 #include "client/cli/table/auth.inc"
 #include "client/cli/table/general.inc"

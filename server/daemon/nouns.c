@@ -32,6 +32,7 @@
     X(rehearsals)                                                                                                      \
     X(forecast)                                                                                                        \
     X(health)                                                                                                          \
+    X(alerts)                                                                                                          \
     X(image_catalog)                                                                                                   \
     X(history)                                                                                                         \
     X(audit)                                                                                                           \

@@ -3,6 +3,7 @@
 
 #include "acme_rules.h"
 #include "address.h"
+#include "alert_rules.h"
 #include "bucket_rules.h"
 #include "compression.h"
 #include "instance_sizes.h"
@@ -27,6 +28,7 @@ enum {
     URL_BYTES_MAX = 2048,
     AUDIT_BYTES_MIN = 1 << 20,
     HTTP_PORT = 80,
+    CLUSTER_NAME_BYTES_MAX = 100,
     EVACUATION_PARALLELISM_MAX = 16,
     SHUTDOWN_EVACUATION_MAX_S = 1200, /* systemd ends a shutdown by force after 30 minutes */
 };
@@ -267,10 +269,36 @@ static const struct value_type acme_domains = {VALUE_STRING, .check = acme_domai
 static const struct value_type acme_email = {VALUE_STRING, .check = acme_email_check};
 static const struct value_type acme_resolvers = {VALUE_STRING, .check = acme_resolvers_check};
 static const struct value_type acme_variables = {VALUE_LINES, .check = acme_environment_check};
-static const struct value_type acme_word = {VALUE_STRING, "Value must be printable ASCII without spaces", is_word};
+static const struct value_type plain_word = {VALUE_STRING, "Value must be printable ASCII without spaces", is_word};
 static const struct value_type acme_mac_key = {VALUE_STRING, "Value must be URL-safe Base64 without padding",
                                                acme_token_valid};
 static const struct value_type audit_size = {VALUE_STRING, "Value must be 0 or a size of at least 1MiB", is_audit_size};
+
+static bool is_short_line(const char *value)
+{
+    return str_plain(value) && strlen(value) <= CLUSTER_NAME_BYTES_MAX;
+}
+
+static bool is_line(const char *value)
+{
+    return str_plain(value) && strlen(value) <= ALERT_VALUE_BYTES_MAX;
+}
+
+static const struct value_type alert_name = {VALUE_STRING, "Value must be one line of at most 100 bytes",
+                                             is_short_line};
+static const struct value_type alert_line = {VALUE_STRING, "Value must be one line of at most 4096 bytes", is_line};
+static const struct value_type alert_url = {VALUE_STRING, .check = alert_url_check};
+static const struct value_type alert_server = {VALUE_STRING, .check = alert_server_check};
+static const struct value_type alert_address = {VALUE_STRING, .check = alert_address_check};
+static const struct value_type alert_addresses = {VALUE_STRING, .check = alert_addresses_check};
+static const struct value_type alert_type = {VALUE_STRING, "Value must be email, slack, ntfy, webhook or heartbeat",
+                                             .choices = "email slack ntfy webhook heartbeat"};
+static const struct value_type alert_security = {VALUE_STRING, "Value must be starttls, tls or none",
+                                                 .choices = "starttls tls none"};
+static const struct value_type alert_severity = {VALUE_STRING, "Value must be low, moderate or high",
+                                                 .choices = "low moderate high"};
+static const struct value_type alert_interval = {VALUE_INTEGER, "Value must be between 10 and 86400", .min = 10,
+                                                 .max = 86400};
 
 static bool are_cpu_flags(const char *value)
 {
@@ -293,11 +321,11 @@ static const struct config_key server_rows[] = {
     {"acme.domain", &acme_domains, NULL, KEY_LIVE,
      "Domains of the ACME certificate, separated by commas; none is ordered if empty.", .later = true},
     {"acme.eab.hmac", &acme_mac_key, NULL, KEY_LIVE, "Key for an external account binding.", .later = true},
-    {"acme.eab.kid", &acme_word, NULL, KEY_LIVE, "Key ID for an external account binding.", .later = true},
+    {"acme.eab.kid", &plain_word, NULL, KEY_LIVE, "Key ID for an external account binding.", .later = true},
     {"acme.email", &acme_email, NULL, KEY_LIVE, "E-mail address of the ACME account.", .later = true},
     {"acme.http.port", &address, ":80", KEY_LIVE,
      "Address on which every member answers HTTP-01 challenges during an order.", .later = true, .port = HTTP_PORT},
-    {"acme.provider", &acme_word, NULL, KEY_LIVE, "DNS provider for DNS-01, as `lego dnshelp` names it.",
+    {"acme.provider", &plain_word, NULL, KEY_LIVE, "DNS provider for DNS-01, as `lego dnshelp` names it.",
      .later = true},
     {"acme.provider.check_propagation", &server_boolean, "true", KEY_LIVE,
      "Wait until the domain's authoritative name servers have the DNS-01 record.", .later = true},
@@ -305,6 +333,30 @@ static const struct config_key server_rows[] = {
      "Variables for the DNS provider, one `NAME=VALUE` in each line.", .later = true},
     {"acme.provider.resolvers", &acme_resolvers, NULL, KEY_LIVE,
      "DNS servers with which the DNS-01 record is checked, separated by commas; by default the host's.", .later = true},
+    {"alerts.cluster_name", &alert_name, "covey", KEY_LIVE, "Name of this cluster in the subjects of alerts.",
+     .later = true},
+    {"alerts.receiver.*.ca_cert", &pem_certificates, NULL, KEY_LIVE,
+     "Authority that signed the receiver's certificate, in PEM; by default the host's authorities.", .later = true},
+    {"alerts.receiver.*.from", &alert_address, NULL, KEY_LIVE, "Sender's address of the e-mails.", .later = true},
+    {"alerts.receiver.*.interval", &alert_interval, "60", KEY_LIVE, "Seconds between two heartbeats.", .later = true},
+    {"alerts.receiver.*.password", &alert_line, NULL, KEY_LIVE,
+     "Password for the SMTP server, or for HTTP basic authentication.", .later = true},
+    {"alerts.receiver.*.security", &alert_security, NULL, KEY_LIVE,
+     "Encryption of SMTP: `starttls`, `tls` or `none`; by default `tls` for port 465, and otherwise `starttls`.",
+     .later = true},
+    {"alerts.receiver.*.server", &alert_server, NULL, KEY_LIVE,
+     "SMTP server, as `HOST[:PORT]`. The default port is 587, with `tls` 465, and with `none` 25.", .later = true},
+    {"alerts.receiver.*.severity", &alert_severity, "low", KEY_LIVE,
+     "Lowest severity that is sent: `low`, `moderate` or `high`.", .later = true},
+    {"alerts.receiver.*.to", &alert_addresses, NULL, KEY_LIVE, "Addresses that get the e-mails, separated by commas.",
+     .later = true},
+    {"alerts.receiver.*.token", &plain_word, NULL, KEY_LIVE, "Bearer token for the receiver's URL.", .later = true},
+    {"alerts.receiver.*.type", &alert_type, NULL, KEY_LIVE,
+     "Type of the receiver: `email`, `slack`, `ntfy`, `webhook` or `heartbeat`.", .later = true},
+    {"alerts.receiver.*.url", &alert_url, NULL, KEY_LIVE,
+     "URL of the webhook, the ntfy topic or the heartbeat. It is treated as a secret.", .later = true},
+    {"alerts.receiver.*.username", &alert_line, NULL, KEY_LIVE, "User name that belongs to the password.",
+     .later = true},
     {"audit.journal", &server_boolean, "false", KEY_LIVE,
      "Also write audit records to the daemon's standard error, which is the journal under systemd.", .later = true},
     {"audit.max_size", &audit_size, "256MiB", KEY_LIVE, "Disk space for each member's audit log; 0 turns the log off.",
@@ -415,7 +467,8 @@ static const struct config_key server_rows[] = {
      .port = METRICS_PORT},
     {"core.metrics_authentication", &server_boolean, "true", KEY_LIVE, "Require a trusted certificate for metrics."},
     {"core.proxy_http", &any_string, NULL, KEY_IGNORED, "Accepted but ignored: covey downloads only over HTTPS."},
-    {"core.proxy_https", &any_string, NULL, KEY_LIVE, "Proxy for image downloads and HTTPS backup targets."},
+    {"core.proxy_https", &any_string, NULL, KEY_LIVE,
+     "Proxy for image downloads, and for backup targets and alerts with HTTPS."},
     {"core.proxy_ignore_hosts", &any_string, NULL, KEY_LIVE,
      "Comma-separated hosts that are reached without the proxy."},
     {"core.remote_token_expiry", &expiry, NULL, KEY_LIVE,
@@ -557,7 +610,9 @@ bool server_key_is_secret(const char *name)
 {
     return str_eq(name, "acme.eab.hmac") || str_eq(name, "acme.provider.environment") || str_eq(name, "maas.api.key") ||
            str_eq(name, "network.ovn.client_key") || str_eq(name, "backups.target.*.secret_key") ||
-           str_eq(name, "backups.target.*.encryption_key") || str_eq(name, "backups.target.*.session_token");
+           str_eq(name, "backups.target.*.encryption_key") || str_eq(name, "backups.target.*.session_token") ||
+           str_eq(name, "alerts.receiver.*.url") || str_eq(name, "alerts.receiver.*.password") ||
+           str_eq(name, "alerts.receiver.*.token");
 }
 
 bool server_key_was_ignored(const char *name)

@@ -87,6 +87,10 @@ SERVER = {
     **each(("7", "seven"), "backups.database.keep.daily backups.database.keep.weekly backups.database.keep.monthly "
                            "backups.target.off.verify_percent"),
     **each(("@weekly", "sometimes"), "backups.target.off.prune_schedule backups.target.off.verify_schedule"),
+    "alerts.cluster_name": ("shop", "a\nb"),
+    # Both refuse these, because a single key is no complete receiver.
+    **each(("text",), " ".join(f"alerts.receiver.ops.{key}" for key in (
+        "ca_cert from interval password security server severity to token type url username").split())),
     "backups.target.off.bandwidth_limit": ("10MiB", "fast"),
     "backups.target.off.directory": ("/mnt/backups", "backups"),
     "backups.target.off.format": ("restic", "zip"),

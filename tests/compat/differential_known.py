@@ -55,7 +55,7 @@ DIFFERENCES = {
         r"(server backups\.(concurrency|database\.|target\.|unconfirmed_restore)|volume backups\.).*",
         r"profile (backups\.|placement\.|replica\.|volumes\.|boot\.autorestart|boot\.host_shutdown_action).*",
         r"profile security\.syscalls\.intercept\.sysinfo=.*",
-        r"server (acme\.|audit\.|oidc\.|images\.max_unpacked_size|vm\.).*",
+        r"server (acme\.|alerts\.|audit\.|oidc\.|images\.max_unpacked_size|vm\.).*",
         r"profile (healthcheck\.|oci\.|security\.csm|security\.protection\.state).*",
         r"project restricted\.images\.servers=.*",
         r"(profile hardware\.\w+|project restricted\.virtual-machines\.nesting|p2p-nic model)=.*",

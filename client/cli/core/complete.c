@@ -19,6 +19,7 @@ static const struct source sources[] = {
     {"<profile>", "Profiles/ListProfiles", "profiles", "name"},     {"<pool>", "StoragePools/ListStoragePools", "pools", "name"},
     {"<network>", "Networks/ListNetworks", "networks", "name"},
     {"<backup-target>", "BackupTargetSettings/ListBackupTargets", "targets", "name"},
+    {"<receiver>", "Alerts/ListAlertReceivers", "receivers", "name"},
     {"<ACL>", "NetworkAcls/ListNetworkAcls", "acls", "name"},
     {"<zone>", "NetworkZones/ListNetworkZones", "zones", "name"},
     {"<auth-group>", "AuthGroups/ListAuthGroups", "groups", "name"},

@@ -35,6 +35,7 @@ import type { Identity, Named } from "./data/types";
 import { forgetEdits } from "./data/unsaved";
 import { AccessScreen } from "./screens/access";
 import { ActivityScreen, OperationsBar } from "./screens/activity";
+import { AlertsScreen } from "./screens/alerts";
 import { AuditScreen } from "./screens/audit";
 import { BackupsScreen } from "./screens/backups";
 import { ClusterScreen } from "./screens/cluster/cluster";
@@ -87,6 +88,12 @@ const SECTIONS: Section[] = [
     screen: ([tab = "members", member]) => <ClusterScreen tab={tab} member={member} />,
   },
   { title: "Warnings", icon: "M12 4l9 16H3zM12 10v5M12 17v1", allowed: viewsServer, screen: () => <WarningsScreen /> },
+  {
+    title: "Alerts",
+    icon: "M4 17h16l-2-3v-4a6 6 0 00-12 0v4zM10 20h4",
+    allowed: viewsServer,
+    screen: () => <AlertsScreen />,
+  },
   {
     title: "Activity",
     icon: "M3 12h4l3-7 4 14 3-7h4",

@@ -50,6 +50,7 @@ async function asServerViewer(page) {
     "Overview",
     "Backups",
     "Warnings",
+    "Alerts",
     "Storage",
     "Networks",
     "Projects",

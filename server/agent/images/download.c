@@ -94,6 +94,17 @@ int host_run_bucket_request(const char *command, json_t *in, json_t **out, struc
                : status;
 }
 
+static bool notifier_may_continue(int64_t started_ms)
+{
+    const int64_t since_ms = atomic_load(&stopping_since_ms);
+    return since_ms == 0 || time_mono_ms() - since_ms < BUCKET_STOPPING_MS_MAX;
+}
+
+int host_run_notifier(json_t *in, int64_t timeout_ms, json_t **out, struct error *err)
+{
+    return run_downloader("notify", in, (struct process_limit){timeout_ms, notifier_may_continue}, out, err);
+}
+
 int host_check_backup_directory(const char *directory, struct error *err)
 {
     return host_run_bucket_request("directory-check", json_pack("{s:s}", "directory", directory), NULL, err);

@@ -5,6 +5,8 @@
 #include "server/core/base/timestamp.h"
 #include "server/model/sql_values.h"
 
+#include <inttypes.h>
+
 static const char *const statuses[] = {
     [WARNING_NEW] = "new", [WARNING_ACKNOWLEDGED] = "acknowledged", [WARNING_RESOLVED] = "resolved"};
 
@@ -45,8 +47,10 @@ enum column {
     URL,
     ONLINE,
     HAS_INSTANCES,
+    MEMBER,
     HOLDER,
     FIX,
+    PART,
     HEALED
 };
 
@@ -54,14 +58,21 @@ enum column {
     "SELECT uuid, status, type_code, count, first_seen_date, last_seen_date, last_message, n.name, p.name,"            \
     " CASE entity_type WHEN 'cluster-member'"                                                                          \
     " THEN (SELECT '/1.0/cluster/members/' || name FROM nodes WHERE id = CAST(entity AS INTEGER)) ELSE entity END,"    \
-    " n.online, CASE type_code WHEN ?3 THEN EXISTS (SELECT 1 FROM instances WHERE node_id = n.id) END, " later_columns \
+    " n.online, CASE type_code WHEN ?3 THEN EXISTS (SELECT 1 FROM instances WHERE node_id = n.id) END, "               \
+    "n.id, " later_columns                                                                                             \
     " FROM warnings w LEFT JOIN nodes n ON n.id = w.node_id LEFT JOIN projects p ON p.id = w.project_id"               \
     " WHERE (?1 IS NULL OR uuid = ?1) AND (?2 IS NULL OR p.name = ?2) ORDER BY w.id"
+
+static bool affects_instances(struct sql_stmt *row)
+{
+    return sql_int(row, KIND) == WARNING_OFFLINE_MEMBER &&
+           (sql_int(row, HEALED) != 0 || sql_int(row, HAS_INSTANCES) != 0);
+}
 
 /* The warning is written once, but its consequences change while the member is away. */
 static void describe_offline_member(struct sql_stmt *row, Covey__V1__Warning *out, struct arena *arena)
 {
-    if (sql_int(row, HEALED) != 0 || sql_int(row, HAS_INSTANCES) != 0) {
+    if (affects_instances(row)) {
         out->severity = (char *)warning_severity_name(WARNING_HIGH);
     }
     if (sql_int(row, HEALED) != 0) {
@@ -74,14 +85,36 @@ static void describe_offline_member(struct sql_stmt *row, Covey__V1__Warning *ou
     }
 }
 
-static bool is_stored_condition(struct sql_stmt *row)
+static bool is_current(struct sql_stmt *row)
 {
     const struct condition_kind *kind = condition_kind((enum warning_kind)sql_int(row, KIND));
-    const int64_t status = sql_int(row, STATUS), holder = sql_int(row, HOLDER);
-    if (kind == NULL || status == WARNING_RESOLVED || (kind->event && status == WARNING_ACKNOWLEDGED)) {
-        return false;
+    const int64_t status = sql_int(row, STATUS);
+    return kind != NULL && status != WARNING_RESOLVED && !(kind->event && status == WARNING_ACKNOWLEDGED);
+}
+
+static bool is_stored_condition(struct sql_stmt *row)
+{
+    const int64_t holder = sql_int(row, HOLDER);
+    return is_current(row) && (holder == HOLDER_DATABASE || (holder == HOLDER_MEMBER && sql_int(row, ONLINE) == 0));
+}
+
+static struct warning_identity read_identity(struct sql_stmt *row, struct arena *arena)
+{
+    const enum warning_kind number = (enum warning_kind)sql_int(row, KIND);
+    const struct condition_kind *kind = condition_kind(number);
+    struct warning_identity identity = {.kind = number,
+                                        .severity = kind != NULL ? kind->severity : WARNING_LOW,
+                                        .member = (uint64_t)sql_int(row, MEMBER),
+                                        .current = is_current(row),
+                                        .changed_ns = sql_int(row, LAST_SEEN)};
+    if (affects_instances(row)) {
+        identity.severity = WARNING_HIGH;
     }
-    return holder == HOLDER_DATABASE || (holder == HOLDER_MEMBER && sql_int(row, ONLINE) == 0);
+    identity.key = sql_int(row, HOLDER) == HOLDER_DATABASE
+                       ? arena_strdup(arena, sql_text(row, UUID))
+                       : arena_printf(arena, "%d %d %" PRIu64 " %s %s", (int)number, (int)sql_int(row, HOLDER),
+                                      identity.member, sql_text(row, URL), sql_text(row, PART));
+    return identity;
 }
 
 static Covey__V1__Warning *read_warning(struct sql_stmt *row, bool details, struct arena *arena)
@@ -124,13 +157,18 @@ int warnings_read(struct sql *sql, void *ud, struct error *err)
     if (db_schema_has(sql, CONDITIONS_SCHEMA, &current, err) != STATUS_OK) {
         return (int)err->code;
     }
-    const char *select = current ? SELECT_WARNINGS("holder, fix, n.state = " SQL_MEMBER_EVACUATED
+    const char *select = current ? SELECT_WARNINGS("holder, fix, part, n.state = " SQL_MEMBER_EVACUATED
                                                    " AND n.id IN (SELECT node_id FROM nodes_healed)")
-                                 : SELECT_WARNINGS("0, '', 0");
+                                 : SELECT_WARNINGS("0, '', '', 0");
     struct sql_stmt *row = sql_query(sql, select, "ssi", query->uuid, query->project, (int64_t)WARNING_OFFLINE_MEMBER);
     query->count = 0;
     while (sql_next(row)) {
         if (!query->only_stored_conditions || is_stored_condition(row)) {
+            if (query->with_identities) {
+                query->identities =
+                    arena_grow(query->arena, query->identities, query->count, sizeof *query->identities);
+                query->identities[query->count] = read_identity(row, query->arena);
+            }
             query->list = arena_grow(query->arena, query->list, query->count, sizeof(void *));
             query->list[query->count++] = read_warning(row, query->details, query->arena);
         }

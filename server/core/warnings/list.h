@@ -14,14 +14,26 @@ enum warning_holder {
     HOLDER_LEADER = 2,   /* the row mirrors a condition in the leader's memory */
 };
 
+/* What a row says beyond the API's fields. */
+struct warning_identity {
+    const char *key; /* stays the same if a member publishes a condition again after its warning was deleted */
+    enum warning_kind kind;
+    enum warning_severity severity; /* while the condition lasts */
+    uint64_t member;
+    bool current;
+    int64_t changed_ns;
+};
+
 struct warning_query {
     struct arena *arena;
     const char *uuid, *project; /* NULL selects all */
     bool details;               /* sets check, description and fix */
     /* Selects the current conditions that no online member has in memory. An acknowledged event is not current. */
     bool only_stored_conditions;
+    bool with_identities;
 
-    Covey__V1__Warning **list; /* the result, oldest first, in `arena` */
+    Covey__V1__Warning **list;           /* the result, oldest first, in `arena` */
+    struct warning_identity *identities; /* in the same order, if requested */
     size_t count;
 };
 

@@ -2,6 +2,7 @@
 #include "health.h"
 
 #include "covey/v1/profile.pb-c.h"
+#include "ready.h"
 #include "server/agent/system/conditions.h"
 #include "server/cluster/noun.h"
 #include "server/core/base/phase.h"
@@ -29,10 +30,15 @@ static bool leader_answers(struct arena *arena)
     return status == STATUS_OK;
 }
 
+bool member_is_ready(struct arena *arena)
+{
+    return daemon_phase() == DAEMON_READY && leader_answers(arena);
+}
+
 static int get_readiness(struct rpc_call *call, const Covey__V1__DiagnosisRequest *request,
                          Covey__V1__Readiness **response, struct error *err, void *ud)
 {
-    if (daemon_phase() != DAEMON_READY || !leader_answers(rpc_arena(call))) {
+    if (!member_is_ready(rpc_arena(call))) {
         return error_set(err, STATUS_UNAVAILABLE, "This member cannot serve requests at the moment");
     }
     *response = arena_alloc(rpc_arena(call), sizeof **response);

@@ -1,5 +1,5 @@
 # covey-download: a program of its own, so that containers start without loading what HTTPS needs.
-foreach(file http retry signature pinned_name lxd simplestreams direct multipart manifest registry store s3 directory cipher)
+foreach(file http notify retry signature pinned_name lxd simplestreams direct multipart manifest registry store s3 directory cipher)
   list(APPEND downloader_sources "${CMAKE_CURRENT_LIST_DIR}/${file}.c")
 endforeach()
 add_library(covey_downloader STATIC ${downloader_sources} ${PROJECT_SOURCE_DIR}/server/model/oci_rules.c)

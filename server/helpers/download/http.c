@@ -2,6 +2,7 @@
  * begins, and on its lowest speed. If the command has the server's certificate, only its public key identifies the
  * server. Otherwise the host's certificate authorities do. */
 #include "download.h"
+#include "notify.h"
 #include "proto/core/image_part.h"
 #include "proto/core/speedup.h"
 #include <curl/curl.h>
@@ -217,6 +218,26 @@ static size_t on_data(char *data, size_t size, size_t count, void *ud)
     return in->sink(in->ud, data + known, len - known, &in->err) == STATUS_OK ? len : 0;
 }
 
+void web_set_connection_options(void *curl)
+{
+    curl_easy_setopt(curl, CURLOPT_NOSIGNAL, 1L);
+    curl_easy_setopt(curl, CURLOPT_USERAGENT, "covey");
+    if (web.proxy != NULL) {
+        curl_easy_setopt(curl, CURLOPT_PROXY, web.proxy);
+        curl_easy_setopt(curl, CURLOPT_NOPROXY, web.direct != NULL ? web.direct : "");
+    }
+    if (web.pin[0] != '\0') {
+        curl_easy_setopt(curl, CURLOPT_SSL_VERIFYPEER, 0L); /* the pinned key is checked instead, which is stricter */
+        curl_easy_setopt(curl, CURLOPT_SSL_VERIFYHOST, 0L);
+        curl_easy_setopt(curl, CURLOPT_PINNEDPUBLICKEY, web.pin);
+        download_request_pinned(curl, web.pinned);
+    } else if (web.authorities.len > 0) {
+        struct curl_blob blob = {web.authorities.data, web.authorities.len, CURL_BLOB_NOCOPY};
+        curl_easy_setopt(curl, CURLOPT_CAPATH, NULL);
+        curl_easy_setopt(curl, CURLOPT_CAINFO_BLOB, &blob);
+    }
+}
+
 static void set_options(struct transfer *in, const char *url)
 {
     CURL *curl = in->curl;
@@ -232,26 +253,11 @@ static void set_options(struct transfer *in, const char *url)
     curl_easy_setopt(curl, CURLOPT_CONNECTTIMEOUT, (long)CONNECT_S_MAX);
     curl_easy_setopt(curl, CURLOPT_LOW_SPEED_LIMIT, (long)SPEED_MIN);
     curl_easy_setopt(curl, CURLOPT_LOW_SPEED_TIME, (long)SILENCE_S_MAX);
-    curl_easy_setopt(curl, CURLOPT_NOSIGNAL, 1L);
-    curl_easy_setopt(curl, CURLOPT_USERAGENT, "covey");
     curl_easy_setopt(curl, CURLOPT_HEADERFUNCTION, on_header);
     curl_easy_setopt(curl, CURLOPT_HEADERDATA, in);
     curl_easy_setopt(curl, CURLOPT_WRITEFUNCTION, on_data);
     curl_easy_setopt(curl, CURLOPT_WRITEDATA, in);
-    if (web.proxy != NULL) {
-        curl_easy_setopt(curl, CURLOPT_PROXY, web.proxy);
-        curl_easy_setopt(curl, CURLOPT_NOPROXY, web.direct != NULL ? web.direct : "");
-    }
-    if (web.pin[0] != '\0') {
-        curl_easy_setopt(curl, CURLOPT_SSL_VERIFYPEER, 0L); /* the pinned key is checked instead, which is stricter */
-        curl_easy_setopt(curl, CURLOPT_SSL_VERIFYHOST, 0L);
-        curl_easy_setopt(curl, CURLOPT_PINNEDPUBLICKEY, web.pin);
-        download_request_pinned(curl, web.pinned);
-    } else if (web.authorities.len > 0) {
-        struct curl_blob blob = {web.authorities.data, web.authorities.len, CURL_BLOB_NOCOPY};
-        curl_easy_setopt(curl, CURLOPT_CAPATH, NULL);
-        curl_easy_setopt(curl, CURLOPT_CAINFO_BLOB, &blob);
-    }
+    web_set_connection_options(curl);
 }
 
 /* Viewers read errors in operations and warnings, so the credentials and the query are left out. */

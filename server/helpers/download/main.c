@@ -2,6 +2,7 @@
  * privileges before it reads anything from another server. The pipe, the files to send and the host's certificate
  * authorities are opened before that. */
 #include "download.h"
+#include "notify.h"
 #include "registry.h"
 #include "store.h"
 #include <errno.h>
@@ -310,6 +311,7 @@ int main(int argc, char **argv)
                     {"fetch", fetch_image},
                     {"push", push_image},
                     {"request", web_request},
+                    {"notify", notify_send},
                     {"s3-list", store_list},
                     {"s3-delete", store_delete},
                     {"s3-begin", store_begin},

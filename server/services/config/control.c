@@ -1,6 +1,7 @@
 /* covey.internal.v1.Control on the leader: writes the global keys, tells all members, then the event. Also finds operations for the others. */
 #include "server/core/base/change.h"
 #include "server/core/base/keys.h"
+#include "receivers.h"
 #include "server.h"
 
 #include "covey/internal/v1/control.rpc.h"
@@ -87,6 +88,18 @@ static int config_bytes(struct sql *sql, int64_t *out, struct error *err)
     return sql_get_int(sql, out, err, "SELECT coalesce(sum(length(CAST(key AS BLOB)) + length(CAST(value AS BLOB))), 0) FROM config", "");
 }
 
+/* The keys of a receiver depend on each other, so they are checked after all have been written. */
+static int check_receivers(struct sql *sql, const struct set *in, struct error *err)
+{
+    for (size_t i = 0; i < in->request->n_config; i++) {
+        if (str_prefix(in->request->config[i]->key, RECEIVER_PREFIX)) {
+            struct receivers receivers = {.arena = in->arena};
+            return receivers_read(sql, &receivers, err) == STATUS_OK ? receivers_complete(&receivers, err) : (int)err->code;
+        }
+    }
+    return STATUS_OK;
+}
+
 static int set_write(struct sql *sql, void *ud, struct buf *result, struct error *err)
 {
     const struct set *in = ud;
@@ -108,6 +121,7 @@ static int set_write(struct sql *sql, void *ud, struct buf *result, struct error
         }
     }
     json_decref(now);
+    status = status == STATUS_OK ? check_receivers(sql, in, err) : status;
     status = status == STATUS_OK ? config_bytes(sql, &after, err) : status;
     return status == STATUS_OK && after > CONFIG_BYTES_MAX && after > before /* older versions took more; it may get less */
                ? error_set(err, STATUS_INVALID_ARGUMENT, "The server's configuration would be longer than %d bytes", CONFIG_BYTES_MAX) : status;
@@ -139,7 +153,7 @@ static int check_request(Covey__Internal__V1__SetConfigRequest *request, struct 
         const struct view *view = view_get();
         const bool mixed = view->message->n_members > 1 && view->message->api_extensions < COVEY_API_0_3;
         view_unref(view);
-        if (mixed && bucket_key_is_new(key->name) && entry->value[0] != '\0') {
+        if (mixed && (bucket_key_is_new(key->name) || str_prefix(key->name, "alerts.")) && entry->value[0] != '\0') {
             return error_set(err, STATUS_FAILED_PRECONDITION, "Cannot set %s until all members are upgraded", entry->key);
         }
         if (key->hidden && !key->unhashed && entry->value[0] != '\0') {

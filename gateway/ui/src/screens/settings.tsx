@@ -8,6 +8,9 @@ import { interruptedLink, navigate } from "../data/route";
 import { isClustered, members, server } from "../data/session";
 import { useStore } from "../data/store";
 
+const SECRETS =
+  /^(backups\.target\..+\.(secret_key|encryption_key|session_token)|alerts\.receiver\..+\.(url|password|token))$/;
+
 export function SettingsScreen({ member }: { member?: string }): JSX.Element {
   const target = isClustered() ? (member ?? server.value?.environment.server_name) : "";
   const all = useStore(members);
@@ -37,7 +40,7 @@ export function SettingsScreen({ member }: { member?: string }): JSX.Element {
         url={apiUrl("", { target })}
         entity="server"
         fields={["config"]}
-        secrets={/^backups\.target\..+\.(secret_key|encryption_key|session_token)$/}
+        secrets={SECRETS}
       />
     </Page>
   );

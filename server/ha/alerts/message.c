@@ -1,0 +1,326 @@
+/* See message.h. */
+#include "message.h"
+
+#include "proto/rpc/codec.h"
+#include "server/core/base/timestamp.h"
+
+#include <stdio.h>
+#include <string.h>
+
+#define ZERO_WIDTH_SPACE "\xe2\x80\x8b"
+#define ELLIPSIS "\xe2\x80\xa6"
+
+enum {
+    UTF8_BYTES_MAX = 4,
+    SUBJECT_MEMBER_BYTES_MAX = 100,
+    MAIL_BYTES_MAX = 100 << 10,
+    MAIL_ALERTS_PER_KIND = 50,
+    CHAT_ALERTS_PER_KIND = 3,
+    FOOTER_BYTES_MAX = 200,
+    MAIL_COLUMNS = 76,
+    ENCODED_WORD_BYTES = 39, /* "Subject: " and one encoded word fit into a line */
+    TIME_BYTES = 64,
+};
+
+static char *take_text(struct buf *text, struct arena *arena)
+{
+    char *copy = arena_strdup(arena, text->len > 0 ? text->data : "");
+    buf_free(text);
+    return copy;
+}
+
+/* Returns 0 for an invalid sequence. */
+static size_t character_length(const char *text)
+{
+    for (size_t length = 1; length <= UTF8_BYTES_MAX && text[length - 1] != '\0'; length++) {
+        if (utf8_valid(text, length)) {
+            return length;
+        }
+    }
+    return 0;
+}
+
+/* Includes Unicode's line separators, and the characters that reverse the direction of the following text. */
+static bool is_control(const char *character)
+{
+    const unsigned char *c = (const unsigned char *)character;
+    return c[0] < ' ' || c[0] == 0x7f || (c[0] == 0xc2 && c[1] < 0xa0) ||
+           (c[0] == 0xe2 && c[1] == 0x80 && c[2] >= 0xa8 && c[2] <= 0xae);
+}
+
+static char *shorten_line(const char *text, size_t bytes_max, struct arena *arena)
+{
+    struct buf line = {0};
+    while (*text != '\0' && line.len < bytes_max) {
+        const size_t length = character_length(text);
+        if (length == 0 || is_control(text)) {
+            buf_puts(&line, length == 0 ? "?" : " ");
+        } else {
+            buf_add(&line, text, length);
+        }
+        text += length > 0 ? length : 1;
+    }
+    buf_puts(&line, *text != '\0' ? ELLIPSIS : "");
+    return take_text(&line, arena);
+}
+
+char *alert_line(const char *text, struct arena *arena)
+{
+    return shorten_line(text, ALERT_LINE_BYTES_MAX, arena);
+}
+
+/* ---- composing ---- */
+
+static int state_rank(const Covey__V1__Alert *alert)
+{
+    return str_eq(alert->state, ALERT_BEGAN) ? 0 : str_eq(alert->state, ALERT_PASSED) ? 1 : 2;
+}
+
+static int severity_rank(const Covey__V1__Alert *alert)
+{
+    return str_eq(alert->severity, "high") ? 0 : str_eq(alert->severity, "moderate") ? 1 : 2;
+}
+
+/* Equal for the alerts under one heading. An offline member comes before its effects. */
+static int compare_kinds(const Covey__V1__Alert *a, const Covey__V1__Alert *b)
+{
+    const char *member = condition_kind(WARNING_OFFLINE_MEMBER)->check;
+    const int orders[] = {state_rank(a) - state_rank(b), severity_rank(a) - severity_rank(b),
+                          str_eq(b->check, member) - str_eq(a->check, member), strcmp(a->type, b->type)};
+    for (size_t i = 0; i < sizeof orders / sizeof *orders; i++) {
+        if (orders[i] != 0) {
+            return orders[i];
+        }
+    }
+    return 0;
+}
+
+int alert_compare(const Covey__V1__Alert *a, const Covey__V1__Alert *b)
+{
+    const int kinds = compare_kinds(a, b), locations = strcmp(a->location, b->location);
+    return kinds != 0 ? kinds : locations != 0 ? locations : strcmp(a->description, b->description);
+}
+
+static const char *heading(const Covey__V1__Alert *alert, struct arena *arena)
+{
+    static const char *const severities[] = {"High", "Moderate", "Low"};
+    const char *label = str_eq(alert->state, ALERT_BEGAN)    ? severities[severity_rank(alert)]
+                        : str_eq(alert->state, ALERT_PASSED) ? "Began and ended"
+                        : str_eq(alert->state, ALERT_ENDED)  ? "Ended"
+                                                             : "Test";
+    return arena_printf(arena, "%s: %s", label, alert->type);
+}
+
+Covey__V1__AlertMessage *alert_message_make(const struct alert_origin *origin, Covey__V1__Alert **alerts, size_t count,
+                                            struct arena *arena)
+{
+    Covey__V1__AlertMessage *message = arena_alloc(arena, sizeof *message);
+    const char *location = shorten_line(alerts[0]->location, SUBJECT_MEMBER_BYTES_MAX, arena);
+    char id[37];
+    covey_assert(count > 0);
+    covey__v1__alert_message__init(message);
+    uuid_new(id);
+    message->id = arena_strdup(arena, id);
+    message->cluster = alert_line(origin->cluster, arena);
+    message->sender = shorten_line(origin->member, SUBJECT_MEMBER_BYTES_MAX, arena);
+    message->created_at = timestamp_make(origin->now_ns, arena);
+    message->subject = arena_printf(arena, "[%s] %s%s%s", message->cluster, heading(alerts[0], arena),
+                                    *location != '\0' ? arena_printf(arena, " (%s)", location) : "",
+                                    count > 1 ? arena_printf(arena, ", and %zu more", count - 1) : "");
+    message->alerts = alerts;
+    message->n_alerts = count;
+    return message;
+}
+
+/* ---- text ---- */
+
+/* The daemon keeps the C locale, so the names of days and months are those of RFC 5322. */
+static const char *format_time(const Google__Protobuf__Timestamp *time, bool for_header, struct arena *arena)
+{
+    const time_t seconds = time != NULL ? time->seconds : 0;
+    struct tm parts = {0};
+    char text[TIME_BYTES] = "";
+    gmtime_r(&seconds, &parts);
+    strftime(text, sizeof text, for_header ? "%a, %d %b %Y %H:%M:%S +0000" : "%Y-%m-%d %H:%M:%S UTC", &parts);
+    return arena_strdup(arena, text);
+}
+
+struct style {
+    size_t bytes_max, alerts_per_kind;
+    bool is_slack;
+};
+
+/* Slack reads <…> as a link or a mention. Compatible services also read @name, and would end the code block at ```. */
+static const char *escape_slack(const char *text, struct arena *arena)
+{
+    struct buf out = {0};
+    for (const char *at = text; *at != '\0'; at++) {
+        if (*at == '&' || *at == '<' || *at == '>') {
+            buf_puts(&out, *at == '&' ? "&amp;" : *at == '<' ? "&lt;" : "&gt;");
+        } else {
+            buf_add(&out, at, 1);
+            buf_puts(&out, *at == '@' || *at == '`' ? ZERO_WIDTH_SPACE : "");
+        }
+    }
+    return take_text(&out, arena);
+}
+
+/* `previous` is the alert before it under the same heading, or NULL. */
+static const char *render_alert(const Covey__V1__Alert *alert, const Covey__V1__Alert *previous, struct arena *arena)
+{
+    struct buf text = {0};
+    if (previous == NULL) {
+        buf_printf(&text, "%s, %s\n", heading(alert, arena), format_time(alert->changed_at, false, arena));
+    }
+    buf_printf(&text, "- %s%s%s\n", alert->location, *alert->location != '\0' ? ": " : "", alert->description);
+    if (*alert->note != '\0') {
+        buf_printf(&text, "  %s\n", alert->note);
+    }
+    if (*alert->fix != '\0' && !str_eq(alert->state, ALERT_ENDED)) {
+        buf_printf(&text, "  Fix: %s\n",
+                   previous != NULL && str_eq(previous->fix, alert->fix) ? "As above." : alert->fix);
+    }
+    return take_text(&text, arena);
+}
+
+static const char *render_text(const Covey__V1__AlertMessage *message, const struct style *style, struct arena *arena)
+{
+    struct buf text = {0};
+    size_t omitted = 0, position = 0; /* under the heading */
+    const Covey__V1__Alert *previous = NULL;
+    for (size_t i = 0; i < message->n_alerts; i++) {
+        const Covey__V1__Alert *alert = message->alerts[i];
+        if (previous != NULL && compare_kinds(previous, alert) != 0) {
+            previous = NULL;
+            position = 0;
+        }
+        const char *entry = position < style->alerts_per_kind ? render_alert(alert, previous, arena) : NULL;
+        entry = entry != NULL && style->is_slack ? escape_slack(entry, arena) : entry;
+        if (entry == NULL || text.len + strlen(entry) + FOOTER_BYTES_MAX > style->bytes_max) {
+            omitted++;
+            continue;
+        }
+        buf_printf(&text, "%s%s", previous == NULL && text.len > 0 ? "\n" : "", entry);
+        previous = alert;
+        position++;
+    }
+    if (message->n_alerts == 0) {
+        buf_puts(&text, "The receiver has refused the complete message. Run \"covey warning list --all\".\n");
+    } else if (omitted > 0) {
+        buf_printf(&text, "\n%zu more not shown. Run \"covey warning list --all\".\n", omitted);
+    }
+    return take_text(&text, arena);
+}
+
+/* ---- e-mail and ntfy ---- */
+
+/* Returns the line itself if it is plain, and otherwise encoded words (RFC 2047) with `separator` between them. */
+static const char *encode_header(const char *line, const char *separator, struct arena *arena)
+{
+    bool is_plain = strstr(line, "=?") == NULL;
+    for (const char *at = line; *at != '\0'; at++) {
+        is_plain = is_plain && *at >= ' ' && *at <= '~';
+    }
+    if (is_plain) {
+        return line;
+    }
+    struct buf words = {0};
+    for (const char *at = line; *at != '\0';) {
+        size_t length = strnlen(at, ENCODED_WORD_BYTES);
+        while (length > 1 && ((unsigned char)at[length] & 0xc0) == 0x80) { /* a word has only whole characters */
+            length--;
+        }
+        buf_printf(&words, "%s=?UTF-8?B?", words.len > 0 ? separator : "");
+        buf_base64(&words, at, length);
+        buf_puts(&words, "?=");
+        at += length;
+    }
+    return take_text(&words, arena);
+}
+
+/* Quoted-printable passes every server, whatever the characters and the length of the lines. */
+static void append_quoted_printable(struct buf *out, const char *text)
+{
+    size_t column = 0;
+    for (const unsigned char *at = (const unsigned char *)text; *at != '\0'; at++) {
+        if (*at == '\n') {
+            buf_puts(out, "\r\n");
+            column = 0;
+            continue;
+        }
+        const bool is_literal = (*at > ' ' && *at <= '~' && *at != '=') || (*at == ' ' && at[1] != '\n');
+        const size_t width = is_literal ? 1 : strlen("=00");
+        if (column + width >= MAIL_COLUMNS) {
+            buf_puts(out, "=\r\n");
+            column = 0;
+        }
+        if (is_literal) {
+            buf_add(out, at, 1);
+        } else {
+            buf_printf(out, "=%02X", *at);
+        }
+        column += width;
+    }
+}
+
+static const char *render_mail(const Covey__V1__AlertMessage *message, const char *from, const char *to,
+                               struct arena *arena)
+{
+    static const struct style style = {MAIL_BYTES_MAX, MAIL_ALERTS_PER_KIND};
+    struct buf mail = {0};
+    buf_printf(&mail,
+               "Date: %s\r\nFrom: covey <%s>\r\nTo: %s\r\nMessage-ID: <%s%s>\r\nSubject: %s\r\n"
+               "Auto-Submitted: auto-generated\r\nMIME-Version: 1.0\r\nContent-Type: text/plain; charset=utf-8\r\n"
+               "Content-Transfer-Encoding: quoted-printable\r\n\r\n",
+               format_time(message->created_at, true, arena), from, to, message->id, strchr(from, '@'),
+               encode_header(message->subject, "\r\n ", arena));
+    append_quoted_printable(
+        &mail, arena_printf(arena, "%s\nSent by %s.\n", render_text(message, &style, arena), message->sender));
+    return take_text(&mail, arena);
+}
+
+static struct alert_payload render_ntfy(const Covey__V1__AlertMessage *message, struct arena *arena)
+{
+    static const struct style style = {ALERT_CHAT_BYTES_MAX, CHAT_ALERTS_PER_KIND};
+    static const char *const priorities[] = {"Priority: high", "Priority: default", "Priority: low"};
+    const Covey__V1__Alert *first = message->n_alerts > 0 ? message->alerts[0] : NULL;
+    const bool has_begun = first != NULL && str_eq(first->state, ALERT_BEGAN);
+    return (struct alert_payload){render_text(message, &style, arena),
+                                  {"Content-Type: text/plain; charset=utf-8",
+                                   arena_printf(arena, "Title: %s", encode_header(message->subject, " ", arena)),
+                                   priorities[has_begun ? severity_rank(first) : 1],
+                                   has_begun ? "Tags: warning" : NULL}};
+}
+
+/* ---- JSON ---- */
+
+static const char *render_slack(const Covey__V1__AlertMessage *message, struct arena *arena)
+{
+    const char *subject = escape_slack(message->subject, arena);
+    const struct style style = {ALERT_CHAT_BYTES_MAX - strlen(subject), CHAT_ALERTS_PER_KIND, true};
+    struct buf body = {0};
+    buf_puts(&body, "{\"text\":");
+    buf_json_string(&body, arena_printf(arena, "```\n%s\n\n%s```", subject, render_text(message, &style, arena)));
+    buf_puts(&body, ",\"unfurl_links\":false,\"unfurl_media\":false}");
+    return take_text(&body, arena);
+}
+
+struct alert_payload alert_render(const Covey__V1__AlertMessage *message, const struct receiver *receiver,
+                                  const char *address, struct arena *arena)
+{
+    struct buf json = {0};
+    switch (receiver->type) {
+    case RECEIVER_EMAIL:
+        return (struct alert_payload){render_mail(message, receiver->values[RECEIVER_FROM], address, arena)};
+    case RECEIVER_NTFY:
+        return render_ntfy(message, arena);
+    case RECEIVER_SLACK:
+        return (struct alert_payload){render_slack(message, arena), {"Content-Type: application/json"}};
+    case RECEIVER_WEBHOOK:
+        codec_to_json(&message->base, &json);
+        return (struct alert_payload){take_text(&json, arena), {"Content-Type: application/json"}};
+    case RECEIVER_HEARTBEAT:
+        break;
+    }
+    return (struct alert_payload){""};
+}

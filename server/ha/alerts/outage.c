@@ -1,0 +1,277 @@
+/* A member that reaches no leader cannot use the queues, so it sends that alert and its end itself. Of the members that
+ * reach each other, the one with the lowest ID sends, and the next one if that fails. The local database remembers
+ * which destinations wait for the end. */
+#include "alerts.h"
+
+#include "covey/internal/v1/alerts.rpc.h"
+#include "plan.h"
+#include "proto/core/speedup.h"
+#include "server/cluster/members.h"
+#include "server/core/base/phase.h"
+#include "server/core/base/timestamp.h"
+#include "server/ha/health/ready.h"
+
+#include <stdatomic.h>
+#include <stdlib.h>
+#include <string.h>
+
+#define SERVICE "covey.internal.v1.OutageAlerts"
+#define TOLD_KEY "alerts.outage"
+
+enum {
+    ROUND_MS = 10 * 1000,
+    OUTAGE_MS = 60 * 1000, /* longer than an election, or the restart of all daemons */
+    PEER_MS = 3000,
+    NAME_BYTES_MAX = 256,
+};
+
+/* Only the thread uses this. The lists have names of destinations, each between two newlines, or are NULL. */
+static struct {
+    char *told;                    /* these have the beginning and wait for the end */
+    char *missed;                  /* these could not be told */
+    int64_t absent_ms, present_ms; /* since when a leader is absent or present; 0 if it is not */
+    int64_t changed_ns;
+    bool is_covered; /* another member has reported this outage */
+    int64_t repeats, ended_ms;
+    unsigned failures;
+    int64_t attempt_ms;
+} outage;
+
+static atomic_bool is_pending, is_sent; /* see OutageAlert */
+
+static bool is_listed(const char *list, const char *name, struct arena *arena)
+{
+    return list != NULL && strstr(list, arena_printf(arena, "\n%s\n", name)) != NULL;
+}
+
+static int get_outage_alert(struct rpc_call *call, const Covey__V1__Empty *request,
+                            Covey__Internal__V1__OutageAlert **response, struct error *err, void *ud)
+{
+    *response = arena_alloc(rpc_arena(call), sizeof **response);
+    covey__internal__v1__outage_alert__init(*response);
+    (*response)->pending = atomic_load(&is_pending);
+    (*response)->sent = atomic_load(&is_sent);
+    return STATUS_OK;
+}
+
+/* ---- the other members ---- */
+
+struct peer_answer {
+    const Covey__Internal__V1__ViewMember *member;
+    bool answers, pending, sent;
+};
+
+static void ask_peer(void *ud, size_t index, struct arena *arena)
+{
+    struct peer_answer *peer = (struct peer_answer *)ud + index;
+    const Covey__V1__Empty request = COVEY__V1__EMPTY__INIT;
+    const struct rpc_options options = {.timeout_ms = PEER_MS};
+    ProtobufCMessage *response = NULL;
+    if (peer->member->id == daemon_id(the_daemon)) {
+        peer->answers = true;
+        return;
+    }
+    struct rpc_channel *channel = member_channel(the_daemon, peer->member->id, ERROR_IGNORED);
+    if (channel == NULL) {
+        return;
+    }
+    if (rpc_unary(channel, SERVICE, "GetOutageAlert", &request.base, &response, arena, &options, ERROR_IGNORED) ==
+        STATUS_OK) {
+        const Covey__Internal__V1__OutageAlert *alert = (const Covey__Internal__V1__OutageAlert *)response;
+        *peer = (struct peer_answer){peer->member, true, alert->pending, alert->sent};
+    }
+    rpc_channel_unref(channel);
+}
+
+/* Returns whether this member must send. *silent names the voters that do not answer, or is "". */
+static bool consult_peers(const char **silent, struct arena *arena)
+{
+    const struct view *view = view_get();
+    const size_t count = view->message->n_members;
+    struct peer_answer *peers = arena_alloc(arena, (count + 1) * sizeof *peers);
+    bool yields = false;
+    for (size_t i = 0; i < count; i++) {
+        peers[i].member = view->message->members[i];
+    }
+    members_each(count, ask_peer, peers);
+    *silent = "";
+    for (size_t i = 0; i < count; i++) {
+        outage.is_covered = outage.is_covered || (peers[i].sent && outage.told == NULL);
+        yields = yields || (peers[i].pending && peers[i].member->id < daemon_id(the_daemon) && outage.told == NULL);
+        if (!peers[i].answers && peers[i].member->raft_role == ROLE_VOTER) {
+            *silent = arena_printf(arena, "%s%s%s", *silent, **silent != '\0' ? ", " : "", peers[i].member->name);
+        }
+    }
+    view_unref(view);
+    if (outage.is_covered) {
+        log_info("alerts.outage", "text=\"another member has reported the missing quorum\"");
+    }
+    return !outage.is_covered && !yields;
+}
+
+/* ---- sending ---- */
+
+static Covey__V1__AlertMessage *describe(const char *state, const char *silent, struct arena *arena)
+{
+    Covey__V1__Alert *alert = arena_alloc(arena, sizeof *alert), **list = arena_memdup(arena, &alert, sizeof(void *));
+    const bool lasts = str_eq(state, ALERT_BEGAN);
+    char name[NAME_BYTES_MAX];
+    daemon_name(the_daemon, name, sizeof name);
+    covey__v1__alert__init(alert);
+    alert->state = (char *)state;
+    alert->id = arena_printf(arena, "no-quorum-%llu", (unsigned long long)daemon_id(the_daemon));
+    alert->check = (char *)condition_kind(WARNING_QUORUM)->check;
+    alert->type = "No quorum";
+    alert->severity = (char *)warning_severity_name(WARNING_HIGH);
+    alert->location = alert_line(name, arena);
+    alert->changed_at = timestamp_make(outage.changed_ns, arena);
+    alert->description =
+        lasts ? "It reaches no leader with a quorum, so it can neither change anything nor report other conditions."
+              : "It reached no leader with a quorum, and now does again.";
+    if (*silent != '\0') {
+        alert->note = alert_line(arena_printf(arena, "These voters do not answer it: %s.", silent), arena);
+    }
+    alert->fix = lasts ? "Run \"covey admin doctor\" there. Repair its network, or bring the voters back. If they are "
+                         "lost, run \"covey admin cluster rescue\"."
+                       : "";
+    return alert_message_here(list, 1, arena);
+}
+
+struct errand {
+    const struct destination *destination;
+    const Covey__V1__AlertMessage *message; /* NULL if nothing is sent */
+    bool delivered;
+    struct send_failure failure;
+};
+
+static void run_errand(void *ud, size_t index, struct arena *arena)
+{
+    struct errand *errand = (struct errand *)ud + index;
+    if (errand->message != NULL) {
+        errand->delivered = alert_send(errand->destination, errand->message, &errand->failure);
+    }
+}
+
+static void replace_list(char **list, struct buf *names)
+{
+    free(*list);
+    *list = names->len > 0 ? buf_take(names) : NULL;
+}
+
+/* Updates the two lists, and the time of the next attempt. */
+static void record_errands(const struct errand *errands, size_t count, bool lasts, struct arena *arena)
+{
+    struct buf told = {0}, missed = {0};
+    struct error err = ERROR_INIT;
+    const struct send_failure *failure = NULL;
+    for (size_t i = 0; i < count; i++) {
+        const struct errand *errand = &errands[i];
+        const char *name = errand->destination->name;
+        const bool was_told = is_listed(outage.told, name, arena),
+                   failed = errand->message != NULL && !errand->delivered;
+        if (lasts ? was_told || errand->delivered : was_told && failed) {
+            buf_printf(&told, "\n%s\n", name);
+        } else if (failed) {
+            buf_printf(&missed, "\n%s\n", name);
+        }
+        if (failed) {
+            failure = &errand->failure;
+            log_warn("alerts.failed", "receiver=%s error=\"%s\"", errand->destination->receiver->name, failure->reason);
+        }
+    }
+    if (!str_eq(outage.told, told.data) && local_state_set(the_daemon->local, TOLD_KEY, told.data, &err) != STATUS_OK) {
+        log_warn("alerts.outage", "error=\"%s\"", err.text); /* a restart would repeat or omit a message */
+    }
+    replace_list(&outage.told, &told);
+    replace_list(&outage.missed, &missed);
+    outage.failures = failure != NULL ? outage.failures + 1 : 0;
+    outage.attempt_ms = failure != NULL ? time_mono_ms() + alert_retry_ms(outage.failures, failure) : 0;
+}
+
+static void send_news(const struct destination *destinations, size_t count, bool lasts, struct arena *arena)
+{
+    struct errand *errands = arena_alloc(arena, (count + 1) * sizeof *errands);
+    size_t untold = 0;
+    const char *silent = "";
+    for (size_t i = 0; i < count; i++) {
+        untold += destinations[i].receiver->type != RECEIVER_HEARTBEAT &&
+                  !is_listed(outage.told, destinations[i].name, arena);
+    }
+    if (lasts && (untold == 0 || !consult_peers(&silent, arena))) {
+        replace_list(&outage.missed, &(struct buf){0});
+        return;
+    }
+    for (size_t i = 0; i < count; i++) {
+        const bool is_told = is_listed(outage.told, destinations[i].name, arena);
+        errands[i].destination = &destinations[i];
+        if (destinations[i].receiver->type == RECEIVER_HEARTBEAT) {
+            continue;
+        }
+        if (lasts ? !is_told : is_told || is_listed(outage.missed, destinations[i].name, arena)) {
+            errands[i].message = describe(lasts ? ALERT_BEGAN : is_told ? ALERT_ENDED : ALERT_PASSED, silent, arena);
+        }
+    }
+    members_each(count, run_errand, errands);
+    record_errands(errands, count, lasts, arena);
+}
+
+/* ---- the rounds ---- */
+
+static void note_leader(bool is_present)
+{
+    int64_t *since_ms = is_present ? &outage.present_ms : &outage.absent_ms;
+    if (*since_ms == 0) {
+        outage.present_ms = outage.absent_ms = outage.attempt_ms = 0;
+        outage.failures = 0;
+        outage.is_covered = false;
+        outage.changed_ns = time_unix_ns();
+        *since_ms = time_mono_ms();
+    }
+}
+
+static void run_round(struct arena *arena)
+{
+    struct receivers receivers = {.arena = arena};
+    struct destination *destinations = NULL;
+    receivers_of_view(&receivers);
+    const size_t count = destinations_list(&receivers, &destinations);
+    note_leader(count == 0 || member_is_ready(arena));
+    const int64_t now_ms = time_mono_ms();
+    const bool is_absent = outage.absent_ms != 0, is_open = outage.told != NULL || outage.missed != NULL;
+    if (!is_open && now_ms - outage.ended_ms >= speedup_shorten(ALERT_FORGET_MS)) {
+        outage.repeats = 0;
+    }
+    const bool is_due = is_absent ? !outage.is_covered && now_ms - outage.absent_ms >= speedup_shorten(OUTAGE_MS)
+                                  : is_open && now_ms - outage.present_ms >= alert_hold_ms(outage.repeats);
+    if (is_due && now_ms >= outage.attempt_ms && daemon_phase() != DAEMON_STOPPING) {
+        send_news(destinations, count, is_absent, arena);
+        if (!is_absent && outage.told == NULL && outage.missed == NULL) {
+            outage.repeats++;
+            outage.ended_ms = now_ms;
+        }
+    }
+    atomic_store(&is_pending, is_absent && !outage.is_covered && outage.missed == NULL);
+    atomic_store(&is_sent, outage.told != NULL && outage.missed == NULL);
+}
+
+static void *watch_leader(void *ud)
+{
+    outage.told = local_state_get(the_daemon->local, TOLD_KEY);
+    atomic_store(&is_sent, outage.told != NULL);
+    while (background_pause(speedup_shorten(ROUND_MS))) {
+        struct arena arena;
+        arena_init(&arena);
+        if (daemon_phase() != DAEMON_STOPPING && daemon_phase() != DAEMON_REMOVED) {
+            run_round(&arena);
+        }
+        arena_clear(&arena);
+    }
+    return NULL;
+}
+
+void outage_alerts_start(void)
+{
+    static const struct rpc_binding bindings[] = {RPC_METHOD(Internal_OutageAlerts, GetOutageAlert, get_outage_alert)};
+    rpc_bind(SERVICE, bindings, sizeof bindings / sizeof *bindings, NULL);
+    background_start("outage alerts", watch_leader, NULL); /* logs a failure */
+}

@@ -1,0 +1,171 @@
+/* The command `notify`: sends one e-mail or one HTTP request for server/ha/alerts, without retries or redirects. */
+#include "notify.h"
+
+#include "download.h"
+
+#include <curl/curl.h>
+#include <stdio.h>
+#include <string.h>
+
+enum { REPLY_BYTES_MAX = 200, SMTP_ERROR_MIN = 400, SMTP_PERMANENT_MIN = 500 };
+
+struct delivery {
+    bool is_mail;
+    const char *body;
+    size_t sent;
+    char reply[REPLY_BYTES_MAX + 1]; /* the beginning of an HTTP body, or the last SMTP error */
+    long smtp_error;
+    char why[CURL_ERROR_SIZE];
+};
+
+/* Replaces all but printable ASCII, because the text reaches terminals. */
+static void append_printable(char *out, size_t size, const char *data, size_t length)
+{
+    size_t used = strlen(out);
+    for (size_t i = 0; i < length && used + 1 < size; i++) {
+        out[used++] = (char)(data[i] >= ' ' && data[i] <= '~' ? data[i] : ' ');
+    }
+    out[used] = '\0';
+}
+
+static size_t on_body(char *data, size_t size, size_t count, void *ud)
+{
+    struct delivery *delivery = ud;
+    append_printable(delivery->reply, sizeof delivery->reply, data, size * count);
+    return size * count;
+}
+
+static size_t on_smtp_reply(char *data, size_t size, size_t count, void *ud)
+{
+    struct delivery *delivery = ud;
+    char code[sizeof "550"];
+    int64_t number = 0;
+    snprintf(code, sizeof code, "%.*s", (int)(size * count), data);
+    if (parse_i64(code, SMTP_ERROR_MIN, INT64_MAX, &number) == 0) {
+        delivery->smtp_error = (long)number;
+        delivery->reply[0] = '\0';
+        on_body(data, size, count, delivery);
+    }
+    return size * count;
+}
+
+static size_t read_mail(char *out, size_t size, size_t count, void *ud)
+{
+    struct delivery *delivery = ud;
+    const size_t length = strnlen(delivery->body + delivery->sent, size * count);
+    memcpy(out, delivery->body + delivery->sent, length);
+    delivery->sent += length;
+    return length;
+}
+
+/* Returns the list that the handle uses. */
+static struct curl_slist *prepare_mail(CURL *curl, const json_t *in, struct delivery *delivery)
+{
+    struct curl_slist *recipients = curl_slist_append(NULL, text_of(in, "to"));
+    curl_easy_setopt(curl, CURLOPT_PROTOCOLS_STR, "smtp,smtps");
+    curl_easy_setopt(curl, CURLOPT_USE_SSL,
+                     (long)(json_is_true(json_object_get(in, "starttls")) ? CURLUSESSL_ALL : CURLUSESSL_NONE));
+    curl_easy_setopt(curl, CURLOPT_MAIL_FROM, text_of(in, "from"));
+    curl_easy_setopt(curl, CURLOPT_MAIL_RCPT, recipients);
+    curl_easy_setopt(curl, CURLOPT_UPLOAD, 1L);
+    curl_easy_setopt(curl, CURLOPT_READFUNCTION, read_mail);
+    curl_easy_setopt(curl, CURLOPT_READDATA, delivery);
+    curl_easy_setopt(curl, CURLOPT_HEADERFUNCTION, on_smtp_reply);
+    curl_easy_setopt(curl, CURLOPT_HEADERDATA, delivery);
+    return recipients;
+}
+
+/* Returns the list that the handle uses. */
+static struct curl_slist *prepare_request(CURL *curl, const json_t *in, const struct delivery *delivery)
+{
+    struct curl_slist *headers = curl_slist_append(NULL, "Expect:");
+    const json_t *given = json_object_get(in, "headers");
+    for (size_t i = 0; i < json_array_size(given); i++) {
+        headers = curl_slist_append(headers, json_string_value(json_array_get(given, i)));
+    }
+    curl_easy_setopt(curl, CURLOPT_PROTOCOLS_STR, "http,https");
+    curl_easy_setopt(curl, CURLOPT_HTTPHEADER, headers);
+    if (*delivery->body != '\0') {
+        curl_easy_setopt(curl, CURLOPT_POSTFIELDS, delivery->body);
+    }
+    return headers;
+}
+
+static const char *describe_code(const struct delivery *delivery, CURLcode code)
+{
+    switch (code) {
+    case CURLE_PEER_FAILED_VERIFICATION:
+        return "the server's certificate is not trusted, has expired, or has another name";
+    case CURLE_USE_SSL_FAILED:
+        return "the server does not offer STARTTLS";
+    case CURLE_LOGIN_DENIED:
+        return "the server has refused the login";
+    case CURLE_OPERATION_TIMEDOUT:
+        return delivery->is_mail ? "the server does not answer in time, or expects security=tls"
+                                 : "the server does not answer in time";
+    case CURLE_SSL_CONNECT_ERROR:
+        return delivery->is_mail ? "TLS has failed; the server may expect security=starttls" : "TLS has failed";
+    default:
+        return curl_easy_strerror(code);
+    }
+}
+
+static void describe_failure(CURL *curl, const struct delivery *delivery, CURLcode code, long status, json_t *out)
+{
+    char detail[REPLY_BYTES_MAX + 1] = "";
+    const char *source = delivery->reply[0] != '\0' ? delivery->reply : delivery->why;
+    curl_off_t retry_after_s = 0;
+    json_t *reason = NULL;
+    bool refuses_content = false;
+    if (!delivery->is_mail && code == CURLE_OK) {
+        reason = json_sprintf("HTTP status %ld", status);
+        refuses_content = status / 100 == 4 && status != 401 && status != 404 && !retry_status_is_transient(status);
+    } else if (delivery->smtp_error != 0 && code != CURLE_LOGIN_DENIED) {
+        reason = json_sprintf("SMTP error %ld", delivery->smtp_error);
+        refuses_content = delivery->smtp_error >= SMTP_PERMANENT_MIN && delivery->sent > 0;
+    } else {
+        reason = json_string(describe_code(delivery, code));
+    }
+    append_printable(detail, sizeof detail, source, strlen(source));
+    for (size_t length = strlen(detail); length > 0 && detail[length - 1] == ' ';) {
+        detail[--length] = '\0';
+    }
+    curl_easy_getinfo(curl, CURLINFO_RETRY_AFTER, &retry_after_s);
+    json_object_update_new(out,
+                           json_pack("{s:o, s:s, s:b, s:I}", "failure", reason, "detail", detail, "refuses_content",
+                                     refuses_content, "retry_after_s", (json_int_t)retry_after_s));
+}
+
+int notify_send(const json_t *in, json_t *out, struct error *err)
+{
+    const char *url = text_of(in, "url");
+    struct delivery delivery = {.is_mail = str_prefix(url, "smtp"), .body = text_of(in, "body")};
+    long status = 0;
+    CURL *curl = curl_easy_init();
+    if (curl == NULL) {
+        core_oom();
+    }
+    web_set_connection_options(curl);
+    if (!str_prefix(url, "https://")) { /* the proxy is for HTTPS */
+        curl_easy_setopt(curl, CURLOPT_PROXY, "");
+    }
+    curl_easy_setopt(curl, CURLOPT_URL, url);
+    curl_easy_setopt(curl, CURLOPT_TIMEOUT_MS, (long)json_integer_value(json_object_get(in, "timeout_ms")));
+    curl_easy_setopt(curl, CURLOPT_ERRORBUFFER, delivery.why);
+    curl_easy_setopt(curl, CURLOPT_WRITEFUNCTION, on_body);
+    curl_easy_setopt(curl, CURLOPT_WRITEDATA, &delivery);
+    if (*text_of(in, "username") != '\0') {
+        curl_easy_setopt(curl, CURLOPT_USERNAME, text_of(in, "username"));
+        curl_easy_setopt(curl, CURLOPT_PASSWORD, text_of(in, "password"));
+    }
+    struct curl_slist *list =
+        delivery.is_mail ? prepare_mail(curl, in, &delivery) : prepare_request(curl, in, &delivery);
+    const CURLcode code = curl_easy_perform(curl);
+    curl_easy_getinfo(curl, CURLINFO_RESPONSE_CODE, &status);
+    if (code != CURLE_OK || (!delivery.is_mail && status / 100 != 2)) {
+        describe_failure(curl, &delivery, code, status, out);
+    }
+    curl_easy_cleanup(curl);
+    curl_slist_free_all(list);
+    return STATUS_OK;
+}

@@ -1,0 +1,381 @@
+"""Conditions reach a real SMTP server and HTTP receivers, also through the loss of hosts, leaders and the quorum."""
+import base64
+import contextlib
+import email.header
+import json
+import pathlib
+import sqlite3
+import threading
+import time
+import uuid
+
+import grants
+import replicated
+from alert_receivers import PASSWORD, USER, MailServer, WebReceiver, receiver_config
+from background import SHORT_OFFLINE, speed_up
+from harness import ROOT, Cluster, main, needs_covey, refused, test, wait_until
+from replicated import fails
+
+SECONDS = 90
+SCHEMA_OF_0_2 = 34
+SECRET = "s3cr3t-of-the-url"
+TOKEN = "tk_s3cr3t"
+WIDE = "語" * 400
+HOSTILE = "büro <!channel> @here ```\r\nBcc: evil@example.test\r\n.\r\n=?UTF-8?B?eA==?= <http://x|y> & \u202e" + WIDE
+AS_TEXT = "büro <!channel> @here ```  Bcc: evil@example.test  .  =?UTF-8?B?eA==?= <http://x|y> &  " + WIDE
+KIND_DEVICE, KIND_AUTOSTART = 19, 3  # high and moderate
+
+
+def add(member, name, keys):
+    member.rest.patch("/1.0", {"config": receiver_config(name, keys)})
+
+
+def report(member, kind, instance, message):
+    """Stores a warning with any text, or resolves it."""
+    url, now = f"/1.0/instances/{instance}", time.time_ns()
+    member.admin("sql", "global", (
+        "INSERT INTO warnings (uuid, type_code, entity_type, entity, first_seen_date, last_seen_date, last_message)"
+        f" VALUES ('{uuid.uuid4()}', {kind}, 'url', '{url}', {now}, {now}, CAST(x'{message.encode().hex()}' AS TEXT))"
+    ) if message else f"UPDATE warnings SET status = 3, last_seen_date = {now} WHERE entity = '{url}'")
+
+
+def awaits_the_end(member):
+    with contextlib.closing(sqlite3.connect(f"file:{member.dir}/database/local.db?mode=ro", uri=True)) as local:
+        return local.execute("SELECT 1 FROM state WHERE key = 'alerts.outage'").fetchall()
+
+
+def states(web, path, check):
+    return [alert["state"] for alert in web.alerts(path, check)]
+
+
+def receiver(member, name):
+    return member.rest.get(f"/1.0/alert-receivers/{name}")
+
+
+def single_server():
+    needs_covey("LXD sends no alerts")
+    speed_up(10)
+    member = Cluster(1, formed=False)[1]
+    member.rest.patch("/1.0", {"config": {"core.https_address": member.address}})
+    return member
+
+
+def assert_no_secret(text):
+    assert not any(secret in text for secret in (SECRET, TOKEN, PASSWORD, "pä55", "p\\u00e455")), text
+
+
+def check_mail(mail):
+    assert mail.recipients == [mail.parsed["To"]] and mail.parsed["Bcc"] is None and not mail.parsed.defects, mail
+    assert mail.raw.isascii() and max(map(len, mail.raw.split(b"\r\n"))) <= 78, mail.raw
+    assert b"\n" not in mail.raw.replace(b"\r\n", b"") and mail.parsed["Date"].datetime and mail.parsed["Message-ID"]
+    assert mail.subject.startswith("[Büro <@U1>] High: Device is not applied"), mail.subject
+    assert AS_TEXT in mail.text and 'Fix: Remove the cause, and run "covey restart c1".' in mail.text, mail.text
+
+
+def check_chat(web):
+    slack = next(json.loads(one.body)["text"] for one in web.at(f"/slack/{SECRET}") if b"Device" in one.body)
+    assert slack.count("```") == 2 and slack.startswith("```") and slack.endswith("```"), slack
+    assert "&lt;!channel&gt;" in slack and not any(markup in slack for markup in ("<", ">", "@here", "@U1")), slack
+    ntfy = next(one for one in web.at("/ntfy") if b"Device" in one.body)
+    title = str(email.header.make_header(email.header.decode_header(ntfy.headers["Title"])))
+    assert ntfy.headers["Title"].isascii() and title.startswith("[Büro <@U1>] High: Device is not applied"), title
+    assert ntfy.headers["Priority"] == "high" and ntfy.headers["Authorization"] == f"Bearer {TOKEN}", ntfy.headers
+    assert AS_TEXT in ntfy.body.decode() and "Bcc" not in ntfy.headers, ntfy
+
+
+@test(180)
+def alerts_reach_every_type_of_receiver():
+    member, web = single_server(), WebReceiver(tls=True)
+    starttls, tls, plain = MailServer(), MailServer("tls", 465), MailServer("none")
+    member.covey("config", "set", "alerts.cluster_name=Büro <@U1>")
+    words = [f"{key}={value}" for key, value in starttls.keys("a@example.test, b@example.test").items()
+             if key not in ("type", "security", "password")]
+    member.covey("alert", "add", "ops", "email", *words, "password=-", stdin=PASSWORD + "\r\n")
+    add(member, "tls", tls.keys() | {"security": "", "severity": "high"})
+    add(member, "relay", plain.keys("root@localhost") | {"severity": "high"})
+    add(member, "chat", web.keys("slack", f"/slack/{SECRET}") | {"severity": "high"})
+    add(member, "phone", web.keys("ntfy", "/ntfy") | {"token": TOKEN, "severity": "high"})
+    add(member, "hook", web.keys("webhook", "/hook?a=b") | {"username": USER, "password": PASSWORD})
+    add(member, "urgent", web.keys("webhook", "/urgent") | {"severity": "high"})
+    add(member, "monitor", web.keys("heartbeat", "/ping") | {"interval": "30s"})
+    assert "has accepted a test" in member.covey("alert", "test", "ops").stdout
+    assert sorted(one.recipients for one in starttls.mails if "Test" in one.subject) == [
+        ["a@example.test"], ["b@example.test"]]
+
+    report(member, KIND_DEVICE, "c1", HOSTILE)
+    report(member, KIND_AUTOSTART, "c2", "It has failed")
+    for server, count in ((starttls, 2), (tls, 1), (plain, 1)):
+        def begun():
+            return [mail for mail in server.mails if "Device" in mail.subject]
+        wait_until(lambda: len(begun()) == count, SECONDS, f"e-mail with {server.security}")
+        for mail in begun():
+            check_mail(mail)
+    wait_until(lambda: all(any(b"Device" in one.body for one in web.at(path))
+                           for path in ("/ntfy", f"/slack/{SECRET}", "/urgent")), SECONDS, "the chats")
+    wait_until(lambda: web.alerts("/hook?a=b", "autostart"), SECONDS, "the moderate condition")
+    check_chat(web)
+    login = web.at("/hook?a=b")[0].headers["Authorization"]
+    assert base64.b64decode(login.removeprefix("Basic ")).decode() == f"{USER}:{PASSWORD}"
+
+    report(member, KIND_DEVICE, "c1", "")
+    wait_until(lambda: states(web, "/urgent", "device") == ["began", "ended"], SECONDS, "the end")
+    wait_until(lambda: any("Ended: Device is not applied" in mail.subject for mail in tls.mails), SECONDS, "its e-mail")
+    began, ended = web.alerts("/urgent", "device")
+    assert began["id"] == ended["id"] and began["description"] == f"Instance c1: {AS_TEXT}", began
+    assert not web.alerts("/urgent", "autostart")
+    assert len(web.at("/ping")) > 1 and {one.method for one in web.at("/ping")} == {"GET"}
+
+
+def check_bad_input(member, web):
+    before = member.rest.get("/1.0")["config"]
+    mail = ["email", "server=mail.test", "from=a@b.test", "to=c@d.test"]
+    for text, words in (
+            ("needs alerts.receiver.new.to", mail[:3]),
+            ("cannot have alerts.receiver.new.url", [*mail, f"url={web.url}"]),
+            ("also needs alerts.receiver.new.password", [*mail, "username=me"]),
+            ("must be starttls or tls", [*mail, "username=me", f"password={TOKEN}", "security=none"]),
+            ("must be e-mail addresses", [*mail, "to=c@d.test\r\nBcc: e@f.test"]),
+            ("must be one e-mail address", [*mail, "from=Me <a@b.test>"]),
+            ("must be HOST or HOST:PORT", [*mail, "server=smtp://mail.test"]),
+            ("at most 64", [*mail, "to=" + ",".join(f"u{number}@d.test" for number in range(65))]),
+            ("must be an http:// or https:// URL", ["slack", f"url=file:///{SECRET}"]),
+            ("must not have a login", ["slack", f"url=http://me:{SECRET}@127.0.0.1/"]),
+            ("printable ASCII", ["ntfy", f"url={web.url}", f"token={TOKEN}\r\nX: y"]),
+            ("KEY=VALUE", ["slack", f"{web.url}/{SECRET}?a=b"]),
+            ("must be email, slack", ["pager", f"url={web.url}"])):
+        assert_no_secret(fails(member, text, "alert", "add", "new", *words))
+    fails(member, "name must have", "alert", "add", "a b", *mail)
+    fails(member, "already exists", "alert", "add", "hook", *mail)
+    fails(member, "needs alerts.receiver.hook.url", "config", "unset", "alerts.receiver.hook.url")
+    fails(member, "not found", "alert", "test", "new")
+    assert member.rest.get("/1.0")["config"] == before
+
+
+def check_failed_tests(member):
+    starttls, plain, untrusted = MailServer(), MailServer("none"), WebReceiver(tls=True)
+    for text, keys in (
+            ("refused the login (535", starttls.keys() | {"password": "wrong"}),
+            ("certificate is not trusted", starttls.keys() | {"ca_cert": untrusted.certificate}),
+            ("may expect security=starttls", starttls.keys() | {"security": "tls"}),
+            ("does not offer STARTTLS", starttls.keys() | {"server": f"127.0.0.1:{plain.port}"}),
+            ("certificate is not trusted", untrusted.keys("slack", f"/{SECRET}") | {"ca_cert": ""})):
+        add(member, "bad", keys)
+        assert_no_secret(fails(member, text, "alert", "test", "bad"))
+        member.covey("alert", "remove", "bad")
+    assert not starttls.mails and not plain.mails and not untrusted.requests
+
+
+def check_secrets(member, web, path):
+    arrived, release = threading.Event(), threading.Event()
+
+    def hold(_):
+        arrived.set()
+        release.wait(SECONDS)
+        return 302
+    web.respond = hold
+    errors = []
+    tester = threading.Thread(target=lambda: errors.append(member.covey("alert", "test", "hook", check=False).stderr))
+    tester.start()
+    assert arrived.wait(SECONDS)
+    helpers = member.children("covey-download")
+    assert helpers
+    for pid in helpers:
+        for name in ("cmdline", "environ"):
+            assert_no_secret(member.run(["cat", f"/proc/{pid}/{name}"], check=False).stdout)
+    release.set()
+    tester.join()
+    assert f"HTTP status 302 (Cannot serve {path} [2J)" in errors[0] and {one.path for one in web.requests} == {path}
+    viewer = grants.holder(member, "viewer", {grants.SERVER: "viewer"}).client(member)
+    for url in ("", "/alert-receivers?recursion=1", "/warnings?recursion=1&details=true", "/cluster/problems"):
+        assert_no_secret(json.dumps(viewer.get(f"/1.0{url}")))
+    refused(403, "", viewer.post, "/1.0/alert-receivers/hook/test", {})
+    for command in (("alert", "show", "hook"), ("alert", "list"), ("audit", "--format", "json")):
+        shown = member.covey(*command).stdout
+        assert "hook" in shown, shown
+        assert_no_secret(shown)
+    assert_no_secret(pathlib.Path(member.logfile).read_text(encoding="utf-8"))
+
+
+@test(240)
+def alerts_wait_for_a_failing_receiver():
+    member, web, mail = single_server(), WebReceiver(), MailServer()
+    path = f"/hook/{SECRET}"
+    web.respond = lambda request: 503
+    mail.refusals["gone@example.test"] = "550 No such user"
+    add(member, "hook", web.keys("webhook", path) | {"token": TOKEN})
+    add(member, "ops", mail.keys("gone@example.test,ops@example.test"))
+    report(member, KIND_DEVICE, "c1", "first")
+    check_bad_input(member, web)
+    check_failed_tests(member)
+    for text in (f"The receiver hook ({web.url}) gets no alerts: HTTP status 503.",
+                 "The receiver ops (gone@example.test) gets no alerts: SMTP error 550."):
+        wait_until(lambda: any(text in one.text for one in mail.mails), SECONDS, text)
+    assert "HTTP status 503" in receiver(member, "hook")["problem"]
+    assert any("Instance c1: first" in one.text for one in mail.mails)
+    check_secrets(member, web, path)
+
+    member.kill().start()
+    web.respond = lambda request: 200
+    member.covey("alert", "test", "hook")
+    wait_until(lambda: states(web, path, "device") == ["began"], SECONDS, "the queued message")
+    wait_until(lambda: not receiver(member, "hook")["problem"], SECONDS, "the end of the problem")
+    assert sum("Instance c1: first" in one.text for one in mail.mails) == 1
+    member.covey("alert", "remove", "ops")
+    assert member.rest.get("/1.0/alert-receivers") == ["/1.0/alert-receivers/hook"]
+
+
+@test(400)
+def alerts_of_a_full_queue_are_not_lost():
+    member, web = single_server(), WebReceiver()
+    web.respond = lambda request: 503
+    add(member, "hook", web.keys("webhook", "/hook"))
+    names = []
+    while (queued := receiver(member, "hook")["queued"]) < 20:
+        names.append(f"c{len(names)}")
+        report(member, KIND_DEVICE, names[-1], "poison" if len(names) == 3 else "broken")
+        wait_until(lambda: receiver(member, "hook")["queued"] > queued, SECONDS, "another message")
+    late = [f"late{number}" for number in range(30)]
+    for name in late:
+        report(member, KIND_DEVICE, name, "broken")
+    report(member, KIND_DEVICE, "late0", "")
+    add(member, "witness", web.keys("webhook", "/witness"))
+    web.respond = lambda request: 200 if request.path == "/witness" else 503
+    wait_until(lambda: web.alerts("/witness", "device"), SECONDS, "a message for the other receiver")
+    assert receiver(member, "hook")["queued"] == 20
+
+    web.respond = lambda request: 400 if b"poison" in request.body else 200
+    member.covey("alert", "test", "hook")
+    expected = [f"/1.0/instances/{name}" for name in names if name != "c2"]
+    wait_until(lambda: len(web.alerts("/hook", "device")) == len(expected) + len(late), SECONDS, "all conditions")
+    urls = [alert["entity_url"] for alert in web.alerts("/hook", "device")]
+    assert urls[:len(expected)] == expected and len(set(urls)) == len(urls), urls
+    assert [one["subject"] for one in web.messages("/hook") if not one["alerts"]], "the refused message is missing"
+    assert sum("late" in json.dumps(message) for message in web.messages("/hook")) == 1
+
+
+@test(400)
+def alerts_about_a_dead_host_are_one_message():
+    needs_covey("LXD sends no alerts")
+    cluster, mail, web = replicated.start_cluster(replicated.HEALING), MailServer(), WebReceiver()
+    dead = cluster.leader()
+    survivor = cluster.followers()[0]
+    for name in ("db", "web"):
+        replicated.create(dead, name)
+    for name in ("a", "b", "c"):
+        dead.covey("init", "busybox", name, "--target", dead.name, "-c", "boot.host_shutdown_timeout=1")
+    dead.covey("start", "--all")
+    for name in ("db", "web"):
+        dead.covey("replica", "update", name)
+    replicated.settle(dead)
+    add(survivor, "ops", mail.keys() | {"severity": "moderate"})
+    add(survivor, "hook", web.keys("webhook", "/hook") | {"severity": "moderate"})
+    dead.kill()
+    report(survivor, KIND_AUTOSTART, "early", "An effect that is found before the member counts as offline")
+    first = wait_until(lambda: next((one for one in mail.mails if "early" in one.text), None), 3 * SECONDS, "a mail")
+    assert first.subject.startswith(f"[covey] High: Offline cluster member ({dead.name}), and "), first.subject
+    assert all(f"Instance {name}: " in first.text for name in "abc"), first.text
+    assert sorted(one["entity_url"] for one in wait_until(lambda: web.alerts("/hook", "failover"), SECONDS)) == [
+        "/1.0/instances/db", "/1.0/instances/web"]
+    assert "started from a replica" in first.text and f"Bring {dead.name} back" in first.text, first.text
+
+    assert replicated.problems(survivor, "quorum")  # the doctor finds the later effects at once
+    wait_until(lambda: "Quorum is at risk" in survivor.covey("warning", "list", "--format", "csv").stdout, SECONDS,
+               "the warning about the quorum")
+    report(survivor, KIND_DEVICE, "marker", "marker")
+    wait_until(lambda: "marker" in mail.mails[-1].text, SECONDS, "a later message")
+    later = mail.mails[mail.mails.index(first) + 1:]
+    assert len(later) == 1 and "more" not in later[0].subject, [one.text for one in later]
+
+    dead.start()
+    cluster.wait_online()
+    wait_until(lambda: states(web, "/hook", "member") == ["began", "ended"], SECONDS, "the end")
+    dead.covey("stop", "--all", "--force")
+
+
+@test(300)
+def alerts_outlive_leaders_and_the_quorum():
+    needs_covey("LXD sends no alerts")
+    speed_up(10)
+    cluster, web = Cluster(3, config=SHORT_OFFLINE), WebReceiver()
+    leader, follower = cluster.leader(), cluster.followers()[0]
+    add(follower, "hook", web.keys("webhook", "/hook") | {"severity": "high"})
+    add(follower, "monitor", web.keys("heartbeat", "/ping") | {"interval": "10"})
+    assert f"from {leader.name}" in follower.covey("alert", "test", "hook").stdout
+    assert f"from {follower.name}" in leader.covey("alert", "test", "hook", "--target", follower.name).stdout
+
+    def kill_the_sender(request):
+        if b"in flight" in request.body and leader.alive():
+            report(leader, KIND_DEVICE, "c2", "not queued yet")
+            leader.kill()
+            return 500
+        return 200
+    web.respond = kill_the_sender
+    report(leader, KIND_DEVICE, "c1", "in flight")
+    wait_until(lambda: len(web.alerts("/hook", "device")) == 2, SECONDS, "both conditions from the next leader")
+    assert len({json.loads(one.body)["id"] for one in web.requests if b"in flight" in one.body}) == 1
+    assert states(web, "/hook", "device") == ["began", "began"] and not web.alerts("/hook", "quorum")
+
+    last = cluster.running()[0]
+    for member in cluster.running():
+        member.kill()
+    last.start(wait=False)
+    alert = wait_until(lambda: web.alerts("/hook", "quorum"), SECONDS, "the alert of the restarted member")[0]
+    others = [member for member in cluster if member is not last]
+    assert alert["location"] == last.name and all(member.name in alert["note"] for member in others), alert
+    pings = len(web.at("/ping"))
+    wait_until(lambda: awaits_the_end(last), SECONDS, "the record of that alert")
+    last.kill().start(wait=False)
+    assert len(web.at("/ping")) == pings
+    for member in others:
+        member.start(wait=False)
+    wait_until(lambda: "ended" in states(web, "/hook", "quorum"), SECONDS, "the end, in spite of a restart")
+    wait_until(lambda: len(web.at("/ping")) > pings, SECONDS, "the heartbeat")
+    assert states(web, "/hook", "quorum") == ["began", "ended"], web.messages("/hook")
+    assert states(web, "/hook", "device") == ["began", "began"]
+
+
+@test(300)
+def alerts_of_members_without_quorum_are_one_message():
+    needs_covey("LXD sends no alerts")
+    speed_up(10)
+    cluster, web = Cluster(5), WebReceiver()
+    add(cluster[1], "hook", web.keys("webhook", "/hook") | {"severity": "high"})
+    roles = cluster.roles()
+    voters = [member for member in cluster if roles[member.name] == "voter"][:2]
+    for member in voters:
+        member.pause()
+    for member in voters:
+        member.kill()
+    wait_until(lambda: web.alerts("/hook", "quorum"), SECONDS, "the alert")
+    wait_until(lambda: sum("another member has reported" in member.log_tail(1000) for member in cluster) == 2, SECONDS,
+               "the other two have learned of it")
+    for member in voters:
+        member.start(wait=False)
+    wait_until(lambda: "ended" in states(web, "/hook", "quorum"), SECONDS, "the end")
+    assert states(web, "/hook", "quorum") == ["began", "ended"], web.messages("/hook")
+
+
+@test(180)
+def alerts_wait_for_an_upgrade():
+    needs_covey("LXD sends no alerts")
+    speed_up(10)
+    steps = len(list(pathlib.Path(ROOT, "storage/schema").glob("[0-9]*.sql")))
+    cluster, web = Cluster(0, formed=False), WebReceiver()
+    for _ in range(2):
+        member = cluster.add(start=False)
+        member.extra_environment |= {"COVEY_TEST_API_LEVEL_BUMP": "-1",
+                                     "COVEY_TEST_SCHEMA_LEVEL_BUMP": str(SCHEMA_OF_0_2 - steps)}
+        member.start()
+    cluster.form()
+    for member in cluster:
+        refused(400, "until all members are upgraded", add, cluster[1], "hook", web.keys("webhook", "/hook"))
+        assert cluster[1].rest.get("/1.0/alert-receivers") == []
+        member.extra_environment.clear()
+        member.restart()
+        cluster.wait_online(SECONDS)
+    wait_until(lambda: add(cluster[1], "hook", web.keys("webhook", "/hook")) or True, SECONDS, "the receiver")
+    report(cluster[1], KIND_DEVICE, "c1", "broken")
+    wait_until(lambda: web.alerts("/hook", "device"), SECONDS, "an alert")
+
+
+main()
