@@ -261,6 +261,18 @@ static int choose_member(struct sql *sql, const struct planning *in, struct erro
 
 /* ---- volumes ---- */
 
+/* The volumes of a plan are created together, so the database does not have those before `part` yet. */
+static bool is_planned_earlier(const struct recovery *recovery, const struct recovery_volume *part)
+{
+    for (const struct recovery_volume *other = recovery->volumes; other < part; other++) {
+        if (other->action == RECOVERY_CREATE && str_eq(other->import.place.pool, part->import.place.pool) &&
+            str_eq(other->import.place.name, part->import.place.name)) {
+            return true;
+        }
+    }
+    return false;
+}
+
 /* The copy web2 gets web2-data for data or web-data. In a project with other volumes, the name can stay. */
 static int name_copy(struct sql *sql, struct recovery *recovery, struct recovery_volume *part, struct error *err)
 {
@@ -284,11 +296,13 @@ static int name_copy(struct sql *sql, struct recovery *recovery, struct recovery
                          &count, err) != STATUS_OK) {
             return (int)err->code;
         }
-        if (count == 0) {
-            break;
+        if (count == 0 && !is_planned_earlier(recovery, part)) {
+            return STATUS_OK;
         }
     }
-    return STATUS_OK;
+    error_set(err, STATUS_ALREADY_EXISTS, "The copy of volume %s/%s finds no free name, up to %s", part->former_pool,
+              part->former_name, place->name);
+    return error_hint(err, "give the copy another name");
 }
 
 /* Finds the volume under its present name, if the instance to replace attaches it. A restored copy has the same

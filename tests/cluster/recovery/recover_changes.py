@@ -53,6 +53,26 @@ def recover_replaces_only_the_original():
         assert member.covey(*get.split()).stdout == "original\n", name
 
 
+@test(120)
+def recover_gives_each_volume_its_own_name():
+    """The usual names of the copies are equal, or differ only beyond the longest name of a volume."""
+    needs_covey("LXD has no backup targets")
+    member, sources, longest = Cluster(1)[1], ("data", "web-data"), "x" * 63
+    add_target(member)
+    run(member, "init --empty web")
+    for source in sources:
+        run(member, f"storage volume create default {source} user.was={source}",
+            f"storage volume attach default {source} web /{source}")
+    backup(member, "create off web")
+    for name, expected in (("copy", {"copy-data", "copy-data-2"}), (longest, {f"{longest[:60]}-{n}" for n in "12"})):
+        backup(member, f"recover off web {name}")
+        devices = member.rest.get(f"/1.0/instances/{name}")["devices"]
+        assert {devices[source]["source"] for source in sources} == expected, devices
+        for source in sources:
+            volume = member.rest.get(f"/1.0/storage-pools/default/volumes/custom/{devices[source]['source']}")
+            assert volume["config"]["user.was"] == source, volume
+
+
 def check_wrong_key(member, directory):
     wrong, before = "e" * 64, sorted(directory.glob("*/configuration/*"))
     configure(member, encryption_key=wrong)
