@@ -128,7 +128,7 @@ function Volumes({ pool }: { pool: string }): JSX.Element {
       actions={
         <>
           <UploadButton label="Upload ISO image" upload={(files) => Promise.all(files.map(uploadIso))} />
-          <AskButton
+          <AskButton<string>
             label="Create volume"
             title="Create a custom volume"
             button="Create"
@@ -143,7 +143,7 @@ function Volumes({ pool }: { pool: string }): JSX.Element {
                   ["block", "Disk of a virtual machine"],
                 ],
               },
-              target: { label: "Member", choices: [["", "Automatic"], ...targets] },
+              ...(isClustered() && { target: { label: "Member", choices: [["", "Automatic"], ...targets] } }),
             }}
             submit={({ size, target, ...volume }) =>
               change("POST", apiUrl(path, { project, target }), { ...volume, config: size ? { size } : {} })
