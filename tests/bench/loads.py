@@ -35,9 +35,9 @@ def driver():
     sys.exit("bench: covey_bench is not built (cmake --build build/release --target covey_bench)")
 
 
-def load(cluster, base, seconds, connections, method, path, body, token=None):
+def load(cluster, base, seconds, connections, method, path, body, token=None, launcher=()):
     caller = ["--token", token] if token else ["--cert", base]
-    command = [driver(), "--address", ",".join(member.core_address for member in cluster), *caller,
+    command = [*launcher, driver(), "--address", ",".join(member.core_address for member in cluster), *caller,
                "--method", method, "--path", path, "--body", body,
                "--connections", str(connections), "--seconds", str(seconds)]
     result = subprocess.run(command, capture_output=True, text=True, timeout=seconds + 60, check=False)
@@ -46,17 +46,17 @@ def load(cluster, base, seconds, connections, method, path, body, token=None):
     return json.loads(result.stdout) if result.returncode == 0 else None
 
 
-def grpc_load(cluster, base, seconds, connections, call, text):
+def grpc_load(cluster, base, seconds, connections, call, text, launcher=()):
     server = os.path.join(cluster[1].dir, "cluster.crt")
-    return grpc_calls([member.address for member in cluster], server, base, seconds, connections, call, text)
+    return grpc_calls([member.address for member in cluster], server, base, seconds, connections, call, text, launcher)
 
 
-def grpc_calls(addresses, server, base, seconds, connections, call, text):
+def grpc_calls(addresses, server, base, seconds, connections, call, text, launcher=()):
     program = driver() + "_grpc"
     if not os.path.exists(program):
         sys.exit("bench: covey_bench_grpc is not built: "
                  "install libnghttp2-dev (deploy/deps test), then configure and build again")
-    command = [program, "--address", ",".join(addresses), "--cert", base, "--server-cert", server,
+    command = [*launcher, program, "--address", ",".join(addresses), "--cert", base, "--server-cert", server,
                "--call", call, "--json", text, "--connections", str(connections), "--seconds", str(seconds)]
     result = subprocess.run(command, capture_output=True, text=True, timeout=seconds + 60, check=False)
     if result.stderr:
