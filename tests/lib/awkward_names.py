@@ -27,6 +27,7 @@ MEMBER = re.compile(r"(?<![\w-])node\d+(?![\w-]|\.\w)")
 LOST = r"-lost\d*"  # A failover appends this to the names that it leaves behind, in place of their ends.
 SUFFIX = re.compile(rf"{START}(?:(?!{START}).){{0,1200}}?(?:{END}|(?={LOST}))", re.DOTALL)
 BACKUP_KEY = re.compile(r"(?<=/)(instance|volume)/((?:[\w-]+/){2,3})(?=\d{8}T)")
+OF_VOLUME = re.compile(r"/volume/|^[^/]+/[^/]+$")  # the key of a volume's backup, or POOL/VOLUME
 QUOTED_CELL = re.compile(rf'(?<![^,\n])"(?=[\w/-]*{START})((?:{SUFFIX.pattern}|(?!{START})[\w/-])+)"(?![^,\n])')
 PEER = re.compile(r"(?<=@)[\w-]+(?=/)")  # the network of a peer in an ACL's rule
 GUEST = re.compile(r"[\w-]+(?=\.lxd\b)")
@@ -314,7 +315,7 @@ class Names:
                                      placeholders):
             names = re.findall(r"<([^>]*)>", placeholder.partition("[,")[0])
             own = ("name", "new-name", "backup") if kind == "backed-up" else ("name",)
-            if command == "backup import" and translated and "/volume/" in translated[-1]:
+            if command in ("backup import", "backup recover") and translated and OF_VOLUME.search(translated[-1]):
                 kind = "volume"
             kinds = [kind if name in own else PLACEHOLDERS.get(name, "") for name in names]
             if placeholder.startswith("[<project>/]") and "/" not in word:

@@ -1,4 +1,5 @@
 """Runs the browser scripts of gateway/ui/test, and answers their calls."""
+import collections
 import contextlib
 import json
 import os
@@ -17,7 +18,8 @@ class Host:
 
     def __init__(self, cluster):
         self.cluster = cluster
-        self.members = {member.name: member for member in cluster}
+        self.members = collections.defaultdict(lambda: cluster[1]) if cluster.single else \
+            {member.name: member for member in cluster}
         self.proxy = self.held = None
 
     def covey(self, name, *arguments):

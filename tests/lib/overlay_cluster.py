@@ -81,7 +81,8 @@ class Place:
 
     def resolve(self, name, ipv6=False):
         """The addresses in the gateway's first answer. Like any resolver, it repeats a query that gets none."""
-        name, = worlds.CURRENT.host_command([name])
+        instance, dot, domain = name.partition(".")
+        name = worlds.CURRENT.name("instance", instance) + dot + domain
         labels = b"".join(bytes([len(label)]) + label.encode() for label in name.split(".")) + b"\0"
         query = struct.pack("!6H", 1, 0x0100, 1, 0, 0, 0) + labels + struct.pack("!2H", 28 if ipv6 else 1, 1)
         gateway = self.gateway()

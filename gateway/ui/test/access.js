@@ -4,6 +4,7 @@ import { createServer } from "node:http";
 
 import { rolesInTheBrowser } from "./roles.js";
 import {
+  SINGLE,
   api,
   button,
   covey,
@@ -55,7 +56,7 @@ async function restrictedUser(open, origin) {
   assert.equal(await row(page, "secret").count(), 0);
   assert.equal(await page.getByRole("link", { name: "Settings" }).count(), 0);
   await follow(page, "Launch");
-  await page.getByText("Chosen", { exact: true }).first().waitFor();
+  await (SINGLE ? button(page, "Launch") : page.getByText("Chosen", { exact: true }).first()).waitFor();
   for (const name of ["Cluster", "Activity", "Images", "Profiles", "Storage", "Networks", "Projects", "Access"]) {
     await follow(page, name);
     await page.getByRole("heading", { name, level: 1 }).waitFor();

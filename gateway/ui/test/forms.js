@@ -3,6 +3,7 @@ import assert from "node:assert/strict";
 import { Buffer } from "node:buffer";
 
 import {
+  SINGLE,
   acceptFailedRequests,
   act,
   api,
@@ -99,7 +100,9 @@ async function memberValues(page) {
   await fillDialog(page, { "Host interface": "eth0" });
   await page.locator("dialog").waitFor({ state: "detached" });
   await button(row(page, "physical"), "Edit").click();
-  await field(page, "Values").selectOption("node2");
+  if (!SINGLE) {
+    await field(page, "Values").selectOption("node2");
+  }
   await field(page, "Find a key").fill("parent");
   await field(page, "parent").fill("spare0");
   await screenshot(page, "member-values");
@@ -107,10 +110,10 @@ async function memberValues(page) {
   await fillDialog(page);
   await page.locator("dialog").waitFor({ state: "detached" });
   const parentOn = async (member) => (await api(`/networks/up?target=${member}`)).config.parent;
-  assert.deepEqual([await parentOn("node1"), await parentOn("node2")], ["eth0", "spare0"]);
+  assert.deepEqual([await parentOn("node1"), await parentOn("node2")], [SINGLE ? "spare0" : "eth0", "spare0"]);
 }
 
-async function smallForms(page) {
+async function clusterForms(page) {
   await follow(page, "Cluster");
   await act(page, page, "Create group", { Name: "fast" });
   await act(page, row(page, "fast"), "Edit", { Members: "node1, node3" });
@@ -119,7 +122,9 @@ async function smallForms(page) {
   await follow(page, "Access");
   await act(page, row(page, "a member"), "Revoke");
   assert.equal(await covey("cluster", "list-tokens", "--format", "csv"), "");
+}
 
+async function smallForms(page) {
   await follow(page, "Storage");
   await follow(page, "default");
   const [chooser] = await Promise.all([page.waitForEvent("filechooser"), button(page, "Upload ISO image").click()]);
@@ -169,7 +174,14 @@ async function tenantPeers(open, origin) {
 }
 
 export async function forms(open, page) {
-  for (const step of [errorsInLists, ambiguousErrors, errorsInZones, memberValues, smallForms]) {
+  for (const step of [
+    errorsInLists,
+    ambiguousErrors,
+    errorsInZones,
+    memberValues,
+    ...(SINGLE ? [] : [clusterForms]),
+    smallForms,
+  ]) {
     await step(page);
   }
   const { origin } = new URL(page.url());

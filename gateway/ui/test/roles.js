@@ -2,6 +2,7 @@
 import assert from "node:assert/strict";
 
 import {
+  SINGLE,
   act,
   api,
   button,
@@ -57,7 +58,13 @@ async function asServerViewer(page) {
     "Access",
     "Cluster",
   ]);
-  await visitReadOnly(page, ["What if", "Rebalance", "Roles", "Identities", "Provider groups", "Instances"]);
+  await visitReadOnly(page, [
+    ...(SINGLE ? [] : ["What if", "Rebalance"]),
+    "Roles",
+    "Identities",
+    "Provider groups",
+    "Instances",
+  ]);
   await row(page, "secret").waitFor();
 }
 

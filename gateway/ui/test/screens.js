@@ -5,6 +5,7 @@ import { readFileSync } from "node:fs";
 
 import { forms } from "./forms.js";
 import {
+  SINGLE,
   WINDOW,
   acceptFailedRequests,
   act,
@@ -103,8 +104,10 @@ async function launch(page) {
     await page.locator("[aria-label=Memory][aria-invalid=true] + [role=alert]").waitFor();
   });
   await field(page, "Memory").fill("256MiB");
-  await field(page, "Target").selectOption("node2");
-  await row(page, "node2").getByText("Chosen", { exact: true }).waitFor();
+  if (!SINGLE) {
+    await field(page, "Target").selectOption("node2");
+    await row(page, "node2").getByText("Chosen", { exact: true }).waitFor();
+  }
   await screenshot(page, "launch");
   await sees(page, "covey launch busybox web1");
   const { y, height } = await button(page, "Launch").boundingBox();
@@ -112,8 +115,10 @@ async function launch(page) {
   await button(page, "Launch").click();
   await page.locator(".page-header").getByText("Running").waitFor();
   const instance = await api("/instances/web1");
-  assert.deepEqual([instance.location, instance.config["limits.memory"]], ["node2", "256MiB"]);
-  await row(page, "node2").getByText("Chosen", { exact: true }).waitFor();
+  assert.deepEqual([instance.location, instance.config["limits.memory"]], [SINGLE ? "none" : "node2", "256MiB"]);
+  if (!SINGLE) {
+    await row(page, "node2").getByText("Chosen", { exact: true }).waitFor();
+  }
   await page.getByRole("region", { name: "CPU" }).getByText("%").first().waitFor();
   await screenshot(page, "instance");
 }
@@ -240,6 +245,10 @@ async function instanceList(page) {
 
 async function cluster(page) {
   await follow(page, "Cluster");
+  if (SINGLE) {
+    await sees(page, "This server is not clustered");
+    return;
+  }
   await row(page, "leader").getByText(" of ").waitFor();
   await screenshot(page, "cluster");
   await follow(page, "node2");
@@ -283,20 +292,23 @@ async function cluster(page) {
 async function storage(page) {
   await follow(page, "Storage");
   await button(page, "Create pool").click();
-  await page.getByText("Values that differ between members").click();
+  const directory = SINGLE ? "Directory" : "Directory on node2";
+  if (!SINGLE) {
+    await page.getByText("Values that differ between members").click();
+  }
   await expectingFailedRequests(async () => {
-    await fillDialog(page, { Name: "bulk", "Directory on node2": "/missing" });
-    await sees(page.getByRole("group", { name: "Member node2" }), "doesn't exist");
+    await fillDialog(page, { Name: "bulk", [directory]: "/missing" });
+    await sees(SINGLE ? page : page.getByRole("group", { name: "Member node2" }), "doesn't exist");
   });
   await screenshot(page, "create-pool");
-  await fillDialog(page, { "Directory on node2": "" });
+  await fillDialog(page, { [directory]: "" });
   await page.locator("dialog").waitFor({ state: "detached" });
   await row(page, "bulk")
-    .getByText(/node3: .* of /)
+    .getByText(SINGLE ? / of / : /node3: .* of /)
     .waitFor();
   await screenshot(page, "storage");
   await follow(page, "bulk");
-  await act(page, page, "Create volume", { Name: "data", Member: "node3" });
+  await act(page, page, "Create volume", SINGLE ? { Name: "data" } : { Name: "data", Member: "node3" });
   await follow(page, "data");
   await act(page, page, "Take snapshot");
   await row(page, "snap0").waitFor();
@@ -341,7 +353,7 @@ async function projectNetworks(page) {
   assert.equal((await api("/network-acls/web")).ingress.length, 1);
   await button(page, "Create network").click();
   const types = await field(page, "Type").getByRole("option").allInnerTexts();
-  assert.deepEqual(types, ["overlay across all members", "bridge", "macvlan", "ovn", "physical"]);
+  assert.deepEqual(types, [...(SINGLE ? [] : ["overlay across all members"]), "bridge", "macvlan", "ovn", "physical"]);
   await page.keyboard.press("Escape");
   await field(page, "Project").selectOption("");
 }
@@ -355,7 +367,10 @@ async function activity(page) {
     .waitFor();
   await screenshot(page, "events");
   await follow(page, "Operations");
-  await row(page, "Evacuating").getByText("Success").waitFor();
+  await row(page, SINGLE ? "Deleting instance" : "Evacuating")
+    .getByText("Success")
+    .first()
+    .waitFor();
   await screenshot(page, "operations");
   await follow(page, "Audit");
   await row(page, "CreateProfile").first().waitFor();

@@ -10,6 +10,8 @@ import { chromium } from "playwright-core";
 import { unreachableControls } from "./keyboard.js";
 
 export const WINDOW = { width: 1280, height: 760 };
+/** All members are one server without clustering. */
+export const SINGLE = process.env.COVEY_WORLD === "single";
 const TIMEOUT_MS = 60_000;
 const RETRY_MS = 200;
 const FAILED_REQUEST = /^(Failed to load resource|WebSocket connection to)/;

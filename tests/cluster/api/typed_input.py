@@ -161,7 +161,7 @@ def typed_names() -> None:
     covey("stop c1 --force")
     wait_for_background(member)
     member.admin("sql", "global", "DELETE FROM instances")
-    member.admin("recover", stdin="yes\nyes\n")
+    member.admin("recover", stdin=("no\n" if Cluster.single else "") + "yes\nyes\n")  # "no" to further pools
     assert covey("list -c nS -f csv") == "c1,1\n"
     covey("delete c1")
     member.covey("project", "delete", project, "--force", stdin="yes\n")

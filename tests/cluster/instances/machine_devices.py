@@ -14,9 +14,9 @@ MIB = 1 << 20
 SECONDS = 90
 PCI_DEVICES_MAX = 20
 SPARE_PORTS = 6
-# Prints the name of the drive with the serial $1.
+# Prints the name of the drive with the serial $1. In the world `names`, a suffix follows.
 FIND_DRIVE = ('drive() { for d in /sys/block/*; do cat $d/serial $d/device/serial $d/device/vpd_pg80 2>/dev/null | '
-              'tr -cd "a-z0-9_-" | grep -q "$1\\$" && echo ${d##*/}; done; :; }; ')
+              'tr -cd "a-z0-9_-" | grep -Eq "$1(--q.*)?\\$" && echo ${d##*/}; done; :; }; ')
 
 
 class Guest:
@@ -212,7 +212,7 @@ def machine_drives_and_shares():
     check_lost_share(guest)
     member.covey("stop", "--force", "v1")
     wait_until(lambda: not servers(member), SECONDS, "the end of virtiofsd and swtpm")
-    assert glob.glob(f"{member.dir}/storage-pools/default/*/*/rootfs/tpm.chip/tpm2-00.permall")
+    assert glob.glob(f"{member.dir}/storage-pools/default/*/*/rootfs/tpm.chip*/tpm2-00.permall")
 
 
 def expect_boot(member, name, medium):

@@ -144,7 +144,8 @@ def machine_images():
     os.environ["SSL_CERT_FILE"] = server.certificate
     machine = server.offer("tiny/1", "20240101_0000", meta, disk, kind="disk-kvm.img")
     container = server.offer("tiny/1", "20240201_0000", *split(harness.busybox_image()))
-    first, second = Cluster(2, formed=False)
+    hosts = Cluster(0, formed=False)
+    first, second = hosts.add(), hosts.add()
     for member in (first, second):
         member.bootstrap()
         machines.allow_emulation(member)

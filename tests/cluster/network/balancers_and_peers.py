@@ -225,7 +225,7 @@ def check_project_share(cluster):
     cluster.create_network("full", subnets(4), "red")
     member.admin("sql", "global", "WITH n(i) AS (SELECT 1 UNION ALL SELECT i + 1 FROM n WHERE i < 999)"
                  " INSERT INTO networks_load_balancers (network_id, listen_address, content)"
-                 " SELECT id, '2001:db8:200:1::' || i, '{}' FROM n, networks WHERE name = 'full'")
+                 " SELECT id, '2001:db8:200:1::' || i, '{}' FROM n, networks WHERE name LIKE 'full%'")
     member.rest.post(f"{BALANCERS}?project=red", {"listen_address": "203.0.113.40"})
     another = {"listen_address": "203.0.113.41"}
     refused(503, "The project already has the maximum of 1000 load balancers", member.rest.post,

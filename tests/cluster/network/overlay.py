@@ -4,6 +4,7 @@ import socket
 import struct
 import subprocess
 
+import worlds
 from harness import main, refused, test, wait_until
 from overlay_cluster import (GATEWAY, GATEWAY6, NAME, OUTSIDE, PORT, SECONDS, OverlayCluster, Place,
                              destinations, host, listening, tunnel)
@@ -95,7 +96,7 @@ def check_packets(cluster, instances):
             if other is not one:
                 assert one.reach(other, size=50000) == one.ipv4
                 assert one.reach(other, other.ipv6, size=50000) == one.ipv6
-    cluster[1].lxc("exec", "c1", "--", "ping", "-c1", f"-W{SECONDS}", "c3")
+    cluster[1].lxc("exec", "c1", "--", "ping", "-c1", f"-W{SECONDS}", worlds.CURRENT.name("instance", "c3"))
     listed = cluster[2].lxc("network", "list-leases", NAME, "--format", "csv").stdout
     assert f"c2,{instances['c2'].link('eth0')['address']},{FIXED},STATIC,node2" in listed, listed
     allocated = {one["addresses"]: one["used_by"] for one in cluster[1].rest.get("/1.0/network-allocations")}
@@ -198,7 +199,7 @@ def check_duplicates(cluster, c1):
                 devices={"eth0": {"type": "nic", "network": NAME, "ipv4.address": address}})
     member.rest.post("/1.0/projects", {"name": "p", "config": {"features.profiles": "false"}})
     refused(400, 'DNS name "c1" already used', member.rest.post, "/1.0/instances?project=p&target=node3",
-            {"name": "C1", "source": {"type": "none"}})
+            {"name": worlds.CURRENT.name("instance", "c1").capitalize(), "source": {"type": "none"}})
     cluster.stop("twin")
     addresses = cluster.leases("twin")
     member.lxc("rename", "twin", "other")

@@ -149,7 +149,8 @@ def check_draining(cluster, one):
     host = cluster[2 if asked.rest.get("/1.0/networks/blue/state")["ovn"]["chassis"] == cluster[3].name else 3]
 
     def start_server(name):
-        asked.covey("exec", name, "--", "sh", "-ec", "mkdir -p /www; hostname >/www/index.html; httpd -p 8080 -h /www")
+        asked.covey("exec", name, "--", "sh", "-ec",
+                    f"mkdir -p /www; echo {name} >/www/index.html; httpd -p 8080 -h /www")
 
     def connect():
         client = cluster.outside.socket(socket.SOCK_STREAM, BALANCER)
@@ -217,17 +218,17 @@ def check_acls(cluster, one, two, far):
 
     def to_port(port):
         return {"port": port, "target_port": port}
-    for name in ("clients", "web"):
+    for name in ("clients", "site"):
         lxc("network", "acl", "create", name)
     rule("clients", "egress", "action=allow")
-    rule("web", "ingress", "action=allow", "source=clients", "protocol=tcp", "destination_port=81", "state=logged",
+    rule("site", "ingress", "action=allow", "source=clients", "protocol=tcp", "destination_port=81", "state=logged",
          'description=" || 1 || "')
-    rule("web", "ingress", "action=allow", "source=@internal", "protocol=tcp", "destination_port=82-84,86")
-    rule("web", "ingress", "action=drop", "source=10.50.0.2-10.50.0.254", "protocol=tcp", "destination_port=83")
-    rule("web", "ingress", "action=allow", "source=@blue/togreen", "protocol=tcp", "destination_port=87")
-    rule("web", "ingress", "action=allow", "source=@external", "protocol=tcp", f"destination_port={PORT}")
-    rule("web", "egress", "action=allow", "destination=clients,192.0.2.0/24", "protocol=tcp", "destination_port=88")
-    lxc("config", "device", "set", "two", "eth0", "security.acls=web")
+    rule("site", "ingress", "action=allow", "source=@internal", "protocol=tcp", "destination_port=82-84,86")
+    rule("site", "ingress", "action=drop", "source=10.50.0.2-10.50.0.254", "protocol=tcp", "destination_port=83")
+    rule("site", "ingress", "action=allow", "source=@blue/togreen", "protocol=tcp", "destination_port=87")
+    rule("site", "ingress", "action=allow", "source=@external", "protocol=tcp", f"destination_port={PORT}")
+    rule("site", "egress", "action=allow", "destination=clients,192.0.2.0/24", "protocol=tcp", "destination_port=88")
+    lxc("config", "device", "set", "two", "eth0", "security.acls=site")
     expect(one, two, "rejected", **to_port(81))
     lxc("config", "device", "set", "one", "eth0", "security.acls=clients", "security.acls.default.ingress.action=allow")
     expect(one, two, one.ipv4, **to_port(81))
@@ -243,7 +244,7 @@ def check_acls(cluster, one, two, far):
     assert two.lease() == two.ipv4
     expect_answer(two, one.ipv4, "one.lxd")
     ping(two, "10.50.0.1")
-    entries = wait_until(lambda: lxc("network", "acl", "show-log", "web").stdout.splitlines(), SECONDS, "the ACL's log")
+    entries = wait_until(lambda: lxc("network", "acl", "show-log", "site").stdout.splitlines(), SECONDS, "the ACL's log")
     assert {(entry["src"], entry["dst_port"], entry["action"]) for entry in map(json.loads, entries)} \
         <= {(one.ipv4, "81", "allow"), (one.ipv6, "81", "allow")}, entries
 

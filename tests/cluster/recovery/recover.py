@@ -1,6 +1,7 @@
 """`covey backup recover`: copies, replacements and faults; and backups whose surroundings have changed since."""
 import json
 import os
+import re
 
 from background import SHORT_OFFLINE, speed_up
 from crashes import allow_crashes, crash_at, wait_for_crash, waiting_at
@@ -67,13 +68,13 @@ def check_copy(member):
     recover(member, "web", "bad name", fails="name")
     recover(member, "web", "disk", "--disk", fails="virtual machine")
     refused(400, "key and source", member.rest.post, RECOVER, {})
-    assert "volume default/web2-data: new" in recover(member, "web", "web2", "--dry-run").stdout
+    planned = re.search(r"volume default/(web2-\S+): new", recover(member, "web", "web2", "--dry-run").stdout)[1]
     assert member.rest.get("/1.0/instances") == ["/1.0/instances/web"]
     recover(member, "web", "web2", "--start")
     holds(member, "second", "web2")
     write(member, "copy", "web2")
     holds(member, "third")
-    assert member.rest.get("/1.0/instances/web2/snapshots/early")["devices"]["data"]["source"] == "web2-data"
+    assert member.rest.get("/1.0/instances/web2/snapshots/early")["devices"]["data"]["source"] == planned
     recover(member, "default/data", "--in-place", fails="running instance")
 
 
