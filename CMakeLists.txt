@@ -101,7 +101,13 @@ if(COVEY_COVERAGE)
   set(counted "$<NOT:$<IN_LIST:$<TARGET_PROPERTY:NAME>,covey-init$<SEMICOLON>covey-agent$<SEMICOLON>covey_guest_checker>>")
   add_compile_options("$<${counted}:--coverage>" -fprofile-update=atomic -fno-builtin-fork -fno-builtin-execv
     -fno-builtin-execve -fno-builtin-execvp)
-  add_link_options(--coverage)
+  # A helper that has changed its root directory would write its counts into an instance's files, and one that has
+  # dropped its privileges would print errors.
+  set(guard ${PROJECT_BINARY_DIR}/coverage_guard)
+  file(WRITE ${guard}.c "#include <unistd.h>\nvoid __real___gcov_exit(void);\n"
+    "void __wrap___gcov_exit(void) { if (access(\"${guard}.c\", W_OK) == 0) __real___gcov_exit(); }\n")
+  execute_process(COMMAND ${CMAKE_C_COMPILER} -fPIC -fvisibility=hidden -c ${guard}.c -o ${guard}.o COMMAND_ERROR_IS_FATAL ANY)
+  add_link_options(--coverage ${guard}.o LINKER:--wrap=__gcov_exit)
 endif()
 
 if(COVEY_FUZZ)
