@@ -32,7 +32,7 @@ OUTPUT_HEAD_LINES = 40
 OUTPUT_TAIL_LINES = 80
 SLOWEST_SHOWN = 10
 SKIPPED = 77  # exit status of a scenario
-TIME_FACTOR = {"asan": 4, "tsan": 8, "arm64": 8, "timers": 6}  # for the time limits in slow builds and worlds
+TIME_FACTOR = {"asan": 4, "tsan": 8, "arm64": 8, "coverage": 2, "timers": 6}  # for the time limits in slow builds and worlds
 OWN_BUILDS = ("debian13", "asan", "tsan")
 WORLDS = ("single", "timers", "names", *OWN_BUILDS)
 
@@ -143,20 +143,21 @@ def suite_of(name):
 
 def select(options):
     prefixes = tuple(options.prefixes) or ("",)
-    scenarios = scenario_tests(tuple(without_world(prefix) for prefix in prefixes))
+    named = [prefix.removesuffix("$") for prefix in prefixes]
+    scenarios = scenario_tests(tuple(map(without_world, named)))
     tests = unit_tests(options.build) + lint_tests(options.build) + scenarios
     for test in tests:
         test.seconds *= TIME_FACTOR.get(os.path.basename(options.build), 1)
     for world in options.world:
-        tests += world_tests(world, options.build, scenarios, prefixes)
+        tests += world_tests(world, options.build, scenarios, named)
     names = [test.name for test in tests]
     duplicates = sorted({name for name in names if names.count(name) > 1})
     if duplicates:
         sys.exit(f"runner: more than one test is named {', '.join(duplicates)}")
     for prefix in prefixes:
-        if not any(name.startswith(prefix) for name in names):
+        if not any(f"{name}$".startswith(prefix) for name in names):
             sys.exit(f"runner: no test has a name that begins with {prefix}")
-    tests = [test for test in tests if test.name.startswith(prefixes)]
+    tests = [test for test in tests if f"{test.name}$".startswith(prefixes)]
     if options.suite == "vm":
         tests = [test for test in tests if test.name.startswith("vm/")]
     elif options.suite != "main" or not options.prefixes or options.only_main:
@@ -255,7 +256,8 @@ class Report:
 def main():
     parser = argparse.ArgumentParser(description=__doc__)
     parser.add_argument("build", type=os.path.abspath, help="build directory")
-    parser.add_argument("prefixes", nargs="*", help="run only the tests whose names begin with one of these")
+    parser.add_argument("prefixes", nargs="*",
+                        help="run only the tests whose names begin with one of these; NAME$ selects only NAME")
     parser.add_argument("--suite", choices=("main", "slow", "long", "vm"), default="main")
     parser.add_argument("--only-main", action="store_true", help="leave out slow tests that a prefix names")
     parser.add_argument("--world", choices=WORLDS, action="append", default=[],

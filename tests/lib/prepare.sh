@@ -33,6 +33,7 @@ install_packages() {
 # The web UI's linters and browser driver, and the OIDC provider.
 install_ui_tools() {
   local directory
+  [ -z "${COVEY_SKIP_DEPS:-}" ] || return 0
   for directory in gateway/ui tests/lib/oidc; do
     if [ ! $directory/node_modules/.package-lock.json -nt $directory/package-lock.json ]; then
       quiet "npm ci" npm --prefix $directory ci --ignore-scripts --prefer-offline --no-audit --no-fund

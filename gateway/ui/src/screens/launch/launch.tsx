@@ -130,7 +130,7 @@ export function LaunchScreen(): JSX.Element {
   const chosenProfiles = profiles.flatMap((name) => allProfiles.filter((one) => one.name === name));
   const body = { type, profiles, config, devices: devicesOf(form, chosenProfiles) };
   const rootPool = form.pool || (rootOf(chosenProfiles)?.[1].pool ?? "");
-  const previewBody = images && { ...body, source: source.localRequest }; // also checks the form on a single server
+  const previewBody = images && { ...body, source: source.localRequest }; // on a single server, only for its errors
   const preview = usePlacementPreview(project, form.target, previewBody);
   const [withErrors, generalError] = useFormError(progress.error || (preview.error ?? ""));
   useUnsaved(!progress.busy && (form.name !== "" || Object.keys(config).length > 0 || optionWords(options).length > 0));
