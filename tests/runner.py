@@ -32,7 +32,7 @@ OUTPUT_HEAD_LINES = 40
 OUTPUT_TAIL_LINES = 80
 SLOWEST_SHOWN = 10
 SKIPPED = 77  # exit status of a scenario
-TIME_FACTOR = {"asan": 4, "tsan": 8, "arm64": 8, "coverage": 2, "timers": 6}  # for the time limits in slow builds and worlds
+TIME_FACTOR = {"asan": 4, "tsan": 8, "arm64": 8, "coverage": 2, "timers": 6}  # of time limits, by build or world
 OWN_BUILDS = ("debian13", "asan", "tsan")
 WORLDS = ("single", "timers", "names", *OWN_BUILDS)
 

@@ -244,7 +244,7 @@ def check_acls(cluster, one, two, far):
     assert two.lease() == two.ipv4
     expect_answer(two, one.ipv4, "one.lxd")
     ping(two, "10.50.0.1")
-    entries = wait_until(lambda: lxc("network", "acl", "show-log", "site").stdout.splitlines(), SECONDS, "the ACL's log")
+    entries = wait_until(lambda: lxc("network", "acl", "show-log", "site").stdout.splitlines(), SECONDS, "the log")
     assert {(entry["src"], entry["dst_port"], entry["action"]) for entry in map(json.loads, entries)} \
         <= {(one.ipv4, "81", "allow"), (one.ipv6, "81", "allow")}, entries
 
