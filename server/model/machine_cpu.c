@@ -7,7 +7,7 @@
 #define SVM_FLAGS                                                                                                      \
     "svm,npt,lbrv,svm-lock,nrip-save,tsc-scale,vmcb-clean,flushbyasid,decodeassists,pause-filter,pfthreshold,avic,"    \
     "v-vmsave-vmload,vgif,vnmi,svme-addr-chk"
-/* KVM implements these on every CPU since Linux 5.3, and none ties a machine to its host. The emulator ignores them. */
+/* KVM implements these on every CPU since Linux 5.3, and none ties a machine to its host. The emulator has none. */
 #define HYPERV_FLAGS                                                                                                   \
     "hv-relaxed=on,hv-vapic=on,hv-spinlocks=0x1fff,hv-vpindex=on,hv-runtime=on,hv-time=on,hv-synic=on,hv-stimer=on,"   \
     "hv-stimer-direct=on,hv-tlbflush=on,hv-ipi=on"
@@ -123,7 +123,7 @@ const char *machine_cpu_option(const char *cpu, struct machine_cpu_extras extras
     } else {
         buf_printf(&option, "base,model-id=Virtual CPU%s", cpu + strcspn(cpu, ","));
     }
-    buf_puts(&option, extras.hyperv ? "," HYPERV_FLAGS : "");
+    buf_puts(&option, extras.hyperv && !str_prefix(cpu, "tcg") ? "," HYPERV_FLAGS : "");
     return finish(&option, arena);
 }
 

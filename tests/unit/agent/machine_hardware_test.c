@@ -84,6 +84,7 @@ static void test_cpu(void **state)
                         "host,invtsc=on,vmx=off,svm=off,avx512f=off,sse4.2=off");
     assert_non_null(
         strstr(machine_cpu_option("kvm,aes", (struct machine_cpu_extras){.hyperv = true}, &arena), ",hv-time=on,"));
+    assert_null(strstr(machine_cpu_option("tcg,aes", (struct machine_cpu_extras){.hyperv = true}, &arena), "hv-"));
     arena_clear(&arena);
 }
 
