@@ -3,6 +3,7 @@
 
 #include "server/agent/lxc/lxc_runtime.h"
 #include "server/agent/qemu/qemu_runtime.h"
+#include "server/agent/runtime/live_move.h"
 
 const struct runtime *const runtimes[] = {&runtime_lxc, &runtime_qemu, NULL};
 

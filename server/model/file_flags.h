@@ -35,4 +35,12 @@ static inline bool file_flags_set(int fd, unsigned wanted)
     return true;
 }
 
+/* For a directory on btrfs, whose new files inherit the flag. Returns false and sets errno after a failure. */
+static inline bool file_flags_disable_copy_on_write(int directory)
+{
+    unsigned flags = 0;
+    return ioctl(directory, FS_IOC_GETFLAGS, &flags) == 0 &&
+           ioctl(directory, FS_IOC_SETFLAGS, &(unsigned){flags | FS_NOCOW_FL}) == 0;
+}
+
 #endif

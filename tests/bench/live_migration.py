@@ -1,4 +1,5 @@
 """The part `live-moves` of tests/bench/run: the pause of a live move, the rate of its disks, and the cost of holes.
+The part `live-move-space` measures what a machine occupies afterwards.
 
 QEMU's own trace gives the times at which the source stops the guest and the target lets it run. The peer is a migration
 between two plain QEMUs with the same guest and default settings, over TCP. Like a live move, it mirrors the disk. It
@@ -7,6 +8,7 @@ import argparse
 import contextlib
 import json
 import os
+import random
 import re
 import shutil
 import socket
@@ -20,13 +22,17 @@ import harness
 import machines
 import prepare
 from background import wait_for_background
+from live_moves import sql
 from loads import FAILURES, begin_test, end_test
+from machine_space import MIB, resident_bytes
+from moving import create_pool, sent_bytes
 
 TRACE = ("-msg", "timestamp=on", "-trace", "vm_state_notify")
 # With a round size of memory, the emulator can corrupt the guest.
 BARE = ["-machine", "q35,graphics=off", "-m", "262152K", "-device", "virtio-scsi-pci"]
 PAUSE_RATIO_MAX = 1.5
 RATE_PERCENT_MIN = 70
+GROWTH_MAX = 1.2
 HOLES_GIB = 1024
 SECONDS = 600
 
@@ -35,7 +41,7 @@ Rows = dict[str, tuple[Optional[float], str, bool]]
 
 def add_options(parser: argparse.ArgumentParser) -> None:
     parser.add_argument("--live-megabytes", type=prepare.positive(int), default=1024,
-                        help="of data on the large disk of the part live-moves")
+                        help="of data on the large disk of the parts live-moves and live-move-space")
     parser.add_argument("--live-rounds", type=prepare.positive(int), default=5, help="of the part live-moves")
 
 
@@ -245,4 +251,68 @@ def part_live_moves(kind: str, options: argparse.Namespace) -> Rows:
         end_test()
 
 
-PARTS = {"live-moves": part_live_moves}
+# ---- disk space and memory ----
+
+def pool_bytes(member: harness.Member, pool: str) -> int:
+    """Includes everything in the pool, once btrfs has freed the deleted volumes."""
+    harness.wait_until(lambda: not sql(member, "SELECT id FROM volume_copies"), SECONDS, "the removal of volumes")
+    path = f"{member.dir}/storage-pools/{pool}"
+    subprocess.run(["btrfs", "filesystem", "sync", path], check=True)
+    subprocess.run(["btrfs", "-q", "subvolume", "sync", path], check=True, stdout=subprocess.DEVNULL)
+    subprocess.run(["btrfs", "filesystem", "sync", path], check=True)
+    return int(member.rest.get(f"/1.0/storage-pools/{pool}/resources?target={member.name}")["space"]["used"])
+
+
+def launch_with_history(member: harness.Member, megabytes: int) -> None:
+    """The data lies behind the guest's file system. Each of three snapshots is followed by 1 % of scattered changes."""
+    machines.init(member, "v1", "--target", member.name, "-s", "a", "-d", f"root,size={4 * megabytes + 256}MiB",
+                  config={"limits.memory": "2GiB"})
+    with open(f"{member.dir}/storage-pools/a/containers/v1/rootfs/root.img", "r+b", buffering=0) as disk:
+        for index in range(megabytes):
+            os.pwrite(disk.fileno(), os.urandom(MIB), (256 + index) * MIB)
+        for _ in range(3):
+            member.covey("snapshot", "v1")
+            for block in random.sample(range(megabytes * 256), megabytes * 256 // 100):
+                os.pwrite(disk.fileno(), os.urandom(4096), 256 * MIB + block * 4096)
+    member.covey("start", "v1")
+    machines.wait_for_agent(member, "v1")
+
+
+def measure_space(options: argparse.Namespace) -> Rows:
+    cluster = harness.Cluster(2)
+    one, two, rows = cluster[1], cluster[2], {}
+    machines.prepare(cluster)
+    for pool in ("a", "b"):
+        create_pool(cluster, pool, "btrfs", f"{4 * options.live_megabytes + 1024}MiB")
+    launch_with_history(one, options.live_megabytes)
+    space, memory = pool_bytes(one, "a"), resident_bytes(one, "v1")
+    rows["disk space before"] = (space / MIB, "MiB", False)
+    rows["resident memory before"] = (memory / MIB, "MiB", False)
+    for what, member, pool in (("to another member", two, "a"), ("to another pool", two, "b"),
+                               ("to a replica", one, "b")):
+        if what == "to a replica":
+            one.covey("config", "set", "v1", "replica.members=1", "replica.schedule=@yearly")
+            harness.wait_until(lambda: one.rest.get("/1.0/instances/v1/replicas"), SECONDS, "the replica")
+        sent = sent_bytes(cluster)
+        one.covey("move", "v1", "--target", member.name, "--storage", pool, seconds=SECONDS)
+        rows[f"{what}: sent"] = (100 * (sent_bytes(cluster) - sent) / space, "% of the disk space", False)
+        for name, ratio in (("disk space", pool_bytes(member, pool) / space),
+                            ("resident memory", resident_bytes(member, "v1") / memory)):
+            rows[f"{what}: {name}"] = (ratio, "times that", False)
+            if ratio > GROWTH_MAX:
+                FAILURES.append(f"after a live move {what}, the {name} is {ratio:.2f} times what it was")
+    return rows
+
+
+def part_live_move_space(kind: str, options: argparse.Namespace) -> Rows:
+    """the disk space and the resident memory of a machine before and after live moves"""
+    if kind != "covey":
+        return {}
+    begin_test(kind, "live-move-space")
+    try:
+        return measure_space(options)
+    finally:
+        end_test()
+
+
+PARTS = {"live-moves": part_live_moves, "live-move-space": part_live_move_space}

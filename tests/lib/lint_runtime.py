@@ -7,8 +7,7 @@ from pathlib import Path
 ROOT = Path(__file__).resolve().parent.parent.parent
 HELPER = ("server/helpers/instance/", "server/helpers/common/own_groups.")  # own_groups.c is linked into both
 RUNTIME = ("server/agent/lxc/", *HELPER)
-MACHINES = ("server/agent/qemu/", "server/helpers/machine/", "server/agent/transfer/machine_move",
-            *(ROOT / "tests/lint.old").read_text().split())
+MACHINES = ("server/agent/qemu/", "server/helpers/machine/", *(ROOT / "tests/lint.old").read_text().split())
 COMMANDS = "start|stop|halt|freeze|unfreeze|list|settle|limit|check-lines|state|guest-socket|disk|proxy|version"
 
 # The pattern, what it finds, and the paths that may contain it.

@@ -60,6 +60,17 @@ def sql(member, query):
     return member.rest.post("/internal/sql", {"database": "global", "query": query})["Results"][0]["rows"]
 
 
+def scribble(machine, disk):
+    """Keeps overwriting and discarding parts of the disk's first 16 MiB, with sizes from 512 bytes to 1.5 MiB."""
+    machines.shell(machine.asked(), machine.name, f"""setsid sh -c 'while [ ! -e /run/enough ]; do
+        dd if=/bin/busybox of={disk} bs=$((RANDOM % 3000 + 1))b count=1 seek=$((RANDOM % 9)) oflag=direct
+        dd if=/dev/urandom of={disk} bs=512 count=9 seek=$((RANDOM % 32000)) oflag=direct
+        blkdiscard -o $((RANDOM % 250))K -l 64K {disk}; echo >>/run/rounds
+        done' </dev/null >/dev/null 2>&1 &""")
+    wait_until(lambda: int(machines.shell(machine.asked(), machine.name, "cat /run/rounds | wc -l")) > 2, SECONDS,
+               "writes to the disk")
+
+
 class Traveller:
     """A machine in which guest_checker verifies the memory, the root disk and the disks of the given devices."""
 

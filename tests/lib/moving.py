@@ -25,11 +25,11 @@ def create_pool(cluster: Cluster, name: str, driver: str, size: str = "1GiB") ->
 
 
 def sent_bytes(cluster: Cluster) -> int:
-    """All streams, changes and manifests that members have exchanged. Whole archives are not logged."""
+    """All streams, changes, manifests and disks that members have exchanged. Whole archives are not logged."""
     total = 0
     for member in cluster:
         with open(member.logfile, encoding="utf-8") as log:
-            total += sum(map(int, re.findall(r" (?:stream|changes)\.sent bytes=(\d+)", log.read())))
+            total += sum(map(int, re.findall(r" (?:stream|changes|disk)\.sent bytes=(\d+)", log.read())))
     return total
 
 

@@ -25,8 +25,3 @@ const struct runtime_saving qemu__saving = {
     .find = state_file__find,
     .load = state_file__load,
 };
-
-const struct runtime_live_move qemu__live_move = {
-    .find_obstacle = machine_obstacle,
-    .describe = machine_state__describe,
-};

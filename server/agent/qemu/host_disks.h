@@ -4,13 +4,7 @@
 #define COVEY_SERVER_AGENT_QEMU_HOST_DISKS_H
 
 #include "hardware_parts.h"
-
-enum { HOST_DISK_PIECE_BYTES = 16 << 20 };
-
-struct host_disk_piece {
-    int64_t disk_size;
-    char sha256[65];
-};
+#include "server/agent/runtime/live_move.h"
 
 /* Returns their parts. The caller releases the array. */
 json_t *host_disks__list(const struct part_owner *machine);

@@ -2,9 +2,11 @@
 #include "machine_state.h"
 
 #include "generated_cds.h"
+#include "guest_memory.h"
 #include "layout.h"
 #include "server/agent/system/host_context.h"
 #include "server/agent/system/step.h"
+#include "state_filter.h"
 #include "state_stream.h"
 #include <sys/stat.h>
 #include <unistd.h>
@@ -13,6 +15,7 @@
 
 enum {
     LOOK_MS = 200,
+    FREE_MS = 20,              /* QEMU allocates a few dozen MiB meanwhile */
     STALL_MS_MAX = 120 * 1000, /* without any progress; storage may be slow to accept a large state */
     CANCEL_MS_MAX = 30 * 1000,
     THROTTLE_STEP_PERCENT = 20,
@@ -84,37 +87,16 @@ int state_stream__send(const struct part_owner *machine, int fd, bool halts, str
     return begin_stream(machine, "migrate", fd, err);
 }
 
-/* Takes `path`. */
-static int allocate(const struct part_owner *machine, json_t *path, int64_t bytes, struct error *err)
-{
-    enum { BYTES_PER_MS_MIN = 50 << 10 };
-    json_t *request = json_pack("{s:s, s:s, s:{s:o, s:s, s:b}}", "command", "qmp", "execute", "qom-set", "arguments",
-                                "path", path, "property", "prealloc", "value", true);
-    if (qemu__call(machine->host, machine->key, request, -1, QEMU_CALL_MS_MAX + bytes / BYTES_PER_MS_MIN, NULL, err) !=
-        STATUS_OK) {
-        return error_prefix(err, "Failed to allocate the machine's memory");
-    }
-    return STATUS_OK;
-}
-
-int state_stream__prepare(const struct part_owner *machine, const json_t *layout, struct error *err)
-{
-    const json_t *modules = json_object_get(layout, "modules");
-    int status = allocate(machine, json_string("/objects/mem0"), hardware__number(layout, "memory"), err);
-    for (size_t i = 0; i < json_array_size(modules) && status == STATUS_OK; i++) {
-        const json_t *module = json_array_get(modules, i);
-        status = allocate(machine, json_sprintf("/objects/module%d", (int)hardware__number(module, "slot")),
-                          hardware__number(module, "size"), err);
-    }
-    return status;
-}
-
 int state_stream__receive(const struct part_owner *machine, int fd, struct error *err)
 {
-    if (set_capabilities(machine, false, err) != STATUS_OK) {
+    int filtered = -1;
+    if (set_capabilities(machine, false, err) != STATUS_OK ||
+        state_filter__start(machine->host, fd, &filtered, err) != STATUS_OK) {
         return (int)err->code;
     }
-    return begin_stream(machine, "migrate-incoming", fd, err);
+    const int status = begin_stream(machine, "migrate-incoming", filtered, err);
+    close(filtered);
+    return status;
 }
 
 int state_stream__allow_pause(const struct part_owner *machine, int64_t pause_ms, struct error *err)
@@ -166,12 +148,16 @@ int state_stream__look(const struct part_owner *machine, struct state_progress *
     return status;
 }
 
-/* QEMU reports no progress while it loads, but the position in a file shows it. `fd` may be -1. */
-static int await_stream(const struct part_owner *machine, int fd, struct error *err)
+/* QEMU reports no progress while it loads, but the position in a file shows it. A save has the `fd` -1, and frees
+ * `memory` while QEMU reads it. */
+static int await_stream(const struct part_owner *machine, int fd, struct guest_memory *memory, struct error *err)
 {
     int64_t seen = 0, mark = -1, until = 0;
-    for (;; state_stream__wait(machine, &seen, LOOK_MS)) {
+    for (;; state_stream__wait(machine, &seen, memory != NULL ? FREE_MS : LOOK_MS)) {
         struct state_progress progress;
+        if (memory != NULL) {
+            guest_memory__free_zeros(memory, time_mono_ms() + LOOK_MS);
+        }
         if (state_stream__look(machine, &progress, err) != STATUS_OK) {
             return (int)err->code;
         }
@@ -251,11 +237,15 @@ int machine_state__save(const struct host *host, const char *key, int fd, struct
         state_stream__send(&machine, fd, false, err) != STATUS_OK) {
         return (int)err->code;
     }
-    if (await_stream(&machine, -1, err) != STATUS_OK) {
+    struct guest_memory *memory = guest_memory__open(&machine);
+    const int status = await_stream(&machine, -1, memory, err);
+    if (status != STATUS_OK) {
         state_stream__cancel(&machine, ERROR_IGNORED); /* resuming the machine reports a QEMU that is stuck */
-        return (int)err->code;
     }
-    return STATUS_OK;
+    guest_memory__free_zeros(memory, INT64_MAX); /* ends the round that has begun */
+    guest_memory__free_zeros(memory, INT64_MAX);
+    guest_memory__close(memory);
+    return status;
 }
 
 int machine_state__load(const struct runtime_start *start, int fd, struct error *err)
@@ -264,7 +254,7 @@ int machine_state__load(const struct runtime_start *start, int fd, struct error 
     if (state_stream__receive(&machine, fd, err) != STATUS_OK) {
         return (int)err->code;
     }
-    return await_stream(&machine, fd, err);
+    return await_stream(&machine, fd, NULL, err);
 }
 
 /* The guest sees its ports again on another host or after a long time, so switches must learn where it is. */

@@ -14,14 +14,7 @@
 
 #define COPY_PREFIX "copy-"
 
-enum {
-    LOOK_MS = 100,
-    END_MS_MAX = 30 * 1000,
-    /* A local mirror skips holes in steps of its buffer's size, and uses only as much of it as the disk has data. */
-    BUFFER_BYTES = 128 << 20,
-    /* The unit of the dirty bitmap. A large one makes the walk over holes fast. */
-    GRANULE_BYTES = 1 << 20,
-};
+enum { LOOK_MS = 100, END_MS_MAX = 30 * 1000 };
 
 static int query(const struct part_owner *machine, const char *command, json_t *arguments, json_t **result,
                  struct error *err)
@@ -119,18 +112,17 @@ static void name_copy(char out[DRIVES_NODE_BYTES])
     snprintf(out, DRIVES_NODE_BYTES, COPY_PREFIX "%s", hex);
 }
 
-/* Takes `options`. */
-static int start_job(const struct part_owner *machine, const json_t *disk, const char *copy, json_t *options,
-                     struct error *err)
+/* The job copies nothing but further writes. */
+static int start_job(const struct part_owner *machine, const json_t *disk, const char *copy, struct error *err)
 {
     struct drive_node node;
     if (drives__find_node(machine, part_text(disk, "name"), &node, err) != STATUS_OK) {
-        json_decref(options);
         return (int)err->code;
     }
-    json_object_update_new(options, json_pack("{s:s, s:s, s:s, s:s, s:b}", "job-id", copy, "device", node.name,
-                                              "target", copy, "copy-mode", "write-blocking", "auto-dismiss", false));
-    return hardware__run(machine, "blockdev-mirror", options, err);
+    return hardware__run(machine, "blockdev-mirror",
+                         json_pack("{s:s, s:s, s:s, s:s, s:s, s:b}", "job-id", copy, "device", node.name, "target",
+                                   copy, "sync", "none", "copy-mode", "write-blocking", "auto-dismiss", false),
+                         err);
 }
 
 int mirrors__start_remote(const struct part_owner *machine, const json_t *disk, int socket, struct error *err)
@@ -145,7 +137,7 @@ int mirrors__start_remote(const struct part_owner *machine, const json_t *disk, 
                       err) != STATUS_OK) {
         return (int)err->code;
     }
-    return start_job(machine, disk, copy, json_pack("{s:s}", "sync", "none"), err);
+    return start_job(machine, disk, copy, err);
 }
 
 static int add_variables(const struct part_owner *machine, const json_t *disk, const char *node, struct error *err)
@@ -178,16 +170,37 @@ static int add_drive(const struct part_owner *machine, const json_t *disk, const
     return status;
 }
 
-int mirrors__start_local(const struct part_owner *machine, const json_t *disk, struct error *err)
+static int await_sync(const struct part_owner *machine, size_t count, struct error *err)
 {
-    char copy[DRIVES_NODE_BYTES];
-    name_copy(copy);
-    if ((is_variables(disk) ? add_variables : add_drive)(machine, disk, copy, err) != STATUS_OK) {
-        return (int)err->code;
+    const int64_t until = time_mono_ms() + (int64_t)END_MS_MAX * host_patience;
+    for (int64_t seen = 0; time_mono_ms() < until; state_stream__wait(machine, &seen, LOOK_MS)) {
+        struct mirror_progress progress;
+        if (mirrors__look(machine, &progress, err) != STATUS_OK) {
+            return (int)err->code;
+        }
+        if (progress.count != count || progress.ended > 0) {
+            return error_set(err, STATUS_ABORTED, "The copy of a disk has ended early");
+        }
+        if (progress.in_sync == count) {
+            return STATUS_OK;
+        }
     }
-    return start_job(
-        machine, disk, copy,
-        json_pack("{s:s, s:i, s:i}", "sync", "full", "buf-size", BUFFER_BYTES, "granularity", GRANULE_BYTES), err);
+    return error_set(err, STATUS_DEADLINE_EXCEEDED, "QEMU did not accept the copy of a disk within %d s",
+                     END_MS_MAX / 1000);
+}
+
+int mirrors__start_local(const struct part_owner *machine, const json_t *disks, struct error *err)
+{
+    for (size_t i = 0; i < json_array_size(disks); i++) {
+        const json_t *disk = json_array_get(disks, i);
+        char copy[DRIVES_NODE_BYTES];
+        name_copy(copy);
+        if ((is_variables(disk) ? add_variables : add_drive)(machine, disk, copy, err) != STATUS_OK ||
+            start_job(machine, disk, copy, err) != STATUS_OK) {
+            return (int)err->code;
+        }
+    }
+    return await_sync(machine, json_array_size(disks), err);
 }
 
 static bool has_ended(const json_t *job)
@@ -203,8 +216,6 @@ static int sum_jobs(const json_t *jobs, struct mirror_progress *out, struct erro
         if (json_object_get(job, "error") != NULL) {
             return error_set(err, STATUS_ABORTED, "Failed to copy a disk: %s", part_text(job, "error"));
         }
-        out->done += hardware__number(job, "offset");
-        out->total += hardware__number(job, "len");
         out->in_sync += hardware__flag(job, "ready");
         out->ended += has_ended(job);
     }

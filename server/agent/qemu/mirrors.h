@@ -4,6 +4,7 @@
 #define COVEY_SERVER_AGENT_QEMU_MIRRORS_H
 
 #include "hardware_parts.h"
+#include "server/agent/runtime/live_move.h"
 
 /* Returns the disks that a move mirrors: the writable ones that are volumes, and the firmware's variables. Each has a
  * "name" that is the same on every member, and the "directory" of its volume; those in the root volume have "root". The
@@ -20,13 +21,10 @@ int mirrors__measure_disk(const struct part_owner *machine, const json_t *disk, 
 
 /* Passes the further writes to a disk to the NBD server at the other end of a borrowed socket. */
 int mirrors__start_remote(const struct part_owner *machine, const json_t *disk, int socket, struct error *err);
-/* Mirrors a whole disk to the same file in the volume at its "directory". */
-int mirrors__start_local(const struct part_owner *machine, const json_t *disk, struct error *err);
+/* For a paused machine whose disks have equal copies in the volumes at their "directory": starts mirrors to those, and
+ * waits until QEMU can change to them. Nothing is copied. */
+int mirrors__start_local(const struct part_owner *machine, const json_t *disks, struct error *err);
 
-struct mirror_progress {
-    int64_t done, total; /* bytes */
-    size_t count, in_sync, ended;
-};
 /* Fails if a mirror has failed. */
 int mirrors__look(const struct part_owner *machine, struct mirror_progress *out, struct error *err);
 /* For a paused machine: ends the mirrors, and fails unless the copies are complete. With `pivot`, the machine uses the

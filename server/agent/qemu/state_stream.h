@@ -3,12 +3,7 @@
 #define COVEY_SERVER_AGENT_QEMU_STATE_STREAM_H
 
 #include "hardware_parts.h"
-
-struct state_progress {
-    enum { STATE_IDLE, STATE_FLOWING, STATE_HALTED, STATE_COMPLETE } step; /* halted: paused before the last part */
-    int64_t sent, left, total;                                             /* bytes */
-    int64_t passes, throttle_percent;
-};
+#include "server/agent/runtime/live_move.h"
 
 /* Begins to write the state to the borrowed descriptor. With `halts`, the guest runs meanwhile if that is safe, and
  * QEMU waits for state_stream__finish() before the last part. */
@@ -20,10 +15,7 @@ int state_stream__allow_pause(const struct part_owner *machine, int64_t pause_ms
 int state_stream__finish(const struct part_owner *machine, struct error *err);
 /* Returns when no stream is being written. */
 int state_stream__cancel(const struct part_owner *machine, struct error *err);
-/* For a machine that waits with this layout: allocates its memory. The load would do that page by page, and fall behind
- * the source, which the guest would then wait for in its pause. */
-int state_stream__prepare(const struct part_owner *machine, const json_t *layout, struct error *err);
-/* Begins to load the state from the borrowed descriptor. QEMU exits if that fails. */
+/* Begins to load the state from the borrowed descriptor, through state_filter.h. QEMU exits if that fails. */
 int state_stream__receive(const struct part_owner *machine, int fd, struct error *err);
 
 /* Waits until a stream or a mirror changes its status, but at most `ms`. *seen starts at 0, and counts the changes that

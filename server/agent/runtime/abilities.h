@@ -6,12 +6,8 @@
 
 #include "runtime.h"
 
-struct host_disk_piece;
 struct machine_model;
 struct machine_support;
-struct mirror_progress;
-struct part_owner;
-struct state_progress;
 
 /* ---- the guest has its own kernel, and gets its devices as virtual hardware ---- */
 
@@ -57,12 +53,6 @@ struct runtime_saving {
 /* Deletes any saved state in a volume, whichever runtime has written it. */
 int runtime_discard_state(const struct host *host, const char *volume, struct error *err);
 
-/* ---- a running guest can move to another host or pool; server/agent/transfer/machine_move.h has the steps ---- */
-
-struct runtime_live_move {
-    const char *(*find_obstacle)(const InstanceSpec *spec, enum mobility use, struct arena *arena);
-    /* Returns the layout, which the caller releases. FAILED_PRECONDITION if a device prevents the move. */
-    int (*describe)(const struct host *host, const char *key, json_t **layout, struct error *err);
-};
+/* live_move.h has the third ability. */
 
 #endif

@@ -2,13 +2,12 @@
 #include "machine_volume.h"
 
 #include "disk.h"
+#include "server/model/file_flags.h"
 #include "server/model/instance_type.h"
 #include <errno.h>
 #include <fcntl.h>
-#include <linux/fs.h>
 #include <linux/magic.h>
 #include <stdlib.h>
-#include <sys/ioctl.h>
 #include <sys/stat.h>
 #include <sys/vfs.h>
 #include <unistd.h>
@@ -102,22 +101,22 @@ int64_t machine_volume__capacity(const struct pool *pool, int64_t disk_bytes)
 static void disable_copy_on_write(int directory)
 {
     struct statfs fs;
-    int flags = 0;
     if (directory < 0) {
         return;
     }
     if (fstatfs(directory, &fs) == 0 && fs.f_type == BTRFS_SUPER_MAGIC &&
-        ioctl(directory, FS_IOC_GETFLAGS, &flags) == 0 &&
-        ioctl(directory, FS_IOC_SETFLAGS, &(int){flags | FS_NOCOW_FL}) < 0) {
+        !file_flags_disable_copy_on_write(directory)) {
         log_debug("volume.nocow", "errno=%d", errno);
     }
     close(directory);
 }
 
-void machine_volume__prepare(const char *volume)
+/* Pools of several drivers can lie on btrfs. */
+int machine_volume__prepare(const struct pool *pool, const char *volume, struct error *err)
 {
     disable_copy_on_write(open(volume, OPEN_DIRECTORY));
     disable_copy_on_write(open_rootfs(volume)); /* exists only if it is a file system of its own */
+    return pool->driver->volume_prepare_disk != NULL ? pool->driver->volume_prepare_disk(pool, volume, err) : STATUS_OK;
 }
 
 /* The file system never shrinks, so it may be larger than the disk needs. */

@@ -23,8 +23,8 @@ int machine_volume__open_directory(const char *volume, const char *name, int *fd
 int64_t machine_volume__round(int64_t size);
 /* Returns the size of the file system around a disk, or 0 if the pool's volumes have no fixed size. */
 int64_t machine_volume__capacity(const struct pool *pool, int64_t disk_bytes);
-/* Sets up an empty, unfinished volume for a disk. */
-void machine_volume__prepare(const char *volume);
+/* Sets up an empty, unfinished volume for a disk, also that of a block volume. This cannot be done afterwards. */
+int machine_volume__prepare(const struct pool *pool, const char *volume, struct error *err);
 /* Gives the disk of an unfinished volume its first size: `size` or, if that is 0, at least the default. */
 int machine_volume__size_new(const struct pool *pool, const char *volume, int64_t size, struct error *err);
 /* Grows the disk to `size`, and its file system with it. Refuses to shrink it. With 0, the disk keeps its size. */

@@ -37,7 +37,8 @@ struct volume_plan volume__plan(const struct opened_volume *volume)
     return (struct volume_plan){.pool = &volume->pool,
                                 .path = volume->path,
                                 .size = volume_quota(&volume->pool, volume->spec),
-                                .machine = volume->spec->machine};
+                                .machine = volume->spec->machine,
+                                .block = volume->spec->block && !volume->spec->iso};
 }
 
 static int open_pool(struct host *host, const VolumeSpec *spec, struct opened_volume *out, struct error *err)

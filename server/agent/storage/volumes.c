@@ -129,11 +129,9 @@ static int create_for_machine(const struct volume_plan *plan, const char *folder
     const struct volume_content *content = plan->content;
     int64_t capacity = 0;
     if (measure_capacity(plan, &capacity, err) != STATUS_OK ||
-        plan->pool->driver->volume_make(plan->pool, folder, capacity, err) != STATUS_OK) {
-        return (int)err->code;
-    }
-    machine_volume__prepare(folder);
-    if (content->fill(content->ud, folder, err) != STATUS_OK) {
+        plan->pool->driver->volume_make(plan->pool, folder, capacity, err) != STATUS_OK ||
+        machine_volume__prepare(plan->pool, folder, err) != STATUS_OK ||
+        content->fill(content->ud, folder, err) != STATUS_OK) {
         return (int)err->code;
     }
     return limit_new(plan, folder, err);
@@ -144,7 +142,8 @@ static int create_and_fill(const struct volume_plan *plan, const char *folder, s
     if (plan->machine) {
         return create_for_machine(plan, folder, err);
     }
-    if (plan->pool->driver->volume_make(plan->pool, folder, plan->size, err) != STATUS_OK) {
+    if (plan->pool->driver->volume_make(plan->pool, folder, plan->size, err) != STATUS_OK ||
+        (plan->block && machine_volume__prepare(plan->pool, folder, err) != STATUS_OK)) {
         return (int)err->code;
     }
     /* Setting the limit first makes a size that is too small fail during the fill. */

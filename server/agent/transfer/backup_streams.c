@@ -540,7 +540,7 @@ static int lock_inner(const struct pool *pool, const struct unpacking *in, const
 }
 
 static int receive_streams(const struct pool *pool, const struct unpacking *in, const char *file, const json_t *index,
-                           const json_t *streams, const char *folder, struct error *err)
+                           const json_t *streams, const char *folder, bool disks, struct error *err)
 {
     json_t *names = json_array(), *made = NULL, *one;
     size_t i;
@@ -548,7 +548,8 @@ static int receive_streams(const struct pool *pool, const struct unpacking *in, 
     {
         json_array_append(names, json_object_get(one, "name"));
     }
-    json_t *args = json_pack("{s:s, s:s, s:o, s:b}", "file", file, "volume", folder, "streams", names, "devices", 0);
+    json_t *args = json_pack("{s:s, s:s, s:o, s:b, s:b}", "file", file, "volume", folder, "streams", names, "devices",
+                             0, "disks", (int)disks);
     int status = args ? host__helper(pool->host, "receive", args, HELPER_TRANSFER_MS_MAX, &made, err)
                       : error_set(err, STATUS_INVALID_ARGUMENT, "Path is not UTF-8: %s", folder);
     const json_t *received = json_object_get(made, "made");
@@ -565,13 +566,14 @@ static int receive_streams(const struct pool *pool, const struct unpacking *in, 
 }
 
 static int receive_all(const struct pool *pool, const struct unpacking *in, const char *file, const json_t *index,
-                       const char *folder, struct error *err)
+                       const char *folder, bool disks, struct error *err)
 {
     json_t *streams = json_array();
+    drop_volume(pool->host, folder);
     char *whole = xasprintf("%s/" WHOLE, folder);
     const bool received = list_streams(in, index, streams, err) == STATUS_OK &&
                           pool->driver->volume_make(pool, folder, 0, err) == STATUS_OK &&
-                          receive_streams(pool, in, file, index, streams, folder, err) == STATUS_OK;
+                          receive_streams(pool, in, file, index, streams, folder, disks, err) == STATUS_OK;
     const int status = received ? file_write_atomic(whole, "", 0, 0600, err) : (int)err->code;
     json_decref(streams);
     free(whole);
@@ -591,8 +593,11 @@ int backup_streams__open(const struct pool *pool, const struct unpacking *in, co
         status = error_set(err, STATUS_FAILED_PRECONDITION, "Storage driver \"%s\" does not support optimized backups",
                            pool->driver->name);
     else if (access(whole, F_OK) < 0) {
-        drop_volume(pool->host, folder);
-        status = receive_all(pool, in, file, index, folder, err);
+        /* A stream of compressed files cannot be received without copy-on-write. */
+        const bool has_disk = in->machine || (in->disk && !in->volume->iso);
+        if (!has_disk || receive_all(pool, in, file, index, folder, true, ERROR_IGNORED) != STATUS_OK) {
+            status = receive_all(pool, in, file, index, folder, false, err);
+        }
     }
     pthread_mutex_unlock(&lock);
     if (!status) {

@@ -151,10 +151,11 @@ int changes__fetch(void *ud, struct rpc_call *stream, struct error *err)
     return status;
 }
 
-int changes__describe(struct host *host, const char *folder, enum copy_scope scope, const char *to, struct error *err)
+int changes__describe(struct host *host, const char *folder, enum copy_scope scope, bool without_disk, const char *to,
+                      struct error *err)
 {
-    json_t *arguments = json_pack("{s:s, s:I, s:i, s:b}", "volume", folder, "size", (json_int_t)host->map.size, "scope",
-                                  (int)scope, "only_manifest", true);
+    json_t *arguments = json_pack("{s:s, s:I, s:i, s:b, s:b}", "volume", folder, "size", (json_int_t)host->map.size,
+                                  "scope", (int)scope, "only_manifest", true, "without_disk", (int)without_disk);
     return run_helper(host, "send-changes", arguments, json_string(to), NULL, err);
 }
 
@@ -167,7 +168,7 @@ int changes__mirror(struct host *host, const char *folder, const char *content, 
         return (int)err->code;
     }
     json_t *path = descriptor_path(target.manifest);
-    int status = changes__describe(host, content, scope, json_string_value(path), err);
+    int status = changes__describe(host, content, scope, false, json_string_value(path), err);
     if (status == STATUS_OK) {
         status = changes__fetch(&target, stream, err);
     }

@@ -37,8 +37,9 @@ int changes__send(void *ud, const char *path, struct error *err);
 
 /* ---- on the target ---- */
 
-/* Reads all files of a volume, and writes their manifest to the file `to`. */
-int changes__describe(struct host *host, const char *folder, enum copy_scope scope, const char *to, struct error *err);
+/* Reads all files of a volume, and writes their manifest to the file `to`. `without_disk` lists a disk as a hole. */
+int changes__describe(struct host *host, const char *folder, enum copy_scope scope, bool without_disk, const char *to,
+                      struct error *err);
 /* Runs the exchange to the end of the call. `ud` is a struct change_target, as transfer__call() passes it. */
 int changes__fetch(void *ud, struct rpc_call *stream, struct error *err);
 /* Both steps: makes `folder` equal to the source. It has the files of `content`, which is the folder itself or the base

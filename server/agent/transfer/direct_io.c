@@ -9,6 +9,20 @@
 
 enum { DIRECT_BYTES_MIN = 256 << 10 }; /* the cache gathers shorter requests, and issues many of them at once */
 
+/* Data that was discarded between the two calls yields one block, so that the caller advances. */
+bool direct_io__find_data(int file, int64_t from, int64_t size, struct byte_range *out)
+{
+    const off_t data = lseek(file, from, SEEK_DATA);
+    const off_t hole = data >= 0 ? lseek(file, data, SEEK_HOLE) : -1;
+    *out = (struct byte_range){size, size};
+    if (hole < 0 || data >= size) {
+        return hole >= 0 || errno == ENXIO;
+    }
+    const int64_t last = hole > data ? hole - 1 : data, end = last - last % DIRECT_IO_ALIGNMENT + DIRECT_IO_ALIGNMENT;
+    *out = (struct byte_range){data - data % DIRECT_IO_ALIGNMENT, end < size ? end : size};
+    return true;
+}
+
 uint8_t *direct_io__allocate(size_t bytes)
 {
     void *buffer = mmap(NULL, bytes, PROT_READ | PROT_WRITE, MAP_PRIVATE | MAP_ANONYMOUS, -1, 0);

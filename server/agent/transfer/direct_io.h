@@ -9,6 +9,13 @@
 
 enum { DIRECT_IO_ALIGNMENT = 4096 }; /* the data's address and its offset must agree modulo this */
 
+struct byte_range {
+    int64_t start, end;
+};
+/* Finds the first data at or after the aligned offset `from`. The range is widened to aligned ends, up to `size`. Both
+ * ends are `size` if only holes follow. Returns false and sets errno after a failure. */
+bool direct_io__find_data(int file, int64_t from, int64_t size, struct byte_range *out);
+
 /* The memory is aligned, and costs nothing until it is used. */
 uint8_t *direct_io__allocate(size_t bytes);
 void direct_io__free(uint8_t *buffer, size_t bytes);

@@ -2,7 +2,7 @@
  * A guest may have taken over QEMU, so each request is checked against the disk's size. */
 #include "disk_relay.h"
 
-#include "direct_io.h"
+#include "disk_digests.h"
 #include "disk_writer.h"
 #include "proto/rpc/bytes.h"
 #include "server/agent/system/threads.h"
@@ -30,7 +30,9 @@ enum {
 
 struct disk_relay {
     struct rpc_call *call;
+    struct disk_digests *digests; /* NULL if the target's disk begins as a hole */
     int file, socket;
+    int64_t sent_bytes;
     int64_t size, guest_size;   /* of the file, and of the part that QEMU knows */
     int64_t position, data_end; /* of the copy, and of the extent that it is in */
     int64_t next_offset;        /* where the target writes the next data */
@@ -53,6 +55,7 @@ static int seek_target(struct disk_relay *relay, int64_t offset, int64_t length,
     const bool follows = offset == relay->next_offset;
     frame.offset = offset;
     relay->next_offset = offset + length;
+    relay->sent_bytes += length;
     return follows ? STATUS_OK : rpc_send(relay->call, &frame.base, err);
 }
 
@@ -74,55 +77,121 @@ static int send_write(struct disk_relay *relay, int64_t offset, int64_t length, 
     return STATUS_OK;
 }
 
-static void count(struct disk_relay *relay, int64_t sent)
+static int send_hole(struct disk_relay *relay, int64_t offset, int64_t length, struct error *err)
+{
+    Frame frame = COVEY__INTERNAL__V1__DISK_FRAME__INIT;
+    frame.offset = relay->next_offset = offset;
+    frame.zeros = length;
+    return rpc_send(relay->call, &frame.base, err);
+}
+
+static int64_t smaller(int64_t a, int64_t b)
+{
+    return a < b ? a : b;
+}
+
+static void advance(struct disk_relay *relay, int64_t position, bool had_data)
 {
     pthread_mutex_lock(&relay->lock.mutex);
-    relay->progress.sent += sent;
-    relay->progress.copied = relay->position >= relay->size;
+    relay->progress.done += had_data ? position - relay->position : 0;
+    relay->progress.position = relay->position = position;
+    relay->progress.copied = position >= relay->size;
     pthread_mutex_unlock(&relay->lock.mutex);
 }
 
-/* A hole that the guest fills later arrives as a write. */
-static int find_data(struct disk_relay *relay, struct error *err)
+/* Passes a hole, up to the end of the target's range `theirs`. The guest may fill the hole at any time, so it is looked
+ * up anew after each write that was forwarded. */
+static int copy_hole(struct disk_relay *relay, struct byte_range theirs, struct error *err)
 {
-    const off_t data = lseek(relay->file, relay->position, SEEK_DATA);
-    const off_t hole = data >= 0 ? lseek(relay->file, data, SEEK_HOLE) : -1;
-    if (hole < 0 && errno != ENXIO) {
+    struct byte_range data;
+    if (!direct_io__find_data(relay->file, relay->position, relay->size, &data)) {
         return error_errno(err, errno, "Failed to find the data of a disk");
     }
-    relay->position = hole >= 0 && data < relay->size ? data : relay->size;
-    relay->data_end = hole >= 0 && hole < relay->size ? hole : relay->size;
+    const int64_t start = theirs.start > relay->position ? theirs.start : relay->position;
+    const int64_t end = smaller(data.start, theirs.end);
+    if (start < end && send_hole(relay, start, end - start, err) != STATUS_OK) {
+        return (int)err->code;
+    }
+    relay->data_end = end == data.start ? data.end : end;
+    advance(relay, end, false);
     return STATUS_OK;
 }
 
-static int read_ahead(struct disk_relay *relay, struct error *err)
+enum block_change { BLOCK_SAME, BLOCK_HOLE, BLOCK_DATA };
+
+static uint8_t *data_at(const struct disk_relay *relay, int64_t offset)
 {
-    if (relay->position >= relay->data_end && find_data(relay, err) != STATUS_OK) {
-        return (int)err->code;
-    }
-    const int64_t left = relay->data_end - relay->position, length = left < READ_BYTES ? left : READ_BYTES;
-    relay->ahead_start = relay->position;
-    relay->ahead_end = relay->position + length;
-    return direct_io__read(relay->file, relay->ahead, (size_t)length, relay->position)
-               ? STATUS_OK
-               : error_errno(err, errno, "Failed to read a disk");
+    return relay->ahead + (offset - relay->ahead_start);
 }
 
+static enum block_change compare_block(const struct disk_relay *relay, int64_t offset, struct byte_range theirs)
+{
+    const uint8_t *block = data_at(relay, offset);
+    const size_t length = (size_t)smaller(DISK_BLOCK_BYTES, relay->size - offset);
+    const bool has_data = offset >= theirs.start;
+    if (has_data && disk_digests__match(relay->digests, offset, block, length)) {
+        return BLOCK_SAME;
+    }
+    if (block[0] != 0 || memcmp(block, block + 1, length - 1) != 0) {
+        return BLOCK_DATA;
+    }
+    return has_data ? BLOCK_HOLE : BLOCK_SAME;
+}
+
+static int send_change(struct disk_relay *relay, enum block_change change, struct byte_range range, struct error *err)
+{
+    const int64_t length = range.end - range.start;
+    if (change != BLOCK_DATA) {
+        return change == BLOCK_HOLE ? send_hole(relay, range.start, length, err) : STATUS_OK;
+    }
+    Frame frame = COVEY__INTERNAL__V1__DISK_FRAME__INIT;
+    frame.data = (ProtobufCBinaryData){(size_t)length, data_at(relay, range.start)};
+    if (seek_target(relay, range.start, length, err) != STATUS_OK) {
+        return (int)err->code;
+    }
+    return rpc_send(relay->call, &frame.base, err);
+}
+
+/* Sends each run of blocks with the same change as one message. */
+static int copy_data(struct disk_relay *relay, struct byte_range theirs, struct error *err)
+{
+    if (relay->position >= relay->ahead_end) {
+        const int64_t length = smaller(relay->data_end - relay->position, READ_BYTES);
+        relay->ahead_start = relay->position;
+        relay->ahead_end = relay->position + length;
+        if (!direct_io__read(relay->file, relay->ahead, (size_t)length, relay->position)) {
+            return error_errno(err, errno, "Failed to read a disk");
+        }
+    }
+    const int64_t end = smaller(smaller(relay->ahead_end, theirs.end), relay->position + CHUNK_BYTES);
+    enum block_change running = BLOCK_SAME;
+    int64_t start = relay->position;
+    for (int64_t at = start; at < end; at += DISK_BLOCK_BYTES) {
+        const enum block_change change = compare_block(relay, at, theirs);
+        if (change == running) {
+            continue;
+        }
+        if (send_change(relay, running, (struct byte_range){start, at}, err) != STATUS_OK) {
+            return (int)err->code;
+        }
+        running = change;
+        start = at;
+    }
+    if (send_change(relay, running, (struct byte_range){start, end}, err) != STATUS_OK) {
+        return (int)err->code;
+    }
+    advance(relay, end, true);
+    return STATUS_OK;
+}
+
+/* Each step is short, because the guest's writes wait for it. */
 static int copy_chunk(struct disk_relay *relay, struct error *err)
 {
-    Frame frame = COVEY__INTERNAL__V1__DISK_FRAME__INIT;
-    if (relay->position >= relay->ahead_end && read_ahead(relay, err) != STATUS_OK) {
+    struct byte_range theirs = {INT64_MAX, INT64_MAX};
+    if (relay->digests != NULL && disk_digests__advance(relay->digests, relay->position, &theirs, err) != STATUS_OK) {
         return (int)err->code;
     }
-    const int64_t left = relay->ahead_end - relay->position, length = left < CHUNK_BYTES ? left : CHUNK_BYTES;
-    frame.data = (ProtobufCBinaryData){(size_t)length, relay->ahead + (relay->position - relay->ahead_start)};
-    if (length > 0 && (seek_target(relay, relay->position, length, err) != STATUS_OK ||
-                       rpc_send(relay->call, &frame.base, err) != STATUS_OK)) {
-        return (int)err->code;
-    }
-    relay->position += length;
-    count(relay, length);
-    return STATUS_OK;
+    return (relay->position < relay->data_end ? copy_data : copy_hole)(relay, theirs, err);
 }
 
 /* Fails with OUT_OF_RANGE when the socket has ended. Adds the request's weight to *bytes. */
@@ -142,14 +211,8 @@ static int forward_write(struct disk_relay *relay, int64_t *bytes, struct error 
     if ((int64_t)offset < relay->ahead_end && (int64_t)(offset + length) > relay->position) {
         relay->ahead_end = relay->position; /* what was read ahead may be older than this write */
     }
-    Frame zeros = COVEY__INTERNAL__V1__DISK_FRAME__INIT;
-    zeros.offset = (int64_t)offset;
-    zeros.zeros = (int64_t)length;
-    if (command != NBD_CMD_WRITE) {
-        relay->next_offset = zeros.offset;
-    }
-    if ((command == NBD_CMD_WRITE ? send_write(relay, (int64_t)offset, (int64_t)length, err)
-                                  : rpc_send(relay->call, &zeros.base, err)) != STATUS_OK) {
+    if ((command == NBD_CMD_WRITE ? send_write : send_hole)(relay, (int64_t)offset, (int64_t)length, err) !=
+        STATUS_OK) {
         return (int)err->code;
     }
     struct nbd_reply reply = {.magic = htobe32(NBD_REPLY_MAGIC)};
@@ -191,6 +254,9 @@ static void *run_relay(void *ud)
         rpc_cancel(relay->call);
     }
     const int remote_status = rpc_status(relay->call, &remote);
+    log_info(
+        "disk.sent", "bytes=%lld",
+        (long long)(relay->sent_bytes + (relay->digests != NULL ? disk_digests__received_bytes(relay->digests) : 0)));
     pthread_mutex_lock(&relay->lock.mutex);
     relay->result = complete || (remote_status != STATUS_OK && remote_status != STATUS_CANCELLED) ? remote : result;
     relay->ended = true;
@@ -231,6 +297,7 @@ static int connect_relay(struct disk_relay *relay, struct rpc_channel *channel, 
     relay->call = rpc_open(channel, "covey.internal.v1.MachineStreams", "CopyDisk", NULL,
                            &(struct rpc_options){.timeout_ms = -1}, err);
     if (relay->call == NULL || rpc_send(relay->call, &first->base, err) != STATUS_OK ||
+        (first->differences && (relay->digests = disk_digests__open(channel, first, err)) == NULL) ||
         tunnel__make_pair(&relay->socket, socket, err) != STATUS_OK) {
         return (int)err->code;
     }
@@ -276,8 +343,9 @@ int disk_relay__look(struct disk_relay *relay, struct relay_progress *sum, struc
 {
     pthread_mutex_lock(&relay->lock.mutex);
     const struct relay_progress *own = &relay->progress;
-    sum->sent += own->sent;
-    sum->total += own->copied || own->sent > own->total ? own->sent : own->total;
+    sum->done += own->done;
+    sum->total += own->copied || own->done > own->total ? own->done : own->total;
+    sum->position += own->position;
     sum->copied = sum->copied && own->copied;
     const int status = relay->result.code != STATUS_OK ? report_failure(&relay->result, err) : STATUS_OK;
     pthread_mutex_unlock(&relay->lock.mutex);
@@ -318,9 +386,11 @@ void disk_relay__destroy(struct disk_relay *relay)
     if (relay->call != NULL) {
         rpc_cancel(relay->call);
     }
+    disk_digests__cancel(relay->digests);
     if (relay->has_thread) {
         pthread_join(relay->thread, NULL);
     }
+    disk_digests__destroy(relay->digests);
     if (relay->call != NULL) {
         rpc_call_unref(relay->call);
     }
@@ -401,14 +471,15 @@ static int receive_frames(struct rpc_call *call, struct disk_writer *writer, int
     return disk_writer__finish(writer, err);
 }
 
-int disk_relay__receive(struct rpc_call *call, int file, int64_t size, struct error *err)
+int disk_relay__receive(struct rpc_call *call, int file, const Frame *first, struct error *err)
 {
+    const int64_t size = first->size;
     struct stat st;
     if (fstat(file, &st) < 0 || st.st_size != size) {
         return error_set(err, STATUS_FAILED_PRECONDITION, "It has %lld bytes, but the target's has another size",
                          (long long)size);
     }
-    if (st.st_blocks > 0 && (ftruncate(file, 0) < 0 || ftruncate(file, size) < 0)) { /* the source skips its holes */
+    if (!first->differences && st.st_blocks > 0 && (ftruncate(file, 0) < 0 || ftruncate(file, size) < 0)) {
         return error_errno(err, errno, "The target failed to clear it");
     }
     struct disk_writer *writer = disk_writer__create(file, err);

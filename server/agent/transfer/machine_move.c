@@ -2,14 +2,10 @@
 #include "machine_move_private.h"
 
 #include "server/agent/instance/instance.h"
-#include "server/agent/qemu/machine.h"
-#include "server/agent/qemu/machine_state.h"
-#include "server/agent/qemu/mirrors.h"
-#include "server/agent/qemu/state_stream.h"
-#include "server/agent/qemu/tpm_state.h"
 #include "server/agent/registry/registry.h"
 #include "server/agent/runtime/unsettled_move.h"
 #include "server/agent/system/step.h"
+#include "server/model/instance_type.h"
 #include "transfers_state.h"
 #include <errno.h>
 #include <stdio.h>
@@ -23,6 +19,36 @@ enum {
     LIST_ANSWER_MS_MAX = 250, /* the watcher thread makes the list */
     WORK_END_MS_MAX = 90 * 1000,
 };
+
+/* ---- the runtime ---- */
+
+const struct runtime_live_move *machine_move__runtime(const struct host *host)
+{
+    const struct runtime *runtime = runtime_find(host, instance_type_name(INSTANCE_TYPE_MACHINE), ERROR_IGNORED);
+    covey_assert(runtime != NULL && runtime->live_move != NULL);
+    return runtime->live_move;
+}
+
+bool machine_move__has_exited(const struct part_owner *machine)
+{
+    struct error why = ERROR_INIT;
+    return machine_move__runtime(machine->host)->probe(machine, 0, NULL, &why) == STATUS_UNAVAILABLE ||
+           why.cause == CAUSE_NOBODY_THERE;
+}
+
+json_t *machine_move__list_new_root(const struct part_owner *machine, const char *directory)
+{
+    json_t *all = machine_move__runtime(machine->host)->list_disks(machine), *disks = json_array();
+    for (size_t i = 0; i < json_array_size(all); i++) {
+        json_t *disk = json_array_get(all, i);
+        if (json_is_true(json_object_get(disk, "root"))) {
+            json_object_set_new(disk, "directory", json_string(directory));
+            json_array_append(disks, disk);
+        }
+    }
+    json_decref(all);
+    return disks;
+}
 
 /* ---- work in progress ---- */
 
@@ -121,32 +147,27 @@ static int cancel_work(const struct part_owner *machine, const char *move, struc
 
 /* ---- the side that continues ---- */
 
+static bool was_paused(const json_t *record)
+{
+    return json_is_true(json_object_get(record, "paused"));
+}
+
 /* Takes the status of a request to QEMU. Nothing remains to be done for a QEMU that has exited. */
 static int unless_gone(const struct part_owner *machine, int status, const struct error *why, struct error *err)
 {
-    struct error gone = ERROR_INIT;
-    if (status == STATUS_OK || machine__status(machine->host, machine->key, NULL, &gone) == STATUS_UNAVAILABLE ||
-        gone.cause == CAUSE_NOBODY_THERE) {
+    if (status == STATUS_OK || machine_move__has_exited(machine)) {
         return STATUS_OK;
     }
     *err = *why;
     return status;
 }
 
-/* A mirror whose connection is closed holds up no write, so the guest continues before the mirrors are removed. */
-static int abandon_copies(const struct part_owner *machine, bool paused, struct error *err)
-{
-    if (state_stream__cancel(machine, err) != STATUS_OK ||
-        machine_state__resume(machine->host, machine->key, paused, err) != STATUS_OK) {
-        return (int)err->code;
-    }
-    return mirrors__remove(machine, err);
-}
-
-int machine_move__resume_source(const struct part_owner *machine, const json_t *record, struct error *err)
+int machine_move__resume_source(const struct part_owner *machine, const json_t *record, bool has_sent_state,
+                                struct error *err)
 {
     struct error why = ERROR_INIT;
-    if (unless_gone(machine, abandon_copies(machine, hardware__flag(record, "paused"), &why), &why, err) != STATUS_OK) {
+    const int status = machine_move__runtime(machine->host)->abandon(machine, was_paused(record), has_sent_state, &why);
+    if (unless_gone(machine, status, &why, err) != STATUS_OK) {
         return (int)err->code;
     }
     return unsettled_move__remove(machine->host, machine->key, err);
@@ -155,7 +176,8 @@ int machine_move__resume_source(const struct part_owner *machine, const json_t *
 static int run_target(const struct part_owner *machine, const json_t *record, struct error *err)
 {
     struct error why = ERROR_INIT;
-    if (machine_state__resume(machine->host, machine->key, hardware__flag(record, "paused"), err) != STATUS_OK) {
+    if (machine_move__runtime(machine->host)->resume(machine->host, machine->key, was_paused(record), err) !=
+        STATUS_OK) {
         return (int)err->code;
     }
     crash_point("machine-move:continued");
@@ -199,27 +221,10 @@ static int record_new_root(struct host *host, struct instance *one, const json_t
     return devices__replace_root(host, one->key, part_text(record, "directory"), err);
 }
 
-/* QEMU closes the former files only while the guest runs, so even a paused guest runs for a moment. */
 static int pivot(const struct part_owner *machine, const json_t *record, struct error *err)
 {
-    struct error why = ERROR_INIT;
-    const int status = mirrors__finish(machine, true, &why);
-    if (status == STATUS_ABORTED) { /* QEMU still has the former volume, which is no longer the current one */
-        log_error("machine.pivot", "instance=%s text=\"%s\"", machine->key, why.text);
-        return machine__kill(machine->host, machine->key, err);
-    }
-    if (status != STATUS_OK) {
-        *err = why;
-        return status;
-    }
-    crash_point("machine-move:pivoted");
-    if (tpm_state__pivot(machine, part_text(record, "directory"), err) != STATUS_OK ||
-        machine_state__resume(machine->host, machine->key, false, err) != STATUS_OK ||
-        mirrors__remove(machine, err) != STATUS_OK) {
-        return (int)err->code;
-    }
-    mirrors__close_first_variables(machine);
-    return hardware__flag(record, "paused") ? hardware__run(machine, "stop", NULL, err) : STATUS_OK;
+    return machine_move__runtime(machine->host)
+        ->pivot(machine, part_text(record, "directory"), was_paused(record), err);
 }
 
 static int continue_here(struct host *host, struct instance *one, const json_t *record, bool switched,
@@ -229,7 +234,7 @@ static int continue_here(struct host *host, struct instance *one, const json_t *
     const bool pivots = str_eq(part_text(record, "role"), MOVE_BOTH);
     struct error why = ERROR_INIT;
     if (!switched) {
-        return machine_move__resume_source(&machine, record, err);
+        return machine_move__resume_source(&machine, record, !pivots, err);
     }
     if (unless_gone(&machine, (pivots ? pivot : run_target)(&machine, record, &why), &why, err) != STATUS_OK ||
         (pivots && record_new_root(host, one, record, err) != STATUS_OK)) {
@@ -265,6 +270,22 @@ static bool is_current(const json_t *record, bool switched)
     return !str_eq(part_text(record, "role"), switched ? MOVE_SOURCE : MOVE_TARGET);
 }
 
+/* The source's volumes may stay as a replica. The other copy is complete, so a failure here changes nothing. */
+static int discard_copy(const struct part_owner *machine, struct instance *one, bool is_source, struct error *err)
+{
+    const struct runtime_live_move *runtime = machine_move__runtime(machine->host);
+    if (is_source) {
+        json_t *disks = runtime->list_disks(machine);
+        runtime->flush_disks(disks, ERROR_IGNORED);
+        runtime->flush_devices(machine, ERROR_IGNORED);
+        json_decref(disks);
+    }
+    if (instances__kill_busy(machine->host, one, err) != STATUS_OK) {
+        return (int)err->code;
+    }
+    return unsettled_move__remove(machine->host, one->key, err);
+}
+
 /* The record is read while the entry is busy, because the same decision may arrive twice. */
 static int apply_decision(const struct part_owner *machine, const InstanceSpec *spec, const char *move, bool switched,
                           struct error *err)
@@ -279,10 +300,10 @@ static int apply_decision(const struct part_owner *machine, const InstanceSpec *
     if (record != NULL && is_current(record, switched)) {
         status = continue_here(host, one, record, switched, err);
         if (status == STATUS_OK) {
-            publish_status(host, one, hardware__flag(record, "paused"));
+            publish_status(host, one, was_paused(record));
         }
-    } else if (record != NULL && (status = instances__kill_busy(host, one, err)) == STATUS_OK) {
-        status = unsettled_move__remove(host, one->key, err);
+    } else if (record != NULL) {
+        status = discard_copy(machine, one, switched, err);
     }
     instances__let_go(host, one, !one->fresh);
     json_decref(record);
@@ -307,7 +328,8 @@ int machine_move__settle(struct host *host, const InstanceSpec *spec, const char
     }
     if (alive != NULL) {
         struct error why = ERROR_INIT;
-        *alive = machine__status(host, key, NULL, &why) == STATUS_OK || why.code == STATUS_DEADLINE_EXCEEDED;
+        *alive = machine_move__runtime(host)->probe(&machine, 0, NULL, &why) == STATUS_OK ||
+                 why.code == STATUS_DEADLINE_EXCEEDED;
     }
     json_decref(record);
     free(key);
@@ -316,15 +338,12 @@ int machine_move__settle(struct host *host, const InstanceSpec *spec, const char
 
 /* ---- the list ---- */
 
-static int64_t measure_pause(const struct host *host, const char *key, const json_t *record)
+static int64_t measure_pause(struct host *host, const char *key, const json_t *record)
 {
-    json_t *status = NULL;
-    /* QEMU may have exited. */
-    qemu__call(host, key, json_pack("{s:s}", "command", "status"), -1, LIST_ANSWER_MS_MAX, &status, ERROR_IGNORED);
-    const bool waits = str_eq(part_text(status, "state"), "paused") && !hardware__flag(record, "paused");
-    const int64_t paused_ms = waits ? hardware__number(status, "paused_ms") : -1;
-    json_decref(status);
-    return paused_ms;
+    struct guest_pause pause;
+    const int status = machine_move__runtime(host)->probe(&(struct part_owner){host, key, 0}, LIST_ANSWER_MS_MAX,
+                                                          &pause, ERROR_IGNORED); /* QEMU may have exited */
+    return status == STATUS_OK && pause.paused && !was_paused(record) ? pause.paused_ms : -1;
 }
 
 const struct unsettled_machine *machine_move__list(struct host *host, struct arena *arena, size_t *count)
@@ -332,7 +351,7 @@ const struct unsettled_machine *machine_move__list(struct host *host, struct are
     json_t *machines = json_array();
     registry__lock(host);
     for (const struct instance *one = instances__first(host); one != NULL; one = one->hh.next) {
-        if (!one->runtime->watches_init) {
+        if (one->runtime->live_move != NULL) {
             json_array_append_new(
                 machines, json_pack("{s:s, s:s, s:s}", "key", one->key, "project", one->project, "name", one->name));
         }

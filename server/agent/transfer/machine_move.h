@@ -7,7 +7,7 @@
 #include "server/agent/system/specs.h"
 
 struct machine_progress {
-    int64_t disk_done, disk_total;     /* bytes; a move between pools counts holes too */
+    int64_t disk_done, disk_total;     /* bytes */
     int64_t memory_left, memory_total; /* bytes; both are 0 until the disks are in sync */
     int64_t passes;                    /* over the memory */
     int64_t throttle_percent;          /* by how much the guest is slowed down */
@@ -16,6 +16,7 @@ struct machine_progress {
 struct machine_sending {
     const InstanceSpec *spec; /* of the running machine */
     const char *move;
+    bool differences; /* the target can compare its disks, and keeps the data that they have */
     /* Called a few times a second. Returns false to cancel. */
     bool (*report)(void *ud, const struct machine_progress *progress);
     void *ud;

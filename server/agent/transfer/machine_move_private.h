@@ -8,7 +8,8 @@
 #define COVEY_SERVER_AGENT_TRANSFER_MACHINE_MOVE_PRIVATE_H
 
 #include "machine_move.h"
-#include "server/agent/qemu/hardware_parts.h"
+#include "server/agent/devices/devices.h"
+#include "server/agent/runtime/live_move.h"
 
 #define MOVE_SOURCE "source"
 #define MOVE_TARGET "target"
@@ -27,7 +28,15 @@ void machine_move__end(struct move_work *work);
 /* Fails if the move has been decided, or the daemon is stopping. */
 int machine_move__check_wanted(const struct move_work *work, struct error *err);
 
+/* The operations of the runtime of virtual machines. */
+const struct runtime_live_move *machine_move__runtime(const struct host *host);
+/* Whether the machine's process has exited. */
+bool machine_move__has_exited(const struct part_owner *machine);
+/* Returns the disks of the root volume as they are in the new one at `directory`. The caller releases the array. */
+json_t *machine_move__list_new_root(const struct part_owner *machine, const char *directory);
+
 /* On the source: ends all copying, lets the machine continue, and removes the record. */
-int machine_move__resume_source(const struct part_owner *machine, const json_t *record, struct error *err);
+int machine_move__resume_source(const struct part_owner *machine, const json_t *record, bool has_sent_state,
+                                struct error *err);
 
 #endif

@@ -2,13 +2,6 @@
 #include "machine_move_private.h"
 
 #include "disk_relay.h"
-#include "server/agent/qemu/host_disks.h"
-#include "server/agent/qemu/machine.h"
-#include "server/agent/qemu/machine_state.h"
-#include "server/agent/qemu/mirrors.h"
-#include "server/agent/qemu/mobility.h"
-#include "server/agent/qemu/state_stream.h"
-#include "server/agent/qemu/tpm_state.h"
 #include "server/agent/registry/registry.h"
 #include "server/agent/runtime/unsettled_move.h"
 #include "server/agent/storage/volumes.h"
@@ -32,14 +25,16 @@ enum {
 struct sender {
     struct move_work work;
     const struct machine_sending *sending;
+    const struct runtime_live_move *runtime;
     json_t *record, *disks;
-    struct rpc_channel *channel; /* NULL in a move between pools */
+    struct rpc_channel *channel; /* to this member in a move between pools */
     Covey__Internal__V1__ArrivingMachine arriving;
     struct disk_relay **relays;
     size_t relay_count;
     struct tunnel *tunnel;
+    int64_t disk_position; /* the sum over the relays */
     struct machine_progress progress;
-    int64_t seen;                       /* for state_stream__wait() */
+    int64_t seen;                       /* for the runtime's `wait` */
     int64_t mark, marked_at, report_at; /* the last progress, and its time; the time of the next report */
 };
 
@@ -51,7 +46,7 @@ int machine_move__describe(struct host *host, const InstanceSpec *spec, struct a
     if (instances__check_spec(spec, err) != STATUS_OK || instances__enter(host, spec, false, &one, err) != STATUS_OK) {
         return (int)err->code;
     }
-    const int status = machine_state__describe(host, one->key, &object, err);
+    const int status = machine_move__runtime(host)->describe(host, one->key, &object, err);
     instances__leave(host, one);
     char *text = json_dumps(object, JSON_COMPACT);
     *layout = arena_strdup(arena, text != NULL ? text : "");
@@ -157,7 +152,7 @@ static int follow(struct sender *sender, int64_t mark, struct error *err)
     if (note_progress(sender, mark, err) != STATUS_OK) {
         return (int)err->code;
     }
-    state_stream__wait(&sender->work.machine, &sender->seen, LOOK_MS);
+    sender->runtime->wait(&sender->work.machine, &sender->seen, LOOK_MS);
     return STATUS_OK;
 }
 
@@ -174,7 +169,7 @@ static int compare_piece(const struct sender *sender, const json_t *disk, int64_
     request.machine = (Covey__Internal__V1__ArrivingMachine *)&sender->arriving;
     request.device = (char *)part_text(disk, "device");
     request.offset = offset;
-    if (host_disks__digest(&sender->work.machine, request.device, offset, &ours, err) != STATUS_OK) {
+    if (sender->runtime->digest_host_disk(&sender->work.machine, request.device, offset, &ours, err) != STATUS_OK) {
         return (int)err->code;
     }
     *size = ours.disk_size;
@@ -208,7 +203,7 @@ static int compare_disk(struct sender *sender, const json_t *disk, struct error 
 /* The guest has cached parts of them, so it must find the same contents on the target. */
 static int compare_host_disks(struct sender *sender, struct error *err)
 {
-    json_t *disks = host_disks__list(&sender->work.machine);
+    json_t *disks = sender->runtime->list_host_disks(&sender->work.machine);
     int status = STATUS_OK;
     for (size_t i = 0; i < json_array_size(disks) && status == STATUS_OK; i++) {
         status = compare_disk(sender, json_array_get(disks, i), err);
@@ -229,14 +224,15 @@ static int look_at_disks(struct sender *sender, bool *in_sync, struct error *err
             return (int)err->code;
         }
     }
-    if (mirrors__look(&sender->work.machine, &mirrors, err) != STATUS_OK) {
+    if (sender->runtime->look_at_mirrors(&sender->work.machine, &mirrors, err) != STATUS_OK) {
         return (int)err->code;
     }
     if (mirrors.count != json_array_size(sender->disks) || mirrors.ended > 0) {
         return error_set(err, STATUS_ABORTED, "The copy of a disk has ended early");
     }
-    sender->progress.disk_done = sender->channel != NULL ? relays.sent : mirrors.done;
-    sender->progress.disk_total = sender->channel != NULL ? relays.total : mirrors.total;
+    sender->progress.disk_done = relays.done;
+    sender->progress.disk_total = relays.total;
+    sender->disk_position = relays.position;
     *in_sync = mirrors.in_sync == mirrors.count && relays.copied;
     return STATUS_OK;
 }
@@ -246,22 +242,20 @@ static int start_mirror(struct sender *sender, const json_t *disk, struct error 
     Covey__Internal__V1__DiskFrame first = COVEY__INTERNAL__V1__DISK_FRAME__INIT;
     int file = -1, socket = -1;
     int64_t size = 0;
-    if (sender->channel == NULL) {
-        return mirrors__start_local(&sender->work.machine, disk, err);
-    }
-    if (mirrors__measure_disk(&sender->work.machine, disk, &size, err) != STATUS_OK) {
+    if (sender->runtime->measure_disk(&sender->work.machine, disk, &size, err) != STATUS_OK) {
         return (int)err->code;
     }
     first.machine = &sender->arriving;
     first.disk = (char *)part_text(disk, "name");
-    struct disk_relay *relay = mirrors__open_disk(disk, false, &file, err) == STATUS_OK
+    first.differences = sender->sending->differences;
+    struct disk_relay *relay = sender->runtime->open_disk(disk, false, &file, err) == STATUS_OK
                                    ? disk_relay__open(sender->channel, &first, file, size, &socket, err)
                                    : NULL;
     if (relay == NULL) {
         return (int)err->code;
     }
     sender->relays[sender->relay_count++] = relay;
-    const int status = mirrors__start_remote(&sender->work.machine, disk, socket, err);
+    const int status = sender->runtime->start_mirror(&sender->work.machine, disk, socket, err);
     close(socket);
     if (status != STATUS_OK) {
         return status;
@@ -284,11 +278,34 @@ static int copy_disks(struct sender *sender, struct error *err)
         if (in_sync) {
             return STATUS_OK;
         }
-        if (follow(sender, sender->progress.disk_done, err) != STATUS_OK) {
+        if (follow(sender, sender->disk_position, err) != STATUS_OK) {
             break;
         }
     }
     return (int)err->code;
+}
+
+/* For a paused guest. The target flushes the disks in the background. */
+static int finish_disks(const struct sender *sender, struct error *err)
+{
+    crash_point("machine-move:paused");
+    if (sender->runtime->finish_mirrors(&sender->work.machine, err) != STATUS_OK) {
+        return (int)err->code;
+    }
+    for (size_t i = 0; i < sender->relay_count; i++) {
+        disk_relay__finish(sender->relays[i]);
+    }
+    return STATUS_OK;
+}
+
+static int await_disks(const struct sender *sender, struct error *err)
+{
+    for (size_t i = 0; i < sender->relay_count; i++) {
+        if (disk_relay__await(sender->relays[i], (int64_t)TARGET_CALL_MS_MAX * host_patience, err) != STATUS_OK) {
+            return (int)err->code;
+        }
+    }
+    return STATUS_OK;
 }
 
 /* ---- the memory ---- */
@@ -297,12 +314,11 @@ static int start_memory(struct sender *sender, int64_t pause_ms, struct error *e
 {
     const struct part_owner *machine = &sender->work.machine;
     int socket = -1;
-    if (machine__release_config_share(machine->host, machine->key, err) != STATUS_OK ||
-        state_stream__allow_pause(machine, pause_ms, err) != STATUS_OK ||
+    if (sender->runtime->allow_pause(machine, pause_ms, err) != STATUS_OK ||
         open_tunnel(sender, &socket, err) != STATUS_OK) {
         return (int)err->code;
     }
-    const int status = state_stream__send(machine, socket, true, err);
+    const int status = sender->runtime->send_state(machine, socket, err);
     close(socket);
     return status;
 }
@@ -316,7 +332,7 @@ static int steer_memory(struct sender *sender, struct move_pace *pace, const str
     sender->progress.passes = state->passes;
     sender->progress.throttle_percent = state->throttle_percent;
     if (move_pace_follow(pace, state->passes, state->throttle_percent, time_mono_ms()) &&
-        state_stream__allow_pause(&sender->work.machine, pace->pause_ms, err) != STATUS_OK) {
+        sender->runtime->allow_pause(&sender->work.machine, pace->pause_ms, err) != STATUS_OK) {
         return (int)err->code;
     }
     if (look_at_disks(sender, &in_sync, err) != STATUS_OK) {
@@ -334,7 +350,8 @@ static int copy_memory(struct sender *sender, struct error *err)
         return (int)err->code;
     }
     crash_point("machine-move:sending");
-    for (struct state_progress state; state_stream__look(&sender->work.machine, &state, err) == STATUS_OK;) {
+    for (struct state_progress state;
+         sender->runtime->look_at_state(&sender->work.machine, &state, err) == STATUS_OK;) {
         if (state.step == STATE_HALTED) {
             return STATUS_OK;
         }
@@ -348,10 +365,11 @@ static int copy_memory(struct sender *sender, struct error *err)
 /* QEMU lets the guest continue if it fails to write even the last byte, so the target's word does not suffice. */
 static int send_rest(struct sender *sender, struct error *err)
 {
-    if (state_stream__finish(&sender->work.machine, err) != STATUS_OK) {
+    if (sender->runtime->finish_state(&sender->work.machine, err) != STATUS_OK) {
         return (int)err->code;
     }
-    for (struct state_progress state; state_stream__look(&sender->work.machine, &state, err) == STATUS_OK;) {
+    for (struct state_progress state;
+         sender->runtime->look_at_state(&sender->work.machine, &state, err) == STATUS_OK;) {
         if (state.step == STATE_COMPLETE) {
             return STATUS_OK;
         }
@@ -366,50 +384,26 @@ static int send_rest(struct sender *sender, struct error *err)
 
 static int send_to_member(struct sender *sender, struct error *err)
 {
-    const struct part_owner *machine = &sender->work.machine;
     if (compare_host_disks(sender, err) != STATUS_OK || copy_disks(sender, err) != STATUS_OK ||
-        copy_memory(sender, err) != STATUS_OK) {
+        copy_memory(sender, err) != STATUS_OK || finish_disks(sender, err) != STATUS_OK ||
+        send_rest(sender, err) != STATUS_OK || call_target(sender, "ConfirmMachine", err) != STATUS_OK) {
         return (int)err->code;
     }
-    crash_point("machine-move:paused");
-    if (mirrors__finish(machine, false, err) != STATUS_OK) {
-        return (int)err->code;
-    }
-    for (size_t i = 0; i < sender->relay_count; i++) { /* the target flushes while the last of the memory arrives */
-        disk_relay__finish(sender->relays[i]);
-    }
-    if (send_rest(sender, err) != STATUS_OK || call_target(sender, "ConfirmMachine", err) != STATUS_OK) {
-        return (int)err->code;
-    }
-    for (size_t i = 0; i < sender->relay_count; i++) {
-        if (disk_relay__await(sender->relays[i], (int64_t)TARGET_CALL_MS_MAX * host_patience, err) != STATUS_OK) {
-            return (int)err->code;
-        }
-    }
-    return STATUS_OK;
+    return await_disks(sender, err);
 }
 
 /* The guest's flushes reach only the disk that it uses, so it must not run between the copy's flush and the pivot. */
 static int send_to_pool(struct sender *sender, struct error *err)
 {
-    bool in_sync = false;
-    if (copy_disks(sender, err) != STATUS_OK || mirrors__flush(sender->disks, err) != STATUS_OK ||
-        hardware__run(&sender->work.machine, "stop", NULL, err) != STATUS_OK) {
-        return (int)err->code;
-    }
-    crash_point("machine-move:paused");
-    if (tpm_state__copy(&sender->work.machine, part_text(sender->record, "directory"), err) != STATUS_OK) {
-        return (int)err->code;
-    }
-    while (look_at_disks(sender, &in_sync, err) == STATUS_OK) {
-        if (sender->progress.disk_done == sender->progress.disk_total) {
-            return mirrors__flush(sender->disks, err);
-        }
-        if (follow(sender, sender->progress.disk_done, err) != STATUS_OK) {
-            break;
-        }
-    }
-    return (int)err->code;
+    const struct part_owner *machine = &sender->work.machine;
+    const char *directory = part_text(sender->record, "directory");
+    json_t *copies = machine_move__list_new_root(machine, directory);
+    const bool sent = copy_disks(sender, err) == STATUS_OK && sender->runtime->flush_disks(copies, err) == STATUS_OK &&
+                      sender->runtime->pause(machine, err) == STATUS_OK && finish_disks(sender, err) == STATUS_OK &&
+                      await_disks(sender, err) == STATUS_OK &&
+                      sender->runtime->prepare_pivot(machine, copies, directory, err) == STATUS_OK;
+    json_decref(copies);
+    return sent ? STATUS_OK : (int)err->code;
 }
 
 /* The entry is busy meanwhile, so that no copy of a volume has the machine paused. */
@@ -449,22 +443,47 @@ static int run_sender(struct sender *sender, int (*send)(struct sender *sender, 
         disk_relay__destroy(sender->relays[i]);
     }
     free(sender->relays);
+    const bool has_sent_state = sender->tunnel != NULL;
     tunnel__destroy(sender->tunnel);
     if (sent) {
         crash_point("machine-move:sent");
         return STATUS_OK;
     }
-    if (machine_move__resume_source(machine, sender->record, &why) != STATUS_OK) { /* the decision tries again */
+    if (machine_move__resume_source(machine, sender->record, has_sent_state, &why) !=
+        STATUS_OK) { /* the decision tries again */
         log_error("machine.resume", "instance=%s text=\"%s\"", machine->key, why.text);
-    } else if (machine__status(machine->host, machine->key, NULL, &why) != STATUS_OK &&
-               (why.code == STATUS_UNAVAILABLE || why.cause == CAUSE_NOBODY_THERE)) {
+    } else if (machine_move__has_exited(machine)) {
         return error_set(err, STATUS_ABORTED, "The virtual machine has powered off or crashed during the move");
     }
     return (int)err->code;
 }
 
+/* `address` is NULL for this member. After a success, call end_sender(). */
+static int begin_sender(struct sender *sender, struct host *host, const struct machine_sending *sending,
+                        const char *address, struct error *err)
+{
+    *sender = (struct sender){.sending = sending,
+                              .runtime = machine_move__runtime(host),
+                              .arriving = COVEY__INTERNAL__V1__ARRIVING_MACHINE__INIT};
+    if (machine_move__begin(&sender->work, host, sending->spec, sending->move, err) != STATUS_OK) {
+        return (int)err->code;
+    }
+    sender->arriving.project = sending->spec->project;
+    sender->arriving.name = sending->spec->name;
+    sender->arriving.move = (char *)sending->move;
+    sender->channel = host->config.channel != NULL ? host->config.channel(host->config.ud, address) : NULL;
+    if (sender->channel == NULL) {
+        machine_move__end(&sender->work);
+        return error_set(err, STATUS_UNAVAILABLE, "Cluster member at %s cannot be reached",
+                         address != NULL ? address : "its own socket");
+    }
+    sender->disks = sender->runtime->list_disks(&sender->work.machine);
+    return STATUS_OK;
+}
+
 static void end_sender(struct sender *sender)
 {
+    rpc_channel_unref(sender->channel);
     json_decref(sender->record);
     json_decref(sender->disks);
     machine_move__end(&sender->work);
@@ -472,55 +491,33 @@ static void end_sender(struct sender *sender)
 
 int machine_move__send(struct host *host, const struct machine_sending *sending, const char *address, struct error *err)
 {
-    struct sender sender = {.sending = sending, .arriving = COVEY__INTERNAL__V1__ARRIVING_MACHINE__INIT};
-    if (machine_move__begin(&sender.work, host, sending->spec, sending->move, err) != STATUS_OK) {
+    struct sender sender;
+    if (begin_sender(&sender, host, sending, address, err) != STATUS_OK) {
         return (int)err->code;
     }
-    sender.arriving.project = sending->spec->project;
-    sender.arriving.name = sending->spec->name;
-    sender.arriving.move = (char *)sending->move;
     sender.record = json_pack("{s:s}", "role", MOVE_SOURCE);
-    sender.disks = mirrors__list_disks(&sender.work.machine);
-    sender.channel = host->config.channel != NULL ? host->config.channel(host->config.ud, address) : NULL;
-    int status = STATUS_OK;
-    if (sender.channel == NULL) {
-        status = error_set(err, STATUS_UNAVAILABLE, "Cluster member at %s cannot be reached", address);
-    } else {
-        status = run_sender(&sender, send_to_member, err);
-        rpc_channel_unref(sender.channel);
-    }
+    const int status = run_sender(&sender, send_to_member, err);
     end_sender(&sender);
     return status;
-}
-
-/* Returns the disks of the root volume, as they are in the new one. */
-static json_t *list_new_root(const struct part_owner *machine, const char *directory)
-{
-    json_t *all = mirrors__list_disks(machine), *disks = json_array();
-    for (size_t i = 0; i < json_array_size(all); i++) {
-        json_t *disk = json_array_get(all, i);
-        if (hardware__flag(disk, "root")) {
-            json_object_set_new(disk, "directory", json_string(directory));
-            json_array_append(disks, disk);
-        }
-    }
-    json_decref(all);
-    return disks;
 }
 
 int machine_move__mirror(struct host *host, const struct machine_sending *sending, const InstanceSpec *target,
                          struct error *err)
 {
-    struct sender sender = {.sending = sending};
+    struct sender sender;
     char *directory = NULL;
-    if (machine_move__begin(&sender.work, host, sending->spec, sending->move, err) != STATUS_OK) {
+    if (begin_sender(&sender, host, sending, NULL, err) != STATUS_OK) {
         return (int)err->code;
+    }
+    for (size_t i = json_array_size(sender.disks); i > 0; i--) {
+        if (!json_is_true(json_object_get(json_array_get(sender.disks, i - 1), "root"))) {
+            json_array_remove(sender.disks, i - 1);
+        }
     }
     int status = volumes__root(host, target, &directory, err);
     if (status == STATUS_OK) {
         sender.record =
             json_pack("{s:s, s:s, s:s}", "role", MOVE_BOTH, "volume", target->volume, "directory", directory);
-        sender.disks = list_new_root(&sender.work.machine, directory);
         status = run_sender(&sender, send_to_pool, err);
     }
     free(directory);

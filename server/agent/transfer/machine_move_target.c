@@ -3,13 +3,9 @@
 #include "machine_move_private.h"
 
 #include "covey/internal/v1/machine_stream.rpc.h"
+#include "disk_digests.h"
 #include "disk_relay.h"
 #include "server/agent/instance/instance.h"
-#include "server/agent/qemu/host_disks.h"
-#include "server/agent/qemu/machine.h"
-#include "server/agent/qemu/mirrors.h"
-#include "server/agent/qemu/state_stream.h"
-#include "server/agent/qemu/tpm_state.h"
 #include "server/agent/registry/exit_reason.h"
 #include "server/agent/registry/registry.h"
 #include "server/agent/runtime/unsettled_move.h"
@@ -28,18 +24,14 @@ enum { LOOK_MS = 200, LOAD_MS_MAX = 25 * 1000 /* below the source's limit for th
 
 static int begin_waiting(const struct runtime_start *start, void *ud, struct error *err)
 {
-    const struct part_owner machine = {start->view->host, start->view->key, 0};
-    if (state_stream__prepare(&machine, start->arrival->layout, err) != STATUS_OK) {
-        return (int)err->code;
-    }
-    return unsettled_move__write(machine.host, machine.key, ud, err);
+    return unsettled_move__write(start->view->host, start->view->key, ud, err);
 }
 
 static int start_waiting(const struct move_work *work, const InstanceSpec *spec, const json_t *layout,
                          struct arena *arena, Covey__Internal__V1__StartInstanceResponse **out, struct error *err)
 {
     json_t *record = json_pack("{s:s, s:s, s:b}", "move", work->move, "role", MOVE_TARGET, "paused",
-                               hardware__flag(layout, "paused"));
+                               json_is_true(json_object_get(layout, "paused")));
     const struct runtime_arrival arrival = {layout, true, work->move, begin_waiting, record};
     const int status = instances__start_from(work->machine.host, spec, &arrival, arena, out, err);
     json_decref(record);
@@ -67,8 +59,9 @@ int machine_move__receive(struct host *host, const InstanceSpec *spec, const cha
 
 /* ---- the source's calls ---- */
 
-/* Returns the key of the machine if it is waiting for this move, or NULL. The caller frees it. */
-static char *find_waiting(struct host *host, const ArrivingMachine *machine, struct error *err)
+/* Returns the key of the machine if it is waiting for this move, or NULL. The caller frees it. A caller that passes
+ * `new_root` also serves moves between pools. It frees *new_root, which stays NULL for other moves. */
+static char *find_receiver(struct host *host, const ArrivingMachine *machine, char **new_root, struct error *err)
 {
     InstanceSpec spec = COVEY__INTERNAL__V1__INSTANCE_SPEC__INIT;
     if (machine == NULL) {
@@ -82,8 +75,12 @@ static char *find_waiting(struct host *host, const ArrivingMachine *machine, str
     }
     char *key = instances__key(spec.project, spec.name);
     json_t *record = unsettled_move__read(host, key);
+    const bool pivots = new_root != NULL && str_eq(part_text(record, "role"), MOVE_BOTH);
     const bool waits =
-        str_eq(part_text(record, "role"), MOVE_TARGET) && str_eq(part_text(record, "move"), machine->move);
+        (pivots || str_eq(part_text(record, "role"), MOVE_TARGET)) && str_eq(part_text(record, "move"), machine->move);
+    if (waits && pivots) {
+        *new_root = xstrdup(part_text(record, "directory"));
+    }
     json_decref(record);
     if (!waits) {
         free(key);
@@ -91,6 +88,11 @@ static char *find_waiting(struct host *host, const ArrivingMachine *machine, str
         return NULL;
     }
     return key;
+}
+
+static char *find_waiting(struct host *host, const ArrivingMachine *machine, struct error *err)
+{
+    return find_receiver(host, machine, NULL, err);
 }
 
 /* Takes the status of a request to the waiting QEMU, which exits if it cannot load the state. */
@@ -103,7 +105,7 @@ static int explain(const struct part_owner *machine, int status, struct error *e
     const struct instance *one = instances__find(machine->host, machine->key);
     char *logs = xasprintf("%s/logs/%s", machine->host->state_dir, one != NULL ? one->volume : "");
     registry__unlock(machine->host);
-    machine__explain_exit(logs, "QEMU has exited on the target", err);
+    machine_move__runtime(machine->host)->explain_exit(logs, "QEMU has exited on the target", err);
     free(logs);
     return (int)err->code;
 }
@@ -115,7 +117,7 @@ static int connect_memory(const struct part_owner *machine, struct error *err)
     if (tunnel__make_pair(&ours, &theirs, err) != STATUS_OK) {
         return -1;
     }
-    if (state_stream__receive(machine, theirs, err) != STATUS_OK) {
+    if (machine_move__runtime(machine->host)->receive_state(machine, theirs, err) != STATUS_OK) {
         close(ours);
         ours = -1;
     }
@@ -152,36 +154,62 @@ static int serve_tunnel(struct rpc_call *call, const Frame *unused, Frame **resp
     return STATUS_OK;
 }
 
-static int open_disk(const struct part_owner *machine, const char *name, int *file, struct error *err)
+static int open_disk(struct host *host, const ArrivingMachine *arriving, const char *name, bool writable, int *file,
+                     struct error *err)
 {
-    json_t *disks = mirrors__list_disks(machine);
+    const struct runtime_live_move *runtime = machine_move__runtime(host);
+    char *new_root = NULL, *key = find_receiver(host, arriving, &new_root, err);
+    if (key == NULL) {
+        return (int)err->code;
+    }
+    const struct part_owner machine = {host, key, 0};
+    json_t *disks = new_root != NULL ? machine_move__list_new_root(&machine, new_root) : runtime->list_disks(&machine);
     size_t i = 0;
     while (i < json_array_size(disks) && !str_eq(part_text(json_array_get(disks, i), "name"), name)) {
         i++;
     }
     const int status = i < json_array_size(disks)
-                           ? mirrors__open_disk(json_array_get(disks, i), true, file, err)
+                           ? runtime->open_disk(json_array_get(disks, i), writable, file, err)
                            : error_set(err, STATUS_FAILED_PRECONDITION, "The target does not have this disk");
     json_decref(disks);
+    free(new_root);
+    free(key);
     return status;
 }
 
-struct arriving_disk {
+/* In the call's arena, like its messages. */
+struct disk_call {
     struct rpc_call *call;
     int file;
-    int64_t size;
+    const Covey__Internal__V1__DiskFrame *first; /* NULL for digests */
+    ProtobufCBinaryData key;
 };
 
-static void receive_disk(struct host *host, void *arg)
+static void serve_disk(struct host *host, void *arg)
 {
-    const struct arriving_disk *disk = arg; /* in the call's arena */
+    const struct disk_call *disk = arg;
     struct error err = ERROR_INIT;
-    const int status = disk_relay__receive(disk->call, disk->file, disk->size, &err);
+    const int status = disk->first != NULL ? disk_relay__receive(disk->call, disk->file, disk->first, &err)
+                                           : disk_digests__serve(disk->call, disk->file, disk->key, &err);
     close(disk->file);
     rpc_settle(disk->call, NULL, status, &err);
 }
 
 /* All disks of a machine arrive until its move ends, and would leave no worker for that end. Each gets a thread. */
+static int start_disk(struct host *host, const ArrivingMachine *machine, const char *name, struct disk_call wanted,
+                      struct error *err)
+{
+    struct disk_call *disk = arena_memdup(rpc_arena(wanted.call), &wanted, sizeof wanted);
+    if (open_disk(host, machine, name, disk->first != NULL, &disk->file, err) != STATUS_OK) {
+        return (int)err->code;
+    }
+    if (host__thread(host, serve_disk, disk, err) != STATUS_OK) {
+        close(disk->file);
+        return (int)err->code;
+    }
+    return RPC_LATER;
+}
+
 static int copy_disk(struct rpc_call *call, const Covey__Internal__V1__DiskFrame *unused, Covey__V1__Empty **response,
                      struct error *err, void *ud)
 {
@@ -190,22 +218,13 @@ static int copy_disk(struct rpc_call *call, const Covey__Internal__V1__DiskFrame
         return (int)err->code;
     }
     const Covey__Internal__V1__DiskFrame *first = (const Covey__Internal__V1__DiskFrame *)message;
-    char *key = find_waiting(ud, first->machine, err);
-    if (key == NULL) {
-        return (int)err->code;
-    }
-    struct arriving_disk *disk = arena_alloc(rpc_arena(call), sizeof *disk);
-    *disk = (struct arriving_disk){.call = call, .size = first->size};
-    const int status = open_disk(&(struct part_owner){ud, key, 0}, first->disk, &disk->file, err);
-    free(key);
-    if (status != STATUS_OK) {
-        return status;
-    }
-    if (host__thread(ud, receive_disk, disk, err) != STATUS_OK) {
-        close(disk->file);
-        return (int)err->code;
-    }
-    return RPC_LATER;
+    return start_disk(ud, first->machine, first->disk, (struct disk_call){.call = call, .first = first}, err);
+}
+
+static int digest_disk(struct rpc_call *call, const Covey__Internal__V1__DigestDiskRequest *request,
+                       Covey__Internal__V1__DiskDigests **response, struct error *err, void *ud)
+{
+    return start_disk(ud, request->machine, request->disk, (struct disk_call){.call = call, .key = request->key}, err);
 }
 
 static int digest_host_disk(struct rpc_call *call, const Covey__Internal__V1__HostDiskPiece *request,
@@ -216,8 +235,8 @@ static int digest_host_disk(struct rpc_call *call, const Covey__Internal__V1__Ho
     if (key == NULL) {
         return (int)err->code;
     }
-    const int status =
-        host_disks__digest(&(struct part_owner){ud, key, 0}, request->device, request->offset, &piece, err);
+    const int status = machine_move__runtime(ud)->digest_host_disk(&(struct part_owner){ud, key, 0}, request->device,
+                                                                   request->offset, &piece, err);
     free(key);
     if (status != STATUS_OK) {
         return status;
@@ -231,11 +250,12 @@ static int digest_host_disk(struct rpc_call *call, const Covey__Internal__V1__Ho
 
 static int flush_disks(const struct part_owner *machine, struct error *err)
 {
-    if (machine__status(machine->host, machine->key, NULL, err) != STATUS_OK) {
+    const struct runtime_live_move *runtime = machine_move__runtime(machine->host);
+    if (runtime->probe(machine, 0, NULL, err) != STATUS_OK) {
         return (int)err->code;
     }
-    json_t *disks = mirrors__list_disks(machine);
-    const int status = mirrors__flush(disks, err);
+    json_t *disks = runtime->list_disks(machine);
+    const int status = runtime->flush_disks(disks, err);
     json_decref(disks);
     return status;
 }
@@ -243,15 +263,14 @@ static int flush_disks(const struct part_owner *machine, struct error *err)
 /* This asks the supervisor, because QEMU is busy for a few milliseconds after the load. It exits if that fails. */
 static int await_load(const struct part_owner *machine, struct error *err)
 {
+    const struct runtime_live_move *runtime = machine_move__runtime(machine->host);
     const int64_t until = time_mono_ms() + (int64_t)LOAD_MS_MAX * host_patience;
-    for (int64_t seen = 0; time_mono_ms() < until; state_stream__wait(machine, &seen, LOOK_MS)) {
-        json_t *status = NULL;
-        if (machine__status(machine->host, machine->key, &status, err) != STATUS_OK) {
+    for (int64_t seen = 0; time_mono_ms() < until; runtime->wait(machine, &seen, LOOK_MS)) {
+        struct guest_pause pause;
+        if (runtime->probe(machine, 0, &pause, err) != STATUS_OK) {
             return (int)err->code;
         }
-        const bool loaded = str_eq(part_text(status, "state"), "paused");
-        json_decref(status);
-        if (loaded) {
+        if (pause.paused) {
             return STATUS_OK;
         }
     }
@@ -261,7 +280,8 @@ static int await_load(const struct part_owner *machine, struct error *err)
 
 static int complete_arrival(const struct part_owner *machine, struct error *err)
 {
-    if (await_load(machine, err) != STATUS_OK || tpm_state__flush(machine, err) != STATUS_OK) {
+    if (await_load(machine, err) != STATUS_OK ||
+        machine_move__runtime(machine->host)->flush_devices(machine, err) != STATUS_OK) {
         return (int)err->code;
     }
     crash_point("machine-move:arrived");
@@ -297,6 +317,7 @@ void machine_move__bind(struct host *host)
 {
     static const struct rpc_binding bindings[] = {
         RPC_METHOD(Internal_MachineStreams, DigestHostDisk, digest_host_disk),
+        RPC_METHOD(Internal_MachineStreams, DigestDisk, digest_disk),
         RPC_METHOD(Internal_MachineStreams, CopyDisk, copy_disk),
         RPC_METHOD(Internal_MachineStreams, Tunnel, serve_tunnel),
         RPC_METHOD(Internal_MachineStreams, FlushMachine, flush_machine),

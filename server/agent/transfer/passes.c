@@ -2,7 +2,8 @@
  * with the difference to it. Otherwise the first pass creates the volume, from a replica if there is one, and the
  * others update it in place (changes.h). The manifest of its content is a file in the volume, which the target sends at
  * the start of each pass, so the source keeps no state. The last pass removes that file, and a volume without it is
- * never changed again. In a pool without space for a second copy, the volume is a delta of the replica. */
+ * never changed again. In a pool without space for a second copy, the volume is a delta of the replica. A disk without
+ * a replica starts from its preceding snapshot, so that the two share their data. */
 #include "passes.h"
 
 #include "changes.h"
@@ -10,9 +11,12 @@
 #include "server/agent/instance/instance.h"
 #include "server/agent/registry/registry.h"
 #include "server/agent/storage/deltas.h"
+#include "server/agent/storage/disk.h"
 #include "server/agent/storage/idmaps.h"
+#include "server/agent/storage/machine_volume.h"
 #include "server/agent/storage/volume_access.h"
 #include "server/agent/storage/volume_ids.h"
+#include "server/model/volume_disks.h"
 #include "streams.h"
 #include "transfer.h"
 #include "volume_requests.h"
@@ -113,9 +117,9 @@ struct pass {
     struct rpc_call *call;
     Covey__Internal__V1__CopyPassResponse *response;
     struct opened_volume target;
-    int manifest;        /* from the previous pass, or -1 */
-    const char *replica; /* the path of request->like while the pass starts from it, or NULL */
-    bool cloned;         /* the target is a clone of that */
+    int manifest;     /* from the previous pass, or -1 */
+    const char *base; /* the path of the replica or snapshot from which the pass starts, or NULL */
+    bool cloned;      /* the target is a clone of that */
 };
 
 static int fetch_changes(struct pass *pass, const char *folder, const struct id_ranges *ids, struct error *err)
@@ -189,9 +193,9 @@ static int create_volume(struct pass *pass, struct error *err)
 }
 
 /* Takes the manifest out of the volume, so that no other call can update the volume meanwhile. */
-static int take_manifest(struct pass *pass, struct error *err)
+static int take_manifest(struct pass *pass, const char *folder, struct error *err)
 {
-    char *path = xasprintf("%s/" MANIFEST, pass->target.path);
+    char *path = xasprintf("%s/" MANIFEST, folder);
     int status = STATUS_OK;
     pass->manifest = open(path, O_RDONLY | O_NOFOLLOW | O_CLOEXEC);
     if (pass->manifest < 0 || unlink(path) < 0) {
@@ -205,16 +209,17 @@ static int take_manifest(struct pass *pass, struct error *err)
     return status;
 }
 
-static int apply_update(struct pass *pass, struct error *err)
+/* Closes the manifest. */
+static int apply_update(struct pass *pass, const char *folder, struct error *err)
 {
-    const char *path = pass->target.path;
     struct volume_reading reading; /* delays its removal */
     struct id_ranges ids = {0};
-    const bool updated = volumes__read_begin(path, &reading, err) == STATUS_OK &&
-                         id_ranges_of_volume(path, pass->host->map.size, &ids, err) == STATUS_OK &&
-                         fetch_changes(pass, path, &ids, err) == STATUS_OK;
+    const bool updated = volumes__read_begin(folder, &reading, err) == STATUS_OK &&
+                         id_ranges_of_volume(folder, pass->host->map.size, &ids, err) == STATUS_OK &&
+                         fetch_changes(pass, folder, &ids, err) == STATUS_OK;
     volumes__read_end(&reading);
     id_ranges_free(&ids);
+    close(pass->manifest);
     return updated ? STATUS_OK : (int)err->code;
 }
 
@@ -223,11 +228,10 @@ static int apply_update(struct pass *pass, struct error *err)
 static int update_volume(struct pass *pass, struct error *err)
 {
     struct error why = ERROR_INIT;
-    if (take_manifest(pass, err) != STATUS_OK) {
+    if (take_manifest(pass, pass->target.path, err) != STATUS_OK) {
         return (int)err->code;
     }
-    const int status = apply_update(pass, &why);
-    close(pass->manifest);
+    const int status = apply_update(pass, pass->target.path, &why);
     if (status == STATUS_OK) {
         return STATUS_OK;
     }
@@ -242,30 +246,59 @@ static int update_volume(struct pass *pass, struct error *err)
     return status;
 }
 
-/* A clone keeps the replica's UID/GID map, so a replica with another map is copied instead. */
-static int offer_replica(void *ud, const struct pool *pool, char **path, struct error *err)
+/* A clone keeps the base's UID/GID map, so a base with another map is copied instead. A disk works with any map. */
+static int offer_base(void *ud, const struct pool *pool, char **path, struct error *err)
 {
     struct pass *pass = ud;
     struct id_ranges ids = new_ids(pass);
-    pass->cloned = idmap__has(pass->host, pass->replica, &ids);
-    *path = pass->cloned ? xstrdup(pass->replica) : NULL;
+    pass->cloned = volume_has_disk(pass->request->target) || idmap__has(pass->host, pass->base, &ids);
+    *path = pass->cloned ? xstrdup(pass->base) : NULL;
     id_ranges_free(&ids);
     return STATUS_OK;
 }
 
-/* Gives the volume the replica's files and their manifest, as if an earlier pass had sent them. */
-static int fill_from_replica(void *ud, const char *folder, struct error *err)
+/* A clone has the file system of its base, and the machine's disk may have grown since. */
+static int make_space(struct pass *pass, const char *folder, struct error *err)
 {
-    const struct pass *pass = ud;
+    int64_t bytes = 0;
+    if (!pass->request->target->machine || !pass->target.pool.driver->sized) {
+        return STATUS_OK;
+    }
+    if (measure_source(pass, &bytes, err) != STATUS_OK) {
+        return (int)err->code;
+    }
+    const int64_t growth = bytes - disk__size(folder);
+    return machine_volume__make_space(&pass->target.pool, folder, growth > 0 ? growth : 0, err);
+}
+
+/* Gives the volume the base's files and their manifest, as if an earlier pass had sent them. A live move's manifest has
+ * no data of the disk, so the pass changes only its size. */
+static int copy_base(struct pass *pass, const char *folder, struct error *err)
+{
     struct id_ranges ids = new_ids(pass);
     char *manifest = xasprintf("%s/" MANIFEST, folder);
-    int status = pass->cloned ? STATUS_OK : volumes__copy_files(pass->host, pass->replica, folder, &ids, true, err);
+    int status = pass->cloned ? make_space(pass, folder, err)
+                              : volumes__copy_files(pass->host, pass->base, folder, &ids, true, err);
     if (status == STATUS_OK) {
-        status = changes__describe(pass->host, folder, COPY_MAPPED, manifest, err);
+        status = changes__describe(pass->host, folder, COPY_MAPPED, pass->request->without_disk, manifest, err);
     }
     free(manifest);
     id_ranges_free(&ids);
     return status;
+}
+
+/* If this is the only pass, the volume is complete when it appears. */
+static int fill_from_base(void *ud, const char *folder, struct error *err)
+{
+    struct pass *pass = ud;
+    const int status = copy_base(pass, folder, err);
+    if (status != STATUS_OK || !pass->request->last) {
+        return status;
+    }
+    if (take_manifest(pass, folder, err) != STATUS_OK) {
+        return (int)err->code;
+    }
+    return apply_update(pass, folder, err);
 }
 
 /* The same for a delta, which keeps the replica's UID/GID map. The next start shifts the files if necessary. */
@@ -274,13 +307,13 @@ static int describe_replica(void *ud, const char *folder, struct error *err)
     const struct pass *pass = ud;
     struct id_ranges ids = {0};
     char *manifest = xasprintf("%s/" MANIFEST, folder);
-    int status = id_ranges_of_volume(pass->replica, pass->host->map.size, &ids, err);
-    if (status == STATUS_OK && !idmap__has(pass->host, pass->replica, &ids)) {
+    int status = id_ranges_of_volume(pass->base, pass->host->map.size, &ids, err);
+    if (status == STATUS_OK && !idmap__has(pass->host, pass->base, &ids)) {
         status = error_set(err, STATUS_FAILED_PRECONDITION, "The owners of the replica's files are partly shifted");
     }
     if (status == STATUS_OK &&
         (idmap__record(pass->host, folder, &ids, err) != STATUS_OK ||
-         changes__describe(pass->host, pass->replica, COPY_MAPPED, manifest, err) != STATUS_OK)) {
+         changes__describe(pass->host, pass->base, COPY_MAPPED, false, manifest, err) != STATUS_OK)) {
         status = (int)err->code;
     }
     free(manifest);
@@ -288,20 +321,44 @@ static int describe_replica(void *ud, const char *folder, struct error *err)
     return status;
 }
 
-static int create_from_replica(struct pass *pass, struct error *err)
+/* QEMU cannot use a delta, which the only pass of a live move would leave. */
+static int create_from_base(void *ud, const char *base, struct error *err)
 {
+    struct pass *pass = ud;
     struct volume_content content = {
-        offer_replica,       fill_from_replica,        pass, .is_volume = true, .fills_clone = true,
+        offer_base,          fill_from_base,           pass, .is_volume = true, .fills_clone = true,
         .locks_inner = true, .measure = measure_source};
-    if (deltas__are_needed(pass->host, pass->request->like->pool, pass->replica)) {
+    pass->base = base;
+    pass->cloned = false;
+    if (!pass->request->last && deltas__are_needed(pass->host, pass->request->target->pool, base)) {
         content.fill = describe_replica;
-        content.delta_of = pass->replica;
+        content.delta_of = base;
         content.delta_scope = COPY_MAPPED;
     }
     if (make_target(pass, &content, err) != STATUS_OK) {
         return (int)err->code;
     }
-    return update_volume(pass, err);
+    return pass->request->last ? STATUS_OK : update_volume(pass, err);
+}
+
+/* A disk starts from its preceding snapshot if the pool can share their data, or else in a live move from a replica. */
+static int create_from_files(struct pass *pass, struct error *err)
+{
+    const Covey__Internal__V1__CopyPassRequest *request = pass->request;
+    VolumeSpec snapshot = *request->target;
+    snapshot.kind = COVEY__INTERNAL__V1__VOLUME_KIND__VOLUME_SNAPSHOT;
+    snapshot.id = request->after;
+    const VolumeSpec *base = request->without_disk ? request->like : NULL;
+    if (volume_has_disk(request->target) && !str_empty(request->after) && pool__clones(&pass->target.pool)) {
+        base = &snapshot;
+    }
+    if (base != NULL) {
+        const int status = volumes__read_live(pass->host, base, create_from_base, pass, err);
+        if (status == STATUS_OK || !sync__falls_back(base, err)) {
+            return status;
+        }
+    }
+    return create_volume(pass, err);
 }
 
 /* ---- the target: streams ---- */
@@ -330,10 +387,11 @@ static int pull_stream(const struct pass *pass, struct error *err)
                              {.pool = request->target->pool,
                               .id = request->target->id,
                               .kind = request->target->kind,
-                              .like = pass->replica != NULL ? request->like : NULL,
-                              .like_path = pass->replica,
+                              .like = pass->base != NULL ? request->like : NULL,
+                              .like_path = pass->base,
                               .compare = request->compare,
                               .after = request->after,
+                              .disk = volume_has_disk(request->target),
                               .pass = true}};
     json_t *about = streams__ask(pass->host, &in.pull);
     if (about == NULL) {
@@ -355,7 +413,7 @@ static int pull_stream(const struct pass *pass, struct error *err)
 static int start_from(void *ud, const char *replica, struct error *err)
 {
     struct pass *pass = ud;
-    pass->replica = replica;
+    pass->base = replica;
     struct error why = ERROR_INIT;
     const int status = pull_stream(pass, &why);
     pass->response->streamed = status == STATUS_OK;
@@ -369,7 +427,7 @@ static int start_from(void *ud, const char *replica, struct error *err)
     if (status != STATUS_UNIMPLEMENTED) {
         log_info("transfer.stream", "volume=%s text=\"%s\"", pass->request->source->id, why.text);
     }
-    return replica != NULL ? create_from_replica(pass, err) : create_volume(pass, err);
+    return replica != NULL ? create_from_base(pass, replica, err) : create_from_files(pass, err);
 }
 
 static int run_pass(struct pass *pass, struct error *err)
@@ -381,7 +439,7 @@ static int run_pass(struct pass *pass, struct error *err)
         return (int)err->code;
     }
     if (pass->request->last || str_empty(pass->request->address)) {
-        return create_volume(pass, err);
+        return create_from_files(pass, err);
     }
     const VolumeSpec *like = pass->request->like;
     if (like != NULL) {

@@ -8,12 +8,14 @@
 
 enum { CACHE_MS = 5 * 60 * 1000, PASS_CACHE_MS = 60 * 60 * 1000 };
 
-void stream_cache__add(struct host *host, const char *name, const char *path, const char *volume, bool sent, bool pass)
+void stream_cache__add(struct host *host, struct cached_stream stream)
 {
-    struct cached_stream *one = xcalloc(1, sizeof *one);
-    *one = (struct cached_stream){
-        .name = xstrdup(name), .path = xstrdup(path), .volume = xstrdup(volume), .sent = sent, .pass = pass};
-    one->expires_ms = time_mono_ms() + (pass ? PASS_CACHE_MS : CACHE_MS);
+    struct cached_stream *one = xmalloc(sizeof *one);
+    *one = stream;
+    one->name = xstrdup(stream.name);
+    one->path = xstrdup(stream.path);
+    one->volume = xstrdup(stream.volume);
+    one->expires_ms = time_mono_ms() + (stream.pass ? PASS_CACHE_MS : CACHE_MS);
     transfers__lock(host);
     one->next = host->transfers->kept;
     host->transfers->kept = one;
@@ -35,11 +37,12 @@ static bool is_in_pool(const struct cached_stream *one, const struct pool *pool)
     return str_prefix(one->path, pool->folder) && one->path[strlen(pool->folder)] == '/';
 }
 
-void stream_cache__list(const struct pool *pool, const char *volume, json_t *names)
+void stream_cache__list(const struct pool *pool, const char *volume, bool disk, json_t *names)
 {
     transfers__lock(pool->host);
     for (const struct cached_stream *one = pool->host->transfers->kept; one != NULL; one = one->next) {
-        if (!one->sent && is_in_pool(one, pool) && (volume == NULL || str_eq(one->volume, volume))) {
+        if (!one->sent && one->disk == disk && is_in_pool(one, pool) &&
+            (volume == NULL || str_eq(one->volume, volume))) {
             json_array_append_new(names, json_string(one->name));
         }
     }

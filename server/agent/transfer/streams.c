@@ -20,6 +20,7 @@
 #include "changes.h"
 #include "server/agent/registry/registry.h"
 #include "server/agent/storage/bases.h"
+#include "server/agent/storage/machine_volume.h"
 #include "server/agent/storage/removal.h"
 #include "server/agent/storage/volume_access.h"
 #include "server/agent/storage/volumes.h"
@@ -264,7 +265,11 @@ static int serve_stream(struct stream_source *in, struct sync_talk *talk, struct
     }
     if (in->still != NULL && !in->kept) {
         if (status == STATUS_OK && (!in->update || pass || is_asked(in, "keep"))) {
-            stream_cache__add(host, strrchr(in->still, '/') + 1, in->still, in->origin, true, pass);
+            stream_cache__add(host, (struct cached_stream){.name = strrchr(in->still, '/') + 1,
+                                                           .path = in->still,
+                                                           .volume = in->origin,
+                                                           .sent = true,
+                                                           .pass = pass});
         } else {
             drop_temporary(host, in->still);
         }
@@ -361,21 +366,23 @@ static json_t *ask_for_update(const struct pool *pool, const struct stream_pull 
                      passes, "difference", (int)!whole, "adopts", (int)adopts);
 }
 
+/* A whole btrfs stream would create a disk with copy-on-write, which cannot be turned off afterwards. */
 static json_t *ask_for_volume(const struct pool *pool, const struct stream_pull *pull)
 {
     json_t *names = json_array(), *after = json_array();
     char *preceding = snapshot_path(pool, pull->after != NULL ? pull->after : "");
-    stream_cache__list(pool, NULL, names);
-    stream_cache__list(pool, preceding, after);
+    stream_cache__list(pool, NULL, pull->disk, names);
+    stream_cache__list(pool, preceding, pull->disk, after);
     free(preceding);
-    return json_pack("{s:s, s:o, s:o}", "form", pool->driver->name, "have", names, "after", after);
+    return json_pack("{s:s, s:o, s:o, s:b}", "form", pool->driver->name, "have", names, "after", after, "adopts",
+                     (int)(pull->disk && pool->driver->stream_adopt != NULL));
 }
 
 static json_t *ask_in(const struct pool *pool, const struct stream_pull *pull)
 {
     json_t *passes = json_array(), *request = NULL;
     char *target = target_path(pool, pull);
-    stream_cache__list(pool, target, passes);
+    stream_cache__list(pool, target, pull->disk, passes);
     free(target);
     if ((pull->like == NULL || !pool__clones(pool)) && json_array_size(passes) == 0) {
         stream_cache__tick(pool->host);
@@ -440,17 +447,29 @@ static int read_answer(struct stream_target *in, struct error *err)
     return STATUS_OK;
 }
 
+/* Creates the volume into which files arrive: a clone of the similar volume, or an empty one for a disk. */
+static int begin_files(const struct stream_target *in, const char *path, struct error *err)
+{
+    const struct storage_driver *driver = in->pool.driver;
+    const char *like = in->pull->like_path;
+    if (like == NULL) {
+        return driver->volume_make(&in->pool, path, 0, err) == STATUS_OK ? machine_volume__prepare(&in->pool, path, err)
+                                                                         : (int)err->code;
+    }
+    if (driver->volume_clone(&in->pool, like, path, err) != STATUS_OK) {
+        return (int)err->code;
+    }
+    return driver->volume_open(like, path, true, err);
+}
+
 /* Has the same result as a whole stream, but shares the unchanged data with the similar volume. */
 static int receive_files(struct stream_target *in, const char *path, const char *identity, struct error *err)
 {
     const struct storage_driver *driver = in->pool.driver;
-    const char *like = in->pull->like_path;
-    if (driver->stream_adopt == NULL || like == NULL) {
+    if (driver->stream_adopt == NULL || (in->pull->like_path == NULL && !in->pull->disk)) {
         return error_set(err, STATUS_INVALID_ARGUMENT, "The source has answered with files instead of a stream");
     }
-    if (driver->volume_make(&in->pool, in->folder, 0, err) != STATUS_OK ||
-        driver->volume_clone(&in->pool, like, path, err) != STATUS_OK ||
-        driver->volume_open(like, path, true, err) != STATUS_OK ||
+    if (driver->volume_make(&in->pool, in->folder, 0, err) != STATUS_OK || begin_files(in, path, err) != STATUS_OK ||
         changes__mirror(in->pool.host, path, path, COPY_MIRROR_ALL, in->talk.call, err) != STATUS_OK) {
         return (int)err->code;
     }
@@ -505,7 +524,11 @@ static int receive_and_make(struct stream_target *in, int (*make)(void *ud, cons
         keep_received(in);
     } else if (status == STATUS_OK && (in->pull->like == NULL || in->pull->pass)) {
         char *target = target_path(&in->pool, in->pull);
-        stream_cache__add(in->pool.host, in->name, in->folder, target, false, in->pull->pass);
+        stream_cache__add(in->pool.host, (struct cached_stream){.name = (char *)in->name,
+                                                                .path = in->folder,
+                                                                .volume = target,
+                                                                .pass = in->pull->pass,
+                                                                .disk = in->pull->disk});
         free(target);
         if (json_is_true(json_object_get(in->answer, "own"))) {
             stream_cache__supersede(in->pool.host, in->base.cached);

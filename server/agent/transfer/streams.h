@@ -17,6 +17,7 @@ struct stream_pull { /* what the target wants */
     const char *after;
     const char *like_path; /* the caller keeps that volume from being removed */
     bool moves;            /* the source is the root of an instance that must be stopped */
+    bool disk;             /* see volume_has_disk() */
     bool pass; /* the source is in use and is not frozen; the stream is only the base for the rest of its move */
 };
 

@@ -19,6 +19,7 @@
 #include "server/agent/storage/volumes.h"
 #include "server/agent/system/worker.h"
 #include "server/model/instance_type.h"
+#include "server/model/volume_disks.h"
 #include <errno.h>
 #include <fcntl.h>
 #include <malloc.h>
@@ -462,6 +463,7 @@ static bool pull_stream(const struct pull *how, const char *address, const Covey
     in.streamed.id = in.spec ? in.spec->volume : in.volume->id;
     in.streamed.kind = in.spec ? COVEY__INTERNAL__V1__VOLUME_KIND__VOLUME_ROOT : in.volume->kind;
     in.streamed.moves = moves;
+    in.streamed.disk = volume_has_disk(source);
     json_t *about = streams__ask(in.host, &in.streamed);
     if (!about)
         return false;

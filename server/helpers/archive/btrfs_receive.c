@@ -4,16 +4,19 @@
 #include "commands.h"
 #include "server/helpers/common/confine.h"
 #include "server/helpers/common/rsync.h"
+#include "server/model/file_flags.h"
 #include <dirent.h>
+#include <endian.h>
 #include <errno.h>
 #include <fcntl.h>
+#include <poll.h>
 #include <stdlib.h>
 #include <string.h>
 #include <sys/stat.h>
 #include <sys/wait.h>
 #include <unistd.h>
 
-enum { READER_MEMORY_BYTES_MAX = 1 << 30, BLOCK_BYTES = 256 << 10 };
+enum { READER_MEMORY_BYTES_MAX = 1 << 30, BLOCK_BYTES = 256 << 10, LOOK_MS = 2, CREATION_MS_MAX = 60 * 1000 };
 
 struct reader_report {
     int status;
@@ -24,7 +27,7 @@ struct receive_job {
     const json_t *names;
     size_t next; /* the first stream that was not received yet */
     int volume;
-    bool devices;
+    bool devices, disks;
     json_t *made;
 };
 
@@ -108,13 +111,67 @@ static int find_received(int volume, const char *folder, json_t *out, struct err
     return status;
 }
 
-/* A child that copies one stream to a separate pipe, so that the program sees its end. Never returns. */
-static void run_relay(int from, int to, int64_t size)
+static bool relay_bytes(int from, int to, int64_t size)
 {
     for (ssize_t n = 1; size > 0 && n > 0; size -= n > 0 ? n : 0) {
         n = splice(from, NULL, to, NULL, size < BLOCK_BYTES ? (size_t)size : BLOCK_BYTES, 0);
     }
-    _exit(size == 0 ? 0 : 1);
+    return size == 0;
+}
+
+/* Waits until the program has created the subvolume, or has closed its pipe. Without the flag, a disk still works. */
+static void disable_copy_on_write(int volume, const char *folder, int pipe)
+{
+    json_t *found = json_array();
+    for (int waited_ms = 0; find_received(volume, folder, found, ERROR_IGNORED) != STATUS_OK; waited_ms += LOOK_MS) {
+        if (waited_ms >= CREATION_MS_MAX || poll(&(struct pollfd){pipe, 0, 0}, 1, LOOK_MS) > 0) {
+            return; /* the exit releases everything */
+        }
+    }
+    char *path = xasprintf("%s/%s", folder, json_string_value(json_array_get(found, 0)));
+    (void)file_flags_disable_copy_on_write(openat(volume, path, O_RDONLY | O_DIRECTORY | O_NOFOLLOW | O_CLOEXEC));
+    free(path);
+}
+
+/* A stream lacks the flag that turns copy-on-write off, and only an empty file can get it. The first command creates
+ * the subvolume, so the rest is held back until that has the flag for its new files. A difference inherits the flag
+ * from its parent. Subtracts the bytes that it passes from *size. */
+static bool relay_first_command(int volume, const char *folder, int from, int to, int64_t *size)
+{
+    enum { CREATE_SUBVOLUME = 1 };
+    struct __attribute__((packed)) {
+        char magic[13];
+        uint32_t version, length;
+        uint16_t command;
+        uint32_t checksum;
+    } start;
+    if (*size < (int64_t)sizeof start) {
+        return true;
+    }
+    ssize_t count = 1;
+    for (size_t done = 0; done < sizeof start && count > 0; done += (size_t)count) {
+        count = read(from, (char *)&start + done, sizeof start - done);
+    }
+    *size -= (int64_t)sizeof start;
+    if (count <= 0 || helper__write_all(to, &start, sizeof start) < 0) {
+        return false;
+    }
+    if (le16toh(start.command) != CREATE_SUBVOLUME || le32toh(start.length) > *size) {
+        return true;
+    }
+    *size -= le32toh(start.length);
+    if (!relay_bytes(from, to, le32toh(start.length))) {
+        return false;
+    }
+    disable_copy_on_write(volume, folder, to);
+    return true;
+}
+
+/* A child that copies one stream to a separate pipe, so that the program sees its end. Never returns. */
+static void run_relay(const struct receive_job *in, const char *folder, int from, int to, int64_t size)
+{
+    const bool begun = !in->disks || relay_first_command(in->volume, folder, from, to, &size);
+    _exit(begun && relay_bytes(from, to, size) ? 0 : 1);
 }
 
 static int receive_next(struct receive_job *in, int streams, int64_t size, struct error *err)
@@ -128,7 +185,7 @@ static int receive_next(struct receive_job *in, int streams, int64_t size, struc
     const pid_t relay = fork();
     if (relay == 0) {
         close(stream[0]);
-        run_relay(streams, stream[1], size);
+        run_relay(in, folder, streams, stream[1], size);
     }
     if (relay < 0) {
         return error_errno(err, errno, "Failed to fork"); /* the exit closes the descriptors */
@@ -209,15 +266,16 @@ static int receive_all(const char *backup, struct receive_job *in, struct error 
     return STATUS_OK;
 }
 
-/* Input: "file" (the backup), "volume" (a subvolume), "streams" (names in the backup, each after its parents) and
- * "devices" (create device nodes). Output: "made", the name of each stream's subvolume in the directories "0", "1" and
+/* Input: "file" (the backup), "volume" (a subvolume), "streams" (names in the backup, each after its parents),
+ * "devices" (create device nodes) and "disks" (turn copy-on-write off). Output: "made", the name of each stream's subvolume in the directories "0", "1" and
  * so on. */
 int helper__receive(const json_t *in, json_t *out, struct error *err)
 {
     struct receive_job receiving = {
         .names = json_object_get(in, "streams"),
         .volume = open(helper__text(in, "volume"), O_RDONLY | O_DIRECTORY | O_CLOEXEC | O_NOFOLLOW),
-        .devices = json_is_true(json_object_get(in, "devices"))};
+        .devices = json_is_true(json_object_get(in, "devices")),
+        .disks = json_is_true(json_object_get(in, "disks"))};
     if (receiving.volume < 0) {
         return error_errno(err, errno, "Failed to open the target directory");
     }

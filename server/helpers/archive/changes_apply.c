@@ -7,6 +7,8 @@
 #include "entries.h"
 #include "server/helpers/common/confine.h"
 #include "server/helpers/common/writeback.h"
+#include "server/model/machine_files.h"
+#include "tree_update.h"
 #include <errno.h>
 #include <fcntl.h>
 #include <ftw.h>
@@ -24,6 +26,7 @@ struct receiver {
     bool skips;    /* the last change was CHANGE_SKIP */
     enum copy_scope scope;
     int64_t unchecked;    /* see helper__check_space() */
+    off_t disk_bytes;     /* the former size of the current file if that is a disk, or else 0 */
     struct arena scratch; /* for one file */
     struct confined_result *result;
     char path[HELPER_PATH_BYTES_MAX]; /* of the current file; its size limits the depth */
@@ -76,6 +79,9 @@ static int apply_piece(struct receiver *receiver, int fd, uint64_t change, struc
     size_t size = 0;
     if (change == CHANGE_DATA && changes__get_bytes(receiver->in, receiver->data, sizeof receiver->data, &size)) {
         receiver->result->bytes += (int64_t)size;
+        if (offset >= 0 && offset <= receiver->disk_bytes - (off_t)size) {
+            return file_update_range(fd, receiver->path, receiver->data, size, offset, &receiver->unchecked, err);
+        }
         return write_data(receiver, fd, offset, size, err);
     }
     size = change == CHANGE_HOLE ? changes__get_number(receiver->in) : 0;
@@ -110,13 +116,17 @@ static int apply_content(struct receiver *receiver, int fd, struct error *err)
     return finish_file(receiver, fd, err);
 }
 
+/* Guests change small blocks all over a disk. The other blocks of each piece stay shared with its snapshots. */
 static int apply_regular(struct receiver *receiver, int parent, const char *name, struct error *err)
 {
     const int creates = changes__get_number(receiver->in) != 0 ? O_CREAT | O_EXCL : 0;
-    const int fd = openat(parent, name, O_WRONLY | O_NOFOLLOW | O_NONBLOCK | O_CLOEXEC | creates, 0600);
+    const bool compares = creates == 0 && !receiver->recorded && str_eq(receiver->path, "/rootfs/" MACHINE_DISK_NAME);
+    const int mode = compares ? O_RDWR : O_WRONLY;
+    const int fd = openat(parent, name, mode | O_NOFOLLOW | O_NONBLOCK | O_CLOEXEC | creates, 0600);
     if (fd < 0) {
         return write_failed(receiver, err);
     }
+    receiver->disk_bytes = compares ? lseek(fd, 0, SEEK_END) : 0;
     const int status = apply_content(receiver, fd, err);
     return close(fd) == 0 || status != STATUS_OK ? status : write_failed(receiver, err);
 }

@@ -584,11 +584,11 @@ static int open_manifests(struct sender *sender, const json_t *in, struct error 
     if (sender->hasher == NULL || EVP_EncryptInit_ex(sender->hasher, EVP_aes_128_gcm(), NULL, key, NULL) != 1) {
         return error_set(err, STATUS_INTERNAL, "Failed to set up AES-GCM");
     }
-    if (sender->last || sender->without_disk) {
-        return STATUS_OK;
-    }
     if (json_is_true(json_object_get(in, "only_manifest"))) {
         return write_only_manifest(sender, err);
+    }
+    if (sender->last || sender->without_disk) {
+        return STATUS_OK;
     }
     sender->next = fopencookie(sender->out, "w", (cookie_io_functions_t){.write = embed_manifest});
     if (sender->next == NULL) {

@@ -122,3 +122,12 @@ int file_update_content(int fd, struct archive *in, struct archive_entry *entry,
     file.old_size = st.st_size;
     return size > 0 ? update_blocks(&file, in, size, err) : STATUS_OK;
 }
+
+int file_update_range(int fd, const char *path, const char *data, size_t size, int64_t offset, int64_t *unchecked,
+                      struct error *err)
+{
+    struct file_update file = {.fd = fd, .path = path, .old_size = offset + (int64_t)size};
+    file.unchecked = unchecked;
+    covey_assert(size <= WINDOW_BYTES);
+    return update_window(&file, data, size, offset, err);
+}

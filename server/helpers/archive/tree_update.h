@@ -21,5 +21,8 @@ void tree_update_free(struct tree_update *update); /* accepts NULL */
 /* Gives the open regular file the data of the archive's current entry. Zeros become holes where blocks change.
  * `unchecked`: see helper__check_space(). */
 int file_update_content(int fd, struct archive *in, struct archive_entry *entry, int64_t *unchecked, struct error *err);
+/* The same for a range of at most 1 MiB that lies within the file. `path` is for errors. */
+int file_update_range(int fd, const char *path, const char *data, size_t size, int64_t offset, int64_t *unchecked,
+                      struct error *err);
 
 #endif

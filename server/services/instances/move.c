@@ -77,14 +77,14 @@ static int plan_transfer(struct sql *sql, struct move *move, struct error *err)
     }
     root_transfer_to(transfer, &move->there, target);
     transfer->moved = move->source;
+    transfer->moves = true;
     for (size_t i = 0; i < count; i++) {
         transfer_add_snapshot(transfer, root_transfer_snapshot(&snapshots[i], move->source, move->arena));
     }
     if (move->keeps_snapshots) {
         transfer_keep_snapshots(transfer);
     }
-    if (!move->shared && !move->to->live &&
-        replica_swap_plan_root(sql, &move->cargo.swap, move->now, transfer, err) != STATUS_OK) {
+    if (!move->shared && replica_swap_plan_root(sql, &move->cargo.swap, move->now, transfer, err) != STATUS_OK) {
         return (int)err->code;
     }
     const int status = !move->shared            ? transfer_record_retry(sql, transfer, err)

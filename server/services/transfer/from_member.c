@@ -3,6 +3,7 @@
 #include "source.h"
 
 #include "server/cluster/members.h"
+#include "server/model/volume_disks.h"
 
 int transfer__check_source_online(const struct transfer *transfer, struct error *err)
 {
@@ -12,9 +13,13 @@ int transfer__check_source_online(const struct transfer *transfer, struct error 
     return STATUS_OK;
 }
 
-/* Fetches a snapshot or a custom volume. */
-static int fetch_part(const struct transfer *transfer, const struct transfer_part *part, struct error *err)
+/* Fetches a snapshot or a custom volume. `like` may be NULL. */
+static int fetch_part(struct transfer *transfer, const struct transfer_part *part,
+                      Covey__Internal__V1__VolumeSpec *like, struct error *err)
 {
+    if (transfer__follows_snapshot(transfer, part)) {
+        return transfer__run_from_snapshot(transfer, part, err);
+    }
     if (transfer->from == transfer->member) {
         Covey__Internal__V1__CopyVolumeRequest request = COVEY__INTERNAL__V1__COPY_VOLUME_REQUEST__INIT;
         request.source = part->source;
@@ -28,7 +33,7 @@ static int fetch_part(const struct transfer *transfer, const struct transfer_par
     request.source = part->source;
     request.target = part->target;
     request.address = (char *)transfer->from_address;
-    request.like = transfer->replica != NULL && part != &transfer->volume ? transfer->replica : transfer->like;
+    request.like = like;
     request.compare = transfer->compare;
     request.after = transfer__preceding(transfer, part);
     request.keep_base = transfer->keep_base && part == &transfer->volume;
@@ -37,6 +42,9 @@ static int fetch_part(const struct transfer *transfer, const struct transfer_par
 
 static int fetch_root(struct transfer *transfer, struct error *err)
 {
+    if (transfer__follows_snapshot(transfer, &transfer->volume)) {
+        return transfer__run_from_snapshot(transfer, &transfer->volume, err);
+    }
     if (transfer->from == transfer->member) {
         Covey__Internal__V1__CreateInstanceRequest request = COVEY__INTERNAL__V1__CREATE_INSTANCE_REQUEST__INIT;
         request.source = transfer->volume.source;
@@ -58,10 +66,26 @@ static int fetch_root(struct transfer *transfer, struct error *err)
     return agent_pull_instance(transfer__route(transfer), &request, NULL, err);
 }
 
+/* The disk has arrived first. Each snapshot starts from the next newer state, with which it shares the most. */
+static int fetch_snapshots_backwards(struct transfer *transfer, struct error *err)
+{
+    Covey__Internal__V1__VolumeSpec *newer = transfer->volume.target;
+    for (size_t i = transfer->snapshot_count; i-- > 0; newer = transfer->snapshots[i].target) {
+        if (fetch_part(transfer, &transfer->snapshots[i], newer, err) != STATUS_OK) {
+            return (int)err->code;
+        }
+    }
+    return STATUS_OK;
+}
+
 static int fetch_snapshots(struct transfer *transfer, struct error *err)
 {
+    Covey__Internal__V1__VolumeSpec *like = transfer->replica != NULL ? transfer->replica : transfer->like;
+    if (like == transfer->volume.target && volume_has_disk(like)) {
+        return fetch_snapshots_backwards(transfer, err);
+    }
     for (size_t i = 0; i < transfer->snapshot_count; i++) {
-        if (fetch_part(transfer, &transfer->snapshots[i], err) != STATUS_OK) {
+        if (fetch_part(transfer, &transfer->snapshots[i], like, err) != STATUS_OK) {
             return (int)err->code;
         }
     }
@@ -77,7 +101,7 @@ static int fetch_volume(struct transfer *transfer, struct error *err)
     if (transfer->instance != NULL) {
         return fetch_root(transfer, err);
     }
-    if (fetch_part(transfer, volume, err) != STATUS_OK) {
+    if (fetch_part(transfer, volume, transfer->like, err) != STATUS_OK) {
         return (int)err->code;
     }
     crash_point("volume:brought");

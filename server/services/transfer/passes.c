@@ -2,10 +2,13 @@
  * it ran, so its duration predicts the last pass. */
 #include "passes.h"
 
+#include "server/core/base/view.h"
+#include "server/model/volume_disks.h"
 #include "source.h"
 #include <inttypes.h>
 
 enum {
+    DISK_UPDATES_API_LEVEL = 7,
     ROUNDS_MAX = 8,
     SHORT_ROUND_MS = 500,
     CONVERGING_PERCENT = 80, /* of the round before; a slower one shows that the writes keep up with the passes */
@@ -13,35 +16,58 @@ enum {
 
 enum pass_kind { PASS_IN_USE, PASS_LAST, PASS_WITHOUT_DISK };
 
-static int run_pass(struct transfer *transfer, enum pass_kind kind, struct error *err)
+bool transfer_updates_disks(void)
 {
-    const bool last = kind != PASS_IN_USE;
+    const struct view *view = view_get();
+    const bool upgraded = view->message->api_extensions >= DISK_UPDATES_API_LEVEL;
+    view_unref(view);
+    return upgraded;
+}
+
+/* A live move starts from the newer of the replica and the last snapshot. A current replica lacks only newer ones. */
+static bool starts_from_snapshot(const struct transfer *transfer)
+{
+    return transfer_updates_disks() && transfer->snapshot_count > 0 &&
+           (transfer->replica == NULL ||
+            (!transfer->compare && transfer->snapshots[transfer->snapshot_count - 1].recorded));
+}
+
+static int request_pass(const struct transfer *transfer, const struct transfer_part *part, enum pass_kind kind,
+                        Covey__Internal__V1__CopyPassResponse **response, struct error *err)
+{
     Covey__Internal__V1__CopyPassRequest request = COVEY__INTERNAL__V1__COPY_PASS_REQUEST__INIT;
-    Covey__Internal__V1__CopyPassResponse *response = NULL;
-    const int64_t start_ms = time_mono_ms();
-    request.source = transfer->volume.source;
+    request.source = part->source;
     request.address = transfer->from != transfer->member ? (char *)transfer->from_address : "";
-    request.target = transfer->volume.target;
-    request.instance = transfer->instance;
-    request.last = last;
+    request.target = part->target;
+    request.instance = part == &transfer->volume ? transfer->instance : NULL;
+    request.last = kind != PASS_IN_USE;
     request.like = transfer->replica;
     request.compare = transfer->compare;
-    request.after = transfer__preceding(transfer, &transfer->volume);
     request.without_disk = kind == PASS_WITHOUT_DISK;
+    request.after = !request.without_disk || starts_from_snapshot(transfer) ? transfer__preceding(transfer, part) : "";
     if (transfer__check_source_online(transfer, err) != STATUS_OK) {
         return (int)err->code;
     }
-    const int status = agent_copy_pass(transfer__route(transfer), &request, &response, err);
+    const int status = agent_copy_pass(transfer__route(transfer), &request, response, err);
     if (status == STATUS_NOT_FOUND || status == STATUS_PERMISSION_DENIED) {
         /* These are about a file. Callers would take them for a deleted instance or an evacuated member. */
         err->code = STATUS_FAILED_PRECONDITION;
     }
+    return status == STATUS_OK ? STATUS_OK : (int)err->code;
+}
+
+static int run_pass(struct transfer *transfer, enum pass_kind kind, struct error *err)
+{
+    Covey__Internal__V1__CopyPassResponse *response = NULL;
+    const int64_t start_ms = time_mono_ms();
+    const int status = request_pass(transfer, &transfer->volume, kind, &response, err);
     if (status != STATUS_OK) {
         return (int)err->code;
     }
     transfer->passes = response->streamed ? PASSES_STREAMED : PASSES_FILES;
     log_info("transfer.pass", "volume=%s last=%d streamed=%d files=%" PRId64 " bytes=%" PRId64 " ms=%" PRId64,
-             request.source->id, last, response->streamed, response->files, response->bytes, time_mono_ms() - start_ms);
+             transfer->volume.source->id, kind != PASS_IN_USE, response->streamed, response->files, response->bytes,
+             time_mono_ms() - start_ms);
     crash_point("move:passed");
     return STATUS_OK;
 }
@@ -119,6 +145,31 @@ int transfer__run_from_replica(struct transfer *transfer, struct error *err)
         return (int)err->code;
     }
     return transfer_run_last_pass(transfer, err);
+}
+
+/* Whether the ordinary copy gives no worse a result: a stream, a clone, or files in a pool that shares nothing. */
+static bool keeps_sharing(const struct transfer *transfer)
+{
+    const Covey__Internal__V1__PoolSpec *from = transfer->volume.source->pool, *to = transfer->volume.target->pool;
+    if (transfer->from == transfer->member
+            ? str_eq(from->name, to->name)
+            : str_eq(from->driver, to->driver) && (str_eq(to->driver, "btrfs") || str_eq(to->driver, "zfs"))) {
+        return true;
+    }
+    return str_eq(to->driver, "dir");
+}
+
+bool transfer__follows_snapshot(const struct transfer *transfer, const struct transfer_part *part)
+{
+    const bool is_unused = part != &transfer->volume || (transfer->moves && transfer->passes == PASSES_NONE);
+    return volume_has_disk(transfer->volume.target) && is_unused && !str_empty(transfer__preceding(transfer, part)) &&
+           transfer->like == NULL && transfer->replica == NULL && !keeps_sharing(transfer) && transfer_updates_disks();
+}
+
+int transfer__run_from_snapshot(struct transfer *transfer, const struct transfer_part *part, struct error *err)
+{
+    return part == &transfer->volume ? run_final_pass(transfer, PASS_LAST, err)
+                                     : request_pass(transfer, part, PASS_LAST, NULL, err);
 }
 
 int transfer_run_without_disk(struct transfer *transfer, struct error *err)

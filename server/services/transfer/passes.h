@@ -10,7 +10,10 @@
 int transfers_run_in_use(struct transfer *const *transfers, size_t count, struct error *err);
 /* Completes the volume, which nothing uses any more. Copies all of it if a member does not support passes. */
 int transfer_run_last_pass(struct transfer *transfer, struct error *err);
-/* For a live move: creates the volume with all files, but with a disk that is one hole. QEMU fills that disk. */
+/* Whether all members can start a disk from a replica or a snapshot, and send only its differences. */
+bool transfer_updates_disks(void);
+/* For a live move: creates the volume with all files, but without copying its disk. That has the data of the replica or
+ * the last snapshot if possible, and is otherwise one hole. */
 int transfer_run_without_disk(struct transfer *transfer, struct error *err);
 
 #endif

@@ -23,6 +23,10 @@ char *transfer__preceding(const struct transfer *transfer, const struct transfer
 /* Fetches a volume that is not in use, starting from transfer->replica. */
 int transfer__run_from_replica(struct transfer *transfer, struct error *err);
 
+/* Whether the part has a disk that shares data with the preceding snapshot only if the next function fetches it. */
+bool transfer__follows_snapshot(const struct transfer *transfer, const struct transfer_part *part);
+int transfer__run_from_snapshot(struct transfer *transfer, const struct transfer_part *part, struct error *err);
+
 /* UNAVAILABLE if the member that is the source is offline. The destination would otherwise try for a long time. */
 int transfer__check_source_online(const struct transfer *transfer, struct error *err);
 

@@ -51,6 +51,7 @@ struct transfer_part *transfer_add_snapshot(struct transfer *transfer, struct tr
         snapshot.target->id = arena_strdup(arena, id);
         snapshot.target->unmapped = (snapshot.source != NULL ? snapshot.source : transfer->volume.target)->unmapped;
         snapshot.target->machine = transfer->volume.target->machine;
+        snapshot.target->block = transfer->volume.target->block;
         snapshot.recorded = true;
     }
     if (snapshot.description == NULL) {

@@ -136,6 +136,7 @@ static int set_endpoints(struct sql *sql, struct volume_task *task, struct error
             return (int)err->code;
         }
     }
+    transfer->moves = task->steps->moves;
     covey__internal__v1__volume_spec__init(target);
     target->kind = VOLUME_CUSTOM;
     target->id = transfer->id;

@@ -14,7 +14,7 @@ from crashes import waiting_at
 from harness import Cluster, main, refused, test, wait_until
 from hidden_files import hidden
 from host_cluster import HostCluster
-from live_moves import SECONDS, Traveller, qemu_pid
+from live_moves import SECONDS, Traveller, qemu_pid, scribble
 from moving import create_pool
 
 VARIABLES, VENDOR = "/sys/firmware/efi/efivars", "12345678-1234-1234-1234-123456789abc"
@@ -63,16 +63,6 @@ def open_files(pid):
         with contextlib.suppress(OSError):
             names.append(os.readlink(path))
     return names
-
-
-def scribble(machine, disk):
-    """Keeps overwriting and discarding parts of the disk's first 16 MiB, with sizes from 512 bytes to 1.5 MiB."""
-    shell(machine, f"""setsid sh -c 'while [ ! -e /run/enough ]; do
-        dd if=/bin/busybox of={disk} bs=$((RANDOM % 3000 + 1))b count=1 seek=$((RANDOM % 9)) oflag=direct
-        dd if=/dev/urandom of={disk} bs=512 count=9 seek=$((RANDOM % 32000)) oflag=direct
-        blkdiscard -o $((RANDOM % 250))K -l 64K {disk}; echo >>/run/rounds
-        done' </dev/null >/dev/null 2>&1 &""")
-    wait_until(lambda: int(shell(machine, "cat /run/rounds | wc -l")) > 2, SECONDS, "writes to the disk")
 
 
 def move_and_compare(machine, target, volume, meanwhile=lambda url: None):

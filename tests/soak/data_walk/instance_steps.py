@@ -216,6 +216,19 @@ def update_replicas(walk, instance):
     walk.covey(f"replica update {instance}")
 
 
+@step(6)
+def move_live_to_replica(walk, instance):
+    """The disks differ from the replica, and from the last snapshot, which may be the newer of the two."""
+    require(instance.kind == guests.MACHINE and not instance.backups)
+    for name in walk.dice.sample(["update_replicas", "snapshot"], 2):
+        walk.take(name, instance)
+        actions.write(walk, instance)
+    source, target = instance.member, walk.another(walk.members, instance.member)
+    walk.covey(f"move {instance} --target {target}")
+    walk.model.place(instance, target)
+    assert source in (one["location"] for one in walk.rest.get(instance.url("/replicas")))
+
+
 @step(3)
 def verify_replicas(walk, instance):
     update_replicas(walk, instance)

@@ -13,7 +13,9 @@
 #include "server/agent/system/tools.h"
 #include "server/agent/transfer/machine_roots.h"
 #include "server/agent/transfer/volume_copies.h"
+#include "server/model/file_flags.h"
 #include "world.h"
+#include <sys/ioctl.h>
 #include <sys/mount.h>
 #include <sys/statvfs.h>
 
@@ -1135,6 +1137,49 @@ static void test_machine(void **state)
     host_image_info_free(&image);
 }
 
+static void is_tuned_for_small_writes(const Volume *of)
+{
+    struct stat st;
+    unsigned flags = 0;
+    int fd = -1;
+    OK(machine_volume__open_disk(file_of(of, ".."), false, &fd, &w.err));
+    if (str_eq(of->pool->driver, "zfs")) {
+        assert_int_equal(fstat(fd, &st), 0);
+        assert_int_equal(st.st_blksize, 16 << 10);
+    } else {
+        assert_int_equal(ioctl(fd, FS_IOC_GETFLAGS, &flags), 0);
+        assert_true(flags & FS_NOCOW_FL);
+    }
+    close(fd);
+}
+
+/* New disks, their clones, and copies from another pool have no copy-on-write on btrfs, and small records on ZFS. */
+static void test_disk_settings(void **state)
+{
+    NEEDS(*state);
+    Pool *pool = pool_of(*state), *other = pool_spec("default", "dir", NULL);
+    Volume *const all[] = {volume(pool, CUSTOM, "new-disk"), volume(pool, SNAPSHOT, "cloned-disk"),
+                           volume(pool, CUSTOM, "copied-disk"), volume(other, CUSTOM, "foreign-disk")};
+    for (size_t i = 0; i < 4; i++) {
+        all[i]->block = true;
+        all[i]->size = 8 << 20;
+    }
+    OK(world_call("CreateVolume", &all[0]->base, NULL));
+    OK(snapshot(all[0], all[1]));
+    OK(world_call("CreateVolume", &all[3]->base, NULL));
+    OK(copy(all[3], all[2]));
+    for (size_t i = 0; i < 4; i++) {
+        if (all[i]->pool == pool) {
+            is_tuned_for_small_writes(all[i]);
+        }
+        delete_volume(all[i]);
+    }
+    Spec *machine = machine_in(pool, "empty", "64MiB");
+    OK(machine_roots__create(w.host, machine, "", &w.err));
+    is_tuned_for_small_writes(root_of(machine));
+    OK(world_call("DeleteInstance", &machine->base, NULL));
+}
+
 static int setup(void **state)
 {
     signal(SIGPIPE, SIG_IGN); /* as in the daemon: a helper that ends early closes its pipe */
@@ -1188,6 +1233,8 @@ int main(int argc, char **argv)
         ON(test_image_of_all, 4, "ceph"),
         OVER(test_size),
         OVER(test_machine),
+        ON(test_disk_settings, 1, "btrfs"),
+        ON(test_disk_settings, 3, "zfs"),
         ON(test_mounts, 1, "btrfs"),
         ON(test_mounts, 3, "zfs"),
         ON(test_failed_mount, 2, "lvm"),

@@ -19,6 +19,8 @@
 enum { ARGUMENTS_MAX = 12 };
 #define TYPE "zfs"
 #define RESERVES "covey:reserves" /* dataset property: reserve the volume's whole size */
+/* A guest's write of 4 KiB rewrites a whole record, which has 128 KiB by default. This is the default of zvols. */
+#define DISK_RECORD_SIZE "recordsize=16K"
 
 static int check_usable(char **version, struct error *err)
 {
@@ -106,6 +108,21 @@ static int create_volume(const struct pool *pool, const char *path, int64_t byte
                         create_dataset(pool, command, NULL, mount.device, err) || own_mount__begin(path, &mount, err);
     own_mount__free(&mount);
     return failed ? (int)err->code : STATUS_OK;
+}
+
+/* A file keeps the record size with which it was created, also in clones and streams. */
+static int prepare_disk(const struct pool *pool, const char *path, struct error *err)
+{
+    struct own_mount mount;
+    if (!str_empty(pools__key(pool->spec, "volume.zfs.blocksize"))) {
+        return STATUS_OK;
+    }
+    if (own_mount__read(path, &mount, err) != STATUS_OK) {
+        return (int)err->code;
+    }
+    const int status = zfs__run(pool, (const char *const[]){"zfs", "set", DISK_RECORD_SIZE, mount.device, NULL}, err);
+    own_mount__free(&mount);
+    return status;
 }
 
 /* Whether `zfs.clone_copy` demands a full copy. Snapshots, and volumes created from snapshots or images, are always
@@ -296,6 +313,7 @@ const struct storage_driver driver_zfs = {
     .space = zfs__space,
     .volume_make = create_volume,
     .volume_clone = clone_volume,
+    .volume_prepare_disk = prepare_disk,
     .volume_open = open_clone,
     .volume_mount = ensure_mounted,
     .volume_remove = remove_volume,

@@ -50,6 +50,7 @@ static int read_followers(struct sql *sql, void *ud, struct error *err)
         cargo->followers[i].volume = volumes[i];
         transfer_init(&cargo->followers[i].transfer, cargo->op);
         cargo->followers[i].transfer.may_cancel = cargo->to->live;
+        cargo->followers[i].transfer.moves = !cargo->to->live;
     }
     return STATUS_OK;
 }
@@ -268,13 +269,23 @@ int cargo_copy(struct cargo *cargo, struct transfer *root, struct error *err)
     return STATUS_OK;
 }
 
+/* A last pass would refuse the volume, because the machine has it open. It is fetched like a refresh instead. */
+static int copy_read_only(struct transfer *transfer, struct error *err)
+{
+    transfer->like = transfer->replica;
+    transfer->replica = NULL;
+    return transfer_run_volume(transfer, err);
+}
+
 int cargo_copy_without_disks(struct cargo *cargo, struct transfer *root, struct error *err)
 {
+    if (replica_swap_check_snapshots(&cargo->swap, err) != STATUS_OK) {
+        return (int)err->code;
+    }
     for (size_t i = 0; i < cargo->count; i++) {
         struct follower *follower = &cargo->followers[i];
         if (transfer_run_snapshots(&follower->transfer, err) != STATUS_OK ||
-            (follower->mirrored ? transfer_run_without_disk : transfer_run_volume)(&follower->transfer, err) !=
-                STATUS_OK) {
+            (follower->mirrored ? transfer_run_without_disk : copy_read_only)(&follower->transfer, err) != STATUS_OK) {
             return (int)err->code;
         }
     }

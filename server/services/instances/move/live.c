@@ -6,6 +6,7 @@
 #include "server/cluster/members.h"
 #include "server/services/instances/machines/mobility.h"
 #include "server/services/networks/delivery/catch_up.h"
+#include "server/services/transfer/passes.h"
 #include "server/services/transfer/route.h"
 #include "started_keys.h"
 #include <inttypes.h>
@@ -15,7 +16,7 @@
 
 enum {
     CALL_MS = 30000,    /* for a call that only asks */
-    AWAIT_MS = 3600000, /* the target allocates the guest's memory, which takes about a second for each GiB */
+    AWAIT_MS = 3600000, /* huge pages are allocated at the start, which takes about a second for each GiB */
     RESUME_MS = 60000,  /* after the switch, the operation waits so long for a target that is online */
     RESUME_RETRY_MS = 200,
     AGENT_MS = 10000, /* for the guest's agent to answer on the target */
@@ -183,6 +184,7 @@ static int send_machine(const struct live_move *live, struct error *err)
     request.move = &source;
     request.target = root->instance;
     request.target_address = (char *)live->target_address;
+    request.differences = transfer_updates_disks();
     request.first = true;
     for (bool paused = false; status == STATUS_OK && !paused; request.first = false) {
         Covey__Internal__V1__SendMachineResponse *sent = NULL;

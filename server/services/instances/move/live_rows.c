@@ -124,13 +124,14 @@ struct settlement {
     struct side kept, obsolete;
     const char *source_address;
     bool current;          /* the instance still has the kept copy: it has neither failed over nor been deleted since */
+    bool left_source;      /* it has switched, and is not back on the source */
     struct error leftover; /* why the obsolete copy or the row remains, unless its member is offline */
 };
 
 static int read_row(struct sql *sql, void *ud, struct error *err)
 {
     struct settlement *in = ud;
-    int64_t instance = 0, count = 0;
+    int64_t instance = 0, count = 0, on_source = 0;
     struct sql_stmt *s = sql_query(sql,
                                    "SELECT state, project, name, instance_id, source_volume,"
                                    " coalesce((SELECT id FROM nodes WHERE id = source_id), 0),"
@@ -157,7 +158,12 @@ static int read_row(struct sql *sql, void *ud, struct error *err)
                      instance, (int64_t)in->kept.member, in->kept.volume) != STATUS_OK)) {
         return (int)err->code;
     }
+    if (in->found && sql_get_int(sql, &on_source, err, "SELECT count(*) FROM instances WHERE id = ?1 AND node_id = ?2",
+                                 "ii", instance, (int64_t)in->obsolete.member) != STATUS_OK) {
+        return (int)err->code;
+    }
     in->current = count > 0;
+    in->left_source = in->state == LIVE_SWITCHED && in->obsolete.member != 0 && on_source == 0;
     return STATUS_OK;
 }
 
@@ -245,6 +251,22 @@ static void complete_console_log(const struct settlement *in)
     }
 }
 
+/* The source's root may stay as a replica, whose removal would not remove the instance's run-time directory. */
+static int release_source(const struct settlement *in, struct error *err)
+{
+    const Covey__Internal__V1__InstanceSpec source = spec_of(in, in->obsolete);
+    struct error why = ERROR_INIT;
+    if (!in->left_source) {
+        return STATUS_OK;
+    }
+    const int status = agent_forget_instance(to_agent(in->obsolete.member, in->arena, SETTLE_MS), &source, NULL, &why);
+    if (status == STATUS_OK || status == STATUS_NOT_FOUND || status == STATUS_FAILED_PRECONDITION) {
+        return STATUS_OK; /* another instance may have that name by now */
+    }
+    *err = why;
+    return status;
+}
+
 static void report_undelivered(const struct settlement *in, bool delivered)
 {
     const struct condition condition = {.kind = WARNING_LIVE_MOVE,
@@ -283,7 +305,7 @@ static int settle(struct settlement *in, struct live_outcome *out, struct error 
     if (out->delivered && discarded) {
         complete_console_log(in);
     }
-    if (!out->delivered || !discarded ||
+    if (!out->delivered || !discarded || release_source(in, &why) != STATUS_OK ||
         daemon_write(the_daemon, NULL, write_removal, in, NULL, NULL, NULL, &why) != STATUS_OK) {
         log_debug("live.unsettled", "instance=%s move=%s error=\"%s\"", in->name, in->id,
                   out->delivered ? why.text : err->text);

@@ -252,7 +252,7 @@ int replica_swap_switch(struct sql *sql, const struct replica_swap *swap, struct
     }
     const struct transfer *root = swap->volumes[0].transfer;
     struct replica kept = {.instance = swap->instance, .member = root->from};
-    /* A live move or an earlier version may have left a replica beside the instance. */
+    /* An earlier version may have left a replica beside the instance. */
     if (replicas_drop(sql, &(struct replica_filter){.instance = swap->instance, .member = root->from}, err) !=
             STATUS_OK ||
         sql_get_int(sql, &kept.taken_ns, err, newest, "ii", swap->instance, time_unix_ns()) != STATUS_OK) {
