@@ -21,6 +21,7 @@ from self_signed import self_signed
 USER, PASSWORD = "covey", "pä55 wörd:@%20\"'"
 SENDER = "covey@example.test"
 HOST = "127.0.0.1"
+RETRY_AFTER_SECONDS = 6
 
 
 def _tls(name: str) -> tuple[ssl.SSLContext, str]:
@@ -120,6 +121,8 @@ class WebReceiver:
                 self.send_response(status)
                 self.send_header("Content-Length", str(len(page)))
                 self.send_header("Location", "/elsewhere")
+                if status == 429:
+                    self.send_header("Retry-After", str(RETRY_AFTER_SECONDS))
                 self.end_headers()
                 self.wfile.write(page)
 

@@ -3,17 +3,21 @@ import base64
 import contextlib
 import email.header
 import json
+import os
 import pathlib
+import pty
 import sqlite3
+import subprocess
+import termios
 import threading
 import time
 import uuid
 
 import grants
 import replicated
-from alert_receivers import PASSWORD, USER, MailServer, WebReceiver, receiver_config
+from alert_receivers import PASSWORD, RETRY_AFTER_SECONDS, USER, MailServer, WebReceiver, receiver_config
 from background import SHORT_OFFLINE, speed_up
-from harness import ROOT, Cluster, main, needs_covey, refused, test, wait_until
+from harness import ROOT, Cluster, main, needs_covey, program, refused, test, wait_until
 from replicated import fails
 
 SECONDS = 90
@@ -251,6 +255,33 @@ def alerts_of_a_full_queue_are_not_lost():
     assert urls[:len(expected)] == expected and len(set(urls)) == len(urls), urls
     assert [one["subject"] for one in web.messages("/hook") if not one["alerts"]], "the refused message is missing"
     assert sum("late" in json.dumps(message) for message in web.messages("/hook")) == 1
+
+
+@test(240)
+def alerts_of_a_busy_or_hung_receiver_are_repeated():
+    member, web = single_server(), WebReceiver()
+    times, hangs, release = [], threading.Event(), threading.Event()
+
+    def respond(_):
+        times.append(time.monotonic())
+        if len(times) == 2:
+            hangs.set()
+            release.wait(SECONDS)
+        return {1: 429, 2: 500}.get(len(times), 200)
+    web.respond = respond
+    report(member, KIND_DEVICE, "c1", "broken")
+    keyboard, terminal = pty.openpty()
+    with subprocess.Popen([program("covey"), "alert", "add", "hook", "webhook", "severity=high"], stdin=terminal,
+                          stdout=terminal, stderr=terminal, env=member.environment()) as command:
+        wait_until(lambda: not termios.tcgetattr(terminal)[3] & termios.ECHO, SECONDS, "the question for the URL")
+        os.write(keyboard, f"{web.url}/hook\n".encode())
+    assert command.returncode == 0 and b"/hook" not in os.read(keyboard, 4096)
+    assert hangs.wait(SECONDS) and times[1] - times[0] >= RETRY_AFTER_SECONDS, times
+    member.stop()
+    assert "background.join" not in member.log_tail(1000), "the request has outlasted the stop"
+    release.set()
+    member.start()
+    wait_until(lambda: states(web, "/hook", "device") == ["began"], SECONDS, "the message")
 
 
 @test(400)
