@@ -1,10 +1,12 @@
-/* The hardware that every machine has. raw.qemu.conf names its sections, also as LXD does (raw_keys.c). Pure. */
+/* The hardware that every machine has. raw.qemu.conf names its sections, also as LXD does (raw_keys.c). */
 #include "machine.h"
 #include "server/helpers/machine/description.h"
 #include "server/model/raw_qemu.h"
 #include <stdio.h>
 #include <stdlib.h>
 #include <string.h>
+
+#define GENERATION_DEVICE "vmgenid0"
 
 enum { KIB = 1 << 10, MIB = 1 << 20, FUNCTIONS_PER_SLOT = 8, GPU_PORT = 3 };
 
@@ -146,7 +148,7 @@ static void add_devices(json_t *sections, const struct board *board)
             "driver=virtserialport;bus=serial0.0;name=" DESCRIPTION_QEMU_AGENT_PORT ";chardev=qemu-agent-port");
     }
     if (board->generation != NULL) {
-        add(sections, "device \"vmgenid0\"", "driver=vmgenid;guid=%s", board->generation);
+        add(sections, "device \"" GENERATION_DEVICE "\"", "driver=vmgenid;guid=%s", board->generation);
     }
 }
 
@@ -158,6 +160,31 @@ json_t *board__describe(const struct board *board)
     add_devices(sections, board);
     add(sections, "chardev \"console\"", "backend=socket;fd=%d", DESCRIPTION_SERIAL_FD);
     return sections;
+}
+
+static int realize_generation_device(const struct host *host, const char *key, bool on, struct error *err)
+{
+    return qemu__qmp(host, key, "qom-set",
+                     json_pack("{s:s, s:s, s:b}", "path", "/machine/peripheral/" GENERATION_DEVICE, "property",
+                               "realized", "value", on),
+                     -1, NULL, err);
+}
+
+/* A state has the devices in the order of their creation, and the generation ID raises the ACPI interrupt while it is
+ * loaded. If that goes to a CPU which is loaded later, it is lost, and blocks all further ones, such as the power
+ * button's. The device cannot be hot-plugged, but realizing it again also moves it behind the CPUs. */
+int board__order_state(const struct host *host, const char *key, struct error *err)
+{
+    struct error why = ERROR_INIT;
+    const int status = realize_generation_device(host, key, false, &why);
+    if (status == STATUS_NOT_FOUND) {
+        return STATUS_OK;
+    }
+    if (status != STATUS_OK) {
+        *err = why;
+        return status;
+    }
+    return realize_generation_device(host, key, true, err);
 }
 
 static void fill_first_function(const json_t *sections, const char *bus)

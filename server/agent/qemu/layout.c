@@ -190,7 +190,7 @@ int64_t layout__revision(const struct runtime_start *start)
                                   : hardware__revision(start->view);
 }
 
-/* The ID is no part of QEMU's state. When the state is loaded, QEMU gives the guest the one that it was started with. */
+/* The ID is no part of QEMU's state. After loading a state, QEMU gives the guest the ID of its own start. */
 static void add_generation(const struct runtime_start *start, json_t *facts)
 {
     const bool moves = start->arrival != NULL && start->arrival->move != NULL;

@@ -70,6 +70,8 @@ struct board {
 };
 /* Returns the hardware that every machine has, as sections of QEMU's configuration file (server/model/raw_qemu.h). */
 json_t *board__describe(const struct board *board);
+/* Call this before QEMU writes the state of a machine. Blocks. */
+int board__order_state(const struct host *host, const char *key, struct error *err);
 /* A guest sees no function of a PCI slot without function 0. If raw.qemu.conf has removed that, moves another there. */
 void board__fill_first_functions(const json_t *sections);
 

@@ -76,7 +76,8 @@ static int pause_if_untracked(const struct part_owner *machine, struct error *er
 int state_stream__send(const struct part_owner *machine, int fd, bool halts, struct error *err)
 {
     const json_int_t unlimited = (json_int_t)1 << 40; /* bytes a second; QEMU's default is 128 MiB */
-    if ((halts && pause_if_untracked(machine, err) != STATUS_OK) ||
+    if (board__order_state(machine->host, machine->key, err) != STATUS_OK ||
+        (halts && pause_if_untracked(machine, err) != STATUS_OK) ||
         set_capabilities(machine, halts, err) != STATUS_OK ||
         hardware__run(
             machine, "migrate-set-parameters",

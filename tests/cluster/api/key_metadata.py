@@ -60,6 +60,8 @@ def check_forms(rest, configs):
     rest.post("/1.0/projects", {"name": "form"})
     for entity, path in (("instance", "/1.0/profiles/form"), ("project", "/1.0/projects/form")):
         for name, fields in keys_of(configs[entity]).items():
+            if fields.get("condition") == "not in profiles":
+                continue
             for value in fields.get("choices", []) + ([fields["default"]] if "default" in fields else []):
                 rest.put(path, {"config": {name: value}})
             if "choices" in fields:

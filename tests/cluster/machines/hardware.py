@@ -257,8 +257,9 @@ def check_continuations(cluster):
     two.covey("start", "v1", seconds=SECONDS)
     assert (read_cds(two), reseeds(two)) == (cds, 0)
     two.covey("restore", "v1", "warm", "--stateful", seconds=SECONDS)
-    wait_until(lambda: reseeds(two) == 1, SECONDS, "the guest to notice the restore")
+    wait_until(lambda: reseeds(two) == 1, 30, "the guest to notice the restore", every=1)
     assert read_cds(two) == cds
+    two.covey("stop", "v1", "--timeout", "60", seconds=SECONDS)  # the power button needs the same interrupt
 
 
 @test(900)
