@@ -143,7 +143,7 @@ const struct flag flag_table[] = {
     {"destination-target", "destination-target", 0, "member", "Cluster member that receives the volume"},
     {"target-project", "target-project", 0, "project", "Destination project"},
     {"content-type", "type", 0, "type", "Content type: filesystem or block"},
-    {"import-type", "type", 0, "type", "Type of the file: backup or iso"},
+    {"import-type", "type", 0, "type", "Type of the file: backup, disk or iso"},
     {"stateless", "stateless", 0, NULL, "Stop a running instance, and start it at the destination"},
     {"stateless-start", "stateless", 0, NULL, "Boot a virtual machine and discard its saved state (not with --all)"},
     {"console", "console", 0, NULL, "Attach to the instance's console; --console=vga shows the screen"},

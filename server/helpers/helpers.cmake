@@ -14,7 +14,7 @@ list(REMOVE_ITEM helper_sources ${covey-instance_main} ${covey-archive_main})
 list(APPEND helper_sources ${templates_sources} ${CMAKE_CURRENT_LIST_DIR}/watchdog/supervisors.c)
 list(APPEND helper_sources ${CMAKE_CURRENT_LIST_DIR}/init/account.c)
 foreach(rules oci_rules id_ranges key_table key_hints syntax subnets expiry device_rules device_options amounts proxy_rules
-  pax_records)
+  pax_records disk_signature)
   list(APPEND helper_sources "${PROJECT_SOURCE_DIR}/server/model/${rules}.c")
 endforeach()
 # Never gRPC here: these programs fork.
@@ -31,6 +31,9 @@ else()
   target_link_libraries(covey_helper PUBLIC covey_core)
 endif()
 target_link_libraries(covey_helper PUBLIC PkgConfig::LXC PkgConfig::SECCOMP PkgConfig::ARCHIVE PkgConfig::ZLIB PkgConfig::JANSSON PkgConfig::YAML)
+target_link_libraries(covey_helper PUBLIC ${XML_LINK_LIBRARIES})
+set_source_files_properties(${CMAKE_CURRENT_LIST_DIR}/archive/ova.c ${CMAKE_CURRENT_LIST_DIR}/archive/ovf.c
+  PROPERTIES COMPILE_OPTIONS "${XML_CFLAGS}")
 foreach(program ${helper_programs})
   add_executable(${program} "${${program}_main}")
   target_link_libraries(${program} PRIVATE covey_helper)

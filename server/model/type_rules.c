@@ -5,10 +5,7 @@
 #include "proto/core/hint.h"
 #include "raw_qemu.h"
 
-enum {
-    MACHINE_MEMORY_MIB_MIN = 64, /* the firmware alone needs about that much */
-    MACHINE_CPUS_MAX = 255,
-};
+enum { MACHINE_CPUS_MAX = 255 };
 
 /* ---- keys ---- */
 

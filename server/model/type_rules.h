@@ -6,6 +6,8 @@
 #include "device_rules.h"
 #include "instance_type.h"
 
+enum { MACHINE_MEMORY_MIB_MIN = 64 }; /* the firmware alone needs about that much */
+
 /* Refuses a key of containers as a machine's own key. Containers accept and ignore the keys of machines, as released
  * versions did. */
 int instance_key_check_type(const char *name, enum instance_type type, struct error *err);

@@ -41,7 +41,6 @@ NOT_ANNOUNCED = {
         resources_infiniband resources_disk_sata resources_network_firmware resources_gpu_mdev resources_network_usb
         resources_gpu_usb resources_pci_vpd resources_load resources_cpu_flags gpu_mig gpu_mig_uuid device_usb_serial
         numa_cpu_placement numa_cpu_balanced""",
-    "image requirements": "image_restrictions image_restriction_privileged image_restriction_nesting",
     "logs and further figures": """
         pprof_http loki loki_config_instance syslog_socket internal_metrics event_lifecycle_name_and_project
         migration_progress metrics_memory_oom_total metrics_cpu_effective_total

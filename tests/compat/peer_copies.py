@@ -8,7 +8,7 @@ from datetime import datetime
 
 import disks
 import harness
-from harness import PASSWORD, Cluster, Skip, busybox_image, client_certificate, main, needs_covey, test
+from harness import PASSWORD, Cluster, Skip, busybox_image, client_certificate, main, needs_covey, test, wait_until
 from machines import allow_emulation
 from namespaces import NetworkCluster
 from peer_daemons import PeerDaemon
@@ -228,7 +228,7 @@ def run_migration_tool(peer, member):
 
 @test(300)
 def machine_from_vmdk():
-    """incus-migrate converts the file, and sends the raw disk."""
+    """incus-migrate converts a VMDK file, and sends the raw disk. It sends a VHDX file as it is, which is refused."""
     needs_covey("the tool is that of Incus")
     member, raw = Cluster(1)[1], os.path.join(harness.CURRENT.dir, "disk")
     allow_emulation(member)
@@ -237,9 +237,16 @@ def machine_from_vmdk():
     digest = disks.scribble(raw)
     subprocess.run(["qemu-img", "convert", "-f", "raw", "-O", "vmdk", raw, f"{raw}.vmdk"], check=True)
     local = types.SimpleNamespace(launcher=(), environment=member.environment() | {"INCUS_DIR": member.dir})
-    said = converse(local, "incus-migrate", {
-        "is the target": "yes", "virtual-machine (2)": "2", "Name of the new": "v1", "image file": f"{raw}.vmdk",
-        "UEFI booting": "no", "one of the options above": "1"})
+
+    def migrate(path):
+        return converse(local, "incus-migrate", {
+            "is the target": "yes", "virtual-machine (2)": "2", "Name of the new": "v1", "image file": path,
+            "UEFI booting": "no", "one of the options above": "1"})
+    subprocess.run(["qemu-img", "convert", "-f", "raw", "-O", "vhdx", raw, f"{raw}.vhdx"], check=True)
+    said = migrate(f"{raw}.vhdx")
+    assert "is not raw, but a VHDX disk" in said and "successfully created" not in said, said
+    wait_until(lambda: not member.rest.get("/1.0/operations").get("running"), 30, "the end of the refused migration")
+    said = migrate(f"{raw}.vmdk")
     assert "successfully created" in said, said
     stored = disks.root_of(member, "v1") / "root.img"
     assert disks.digest(stored) == digest and disks.used_bytes(stored) < 8 * disks.MIB

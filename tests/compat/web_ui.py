@@ -5,6 +5,7 @@ COVEY_SCREENSHOTS=DIRECTORY saves a picture of each screen.
 import os
 
 import boot_media
+import foreign
 import harness
 import machines
 from background import speed_up
@@ -22,6 +23,18 @@ def web_ui_machine_type():
     cluster[1].rest.patch("/1.0/profiles/default", {"config": machines.SMALL | machines.BIOS})
     run_script(cluster, "machine_type.js")
     cluster[1].covey("delete", "--force", "v1")
+
+
+@test(200)
+def web_ui_import():
+    """Imports an OVA, after the refusal of a truncated one."""
+    cluster = harness.Cluster(1)
+    machines.allow_emulation(cluster[1])
+    disk = foreign.convert(foreign.raw_disk("root", foreign.UEFI_TABLE), "stream").read_bytes()
+    whole = foreign.ova("mail", {"mail.ovf": foreign.descriptor(["root.vmdk"], nics=["00:50:56:00:00:01"]),
+                                 "root.vmdk": disk})
+    whole.with_name("cut.ova").write_bytes(whole.read_bytes()[:len(disk) // 2])
+    run_script(cluster, "import.js")
 
 
 @test(1200)

@@ -4,8 +4,9 @@ set(seeds "${PROJECT_BINARY_DIR}/fuzz/seeds")
 add_custom_command(OUTPUT "${seeds}.done"
   COMMAND ${CMAKE_COMMAND} -E rm -rf "${seeds}"
   COMMAND Python3::Interpreter "${CMAKE_CURRENT_SOURCE_DIR}/seeds.py" "${seeds}"
+  COMMAND Python3::Interpreter -B "${CMAKE_CURRENT_SOURCE_DIR}/disk_seeds.py" "${seeds}/foreign_file"
   COMMAND ${CMAKE_COMMAND} -E touch "${seeds}.done"
-  DEPENDS seeds.py VERBATIM)
+  DEPENDS seeds.py disk_seeds.py ../lib/foreign.py VERBATIM)
 add_custom_target(fuzz_seeds DEPENDS "${seeds}.done")
 add_library(covey_fuzz_mutate OBJECT EXCLUDE_FROM_ALL mutate.c)
 target_link_libraries(covey_fuzz_mutate PUBLIC covey_core)
@@ -54,6 +55,7 @@ covey_fuzz(ovn_acl_log covey_host)
 covey_fuzz(maas covey_core PkgConfig::JANSSON)
 target_sources(fuzz_maas PRIVATE "${PROJECT_SOURCE_DIR}/server/services/maas/answers.c")
 covey_fuzz(backup_index covey_helper)
+covey_fuzz(foreign_file covey_helper)
 covey_fuzz(command_line covey_cli)
 covey_fuzz(config_value covey_model)
 covey_fuzz(device covey_model)

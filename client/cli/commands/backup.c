@@ -230,7 +230,7 @@ static int upload_backup(struct cli *cli, struct covey_client *client, const cha
 static int import_backup(struct cli *cli, struct covey_client *client, const struct backup_methods *kind,
                          json_t *header, const char *path, struct error *err)
 {
-    json_t *operation = NULL;
+    json_t *operation = NULL, *final = NULL;
     const char *target = cli_flag(cli, "target");
     int fd = strcmp(path, "-") == 0 ? dup(STDIN_FILENO) : open(path, O_RDONLY | O_CLOEXEC);
     if (fd < 0) {
@@ -244,7 +244,12 @@ static int import_backup(struct cli *cli, struct covey_client *client, const str
     if (status != STATUS_OK) {
         return status;
     }
-    status = cli_wait(cli, client, operation, NULL, err);
+    status = cli_wait(cli, client, operation, &final, err);
+    const json_t *notes = json_object_get(json_object_get(final, "metadata"), "notes");
+    for (size_t i = 0; i < json_array_size(notes); i++) {
+        cli_say(cli, "%s\n", json_string_value(json_array_get(notes, i)));
+    }
+    json_decref(final);
     json_decref(operation);
     return status;
 }

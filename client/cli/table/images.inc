@@ -3,7 +3,8 @@
  "Manage images", NULL},
 {"image import", "", "<file> [<rootfs>] [<remote>:] [<key>=<value>...]", 1, -1, "public,alias",
  "Import an image from files", run_image_import,
- .description = "Give either a unified image, or the metadata file and the root file system of a split image. The "
+ .description = "Give either a unified image, or the metadata file and the root file system of a split image. A "
+                "disk without metadata, such as a cloud image, becomes the image of a virtual machine. The "
                 "key=value pairs become properties of the image.",
  .examples = "covey image import debian.tar.xz --alias debian\n"
              "covey image import meta.tar.xz rootfs.squashfs --alias debian"},

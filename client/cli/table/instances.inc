@@ -136,10 +136,12 @@
                 "backup.tar.gz, and - writes to standard output.",
  .examples = "covey export web web.tar.zst --compression zstd"},
 {"import", "", "[<remote>:] <file> [<name>]", 1, 3, "storage,target",
- "Create an instance from a backup file", run_import,
+ "Create an instance from a backup, a disk or an OVA", run_import,
  .description = "Accepts backups of covey, LXD and Incus. The profiles and networks that the instance uses must "
-                "exist.",
- .examples = "covey import web.tar.zst web2 --storage fast"},
+                "exist. A raw, qcow2, VMDK, VHDX or VDI disk, or an OVA, becomes a stopped virtual machine with the "
+                "profile default. Further disks of an OVA become custom volumes.",
+ .examples = "covey import web.tar.zst web2 --storage fast\n"
+             "covey import appliance.ova mail"},
 {"copy", "cp", "[<remote>:]<instance>[/<snapshot>] [[<remote>:]<name>]", 1, 2,
  "allow-inconsistent,target,instance-only,config,device,profile,no-profiles,ephemeral,storage,refresh,"
  "target-project,image-mode,stateless-start",

@@ -90,9 +90,12 @@
  .description = "The default file is backup.tar.gz, and - writes to standard output.",
  .examples = "covey storage volume export default data data.tar.gz"},
 {"storage volume import", "", "[<remote>:]<pool> <file> [<name>]", 2, 3, "target,import-type",
- "Create a custom volume from a backup or an ISO file", run_volume_import,
- .description = "A file whose name ends in .iso is an ISO file, unless --type says otherwise. Its volume needs a name.",
+ "Create a custom volume from a backup, a disk or an ISO file", run_volume_import,
+ .description = "A file whose name ends in .iso is an ISO file, unless --type says otherwise. A raw, qcow2, VMDK, "
+                "VHDX or VDI disk becomes a block volume; a raw one without a partition table needs --type=disk. The "
+                "volume for a disk or an ISO file needs a name.",
  .examples = "covey storage volume import default data.tar.gz data2\n"
+             "covey storage volume import default data.vmdk data3\n"
              "covey storage volume import default debian.iso installer"},
 {"storage volume file", "", "", 0, 0, "",
  "Manage files in custom volumes", NULL},

@@ -185,7 +185,7 @@ async function manage(page) {
 
   await follow(page, "Instances");
   await button(page, "Import").click();
-  await field(page, "Backup file").setInputFiles(archive);
+  await field(page, "File").setInputFiles(archive);
   await fillDialog(page, { Name: "imported" });
   await page.getByRole("heading", { name: "imported" }).waitFor();
 }

@@ -3,6 +3,7 @@
  * start. Uploads have one user thread each; everything else from any thread. */
 #include "images.h"
 
+#include "bare_disk.h"
 #include "image_store.h"
 #include "server/agent/storage/image_volumes.h"
 #include "server/agent/storage/own_folders.h"
@@ -135,7 +136,7 @@ static int read_info(struct host *host, char *const path[2], int fd[2], const in
     bool split = fd[1] >= 0;
     const char *extension[2] = {extension_of(fd[0]), split ? extension_of(fd[1]) : ""};
     if (!extension[0] || !extension[1])
-        return error_set(err, STATUS_INVALID_ARGUMENT, "Unsupported compression; this file is not an image, which is a tar archive (optionally compressed) or a squashfs, with a qcow2 disk for a virtual machine");
+        return error_set(err, STATUS_INVALID_ARGUMENT, "Unsupported compression; this file is not an image, which is a tar archive (optionally compressed) or a squashfs, or a disk in the format qcow2, VMDK, VHDX, VDI or raw");
     json_t *answer = NULL, *in = json_pack("{s:s, s:s, s:b}", "path", path[0], "rootfs", split ? path[1] : "", "check", check);
     int rc = host__helper(host, "metadata", in, HELPER_METADATA_MS_MAX, &answer, err);
     if (rc)
@@ -184,8 +185,10 @@ static int keep_files(struct host_image_upload *upload, const char *fingerprint,
     return rc;
 }
 
-int host_image_finish(struct host_image_upload *upload, const char *expected_fingerprint, struct host_image_info *out, struct error *err)
+/* `may_convert`: the image is new, so its files need not stay as they are. */
+static int finish(struct host_image_upload *upload, const char *expected_fingerprint, bool may_convert, struct host_image_info *out, struct error *err)
 {
+    struct host_image_upload *converted = NULL;
     struct error local = ERROR_INIT;
     uint8_t hash[EVP_MAX_MD_SIZE];
     unsigned len = 0;
@@ -199,14 +202,26 @@ int host_image_finish(struct host_image_upload *upload, const char *expected_fin
         rc = error_set(&local, STATUS_INVALID_ARGUMENT, "fingerprints don't match, got %s expected %.80s", out->fingerprint, expected_fingerprint);
     if (!rc)
         rc = read_info(upload->host, upload->path, upload->fd, upload->size, true, out, &local);
+    if (!rc && may_convert && upload->split && out->machine)
+        rc = bare_disk__check(upload->host, upload->path[1], &local);
+    else if (rc == STATUS_INVALID_ARGUMENT && may_convert &&
+             bare_disk__begin_image(upload->host, upload->split ? upload->path[0] : NULL, upload->path[upload->split], &converted, &local))
+        rc = local.code;
     if (!rc)
         rc = keep_files(upload, out->fingerprint, &local);
     host_image_abort(upload); /* what was kept is not its own any more */
-    if (rc) {
+    if (rc)
         host_image_info_free(out);
+    if (converted)
+        return finish(converted, NULL, false, out, err);
+    if (rc)
         *err = local;
-    }
     return rc;
+}
+
+int host_image_finish(struct host_image_upload *upload, const char *expected_fingerprint, struct host_image_info *out, struct error *err)
+{
+    return finish(upload, expected_fingerprint, str_empty(expected_fingerprint), out, err);
 }
 
 void host_image_info_free(struct host_image_info *info)

@@ -3,6 +3,7 @@
  * every length in it is checked. */
 #include "machine.h"
 #include "server/agent/storage/machine_volume.h"
+#include "server/model/uefi_store.h"
 #include <errno.h>
 #include <fcntl.h>
 #include <stdio.h>
@@ -16,13 +17,7 @@
 /* Exists if the last start had no Secure Boot. A platform key is then the guest's own. */
 #define UNENFORCED_NAME MACHINE_NVRAM_NAME ".unenforced"
 
-#define GLOBAL_GUID "\x61\xdf\xe4\x8b\xca\x93\xd2\x11\xaa\x0d\x00\xe0\x98\x03\x2b\x8c"
-#define AUTHENTICATED_STORE_GUID "\x78\x2c\xf3\xaa\x7b\x94\x9a\x43\xa1\x80\x2e\x14\x4e\xc3\x77\x92"
-
-enum { FILE_BYTES_MAX = 64 << 20, GUID_BYTES = 16, ERASED = 0xff };
-enum { SIGNATURE_AT = 40, STORE_AT = 72, STORE_SIZE_AT = 88, VARIABLES_AT = 100 };       /* in the file */
-enum { STATE_AT = 2, NAME_SIZE_AT = 36, DATA_SIZE_AT = 40, GUID_AT = 44, NAME_AT = 60 }; /* in a variable */
-enum { STATE_ADDED = 0x3f, STATE_BEING_REPLACED = 0x3e, STATE_HEADER_UNWRITTEN = 0xff };
+enum { FILE_BYTES_MAX = 64 << 20, ERASED = 0xff };
 
 /* ---- the format ---- */
 

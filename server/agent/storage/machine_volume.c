@@ -2,6 +2,7 @@
 #include "machine_volume.h"
 
 #include "disk.h"
+#include "partition_table.h"
 #include "server/model/file_flags.h"
 #include "server/model/instance_type.h"
 #include <errno.h>
@@ -176,5 +177,8 @@ int machine_volume__size_new(const struct pool *pool, const char *volume, int64_
                          (long long)machine_volume__round(size));
     }
     const bool needs_default = size == 0 && current < MACHINE_DEFAULT_DISK_BYTES;
-    return machine_volume__grow(pool, volume, needs_default ? MACHINE_DEFAULT_DISK_BYTES : size, err);
+    if (machine_volume__grow(pool, volume, needs_default ? MACHINE_DEFAULT_DISK_BYTES : size, err) != STATUS_OK) {
+        return (int)err->code;
+    }
+    return disk__size(volume) > current ? partition_table__follow_growth(pool->host, volume, err) : STATUS_OK;
 }

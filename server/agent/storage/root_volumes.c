@@ -4,6 +4,7 @@
 #include "deltas.h"
 #include "disk.h"
 #include "machine_volume.h"
+#include "partition_table.h"
 #include "server/agent/registry/registry.h"
 #include "server/model/device_rules.h"
 #include "server/model/instance_type.h"
@@ -133,6 +134,18 @@ int volumes__check_root_creation(struct host *host, const InstanceSpec *spec, st
     return status;
 }
 
+static int grow_disk(const struct pool *pool, const InstanceSpec *spec, const char *path, int64_t size,
+                     struct error *err)
+{
+    const int64_t before = disk__size(path);
+    if (machine_volume__grow(pool, path, size, err) != STATUS_OK) {
+        return (int)err->code;
+    }
+    return disk__size(path) > before && !instances__alive(instances__status(pool->host, spec, NULL))
+               ? partition_table__follow_growth(pool->host, path, err)
+               : STATUS_OK;
+}
+
 int volumes__root_limit(struct host *host, const InstanceSpec *spec, struct error *err)
 {
     struct pool pool;
@@ -143,7 +156,7 @@ int volumes__root_limit(struct host *host, const InstanceSpec *spec, struct erro
         return STATUS_OK;
     int status = open_root(host, spec, VOLUME_FILES, &pool, &path, err);
     if (!status && access(path, F_OK) == 0)
-        status = (machine ? machine_volume__grow : volumes__limit)(&pool, path, size, err);
+        status = machine ? grow_disk(&pool, spec, path, size, err) : volumes__limit(&pool, path, size, err);
     free(path);
     pool__close(&pool);
     return status;

@@ -88,7 +88,7 @@ static bool is_archive_command(const char *command)
     for (size_t i = 0; i < sizeof(names) / sizeof(names[0]); i++)
         if (str_eq(command, names[i]))
             return true;
-    return str_prefix(command, "restic-");
+    return str_prefix(command, "restic-") || str_prefix(command, "disk-");
 }
 
 int host__helper(struct host *host, const char *command, json_t *in, int64_t timeout_ms, json_t **out,

@@ -141,11 +141,17 @@ int host_backup_begin(struct host *host, struct host_backup_upload *out, struct 
 
 int host_backup_write(struct host_backup_upload *upload, const void *data, size_t len, struct error *err)
 {
+    const char *bytes = data;
+    if (len > 0 && bytes[0] == 0 && memcmp(bytes, bytes + 1, len - 1) == 0) { /* a raw disk is mostly empty */
+        const off_t end = lseek(upload->fd, (off_t)len, SEEK_CUR);
+        return end >= 0 && ftruncate(upload->fd, end) == 0 ? STATUS_OK
+                                                           : error_errno(err, errno, "Failed to write the backup");
+    }
     if (host__check_space(upload->fd, &upload->unchecked, len, "the backup", err) != STATUS_OK) {
         return (int)err->code;
     }
     for (size_t done = 0; done < len;) {
-        ssize_t n = write(upload->fd, (const char *)data + done, len - done);
+        ssize_t n = write(upload->fd, bytes + done, len - done);
         if (n < 0 && errno == ENOSPC) {
             return error_set(err, STATUS_RESOURCE_EXHAUSTED, "No space left for the backup");
         }

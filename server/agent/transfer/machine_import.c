@@ -8,6 +8,7 @@
 #include "server/agent/storage/machine_volume.h"
 #include "server/agent/storage/volumes.h"
 #include "server/agent/system/host_context.h"
+#include "server/model/disk_signature.h"
 #include <dirent.h>
 #include <errno.h>
 #include <fcntl.h>
@@ -239,4 +240,22 @@ int machine_import__check_size(const InstanceSpec *spec, const char *folder, str
                          (long long)bytes, (long long)size);
     }
     return STATUS_OK;
+}
+
+int machine_import__check_raw(const char *folder, struct error *err)
+{
+    uint8_t sector[DISK_SECTOR_BYTES];
+    int fd = -1;
+    if (machine_volume__open_disk(folder, false, &fd, err) != STATUS_OK) {
+        return (int)err->code;
+    }
+    const bool is_raw = pread(fd, sector, sizeof sector, 0) != sizeof sector || disk_has_boot_signature(sector);
+    const struct disk_signature *signature = is_raw ? NULL : disk_signature_find(sector);
+    close(fd);
+    if (signature == NULL) {
+        return STATUS_OK;
+    }
+    return error_set(err, STATUS_INVALID_ARGUMENT,
+                     "The machine's disk is not raw, but %s; give the file to \"covey import\", which converts it",
+                     signature->what);
 }

@@ -15,5 +15,7 @@ int machine_import__begin(const char *folder, struct error *err);
 int machine_import__finish(struct host *host, const char *folder, struct error *err);
 /* Refuses a disk that is larger than the `size` of the instance's root device, which is what its project counts. */
 int machine_import__check_size(const InstanceSpec *spec, const char *folder, struct error *err);
+/* Refuses a disk that is a file of another hypervisor, which incus-migrate sends as it is if it cannot convert it. */
+int machine_import__check_raw(const char *folder, struct error *err);
 
 #endif

@@ -12,6 +12,7 @@
 #include "server/agent/storage/volumes.h"
 #include "server/agent/system/helper.h"
 #include "server/agent/system/limits.h"
+#include "uploaded_disk.h"
 #include <stdlib.h>
 #include <unistd.h>
 
@@ -19,6 +20,7 @@ struct machine_root {
     struct host *host;
     const InstanceSpec *spec;
     const char *fingerprint;
+    const struct uploaded_disk *upload; /* instead of an image */
     char *image, *rootfs;
     struct id_ranges ids;
 };
@@ -67,8 +69,21 @@ static int find_converted(void *ud, const struct pool *pool, char **path, struct
     return image_volumes__get_machine(pool, ((const struct machine_root *)ud)->fingerprint, &content, path, err);
 }
 
-static int create_root(struct machine_root *root, struct error *err)
+static int convert_upload(void *ud, const char *folder, struct error *err)
 {
+    const struct machine_root *root = ud;
+    if (fill_empty(ud, folder, err) != STATUS_OK) {
+        return (int)err->code;
+    }
+    return uploaded_disk__convert(root->host, root->upload, folder, true, err);
+}
+
+static int fill_root(struct machine_root *root, struct error *err)
+{
+    if (root->upload != NULL) { /* the root device has at least its size */
+        const struct volume_content content = {.fill = convert_upload, .ud = root};
+        return instances__make(root->host, root->spec, &content, err);
+    }
     if (str_empty(root->fingerprint)) {
         const struct volume_content empty = {.fill = fill_empty, .ud = root};
         return instances__make(root->host, root->spec, &empty, err);
@@ -80,15 +95,25 @@ static int create_root(struct machine_root *root, struct error *err)
     return instances__make(root->host, root->spec, &content, err);
 }
 
-int machine_roots__create(struct host *host, const InstanceSpec *spec, const char *fingerprint, struct error *err)
+static int create_root(struct machine_root root, struct error *err)
 {
-    struct machine_root root = {.host = host, .spec = spec, .fingerprint = fingerprint};
     json_t *unused = json_object();
-    idmap__new(host, spec, &root.ids, unused);
+    idmap__new(root.host, root.spec, &root.ids, unused);
     json_decref(unused);
-    const int status = create_root(&root, err);
+    const int status = fill_root(&root, err);
     id_ranges_free(&root.ids);
     free(root.image);
     free(root.rootfs);
     return status;
+}
+
+int machine_roots__create(struct host *host, const InstanceSpec *spec, const char *fingerprint, struct error *err)
+{
+    return create_root((struct machine_root){.host = host, .spec = spec, .fingerprint = fingerprint}, err);
+}
+
+int machine_roots__import(struct host *host, const InstanceSpec *spec, const struct uploaded_disk *source,
+                          struct error *err)
+{
+    return create_root((struct machine_root){.host = host, .spec = spec, .upload = source}, err);
 }

@@ -604,6 +604,9 @@ static int receive_volumes(void *ud, const char *folder, struct error *err)
     }
     /* After a refresh, the client stores the original's size. */
     const bool is_new_machine = receives_machine(in) && in->like == NULL;
+    if (is_new_machine && !in->session->offer.extents && machine_import__check_raw(folder, err) != STATUS_OK) {
+        return (int)err->code; /* only another covey sends extents */
+    }
     return is_new_machine ? machine_import__check_size(in->request->spec, folder, err) : STATUS_OK;
 }
 

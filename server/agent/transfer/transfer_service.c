@@ -14,23 +14,42 @@
 #include "server/agent/registry/registry.h"
 #include "server/agent/restic/records.h"
 #include "server/agent/storage/idmaps.h"
+#include "server/agent/system/host_context.h"
+#include "server/model/image_requirements.h"
 #include "server/model/instance_type.h"
 #include "sync.h"
 #include "transfer.h"
 #include "transfers.h"
+#include "uploaded_disk.h"
 #include "volume_copies.h"
 #include "volume_requests.h"
+
+static int check_cgroups(const struct host *host, const InstanceSpec *spec, struct error *err)
+{
+    const char *required = config__get(spec, REQUIRED_CGROUP_KEY), *own = host->kernel.cgroup2 ? "v2" : "v1";
+    if (str_empty(required) || str_eq(required, own)) {
+        return STATUS_OK;
+    }
+    return error_set(err, STATUS_FAILED_PRECONDITION,
+                     "The image has requirements.cgroup=%s, but this host has cgroup %s", required, own);
+}
 
 static int create_root(struct host *host, const Covey__Internal__V1__CreateInstanceRequest *request, struct error *err)
 {
     if (request->source != NULL) {
         return volumes__copy_instance(host, request->source, request->like, request->spec, err);
     }
+    if (request->disk != NULL) {
+        return machine_roots__import(host, request->spec, &(struct uploaded_disk){request->backup, request->disk}, err);
+    }
     if (!str_empty(request->backup)) {
         return backups__restore_instance(host, request->backup, request->spec, request->like, err);
     }
     if (instance_type_is_machine(request->spec->type)) {
         return machine_roots__create(host, request->spec, request->image, err);
+    }
+    if (!str_empty(request->image) && check_cgroups(host, request->spec, err) != STATUS_OK) {
+        return (int)err->code;
     }
     return instances__create_from_image(host, request->spec, request->image, err);
 }
@@ -181,6 +200,10 @@ static int get_restore_progress(struct rpc_call *call, const Covey__Internal__V1
 static int unpack_backup(struct rpc_call *call, const Covey__Internal__V1__UnpackBackupRequest *request,
                          Covey__V1__Empty **response, struct error *err, void *ud)
 {
+    if (request->disk != NULL) {
+        return uploaded_disk__create_volume(ud, &(struct uploaded_disk){request->id, request->disk}, request->target,
+                                            err);
+    }
     return backups__restore_volume(ud, request, err);
 }
 

@@ -1,6 +1,7 @@
 /* Reading image archives: the filters and formats that images may have (spec/api.md 8.3), checked entry names, and finding
  * metadata.yaml. Runs on hostile input: in a confined child, never in the daemon. */
 #include "archive_io.h"
+#include "ova.h"
 #include "qcow2.h"
 #include "server/helpers/common/writeback.h"
 #include "server/lib/templates/metadata.h"
@@ -272,6 +273,8 @@ int helper__archive_check(int fd, struct error *err)
         return err->code;
     int status = archive_read_next_header(a, &entry) >= ARCHIVE_WARN
                      ? STATUS_OK : error_set(err, STATUS_INVALID_ARGUMENT, "The image's root file system is not a readable archive: %s", archive_error_string(a));
+    if (!status && archive_entry_pathname(entry) && ova__is_descriptor(archive_entry_pathname(entry)))
+        status = error_set(err, STATUS_INVALID_ARGUMENT, "The image's root file system is an OVA");
     archive_read_free(a);
     return status;
 }

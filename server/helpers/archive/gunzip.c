@@ -15,6 +15,7 @@ enum {
 
 struct gunzip {
     int file;
+    int64_t left; /* of its compressed bytes */
     z_stream stream;
     bool within; /* inside a gzip member */
     bool ended;
@@ -22,19 +23,31 @@ struct gunzip {
     uint8_t in[IN_BYTES], out[OUT_BYTES];
 };
 
-bool helper__gunzip_open(int file, struct gunzip **out)
+static bool open_at(int file, int64_t offset, int64_t length, struct gunzip **out)
 {
     uint8_t magic[2] = {0};
     *out = NULL;
-    if (pread(file, magic, sizeof(magic), 0) != (ssize_t)sizeof(magic) || magic[0] != 0x1f || magic[1] != 0x8b)
+    if (pread(file, magic, sizeof(magic), offset) != (ssize_t)sizeof(magic) || magic[0] != 0x1f || magic[1] != 0x8b)
         return false;
     struct gunzip *in = xcalloc(1, sizeof(*in));
     in->file = file;
+    in->left = length;
     in->within = true;
     if (inflateInit2(&in->stream, GZIP_WINDOW_BITS) != Z_OK)
         core_oom();
     *out = in;
     return true;
+}
+
+bool helper__gunzip_open(int file, struct gunzip **out)
+{
+    return open_at(file, 0, INT64_MAX, out);
+}
+
+bool helper__gunzip_open_part(int file, int64_t offset, int64_t length, struct gunzip **out)
+{
+    *out = NULL;
+    return lseek(file, offset, SEEK_SET) == offset && open_at(file, offset, length, out);
 }
 
 /* Reads more of the file if the input buffer is empty. Returns false at its end. */
@@ -43,10 +56,11 @@ static bool refill_input(struct gunzip *in)
     ssize_t n = 1;
     if (in->stream.avail_in == 0) {
         do {
-            n = read(in->file, in->in, sizeof(in->in));
+            n = read(in->file, in->in, in->left < IN_BYTES ? (size_t)in->left : IN_BYTES);
         } while (n < 0 && errno == EINTR);
         in->stream.next_in = in->in;
         in->stream.avail_in = n > 0 ? (uInt)n : 0;
+        in->left -= in->stream.avail_in;
         if (n < 0)
             in->why = strerror(errno);
     }

@@ -2,6 +2,7 @@
 #include "image_disk.h"
 
 #include "qcow2.h"
+#include "qemu_img.h"
 #include "server/model/machine_files.h"
 #include <archive_entry.h>
 #include <errno.h>
@@ -49,7 +50,7 @@ int image_disk__extract(struct archive *archive, int64_t bytes, int file, struct
         }
         unchecked = unchecked < SPACE_CHECK_BYTES ? unchecked + length : 0;
         if (write_at(file, block, length, offset, err) != STATUS_OK ||
-            (unchecked == 0 && qcow2__check_space(file, err) != STATUS_OK)) {
+            (unchecked == 0 && qemu_img__check_space(file, err) != STATUS_OK)) {
             return (int)err->code;
         }
     }
@@ -69,7 +70,8 @@ int image_disk__unpack(int qcow2, const struct confined *rootfs, int64_t bytes_m
     if (raw < 0) {
         return error_errno(err, errno, "Failed to create the disk");
     }
-    int status = qcow2__to_raw(qcow2, raw, err);
+    const struct disk_file disk = {"qcow2", {qcow2, 0, lseek(qcow2, 0, SEEK_END)}, bytes};
+    int status = qemu_img__to_raw(&disk, bytes, raw, err);
     if (status == STATUS_OK && fchown(raw, (uid_t)rootfs->uid, (gid_t)rootfs->gid) < 0) {
         status = error_errno(err, errno, "Failed to set the owner of the disk");
     }
@@ -100,7 +102,7 @@ int image_disk__convert(int volume, const char *scratch, int *qcow2, struct erro
     }
     int status = image_disk__create_scratch(scratch, qcow2, err);
     if (status == STATUS_OK) {
-        status = qcow2__from_raw(raw, *qcow2, err);
+        status = qemu_img__from_volume(raw, *qcow2, err);
     }
     close(raw);
     return status;

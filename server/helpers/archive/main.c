@@ -1,5 +1,6 @@
 /* covey-archive: the commands that read or write archives and image metadata. */
 #include "commands.h"
+#include "disk_commands.h"
 #include "iso.h"
 
 static const struct helper_entry commands[] = {
@@ -18,6 +19,10 @@ static const struct helper_entry commands[] = {
     {"write-iso", helper__write_iso, true},
     {"backup-index", helper__backup_index, true},
     {"backup-stream", helper__backup_stream, true},
+    {"disk-inspect", helper__disk_inspect, true},
+    {"disk-convert", helper__disk_convert, true},
+    {"disk-image", helper__disk_image, true},
+    {"disk-move-gpt", helper__disk_move_gpt, true},
     {"restic-init", helper__restic_init, true},
     {"restic-backup", helper__restic_backup, true},
     {"restic-restore", helper__restic_restore, true},

@@ -4,10 +4,12 @@
 
 #include "proto/core/hint.h"
 #include "server/agent/transfer/backup_files.h"
+#include "server/agent/transfer/uploaded_disk.h"
 #include "server/cluster/members.h"
 #include "server/core/base/bytes.h"
 #include "server/core/base/cluster_calls.h"
 #include "server/core/base/project.h"
+#include "server/core/base/view.h"
 #include <stdlib.h>
 #include <string.h>
 #include <unistd.h>
@@ -156,21 +158,25 @@ static int receive_upload(struct rpc_call *call, const ProtobufCMessage *first, 
     return status == STATUS_OUT_OF_RANGE ? error_set(err, STATUS_CANCELLED, "The upload was interrupted") : status;
 }
 
-static bool is_iso(const ProtobufCMessage *request)
+static bool has_type(const ProtobufCMessage *request, const char *type)
 {
-    return str_eq(codec_get_string(request, "import_type"), "iso");
+    return str_eq(codec_get_string(request, "import_type"), type);
 }
 
 static int check_import_type(const ProtobufCMessage *request, struct error *err)
 {
     const char *type = codec_get_string(request, "import_type");
-    if (!str_empty(type) && !str_eq(type, "backup") && !is_iso(request)) {
-        return error_choice(err, "backup iso", "Unknown type of import \"%.64s\"", type);
+    if (str_empty(type) || has_type(request, "backup")) {
+        return STATUS_OK;
     }
-    if (is_iso(request) && str_empty(codec_get_string(request, "name"))) {
-        return error_set(err, STATUS_INVALID_ARGUMENT, "The volume for an ISO file needs a name");
+    if (!has_type(request, "iso") && !has_type(request, "disk")) {
+        return error_choice(err, "backup disk iso", "Unknown type of import \"%.64s\"", type);
     }
-    return is_iso(request) ? volume_name_check(codec_get_string(request, "name"), err) : STATUS_OK;
+    if (str_empty(codec_get_string(request, "name"))) {
+        return error_set(err, STATUS_INVALID_ARGUMENT, "The volume for %s needs a name",
+                         has_type(request, "iso") ? "an ISO file" : "a disk");
+    }
+    return volume_name_check(codec_get_string(request, "name"), err);
 }
 
 static int measure_upload(const char *file, int64_t *bytes, struct error *err)
@@ -183,6 +189,47 @@ static int measure_upload(const char *file, int64_t *bytes, struct error *err)
     return *bytes > 0 ? STATUS_OK : error_set(err, STATUS_INVALID_ARGUMENT, "The ISO file is empty");
 }
 
+/* An older member would ignore the description of the disks. */
+static int check_members_convert(struct error *err)
+{
+    const struct view *view = view_get();
+    const bool mixed = view->message->n_members > 1 && view->message->api_extensions < COVEY_API_0_3;
+    view_unref(view);
+    return mixed ? error_set(err, STATUS_FAILED_PRECONDITION, "Cannot import disks until all members are upgraded")
+                 : STATUS_OK;
+}
+
+/* Sets *index for a backup, or what `restore` says about another kind of file. */
+static int describe_upload(const ProtobufCMessage *request, struct arena *arena,
+                           Covey__Internal__V1__RestoreInstanceRequest *restore, json_t **index, struct error *err)
+{
+    struct error as_backup = ERROR_INIT;
+    const bool is_volume = request->descriptor == &covey__v1__import_volume_request__descriptor;
+    const enum upload_purpose purpose = has_type(request, "disk") ? UPLOAD_IS_VOLUME
+                                        : is_volume               ? UPLOAD_FOR_VOLUME
+                                                                  : UPLOAD_FOR_MACHINE;
+    if (has_type(request, "iso")) {
+        return measure_upload(restore->file, &restore->iso_bytes, err);
+    }
+    if (purpose != UPLOAD_IS_VOLUME &&
+        host_backup_index(the_daemon->host, restore->file, index, &as_backup) == STATUS_OK) {
+        return STATUS_OK;
+    }
+    const bool may_be_disk =
+        purpose == UPLOAD_IS_VOLUME || (as_backup.code == STATUS_INVALID_ARGUMENT && !has_type(request, "backup"));
+    if (may_be_disk &&
+        host_upload_inspect(the_daemon->host, restore->file, purpose, arena, &restore->foreign, err) != STATUS_OK) {
+        return (int)err->code;
+    }
+    if (restore->foreign != NULL) {
+        return check_members_convert(err);
+    }
+    *err = as_backup;
+    return !may_be_disk ? (int)err->code
+           : is_volume  ? error_hint(err, "for a raw disk without a partition table, add --type=disk")
+                        : error_hint(err, "the file is no OVA or disk either");
+}
+
 /* The upload is complete: asks the leader to create the instance or volume. */
 static int request_restore(struct rpc_call *call, const char *method, const ProtobufCMessage *request, const char *file,
                            Covey__V1__Operation **response, struct error *err)
@@ -190,8 +237,8 @@ static int request_restore(struct rpc_call *call, const char *method, const Prot
     Covey__Internal__V1__RestoreInstanceRequest restore = COVEY__INTERNAL__V1__RESTORE_INSTANCE_REQUEST__INIT;
     json_t *index = NULL;
     ProtobufCMessage *answer = NULL;
-    int status = is_iso(request) ? measure_upload(file, &restore.iso_bytes, err)
-                                 : host_backup_index(the_daemon->host, file, &index, err);
+    restore.file = (char *)file;
+    int status = describe_upload(request, rpc_arena(call), &restore, &index, err);
     if (status != STATUS_OK) {
         return status;
     }
@@ -200,7 +247,6 @@ static int request_restore(struct rpc_call *call, const char *method, const Prot
     restore.project = (char *)project_or_default(codec_get_string(request, "project"));
     restore.member = daemon_id(the_daemon);
     restore.targeted = !str_empty(codec_get_string(request, "target"));
-    restore.file = (char *)file;
     restore.pool = (char *)codec_get_string(request, "pool");
     restore.name = (char *)codec_get_string(request, "name");
     restore.index = index != NULL ? json_dumps(index, JSON_COMPACT) : xstrdup("");

@@ -6,6 +6,7 @@
 
 #include "server/core/base/project.h"
 #include "server/core/base/timestamp.h"
+#include "server/services/instances/create/disk_source.h"
 #include <jansson.h>
 #include <stdlib.h>
 #include <string.h>
@@ -247,6 +248,16 @@ Covey__V1__CreateInstanceRequest *backup_instance_request(struct backup_instance
 
 /* ---- the import of an upload ---- */
 
+int backup_check_foreign(const Covey__Internal__V1__ForeignMachine *machine, struct error *err)
+{
+    bool valid = machine->n_drives > 0;
+    for (size_t i = 0; i < machine->n_drives; i++) {
+        valid = valid && machine->drives[i]->disk != NULL && machine->drives[i]->disk->bytes > 0;
+    }
+    return valid ? STATUS_OK
+                 : error_set(err, STATUS_INVALID_ARGUMENT, "foreign.drives: each one needs a disk with a size");
+}
+
 struct importing {
     const Covey__Internal__V1__RestoreInstanceRequest *request;
     struct backup_instance instance;
@@ -262,6 +273,11 @@ int restore_instance(struct rpc_call *call, const Covey__Internal__V1__RestoreIn
                      Covey__V1__Operation **response, struct error *err, void *ud)
 {
     struct importing in = {.request = request};
+    if (request->foreign != NULL) {
+        return backup_check_foreign(request->foreign, err) == STATUS_OK
+                   ? create_from_disks(call, request, response, err)
+                   : (int)err->code;
+    }
     json_t *index = json_loads(request->index, 0, NULL);
     const int status = json_is_object(index)
                            ? backup_instance_read(index, rpc_arena(call), &in.instance, err)

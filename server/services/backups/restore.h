@@ -2,6 +2,7 @@
 #ifndef COVEY_SERVER_BACKUPS_RESTORE_H
 #define COVEY_SERVER_BACKUPS_RESTORE_H
 
+#include "covey/internal/v1/backup.pb-c.h"
 #include "server/services/instances/create/backup_source.h"
 #include "server/services/volumes/import.h"
 
@@ -29,5 +30,7 @@ Covey__V1__CreateInstanceRequest *backup_instance_request(struct backup_instance
 
 /* Fills the fields of `out` that come from the index. */
 int backup_volume_read(const json_t *index, struct arena *arena, struct volume_import *out, struct error *err);
+/* Refuses a description of an uploaded disk or OVA that has no drive, or one without a size. */
+int backup_check_foreign(const Covey__Internal__V1__ForeignMachine *machine, struct error *err);
 
 #endif

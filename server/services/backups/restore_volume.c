@@ -33,12 +33,27 @@ int backup_volume_read(const json_t *index, struct arena *arena, struct volume_i
     return volume_import_read(config, arena, out, err);
 }
 
+static int read_disk(const Request *request, struct volume_restore *out, struct error *err)
+{
+    if (backup_check_foreign(request->foreign, err) != STATUS_OK) {
+        return (int)err->code;
+    }
+    if (str_empty(request->name)) {
+        return error_set(err, STATUS_INVALID_ARGUMENT, "The volume for a disk needs a name");
+    }
+    volume_import_disk(request->foreign->drives[0]->disk, out->arena, &out->import);
+    return volume_name_check(request->name, err);
+}
+
 static int read_request(const Request *request, struct volume_restore *out, struct error *err)
 {
     out->import.place = (struct volume_filter){
         .pool = request->pool, .project = request->project, .name = request->name, .member = request->member};
     out->import.upload = request->file;
     out->import.targeted = request->targeted;
+    if (request->foreign != NULL) {
+        return read_disk(request, out, err);
+    }
     json_t *index = json_loads(request->index, 0, NULL);
     const int status = request->iso_bytes > 0 ? volume_import_iso(request->iso_bytes, out->arena, &out->import, err)
                                               : backup_volume_read(index, out->arena, &out->import, err);

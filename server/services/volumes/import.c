@@ -4,6 +4,7 @@
 #include "task.h"
 
 #include "server/core/base/project.h"
+#include "server/model/size_text.h"
 #include "server/services/pools/pools.h"
 #include <string.h>
 
@@ -81,6 +82,15 @@ int volume_import_iso(int64_t bytes, struct arena *arena, struct volume_import *
     out->description = "";
     settings_set(&out->config, "size", arena_printf(arena, "%lld", (long long)bytes), arena);
     return STATUS_OK;
+}
+
+void volume_import_disk(Covey__Internal__V1__UploadedDisk *disk, struct arena *arena, struct volume_import *out)
+{
+    out->content = "block";
+    out->raw = true;
+    out->disk = disk;
+    out->description = "";
+    settings_set(&out->config, "size", size_text(disk->bytes, arena), arena);
 }
 
 /* The keys that a pool of this driver supports. With `valid_only`, invalid values are left out and logged. */
@@ -205,7 +215,11 @@ static int plan_import(struct sql *sql, struct volume_task *task, struct error *
     }
     target->pool = configured->pool; /* with the volume's own keys for the driver */
     target->unmapped = volume_flag(&run->import->config, VOLUME_UNMAPPED);
-    (run->import->raw ? transfer_from_raw_upload : transfer_from_backup)(transfer, run->import->upload);
+    if (run->import->disk != NULL) {
+        transfer_from_uploaded_disk(transfer, run->import->upload, run->import->disk);
+    } else {
+        (run->import->raw ? transfer_from_raw_upload : transfer_from_backup)(transfer, run->import->upload);
+    }
     for (size_t i = 0; i < run->import->snapshot_count; i++) {
         struct volume_snapshot snapshot = run->import->snapshots[i];
         struct transfer_part *part =

@@ -13,8 +13,9 @@ struct volume_import {
     /* From the backup's index, in the arena. */
     struct settings config;
     const char *description;
-    const char *content; /* the name of the content type */
-    bool raw;            /* the upload is no backup, but the disk itself */
+    const char *content;                     /* the name of the content type */
+    bool raw;                                /* the upload is no backup, but the disk itself */
+    Covey__Internal__V1__UploadedDisk *disk; /* with `raw`: it must be converted */
     struct volume_snapshot *snapshots;
     size_t snapshot_count;
 };
@@ -24,6 +25,8 @@ int volume_import_read(const json_t *index_config, struct arena *arena, struct v
 
 /* Instead of an index: the upload is the image of a CD with this size. */
 int volume_import_iso(int64_t bytes, struct arena *arena, struct volume_import *out, struct error *err);
+/* Or it has a disk from another hypervisor. */
+void volume_import_disk(Covey__Internal__V1__UploadedDisk *disk, struct arena *arena, struct volume_import *out);
 
 /* Inside the transaction that creates the operation: admits the import, and records the upload for removal. */
 int volume_import_prepare(struct sql *sql, const struct volume_import *import, const struct caller *caller,

@@ -1,8 +1,10 @@
 /* Rebuilds a stopped instance. It gets a new root volume, from an image or empty, and keeps its name, settings and
  * devices. One transaction switches it over, so a crash leaves either the former root or the new one. On the leader. */
 #include "rebuild_options.h"
+#include "server/model/image_requirements.h"
 #include "server/model/sql_values.h"
 #include "server/services/instances/admission/admission.h"
+#include "server/services/instances/admission/requirements.h"
 #include "server/services/instances/create/create.h"
 #include "server/services/instances/handlers.h"
 #include "server/services/instances/machines/saved_state.h"
@@ -26,6 +28,7 @@ struct rebuild {
     struct transfer transfer;
     const Covey__V1__InstanceSource *source;
     bool discards_data;
+    struct spec own; /* the settings with the new image, from read_admitted() */
 };
 
 /* ---- steps ---- */
@@ -43,9 +46,9 @@ static int write_begin(struct sql *sql, void *ud, struct buf *result, struct err
     return transfer_record(sql, &in->transfer, err);
 }
 
-/* The instance's own configuration with the image.* keys of the new image, admitted. */
-static int compose_config(struct sql *sql, const struct rebuild *in, struct instance **now, struct settings *config,
-                          struct error *err)
+/* The instance's own settings with the keys and the requirements of the new image, admitted. */
+static int compose_settings(struct sql *sql, const struct rebuild *in, struct instance **now, struct spec *own,
+                            struct error *err)
 {
     struct image_record image = {0};
     Covey__V1__InstanceSource source = COVEY__V1__INSTANCE_SOURCE__INIT;
@@ -56,7 +59,8 @@ static int compose_config(struct sql *sql, const struct rebuild *in, struct inst
         return (int)err->code;
     }
     struct instance next = **now;
-    next.own.config = (struct settings){0};
+    next.own = (struct spec){0};
+    spec_overlay(&next.own, &(struct spec){.devices = (*now)->own.devices}, in->arena);
     for (size_t i = 0; i < (*now)->own.config.count; i++) {
         const struct setting *setting = &(*now)->own.config.items[i];
         if (!str_prefix(setting->key, "image.")) {
@@ -72,21 +76,29 @@ static int compose_config(struct sql *sql, const struct rebuild *in, struct inst
     }
     settings_set(&next.own.config, "volatile.base_image", in->image, in->arena);
     const struct admission admission = {.change = "instance rebuild", .now = *now, .next = &next};
-    if (admission_check(sql, &admission, in->arena, err) != STATUS_OK) {
+    if (image_requirements_fulfill(sql, &next, in->arena, err) != STATUS_OK ||
+        admission_check(sql, &admission, in->arena, err) != STATUS_OK) {
         return (int)err->code;
     }
-    *config = next.own.config;
+    *own = next.own;
     return STATUS_OK;
+}
+
+static int read_admitted(struct sql *sql, void *ud, struct error *err)
+{
+    struct rebuild *in = ud;
+    struct instance *now = NULL;
+    return compose_settings(sql, in, &now, &in->own, err);
 }
 
 static int store_image(struct sql *sql, const struct rebuild *in, struct error *err)
 {
     struct instance *now = NULL;
-    struct settings config = {0};
-    if (compose_config(sql, in, &now, &config, err) != STATUS_OK) {
+    struct spec own = {0};
+    if (compose_settings(sql, in, &now, &own, err) != STATUS_OK) {
         return (int)err->code;
     }
-    return spec_replace(sql, "instance", now->id, &now->own, &(struct spec){config, now->own.devices}, err);
+    return spec_replace(sql, "instance", now->id, &now->own, &own, err);
 }
 
 static int write_switch(struct sql *sql, void *ud, struct buf *result, struct error *err)
@@ -124,7 +136,15 @@ static int write_switch(struct sql *sql, void *ud, struct buf *result, struct er
 static int make_root(struct rebuild *in, struct error *err)
 {
     Covey__Internal__V1__InstanceSpec *next = arena_alloc(in->arena, sizeof *next);
+    struct settings config = {0};
+    if (daemon_read(the_daemon, DB_LINEARIZABLE, read_admitted, in, NULL, err) != STATUS_OK) {
+        return (int)err->code;
+    }
     *next = *in->spec;
+    settings_from_map(&config, next->config, next->n_config, in->arena);
+    settings_set(&config, REQUIRED_CGROUP_KEY, settings_get(&in->own.config, REQUIRED_CGROUP_KEY), in->arena);
+    next->config = settings_to_map(&config, &covey__internal__v1__instance_spec__config_entry__descriptor,
+                                   &next->n_config, in->arena);
     next->volume = in->transfer.id;
     next->operation = (char *)op_uuid(in->op);
     transfer_init(&in->transfer, in->op);
@@ -160,13 +180,6 @@ static int rebuild_locked(struct rebuild *in, struct error *err)
     instance_names_follow(in->instance->id); /* the links may lead to a root that is about to be removed */
     copies_remove_later(instance_uuid(in->instance));
     return status;
-}
-
-static int read_admitted(struct sql *sql, void *ud, struct error *err)
-{
-    struct instance *now = NULL;
-    struct settings config = {0};
-    return compose_config(sql, ud, &now, &config, err);
 }
 
 /* Does what a rebuild can do while the instance is running. */
@@ -256,9 +269,7 @@ static int check_rebuild(struct sql *sql, void *ud, struct error *err)
         }
         in->image = arena_strdup(in->arena, image.fingerprint);
     }
-    struct instance *now = NULL;
-    struct settings config = {0};
-    return compose_config(sql, in, &now, &config, err);
+    return read_admitted(sql, in, err);
 }
 
 int rebuild_instance(struct rpc_call *call, const Covey__V1__RebuildInstanceRequest *request,

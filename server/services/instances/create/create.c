@@ -2,6 +2,7 @@
  * member and inserts its row (create_plan.c), so concurrent requests see each other. create_run.c does the rest. */
 #include "create.h"
 #include "backup_source.h"
+#include "disk_source.h"
 #include "proto/core/hint.h"
 #include "refresh.h"
 #include "server/cluster/cluster.h"
@@ -187,7 +188,7 @@ static int start_creation(struct rpc_call *call, struct creation *work, const st
                          .project = work->project,
                          .member = work->place.target,
                          .resources_json = instance_resources(work->arena, work->project, work->name),
-                         .request = &stored.base,
+                         .request = work->stored != NULL ? work->stored : &stored.base,
                          .prepare = creation_prepare,
                          .ud = work};
     if (work->source->download != NULL) { /* the operation inserts the instance, and needs the whole request */
@@ -260,8 +261,34 @@ int create_from_backup(struct rpc_call *call, const Covey__V1__CreateInstanceReq
     return start_creation(call, &work, &instance_restore_kind, &source, out, err);
 }
 
+int create_from_disks(struct rpc_call *call, const Covey__Internal__V1__RestoreInstanceRequest *upload,
+                      Covey__V1__Operation **out, struct error *err)
+{
+    Covey__V1__CreateInstanceRequest request = COVEY__V1__CREATE_INSTANCE_REQUEST__INIT;
+    Covey__V1__InstanceSource source = COVEY__V1__INSTANCE_SOURCE__INIT;
+    Covey__Internal__V1__RestoreInstanceRequest stored = *upload;
+    const bool takes_name =
+        str_empty(upload->name) && instance_name_check(upload->foreign->name, ERROR_IGNORED) == STATUS_OK;
+    source.type = SOURCE_DISKS;
+    request.source = &source;
+    request.project = upload->project;
+    request.name = takes_name ? upload->foreign->name : upload->name;
+    request.type = (char *)instance_type_name(INSTANCE_TYPE_MACHINE);
+    struct creation work = creation_of(call, &request);
+    work.stored = &stored.base;
+    work.place.target = upload->member;
+    work.place.uploaded = !upload->targeted;
+    if (pick_name(&work, err) != STATUS_OK) {
+        return (int)err->code;
+    }
+    stored.name = work.name;
+    creation_note_members(&work);
+    return start_creation(call, &work, &instance_import_kind, &source, out, err);
+}
+
 void create_register(void)
 {
+    op_register(&instance_import_kind);
     op_register(&instance_create_kind);
     op_register(&instance_restore_kind);
     op_register(&instance_pushed_kind);

@@ -13,6 +13,7 @@ struct creation {
     const Covey__V1__CreateInstanceRequest *request;
     const struct instance_source *source;
     const struct backup_source *backup; /* NULL unless that is the source */
+    const ProtobufCMessage *stored;     /* optional: what the operation stores instead of the request */
     const char *project;
     char name[64];
     bool name_taken;
@@ -55,6 +56,8 @@ int creation_prepare(struct sql *sql, void *ud, const char *uuid, struct error *
 /* ---- create_run.c ---- */
 
 extern const struct op_kind instance_create_kind, instance_restore_kind, instance_pushed_kind;
+/* The run of those operations, for a kind that stores another request. Uses its project, name, source and `start`. */
+int creation_run(struct op *op, const Covey__V1__CreateInstanceRequest *request, struct error *err);
 /* Loads the snapshot rows that were inserted with the new instance. Blocks. */
 int creation_load_snapshots(struct op *op, const struct instance *instance, struct snapshot **list, size_t *count,
                             struct error *err);

@@ -45,6 +45,7 @@ int creation_keep_snapshots(struct sql *sql, const struct instance *instance, st
 struct filling {
     struct transfer transfer;
     const struct instance *instance;
+    const struct instance_source *source;
     bool from_image;
 };
 
@@ -79,6 +80,7 @@ static int write_created(struct sql *sql, void *ud, struct buf *result, struct e
         }
     }
     if (root_transfer_store(sql, &in->transfer, instance->id, err) != STATUS_OK ||
+        (in->source->complete != NULL && in->source->complete(sql, &in->transfer, instance->id, err) != STATUS_OK) ||
         creation_keep_snapshots(sql, instance, err) != STATUS_OK) {
         return (int)err->code;
     }
@@ -108,7 +110,8 @@ static int fill_locked(struct op *op, const Covey__V1__InstanceSource *from, con
                        Covey__Internal__V1__InstanceSpec *spec, struct error *err)
 {
     const struct instance_source *source = source_find(from);
-    struct filling in = {.instance = instance, .from_image = str_eq(from != NULL ? from->type : "", "image")};
+    struct filling in = {
+        .instance = instance, .source = source, .from_image = str_eq(from != NULL ? from->type : "", "image")};
     spec->operation = (char *)op_uuid(op);
     transfer_init(&in.transfer, op);
     root_transfer_to(&in.transfer, instance, spec);
@@ -219,14 +222,19 @@ static int start_created(struct op *op, const Covey__V1__CreateInstanceRequest *
     return status;
 }
 
+int creation_run(struct op *op, const Covey__V1__CreateInstanceRequest *request, struct error *err)
+{
+    if (create_stopped(op, request, err) != STATUS_OK) {
+        return (int)err->code;
+    }
+    return request->start ? start_created(op, request, err) : STATUS_OK;
+}
+
 static int create_run(struct op *op, struct error *err)
 {
     const Covey__V1__CreateInstanceRequest *request =
         (const Covey__V1__CreateInstanceRequest *)op_request(op, &covey__v1__create_instance_request__descriptor, err);
-    if (request == NULL || create_stopped(op, request, err) != STATUS_OK) {
-        return (int)err->code;
-    }
-    return request->start ? start_created(op, request, err) : STATUS_OK;
+    return request != NULL ? creation_run(op, request, err) : (int)err->code;
 }
 
 const struct op_kind instance_create_kind = {

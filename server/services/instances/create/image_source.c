@@ -5,6 +5,7 @@
 #include "server/cluster/agents.h"
 #include "server/cluster/cluster.h"
 #include "server/services/images/images.h"
+#include "server/services/instances/admission/requirements.h"
 #include <string.h>
 
 static int create_empty_root(struct transfer *transfer, const struct instance *instance,
@@ -100,6 +101,17 @@ static int resolve_image(struct sql *sql, struct creation *creation, struct erro
     return STATUS_OK;
 }
 
+static int fulfill_requirements(struct sql *sql, struct creation *creation, struct error *err)
+{
+    struct instance next = {.type = creation->type,
+                            .profile_ids = creation->profile_ids,
+                            .profile_count = creation->profile_count,
+                            .own = creation->own};
+    const int status = image_requirements_fulfill(sql, &next, creation->arena, err);
+    creation->own = next.own;
+    return status;
+}
+
 static int unpack_image(struct transfer *transfer, const struct instance *instance,
                         const Covey__V1__InstanceSource *source, struct error *err)
 {
@@ -111,7 +123,8 @@ static int unpack_image(struct transfer *transfer, const struct instance *instan
     return transfer_run(transfer, err);
 }
 
-const struct instance_source source_image = {.trigger = "create", .resolve = resolve_image, .fill = unpack_image};
+const struct instance_source source_image = {
+    .trigger = "create", .resolve = resolve_image, .adjust = fulfill_requirements, .fill = unpack_image};
 
 /* ---- an image of another server: it is cached on the member that is likely to get the instance ---- */
 

@@ -12,8 +12,10 @@ const struct instance_source *source_find(const Covey__V1__InstanceSource *sourc
         bool needs_server;
         const struct instance_source *source;
     } table[] = {
-        {"none", false, &source_none}, {"image", true, &source_remote_image},   {"image", false, &source_image},
-        {"copy", false, &source_copy}, {"migration", false, &source_migration}, {SOURCE_BACKUP, false, &source_backup},
+        {"none", false, &source_none},           {"image", true, &source_remote_image},
+        {"image", false, &source_image},         {"copy", false, &source_copy},
+        {"migration", false, &source_migration}, {SOURCE_BACKUP, false, &source_backup},
+        {SOURCE_DISKS, false, &source_disks},
     };
     if (source != NULL && source->keep_identity && strcmp(source->type, "none") == 0) {
         return &source_placeholder;
@@ -29,7 +31,7 @@ const struct instance_source *source_find(const Covey__V1__InstanceSource *sourc
 int source_check(const Covey__V1__InstanceSource *source, struct error *err)
 {
     const struct instance_source *found = source_find(source);
-    if (found == NULL || found == &source_backup) {
+    if (found == NULL || found == &source_backup || found == &source_disks) {
         return error_choice(err, "image copy migration none", "Unknown source type %.64s",
                             source != NULL ? source->type : "");
     }

@@ -28,22 +28,26 @@ struct instance_source {
     /* Writes further rows for the instance `id`, which `operation` is creating. */
     int (*insert)(struct sql *sql, struct creation *creation, int64_t id, const char *operation, struct error *err);
 
-    /* The operation calls these. Both must be repeatable. */
+    /* The operation calls these. All must be repeatable. */
     /* For a source that is unknown until it has been downloaded: fetches it and only then inserts the instance. */
     int (*download)(struct op *op, const Covey__V1__CreateInstanceRequest *request, struct error *err);
     /* Creates the root volume and the snapshots. The transfer has its destination, and the instance is locked. */
     int (*fill)(struct transfer *transfer, const struct instance *instance, const Covey__V1__InstanceSource *source,
                 struct error *err);
+    /* Writes further rows in the transaction that completes the instance `id`. */
+    int (*complete)(struct sql *sql, const struct transfer *transfer, int64_t id, struct error *err);
     /* Runs instead of `fill` when an earlier run has already created the instance. */
     void (*resume_created)(struct op *op, const struct instance *instance);
 };
 
 extern const struct instance_source source_none, source_image, source_remote_image, source_copy, source_migration,
-    source_backup;
+    source_backup, source_disks;
 /* The type "none" with keep_identity: an empty instance in place of an original whose data a refresh will bring. */
 extern const struct instance_source source_placeholder;
 
-#define SOURCE_BACKUP "backup" /* a type that only stored requests have */
+/* Types that only stored requests have. */
+#define SOURCE_BACKUP "backup"
+#define SOURCE_DISKS "disks"
 
 /* NULL for an unknown type. */
 const struct instance_source *source_find(const Covey__V1__InstanceSource *source);

@@ -1,4 +1,4 @@
-/** Creating an instance from a backup file. */
+/** Creating an instance from a backup, a disk or an OVA. */
 import type { JSX } from "preact";
 import { useState } from "preact/hooks";
 
@@ -23,6 +23,16 @@ export async function importInstance(
   const headers = { "X-LXD-name": name, "X-LXD-pool": pool };
   const operation = await change("POST", apiUrl("/instances", { project, target }), archive, headers);
   navigate("instances", project, name || createdInstance(operation));
+  const notes = (operation.metadata?.notes ?? []) as string[];
+  if (notes.length > 0) {
+    openDialog(
+      <Dialog title="The machine is imported">
+        {notes.map((note) => (
+          <p key={note}>{note}</p>
+        ))}
+      </Dialog>,
+    );
+  }
 }
 
 /** An instance must be on the member that has its volumes. A standalone server has no such field. */
@@ -46,19 +56,20 @@ function ImportDialog(): JSX.Element {
       submit={() => importInstance(project, file ?? new Blob(), options)}
     >
       <label class="field">
-        <span>Backup file</span>
-        <input type="file" required onChange={(event) => setFile(event.currentTarget.files?.[0])} />
+        <span>File</span>
+        <input type="file" aria-label="File" required onChange={(event) => setFile(event.currentTarget.files?.[0])} />
+        <small>A backup, or a virtual machine as an OVA or as a raw, qcow2, VMDK, VHDX or VDI disk.</small>
       </label>
       <Field
         label="Name"
-        hint="Empty means the name in the backup."
+        hint="Empty means the name in the file, or else a random one."
         names={NAME_WORDS}
         value={options.name}
         onChange={(name) => setOptions({ ...options, name })}
       />
       <Field
         label="Pool"
-        choices={[["", "As in the backup"], ...pools.map((pool) => pool.name)]}
+        choices={[["", "As in the backup, or the default"], ...pools.map((pool) => pool.name)]}
         value={options.pool}
         onChange={(pool) => setOptions({ ...options, pool })}
       />

@@ -1,0 +1,12 @@
+/* The properties requirements.* of an image, which an instance has as image.requirements.*. They apply when an instance
+ * is created or rebuilt from the image, and never later. */
+#ifndef COVEY_SERVER_SERVICES_INSTANCES_ADMISSION_REQUIREMENTS_H
+#define COVEY_SERVER_SERVICES_INSTANCES_ADMISSION_REQUIREMENTS_H
+
+#include "server/services/instances/instance.h"
+
+/* Inside a transaction, before the admission: adds the keys and devices that the image needs to next->own, or refuses
+ * the requirement by name. Uses the instance's type and profiles. The member checks the version of cgroups. */
+int image_requirements_fulfill(struct sql *sql, struct instance *next, struct arena *arena, struct error *err);
+
+#endif

@@ -1,0 +1,281 @@
+/* An uploaded disk or OVA as the source of a new machine. The first drive becomes the root volume, and the others
+ * custom volumes. Those are recorded like the upload (server/services/transfer/copies.h) until the write that completes
+ * the instance stores and attaches them, so a failure leaves nothing. */
+#include "disk_source.h"
+
+#include "create.h"
+#include "server/model/device_options.h"
+#include "server/model/size_text.h"
+#include "server/services/instances/admission/admission.h"
+#include "server/services/instances/admission/nics.h"
+#include "server/services/volumes/admission.h"
+#include "server/services/volumes/devices.h"
+#include "server/services/volumes/import.h"
+#include <string.h>
+
+typedef Covey__Internal__V1__RestoreInstanceRequest Upload;
+typedef Covey__Internal__V1__ForeignMachine Machine;
+
+static const Upload *upload_of(const struct creation *creation)
+{
+    return (const Upload *)creation->stored;
+}
+
+static const Upload *load_upload(struct op *op, struct error *err)
+{
+    return (const Upload *)op_request(op, &covey__internal__v1__restore_instance_request__descriptor, err);
+}
+
+/* ---- the drives after the first ---- */
+
+struct drives {
+    const Machine *machine;
+    const struct instance *instance;
+    const char *attempt; /* a UUID, from which those of the volumes are derived */
+    struct arena *arena;
+    struct transfer *transfer; /* of the root; NULL before the operation */
+    Covey__Internal__V1__VolumeSpec **specs;
+};
+
+static const char *device_name(const struct drives *in, size_t index)
+{
+    size_t number = 0;
+    for (size_t i = 1; i <= index; i++) {
+        number += in->machine->drives[i]->cd == in->machine->drives[index]->cd;
+    }
+    return arena_printf(in->arena, "%s%zu", in->machine->drives[index]->cd ? "cd" : "disk", number);
+}
+
+static int compose_volume(struct sql *sql, const struct drives *in, size_t index, struct volume *out, struct error *err)
+{
+    enum { KEPT_ID_BYTES = 32 };
+    const struct instance *instance = in->instance;
+    const Covey__Internal__V1__ForeignDrive *drive = in->machine->drives[index];
+    const struct device_settings *root = root_device(&instance->expanded.devices);
+    const char *device = device_name(in, index), *pool = settings_get(&root->options, "pool");
+    const char *name =
+        arena_printf(in->arena, "%.*s-%s", VOLUME_NAME_BYTES_MAX - 1 - (int)strlen(device), instance->name, device);
+    struct volume_import import = {.place = {pool, instance->project, name, instance->member},
+                                   .description = "",
+                                   .content = drive->cd ? "iso" : "block"};
+    settings_set(&import.config, "size", size_text(drive->disk->bytes, in->arena), in->arena);
+    if (volume_import_compose(sql, &import, in->arena, out, err) != STATUS_OK) {
+        return (int)err->code;
+    }
+    out->pool = pool;
+    out->volume = arena_printf(in->arena, "%.*s%04zx", KEPT_ID_BYTES, in->attempt, index);
+    return STATUS_OK;
+}
+
+/* Inserts the volumes into *volumes and the database, and admits the instance with their devices as *next. */
+static int add_drives(struct sql *sql, const struct drives *in, struct volume **volumes, struct instance *next,
+                      struct error *err)
+{
+    *volumes = arena_alloc(in->arena, in->machine->n_drives * sizeof **volumes);
+    *next = *in->instance;
+    next->own = (struct spec){0};
+    spec_overlay(&next->own, &in->instance->own, in->arena);
+    for (size_t i = 1; i < in->machine->n_drives; i++) {
+        struct volume *volume = &(*volumes)[i];
+        const struct volume_admission admission = {
+            .next = volume, .inherited = &volume->config, .project = next->project, .external = true};
+        if (compose_volume(sql, in, i, volume, err) != STATUS_OK) {
+            return (int)err->code;
+        }
+        if (volume_name_free(sql, volume, err) != STATUS_OK || volume_admit(sql, &admission, err) != STATUS_OK ||
+            volume_insert(sql, volume, 0, err) != STATUS_OK) {
+            return error_prefix(err, "Volume \"%s\"", volume->name);
+        }
+        struct settings *options = &devices_add(&next->own.devices, device_name(in, i), in->arena)->options;
+        settings_set(options, "type", "disk", in->arena);
+        settings_set(options, "pool", volume->pool, in->arena);
+        settings_set(options, "source", volume->name, in->arena);
+        settings_set(options, "io.bus", foreign_drive_bus(in->machine, i), in->arena);
+    }
+    const struct admission admission = {.change = "instance creation", .now = in->instance, .next = next};
+    return admission_check(sql, &admission, in->arena, err);
+}
+
+/* Refuses now what would be refused after the conversion. */
+static int try_drives(struct sql *sql, const struct drives *in, struct error *err)
+{
+    struct volume *volumes = NULL;
+    struct instance next;
+    int status = add_drives(sql, in, &volumes, &next, err);
+    for (size_t i = 1; i < in->machine->n_drives && status == STATUS_OK; i++) {
+        status = sql_exec(sql, err, "DELETE FROM storage_volumes WHERE id = ?1", "i", volumes[i].id);
+    }
+    return status;
+}
+
+static int write_records(struct sql *sql, void *ud, struct buf *result, struct error *err)
+{
+    const struct drives *in = ud;
+    const struct transfer *transfer = in->transfer;
+    if (transfer_give_up(sql, transfer, err) != STATUS_OK) { /* the volumes of earlier attempts */
+        return (int)err->code;
+    }
+    for (size_t i = 1; i < in->machine->n_drives; i++) {
+        struct volume volume;
+        if (compose_volume(sql, in, i, &volume, err) != STATUS_OK ||
+            volume_spec(sql, &volume, in->arena, &in->specs[i], err) != STATUS_OK ||
+            copy_add(sql, transfer->owner, VOLUME_CUSTOM, transfer->member, volume.volume, op_uuid(transfer->op),
+                     err) != STATUS_OK) {
+            return (int)err->code;
+        }
+    }
+    return STATUS_OK;
+}
+
+static int convert_drives(struct drives *in, struct error *err)
+{
+    const struct transfer *root = in->transfer;
+    in->specs = arena_alloc(in->arena, in->machine->n_drives * sizeof(void *));
+    if (transfer_write(root, "drives", write_records, in, err) != STATUS_OK) {
+        return (int)err->code;
+    }
+    copies_remove(root->owner.uuid);
+    for (size_t i = 1; i < in->machine->n_drives; i++) {
+        struct transfer transfer;
+        transfer_init(&transfer, root->op);
+        transfer_to_custom(&transfer, root->member, root->owner, in->specs[i]);
+        transfer_from_uploaded_disk(&transfer, root->upload, in->machine->drives[i]->disk);
+        if (transfer_run(&transfer, err) != STATUS_OK) {
+            return error_prefix(err, "Drive \"%s\"", device_name(in, i));
+        }
+    }
+    return STATUS_OK;
+}
+
+static int store_drives(struct sql *sql, const struct transfer *transfer, int64_t id, struct error *err)
+{
+    const Upload *upload = load_upload(transfer->op, err);
+    struct arena *arena = op_arena(transfer->op);
+    struct instance *now = NULL, next;
+    struct volume *volumes = NULL, *stored = NULL;
+    if (upload == NULL || instance_load_id(sql, id, arena, &now, err) != STATUS_OK) {
+        return (int)err->code;
+    }
+    const struct drives in = {upload->foreign, now, transfer->id, arena};
+    if (add_drives(sql, &in, &volumes, &next, err) != STATUS_OK) {
+        return (int)err->code;
+    }
+    for (size_t i = 1; i < in.machine->n_drives; i++) {
+        if (copy_claim(sql, volumes[i].volume, op_uuid(transfer->op), err) != STATUS_OK ||
+            volume_load(sql, volumes[i].id, arena, &stored, err) != STATUS_OK) {
+            return (int)err->code;
+        }
+        volume_lifecycle(op_requestor(transfer->op), "storage-volume-created", stored, NULL, NULL);
+    }
+    return spec_replace(sql, "instance", id, &now->own, &next.own, err);
+}
+
+/* ---- the source ---- */
+
+static int add_hardware(struct sql *sql, struct creation *creation, struct error *err)
+{
+    const Upload *upload = upload_of(creation);
+    struct spec expanded = {0};
+    if (instance_expand(sql, creation->profile_ids, creation->profile_count, &creation->own, &expanded, creation->arena,
+                        err) != STATUS_OK) {
+        return (int)err->code;
+    }
+    foreign_add_settings(upload->foreign, upload->pool, &expanded, &creation->own, creation->arena);
+    return STATUS_OK;
+}
+
+/* A NIC that is not connected gets its address when the user adds it. */
+static void keep_addresses(struct sql *sql, struct creation *creation)
+{
+    const Machine *machine = upload_of(creation)->foreign;
+    struct arena *arena = creation->arena;
+    struct settings seen = {0};
+    for (size_t i = 0; i < machine->n_nics; i++) {
+        const char *address = machine->nics[i]->address;
+        if (device_is_mac(address) && settings_get(&seen, address) == NULL && !instance_mac_taken(sql, address)) {
+            const char *name = foreign_nic_name(&creation->expanded.devices, i, arena);
+            settings_set(&creation->own.config, arena_printf(arena, "volatile.%s.hwaddr", name), address, arena);
+            settings_set(&seen, address, name, arena);
+        }
+    }
+}
+
+static int insert_rows(struct sql *sql, struct creation *creation, int64_t id, const char *operation, struct error *err)
+{
+    const Upload *upload = upload_of(creation);
+    struct instance *instance = NULL;
+    if (instance_load_id(sql, id, creation->arena, &instance, err) != STATUS_OK ||
+        try_drives(sql, &(struct drives){upload->foreign, instance, operation, creation->arena}, err) != STATUS_OK) {
+        return (int)err->code;
+    }
+    return copy_add(sql, instance_owner(instance), VOLUME_BACKUP, upload->member, upload->file, operation, err);
+}
+
+static int convert_disks(struct transfer *transfer, const struct instance *instance,
+                         const Covey__V1__InstanceSource *source, struct error *err)
+{
+    const Upload *upload = load_upload(transfer->op, err);
+    if (upload == NULL) {
+        return (int)err->code;
+    }
+    struct drives drives = {upload->foreign, instance, transfer->id, op_arena(transfer->op), transfer};
+    transfer_from_uploaded_disk(transfer, upload->file, upload->foreign->drives[0]->disk);
+    if (upload->foreign->n_drives > 1 && convert_drives(&drives, err) != STATUS_OK) {
+        return (int)err->code;
+    }
+    return transfer_run(transfer, err);
+}
+
+const struct instance_source source_disks = {.leaves_files = true,
+                                             .adjust = add_hardware,
+                                             .keep_volatile = keep_addresses,
+                                             .insert = insert_rows,
+                                             .fill = convert_disks,
+                                             .complete = store_drives};
+
+/* ---- the operation ---- */
+
+struct imported {
+    const Upload *upload;
+    struct arena *arena;
+    struct instance *instance;
+    struct volume *volumes;
+    size_t volume_count;
+};
+
+static int read_imported(struct sql *sql, void *ud, struct error *err)
+{
+    struct imported *in = ud;
+    if (instance_load(sql, in->upload->project, in->upload->name, in->arena, &in->instance, err) != STATUS_OK) {
+        return (int)err->code;
+    }
+    return volumes_attached(sql, in->instance->project_id, in->instance->member, &in->instance->own.devices, in->arena,
+                            &in->volumes, &in->volume_count, err);
+}
+
+static int run_import(struct op *op, struct error *err)
+{
+    Covey__V1__CreateInstanceRequest request = COVEY__V1__CREATE_INSTANCE_REQUEST__INIT;
+    Covey__V1__InstanceSource source = COVEY__V1__INSTANCE_SOURCE__INIT;
+    struct imported result = {load_upload(op, err), op_arena(op)};
+    if (result.upload == NULL) {
+        return (int)err->code;
+    }
+    source.type = SOURCE_DISKS;
+    request.project = result.upload->project;
+    request.name = result.upload->name;
+    request.source = &source;
+    if (creation_run(op, &request, err) != STATUS_OK ||
+        daemon_read(the_daemon, DB_LINEARIZABLE, read_imported, &result, NULL, err) != STATUS_OK) {
+        return (int)err->code;
+    }
+    for (size_t i = 0; i < result.volume_count; i++) {
+        volume_describe(volume_url(&result.volumes[i], "custom", result.arena), result.volumes[i].project);
+        volume_name_follow(&result.volumes[i]);
+    }
+    op_set_metadata(op, "notes", foreign_notes(result.upload->foreign, result.instance, result.arena));
+    return STATUS_OK;
+}
+
+const struct op_kind instance_import_kind = {
+    .type = KIND_MACHINE_IMPORT, .description = "Importing virtual machine", .class = OP_TASK, .run = run_import};
