@@ -53,7 +53,8 @@ def environment():
     defaults = {"TSAN_OPTIONS": f"suppressions={suppressions}:second_deadlock_stack=1:ignore_noninstrumented_modules=1",
                 "LSAN_OPTIONS": f"suppressions={os.path.join(HERE, 'lsan.supp')}:print_suppressions=0",
                 "UBSAN_OPTIONS": "print_stacktrace=1:halt_on_error=1"}
-    return defaults | dict(os.environ, PYTHONPATH=os.pathsep.join(MODULES), PYTHONDONTWRITEBYTECODE="1")
+    path = f"{os.environ.get('PATH', os.defpath)}:/usr/sbin"  # On Debian, only root's PATH has it.
+    return defaults | dict(os.environ, PATH=path, PYTHONPATH=os.pathsep.join(MODULES), PYTHONDONTWRITEBYTECODE="1")
 
 
 def unit_tests(build):
