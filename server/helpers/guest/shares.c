@@ -11,13 +11,26 @@ enum {
     RETRY_MS = 200,
 };
 
+/* Current kernels escape "#" in a mount's source, and getmntent() does not undo that. */
+static bool is_tag(const char *source, const char *tag)
+{
+    for (; *tag != '\0'; tag++) {
+        if (*tag == '#' && str_prefix(source, "\\043")) {
+            source += sizeof "\\043" - 1;
+        } else if (*source++ != *tag) {
+            return false;
+        }
+    }
+    return *source == '\0';
+}
+
 /* Returns the last mount point of the share, which the caller frees, or NULL. */
 static char *find_mount(const json_t *share)
 {
     char *found = NULL;
     FILE *mounts = setmntent("/proc/mounts", "re");
     for (const struct mntent *mount = NULL; mounts != NULL && (mount = getmntent(mounts)) != NULL;) {
-        if (str_eq(mount->mnt_type, "virtiofs") && str_eq(mount->mnt_fsname, helper__text(share, "tag"))) {
+        if (str_eq(mount->mnt_type, "virtiofs") && is_tag(mount->mnt_fsname, helper__text(share, "tag"))) {
             free(found);
             found = xstrdup(mount->mnt_dir);
         }
