@@ -276,6 +276,7 @@ static const struct value_type enforcement = {VALUE_STRING, INVALID, .choices = 
 static const struct value_type evacuation_mode = {VALUE_STRING, INVALID,
                                                   .choices = "auto migrate live-migrate stop force-stop stateful-stop"};
 static const struct value_type shutdown_action = {VALUE_STRING, INVALID, .choices = "stop force-stop stateful-stop"};
+static const struct value_type disk_volumes = {VALUE_STRING, INVALID, .choices = "root all-exclusive"};
 static const struct value_type spread_scope = {VALUE_STRING, INVALID, .choices = "member failure-domain"};
 static const struct value_type cpu_limit = {VALUE_STRING, .check = check_cpus};
 static const struct value_type cpu_time = {VALUE_STRING, .check = check_allowance};
@@ -310,6 +311,10 @@ static const struct value_type syscall_lines = {VALUE_LINES, .check = check_sysc
 #define MACHINES .only = "virtual-machine"
 
 static const struct config_key rows[] = {
+    {"agent.freeze", &boolean, "true", KEY_LIVE,
+     "Let the guest agent flush and freeze the file systems for snapshots, backups, copies and replica updates. "
+     "Otherwise they are crash-consistent.",
+     MACHINES},
     {"agent.nic_config", &boolean, "false", KEY_NEXT_START, "Let the guest agent apply the `name` and `mtu` of NICs.",
      MACHINES},
     {"backups.freeze", &boolean, "false", KEY_LIVE,
@@ -540,6 +545,8 @@ static const struct config_key rows[] = {
     {"snapshots.pattern", &any_string, "snap%d", KEY_LIVE, "Pattern for snapshot names."},
     {"snapshots.schedule", &snapshot_schedule, NULL, KEY_LIVE,
      "When to create snapshots: aliases such as `@daily` and `@startup`, or five-field cron expressions."},
+    {"snapshots.schedule.disk_volumes", &disk_volumes, "root", KEY_LIVE,
+     "Volumes in scheduled snapshots. `all-exclusive` adds the custom volumes that only this instance attaches."},
     {"snapshots.schedule.stopped", &boolean, "false", KEY_LIVE,
      "Create scheduled snapshots also while the instance is stopped."},
     USER_KEYS,

@@ -591,6 +591,10 @@ put_parsers("client_input", {
         "c status=stopped,running u.a=b", "ipv4=192.0.2.0/25 ipv6=fd00::9 'c[\\d]'", "os=Deb.an debian ab name=^c"]],
     "values": ["192.0.2.1:8443", "[fd00::1]:22", "node-1", "2026-01-02T03:04:05Z"],
 })
+put_all("qemu_agent", [b'\0{"return": 1}\n\xff{"return": 7}\n' + json.dumps(answer).encode() + b"\n" for answer in [
+    {"error": {"class": "GenericError", "desc": "failed"}},
+    {"return": [{"name": "eth0", "hardware-address": "00:16:3e:00:00:01", "statistics": {"rx-bytes": 2 ** 64 - 1},
+                 "ip-addresses": [{"ip-address": "10.0.0.2", "prefix": 24}, {"ip-address": "fe80::1%6"}]}]}]])
 put_parsers("agent_link", {
     "bytes": [bytes(20) + b"covey-agent-link" + struct.pack("<IIQQ", 1, 1, 7, 0), struct.pack("<III", 2, 0, 3) + b"abc"],
     "frames": [b"\1\x80\0\x0a\1guest-api\2\x80\0\3GET\4\x80\0\0\5\x80\0\0", b"\2\0\1\xff" * 20 + b"\3\0\0\4\0\0\0\0"],

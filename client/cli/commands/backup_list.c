@@ -234,7 +234,11 @@ static void fill_for_people(struct table *table, const json_t *backups, const js
         }
         char id[DIGEST_SIZE], created[CLI_SHORT_TIME_SIZE], size[CLI_DECIMAL_SIZE];
         char *name = name_of(one), *cluster = xasprintf("%.8s", json_text(one, "cluster"));
-        const char *note = json_is_true(json_object_get(one, "scheduled")) ? "scheduled" : "manual";
+        const bool scheduled = json_is_true(json_object_get(one, "scheduled"));
+        const char *note = scheduled ? "scheduled" : "manual";
+        if (str_eq(json_text(one, "consistency"), "crash")) {
+            note = scheduled ? "scheduled, crash-consistent" : "manual, crash-consistent";
+        }
         cli_minute_time(json_text(one, "created_at"), created);
         const char *const cells[] = {id_of(one, id),
                                      json_text(one, "kind"),

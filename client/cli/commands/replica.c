@@ -42,7 +42,10 @@ static const char *state_text(const json_t *replica)
     if (str_empty(json_text(replica, "location"))) {
         return "no replica";
     }
-    return json_is_true(json_object_get(replica, "usable")) ? "usable" : json_text(replica, "problem");
+    if (!json_is_true(json_object_get(replica, "usable"))) {
+        return json_text(replica, "problem");
+    }
+    return str_eq(json_text(replica, "consistency"), "crash") ? "usable, crash-consistent" : "usable";
 }
 
 static void print_replicas(const json_t *replicas)

@@ -20,6 +20,44 @@ static const char *split_snapshot_name(char *name)
     return slash + 1;
 }
 
+/* Adds --disk-volumes to the request as this field, or releases the request after a failure. An older server would
+ * ignore the field, and leave the volumes out. */
+static int add_disk_volumes(struct cli *cli, struct covey_client *client, json_t *request, const char *field,
+                            struct error *err)
+{
+    const char *mode = cli_flag(cli, "disk-volumes");
+    json_t *server = NULL;
+    bool known = false;
+    if (mode == NULL || str_eq(mode, "root")) {
+        return STATUS_OK;
+    }
+    int status = cli_call(cli, client, "Server/GetServer", json_object(), &server, err);
+    const json_t *extensions = json_object_get(server, "api_extensions");
+    for (size_t i = 0; i < json_array_size(extensions); i++) {
+        known = known || str_eq(json_string_value(json_array_get(extensions, i)), "instance_snapshots_multi_volume");
+    }
+    json_decref(server);
+    if (status == STATUS_OK && !known) {
+        status = error_set(err, STATUS_UNIMPLEMENTED, "--disk-volumes: the server cannot include custom volumes");
+    } else if (status == STATUS_OK && json_object_set_new(request, field, json_string(mode)) < 0) {
+        status = error_set(err, STATUS_INVALID_ARGUMENT, "The arguments must be valid UTF-8");
+    }
+    if (status != STATUS_OK) {
+        json_decref(request);
+    }
+    return status;
+}
+
+static int request_deletion(struct cli *cli, struct covey_client *client, const char *instance, const char *snapshot,
+                            struct error *err)
+{
+    json_t *request = json_pack("{s:s, s:s}", "instance", instance, "name", snapshot);
+    if (add_disk_volumes(cli, client, request, "disk-volumes", err) != STATUS_OK) {
+        return (int)err->code;
+    }
+    return cli_call_wait(cli, client, "Instances/DeleteInstanceSnapshot", request, NULL, err);
+}
+
 static int create_snapshot(struct cli *cli, struct error *err)
 {
     struct covey_client *client = NULL;
@@ -35,13 +73,15 @@ static int create_snapshot(struct cli *cli, struct error *err)
     }
     int deleted = STATUS_NOT_FOUND;
     if (cli_switch(cli, "reuse") && snapshot != NULL) {
-        deleted = cli_call_wait(cli, client, "Instances/DeleteInstanceSnapshot",
-                                json_pack("{s:s, s:s}", "instance", name, "name", snapshot), NULL, err);
+        deleted = request_deletion(cli, client, name, snapshot, err);
     }
     free(name);
     if (deleted != STATUS_OK && deleted != STATUS_NOT_FOUND) {
         json_decref(request);
         return deleted;
+    }
+    if (add_disk_volumes(cli, client, request, "disk_volumes_mode", err) != STATUS_OK) {
+        return (int)err->code;
     }
     return cli_call_wait(cli, client, "Instances/CreateInstanceSnapshot", request, NULL, err);
 }
@@ -56,8 +96,11 @@ int run_restore(struct cli *cli, struct error *err)
     }
     json_t *request =
         json_pack("{s:s, s:s, s:b}", "name", name, "restore", cli->argv[1], "stateful", cli_switch(cli, "stateful"));
-    int status = cli_call(cli, client, "Instances/UpdateInstance", request, &answer, err);
     free(name);
+    if (add_disk_volumes(cli, client, request, "restore_disk_volumes_mode", err) != STATUS_OK) {
+        return (int)err->code;
+    }
+    int status = cli_call(cli, client, "Instances/UpdateInstance", request, &answer, err);
     if (status == STATUS_OK) {
         status = cli_wait(cli, client, json_object_get(answer, "operation"), NULL, err);
     }
@@ -69,9 +112,10 @@ int cli_delete_snapshot(struct cli *cli, struct covey_client *client, char *name
 {
     const char *snapshot = split_snapshot_name(name);
     *is_one = snapshot != NULL;
-    return snapshot == NULL ? STATUS_OK
-                            : cli_call_wait(cli, client, "Instances/DeleteInstanceSnapshot",
-                                            json_pack("{s:s, s:s}", "instance", name, "name", snapshot), NULL, err);
+    if (snapshot == NULL && cli_flag(cli, "disk-volumes") != NULL) {
+        return error_set(err, STATUS_INVALID_ARGUMENT, "--disk-volumes applies only to snapshots");
+    }
+    return snapshot == NULL ? STATUS_OK : request_deletion(cli, client, name, snapshot, err);
 }
 
 /* A request that names the snapshot "c1/snap0" by `instance` and by the field `key`. */
@@ -146,17 +190,37 @@ int cli_rename_snapshot(struct cli *cli, struct covey_client *client, const char
     return cli_call_wait(cli, client, "Instances/RenameInstanceSnapshot", request, NULL, err);
 }
 
+static bool has_volumes(const json_t *snapshot)
+{
+    const char *volumes = json_text(json_object_get(snapshot, "config"), "volatile.attached_volumes");
+    return !str_empty(volumes) && !str_eq(volumes, "{}");
+}
+
+static const char *note_of(const json_t *snapshot)
+{
+    if (str_eq(json_text(snapshot, "consistency"), "crash")) {
+        return has_volumes(snapshot) ? "with volumes, crash-consistent" : "crash-consistent";
+    }
+    return has_volumes(snapshot) ? "with volumes" : "";
+}
+
+/* The last column appears only if a snapshot needs it. */
 static void fill_table(const json_t *snapshots, struct table *table)
 {
-    static const char *const headers[] = {"NAME", "TAKEN AT", "EXPIRES AT", "STATEFUL"};
-    table_init(table, headers, sizeof headers / sizeof *headers);
+    static const char *const headers[] = {"NAME", "TAKEN AT", "EXPIRES AT", "STATEFUL", "NOTE"};
+    bool has_notes = false;
+    for (size_t i = 0; i < json_array_size(snapshots); i++) {
+        has_notes = has_notes || !str_empty(note_of(json_array_get(snapshots, i)));
+    }
+    table_init(table, headers, sizeof headers / sizeof *headers - !has_notes);
     for (size_t i = 0; i < json_array_size(snapshots); i++) {
         const json_t *one = json_array_get(snapshots, i);
         char taken[CLI_SHORT_TIME_SIZE], expires[CLI_SHORT_TIME_SIZE];
         cli_local_time(json_text(one, "created_at"), taken);
         cli_local_time(json_text(one, "expires_at"), expires);
-        table_add(table, json_text(one, "name"), taken, expires,
-                  json_is_true(json_object_get(one, "stateful")) ? "YES" : "NO");
+        const char *const cells[] = {json_text(one, "name"), taken, expires,
+                                     json_is_true(json_object_get(one, "stateful")) ? "YES" : "NO", note_of(one)};
+        table_add_row(table, cells);
     }
 }
 
@@ -204,9 +268,9 @@ static int delete_snapshot(struct cli *cli, struct error *err)
     if (cli_resolve(cli, cli->argv[0], &client, &name, err) != STATUS_OK) {
         return (int)err->code;
     }
-    json_t *request = json_pack("{s:s, s:s}", "instance", name, "name", cli->argv[1]);
+    const int status = request_deletion(cli, client, name, cli->argv[1], err);
     free(name);
-    return cli_call_wait(cli, client, "Instances/DeleteInstanceSnapshot", request, NULL, err);
+    return status;
 }
 
 static const struct verb {

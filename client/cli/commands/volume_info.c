@@ -41,30 +41,46 @@ static void print_table(const char *title, struct table *table)
     table_free(table);
 }
 
+static const char *note_of(const json_t *copy)
+{
+    return str_eq(json_text(copy, "consistency"), "crash") ? "crash-consistent" : "";
+}
+
+/* The last column appears only if a snapshot or a backup needs it. */
+static size_t count_columns(const json_t *copies, size_t all)
+{
+    for (size_t i = 0; i < json_array_size(copies); i++) {
+        if (!str_empty(note_of(json_array_get(copies, i)))) {
+            return all;
+        }
+    }
+    return all - 1;
+}
+
 static void print_snapshots(const json_t *snapshots)
 {
-    static const char *const headers[] = {"NAME", "DESCRIPTION", "EXPIRES AT"};
+    static const char *const headers[] = {"NAME", "DESCRIPTION", "EXPIRES AT", "NOTE"};
     struct table table;
     json_t *one = NULL;
     size_t index = 0;
-    table_init(&table, headers, sizeof headers / sizeof *headers);
+    table_init(&table, headers, count_columns(snapshots, sizeof headers / sizeof *headers));
     json_array_foreach(snapshots, index, one)
     {
         char expires[CLI_SHORT_TIME_SIZE];
         const char *name = json_text(one, "name"), *slash = strchr(name, '/');
         cli_local_time(json_text(one, "expires_at"), expires);
-        table_add(&table, slash != NULL ? slash + 1 : name, json_text(one, "description"), expires);
+        table_add(&table, slash != NULL ? slash + 1 : name, json_text(one, "description"), expires, note_of(one));
     }
     print_table("Snapshots", &table);
 }
 
 static void print_backups(const json_t *backups)
 {
-    static const char *const headers[] = {"NAME", "TAKEN AT", "EXPIRES AT", "VOLUME ONLY", "OPTIMIZED STORAGE"};
+    static const char *const headers[] = {"NAME", "TAKEN AT", "EXPIRES AT", "VOLUME ONLY", "OPTIMIZED STORAGE", "NOTE"};
     struct table table;
     json_t *one = NULL;
     size_t index = 0;
-    table_init(&table, headers, sizeof headers / sizeof *headers);
+    table_init(&table, headers, count_columns(backups, sizeof headers / sizeof *headers));
     json_array_foreach(backups, index, one)
     {
         char taken[CLI_SHORT_TIME_SIZE], expires[CLI_SHORT_TIME_SIZE];
@@ -72,7 +88,7 @@ static void print_backups(const json_t *backups)
         cli_local_time(json_text(one, "expires_at"), expires);
         table_add(&table, json_text(one, "name"), taken, expires,
                   json_is_true(json_object_get(one, "volume_only")) ? "YES" : "NO",
-                  json_is_true(json_object_get(one, "optimized_storage")) ? "YES" : "NO");
+                  json_is_true(json_object_get(one, "optimized_storage")) ? "YES" : "NO", note_of(one));
     }
     print_table("Backups", &table);
 }

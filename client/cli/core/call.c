@@ -211,7 +211,7 @@ static bool show_progress(const json_t *operation, void *ud)
     return true;
 }
 
-int cli_wait(struct cli *cli, struct covey_client *client, const json_t *operation, json_t **final, struct error *err)
+static int await_operation(struct cli *cli, struct covey_client *client, const json_t *operation, json_t **final, struct error *err)
 {
     struct waiting waiting = {.client = client, .id = json_text(operation, "id"), .terminal = !cli->quiet && isatty(STDOUT_FILENO)};
     if (!*waiting.id)
@@ -234,6 +234,19 @@ int cli_wait(struct cli *cli, struct covey_client *client, const json_t *operati
         terminal_progress(stdout, "", waiting.shown);
     if (status && waiting.cancelled)
         error_set(err, STATUS_CANCELLED, "Remote operation canceled by user");
+    return status;
+}
+
+int cli_wait(struct cli *cli, struct covey_client *client, const json_t *operation, json_t **final, struct error *err)
+{
+    json_t *ended = NULL;
+    const int status = await_operation(cli, client, operation, &ended, err);
+    if (status == STATUS_OK && !cli->quiet && str_eq(json_text(json_object_get(ended, "metadata"), "consistency"), "crash"))
+        fputs("Note: The guest had not frozen its file systems, so this copy is only crash-consistent.\n", stderr);
+    if (final != NULL && ended != NULL)
+        *final = ended;
+    else
+        json_decref(ended);
     return status;
 }
 

@@ -106,7 +106,7 @@
 {"pause", "freeze", "[<remote>:]<instance>...", 0, -1, "all",
  "Freeze instances", run_pause,
  .description = "Suspends all processes of an instance. \"covey start\" resumes them."},
-{"delete", "rm", "[<remote>:]<instance>...", 1, -1, "force,interactive",
+{"delete", "rm", "[<remote>:]<instance>...", 1, -1, "force,interactive,disk-volumes",
  "Delete instances or snapshots", run_delete,
  .description = "Deleting an instance also deletes its snapshots. With --force, a running instance is stopped first.",
  .examples = "covey delete web --force\n"
@@ -149,12 +149,13 @@
  .description = "The copy gets new MAC addresses. With --refresh, an existing copy is updated incrementally.",
  .examples = "covey copy web/snap0 test\n"
              "covey copy web other:web --refresh"},
-{"snapshot", "", "[<remote>:]<instance> [<name>]", 1, 3, "stateful,no-expiry,reuse,format",
+{"snapshot", "", "[<remote>:]<instance> [<name>]", 1, 3, "stateful,disk-volumes,no-expiry,reuse,format",
  "Create a snapshot of an instance", run_snapshot,
  .description = "Without a name, the snapshot is named according to the instance's snapshots.pattern key.\n"
                 "The forms of Incus work too: create, list, restore or delete before the instance. With only one "
                 "more argument, an instance of that name takes precedence.",
  .examples = "covey snapshot web before-upgrade --no-expiry\n"
+             "covey snapshot db --disk-volumes all-exclusive\n"
              "covey snapshot list web\n"
              "covey snapshot restore web before-upgrade"},
 {"publish", "", "[<remote>:]<instance>[/<snapshot>] [<remote>:] [<key>=<value>...]", 1, -1,
@@ -163,7 +164,7 @@
  .description = "The key=value pairs become properties of the image. With --force, a running instance is stopped "
                 "while the image is created, and started again afterwards.",
  .examples = "covey publish web/snap0 --alias web-base description=\"Web server\""},
-{"restore", "", "[<remote>:]<instance> <snapshot>", 2, 2, "stateful",
+{"restore", "", "[<remote>:]<instance> <snapshot>", 2, 2, "stateful,disk-volumes",
  "Restore an instance from a snapshot", run_restore,
  .description = "Changes that were made after the snapshot are lost.",
  .examples = "covey restore web before-upgrade"},

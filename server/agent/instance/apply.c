@@ -6,6 +6,7 @@
 #include "server/agent/application/application.h"
 #include "server/agent/devices/devices.h"
 #include "server/agent/registry/registry.h"
+#include "server/agent/runtime/capture.h"
 #include "server/agent/storage/volumes.h"
 #include "server/agent/system/kernel_modules.h"
 #include "server/model/device_rules.h"
@@ -124,6 +125,15 @@ static bool has_limits(const struct host *host, const InstanceSpec *spec)
     return same;
 }
 
+static int configure_capture(struct host *host, const InstanceSpec *spec, struct error *err)
+{
+    char *key = instances__key(spec->project, spec->name);
+    const struct runtime_capture *capture = instances__runtime(host, key)->capture;
+    const int status = capture != NULL ? capture->configure(host, key, spec, err) : STATUS_OK;
+    free(key);
+    return status;
+}
+
 int instances__apply(struct host *host, const InstanceSpec *spec, bool running_only, struct error *err)
 {
     struct instance *one = NULL;
@@ -137,6 +147,8 @@ int instances__apply(struct host *host, const InstanceSpec *spec, bool running_o
     if (!runs)
         return STATUS_OK;
     health__follow(host, spec, false);
+    if (configure_capture(host, spec, err) != STATUS_OK)
+        return err->code;
     if (!running_only && devices__root_grown(host, spec, err))
         return err->code;
     /* Changes on this member wait for the sweep, so the sweep must not wait for a busy container without need. */

@@ -105,9 +105,9 @@ struct saving {
     struct host *host;
     const struct runtime_saving *ability;
     struct arena arena;
-    struct quiesce quiesce;
-    const char *volume; /* NULL until the machine's state is being written */
-    bool outdated;      /* the host has seen a later start or stop */
+    struct quiesce *quiesce; /* has begun, or is zeroed */
+    const char *volume;      /* NULL until the machine's state is being written */
+    bool outdated;           /* the host has seen a later start or stop */
 };
 
 /* The guest must run to release the config share. If this daemon dies, the next one thaws the machine. */
@@ -126,7 +126,8 @@ static int save(struct saving *saving, const InstanceSpec *spec, const char *run
     }
     if (unsettled_move__admit(host, key, NULL, err) != STATUS_OK ||
         saving->ability->prepare(host, key, err) != STATUS_OK ||
-        quiesce__begin(host, spec, true, &saving->quiesce, err) != STATUS_OK) {
+        (saving->quiesce->one == NULL && quiesce__begin(host, spec, saving->quiesce, err) != STATUS_OK) ||
+        quiesce__pause(saving->quiesce, err) != STATUS_OK) {
         return (int)err->code;
     }
     saving->outdated = exit_reason__admit_generation(host, key, spec->generation, err) != STATUS_OK;
@@ -145,19 +146,13 @@ static void continue_machine(struct saving *saving)
     if (saving->volume == NULL) {
         return;
     }
-    const char *key = saving->quiesce.one->key;
+    const char *key = saving->quiesce->one->key;
     if (saving->ability->discard(saving->volume, &err) != STATUS_OK) { /* no start will have its run */
         log_warn("machine.state", "instance=%s text=\"%s\"", key, err.text);
     }
-    if (saving->ability->resume(saving->host, key, saving->quiesce.mark == NULL, &err) != STATUS_OK) {
+    if (saving->ability->resume(saving->host, key, saving->quiesce->mark == NULL, &err) != STATUS_OK) {
         log_error("machine.state", "instance=%s text=\"%s\"", key, err.text);
     }
-}
-
-static void end_saving(struct saving *saving)
-{
-    quiesce__end(&saving->quiesce);
-    arena_clear(&saving->arena);
 }
 
 static int refuse_saving(struct error *err)
@@ -169,7 +164,7 @@ static int refuse_saving(struct error *err)
 /* The state becomes valid only when the guest can no longer change its disk. */
 static int kill_and_commit(struct saving *saving, bool final_stop, struct error *err)
 {
-    const struct instance *one = saving->quiesce.one;
+    const struct instance *one = saving->quiesce->one;
     if (final_stop) {
         exit_reason__record_final_stop(saving->host, one->key);
     }
@@ -190,7 +185,8 @@ static bool has_stopped_with_state(struct host *host, const InstanceSpec *spec, 
 int saved_state__stop(struct host *host, const Covey__Internal__V1__StopInstanceRequest *request, struct error *err)
 {
     Covey__Internal__V1__StopInstanceRequest forced = *request;
-    struct saving saving = {.host = host};
+    struct quiesce quiesce = {0};
+    struct saving saving = {.host = host, .quiesce = &quiesce};
     forced.force = true;
     if (instances__check_spec(request->spec, err) != STATUS_OK) {
         return (int)err->code;
@@ -202,7 +198,8 @@ int saved_state__stop(struct host *host, const Covey__Internal__V1__StopInstance
     } else {
         continue_machine(&saving);
     }
-    end_saving(&saving);
+    quiesce__end(&quiesce);
+    arena_clear(&saving.arena);
     if (status != STATUS_OK && !has_stopped_with_state(host, request->spec, request->save_as_run)) {
         return saving.outdated ? status : refuse_saving(err);
     }
@@ -210,19 +207,18 @@ int saved_state__stop(struct host *host, const Covey__Internal__V1__StopInstance
     return instances__stop(host, &forced, NULL, err);
 }
 
-int saved_state__snapshot(struct host *host, const InstanceSpec *spec, const char *run,
-                          int (*take)(struct host *host, const void *ud, struct error *err), const void *ud,
-                          struct error *err)
+int saved_state__snapshot(struct quiesce *quiesce, const InstanceSpec *spec, const char *run,
+                          int (*take)(void *ud, struct error *err), void *ud, struct error *err)
 {
-    struct saving saving = {.host = host};
+    struct saving saving = {.host = quiesce->host, .quiesce = quiesce};
     if (instances__check_spec(spec, err) != STATUS_OK) {
         return (int)err->code;
     }
     arena_init(&saving.arena);
     const bool saved =
         save(&saving, spec, run, err) == STATUS_OK && saving.ability->commit(saving.volume, err) == STATUS_OK;
-    const int status = saved ? take(host, ud, err) : refuse_saving(err);
+    const int status = saved ? take(ud, err) : refuse_saving(err);
     continue_machine(&saving);
-    end_saving(&saving);
+    arena_clear(&saving.arena);
     return status;
 }

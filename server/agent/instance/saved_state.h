@@ -4,6 +4,8 @@
 
 #include "server/agent/system/specs.h"
 
+struct quiesce;
+
 /* Whether the root volume has valid state of this run. */
 int saved_state__find(struct host *host, const InstanceSpec *spec, const char *run, bool *found, struct error *err);
 /* Deletes any state in a snapshot, or in the root volume of a stopped machine. */
@@ -13,9 +15,8 @@ int saved_state__start(struct host *host, const InstanceSpec *spec, struct arena
                        Covey__Internal__V1__StartInstanceResponse **out, struct error *err);
 /* For a request with `save_as_run`. FAILED_PRECONDITION means that the machine is as it was. */
 int saved_state__stop(struct host *host, const Covey__Internal__V1__StopInstanceRequest *request, struct error *err);
-/* Saves the state, calls `take` while the machine is paused, and lets the machine continue. */
-int saved_state__snapshot(struct host *host, const InstanceSpec *spec, const char *run,
-                          int (*take)(struct host *host, const void *ud, struct error *err), const void *ud,
-                          struct error *err);
+/* For a `quiesce` that has begun: pauses the machine, saves the state, calls `take`, and lets the machine continue. */
+int saved_state__snapshot(struct quiesce *quiesce, const InstanceSpec *spec, const char *run,
+                          int (*take)(void *ud, struct error *err), void *ud, struct error *err);
 
 #endif

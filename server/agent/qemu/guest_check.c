@@ -1,6 +1,7 @@
 /* See guest_check.h. */
 #include "guest_check.h"
 
+#include "capture.h"
 #include "qemu.h"
 #include "server/agent/registry/statuses.h"
 #include "server/agent/runtime/runtime.h"
@@ -8,6 +9,7 @@
 #include "server/helpers/machine/guest_commands.h"
 #include <stdlib.h>
 
+enum { FAULT_BYTES_MAX = 4096 };
 enum { STATUS_MS_MAX = 1000, SILENT_MAX = 3 /* supervisors that hang must not delay the doctor for long */ };
 
 /* A file could not report this, because the full disk may also hold the run-time directory. */
@@ -38,6 +40,33 @@ static void check_writes(const struct host *host, InstanceStatus *const *instanc
         free(key);
     }
     conditions_replace(WARNING_MACHINE_STALLED, false, found, found_count);
+}
+
+static void check_freezes(const struct host *host, InstanceStatus *const *instances, size_t count, struct arena *arena)
+{
+    struct condition *found = arena_alloc(arena, (count + 1) * sizeof *found);
+    size_t found_count = 0;
+    for (size_t i = 0; i < count; i++) {
+        const InstanceStatus *instance = instances[i];
+        if (instance->pid <= 0 || instance->init_pid != 0) {
+            continue;
+        }
+        char *key = host_container_name(instance->project, instance->name);
+        char *path = runtime_file(host, key, CAPTURE_FAULT_FILE);
+        struct buf reason = {0};
+        if (file_read(path, FAULT_BYTES_MAX, &reason, ERROR_IGNORED) == STATUS_OK && reason.len > 0) {
+            found[found_count++] = (struct condition){
+                .kind = WARNING_CRASH_CONSISTENT,
+                .object = CONDITION_INSTANCE,
+                .project = instance->project,
+                .name = instance->name,
+                .cause = arena_printf(arena, "The last copy of its disks is only crash-consistent: %s.", reason.data)};
+        }
+        buf_free(&reason);
+        free(path);
+        free(key);
+    }
+    conditions_replace(WARNING_CRASH_CONSISTENT, false, found, found_count);
 }
 
 static json_t *read_faults(const struct host *host, const InstanceStatus *instance)
@@ -79,5 +108,6 @@ void host_check_guests(struct host *host)
     }
     conditions_replace(WARNING_GUEST_SETUP, false, found, found_count);
     check_writes(host, instances, count, &arena);
+    check_freezes(host, instances, count, &arena);
     arena_clear(&arena);
 }

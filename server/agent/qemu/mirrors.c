@@ -112,17 +112,24 @@ static void name_copy(char out[DRIVES_NODE_BYTES])
     snprintf(out, DRIVES_NODE_BYTES, COPY_PREFIX "%s", hex);
 }
 
-/* The job copies nothing but further writes. */
-static int start_job(const struct part_owner *machine, const json_t *disk, const char *copy, struct error *err)
+enum extent { FURTHER_WRITES, WHOLE_DISK };
+
+static int start_job(const struct part_owner *machine, const json_t *disk, const char *copy, enum extent extent,
+                     struct error *err)
 {
+    enum { BUFFER_BYTES = 128 << 20, GRANULE_BYTES = 1 << 20 };
     struct drive_node node;
     if (drives__find_node(machine, part_text(disk, "name"), &node, err) != STATUS_OK) {
         return (int)err->code;
     }
-    return hardware__run(machine, "blockdev-mirror",
-                         json_pack("{s:s, s:s, s:s, s:s, s:s, s:b}", "job-id", copy, "device", node.name, "target",
-                                   copy, "sync", "none", "copy-mode", "write-blocking", "auto-dismiss", false),
-                         err);
+    json_t *arguments =
+        json_pack("{s:s, s:s, s:s, s:s, s:s, s:b}", "job-id", copy, "device", node.name, "target", copy, "sync",
+                  extent == WHOLE_DISK ? "full" : "none", "copy-mode", "write-blocking", "auto-dismiss", false);
+    if (extent == WHOLE_DISK) {
+        json_object_set_new(arguments, "buf-size", json_integer(BUFFER_BYTES));
+        json_object_set_new(arguments, "granularity", json_integer(GRANULE_BYTES));
+    }
+    return hardware__run(machine, "blockdev-mirror", arguments, err);
 }
 
 int mirrors__start_remote(const struct part_owner *machine, const json_t *disk, int socket, struct error *err)
@@ -137,7 +144,7 @@ int mirrors__start_remote(const struct part_owner *machine, const json_t *disk, 
                       err) != STATUS_OK) {
         return (int)err->code;
     }
-    return start_job(machine, disk, copy, err);
+    return start_job(machine, disk, copy, FURTHER_WRITES, err);
 }
 
 static int add_variables(const struct part_owner *machine, const json_t *disk, const char *node, struct error *err)
@@ -196,11 +203,21 @@ int mirrors__start_local(const struct part_owner *machine, const json_t *disks, 
         char copy[DRIVES_NODE_BYTES];
         name_copy(copy);
         if ((is_variables(disk) ? add_variables : add_drive)(machine, disk, copy, err) != STATUS_OK ||
-            start_job(machine, disk, copy, err) != STATUS_OK) {
+            start_job(machine, disk, copy, FURTHER_WRITES, err) != STATUS_OK) {
             return (int)err->code;
         }
     }
     return await_sync(machine, json_array_size(disks), err);
+}
+
+int mirrors__start_full(const struct part_owner *machine, const json_t *disk, struct error *err)
+{
+    char copy[DRIVES_NODE_BYTES];
+    name_copy(copy);
+    if (add_drive(machine, disk, copy, err) != STATUS_OK) {
+        return (int)err->code;
+    }
+    return start_job(machine, disk, copy, WHOLE_DISK, err);
 }
 
 static bool has_ended(const json_t *job)
@@ -218,6 +235,7 @@ static int sum_jobs(const json_t *jobs, struct mirror_progress *out, struct erro
         }
         out->in_sync += hardware__flag(job, "ready");
         out->ended += has_ended(job);
+        out->copied_bytes += hardware__number(job, "offset");
     }
     return STATUS_OK;
 }

@@ -24,6 +24,8 @@ int mirrors__start_remote(const struct part_owner *machine, const json_t *disk, 
 /* For a paused machine whose disks have equal copies in the volumes at their "directory": starts mirrors to those, and
  * waits until QEMU can change to them. Nothing is copied. */
 int mirrors__start_local(const struct part_owner *machine, const json_t *disks, struct error *err);
+/* Begins to copy all of a disk to the volume at its "directory", while the guest runs. */
+int mirrors__start_full(const struct part_owner *machine, const json_t *disk, struct error *err);
 
 /* Fails if a mirror has failed. */
 int mirrors__look(const struct part_owner *machine, struct mirror_progress *out, struct error *err);

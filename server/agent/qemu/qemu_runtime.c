@@ -2,6 +2,7 @@
 #include "qemu_runtime.h"
 
 #include "abilities.h"
+#include "capture.h"
 #include "guest.h"
 #include "hardware.h"
 #include "machine.h"
@@ -60,6 +61,7 @@ const struct runtime runtime_qemu = {
     .kill = machine__kill,
     .freeze = machine__freeze,
     .thaw = machine__thaw,
+    .capture = &machine_capture,
     .list = machine__list,
     .probe = machine__probe,
     .state = guest_agent__state,

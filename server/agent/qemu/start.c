@@ -1,4 +1,5 @@
 /* Starts a machine: describes it, lets covey-machine start QEMU paused, adds its CPUs and devices, and resumes it. */
+#include "capture.h"
 #include "cpu_model.h"
 #include "guest.h"
 #include "hardware.h"
@@ -272,7 +273,8 @@ static int complete_and_run(struct runtime_start *start, struct error *err)
     struct host *host = start->view->host;
     const char *key = start->view->key;
     if (add_size(start, err) != STATUS_OK || hardware__plug(host, key, err) != STATUS_OK ||
-        state_file__begin_run(start, err) != STATUS_OK) {
+        state_file__begin_run(start, err) != STATUS_OK ||
+        machine_capture__begin_run(host, key, start->view->spec, err) != STATUS_OK) {
         return (int)err->code;
     }
     crash_point("start:machine-paused");

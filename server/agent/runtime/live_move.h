@@ -15,6 +15,7 @@ struct guest_pause {
 
 struct mirror_progress {
     size_t count, in_sync, ended;
+    int64_t copied_bytes;
 };
 
 enum { HOST_DISK_PIECE_BYTES = 16 << 20 };

@@ -28,7 +28,7 @@ int disk__resize(const char *folder, int64_t bytes, struct error *err)
         status = error_set(err, STATUS_FAILED_PRECONDITION, "The disk has %lld bytes and cannot be made smaller",
                            (long long)st.st_size);
     }
-    if (status == STATUS_OK && bytes >= st.st_size && ftruncate(fd, bytes) < 0) {
+    if (status == STATUS_OK && bytes > st.st_size && ftruncate(fd, bytes) < 0) {
         status = error_errno(err, errno, "This storage pool cannot hold a disk of %lld bytes", (long long)bytes);
     }
     if (fd >= 0) {

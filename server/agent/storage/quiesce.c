@@ -1,13 +1,22 @@
-/* See quiesce.h. A marker in the run-time directory records that an instance was frozen, so that the next daemon thaws
- * it if this one dies. */
+/* See quiesce.h. Markers in the run-time directory record that an instance was paused, and that its disks are being
+ * copied, so that the next daemon undoes that if this one dies. */
 #include "quiesce.h"
 
 #include "owners.h"
+#include "proto/core/passing.h"
+#include "proto/rpc/rpc.h"
 #include "server/agent/registry/registry.h"
+#include "server/agent/runtime/unsettled_move.h"
+#include "server/agent/system/step.h"
 #include "server/helpers/common/markers.h"
+#include "server/model/consistency.h"
 #include <errno.h>
 #include <stdlib.h>
 #include <unistd.h>
+
+#define COPY_MARKER "copying"
+
+enum { STALL_MS_MAX = 120 * 1000 }; /* of the copies, without any progress */
 
 static char *mark_path(const struct host *host, const char *key)
 {
@@ -28,42 +37,9 @@ static bool thaw_instance(struct host *host, const char *key, const char *mark)
     return status == STATUS_OK;
 }
 
-static int freeze_instance(struct quiesce *quiesce, struct error *err)
+int quiesce__begin(struct host *host, const InstanceSpec *spec, struct quiesce *out, struct error *err)
 {
-    struct host *host = quiesce->host;
-    const struct runtime *runtime = quiesce->one->runtime;
-    struct runtime_status after;
-    int64_t pid = 0;
-    const int now = instances__look_init(host, quiesce->one, &pid);
-    if (now == INSTANCE_ERROR) {
-        return error_set(err, STATUS_FAILED_PRECONDITION, "The instance's state is unknown: stop it by force first");
-    }
-    if (!instances__alive(now) || now == INSTANCE_FROZEN) {
-        return STATUS_OK;
-    }
-    char *mark = mark_path(host, quiesce->one->key);
-    if (file_write_atomic(mark, "", 0, 0600, err) != STATUS_OK) {
-        free(mark);
-        return (int)err->code;
-    }
-    quiesce->mark = mark;
-    crash_point("quiesce:before-freeze");
-    const int status = runtime->freeze(host, quiesce->one->key, err);
-    if (status == STATUS_OK || pid <= 0 ||
-        runtime->probe(host, quiesce->one->key, pid, &after, ERROR_IGNORED) != STATUS_OK ||
-        after.state != RUNTIME_STOPPED) {
-        return status;
-    }
-    unlink(mark); /* the container has exited, and cannot start while it is held */
-    free(mark);
-    quiesce->mark = NULL;
-    *err = (struct error)ERROR_INIT;
-    return STATUS_OK;
-}
-
-int quiesce__begin(struct host *host, const InstanceSpec *spec, bool freeze, struct quiesce *out, struct error *err)
-{
-    *out = (struct quiesce){.host = host};
+    *out = (struct quiesce){.host = host, .consistency = ""};
     if (instances__check_spec(spec, err) != STATUS_OK ||
         instances__enter(host, spec, true, &out->one, err) != STATUS_OK) {
         return (int)err->code;
@@ -73,11 +49,204 @@ int quiesce__begin(struct host *host, const InstanceSpec *spec, bool freeze, str
         quiesce__end(out);
         return error_set(err, STATUS_NOT_FOUND, "Instance not found");
     }
-    if ((freeze && freeze_instance(out, err) != STATUS_OK) || owners__finish(host, out->one, spec, err) != STATUS_OK) {
+    if (owners__finish(host, out->one, spec, err) != STATUS_OK) {
         quiesce__end(out);
         return (int)err->code;
     }
+    const int now = instances__look(host, out->one, NULL);
+    if (instances__alive(now) && out->one->runtime->capture != NULL) {
+        out->consistency = CONSISTENCY_CRASH;
+        out->capture = now != INSTANCE_FROZEN ? out->one->runtime->capture : NULL;
+    }
     return STATUS_OK;
+}
+
+/* ---- the copies of a machine's disks ---- */
+
+/* The marker stays after a failure. A live move has mirrors of its own, and removes all at its end. */
+static int remove_copies(struct host *host, const char *key, struct error *err)
+{
+    const struct runtime_capture *capture = instances__runtime(host, key)->capture;
+    char *marker = runtime_file(host, key, COPY_MARKER);
+    int status = STATUS_OK;
+    if (capture != NULL && access(marker, F_OK) == 0) {
+        status = unsettled_move__admit(host, key, NULL, err) == STATUS_OK ? capture->remove_copies(host, key, err)
+                                                                          : (int)err->code;
+    }
+    if (status == STATUS_OK) {
+        unlink(marker); /* if it stays, a later removal finds nothing */
+    }
+    free(marker);
+    return status;
+}
+
+static void try_removing_copies(struct host *host, const char *key)
+{
+    struct error err = ERROR_INIT;
+    if (remove_copies(host, key, &err) != STATUS_OK) {
+        log_warn("machine.copy", "instance=%s text=\"%s\"", key, err.text);
+    }
+}
+
+static int begin_copies(struct quiesce *quiesce, struct error *err)
+{
+    const char *key = quiesce->one->key;
+    if (unsettled_move__admit(quiesce->host, key, NULL, err) != STATUS_OK ||
+        remove_copies(quiesce->host, key, err) != STATUS_OK) {
+        return (int)err->code;
+    }
+    char *marker = runtime_file(quiesce->host, key, COPY_MARKER);
+    const int status = file_write_passing(marker, "", 0, 0600, err);
+    free(marker);
+    quiesce->copies = status == STATUS_OK;
+    return status;
+}
+
+int quiesce__copy_disk(struct quiesce *quiesce, const char *volume, const char *target, struct error *err)
+{
+    covey_assert(quiesce->capture != NULL);
+    if (!quiesce->copies && begin_copies(quiesce, err) != STATUS_OK) {
+        return (int)err->code;
+    }
+    return quiesce->capture->start_copy(quiesce->host, quiesce->one->key, volume, target, err);
+}
+
+int quiesce__await_copies(struct quiesce *quiesce, struct rpc_call *call, struct error *err)
+{
+    struct runtime_copies copies = {0};
+    int64_t bytes = -1, until_ms = 0;
+    while (quiesce->copies && !copies.in_sync) {
+        crash_point("quiesce:copying");
+        if (quiesce->host->stopping) {
+            return error_set(err, STATUS_UNAVAILABLE, "The daemon is shutting down");
+        }
+        if (call != NULL && rpc_call_cancelled(call)) {
+            return error_set(err, STATUS_CANCELLED, "The copy was cancelled");
+        }
+        if (quiesce->capture->follow_copies(quiesce->host, quiesce->one->key, &copies, err) != STATUS_OK) {
+            return (int)err->code;
+        }
+        if (copies.bytes != bytes) {
+            bytes = copies.bytes;
+            until_ms = time_mono_ms() + (int64_t)STALL_MS_MAX * host_patience;
+        } else if (!copies.in_sync && time_mono_ms() > until_ms) {
+            return error_set(err, STATUS_DEADLINE_EXCEEDED, "The copy of a disk has made no progress for %d s",
+                             STALL_MS_MAX / 1000);
+        }
+    }
+    return STATUS_OK;
+}
+
+/* ---- the instant ---- */
+
+static void hold_guest(struct quiesce *quiesce, struct runtime_hold hold)
+{
+    if (quiesce->capture == NULL) {
+        return;
+    }
+    quiesce->hold = hold;
+    quiesce->holds = true;
+    quiesce->capture->hold(quiesce->host, quiesce->one->key, &quiesce->hold);
+    quiesce->consistency = quiesce->hold.frozen ? CONSISTENCY_FILE_SYSTEM : CONSISTENCY_CRASH;
+}
+
+static void release_guest(struct quiesce *quiesce)
+{
+    if (quiesce->holds) {
+        quiesce->capture->release(quiesce->host, quiesce->one->key, &quiesce->hold);
+        quiesce->holds = false;
+    }
+}
+
+void quiesce__freeze_guest(struct quiesce *quiesce)
+{
+    hold_guest(quiesce, (struct runtime_hold){.freezes = true, .reports = true});
+    crash_point("quiesce:guest-frozen");
+}
+
+void quiesce__flush_guest(struct quiesce *quiesce)
+{
+    hold_guest(quiesce, (struct runtime_hold){.freezes = true});
+    release_guest(quiesce);
+    hold_guest(quiesce, (struct runtime_hold){0});
+}
+
+static void forget_mark(struct quiesce *quiesce)
+{
+    free(quiesce->mark);
+    quiesce->mark = NULL;
+}
+
+static bool has_stopped(const struct quiesce *quiesce, int64_t pid)
+{
+    struct runtime_status now;
+    return quiesce->one->runtime->probe(quiesce->host, quiesce->one->key, pid, &now, ERROR_IGNORED) == STATUS_OK &&
+           now.state == RUNTIME_STOPPED;
+}
+
+static int pause_instance(struct quiesce *quiesce, int64_t init_pid, struct error *err)
+{
+    char *mark = mark_path(quiesce->host, quiesce->one->key);
+    if (file_write_passing(mark, "", 0, 0600, err) != STATUS_OK) {
+        free(mark);
+        return (int)err->code;
+    }
+    quiesce->mark = mark;
+    crash_point("quiesce:before-freeze");
+    const int status = quiesce->one->runtime->freeze(quiesce->host, quiesce->one->key, err);
+    if (status == STATUS_OK || init_pid <= 0 || !has_stopped(quiesce, init_pid)) {
+        return status;
+    }
+    unlink(mark); /* the container has exited, and cannot start while it is held */
+    forget_mark(quiesce);
+    *err = (struct error)ERROR_INIT;
+    return STATUS_OK;
+}
+
+int quiesce__pause(struct quiesce *quiesce, struct error *err)
+{
+    int64_t init_pid = 0;
+    if (quiesce->one == NULL || quiesce->stopped) {
+        return STATUS_OK;
+    }
+    const int now = instances__look_init(quiesce->host, quiesce->one, &init_pid);
+    if (now == INSTANCE_ERROR) {
+        return error_set(err, STATUS_FAILED_PRECONDITION, "The instance's state is unknown: stop it by force first");
+    }
+    if (instances__alive(now) && now != INSTANCE_FROZEN && pause_instance(quiesce, init_pid, err) != STATUS_OK) {
+        return (int)err->code;
+    }
+    crash_point("quiesce:paused");
+    return quiesce->copies ? quiesce->capture->finish_copies(quiesce->host, quiesce->one->key, err) : STATUS_OK;
+}
+
+/* QEMU closes the files of the copies only while the guest runs. */
+void quiesce__resume(struct quiesce *quiesce)
+{
+    if (quiesce->holds && !quiesce->capture->is_frozen(&quiesce->hold)) {
+        quiesce->consistency = CONSISTENCY_CRASH;
+    }
+    if (quiesce->mark != NULL) {
+        thaw_instance(quiesce->host, quiesce->one->key, quiesce->mark);
+        forget_mark(quiesce);
+    }
+    release_guest(quiesce);
+    if (quiesce->copies) {
+        try_removing_copies(quiesce->host, quiesce->one->key);
+        quiesce->copies = false;
+    }
+}
+
+bool quiesce__notice_stop(struct quiesce *quiesce)
+{
+    if (quiesce->capture == NULL || !has_stopped(quiesce, 0)) {
+        return false;
+    }
+    quiesce__resume(quiesce);
+    quiesce->stopped = true;
+    quiesce->capture = NULL;
+    quiesce->consistency = "";
+    return true;
 }
 
 void quiesce__end(struct quiesce *quiesce)
@@ -85,13 +254,27 @@ void quiesce__end(struct quiesce *quiesce)
     if (quiesce->one == NULL) {
         return;
     }
-    if (quiesce->mark != NULL) {
-        thaw_instance(quiesce->host, quiesce->one->key, quiesce->mark);
-    }
-    free(quiesce->mark);
+    quiesce__resume(quiesce);
     instances__let_go(quiesce->host, quiesce->one, quiesce->known);
     *quiesce = (struct quiesce){0};
 }
+
+int quiesce__begin_paused(struct host *host, const InstanceSpec *spec, struct quiesce *out, struct error *err)
+{
+    struct error why = ERROR_INIT;
+    if (quiesce__begin(host, spec, out, err) != STATUS_OK) {
+        return (int)err->code;
+    }
+    quiesce__freeze_guest(out);
+    if (quiesce__pause(out, &why) == STATUS_OK || quiesce__notice_stop(out)) {
+        return STATUS_OK;
+    }
+    quiesce__end(out);
+    *err = why;
+    return (int)err->code;
+}
+
+/* ---- after a crash ---- */
 
 static void record_thawed(struct host *host, const char *key)
 {
@@ -113,6 +296,7 @@ void quiesce__recover(struct host *host)
             record_thawed(host, key);
         }
         free(mark);
+        try_removing_copies(host, key);
     }
     json_decref(keys);
 }

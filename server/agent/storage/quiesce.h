@@ -1,21 +1,53 @@
-/* Keeps an instance from changing its root volume while the volume is read. Any thread. */
+/* Keeps an instance from changing its volumes while they are read. A container is frozen meanwhile. A virtual machine
+ * flushes and freezes its file systems, and its disks can be copied beforehand, so that it is paused only for an
+ * instant. The steps are in the order of their calls; all but the first and the last are optional, and do nothing where
+ * they do not apply. Any thread; blocks. */
 #ifndef COVEY_SERVER_AGENT_STORAGE_QUIESCE_H
 #define COVEY_SERVER_AGENT_STORAGE_QUIESCE_H
 
-#include "server/agent/system/specs.h"
+#include "server/agent/runtime/capture.h"
+
+struct rpc_call;
 
 struct quiesce {
     struct host *host;
     struct instance *one;
-    char *mark; /* the marker file, if the instance was frozen for this */
-    bool known; /* the registry had the instance before */
+    char *mark;                            /* the marker file, if the instance was paused for this */
+    bool known;                            /* the registry had the instance before */
+    bool stopped;                          /* it has stopped meanwhile, although the registry may not know yet */
+    const struct runtime_capture *capture; /* NULL unless it is a machine that runs */
+    bool copies, holds;
+    struct runtime_hold hold;
+    const char *consistency; /* of what was read until quiesce__resume() (server/model/consistency.h) */
 };
 
-/* Marks the instance as busy until quiesce__end(). With `freeze`, also freezes a running instance. */
-int quiesce__begin(struct host *host, const InstanceSpec *spec, bool freeze, struct quiesce *out, struct error *err);
-/* Accepts a zeroed struct. */
+/* Marks the instance as busy until quiesce__end(). */
+int quiesce__begin(struct host *host, const InstanceSpec *spec, struct quiesce *out, struct error *err);
+
+/* Only with `capture`: begins to copy the disk of one of the machine's volumes into the empty disk of `target`. */
+int quiesce__copy_disk(struct quiesce *quiesce, const char *volume, const char *target, struct error *err);
+/* Waits until all these copies follow the guest's writes. `call` may be NULL; its end cancels the wait. */
+int quiesce__await_copies(struct quiesce *quiesce, struct rpc_call *call, struct error *err);
+
+/* The guest flushes its file systems, and keeps them frozen until quiesce__resume(). */
+void quiesce__freeze_guest(struct quiesce *quiesce);
+/* Instead, before its state is saved: the guest only flushes them. */
+void quiesce__flush_guest(struct quiesce *quiesce);
+/* Stops the instance's processes or CPUs. The copies of its disks are complete then. */
+int quiesce__pause(struct quiesce *quiesce, struct error *err);
+/* Undoes the steps above. The copies are closed, and show the instant of the pause. Can be repeated. */
+void quiesce__resume(struct quiesce *quiesce);
+
+/* After a failure: returns whether the machine has stopped. The steps can then be repeated as for a stopped one. */
+bool quiesce__notice_stop(struct quiesce *quiesce);
+
+/* Includes quiesce__resume(). Accepts a zeroed struct. */
 void quiesce__end(struct quiesce *quiesce);
-/* At startup: thaws the instances that the previous daemon left frozen. */
+
+/* quiesce__begin(), quiesce__freeze_guest() and quiesce__pause(). Needs quiesce__end() only after a success. */
+int quiesce__begin_paused(struct host *host, const InstanceSpec *spec, struct quiesce *out, struct error *err);
+
+/* At startup: undoes what the previous daemon has left. */
 void quiesce__recover(struct host *host);
 
 #endif

@@ -185,7 +185,7 @@ static int read_volume(struct host *host, const VolumeSpec *spec, bool freeze,
     const bool ready = volume__open_existing(host, spec, VOLUME_FILES, &volume, err) == STATUS_OK &&
                        volume__check_files(&volume, err) == STATUS_OK &&
                        (!freeze || !volume__is_root(spec) ||
-                        quiesce__begin(host, &volume.instance, true, &quiesce, err) == STATUS_OK) &&
+                        quiesce__begin_paused(host, &volume.instance, &quiesce, err) == STATUS_OK) &&
                        volumes__read_begin(volume.path, &reading, err) == STATUS_OK;
     const int status = ready ? use(ud, volume.path, err) : (int)err->code;
     volumes__read_end(&reading);

@@ -8,19 +8,20 @@
 #include <unistd.h>
 
 static int copy_through_pipe(struct host *host, const char *from, const char *to, const struct id_ranges *ids,
-                             bool more, struct error *err)
+                             bool more, bool without_disk, struct error *err)
 {
     struct worker packer;
     struct error why = ERROR_INIT;
-    json_t *in = json_pack("{s:s, s:I}", "volume", from, "size", (json_int_t)host->map.size), *packed = NULL,
-           *made = NULL;
+    json_t *in = json_pack("{s:s, s:I, s:b}", "volume", from, "size", (json_int_t)host->map.size, "without_disk",
+                           without_disk),
+           *packed = NULL, *made = NULL;
     if (worker__start(&packer, host, "pack", in, true, err))
         return err->code;
     json_t *stream =
         json_sprintf("/proc/%d/fd/%d", (int)getpid(), packer.ours); /* the second helper reads the pipe directly */
     int status = host__helper(host, "restore",
-                              json_pack("{s:s, s:o, s:o, s:b}", "target", to, "ids", id_ranges_json(ids), "stream",
-                                        stream, "open", (int)more),
+                              json_pack("{s:s, s:o, s:o, s:b, s:b}", "target", to, "ids", id_ranges_json(ids), "stream",
+                                        stream, "open", (int)more, "unflushed", without_disk),
                               HELPER_TRANSFER_MS_MAX, &made, err);
     int ended = worker__end(&packer, &packed, &why);
     /* UNAVAILABLE means that the reader exited, and its error is the cause */
@@ -36,18 +37,30 @@ static int copy_through_pipe(struct host *host, const char *from, const char *to
     return status;
 }
 
-int volumes__copy_files(struct host *host, const char *from, const char *to, const struct id_ranges *ids, bool more,
-                        struct error *err)
+static int copy_with_ids(struct host *host, const char *from, const char *to, const struct id_ranges *ids, bool more,
+                         bool without_disk, struct error *err)
 {
     struct id_ranges same = {0};
     if (ids == NULL && id_ranges_of_volume(from, host->map.size, &same, err) != STATUS_OK) {
         return (int)err->code;
     }
     ids = ids != NULL ? ids : &same;
-    int status = copy_through_pipe(host, from, to, ids, more, err);
+    int status = copy_through_pipe(host, from, to, ids, more, without_disk, err);
     if (status == STATUS_OK) {
         status = idmap__record(host, to, ids, err);
     }
     id_ranges_free(&same);
     return status;
+}
+
+int volumes__copy_files(struct host *host, const char *from, const char *to, const struct id_ranges *ids, bool more,
+                        struct error *err)
+{
+    return copy_with_ids(host, from, to, ids, more, false, err);
+}
+
+int volumes__copy_beside_disk(struct host *host, const char *from, const char *to, const struct id_ranges *ids,
+                              struct error *err)
+{
+    return copy_with_ids(host, from, to, ids, false, true, err);
 }

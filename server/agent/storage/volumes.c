@@ -422,24 +422,38 @@ static int finish_volume(const struct volume_plan *plan, const char *folder, str
     return sync_parent(plan->path, err);
 }
 
-int volumes__make(const struct volume_plan *plan, struct error *err)
+int volumes__make_begin(const struct volume_plan *plan, char **folder, struct error *err)
 {
-    int status = plan->replace ? pool__there(plan->pool, err) : volumes__check_creation(plan->pool, plan->path, err);
+    *folder = NULL;
+    const int status =
+        plan->replace ? pool__there(plan->pool, err) : volumes__check_creation(plan->pool, plan->path, err);
     /* A pool of an older version may lack some directories. */
     if (status != STATUS_OK || volumes__make_folders(plan->pool->folder, err) != STATUS_OK) {
         return (int)err->code;
     }
-    char *folder = temporary_path(plan->path, VOLUME_UNFINISHED);
-    status = fill_volume(plan, folder, err);
+    *folder = temporary_path(plan->path, VOLUME_UNFINISHED);
+    return fill_volume(plan, *folder, err);
+}
+
+int volumes__make_end(const struct volume_plan *plan, char *folder, int status, struct error *err)
+{
+    struct error why = ERROR_INIT;
     if (status == STATUS_OK) {
         status = finish_volume(plan, folder, err);
     }
-    struct error why = ERROR_INIT;
-    if (volumes__drop(plan->pool->host, folder, &why) != STATUS_OK) { /* the unfinished or the replaced volume */
+    /* the unfinished or the replaced volume */
+    if (folder != NULL && volumes__drop(plan->pool->host, folder, &why) != STATUS_OK) {
         log_warn("volume.clean", "path=%s text=\"%s\"", folder, why.text);
     }
     free(folder);
     return status;
+}
+
+int volumes__make(const struct volume_plan *plan, struct error *err)
+{
+    char *folder = NULL;
+    const int status = volumes__make_begin(plan, &folder, err);
+    return volumes__make_end(plan, folder, status, err);
 }
 
 int volumes__drop(struct host *host, const char *path, struct error *err)

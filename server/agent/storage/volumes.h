@@ -42,6 +42,10 @@ struct volume_plan {
     bool block;      /* it holds the writable disk of a custom volume (disk.h) */
 };
 int volumes__make(const struct volume_plan *plan, struct error *err);
+/* The same in two steps, for content that `fill` only begins to write. The second must follow a failure too. It takes
+ * the unfinished `folder`, and completes the volume if `status` is STATUS_OK. */
+int volumes__make_begin(const struct volume_plan *plan, char **folder, struct error *err);
+int volumes__make_end(const struct volume_plan *plan, char *folder, int status, struct error *err);
 
 /* Fails with FAILED_PRECONDITION while the pool's disk is not mounted, because a volume that is missing at `path` may
  * still exist. */
@@ -126,5 +130,8 @@ int64_t volumes__root_used(struct host *host, const InstanceSpec *spec);
  * source. With `more`, further content follows, so subvolumes stay writable. */
 int volumes__copy_files(struct host *host, const char *from, const char *to, const struct id_ranges *ids, bool more,
                         struct error *err);
+/* The same for all files but the disk, which the target may have already. The caller flushes the target. */
+int volumes__copy_beside_disk(struct host *host, const char *from, const char *to, const struct id_ranges *ids,
+                              struct error *err);
 
 #endif

@@ -8,6 +8,7 @@
 #include "server/agent/system/helper.h"
 #include "server/agent/system/threads.h"
 #include "server/model/compression.h"
+#include "server/model/consistency.h"
 #include "transfers_state.h"
 #include <errno.h>
 #include <stdio.h>
@@ -26,6 +27,7 @@ struct backup_job { /* protected by the transfers lock */
     bool running;
     struct restic_progress progress;
     struct error err; /* the result, once the job has ended */
+    const char *consistency;
 };
 
 struct backup_work {
@@ -33,6 +35,7 @@ struct backup_work {
     struct arena arena;
     const Request *request;
     json_t *volumes; /* for the helper */
+    const char *consistency;
 };
 
 /* ---- the thread ---- */
@@ -106,9 +109,10 @@ static int write_record(struct backup_work *in, struct error *err)
     return status;
 }
 
-static int write_views(void *ud, const char *const *paths, struct error *err)
+static int write_views(void *ud, const char *const *paths, const char *consistency, struct error *err)
 {
     struct backup_work *in = ud;
+    in->consistency = consistency;
     for (size_t i = 0; i < in->request->n_volumes; i++) {
         const Covey__Internal__V1__BackupVolume *volume = in->request->volumes[i];
         json_t *one = json_pack("{s:s, s:s, s:s, s:b, s:b}", "volume", paths[i], "prefix", volume->prefix, "folder",
@@ -151,6 +155,7 @@ static void backup_main(struct host *host, void *arg)
     struct backup_job *job = find_job(host, in->request->id);
     job->running = false;
     job->err = err;
+    job->consistency = in->consistency;
     pthread_cond_broadcast(&host->transfers->lock.changed);
     transfers__unlock(host);
     json_decref(in->volumes);
@@ -212,7 +217,7 @@ static int start_job(struct host *host, const Request *request, struct error *er
 }
 
 /* Returns true if the job has ended, with its result in *err. */
-static bool wait_for_end(struct host *host, const char *id, struct error *err)
+static bool wait_for_end(struct host *host, const char *id, const char **consistency, struct error *err)
 {
     int64_t until = time_mono_ms() + ANSWER_MS;
     transfers__lock(host);
@@ -225,6 +230,7 @@ static bool wait_for_end(struct host *host, const char *id, struct error *err)
         if (job->err.code != STATUS_OK) {
             *err = job->err;
         }
+        *consistency = job->consistency;
         remove_job(host, id);
     }
     transfers__unlock(host);
@@ -240,6 +246,14 @@ static int64_t backup_size(const struct host *host, const char *id, bool finishe
     return size;
 }
 
+/* For a file whose job has been reported already, or belonged to an earlier daemon. */
+static const char *assume_consistency(const Request *request)
+{
+    const VolumeSpec *last = request->n_volumes > 0 ? request->volumes[request->n_volumes - 1]->volume : NULL;
+    const bool is_disk = last != NULL && (last->machine || (last->block && !last->iso));
+    return is_disk && last->kind != COVEY__INTERNAL__V1__VOLUME_KIND__VOLUME_SNAPSHOT ? CONSISTENCY_CRASH : "";
+}
+
 int backups__make(struct host *host, const Request *request, Covey__Internal__V1__MakeBackupResponse *out,
                   struct error *err)
 {
@@ -247,13 +261,17 @@ int backups__make(struct host *host, const Request *request, Covey__Internal__V1
     if (!host__name_ok(request->id)) {
         return error_set(err, STATUS_INVALID_ARGUMENT, "Invalid backup ID");
     }
-    if (backup_size(host, request->id, true) < 0 &&
-        (start_job(host, request, err) != STATUS_OK ||
-         (wait_for_end(host, request->id, err) && err->code != STATUS_OK))) {
+    const char *consistency = assume_consistency(request);
+    if (backup_size(host, request->id, true) < 0 && start_job(host, request, err) != STATUS_OK) {
+        return (int)err->code;
+    }
+    const bool ended = wait_for_end(host, request->id, &consistency, err);
+    if (err->code != STATUS_OK) {
         return (int)err->code;
     }
     out->size = backup_size(host, request->id, true);
-    out->done = out->size >= 0;
+    out->done = ended && out->size >= 0;
+    out->consistency = (char *)(out->done && consistency != NULL ? consistency : "");
     out->size = out->done ? out->size : backup_size(host, request->id, false);
     transfers__lock(host);
     const struct backup_job *job = find_job(host, request->id);

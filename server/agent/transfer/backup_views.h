@@ -4,8 +4,9 @@
 
 #include "server/agent/system/specs.h"
 
-/* paths[i] is the directory of request->volumes[i]. The paths are valid during the call, and only for reading. */
-typedef int backup_views_fn(void *ud, const char *const *paths, struct error *err);
+/* paths[i] is the directory of request->volumes[i]. The paths are valid during the call, and only for reading.
+ * `consistency` is that of the last volume (server/model/consistency.h). */
+typedef int backup_views_fn(void *ud, const char *const *paths, const char *consistency, struct error *err);
 
 /* Calls `use` while all volumes are held. Snapshots are read in place, and other volumes as volumes__still() says. */
 int backup_views_hold(struct host *host, const Covey__Internal__V1__MakeBackupRequest *request, backup_views_fn *use,

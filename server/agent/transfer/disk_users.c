@@ -35,6 +35,27 @@ static bool can_write_to(const struct host *host, const InstanceStatus *instance
     return found;
 }
 
+const InstanceSpec *disk_users__find_writer(struct host *host, const VolumeSpec *volume, const char *path,
+                                            struct arena *arena)
+{
+    InstanceStatus **list = NULL;
+    size_t count = 0;
+    if (disk_users__can_write(volume)) {
+        host_instances(host, arena, &list, &count);
+    }
+    const char *source = arena_printf(arena, "%s/rootfs", path);
+    for (size_t i = 0; i < count; i++) {
+        if (can_write_to(host, list[i], source)) {
+            InstanceSpec *writer = arena_alloc(arena, sizeof *writer);
+            covey__internal__v1__instance_spec__init(writer);
+            writer->project = list[i]->project;
+            writer->name = list[i]->name;
+            return writer;
+        }
+    }
+    return NULL;
+}
+
 static struct timespec modified_at(const char *disk)
 {
     struct stat st = {0};
@@ -63,28 +84,14 @@ static int use_paused(void *ud, const char *path, struct error *err)
         return read->use(read->ud, path, err);
     }
     struct arena arena;
-    InstanceStatus **list = NULL;
-    size_t count = 0;
-    int status = STATUS_OK;
+    struct quiesce quiesce = {0};
     arena_init(&arena);
-    host_instances(read->host, &arena, &list, &count);
-    struct quiesce *paused = xcalloc(count + 1, sizeof *paused);
-    const char *source = arena_printf(&arena, "%s/rootfs", path);
-    for (size_t i = 0; i < count && status == STATUS_OK; i++) {
-        InstanceSpec user = COVEY__INTERNAL__V1__INSTANCE_SPEC__INIT;
-        user.project = list[i]->project;
-        user.name = list[i]->name;
-        if (can_write_to(read->host, list[i], source)) {
-            status = quiesce__begin(read->host, &user, true, &paused[i], err);
-        }
-    }
+    const InstanceSpec *writer = disk_users__find_writer(read->host, read->volume, path, &arena);
+    int status = writer != NULL ? quiesce__begin_paused(read->host, writer, &quiesce, err) : STATUS_OK;
     if (status == STATUS_OK) {
         status = use_unchanged(read, path, &arena, err);
     }
-    for (size_t i = 0; i < count; i++) {
-        quiesce__end(&paused[i]);
-    }
-    free(paused);
+    quiesce__end(&quiesce);
     arena_clear(&arena);
     return status;
 }

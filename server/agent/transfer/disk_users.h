@@ -1,5 +1,5 @@
-/* Keeps machines from writing to a block volume while its disk is copied, so that the copy is what a power loss would
- * have left. Any thread; blocks. */
+/* Finds the machine that writes to a disk, and keeps it from doing so while the disk is read in place. Any thread;
+ * blocks. */
 #ifndef COVEY_SERVER_AGENT_TRANSFER_DISK_USERS_H
 #define COVEY_SERVER_AGENT_TRANSFER_DISK_USERS_H
 
@@ -7,11 +7,15 @@
 
 /* Whether machines can write to the volume: a custom block volume, but no snapshot and no ISO. */
 bool disk_users__can_write(const VolumeSpec *volume);
-/* Calls `use` with `path`, the volume's directory, while the machines that have the volume attached are paused. Fails
- * with UNAVAILABLE if another machine has started meanwhile and changed the disk. Other volumes only get the call. */
+/* Returns the names of the running machine that can write to such a volume, whose directory is `path`, or NULL. Only
+ * one machine at a time can have it. */
+const InstanceSpec *disk_users__find_writer(struct host *host, const VolumeSpec *volume, const char *path,
+                                            struct arena *arena);
+/* Calls `use` with `path` while that machine is paused, with its file systems frozen. Fails with UNAVAILABLE if another
+ * machine has started meanwhile and changed the disk. Other volumes only get the call. */
 int disk_users__pause_for(struct host *host, const VolumeSpec *volume, const char *path,
                           int (*use)(void *ud, const char *path, struct error *err), void *ud, struct error *err);
-/* volumes__read(), combined with that. */
+/* volumes__read(), combined with that. The pause lasts as long as `use`; see volumes__read_stable(). */
 int disk_users__read(struct host *host, const VolumeSpec *volume,
                      int (*use)(void *ud, const char *path, struct error *err), void *ud, struct error *err);
 

@@ -372,7 +372,8 @@ static int send_all(struct migration_sender *in, const Covey__Internal__V1__Send
 {
     struct migration_session *session = in->session;
     struct migration_stream *control = session->streams[CONTROL];
-    if (volumes__read(in->host, request->volume, inspect_volume, in, err) != STATUS_OK) {
+    if ((request->volume->machine ? volumes__read_live : volumes__read)(in->host, request->volume, inspect_volume, in,
+                                                                        err) != STATUS_OK) {
         return err->code;
     }
     for (size_t i = 0; i < request->n_snapshots; i++) {
@@ -409,9 +410,9 @@ static int send_all(struct migration_sender *in, const Covey__Internal__V1__Send
             return err->code;
         }
     }
-    /* A root is frozen while it is read. A custom volume is not, so a clone is sent where the driver has clones. */
+    /* A container is frozen while it is read. A custom volume is not, so a clone is sent where possible. */
     return in->custom ? volumes__still(in->host, request->volume, send_folder, in, err)
-                      : volumes__read(in->host, request->volume, send_folder, in, err);
+                      : volumes__read_stable(in->host, request->volume, send_folder, in, err);
 }
 
 int migrate__send(struct host *host, const Covey__Internal__V1__SendMigrationRequest *request, struct error *err)

@@ -106,10 +106,10 @@ static int hold_part(struct host *host, struct hold_part *part, struct error *er
     return STATUS_OK;
 }
 
-static int hold_frozen(const struct hold *hold, struct rpc_call *call, struct error *err)
+static int hold_frozen(const struct hold *hold, const char *consistency, struct rpc_call *call, struct error *err)
 {
-    static const Covey__Internal__V1__SnapshotVolumeResponse begun =
-        COVEY__INTERNAL__V1__SNAPSHOT_VOLUME_RESPONSE__INIT;
+    Covey__Internal__V1__SnapshotVolumeResponse begun = COVEY__INTERNAL__V1__SNAPSHOT_VOLUME_RESPONSE__INIT;
+    begun.consistency = (char *)consistency;
     const int64_t until_ms = time_mono_ms() + HOLD_MS_MIN + hold->bytes / HOLD_BYTES_PER_MS;
     for (size_t i = 0; i < hold->count; i++) {
         if (hold_part(hold->host, &hold->parts[i], err) != STATUS_OK) {
@@ -135,8 +135,8 @@ static int hold_volumes(struct rpc_call *call, const SnapshotRequest *request,
     int status = open_parts(&hold, request, err);
     if (status == STATUS_OK && !copies_fit(&hold)) {
         const bool frozen = exclude_clients(&hold, err) == STATUS_OK &&
-                            quiesce__begin(ud, &hold.parts[0].volume.instance, true, &quiesce, err) == STATUS_OK;
-        status = frozen ? hold_frozen(&hold, call, err) : (int)err->code;
+                            quiesce__begin_paused(ud, &hold.parts[0].volume.instance, &quiesce, err) == STATUS_OK;
+        status = frozen ? hold_frozen(&hold, quiesce.consistency, call, err) : (int)err->code;
     }
     for (size_t i = 0; i < hold.count; i++) { /* before the thaw: a volume that is still held has not changed */
         held_volumes__remove(&hold.parts[i].held);

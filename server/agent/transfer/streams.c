@@ -18,6 +18,7 @@
 #include "streams.h"
 
 #include "changes.h"
+#include "disk_users.h"
 #include "server/agent/registry/registry.h"
 #include "server/agent/storage/bases.h"
 #include "server/agent/storage/machine_volume.h"
@@ -250,7 +251,7 @@ static int serve_stream(struct stream_source *in, struct sync_talk *talk, struct
     struct host *host = in->pool->host;
     /* A running instance is frozen only for this copy, not during the transfer. */
     const bool pass = is_asked(in, "pass");
-    int status = (pass ? volumes__read_live : volumes__read)(host, in->volume, make_read_only_copy, in, err);
+    int status = (pass ? volumes__read_live : disk_users__read)(host, in->volume, make_read_only_copy, in, err);
     if (status == STATUS_OK) {
         struct base base = {0};
         const bool own = choose_base(in, SAME_VOLUME, &base);

@@ -3,7 +3,6 @@
 #include "sync.h"
 
 #include "changes.h"
-#include "disk_users.h"
 #include "rsync.h"
 #include "server/agent/storage/deltas.h"
 #include "server/agent/storage/volume_access.h"
@@ -123,7 +122,7 @@ static int send_folder(void *ud, const char *path, struct error *err)
 
 /* ---- the source ---- */
 
-/* Every file is read, so a running instance is frozen only if its pool cannot clone. */
+/* Every file is read, so a running container is frozen only if its pool cannot clone. */
 static int read_source(const VolumeSpec *volume, struct change_source *source, struct error *err)
 {
     struct pool pool;
@@ -131,7 +130,7 @@ static int read_source(const VolumeSpec *volume, struct change_source *source, s
         pool__open(source->host, volume->pool, &pool, ERROR_IGNORED) == STATUS_OK && pool__clones(&pool);
     pool__close(&pool);
     source->in_use = !clones && volume->kind == COVEY__INTERNAL__V1__VOLUME_KIND__VOLUME_CUSTOM;
-    return (clones ? volumes__still : disk_users__read)(source->host, volume, changes__send, source, err);
+    return (clones ? volumes__still : volumes__read_stable)(source->host, volume, changes__send, source, err);
 }
 
 /* An empty frame accepts the request. */
@@ -171,7 +170,7 @@ int sync__serve(struct host *host, struct rpc_call *call, struct error *err)
         } else if (about != NULL) {
             status = streams__serve(host, volume, about, &talk, err);
         } else {
-            status = volumes__read(host, volume, send_folder, &(struct sync_sender){host, &talk}, err);
+            status = volumes__read_stable(host, volume, send_folder, &(struct sync_sender){host, &talk}, err);
         }
         json_decref(about);
     }

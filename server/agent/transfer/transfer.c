@@ -3,7 +3,7 @@
  * totals and all agree: until then it is a folder that the next start removes. Thread: the call's, and one more that waits for the helper. */
 #include "transfer.h"
 
-#include "disk_users.h"
+#include "volume_copies.h"
 #include "streams.h"
 #include "sync.h"
 #include "volume_requests.h"
@@ -167,7 +167,7 @@ static int send_path(void *ud, const char *path, struct error *err)
 int transfer__fetch_volume(struct host *host, const Covey__Internal__V1__VolumeSpec *spec, struct rpc_call *call, struct error *err)
 {
     struct sending to = {host, call};
-    int rc = disk_users__read(host, spec, send_path, &to, err);
+    int rc = volumes__read_stable(host, spec, send_path, &to, err);
     malloc_trim(0);
     return rc;
 }

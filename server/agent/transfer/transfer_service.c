@@ -115,13 +115,18 @@ static int get_volume_usage(struct rpc_call *call, const VolumeSpec *request,
 static int snapshot_volume(struct rpc_call *call, const Covey__Internal__V1__SnapshotVolumeRequest *request,
                            Covey__Internal__V1__SnapshotVolumeResponse **response, struct error *err, void *ud)
 {
-    return volumes__snapshot(ud, request, err);
+    const char *consistency = "";
+    const int status = volumes__snapshot(ud, request, call, &consistency, err);
+    *response = arena_alloc(rpc_arena(call), sizeof **response);
+    covey__internal__v1__snapshot_volume_response__init(*response);
+    (*response)->consistency = (char *)consistency;
+    return status;
 }
 
 static int snapshot_machine(struct rpc_call *call, const Covey__Internal__V1__SnapshotMachineRequest *request,
                             Covey__V1__Empty **response, struct error *err, void *ud)
 {
-    return volumes__snapshot_machine(ud, request, err);
+    return volumes__snapshot_machine(ud, request, call, err);
 }
 
 static int restore_volume(struct rpc_call *call, const Covey__Internal__V1__RestoreVolumeRequest *request,

@@ -1,314 +1,291 @@
 /* See volume_copies.h. */
 #include "volume_copies.h"
 
+#include "capture.h"
 #include "disk_users.h"
-#include "server/agent/devices/devices.h"
 #include "server/agent/instance/instance.h"
-#include "server/agent/instance/saved_state.h"
 #include "server/agent/registry/registry.h"
 #include "server/agent/storage/disk.h"
-#include "server/agent/storage/idmaps.h"
-#include "server/agent/storage/quiesce.h"
-#include "server/agent/storage/volume_access.h"
 #include "server/agent/storage/volume_descriptions.h"
 #include "server/agent/storage/volume_ids.h"
-#include "server/agent/storage/volumes.h"
-#include <fcntl.h>
+#include "server/agent/storage/volume_scan.h"
+#include "server/model/consistency.h"
 #include <stdlib.h>
 #include <unistd.h>
 
-struct copy_source {
-    const struct opened_volume *volume;
-    const InstanceSpec *target; /* the instance whose root the copy becomes; NULL keeps the files' IDs */
-    bool frozen;                /* the caller has frozen the source's instance */
-};
+typedef Covey__Internal__V1__SnapshotVolumeRequest SnapshotRequest;
 
-typedef int create_function(void *ud, const struct volume_content *content, struct error *err);
-
-static int offer_clone(void *ud, const struct pool *pool, char **path, struct error *err)
+/* `consistency` may be NULL. */
+static int capture_one(struct capture_part part, const char **consistency, struct error *err)
 {
-    const struct copy_source *from = ud;
-    if (str_eq(from->volume->pool.folder, pool->folder)) {
-        *path = xstrdup(from->volume->path);
+    struct capture capture = {.host = part.source->pool.host, .parts = &part, .count = 1};
+    const int status = capture__begin(&capture, err) == STATUS_OK ? capture__run(&capture, err) : (int)err->code;
+    if (consistency != NULL) {
+        *consistency = capture.quiesce.consistency;
     }
-    return STATUS_OK;
-}
-
-struct file_copy {
-    const struct copy_source *from;
-    const char *folder;
-};
-
-static int copy_all_files(void *ud, const char *path, struct error *err)
-{
-    const struct copy_source *from = ((const struct file_copy *)ud)->from;
-    const char *folder = ((const struct file_copy *)ud)->folder;
-    struct host *host = from->volume->pool.host;
-    struct id_ranges ids = {0};
-    json_t *unused = json_object();
-    if (from->target)
-        idmap__new(host, from->target, &ids, unused);
-    int status = volumes__copy_files(host, path, folder, from->target ? &ids : NULL, false, err);
-    json_decref(unused);
-    id_ranges_free(&ids);
+    capture__end(&capture);
     return status;
 }
 
-static int copy_files(void *ud, const char *folder, struct error *err)
+static int copy_to_plan(const struct opened_volume *source, const struct volume_plan *plan, struct error *err)
 {
-    struct file_copy copy = {ud, folder};
-    const struct opened_volume *source = copy.from->volume;
-    return copy.from->frozen
-               ? copy_all_files(&copy, source->path, err)
-               : disk_users__pause_for(source->pool.host, source->spec, source->path, copy_all_files, &copy, err);
+    return capture_one((struct capture_part){.source = source, .plan = *plan}, NULL, err);
 }
 
-static int measure_disk(void *ud, int64_t *disk_bytes, struct error *err)
-{
-    *disk_bytes = disk__size(((const struct copy_source *)ud)->volume->path);
-    return STATUS_OK;
-}
+/* ---- temporary copies ---- */
 
-/* Calls `create` with the source as the content for a volume in `pool`, and keeps the source unchanged meanwhile. */
-static int create_from(struct copy_source *from, const struct pool *pool, create_function *create, void *ud,
-                       struct error *err)
-{
-    const struct opened_volume *source = from->volume;
-    const struct storage_driver *driver = source->pool.driver;
-    const struct volume_content content = {offer_clone, copy_files, from, .is_volume = true, .measure = measure_disk};
-    const bool cloned = pool__clones(&source->pool) && str_eq(source->pool.folder, pool->folder);
-    const bool freeze = !cloned || (driver->volume_needs_freeze != NULL && driver->volume_needs_freeze(source->path));
-    struct quiesce quiesce = {0};
-    if (volume__check_files(source, err) != STATUS_OK) {
-        return (int)err->code;
-    }
-    if (volume__is_root(source->spec) && !from->frozen &&
-        quiesce__begin(source->pool.host, &source->instance, freeze, &quiesce, err) != STATUS_OK) {
-        return (int)err->code;
-    }
-    struct volume_reading reading;
-    int status = volumes__read_begin(source->path, &reading, err);
-    if (status == STATUS_OK) {
-        status = create(ud, &content, err);
-    }
-    volumes__read_end(&reading);
-    quiesce__end(&quiesce);
-    return status;
-}
-
-static int create_planned(void *ud, const struct volume_content *content, struct error *err)
-{
-    struct volume_plan plan = *(const struct volume_plan *)ud;
-    plan.content = content;
-    return volumes__make(&plan, err);
-}
-
-static int copy_to_plan(const struct opened_volume *source, struct volume_plan *plan, struct error *err)
-{
-    return create_from(&(struct copy_source){.volume = source}, plan->pool, create_planned, plan, err);
-}
-
-static bool has_writing_machine(struct host *host, const struct opened_volume *volume)
+/* Returns the status of the instance that writes to a root or a block volume. */
+static int find_writer_status(struct host *host, const struct opened_volume *volume)
 {
     struct arena arena;
     arena_init(&arena);
-    const bool used = disk_users__can_write(volume->spec) && disks__user(host, volume->path, &arena) != NULL;
+    const InstanceSpec *writer = volume__is_root(volume->spec)
+                                     ? &volume->instance
+                                     : disk_users__find_writer(host, volume->spec, volume->path, &arena);
+    const int status = writer != NULL ? instances__status(host, writer, NULL) : INSTANCE_STOPPED;
     arena_clear(&arena);
-    return used;
+    return status;
 }
 
 static bool needs_temporary_copy(struct host *host, const struct opened_volume *volume)
 {
-    if (volume->spec->kind == COVEY__INTERNAL__V1__VOLUME_KIND__VOLUME_SNAPSHOT) {
+    return volume->spec->kind != COVEY__INTERNAL__V1__VOLUME_KIND__VOLUME_SNAPSHOT &&
+           (pool__clones(&volume->pool) || instances__alive(find_writer_status(host, volume)));
+}
+
+static bool avoids_long_pause(struct host *host, const struct opened_volume *volume)
+{
+    const struct pool *pool = &volume->pool;
+    if (!volume->spec->machine && !volume->spec->block) {
         return false;
     }
-    return pool__clones(&volume->pool) || has_writing_machine(host, volume) ||
-           (volume__is_root(volume->spec) && instances__alive(instances__status(host, &volume->instance, NULL)));
+    const int status = find_writer_status(host, volume);
+    if (!instances__alive(status) || status == INSTANCE_FROZEN) {
+        return false;
+    }
+    if (pool__clones(pool) || volume_scan__fits(pool, volume_scan__copy_bytes(pool, volume->path), 0)) {
+        return true;
+    }
+    log_warn("volume.copy", "volume=%s text=\"the pool has no space for a copy, so its machine is paused instead\"",
+             volume->spec->id);
+    return false;
+}
+
+struct stable_read {
+    bool (*wants_copy)(struct host *host, const struct opened_volume *volume);
+    const char **consistency;
+    int (*use)(void *ud, const char *path, struct error *err);
+    void *ud;
+};
+
+static int read_temporary_copy(const struct opened_volume *volume, const struct stable_read *read, struct error *err)
+{
+    char hex[17];
+    random_hex(hex, 8);
+    char *path = xasprintf("%s/%s/" VOLUME_UNFINISHED "still-%s", volume->pool.folder,
+                           volumes__folder(COVEY__INTERNAL__V1__VOLUME_KIND__VOLUME_SNAPSHOT), hex);
+    struct volume_plan plan = volume__plan(volume);
+    plan.path = path;
+    plan.size = volume->spec->block ? plan.size : 0; /* files need no limit, but a disk needs enough space */
+    int status = capture_one((struct capture_part){.source = volume, .plan = plan}, read->consistency, err);
+    if (status == STATUS_OK) {
+        status = read->use(read->ud, path, err);
+    }
+    struct error why = ERROR_INIT;
+    if (volumes__drop(volume->pool.host, path, &why) != STATUS_OK) {
+        log_warn("volume.clean", "path=%s text=\"%s\"", path, why.text);
+    }
+    free(path);
+    return status;
+}
+
+static int read_stable(struct host *host, const VolumeSpec *spec, const struct stable_read *read, struct error *err)
+{
+    struct opened_volume volume;
+    int status = volume__open_existing(host, spec, VOLUME_FILES, &volume, err);
+    const bool copies = status == STATUS_OK && read->wants_copy(host, &volume);
+    if (copies) {
+        status = read_temporary_copy(&volume, read, err);
+    }
+    volume__close(&volume);
+    return status != STATUS_OK || copies ? status : disk_users__read(host, spec, read->use, read->ud, err);
+}
+
+int volumes__still_as(struct host *host, const VolumeSpec *spec, const char **consistency,
+                      int (*use)(void *ud, const char *path, struct error *err), void *ud, struct error *err)
+{
+    *consistency = "";
+    return read_stable(host, spec, &(struct stable_read){needs_temporary_copy, consistency, use, ud}, err);
 }
 
 int volumes__still(struct host *host, const VolumeSpec *spec, int (*use)(void *ud, const char *path, struct error *err),
                    void *ud, struct error *err)
 {
-    struct opened_volume volume;
-    int status = volume__open_existing(host, spec, VOLUME_FILES, &volume, err);
-    if (status != STATUS_OK) {
-        volume__close(&volume);
-        return status;
-    }
-    if (!needs_temporary_copy(host, &volume)) {
-        volume__close(&volume);
-        return disk_users__read(host, spec, use, ud, err);
-    }
-    char hex[17];
-    random_hex(hex, 8);
-    char *path = xasprintf("%s/%s/" VOLUME_UNFINISHED "still-%s", volume.pool.folder,
-                           volumes__folder(COVEY__INTERNAL__V1__VOLUME_KIND__VOLUME_SNAPSHOT), hex);
-    struct volume_plan plan = volume__plan(&volume);
-    plan.path = path;
-    plan.size = spec->block ? plan.size : 0; /* files need no limit, but a disk needs enough space */
-    status = copy_to_plan(&volume, &plan, err);
-    if (status == STATUS_OK) {
-        status = use(ud, path, err);
-    }
-    struct error why = ERROR_INIT;
-    if (volumes__drop(host, path, &why) != STATUS_OK) {
-        log_warn("volume.clean", "path=%s text=\"%s\"", path, why.text);
-    }
-    free(path);
-    volume__close(&volume);
-    return status;
+    return read_stable(host, spec, &(struct stable_read){needs_temporary_copy, NULL, use, ud}, err);
 }
 
-enum copy_kind { COPY_ANY, COPY_SNAPSHOT, COPY_SNAPSHOT_OF_FROZEN };
-
-static int copy_opened(const struct opened_volume *source, const struct opened_volume *target, enum copy_kind kind,
-                       struct error *err)
+int volumes__read_stable(struct host *host, const VolumeSpec *spec,
+                         int (*use)(void *ud, const char *path, struct error *err), void *ud, struct error *err)
 {
-    if (volume__is_root(target->spec)) {
+    return read_stable(host, spec, &(struct stable_read){avoids_long_pause, NULL, use, ud}, err);
+}
+
+/* ---- snapshots and copies of volumes ---- */
+
+struct volume_pair {
+    struct opened_volume source, target;
+};
+
+/* Both need volume__close(). Sets *exists if the target does; the source is then not needed. */
+static int open_pair(struct host *host, const VolumeSpec *from, const VolumeSpec *to, struct volume_pair *out,
+                     bool *exists, struct error *err)
+{
+    *out = (struct volume_pair){0};
+    if (volume__open(host, from, VOLUME_FILES, &out->source, err) != STATUS_OK ||
+        volume__open(host, to, VOLUME_FILES, &out->target, err) != STATUS_OK) {
+        return (int)err->code;
+    }
+    if (volume__is_root(to)) {
         return error_set(err, STATUS_INVALID_ARGUMENT, "A root volume can only be created together with its instance");
     }
-    if (kind != COPY_ANY && !str_eq(source->pool.folder, target->pool.folder)) {
-        return error_set(err, STATUS_INVALID_ARGUMENT, "A snapshot must be in the same pool as its volume");
-    }
-    if (access(target->path, F_OK) == 0) {
+    *exists = access(out->target.path, F_OK) == 0;
+    if (*exists) {
         return STATUS_OK;
     }
-    if (volumes__check_creation(&target->pool, target->path, err) != STATUS_OK ||
-        volume__check_exists(source, err) != STATUS_OK) {
+    if (volumes__check_creation(&out->target.pool, out->target.path, err) != STATUS_OK) {
         return (int)err->code;
     }
-    struct volume_plan plan = volume__plan(target);
-    struct copy_source from = {.volume = source, .frozen = kind == COPY_SNAPSHOT_OF_FROZEN};
-    return create_from(&from, plan.pool, create_planned, &plan, err);
+    return volume__check_exists(&out->source, err);
 }
 
-static int copy_volume(struct host *host, const VolumeSpec *from, const VolumeSpec *to, enum copy_kind kind,
-                       struct error *err)
+static void close_pair(struct volume_pair *pair)
 {
-    struct opened_volume source;
-    struct opened_volume target = {0};
-    const bool opened = volume__open(host, from, VOLUME_FILES, &source, err) == STATUS_OK &&
-                        volume__open(host, to, VOLUME_FILES, &target, err) == STATUS_OK;
-    const int status = opened ? copy_opened(&source, &target, kind, err) : (int)err->code;
-    volume__close(&source);
-    volume__close(&target);
-    return status;
-}
-
-typedef Covey__Internal__V1__SnapshotVolumeRequest SnapshotRequest;
-
-static int take_snapshot(struct host *host, const SnapshotRequest *request, enum copy_kind kind, struct error *err)
-{
-    if (!request->snapshot || request->snapshot->kind != COVEY__INTERNAL__V1__VOLUME_KIND__VOLUME_SNAPSHOT)
-        return error_set(err, STATUS_INVALID_ARGUMENT, "The target volume must be a snapshot");
-    return copy_volume(host, request->volume, request->snapshot, kind, err);
-}
-
-/* A clone first writes the volume's cached data to the disk. Doing that beforehand keeps the freeze short. */
-static void flush_before_freeze(struct host *host, const VolumeSpec *spec)
-{
-    struct opened_volume volume;
-    if (volume__open_existing(host, spec, VOLUME_FILES, &volume, ERROR_IGNORED) == STATUS_OK &&
-        pool__clones(&volume.pool)) {
-        char *root = xasprintf("%s/rootfs", volume.path);
-        const int fd = open(root, O_RDONLY | O_DIRECTORY | O_NOFOLLOW | O_CLOEXEC);
-        if (fd >= 0) {
-            (void)syncfs(fd); /* the clone reports a failing disk */
-            close(fd);
-        }
-        free(root);
-    }
-    volume__close(&volume);
-}
-
-/* Sets *exists. With `drops`, an existing snapshot is removed. */
-static int find_snapshot(struct host *host, const VolumeSpec *spec, bool drops, bool *exists, struct error *err)
-{
-    struct opened_volume snapshot;
-    int status = volume__open(host, spec, VOLUME_DIRECTORY, &snapshot, err);
-    *exists = status == STATUS_OK && spec->kind == COVEY__INTERNAL__V1__VOLUME_KIND__VOLUME_SNAPSHOT &&
-              access(snapshot.path, F_OK) == 0;
-    if (*exists && drops) {
-        status = volumes__drop(host, snapshot.path, err);
-    }
-    volume__close(&snapshot);
-    return status;
-}
-
-/* The snapshots of an interrupted attempt show an earlier instant, and are taken again. */
-static int snapshot_frozen(struct host *host, const SnapshotRequest *request, struct error *err)
-{
-    bool exists = false;
-    int status = find_snapshot(host, request->others[request->n_others - 1]->snapshot, false, &exists, err);
-    if (exists) {
-        return status;
-    }
-    for (size_t i = 0; i <= request->n_others && status == STATUS_OK; i++) {
-        const SnapshotRequest *one = i == 0 ? request : request->others[i - 1];
-        status = find_snapshot(host, one->snapshot, true, &exists, err);
-        if (status == STATUS_OK) {
-            status = take_snapshot(host, one, COPY_SNAPSHOT_OF_FROZEN, err);
-        }
-        crash_point("snapshot:one-of-several");
-    }
-    return status;
-}
-
-static int snapshot_together(struct host *host, const SnapshotRequest *request, const InstanceSpec *instance,
-                             struct error *err)
-{
-    struct quiesce quiesce;
-    flush_before_freeze(host, request->volume);
-    for (size_t i = 0; i < request->n_others; i++) {
-        flush_before_freeze(host, request->others[i]->volume);
-    }
-    if (quiesce__begin(host, instance, true, &quiesce, err) != STATUS_OK) {
-        return (int)err->code;
-    }
-    const int status = snapshot_frozen(host, request, err);
-    quiesce__end(&quiesce);
-    return status;
-}
-
-int volumes__snapshot(struct host *host, const SnapshotRequest *request, struct error *err)
-{
-    if (request->n_others == 0) {
-        return take_snapshot(host, request, COPY_SNAPSHOT, err);
-    }
-    struct opened_volume root;
-    int status = volume__open_existing(host, request->volume, VOLUME_FILES, &root, err);
-    if (status == STATUS_OK) {
-        status = volume__is_root(root.spec)
-                     ? snapshot_together(host, request, &root.instance, err)
-                     : error_set(err, STATUS_INVALID_ARGUMENT, "Only a root volume can be snapshotted with others");
-    }
-    volume__close(&root);
-    return status;
-}
-
-int volumes__snapshot_frozen(struct host *host, const SnapshotRequest *request, struct error *err)
-{
-    return take_snapshot(host, request, COPY_SNAPSHOT_OF_FROZEN, err);
-}
-
-static int snapshot_paused(struct host *host, const void *request, struct error *err)
-{
-    return volumes__snapshot_frozen(host, request, err);
-}
-
-int volumes__snapshot_machine(struct host *host, const Covey__Internal__V1__SnapshotMachineRequest *request,
-                              struct error *err)
-{
-    if (request->snapshot == NULL) {
-        return error_set(err, STATUS_INVALID_ARGUMENT, "The request names no snapshot");
-    }
-    return saved_state__snapshot(host, request->spec, request->run, snapshot_paused, request->snapshot, err);
+    volume__close(&pair->source);
+    volume__close(&pair->target);
 }
 
 int volumes__copy(struct host *host, const Covey__Internal__V1__CopyVolumeRequest *request, struct error *err)
 {
-    return copy_volume(host, request->source, request->target, COPY_ANY, err);
+    struct volume_pair pair;
+    bool exists = false;
+    int status = open_pair(host, request->source, request->target, &pair, &exists, err);
+    if (status == STATUS_OK && !exists) {
+        const struct volume_plan plan = volume__plan(&pair.target);
+        status = copy_to_plan(&pair.source, &plan, err);
+    }
+    close_pair(&pair);
+    return status;
 }
+
+static int open_snapshot(struct host *host, const SnapshotRequest *request, struct volume_pair *out, bool *exists,
+                         struct error *err)
+{
+    if (request->snapshot == NULL || request->snapshot->kind != COVEY__INTERNAL__V1__VOLUME_KIND__VOLUME_SNAPSHOT) {
+        return error_set(err, STATUS_INVALID_ARGUMENT, "The target volume must be a snapshot");
+    }
+    if (open_pair(host, request->volume, request->snapshot, out, exists, err) != STATUS_OK) {
+        return (int)err->code;
+    }
+    return str_eq(out->source.pool.folder, out->target.pool.folder)
+               ? STATUS_OK
+               : error_set(err, STATUS_INVALID_ARGUMENT, "A snapshot must be in the same pool as its volume");
+}
+
+/* Sets *complete if all snapshots exist. */
+static int open_snapshots(struct capture *capture, const SnapshotRequest *request, struct volume_pair *pairs,
+                          bool *complete, struct error *err)
+{
+    *complete = true;
+    for (size_t i = 0; i < capture->count; i++) {
+        bool exists = false;
+        if (open_snapshot(capture->host, i == 0 ? request : request->others[i - 1], &pairs[i], &exists, err) !=
+            STATUS_OK) {
+            return (int)err->code;
+        }
+        if (capture->count > 1 && volume__is_root(pairs[i].source.spec) != (i == 0)) {
+            return error_set(err, STATUS_INVALID_ARGUMENT, "Only a root volume can be snapshotted with others");
+        }
+        capture->parts[i] = (struct capture_part){.source = &pairs[i].source, .plan = volume__plan(&pairs[i].target)};
+        *complete = *complete && exists;
+    }
+    return STATUS_OK;
+}
+
+/* The snapshots of an interrupted attempt show an earlier instant, and are taken again. An attempt that was still
+ * running has ended, now that the instance is marked as busy. */
+static int take_missing(struct capture *capture, struct error *err)
+{
+    size_t existing = 0;
+    for (size_t i = 0; i < capture->count; i++) {
+        existing += access(capture->parts[i].plan.path, F_OK) == 0;
+    }
+    if (existing == capture->count) {
+        return STATUS_OK;
+    }
+    for (size_t i = 0; i < capture->count && existing > 0; i++) {
+        if (volumes__drop(capture->host, capture->parts[i].plan.path, err) != STATUS_OK) {
+            return (int)err->code;
+        }
+    }
+    return capture__run(capture, err);
+}
+
+/* Nothing records whether the guest was frozen for the snapshots of an earlier call. */
+static const char *assume_consistency(struct host *host, const struct opened_volume *source)
+{
+    const bool is_disk = source->spec->machine || source->spec->block;
+    return is_disk && instances__alive(find_writer_status(host, source)) ? CONSISTENCY_CRASH : "";
+}
+
+/* `capture` has everything but the parts. */
+static int take_snapshots(struct capture capture, const SnapshotRequest *request, size_t count,
+                          const char **consistency, struct error *err)
+{
+    struct volume_pair *pairs = xcalloc(count, sizeof *pairs);
+    bool complete = false;
+    capture.parts = xcalloc(count, sizeof *capture.parts);
+    capture.count = count;
+    int status = open_snapshots(&capture, request, pairs, &complete, err);
+    *consistency = status == STATUS_OK && complete ? assume_consistency(capture.host, &pairs[0].source) : "";
+    if (status == STATUS_OK && !complete) {
+        status = capture__begin(&capture, err) == STATUS_OK ? take_missing(&capture, err) : (int)err->code;
+        *consistency = status == STATUS_OK ? capture.quiesce.consistency : "";
+        capture__end(&capture);
+    }
+    for (size_t i = 0; i < count; i++) {
+        close_pair(&pairs[i]);
+    }
+    free(capture.parts);
+    free(pairs);
+    return status;
+}
+
+int volumes__snapshot(struct host *host, const SnapshotRequest *request, struct rpc_call *call,
+                      const char **consistency, struct error *err)
+{
+    return take_snapshots((struct capture){.host = host, .call = call}, request, 1 + request->n_others, consistency,
+                          err);
+}
+
+int volumes__snapshot_frozen(struct host *host, const SnapshotRequest *request, struct error *err)
+{
+    const char *unused = NULL;
+    return take_snapshots((struct capture){.host = host, .is_paused = true}, request, 1, &unused, err);
+}
+
+int volumes__snapshot_machine(struct host *host, const Covey__Internal__V1__SnapshotMachineRequest *request,
+                              struct rpc_call *call, struct error *err)
+{
+    const char *unused = NULL;
+    if (request->snapshot == NULL || request->snapshot->volume == NULL || request->spec == NULL ||
+        !volume__is_root(request->snapshot->volume)) {
+        return error_set(err, STATUS_INVALID_ARGUMENT, "The request names no machine, or no snapshot of its root");
+    }
+    return take_snapshots((struct capture){.host = host, .call = call, .saves = request->spec, .run = request->run},
+                          request->snapshot, 1 + request->snapshot->n_others, &unused, err);
+}
+
+/* ---- restores and copies of instances ---- */
 
 static int replace_with_snapshot(struct host *host, const struct opened_volume *volume,
                                  const struct opened_volume *snapshot, struct error *err)
@@ -408,10 +385,13 @@ int volumes__copy_instance(struct host *host, const VolumeSpec *from, const Volu
         pool__open(host, spec->pool, &pool, err) != STATUS_OK) {
         status = (int)err->code;
     } else {
-        struct copy_source copy = {.volume = &source, .target = spec};
-        struct new_instance target = {host, spec};
-        create_function *create = like != NULL || is_same_instance(&source, spec) ? make_beside : make_instance;
-        status = create_from(&copy, &pool, create, &target, err);
+        const struct capture_part part = {.source = &source,
+                                          .plan.pool = &pool,
+                                          .create = like != NULL || is_same_instance(&source, spec) ? make_beside
+                                                                                                    : make_instance,
+                                          .ud = &(struct new_instance){host, spec},
+                                          .owner = spec};
+        status = capture_one(part, NULL, err);
     }
     pool__close(&pool);
     volume__close(&source);

@@ -5,12 +5,16 @@
 
 #include "server/agent/system/specs.h"
 
-int volumes__snapshot(struct host *host, const Covey__Internal__V1__SnapshotVolumeRequest *request, struct error *err);
-/* The same without `others`, while the caller keeps the instance frozen. */
+struct rpc_call;
+
+/* `call` may be NULL; its end cancels the copy of a machine's disk. For *consistency, see model/consistency.h. */
+int volumes__snapshot(struct host *host, const Covey__Internal__V1__SnapshotVolumeRequest *request,
+                      struct rpc_call *call, const char **consistency, struct error *err);
+/* The same without `others`, in a pool that clones, while the caller keeps the instance paused. */
 int volumes__snapshot_frozen(struct host *host, const Covey__Internal__V1__SnapshotVolumeRequest *request,
                              struct error *err);
 int volumes__snapshot_machine(struct host *host, const Covey__Internal__V1__SnapshotMachineRequest *request,
-                              struct error *err);
+                              struct rpc_call *call, struct error *err);
 int volumes__restore(struct host *host, const Covey__Internal__V1__RestoreVolumeRequest *request, struct error *err);
 int volumes__copy(struct host *host, const Covey__Internal__V1__CopyVolumeRequest *request, struct error *err);
 /* Creates an instance whose root is a copy of a root or a snapshot. `like` is the root that it replaces, or NULL for a
@@ -21,5 +25,12 @@ int volumes__copy_instance(struct host *host, const VolumeSpec *from, const Volu
  * running. */
 int volumes__still(struct host *host, const VolumeSpec *spec, int (*use)(void *ud, const char *path, struct error *err),
                    void *ud, struct error *err);
+/* The same, and sets *consistency before it calls `use`. */
+int volumes__still_as(struct host *host, const VolumeSpec *spec, const char **consistency,
+                      int (*use)(void *ud, const char *path, struct error *err), void *ud, struct error *err);
+/* For a transfer: like disk_users__read(), but a running machine's disk is read from a temporary copy. The machine is
+ * paused instead only if its pool has no space for that. */
+int volumes__read_stable(struct host *host, const VolumeSpec *spec,
+                         int (*use)(void *ud, const char *path, struct error *err), void *ud, struct error *err);
 
 #endif

@@ -47,6 +47,7 @@ struct sending {
     struct replica_shortage shortage; /* if there are fewer targets than wanted */
     char source[37];                  /* the snapshot that is sent */
     int64_t taken_ns;
+    const char *consistency;
     struct sent_volumes volumes;
     Covey__Internal__V1__SnapshotVolumeRequest snapshot;
     struct source_hold hold; /* while it lasts, so does the instance's lock */
@@ -200,12 +201,18 @@ static int snapshot_locked(struct sending *in, struct error *err)
     for (size_t i = 0; i < in->replica_count; i++) {
         in->taken_ns = in->replicas[i].taken_ns >= in->taken_ns ? in->replicas[i].taken_ns + 1 : in->taken_ns;
     }
-    const int status = source_hold_begin(&in->hold, in->instance->member, request, arena, err);
-    if (status != STATUS_OK || in->hold.call != NULL) {
-        return status;
+    Covey__Internal__V1__SnapshotVolumeResponse *taken = NULL;
+    if (source_hold_begin(&in->hold, in->instance->member, request, arena, &taken, err) != STATUS_OK ||
+        (in->hold.call == NULL &&
+         agent_snapshot_volume(to_agent_as_leader(in->instance->member, arena, INSTANCE_CREATE_MS), request, &taken,
+                               err) != STATUS_OK)) {
+        return (int)err->code;
     }
-    return agent_snapshot_volume(to_agent_as_leader(in->instance->member, arena, INSTANCE_CREATE_MS), request, NULL,
-                                 err);
+    in->consistency = taken->consistency;
+    if (!str_empty(in->consistency)) {
+        op_set_metadata(in->op, "consistency", json_string(in->consistency));
+    }
+    return STATUS_OK;
 }
 
 static int lock_instance(int64_t id, struct error *err)
@@ -297,7 +304,8 @@ static int insert_replica(struct sql *sql, const struct arriving *to, const stru
                                 .member = to->there.member,
                                 .pool_id = to->there.pool_id,
                                 .volume = part->target->id,
-                                .taken_ns = to->in->taken_ns};
+                                .taken_ns = to->in->taken_ns,
+                                .consistency = part->row == 0 ? to->in->consistency : ""};
     return replica_insert(sql, &row, to->exact, err);
 }
 

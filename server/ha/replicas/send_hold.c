@@ -23,7 +23,7 @@ static bool may_copy(const SnapshotRequest *request)
 }
 
 int source_hold_begin(struct source_hold *hold, uint64_t member, const SnapshotRequest *request, struct arena *arena,
-                      struct error *err)
+                      Covey__Internal__V1__SnapshotVolumeResponse **response, struct error *err)
 {
     *hold = (struct source_hold){.member = member, .request = request};
     if (!may_copy(request)) {
@@ -43,6 +43,7 @@ int source_hold_begin(struct source_hold *hold, uint64_t member, const SnapshotR
     struct error why = ERROR_INIT;
     int status = rpc_recv(hold->call, &begun, arena, &why);
     if (status == STATUS_OK) {
+        *response = (Covey__Internal__V1__SnapshotVolumeResponse *)begun;
         return STATUS_OK;
     }
     if (status == STATUS_OUT_OF_RANGE) {

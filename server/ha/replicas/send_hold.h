@@ -12,10 +12,11 @@ struct source_hold {       /* starts zeroed */
     const Covey__Internal__V1__SnapshotVolumeRequest *request; /* borrowed */
 };
 
-/* Holds the volumes if their snapshots would not fit. Otherwise the caller takes the snapshots. */
+/* Holds the volumes if their snapshots would not fit. Otherwise the caller takes the snapshots, and
+ * *response is unchanged. */
 int source_hold_begin(struct source_hold *hold, uint64_t member,
                       const Covey__Internal__V1__SnapshotVolumeRequest *request, struct arena *arena,
-                      struct error *err);
+                      Covey__Internal__V1__SnapshotVolumeResponse **response, struct error *err);
 /* After a transfer: fails if the hold has ended, because the instance may have written to what was being read. */
 int source_hold_check(const struct source_hold *hold, struct arena *arena, struct error *err);
 void source_hold_end(struct source_hold *hold);

@@ -4,6 +4,7 @@
 #include "repair.h"
 #include "server/cluster/noun.h"
 #include "server/core/base/timestamp.h"
+#include "server/model/consistency.h"
 #include "suspension.h"
 #include "verify.h"
 
@@ -35,6 +36,7 @@ Covey__V1__InstanceReplica *replica_render(const struct replica_assessment *asse
     out->problem = (char *)(out->usable ? "" : status->problem);
     out->missing_snapshots = (int32_t)status->missing_snapshots;
     out->final = status->final;
+    out->consistency = (char *)consistency_named(status->replica->consistency);
     for (size_t i = 0; i < assessment->parts.count; i++) {
         const struct replica_part *part = &assessment->parts.items[i];
         if (part->kind == PART_VOLUME && part->member == status->replica->member) {

@@ -39,6 +39,8 @@ typedef int (*helper_visitor)(void *ud, struct archive_entry *entry, int file, s
 /* Visits the working directory and everything below it, parents first, and skips files that vanish meanwhile. `volume`
  * means that it is the top directory of a volume, whose marker files and backup.yaml are left out. */
 int helper__walk_tree(bool volume, helper_visitor visit, void *ud, struct error *err);
+/* The same for a volume, without its disk. */
+int helper__walk_beside_disk(helper_visitor visit, void *ud, struct error *err);
 /* Whether this errno means that a file was deleted, or replaced by one of another type, since it was listed. */
 bool helper__has_vanished(int why);
 

@@ -35,6 +35,7 @@ struct transfer {
     bool btrfs;                       /* the target is on btrfs */
     bool updates;                     /* the target has the files of a similar volume */
     struct part *part;                /* writes into the stream; NULL: somebody else does */
+    bool without_disk;                /* the disk of a machine or a block volume is left out */
 };
 
 static int open_stream(const json_t *in, struct transfer *out, int flags, struct error *err)
@@ -158,7 +159,8 @@ static int pack_tree(const struct transfer *transfer, struct archive *out, struc
     if (!packing.links)
         core_oom();
     archive_entry_linkresolver_set_strategy(packing.links, archive_format(out));
-    int status = helper__walk_tree(!transfer->place || !*transfer->place->folder, pack_entry, &packing, err);
+    int status = transfer->without_disk ? helper__walk_beside_disk(pack_entry, &packing, err)
+                                        : helper__walk_tree(!transfer->place || !*transfer->place->folder, pack_entry, &packing, err);
     archive_entry_linkresolver_free(packing.links);
     return status;
 }
@@ -223,7 +225,7 @@ int helper__pack_place(const char *volume, int64_t size, const struct backup_pla
 /* "volume", "size" (of its id map), "stream" (a pipe to write to) -> "entries", "bytes". */
 int helper__pack(const json_t *in, json_t *out, struct error *err)
 {
-    struct transfer transfer = {0};
+    struct transfer transfer = {.without_disk = json_is_true(json_object_get(in, "without_disk"))};
     struct confined_result result = {0};
     int status = open_stream(in, &transfer, O_WRONLY, err);
     if (status)
@@ -406,7 +408,8 @@ int helper__restore(const json_t *in, json_t *out, struct error *err)
     transfer.btrfs = !status && helper__is_btrfs(transfer.in.folder);
     if (!status)
         status = helper__with_tar(transfer.stream, true, restore_confined, &(struct restoring){transfer, &result}, err);
-    status = status ? status : helper__sync_volume(transfer.in.folder, err);
+    if (!status && !json_is_true(json_object_get(in, "unflushed"))) /* otherwise the caller flushes the target */
+        status = helper__sync_volume(transfer.in.folder, err);
     if (transfer.in.folder >= 0)
         close(transfer.in.folder);
     close(transfer.stream);

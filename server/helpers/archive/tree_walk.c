@@ -4,6 +4,7 @@
 #include "backup_format.h"
 #include "entries.h"
 #include "server/model/file_flags.h"
+#include "server/model/machine_files.h"
 #include <dirent.h>
 #include <errno.h>
 #include <fcntl.h>
@@ -13,7 +14,7 @@
 
 struct walk {
     struct archive *disk; /* reads attributes, ACLs and holes */
-    bool volume;
+    bool volume, without_disk;
     helper_visitor visit;
     void *ud;
     char path[HELPER_PATH_BYTES_MAX]; /* of the current file; its size limits the depth */
@@ -40,6 +41,8 @@ static bool is_foreign_mount(const struct walk *walk, int directory)
 static bool is_left_out(const struct walk *walk, const char *name)
 {
     if (str_eq(name, ".") || str_eq(name, ".."))
+        return true;
+    if (walk->without_disk && str_eq(walk->path, "./rootfs") && str_eq(name, MACHINE_DISK_NAME))
         return true;
     return walk->volume && str_eq(walk->path, ".") && helper__is_host_file(name);
 }
@@ -110,9 +113,14 @@ static int walk_file(struct walk *walk, int parent, const char *name, struct err
     return status;
 }
 
-int helper__walk_tree(bool volume, helper_visitor visit, void *ud, struct error *err)
+static int walk_tree(bool volume, bool without_disk, helper_visitor visit, void *ud, struct error *err)
 {
-    struct walk walk = {.disk = archive_read_disk_new(), .volume = volume, .visit = visit, .ud = ud, .path = "."};
+    struct walk walk = {.disk = archive_read_disk_new(),
+                        .volume = volume,
+                        .without_disk = without_disk,
+                        .visit = visit,
+                        .ud = ud,
+                        .path = "."};
     if (!walk.disk)
         core_oom();
     archive_read_disk_set_symlink_physical(walk.disk);
@@ -120,4 +128,14 @@ int helper__walk_tree(bool volume, helper_visitor visit, void *ud, struct error 
     int status = walk_file(&walk, AT_FDCWD, ".", err);
     archive_read_free(walk.disk);
     return status;
+}
+
+int helper__walk_tree(bool volume, helper_visitor visit, void *ud, struct error *err)
+{
+    return walk_tree(volume, false, visit, ud, err);
+}
+
+int helper__walk_beside_disk(helper_visitor visit, void *ud, struct error *err)
+{
+    return walk_tree(true, true, visit, ud, err);
 }

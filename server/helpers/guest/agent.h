@@ -7,6 +7,7 @@
 #include "server/lib/agent_link/link.h"
 #include "server/lib/agent_link/pump.h"
 #include "server/lib/agent_link/services.h"
+#include <sys/types.h>
 
 enum { AGENT_NO_TIMEOUT = -1 }; /* the host ends a call that it no longer waits for */
 
@@ -43,6 +44,7 @@ struct agent_call {
 /* A service fills `answer` or the error. */
 typedef int agent_service(const struct agent_call *call, json_t *answer, struct error *err);
 agent_service command__serve, file_access__serve, measure__state, measure__metrics, setup__serve;
+agent_service freeze__serve, freeze__serve_thaw, clock__serve;
 
 /* Runs a program of the guest, and fails with its error output. */
 int setup__run(const char *const *argv, struct error *err);
@@ -50,5 +52,30 @@ int setup__run(const char *const *argv, struct error *err);
 int templates__write_all(const json_t *templates, bool *reboots, struct error *err);
 int shares__mount(const json_t *share, struct error *err);
 int shares__unmount(const json_t *share, struct error *err);
+
+/* freeze_hooks.c: the guest's programs that prepare applications for a freeze. They last until the child exits. */
+struct freeze_hooks {
+    char **paths;
+    size_t count;
+    size_t started; /* so many have been called with `freeze` */
+};
+void freeze_hooks__find(struct freeze_hooks *out);
+/* Stops at the first one that fails. */
+int freeze_hooks__freeze(struct freeze_hooks *hooks, struct error *err);
+/* Calls the started ones with `thaw`, in reverse order, and logs failures. */
+void freeze_hooks__thaw(struct freeze_hooks *hooks);
+
+/* file_systems.c: the writable file systems on the guest's disks. They stay open until the child exits. */
+struct file_system {
+    dev_t device;
+    int fd;     /* of a directory in it, or -1 if other mounts hide it */
+    char *path; /* of that directory */
+    bool frozen;
+};
+struct file_systems {
+    struct file_system *items; /* each comes after those that it may be stored in */
+    size_t count;
+};
+int file_systems__open(struct file_systems *out, struct error *err);
 
 #endif

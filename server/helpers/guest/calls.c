@@ -24,6 +24,9 @@ static const struct agent_service_entry {
     {SERVICE_STATE, measure__state, 1, false},
     {SERVICE_METRICS, measure__metrics, 1, false},
     {SERVICE_SETUP, setup__serve, 1, false},
+    {SERVICE_FREEZE, freeze__serve, 1, false},
+    {SERVICE_THAW, freeze__serve_thaw, 1, false},
+    {SERVICE_CLOCK, clock__serve, 1, false},
 };
 
 static struct abortable_child {

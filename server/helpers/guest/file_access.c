@@ -43,6 +43,7 @@ int file_access__serve(const struct agent_call *call, json_t *answer, struct err
     struct file_work work = {.in = call->request,
                              .path = path,
                              .root = {.uid = -1, .gid = -1, .folder = root},
+                             .owns_disks = true,
                              .stream = call->streams[FILE_STREAM_DATA],
                              .aside = call->streams[FILE_STREAM_ASIDE]};
     const int status = file__run(&work, err);

@@ -9,6 +9,9 @@ endif()
 covey_unit_test(helpers/agent_link covey_agent_link covey_core)
 covey_unit_test(helpers/guest_reports covey_core PkgConfig::JANSSON)
 target_sources(test_helpers_guest_reports PRIVATE "${PROJECT_SOURCE_DIR}/server/helpers/machine/guest_reports.c")
+covey_unit_test(helpers/qemu_agent covey_core PkgConfig::JANSSON)
+target_sources(test_helpers_qemu_agent PRIVATE "${PROJECT_SOURCE_DIR}/server/helpers/machine/guest_reports.c"
+  "${PROJECT_SOURCE_DIR}/server/helpers/machine/qemu_agent_input.c")
 
 # covey-agent runs in any guest, so it is static and never has a sanitizer. It therefore has its own build of the code
 # that it shares, and the linker drops the functions that it does not call.

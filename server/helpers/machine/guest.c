@@ -4,7 +4,6 @@
 
 #include "description.h"
 #include "parts.h"
-#include "server/helpers/common/markers.h"
 #include <sys/socket.h>
 #include <unistd.h>
 
@@ -51,20 +50,12 @@ static void on_link(uv_poll_t *poll, int status, int events)
     }
 }
 
-/* Such a pause ends without the user, who may not know of it. A call waits in the agent's port until then. */
-static bool is_quiesced(const struct supervisor *supervisor)
-{
-    char *path = xasprintf("%s/" QUIESCE_MARKER, supervisor->directory);
-    const bool marked = access(path, F_OK) == 0;
-    free(path);
-    return marked;
-}
-
+/* During the pause for a copy, a call waits in the agent's port. */
 static void handle_call(struct request *request)
 {
     struct error err = ERROR_INIT;
     struct control_message *in = &request->in;
-    const bool waits = guest_setup__is_done() && is_quiesced(request->supervisor);
+    const bool waits = guest_setup__is_done() && power__is_quiesced(request->supervisor);
     if (!waits && guest__check_ready(&err) != STATUS_OK) {
         request_fail(request, &err);
         return;

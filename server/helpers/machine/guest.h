@@ -53,6 +53,37 @@ void guest_usage__follow_agent(bool ready);
 void guest_usage__handle_state(struct request *request);
 void guest_usage__handle_metrics(struct request *request);
 
+/* guest_freeze.c: freezes the guest's file systems through either agent. */
+extern const struct supervisor_module guest_freeze_module;
+/* After covey's agent has become ready, and after qemu-guest-agent has opened its port. */
+void guest_freeze__follow_agent(void);
+void guest_freeze__follow_qemu_agent(void);
+/* qemu-guest-agent refuses most commands while it has frozen the file systems. */
+bool guest_freeze__occupies_qemu_agent(void);
+
+/* guest_clock.c: advances the guest's clock after a pause. */
+extern const struct supervisor_module guest_clock_module;
+/* After either agent has become able to do that. */
+void guest_clock__follow_agents(void);
+
+/* qemu_agent.c: calls of qemu-guest-agent, one after another. */
+extern const struct supervisor_module qemu_agent_module;
+struct qemu_agent_call;
+struct qemu_agent_command {
+    const char *name;
+    json_t *(*make_arguments)(void); /* called when the command is sent; may be NULL */
+    int64_t timeout_ms;              /* does not run out while the guest is paused */
+    /* Called once, from the loop, with the command's result. An error of the agent is FAILED_PRECONDITION, and
+     * CAUSE_NOT_CONNECTED means that the command was not sent. */
+    guest_call_done *done;
+};
+/* Whether a program in the guest has opened the port. */
+bool qemu_agent__is_present(void);
+/* `command` has static storage. */
+struct qemu_agent_call *qemu_agent__call(const struct qemu_agent_command *command);
+/* Like guest_call__cancel(). */
+void qemu_agent__cancel(struct qemu_agent_call **call);
+
 /* ---- in processes that the daemon starts for a command ---- */
 
 /* guest_client.c: calls a service through the supervisor in this run-time directory, and sends it `request`, which is

@@ -18,8 +18,15 @@
 #define GUEST_COMMAND_STATE "agent-state"
 /* Answers at once with the last result of SERVICE_METRICS, or fails. */
 #define GUEST_COMMAND_METRICS "agent-metrics"
+/* Prepares a copy of the disks. The request has a stream socket, the lease. With "freeze", the guest freezes its file
+ * systems, and the answer has "frozen", or else the "reason". The supervisor sends a byte on the lease if the freeze
+ * ends early. The daemon sends one to release the guest, and the supervisor closes the lease when that has thawed. If
+ * the lease ends without a byte, the daemon has died: the supervisor then also ends a pause with QUIESCE_MARKER. */
+#define GUEST_COMMAND_HOLD "agent-hold"
 
 enum {
+    GUEST_GREETING_MS_MAX = 15 * 1000, /* until an agent that works has noticed a request */
+    GUEST_FREEZE_MS_MAX = 60 * 1000,   /* from then until the file systems are frozen */
     GUEST_STATE_MS_MAX = 10 * 1000,
     GUEST_CHANGE_MS_MAX = 45 * 1000, /* longer than the agent waits for a share's device */
 };

@@ -12,6 +12,7 @@ enum {
     START_MS_MAX = 25 * 1000, /* less than the daemon waits */
     KILL_MS_MAX = 10 * 1000,
     EXIT_CODE_MAX = 255,
+    EXIT_CODE_HUNG_UP = 128 + SIGHUP, /* as in LXD, for a command whose machine or agent has stopped */
     STANDARD_STREAMS = 3,
 };
 
@@ -53,9 +54,12 @@ static void follow_agent(struct exec_relay *relay)
         relay->deadline_ms = relay->killed ? relay->deadline_ms : 0;
         lines_send(HELPER_CONTROL_FD, json_pack("{s:b}", "started", true), SEND_MS_MAX); /* reading notices a failure */
     }
-    if (relay->result == NULL && relay->agent.ended) {
-        relay->result = failure(relay->agent.invalid ? GUEST_INVALID : GUEST_LOST);
+    if (relay->result != NULL || !relay->agent.ended) {
+        return;
     }
+    relay->result = relay->started && !relay->agent.invalid
+                        ? json_pack("{s:i, s:s}", "return", EXIT_CODE_HUNG_UP, "error", GUEST_LOST)
+                        : failure(relay->agent.invalid ? GUEST_INVALID : GUEST_LOST);
 }
 
 static void follow_daemon(struct exec_relay *relay)

@@ -4,11 +4,15 @@
 #include <arpa/inet.h>
 #include <limits.h>
 #include <net/if.h>
+#include <stdio.h>
 #include <string.h>
 
 enum {
     TEXT_BYTES_MAX = 400,
     WORD_BYTES_MAX = 64, /* an InfiniBand address has 59 */
+    /* A few bytes from qemu-guest-agent become a complete interface, and the daemon must be able to receive all. */
+    QEMU_INTERFACES_MAX = 1000,
+    QEMU_ADDRESSES_MAX = 4000,
     PERMISSIONS = 0777,
     NS_PER_SECOND = 1000 * 1000 * 1000,
 };
@@ -150,6 +154,92 @@ json_t *guest_reports__state(const json_t *answer)
     }
     json_object_set_new(state, "network", network);
     return state;
+}
+
+/* ---- the state from qemu-guest-agent ---- */
+
+static const char *find_scope(int family, const struct in6_addr *address)
+{
+    const uint8_t *bytes = address->s6_addr;
+    if (family == AF_INET) {
+        return bytes[0] == 127 ? "local" : bytes[0] == 169 && bytes[1] == 254 ? "link" : "global";
+    }
+    return IN6_IS_ADDR_LOOPBACK(address) ? "local" : IN6_IS_ADDR_LINKLOCAL(address) ? "link" : "global";
+}
+
+/* Windows appends the zone to an IPv6 address, and reports a prefix of -1 if it knows none. Returns NULL if the address
+ * is invalid. */
+static json_t *read_qemu_address(const json_t *from)
+{
+    const char *given = json_string_value(json_object_get(from, "ip-address"));
+    const json_t *prefix = json_object_get(from, "prefix");
+    struct in6_addr address = {0};
+    char text[INET6_ADDRSTRLEN];
+    if (given == NULL || strcspn(given, "%") >= sizeof text) {
+        return NULL;
+    }
+    snprintf(text, sizeof text, "%.*s", (int)strcspn(given, "%"), given);
+    const int family = strchr(text, ':') != NULL ? AF_INET6 : AF_INET, bits = family == AF_INET ? 32 : 128;
+    if (inet_pton(family, text, &address) != 1) {
+        return NULL;
+    }
+    return json_pack("{s:s, s:s, s:o, s:s}", "family", family == AF_INET ? "inet" : "inet6", "address", text, "netmask",
+                     json_sprintf("%d", is_in_range(prefix, 0, bits) ? (int)json_integer_value(prefix) : bits), "scope",
+                     find_scope(family, &address));
+}
+
+static json_t *read_qemu_counters(const json_t *statistics)
+{
+    static const char *const names[][2] = {{"bytes_received", "rx-bytes"},
+                                           {"bytes_sent", "tx-bytes"},
+                                           {"packets_received", "rx-packets"},
+                                           {"packets_sent", "tx-packets"},
+                                           {"errors_received", "rx-errs"},
+                                           {"errors_sent", "tx-errs"},
+                                           {"packets_dropped_inbound", "rx-dropped"},
+                                           {"packets_dropped_outbound", "tx-dropped"}};
+    json_t *counters = json_object();
+    for (size_t i = 0; i < sizeof names / sizeof *names; i++) {
+        const json_t *value = json_object_get(statistics, names[i][1]);
+        json_object_set_new(counters, names[i][0],
+                            json_integer(is_in_range(value, 0, INT64_MAX) ? json_integer_value(value) : 0));
+    }
+    return counters;
+}
+
+/* The agent reports neither the MTU nor the state. *budget counts the addresses that may still be added. */
+static json_t *read_qemu_interface(const json_t *from, size_t *budget)
+{
+    const json_t *list = json_object_get(from, "ip-addresses");
+    const char *hwaddr = json_string_value(json_object_get(from, "hardware-address"));
+    json_t *addresses = json_array();
+    bool loopback = false;
+    for (size_t i = 0; i < json_array_size(list) && *budget > 0; i++) {
+        json_t *address = read_qemu_address(json_array_get(list, i));
+        if (address != NULL) {
+            loopback = loopback || str_eq(json_string_value(json_object_get(address, "scope")), "local");
+            json_array_append_new(addresses, address);
+            --*budget;
+        }
+    }
+    return json_pack(
+        "{s:s, s:s, s:s, s:i, s:o, s:o}", "hwaddr", !loopback && is_plain(hwaddr, WORD_BYTES_MAX) ? hwaddr : "",
+        "state", json_array_size(addresses) > 0 ? "up" : "unknown", "type", loopback ? "loopback" : "broadcast", "mtu",
+        0, "counters", read_qemu_counters(json_object_get(from, "statistics")), "addresses", addresses);
+}
+
+json_t *guest_reports__qemu_state(const json_t *interfaces)
+{
+    json_t *network = json_object();
+    size_t budget = QEMU_ADDRESSES_MAX;
+    for (size_t i = 0; i < json_array_size(interfaces) && json_object_size(network) < QEMU_INTERFACES_MAX; i++) {
+        const json_t *one = json_array_get(interfaces, i);
+        const char *name = json_string_value(json_object_get(one, "name"));
+        if (!str_empty(name) && is_plain(name, WORD_BYTES_MAX)) { /* the names of Windows are longer than Linux's */
+            json_object_set_new(network, name, read_qemu_interface(one, &budget));
+        }
+    }
+    return json_pack("{s:o}", "network", network);
 }
 
 /* ---- metrics ---- */

@@ -11,6 +11,8 @@ json_t *guest_reports__text(const json_t *value);
 /* Returns the error that the answer contains, or STATUS_OK. */
 int guest_reports__status(const json_t *answer, struct error *err);
 json_t *guest_reports__state(const json_t *answer);
+/* Turns the result of qemu-guest-agent's guest-network-get-interfaces into a state that has only "network". */
+json_t *guest_reports__qemu_state(const json_t *interfaces);
 json_t *guest_reports__metrics(const json_t *answer);
 /* The header that precedes a file's data. Returns NULL if it is invalid. */
 json_t *guest_reports__file_header(const json_t *header);

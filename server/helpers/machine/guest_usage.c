@@ -1,6 +1,7 @@
 /* The guest's own view of its state and its metrics. The state is requested when a client wants it. The metrics are
  * sampled, because a scrape must not wait for any guest. */
 #include "guest.h"
+#include "parts.h"
 #include <stdlib.h>
 #include <utlist.h>
 
@@ -16,6 +17,7 @@ struct state_waiter {
 
 static struct {
     struct guest_call *state_call;
+    struct qemu_agent_call *interfaces_call; /* instead, if the guest has only qemu-guest-agent */
     /* The requests that arrive during a call wait for the next one, so that no answer is older than its request. */
     struct state_waiter *current, *waiting;
     uv_timer_t patience;
@@ -25,7 +27,7 @@ static struct {
     uv_timer_t sampling;
     bool metrics_enabled;
     json_t *metrics;
-    json_t *last_state; /* for a guest that is paused */
+    json_t *last_state; /* for a guest that is paused or frozen */
 } usage;
 
 /* ---- state ---- */
@@ -60,26 +62,49 @@ static void on_overdue(uv_timer_t *timer)
 
 static void request_state(void);
 
-static void on_state(void *ud, const json_t *answer, const struct error *err)
+/* Takes `state`, which is NULL after a failure. */
+static void report_state(json_t *state, const struct error *err)
 {
     usage.state_call = NULL;
-    usage.overdue = usage.overdue && answer == NULL;
+    usage.interfaces_call = NULL;
+    usage.overdue = usage.overdue && state == NULL;
     uv_timer_stop(&usage.patience);
     json_decref(usage.last_state);
-    usage.last_state = answer != NULL ? guest_reports__state(answer) : NULL;
+    usage.last_state = state;
     answer_all(&usage.current, usage.last_state, err);
     if (usage.waiting != NULL) {
         request_state();
     }
 }
 
+static void on_state(void *ud, const json_t *answer, const struct error *err)
+{
+    report_state(answer != NULL ? guest_reports__state(answer) : NULL, err);
+}
+
+static void on_interfaces(void *ud, const json_t *answer, const struct error *err)
+{
+    report_state(answer != NULL ? guest_reports__qemu_state(answer) : NULL, err);
+}
+
+static bool uses_qemu_agent(void)
+{
+    return !guest_setup__is_done() && qemu_agent__is_present();
+}
+
 static void request_state(void)
 {
+    static const struct qemu_agent_command interfaces = {"guest-network-get-interfaces", NULL, GUEST_STATE_MS_MAX,
+                                                         on_interfaces};
     struct error err = ERROR_INIT;
     usage.current = usage.waiting;
     usage.waiting = NULL;
-    usage.state_call = guest_call__start(SERVICE_STATE, json_object(), ANSWER_MS_MAX, on_state, NULL, &err);
-    if (usage.state_call == NULL) {
+    if (uses_qemu_agent()) {
+        usage.interfaces_call = qemu_agent__call(&interfaces);
+    } else {
+        usage.state_call = guest_call__start(SERVICE_STATE, json_object(), ANSWER_MS_MAX, on_state, NULL, &err);
+    }
+    if (usage.state_call == NULL && usage.interfaces_call == NULL) {
         answer_all(&usage.current, NULL, &err);
     } else {
         uv_timer_start(&usage.patience, on_overdue, GUEST_STATE_MS_MAX, 0);
@@ -99,11 +124,12 @@ static void cancel_state(struct request *request)
 void guest_usage__handle_state(struct request *request)
 {
     struct error err = ERROR_INIT;
-    if (!supervisor_guest_runs() && usage.last_state != NULL) {
+    const bool is_frozen = uses_qemu_agent() && guest_freeze__occupies_qemu_agent();
+    if ((!supervisor_guest_runs() || is_frozen) && usage.last_state != NULL) {
         request_answer(request, json_incref(usage.last_state));
         return;
     }
-    if (guest__check_ready(&err) != STATUS_OK) {
+    if ((uses_qemu_agent() && !is_frozen ? power__check_running(&err) : guest__check_ready(&err)) != STATUS_OK) {
         request_fail(request, &err);
         return;
     }
@@ -112,7 +138,7 @@ void guest_usage__handle_state(struct request *request)
     request->ud = waiter;
     request->cancelled = cancel_state;
     DL_APPEND(usage.waiting, waiter);
-    if (usage.state_call == NULL) {
+    if (usage.state_call == NULL && usage.interfaces_call == NULL) {
         request_state();
     }
     if (usage.overdue) {
@@ -165,6 +191,7 @@ void guest_usage__follow_agent(bool ready)
     restart_sampling();
     if (!ready) {
         guest_call__cancel(&usage.state_call);
+        qemu_agent__cancel(&usage.interfaces_call);
         uv_timer_stop(&usage.patience);
         usage.overdue = false;
         json_decref(usage.last_state);

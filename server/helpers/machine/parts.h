@@ -44,6 +44,10 @@ extern const struct supervisor_module power_module;
 bool power__was_terminated(void);
 /* Called with each QMP command of the daemon, before it is queued. */
 void power__follow_command(const char *execute);
+/* Ends the pause of a daemon that has died while it copied a volume. */
+void power__end_quiesce(const struct supervisor *supervisor);
+/* Whether the daemon has paused the guest for that. Such a pause ends without the user, who may not know of it. */
+bool power__is_quiesced(const struct supervisor *supervisor);
 /* FAILED_PRECONDITION with the reason, unless the guest's CPUs are running. */
 int power__check_running(struct error *err);
 /* Pauses the guest while a disk lacks space, and resumes it afterwards. Returns whether the pause lasts. */

@@ -1,11 +1,13 @@
 /* Follows whether the guest's CPUs run, and why QEMU exits. QEMU pauses a guest after a fatal error. It is then killed,
  * so that the machine counts as crashed. After a failed write, the guest is resumed periodically, which repeats the
- * write. Only the daemon ends any other pause. */
+ * write. Only the daemon ends any other pause, unless it dies during a copy. */
 #include "guest.h"
 #include "parts.h"
 #include "server/helpers/common/command.h"
+#include "server/helpers/common/markers.h"
 #include <stdio.h>
 #include <stdlib.h>
+#include <unistd.h>
 
 enum {
     RETRY_MS_FIRST = 1000,
@@ -104,6 +106,23 @@ void power__follow_command(const char *execute)
         power.held = true;
     } else if (str_eq(execute, "cont")) {
         power.held = false;
+    }
+}
+
+bool power__is_quiesced(const struct supervisor *supervisor)
+{
+    char *path = xasprintf("%s/" QUIESCE_MARKER, supervisor->directory);
+    const bool marked = access(path, F_OK) == 0;
+    free(path);
+    return marked;
+}
+
+/* The marker stays for the next daemon, in case QEMU refuses. */
+void power__end_quiesce(const struct supervisor *supervisor)
+{
+    if (power__is_quiesced(supervisor)) {
+        power.held = false;
+        monitor__run("cont", NULL);
     }
 }
 

@@ -20,9 +20,17 @@
 
 enum { OUTPUT_CHUNK_BYTES = 4096 };
 
-static const struct supervisor_module *const modules[] = {&monitor_module,  &power_module, &disk_space_module,
-                                                          &console_module,  &guest_module, &config_share_module,
-                                                          &requests_module, NULL};
+static const struct supervisor_module *const modules[] = {&monitor_module,
+                                                          &power_module,
+                                                          &disk_space_module,
+                                                          &console_module,
+                                                          &guest_module,
+                                                          &qemu_agent_module,
+                                                          &guest_freeze_module,
+                                                          &guest_clock_module,
+                                                          &config_share_module,
+                                                          &requests_module,
+                                                          NULL};
 
 static struct {
     struct supervisor shared;

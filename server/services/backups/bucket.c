@@ -9,6 +9,8 @@
 #include <string.h>
 #include <sys/stat.h>
 
+#define CRASH_SUFFIX ".crash-consistent"
+
 enum { LIST_PAGES_MAX = 1000 }; /* of up to 1,000 objects each */
 
 /* ---- settings ---- */
@@ -273,6 +275,8 @@ int bucket_list(const struct bucket *bucket, const char *prefix, struct arena *a
     for (size_t i = 0; i < all; i++) {
         struct stored one = (*out)[i];
         if (stored_parse(one.key, arena, &one.name)) {
+            const struct stored mark = {.key = arena_printf(arena, "%s" CRASH_SUFFIX, one.key)};
+            one.crash_consistent = bsearch(&mark, *out + i + 1, all - i - 1, sizeof mark, compare_keys) != NULL;
             (*out)[(*count)++] = one;
         }
     }
@@ -347,6 +351,22 @@ int bucket_find(const struct bucket *bucket, const char *key, struct arena *aren
     }
     *out = list[0];
     return STATUS_OK;
+}
+
+int bucket_mark_crash_consistent(const struct bucket *bucket, const char *key, struct arena *arena, struct error *err)
+{
+    static const char text[] = "The guest had not frozen its file systems for this backup.\n";
+    return bucket_put(bucket, arena_printf(arena, "%s" CRASH_SUFFIX, key), text, sizeof text - 1, err);
+}
+
+int bucket_delete_backup(const struct bucket *bucket, const struct stored *backup, struct arena *arena,
+                         struct error *err)
+{
+    const int status = bucket_delete(bucket, backup->key, arena, err);
+    if (status != STATUS_OK || !backup->crash_consistent) {
+        return status;
+    }
+    return bucket_delete(bucket, arena_printf(arena, "%s" CRASH_SUFFIX, backup->key), arena, err);
 }
 
 int bucket_delete(const struct bucket *bucket, const char *key, struct arena *arena, struct error *err)

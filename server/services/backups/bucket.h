@@ -32,6 +32,7 @@ struct stored {
     const char *key;
     int64_t size;
     struct stored_name name;
+    bool crash_consistent;
 };
 
 /* ---- bucket.c ---- */
@@ -67,6 +68,11 @@ int bucket_get(const struct bucket *bucket, const char *key, struct buf *out, st
 int bucket_find(const struct bucket *bucket, const char *key, struct arena *arena, struct stored *out,
                 struct error *err);
 int bucket_delete(const struct bucket *bucket, const char *key, struct arena *arena, struct error *err);
+/* The mark is a small object beside the backup, because a list has only names, and the backup's is chosen first. */
+int bucket_mark_crash_consistent(const struct bucket *bucket, const char *key, struct arena *arena, struct error *err);
+/* Deletes a listed backup and its mark. */
+int bucket_delete_backup(const struct bucket *bucket, const struct stored *backup, struct arena *arena,
+                         struct error *err);
 /* Downloads and decrypts a backup into a new upload of this member, which the caller removes after a success. */
 int bucket_download(const struct bucket *bucket, const struct stored *backup, struct rpc_call *call,
                     struct host_backup_upload *out, struct error *err);

@@ -3,6 +3,7 @@
 #include "backups.h"
 
 #include "server/core/base/timestamp.h"
+#include "server/model/consistency.h"
 #include "server/services/pools/pools.h"
 #include <jansson.h>
 #include <stdlib.h>
@@ -81,6 +82,7 @@ static json_t *describe_volume_snapshot(const struct volume *volume, const struc
     Covey__V1__StorageVolumeSnapshot out = COVEY__V1__STORAGE_VOLUME_SNAPSHOT__INIT;
     out.name = (char *)snapshot->name;
     out.description = (char *)snapshot->description;
+    out.consistency = (char *)consistency_named(snapshot->consistency);
     out.content_type = (char *)volume_content(volume);
     out.config = settings_to_map(&snapshot->config, &covey__v1__storage_volume_snapshot__config_entry__descriptor,
                                  &out.n_config, arena);

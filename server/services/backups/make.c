@@ -5,6 +5,7 @@
 
 #include "server/cluster/agents.h"
 #include "server/cluster/members.h"
+#include "server/model/consistency.h"
 #include "server/services/transfer/route.h"
 #include "server/services/transfer/transfer.h"
 
@@ -65,6 +66,9 @@ static int write_made(struct sql *sql, void *ud, struct buf *result, struct erro
     if (run->upload != NULL) {
         return backup_set_drop(sql, op_uuid(run->op), err);
     }
+    if (backup_store_consistency(sql, &part->row, err) != STATUS_OK) {
+        return (int)err->code;
+    }
     const int status = sql_exec(sql, err, "UPDATE backups SET operation = '', size = ?2 WHERE operation = ?1", "si",
                                 op_uuid(run->op), part->row.size);
     if (status != STATUS_OK || !part->row.scheduled) {
@@ -87,7 +91,7 @@ static int write_followed(struct sql *sql, void *ud, struct buf *result, struct 
 
 /* ---- one part ---- */
 
-int backup_part_write(struct op *op, const struct backup_part *part, int64_t *size, struct error *err)
+int backup_part_write(struct op *op, struct backup_part *part, int64_t *size, struct error *err)
 {
     const int64_t since = time_mono_ms();
     for (;;) {
@@ -104,6 +108,9 @@ int backup_part_write(struct op *op, const struct backup_part *part, int64_t *si
         const bool done = status != STATUS_OK || made->done;
         const bool waits = !done && made->waiting;
         *size = status == STATUS_OK ? made->size : 0;
+        if (status == STATUS_OK && !part->is_captured) {
+            part->row.consistency = consistency_named(made->consistency);
+        }
         arena_clear(&arena);
         if (done) {
             crash_point("backup:made");
@@ -161,7 +168,14 @@ static int capture(struct backup_run *run, struct error *err)
         return STATUS_OK;
     }
     const struct agent_route route = to_agent_until_cancelled(run->op, last_part(run)->row.member, TRANSFER_MS);
-    const int status = agent_snapshot_volume(route, run->set.capture, NULL, err);
+    Covey__Internal__V1__SnapshotVolumeResponse *taken = NULL;
+    const int status = agent_snapshot_volume(route, run->set.capture, &taken, err);
+    for (size_t i = 0; i < run->set.count && status == STATUS_OK; i++) {
+        struct backup_part *part = &run->set.parts[i];
+        if (part->is_captured && (part->owner.volume == NULL || part->owner.volume->block)) {
+            part->row.consistency = consistency_named(taken->consistency);
+        }
+    }
     run->is_missing = status == STATUS_NOT_FOUND;
     crash_point("backup:captured");
     return status;
@@ -249,6 +263,9 @@ static void report_keys(const struct backup_run *run)
 
 static int complete_set(struct backup_run *run, struct error *err)
 {
+    if (!str_empty(last_part(run)->row.consistency)) {
+        op_set_metadata(run->op, "consistency", json_string(last_part(run)->row.consistency));
+    }
     if (has_named_target(run)) {
         report_keys(run);
         crash_point("backup:stored");

@@ -193,7 +193,7 @@ int retention_apply(struct op *op, const struct bucket *bucket, const struct sto
     }
     for (size_t i = 1; i < list.count; i++) {
         if (!list.times[i].keep && is_own(&patient, fresh, older[i], arena) &&
-            bucket_delete(&patient, older[i]->key, arena, err) != STATUS_OK) {
+            bucket_delete_backup(&patient, older[i], arena, err) != STATUS_OK) {
             return (int)err->code;
         }
     }

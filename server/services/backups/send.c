@@ -4,6 +4,7 @@
 #include "restic.h"
 #include "retention.h"
 #include "server/core/scheduler/run_queue.h"
+#include "server/model/consistency.h"
 #include "server/services/transfer/transfer.h"
 #include "server/services/volumes/admission.h"
 #include <stdlib.h>
@@ -173,6 +174,10 @@ int backup_part_store(struct op *op, const struct bucket *bucket, struct backup_
         if (name->restic && !*missing && !transfer_will_resume(err)) {
             restic_abandon(bucket, stored_key(name, op_arena(op)));
         }
+        return (int)err->code;
+    }
+    if (key == NULL && str_eq(part->row.consistency, CONSISTENCY_CRASH) &&
+        bucket_mark_crash_consistent(bucket, stored_key(name, op_arena(op)), op_arena(op), err) != STATUS_OK) {
         return (int)err->code;
     }
     part->row.size = size > 0 ? size : 1;

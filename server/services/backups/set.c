@@ -284,6 +284,7 @@ static void add_to_capture(struct backup_set *set, struct backup_part *part, Vol
     Covey__Internal__V1__BackupVolume *own = part->request.volumes[part->request.n_volumes - 1];
     SnapshotRequest *request = arena_alloc(arena, sizeof *request), *first = set->capture;
     covey__internal__v1__snapshot_volume_request__init(request);
+    part->is_captured = true;
     request->volume = own->volume;
     request->snapshot = own->volume = view;
     if (first == NULL) {

@@ -11,6 +11,7 @@ struct backup_part {
     struct backup_owner owner;
     struct stored_name name; /* complete once backup_set_prepare() has run */
     struct backup_plan plan;
+    bool is_captured; /* it is read from a temporary snapshot */
     /* Its last volume is the owner's own, or the temporary snapshot that stands for it. */
     Covey__Internal__V1__MakeBackupRequest request;
 };
@@ -54,8 +55,8 @@ int backup_set_prune(struct op *op, const struct bucket *bucket, const struct ba
 
 /* ---- make.c ---- */
 
-/* Has the member write the part's file, and sets *size. Blocks. */
-int backup_part_write(struct op *op, const struct backup_part *part, int64_t *size, struct error *err);
+/* Has the member write the part's file, and sets *size and the part's consistency. Blocks. */
+int backup_part_write(struct op *op, struct backup_part *part, int64_t *size, struct error *err);
 int backup_run_of_instance(struct op *op, struct error *err);
 int backup_run_of_volume(struct op *op, struct error *err);
 

@@ -126,6 +126,7 @@ static Covey__V1__Backup *backup_show(const struct backup *backup, struct arena 
     out->created_at = timestamp_make(backup->created_ns, arena);
     out->expires_at = timestamp_make(backup->expires_ns, arena);
     out->optimized_storage = backup->optimized;
+    out->consistency = (char *)backup->consistency;
     if (backup->volume != 0) {
         out->volume = arena_alloc(arena, sizeof *out->volume);
         covey__v1__volume_backup__init(out->volume);

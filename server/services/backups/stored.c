@@ -8,6 +8,7 @@
 #include "server/core/base/cluster_calls.h"
 #include "server/core/base/project.h"
 #include "server/core/base/timestamp.h"
+#include "server/model/consistency.h"
 
 static Covey__V1__StoredBackup *show_stored(const struct stored *one, struct arena *arena)
 {
@@ -24,6 +25,7 @@ static Covey__V1__StoredBackup *show_stored(const struct stored *one, struct are
     out->size = one->name.restic ? 0 : one->size;
     out->scheduled = one->name.scheduled;
     out->encrypted = one->name.encrypted;
+    out->consistency = one->crash_consistent ? CONSISTENCY_CRASH : "";
     out->epoch = one->name.epoch;
     out->source_id = one->name.id;
     return out;
@@ -319,7 +321,7 @@ int delete_stored_backup(struct rpc_call *call, const Covey__V1__StoredBackupReq
     if (find_stored(call, request->backup_target, request->key, &bucket, &backup, err) != STATUS_OK) {
         return (int)err->code;
     }
-    const int status = bucket_delete(&bucket, backup.key, rpc_arena(call), err);
+    const int status = bucket_delete_backup(&bucket, &backup, rpc_arena(call), err);
     backup_watch_deletion();
     return status;
 }

@@ -167,6 +167,7 @@ static const char *const names[] = {
     "instance_project_move",
     "instance_ready_state",
     "instance_snapshot_never",
+    "instance_snapshots_multi_volume",
     "instance_state_started_at",
     "instances",
     "instances_placement_scriptlet",

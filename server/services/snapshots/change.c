@@ -46,6 +46,7 @@ struct change_run {
     struct snapshot_request request;
     struct snapshot_target target;
     bool gone; /* nothing is left to do */
+    struct snapshot_companions companions;
 };
 
 /* Turns NOT_FOUND into in->gone. */
@@ -83,6 +84,24 @@ int snapshot_run_rename(const struct snapshot_owner *owner, struct op *op, struc
     return STATUS_OK;
 }
 
+/* A snapshot that is kept longer must not lose its companions. */
+static int update_companions(struct sql *sql, const struct snapshot_change *change, struct error *err)
+{
+    struct snapshot_companions companions;
+    if (snapshot_companions_find(change->owner, sql, &change->target, "", &companions, err) != STATUS_OK) {
+        return (int)err->code;
+    }
+    for (size_t i = 0; i < companions.count; i++) {
+        struct snapshot_target *one = &companions.items[i];
+        one->row.expires_ns = change->expires_ns;
+        if (snapshot_row_store(sql, companions.owner->table, &one->row, "", err) != STATUS_OK) {
+            return (int)err->code;
+        }
+        companions.owner->emit(one, "updated", change->requestor, NULL);
+    }
+    return STATUS_OK;
+}
+
 static int write_update(struct sql *sql, struct snapshot_change *change, const char *operation, struct error *err)
 {
     const struct snapshot_owner *owner = change->owner;
@@ -91,10 +110,12 @@ static int write_update(struct sql *sql, struct snapshot_change *change, const c
         owner->update(sql, change->request, target, err) != STATUS_OK) {
         return (int)err->code;
     }
-    if (!change->request->keeps_expiry) {
+    const bool changes_expiry = !change->request->keeps_expiry && target->row.expires_ns != change->expires_ns;
+    if (changes_expiry) {
         target->row.expires_ns = change->expires_ns;
     }
-    if (snapshot_row_store(sql, owner->table, &target->row, "", err) != STATUS_OK) {
+    if (snapshot_row_store(sql, owner->table, &target->row, "", err) != STATUS_OK ||
+        (changes_expiry && update_companions(sql, change, err) != STATUS_OK)) {
         return (int)err->code;
     }
     owner->emit(target, "updated", change->requestor, NULL);
@@ -162,7 +183,36 @@ static int write_removed(struct sql *sql, void *ud, struct buf *result, struct e
         return snapshot_not_found(selection.name, err);
     }
     owner->emit(&in->target, "deleted", op_requestor(in->op), NULL);
+    for (size_t i = 0; i < in->companions.count; i++) {
+        const struct snapshot_target *one = &in->companions.items[i];
+        const struct snapshot_selection companion = {.id = one->row.id, .operation = ""};
+        if (snapshot_rows_drop(sql, in->companions.owner->table, companion, &count, err) != STATUS_OK) {
+            return (int)err->code;
+        }
+        if (count > 0) {
+            in->companions.owner->emit(one, "deleted", op_requestor(in->op), NULL);
+        }
+    }
     return STATUS_OK;
+}
+
+static int read_companions(struct sql *sql, void *ud, struct error *err)
+{
+    struct change_run *in = ud;
+    return snapshot_companions_find(in->owner, sql, &in->target, "", &in->companions, err);
+}
+
+/* The caller holds the object's lock. */
+static int delete_locked(struct change_run *in, struct error *err)
+{
+    if ((in->request.with_companions &&
+         daemon_read(the_daemon, DB_LINEARIZABLE, read_companions, in, NULL, err) != STATUS_OK) ||
+        snapshot_companions_enter(&in->companions, err) != STATUS_OK) {
+        return (int)err->code;
+    }
+    const int status = op_write(in->op, "removed", write_removed, in, NULL, err);
+    snapshot_companions_leave(&in->companions);
+    return status;
 }
 
 static int write_visible(struct sql *sql, void *operation, struct buf *result, struct error *err)
@@ -196,12 +246,16 @@ int snapshot_run_delete(const struct snapshot_owner *owner, struct op *op, struc
         }
         return (int)err->code;
     }
-    const int status = op_write(op, "removed", write_removed, &in, NULL, err);
+    const int status = delete_locked(&in, err);
     busy_leave(owner->lock, object->id);
-    if (status == STATUS_OK) {
-        copies_remove(object->uuid);
+    if (status != STATUS_OK) {
+        return status;
     }
-    return status;
+    copies_remove(object->uuid);
+    for (size_t i = 0; i < in.companions.count; i++) {
+        copies_remove(in.companions.items[i].object.uuid);
+    }
+    return STATUS_OK;
 }
 
 /* ---- restoring ---- */

@@ -10,6 +10,8 @@
 #include "server/services/transfer/failure.h"
 #include <inttypes.h>
 
+typedef Covey__Internal__V1__SnapshotVolumeRequest SnapshotRequest;
+
 /* ---- the row ---- */
 
 static int check_count(struct sql *sql, const struct snapshot_change *change, struct error *err)
@@ -53,20 +55,35 @@ static int insert_row(struct sql *sql, struct snapshot_change *change, const cha
     }
     char volume[37];
     uuid_new(volume);
-    target->row = (struct snapshot_row){.object = target->object.id,
-                                        .created_ns = time_unix_ns(),
-                                        .expires_ns = change->expires_ns,
-                                        .volume = arena_strdup(target->arena, volume)};
+    target->row =
+        (struct snapshot_row){.object = target->object.id,
+                              .created_ns = change->along != NULL ? change->along->created_ns : time_unix_ns(),
+                              .expires_ns = change->expires_ns,
+                              .volume = arena_strdup(target->arena, volume)};
     if (choose_name(sql, change, err) != STATUS_OK) {
         return (int)err->code;
     }
     /* Clients ask for no expiry at all with a time in the year 1. */
-    if (change->request->expires_at == NULL &&
+    if (change->request->expires_at == NULL && change->along == NULL &&
         snapshot_expiry(settings_get(target->object.config, "snapshots.expiry"), target->row.created_ns,
                         &target->row.expires_ns, err) != STATUS_OK) {
         return (int)err->code;
     }
     return owner->insert(sql, change->request, target, operation, err);
+}
+
+int snapshot_companion_insert(const struct snapshot_owner *owner, struct sql *sql,
+                              const struct snapshot_request *request, const struct snapshot_target *of,
+                              const char *operation, struct snapshot_row *out, struct error *err)
+{
+    struct snapshot_change change = {.owner = owner,
+                                     .request = request,
+                                     .expires_ns = of->row.expires_ns,
+                                     .along = &of->row,
+                                     .target.arena = of->arena};
+    const int status = insert_row(sql, &change, operation, err);
+    *out = change.target.row;
+    return status;
 }
 
 int snapshot_create(const struct snapshot_owner *owner, struct rpc_call *call, const struct snapshot_request *request,
@@ -88,6 +105,8 @@ struct creation {
     struct snapshot_selection selection;
     struct snapshot_target target;
     bool found;
+    struct snapshot_companions companions;
+    const char *consistency;
 };
 
 static int read_creation(struct sql *sql, void *ud, struct error *err)
@@ -99,7 +118,10 @@ static int read_creation(struct sql *sql, void *ud, struct error *err)
     }
     in->target.row.id = 0;
     in->found = snapshot_target_load(in->owner, sql, in->selection, &in->target, &lookup) == STATUS_OK;
-    if (in->found || (lookup.code == STATUS_NOT_FOUND && in->target.row.id == 0)) {
+    if (in->found) {
+        return snapshot_companions_find(in->owner, sql, &in->target, in->selection.operation, &in->companions, err);
+    }
+    if (lookup.code == STATUS_NOT_FOUND && in->target.row.id == 0) {
         return STATUS_OK;
     }
     *err = lookup;
@@ -114,41 +136,90 @@ static int write_step(struct op *op, const char *step, int64_t object, db_write_
     return op_write(op, name, fn, ud, NULL, err);
 }
 
-static int write_complete(struct sql *sql, void *ud, struct buf *result, struct error *err)
+static int complete_row(struct sql *sql, const struct creation *in, const struct snapshot_owner *owner,
+                        const struct snapshot_target *target, struct error *err)
 {
-    const struct creation *in = ud;
-    if (snapshot_row_store(sql, in->owner->table, &in->target.row, "", err) != STATUS_OK) {
+    if (snapshot_row_store(sql, owner->table, &target->row, "", err) != STATUS_OK ||
+        (!str_empty(in->consistency) && owner->store_consistency(sql, target, in->consistency, err) != STATUS_OK)) {
         return (int)err->code;
     }
-    in->owner->emit(&in->target, "created", op_requestor(in->op), NULL);
+    owner->emit(target, "created", op_requestor(in->op), NULL);
     return STATUS_OK;
 }
 
-/* The caller holds the object's lock. */
-static int create_volume(struct creation *in, struct error *err)
+static int write_complete(struct sql *sql, void *ud, struct buf *result, struct error *err)
+{
+    const struct creation *in = ud;
+    for (size_t i = 0; i < in->companions.count; i++) {
+        if (complete_row(sql, in, in->companions.owner, &in->companions.items[i], err) != STATUS_OK) {
+            return (int)err->code;
+        }
+    }
+    return complete_row(sql, in, in->owner, &in->target, err);
+}
+
+static SnapshotRequest *describe_snapshot(const struct snapshot_target *target)
+{
+    SnapshotRequest *request = arena_alloc(target->arena, sizeof *request);
+    covey__internal__v1__snapshot_volume_request__init(request);
+    request->volume = target->volume;
+    request->snapshot = target->snapshot_volume;
+    return request;
+}
+
+/* The caller holds the locks of the object and of the companions. */
+static int create_volumes(struct creation *in, struct error *err)
 {
     const struct snapshot_target *target = &in->target;
-    /* Read again: the previous holder of the lock may have changed the object. */
+    Covey__Internal__V1__SnapshotVolumeResponse *response = NULL;
+    SnapshotRequest *request = describe_snapshot(target);
+    request->others = arena_alloc(target->arena, (in->companions.count + 1) * sizeof(void *));
+    for (; request->n_others < in->companions.count; request->n_others++) {
+        request->others[request->n_others] = describe_snapshot(&in->companions.items[request->n_others]);
+    }
+    const struct agent_route route = to_agent_as_leader(target->object.member, target->arena, in->owner->copy_ms);
+    const int status = in->owner->take != NULL ? in->owner->take(target, route, request, &response, err)
+                                               : agent_snapshot_volume(route, request, &response, err);
+    crash_point("snapshot:made");
+    in->consistency = status == STATUS_OK && response != NULL ? response->consistency : "";
+    if (status != STATUS_OK || write_step(in->op, "taken", target->object.id, write_complete, in, err) != STATUS_OK) {
+        return (int)err->code;
+    }
+    if (!in->is_step && !str_empty(in->consistency)) {
+        op_set_metadata(in->op, "consistency", json_string(in->consistency));
+    }
+    if (in->owner->link != NULL) {
+        in->owner->link(target); /* under the lock, so that the object is not renamed in between */
+    }
+    return STATUS_OK;
+}
+
+/* The previous holder of a lock may have changed its object. */
+static int read_again(struct creation *in, struct error *err)
+{
     if (daemon_read(the_daemon, DB_LINEARIZABLE, read_creation, in, NULL, err) != STATUS_OK) {
         return (int)err->code;
     }
     if (!in->found) {
         return error_set(err, STATUS_ABORTED, "The %s was deleted meanwhile", in->owner->noun);
     }
-    Covey__Internal__V1__SnapshotVolumeRequest request = COVEY__INTERNAL__V1__SNAPSHOT_VOLUME_REQUEST__INIT;
-    request.volume = target->volume;
-    request.snapshot = target->snapshot_volume;
-    const struct agent_route route = to_agent_as_leader(target->object.member, target->arena, in->owner->copy_ms);
-    const int status = in->owner->take != NULL ? in->owner->take(target, route, &request, NULL, err)
-                                               : agent_snapshot_volume(route, &request, NULL, err);
-    crash_point("snapshot:made");
-    if (status != STATUS_OK || write_step(in->op, "taken", target->object.id, write_complete, in, err) != STATUS_OK) {
+    return in->companions.missing == NULL
+               ? STATUS_OK
+               : error_set(err, STATUS_ABORTED, "The %s \"%s\" was moved or deleted meanwhile",
+                           in->companions.owner->noun, in->companions.missing);
+}
+
+/* The caller holds the object's lock. */
+static int create_locked(struct creation *in, struct error *err)
+{
+    if (read_again(in, err) != STATUS_OK || snapshot_companions_enter(&in->companions, err) != STATUS_OK) {
         return (int)err->code;
     }
-    if (in->owner->link != NULL) {
-        in->owner->link(target); /* under the lock, so that the object is not renamed in between */
-    }
-    return STATUS_OK;
+    const struct snapshot_companions entered = in->companions;
+    const int status =
+        entered.count == 0 || read_again(in, err) == STATUS_OK ? create_volumes(in, err) : (int)err->code;
+    snapshot_companions_leave(&entered);
+    return status;
 }
 
 static int drop_step_row(struct sql *sql, void *ud, struct buf *result, struct error *err)
@@ -179,6 +250,9 @@ static void undo_creation(struct creation *in, const struct error *failure)
         log_warn("snapshots.undo", "%s=%s error=\"%s\"", in->owner->noun, object->name, err.text);
     }
     copies_remove(object->uuid);
+    for (size_t i = 0; i < in->companions.count; i++) {
+        copies_remove(in->companions.items[i].object.uuid);
+    }
 }
 
 static int complete_creation(struct creation *in, struct error *err)
@@ -192,7 +266,7 @@ static int complete_creation(struct creation *in, struct error *err)
     in->selection.id = in->target.row.id;
     status = busy_enter(in->owner->lock, object, "snapshot", NULL, err);
     if (status == STATUS_OK) {
-        status = create_volume(in, err);
+        status = create_locked(in, err);
         busy_leave(in->owner->lock, object);
     }
     if (status != STATUS_OK && status != STATUS_UNKNOWN && !err->not_leader) { /* otherwise the next run continues */

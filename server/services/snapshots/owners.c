@@ -61,8 +61,9 @@ int snapshot_target_load(const struct snapshot_owner *owner, struct sql *sql, st
 
 /* ---- operations ---- */
 
-/* The stored request is a list of strings in this order, which members of earlier versions read too. */
-enum { ARG_PROJECT, ARG_OBJECT, ARG_NAME, ARG_OLD_NAME, ARG_COUNT };
+/* The stored request is a list of strings in this order, which members of earlier versions read too. The last one is
+ * present only if the request includes companions. */
+enum { ARG_PROJECT, ARG_OBJECT, ARG_NAME, ARG_OLD_NAME, ARG_COMPANIONS, ARG_COUNT };
 
 struct submission {
     struct snapshot_change *change;
@@ -116,10 +117,10 @@ int snapshot__submit(struct rpc_call *call, struct snapshot_change *change, cons
     }
     const bool renames = request->new_name != NULL;
     const char *values[ARG_COUNT] = {request->project, request->object, renames ? request->new_name : request->name,
-                                     renames ? request->name : ""};
+                                     renames ? request->name : "", "companions"};
     Covey__V1__StringList args = COVEY__V1__STRING_LIST__INIT;
     args.values = (char **)values;
-    args.n_values = ARG_COUNT;
+    args.n_values = request->with_companions ? ARG_COUNT : ARG_COMPANIONS;
     struct op_spec op = {.kind = kind,
                          .project = request->project,
                          .resources_json = change->owner->resources(request, rpc_arena(call)),
@@ -137,11 +138,13 @@ int snapshot__stored_request(struct op *op, struct snapshot_request *out, struct
     if (args == NULL) {
         return (int)err->code;
     }
-    if (args->n_values != ARG_COUNT) {
+    if (args->n_values != ARG_COUNT && args->n_values != ARG_COMPANIONS) {
         return error_set(err, STATUS_INTERNAL, "The stored request of a snapshot operation is invalid");
     }
-    *out = (struct snapshot_request){
-        .project = args->values[ARG_PROJECT], .object = args->values[ARG_OBJECT], .name = args->values[ARG_NAME]};
+    *out = (struct snapshot_request){.project = args->values[ARG_PROJECT],
+                                     .object = args->values[ARG_OBJECT],
+                                     .name = args->values[ARG_NAME],
+                                     .with_companions = args->n_values == ARG_COUNT};
     return STATUS_OK;
 }
 

@@ -2,7 +2,7 @@
 #ifndef COVEY_SERVER_SNAPSHOTS_PRIVATE_H
 #define COVEY_SERVER_SNAPSHOTS_PRIVATE_H
 
-#include "snapshots.h"
+#include "companions.h"
 
 enum { SNAPSHOT_OWNERS_MAX = 2 };
 
@@ -14,7 +14,8 @@ struct snapshot_change {
     const struct snapshot_owner *owner;
     const struct snapshot_request *request;
     const struct caller *requestor;
-    int64_t expires_ns; /* of the request */
+    int64_t expires_ns;               /* of the request */
+    const struct snapshot_row *along; /* for a companion: the snapshot whose times it gets */
     struct snapshot_target target;
     /* Checks the request, sets target.object and writes the row. `operation` is "" for a plain write. */
     int (*write)(struct sql *sql, struct snapshot_change *change, const char *operation, struct error *err);

@@ -31,7 +31,8 @@ struct transfer_part {
     bool settings_received;
 
     /* Snapshots only. */
-    int64_t row; /* at the source; 0 if that is outside this cluster */
+    int64_t row;             /* at the source; 0 if that is outside this cluster */
+    const char *consistency; /* of a custom volume's snapshot; may be NULL */
     const char *name;
     int64_t created_ns, expires_ns;
     Covey__V1__InstanceSnapshot *was; /* the configuration of an instance's snapshot */

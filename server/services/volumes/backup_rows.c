@@ -1,5 +1,7 @@
 #include "backup_rows.h"
 
+#include "server/model/consistency.h"
+
 int backups_known(struct sql *sql, bool *known, struct error *err)
 {
     enum { STEP = 9 }; /* storage/schema/009_backups.sql */
@@ -10,6 +12,10 @@ int backups_known(struct sql *sql, bool *known, struct error *err)
 #define CHOSEN                                                                                                         \
     "(?1 = 0 OR id = ?1) AND (?2 = 0 OR instance_id = ?2) AND (?3 = 0 OR storage_volume_id = ?3)"                      \
     " AND (?4 IS NULL OR name = ?4) AND (?5 IS NULL OR operation = ?5)"
+#define LOAD(consistency)                                                                                              \
+    "SELECT id, coalesce(instance_id, 0), coalesce(storage_volume_id, 0), creation_date, expiry_date, size, node_id,"  \
+    " without_snapshots, optimized_storage, scheduled, file, name, operation, " consistency                            \
+    " FROM backups WHERE " CHOSEN " ORDER BY creation_date, id"
 
 int backups_load(struct sql *sql, const struct backup_filter *filter, struct arena *arena, struct backup **out,
                  size_t *count, struct error *err)
@@ -21,12 +27,11 @@ int backups_load(struct sql *sql, const struct backup_filter *filter, struct are
     if (status != STATUS_OK || !known) {
         return status;
     }
-    struct sql_stmt *s =
-        sql_query(sql,
-                  "SELECT id, coalesce(instance_id, 0), coalesce(storage_volume_id, 0), creation_date, expiry_date, "
-                  "size, node_id, without_snapshots, optimized_storage, scheduled, file, name, operation"
-                  " FROM backups WHERE " CHOSEN " ORDER BY creation_date, id",
-                  "iiiss", filter->id, filter->instance, filter->volume, filter->name, filter->operation);
+    if (db_schema_has(sql, CONSISTENCY_SCHEMA_STEP, &known, err) != STATUS_OK) {
+        return (int)err->code;
+    }
+    struct sql_stmt *s = sql_query(sql, known ? LOAD("consistency") : LOAD("''"), "iiiss", filter->id, filter->instance,
+                                   filter->volume, filter->name, filter->operation);
     while (sql_next(s)) {
         *out = arena_grow(arena, *out, *count, sizeof **out);
         (*out)[(*count)++] = (struct backup){.id = sql_int(s, 0),
@@ -41,9 +46,19 @@ int backups_load(struct sql *sql, const struct backup_filter *filter, struct are
                                              .scheduled = sql_int(s, 9) != 0,
                                              .file = arena_strdup(arena, sql_text(s, 10)),
                                              .name = arena_strdup(arena, sql_text(s, 11)),
-                                             .operation = arena_strdup(arena, sql_text(s, 12))};
+                                             .operation = arena_strdup(arena, sql_text(s, 12)),
+                                             .consistency = consistency_named(sql_text(s, 13))};
     }
     return sql_done(s, err);
+}
+
+int backup_store_consistency(struct sql *sql, const struct backup *backup, struct error *err)
+{
+    bool known = false;
+    const int status = db_schema_has(sql, CONSISTENCY_SCHEMA_STEP, &known, err);
+    return status != STATUS_OK || !known ? status
+                                         : sql_exec(sql, err, "UPDATE backups SET consistency = ?2 WHERE id = ?1", "is",
+                                                    backup->id, backup->consistency);
 }
 
 int backups_drop(struct sql *sql, const struct backup_filter *filter, struct error *err)

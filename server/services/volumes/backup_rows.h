@@ -9,6 +9,7 @@ struct backup {
     int64_t id, instance, volume, created_ns, expires_ns, size;
     uint64_t member;
     const char *file, *name, *operation;
+    const char *consistency; /* server/model/consistency.h; set by a load */
     bool without_snapshots, optimized, scheduled;
 };
 struct backup_filter { /* 0 and NULL = all */
@@ -20,6 +21,8 @@ int backups_known(struct sql *sql, bool *known, struct error *err); /* whether a
 /* In order of creation. Empty until all members have the table. */
 int backups_load(struct sql *sql, const struct backup_filter *filter, struct arena *arena, struct backup **out,
                  size_t *count, struct error *err);
+/* Does nothing until all members have the column. */
+int backup_store_consistency(struct sql *sql, const struct backup *backup, struct error *err);
 /* Deletes the rows, and marks the files for copies_remove() with the instance's UUID or the volume's ID. */
 int backups_drop(struct sql *sql, const struct backup_filter *filter, struct error *err);
 

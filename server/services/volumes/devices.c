@@ -207,7 +207,7 @@ int volumes_device_users(struct sql *sql, int64_t project, uint64_t member, cons
     return volume != NULL ? volume_users(sql, volume, arena, out, count, err) : STATUS_OK;
 }
 
-static int attached_only_by(struct sql *sql, const struct volume *volume, int64_t instance, struct arena *arena,
+int volume_attached_only_by(struct sql *sql, const struct volume *volume, int64_t instance, struct arena *arena,
                             bool *only, struct error *err)
 {
     struct volume_user *users = NULL;
@@ -274,7 +274,7 @@ int volumes_following(struct sql *sql, int64_t project, int64_t instance, uint64
                          ? find_device_volume(sql, project, member, device, arena, &volume, err)
                          : STATUS_OK;
         if (status == STATUS_OK && volume != NULL && !volume->remote && !is_listed(*out, *count, volume->id)) {
-            status = attached_only_by(sql, volume, instance, arena, &follows, err);
+            status = volume_attached_only_by(sql, volume, instance, arena, &follows, err);
         }
         if (status != STATUS_OK) {
             return status;
@@ -301,7 +301,7 @@ int volumes_add_shared(struct sql *sql, int64_t project, int64_t instance, uint6
         if (volume == NULL || !volume->remote || is_listed(*list, *count, volume->id)) {
             continue;
         }
-        if (attached_only_by(sql, volume, instance, arena, &only, err) != STATUS_OK) {
+        if (volume_attached_only_by(sql, volume, instance, arena, &only, err) != STATUS_OK) {
             return (int)err->code;
         }
         if (!only) {

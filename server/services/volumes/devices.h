@@ -27,6 +27,9 @@ struct volume;
 /* Lists the custom volumes that the devices attach on the member, each once. */
 int volumes_attached(struct sql *sql, int64_t project, uint64_t member, const struct device_set *devices,
                      struct arena *arena, struct volume **out, size_t *count, struct error *err);
+/* Whether no other instance attaches the volume. */
+int volume_attached_only_by(struct sql *sql, const struct volume *volume, int64_t instance, struct arena *arena,
+                            bool *only, struct error *err);
 #define VOLUMES_FOLLOW "volumes.follow"
 /* False if no volume follows an instance with this expanded configuration. Pure. */
 bool volumes_may_follow(enum instance_type type, const struct settings *config);

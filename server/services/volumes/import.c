@@ -4,6 +4,7 @@
 #include "task.h"
 
 #include "server/core/base/project.h"
+#include "server/model/consistency.h"
 #include "server/model/size_text.h"
 #include "server/services/pools/pools.h"
 #include <string.h>
@@ -56,7 +57,8 @@ int volume_import_read(const json_t *index_config, struct arena *arena, struct v
         const json_t *one = json_array_get(snapshots, i);
         struct volume_snapshot *snapshot = &out->snapshots[i];
         *snapshot = (struct volume_snapshot){.name = text_of(one, "name", arena),
-                                             .description = text_of(one, "description", arena)};
+                                             .description = text_of(one, "description", arena),
+                                             .consistency = consistency_named(text_of(one, "consistency", arena))};
         if (read_config(one, arena, &snapshot->config, err) != STATUS_OK ||
             read_time(one, "created_at", &snapshot->created_ns, err) != STATUS_OK ||
             read_time(one, "expires_at", &snapshot->expires_ns, err) != STATUS_OK) {

@@ -1,6 +1,8 @@
 /* See replica_exact.h. */
 #include "replica_exact.h"
 
+#include "server/model/consistency.h"
+
 int replicas_exact_known(struct sql *sql, bool *known, struct error *err)
 {
     enum { STEP = 35 }; /* storage/schema/035_exact_replicas.sql */
@@ -28,10 +30,15 @@ int replica_insert(struct sql *sql, const struct replica *row, bool exact, struc
                                 " volume, taken_date) VALUES (?1, ?2, ?3, ?4, ?5, ?6)",
                                 "iiiisi", row->instance, row->snapshot, (int64_t)row->member, row->pool_id, row->volume,
                                 row->taken_ns);
-    if (status != STATUS_OK || !exact) {
-        return status;
+    bool known = false;
+    if (status != STATUS_OK || db_schema_has(sql, CONSISTENCY_SCHEMA_STEP, &known, err) != STATUS_OK ||
+        (known && !str_empty(row->consistency) &&
+         sql_exec(sql, err, "UPDATE instances_replicas SET consistency = ?2 WHERE volume = ?1", "ss", row->volume,
+                  row->consistency) != STATUS_OK)) {
+        return (int)err->code;
     }
-    return sql_exec(sql, err, "UPDATE instances_replicas SET exact = 1 WHERE volume = ?1", "s", row->volume);
+    return exact ? sql_exec(sql, err, "UPDATE instances_replicas SET exact = 1 WHERE volume = ?1", "s", row->volume)
+                 : STATUS_OK;
 }
 
 Covey__Internal__V1__VolumeSpec *replica_volume(const struct transfer *transfer, const char *id)

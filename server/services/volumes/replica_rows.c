@@ -1,6 +1,7 @@
 #include "replica_rows.h"
 
 #include "replica_parts.h"
+#include "server/model/consistency.h"
 
 int replicas_known(struct sql *sql, bool *known, struct error *err)
 {
@@ -27,8 +28,8 @@ int replica_states_require(struct sql *sql, struct error *err)
 #define CHOSEN                                                                                                         \
     "(?1 = 0 OR r.id = ?1) AND r.instance_id BETWEEN ?2 AND coalesce(nullif(?2, 0), 1 << 62)"                          \
     " AND (?3 = 0 OR r.node_id = ?3)"
-#define LOAD(state)                                                                                                    \
-    "SELECT r.id, r.instance_id, r.snapshot_id, r.storage_pool_id, r.taken_date, r.node_id, r.volume, n.name, " state  \
+#define LOAD(later)                                                                                                    \
+    "SELECT r.id, r.instance_id, r.snapshot_id, r.storage_pool_id, r.taken_date, r.node_id, r.volume, n.name, " later  \
     " FROM instances_replicas r JOIN nodes n ON n.id = r.node_id WHERE " CHOSEN                                        \
     " ORDER BY r.taken_date DESC, r.node_id, r.id"
 #define ORPHAN                                                                                                         \
@@ -47,11 +48,13 @@ int replicas_load(struct sql *sql, const struct replica_filter *filter, struct a
     if (status != STATUS_OK || !known) {
         return status;
     }
-    if (replica_states_known(sql, &known, err) != STATUS_OK) {
+    bool has_consistency = false;
+    if (replica_states_known(sql, &known, err) != STATUS_OK ||
+        db_schema_has(sql, CONSISTENCY_SCHEMA_STEP, &has_consistency, err) != STATUS_OK) {
         return (int)err->code;
     }
-    struct sql_stmt *s = sql_query(sql, known ? LOAD("r.state") : LOAD("0"), "iii", filter->id, filter->instance,
-                                   (int64_t)filter->member);
+    const char *text = has_consistency ? LOAD("r.state, r.consistency") : known ? LOAD("r.state, ''") : LOAD("0, ''");
+    struct sql_stmt *s = sql_query(sql, text, "iii", filter->id, filter->instance, (int64_t)filter->member);
     while (sql_next(s)) {
         *out = arena_grow(arena, *out, *count, sizeof **out);
         (*out)[(*count)++] = (struct replica){.id = sql_int(s, 0),
@@ -62,7 +65,8 @@ int replicas_load(struct sql *sql, const struct replica_filter *filter, struct a
                                               .member = (uint64_t)sql_int(s, 5),
                                               .state = (enum replica_state)sql_int(s, 8),
                                               .volume = arena_strdup(arena, sql_text(s, 6)),
-                                              .location = arena_strdup(arena, sql_text(s, 7))};
+                                              .location = arena_strdup(arena, sql_text(s, 7)),
+                                              .consistency = consistency_named(sql_text(s, 9))};
     }
     return sql_done(s, err);
 }

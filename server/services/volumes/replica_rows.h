@@ -17,6 +17,7 @@ struct replica {
     uint64_t member;
     enum replica_state state;
     const char *volume, *location; /* location: the member's name */
+    const char *consistency;       /* of a root (server/model/consistency.h); NULL counts as "" */
 };
 struct replica_filter { /* 0 = all */
     int64_t id, instance;

@@ -228,6 +228,7 @@ const struct snapshot_owner volume_snapshot_owner = {
     .resources = list_resources,
     .resource_key = "storage_volume_snapshots",
     .url = url_of,
+    .store_consistency = volume_snapshot_store_consistency,
     .check_mounted = volume_check_pool_mounted,
 };
 

@@ -74,6 +74,7 @@ Snapshot *volume_snapshot_show(const struct volume *volume, const struct volume_
     covey__v1__storage_volume_snapshot__init(out);
     out->name = (char *)snapshot->name;
     out->description = (char *)snapshot->description;
+    out->consistency = (char *)(snapshot->consistency != NULL ? snapshot->consistency : "");
     out->config = settings_to_map(&snapshot->config, &covey__v1__storage_volume_snapshot__config_entry__descriptor,
                                   &out->n_config, arena);
     out->content_type = (char *)volume_content(volume);

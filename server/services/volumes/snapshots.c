@@ -16,30 +16,52 @@ VolumeSettings *volume_settings_message(const struct settings *config, const cha
     return out;
 }
 
-const void *volume_settings_pack(const struct settings *config, const char *description, struct arena *arena,
-                                 size_t *len)
+static const void *pack_settings(const VolumeSettings *message, struct arena *arena, size_t *len)
 {
-    const VolumeSettings *message = volume_settings_message(config, description, arena);
     *len = protobuf_c_message_get_packed_size(&message->base);
     uint8_t *packed = arena_alloc(arena, *len + 1);
     protobuf_c_message_pack(&message->base, packed);
     return packed;
 }
 
-void volume_settings_unpack(struct sql_stmt *s, int column, struct arena *arena, struct settings *config,
-                            const char **description)
+const void *volume_settings_pack(const struct settings *config, const char *description, struct arena *arena,
+                                 size_t *len)
 {
+    return pack_settings(volume_settings_message(config, description, arena), arena, len);
+}
+
+/* Returns the whole message, which is empty if the column is. */
+static const VolumeSettings *unpack_settings(struct sql_stmt *s, int column, struct arena *arena,
+                                             struct settings *config)
+{
+    static const VolumeSettings empty = COVEY__INTERNAL__V1__VOLUME_SETTINGS__INIT;
     size_t len = 0;
     const void *data = sql_blob(s, column, &len);
     const VolumeSettings *message = (const VolumeSettings *)codec_unpack(
         &covey__internal__v1__volume_settings__descriptor, data, len, arena, ERROR_IGNORED);
     *config = (struct settings){0};
-    if (message != NULL) {
-        settings_from_map(config, message->config, message->n_config, arena);
+    if (message == NULL) {
+        return &empty;
     }
+    settings_from_map(config, message->config, message->n_config, arena);
+    return message;
+}
+
+void volume_settings_unpack(struct sql_stmt *s, int column, struct arena *arena, struct settings *config,
+                            const char **description)
+{
+    const VolumeSettings *message = unpack_settings(s, column, arena, config);
     if (description != NULL) {
-        *description = message != NULL ? message->description : "";
+        *description = message->description;
     }
+}
+
+static const void *pack_snapshot(const struct settings *config, const char *consistency, struct arena *arena,
+                                 size_t *len)
+{
+    VolumeSettings *message = volume_settings_message(config, "", arena);
+    message->consistency = (char *)(consistency != NULL ? consistency : "");
+    return pack_settings(message, arena, len);
 }
 
 /* ---- rows ---- */
@@ -55,7 +77,7 @@ static void read_snapshot(struct sql_stmt *s, struct arena *arena, void *out)
                                          .name = row.name,
                                          .volume = row.volume,
                                          .description = arena_strdup(arena, sql_text(s, SNAPSHOT_OWN_COLUMN))};
-    volume_settings_unpack(s, SNAPSHOT_OWN_COLUMN + 1, arena, &snapshot->config, NULL);
+    snapshot->consistency = unpack_settings(s, SNAPSHOT_OWN_COLUMN + 1, arena, &snapshot->config)->consistency;
 }
 
 const struct snapshot_table volume_snapshot_table = {
@@ -109,7 +131,7 @@ int volume_snapshot_add(struct sql *sql, struct volume_snapshot *snapshot, const
     struct arena arena;
     size_t len = 0;
     arena_init(&arena);
-    const void *settings = volume_settings_pack(&snapshot->config, "", &arena, &len);
+    const void *settings = pack_snapshot(&snapshot->config, snapshot->consistency, &arena, &len);
     int status =
         sql_exec(sql, err,
                  "INSERT INTO storage_volumes_snapshots (storage_volume_id, name, description, volume, creation_date, "
@@ -119,6 +141,22 @@ int volume_snapshot_add(struct sql *sql, struct volume_snapshot *snapshot, const
     snapshot->id = status == STATUS_OK ? sql_last_id(sql) : 0;
     arena_clear(&arena);
     return status;
+}
+
+int volume_snapshot_store_consistency(struct sql *sql, const struct snapshot_target *target, const char *consistency,
+                                      struct error *err)
+{
+    const struct volume *volume = target->object.record;
+    struct volume_snapshot *found = NULL;
+    size_t count = 0, len = 0;
+    const int status = volume_snapshots_load(sql, &(struct volume_snapshot_filter){.id = target->row.id}, target->arena,
+                                             &found, &count, err);
+    if (status != STATUS_OK || count == 0 || !volume->block) { /* a guest cannot freeze a shared directory */
+        return status;
+    }
+    const void *settings = pack_snapshot(&found->config, consistency, target->arena, &len);
+    return sql_exec(sql, err, "UPDATE storage_volumes_snapshots SET settings = ?2 WHERE id = ?1", "ib", found->id,
+                    settings, len);
 }
 
 int volume_snapshots_drop(struct sql *sql, const struct volume_snapshot_filter *filter, int64_t *count,

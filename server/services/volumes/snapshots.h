@@ -15,4 +15,8 @@ void volume_snapshots_bind(void);
 Api_StorageVolumes_ListStorageVolumeSnapshots list_storage_volume_snapshots;
 Api_StorageVolumes_GetStorageVolumeSnapshot get_storage_volume_snapshot;
 
+/* The owner's hook store_consistency. */
+int volume_snapshot_store_consistency(struct sql *sql, const struct snapshot_target *target, const char *consistency,
+                                      struct error *err);
+
 #endif

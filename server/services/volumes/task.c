@@ -29,7 +29,8 @@ struct transfer_part volume_task_snapshot(const struct volume_snapshot *snapshot
                                   .row = snapshot->id,
                                   .name = snapshot->name,
                                   .created_ns = snapshot->created_ns,
-                                  .expires_ns = snapshot->expires_ns};
+                                  .expires_ns = snapshot->expires_ns,
+                                  .consistency = snapshot->consistency};
 }
 
 int volume_task_add_snapshots(struct sql *sql, struct transfer *transfer, const struct volume_snapshot_filter *filter,

@@ -100,7 +100,8 @@ int volume_task_store(struct sql *sql, struct volume_task *task, struct error *e
                                            .volume = part->target->id,
                                            .config = part->config,
                                            .created_ns = part->created_ns > 0 ? part->created_ns : time_unix_ns(),
-                                           .expires_ns = part->expires_ns};
+                                           .expires_ns = part->expires_ns,
+                                           .consistency = part->consistency};
         if (volume_snapshot_add(sql, &snapshot, "", err) != STATUS_OK) {
             return (int)err->code;
         }

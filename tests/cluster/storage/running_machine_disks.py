@@ -34,7 +34,7 @@ def snapshot_during_command(member):
     """A command waits while the machine is paused for the copy."""
     def begin(path, body):
         return "/1.0/operations/" + member.rest.post(f"/1.0/instances/v1/{path}", body, wait=False)["id"]
-    with crashes.waiting_at(member, "volume:filled", lambda: begin("snapshots", {"name": "s0"})) as snapshot:
+    with crashes.waiting_at(member, "quiesce:paused", lambda: begin("snapshots", {"name": "s0"})) as snapshot:
         command = begin("exec", {"command": ["true"]})
         refused((103, 105), "still", member.rest.wait, command, 2)
     member.rest.wait(snapshot)

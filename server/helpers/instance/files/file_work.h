@@ -19,6 +19,7 @@ struct file_work {
     const char *path;
     struct confined root;
     int stream, aside; /* see serve.h; -1 if the command has none */
+    bool owns_disks;   /* the root is that of a virtual machine, whose block devices are its own */
     int own_fds;       /* this process's /proc/self/fd, for reopening descriptors */
 };
 
@@ -34,8 +35,9 @@ int file__find(const char *path, int flags);
 int file__open_found(const struct file_work *work, int item, int flags);
 /* Opens the path's parent directory and sets *name to its last component. Changes `copy`. Returns -1 with an error. */
 int file__find_parent(char *copy, const char **name, struct error *err);
-/* Whether it is a device that every container has and anybody may write to. Any other could be a disk of the host. */
-bool file__harmless_device(const struct stat *st);
+/* Whether it is a machine's own disk, or a device that every container has and anybody may write to. Any other could
+ * be a disk of the host. */
+bool file__harmless_device(const struct file_work *work, const struct stat *st);
 /* Keeps the watching process from taking a long command for a blocked file system. */
 void file__report_progress(void);
 /* Waits until the open file is on disk. Pipes, devices and kernel files need nothing. */

@@ -122,7 +122,7 @@ static int resolve_location(const char *path, struct file_location *out, struct 
     return error_errno(err, ELOOP, "Failed to open \"%.200s\"", path);
 }
 
-bool file__harmless_device(const struct stat *st)
+bool file__harmless_device(const struct file_work *work, const struct stat *st)
 {
     static const unsigned minors[] = {3, 5, 7, 8, 9}; /* null, zero, full, random, urandom */
     for (size_t i = 0; i < sizeof(minors) / sizeof(minors[0]); i++) {
@@ -130,7 +130,7 @@ bool file__harmless_device(const struct stat *st)
             return true;
         }
     }
-    return false;
+    return work->owns_disks && S_ISBLK(st->st_mode);
 }
 
 static bool is_mount(int item)
@@ -161,7 +161,7 @@ static int inspect_target(const struct file_work *work, const struct file_locati
     if (out->item < 0 || fstat(out->item, &out->st) < 0) {
         return error_errno(err, errno, "Failed to open \"%.200s\"", work->path);
     }
-    if (S_ISFIFO(out->st.st_mode) || file__harmless_device(&out->st)) {
+    if (S_ISFIFO(out->st.st_mode) || file__harmless_device(work, &out->st)) {
         out->kind = PASSED_ON;
         return STATUS_OK;
     }

@@ -109,7 +109,7 @@ static int open_file(const struct sftp *s, const char *path, uint32_t flags, con
         errno = EEXIST;
     } else if (S_ISDIR(st.st_mode) && !(flags & OPEN_WRITE)) {
         file = file__open_found(s->work, item, O_RDONLY); /* clients open a path before they ask for its type */
-    } else if (!S_ISREG(st.st_mode) && !file__harmless_device(&st)) {
+    } else if (!S_ISREG(st.st_mode) && !file__harmless_device(s->work, &st)) {
         errno = S_ISDIR(st.st_mode) ? EISDIR : EACCES;
     } else {
         file = file__open_found(s->work, item, open_flags(flags));

@@ -28,7 +28,7 @@ enum {
 static bool host_key(const char *key)
 {
     static const char *const others[] = {"linux.kernel_modules", "raw.apparmor", "raw.lxc", "raw.idmap",
-                                         "security.privileged"};
+                                         "security.privileged",  "agent.freeze"};
     for (size_t i = 0; i < sizeof others / sizeof *others; i++) {
         if (strcmp(key, others[i]) == 0) {
             return true;

@@ -1,4 +1,5 @@
 /* Instances as owners of snapshots (server/services/snapshots): the hooks, and the handlers that change snapshots. */
+#include "attached_volumes.h"
 #include "server/core/scheduler/results.h"
 #include "server/services/instances/export/migration.h"
 #include "server/services/instances/machines/mobility.h"
@@ -116,16 +117,22 @@ static Covey__V1__InstanceSnapshot *describe_instance(const struct instance *ins
     return out;
 }
 
+/* NULL removes the key. */
+static void set_key(Covey__V1__InstanceSnapshot *was, const char *key, const char *value, struct arena *arena)
+{
+    struct settings config = {0};
+    settings_from_map(&config, was->config, was->n_config, arena);
+    settings_set(&config, key, value, arena);
+    was->config =
+        settings_to_map(&config, &covey__v1__instance_snapshot__config_entry__descriptor, &was->n_config, arena);
+}
+
 /* The snapshot gets a run of its own, so that the machine never takes the snapshot's state for that of a stop. */
 static void mark_stateful(Covey__V1__InstanceSnapshot *was, struct arena *arena)
 {
-    struct settings config = {0};
     char run[37];
     uuid_new(run);
-    settings_from_map(&config, was->config, was->n_config, arena);
-    settings_set(&config, MACHINE_RUN_KEY, arena_strdup(arena, run), arena);
-    was->config =
-        settings_to_map(&config, &covey__v1__instance_snapshot__config_entry__descriptor, &was->n_config, arena);
+    set_key(was, MACHINE_RUN_KEY, arena_strdup(arena, run), arena);
     was->stateful = true;
 }
 
@@ -148,6 +155,11 @@ static int insert_snapshot(struct sql *sql, const struct snapshot_request *reque
                                       .created_ns = target->row.created_ns,
                                       .expires_ns = target->row.expires_ns,
                                       .was = describe_instance(instance_of(&target->object), target->arena)};
+    const char *volumes = NULL;
+    if (request->with_companions && attached_volumes_insert(sql, target, operation, &volumes, err) != STATUS_OK) {
+        return (int)err->code;
+    }
+    set_key(snapshot.was, ATTACHED_VOLUMES_KEY, volumes, target->arena);
     if (request->stateful) {
         mark_stateful(snapshot.was, target->arena);
     }
@@ -162,6 +174,18 @@ static int insert_snapshot(struct sql *sql, const struct snapshot_request *reque
                     "UPDATE instances_snapshots SET volume_settings ="
                     " (SELECT volume_settings FROM instances i WHERE i.id = instance_id) WHERE volume = ?1",
                     "s", snapshot.volume);
+}
+
+/* Two packed messages in a row are read as one. A load would also apply the renames that are still pending. */
+static int store_consistency(struct sql *sql, const struct snapshot_target *target, const char *consistency,
+                             struct error *err)
+{
+    Covey__V1__InstanceSnapshot addition = COVEY__V1__INSTANCE_SNAPSHOT__INIT;
+    addition.consistency = (char *)consistency;
+    uint8_t *packed = arena_alloc(target->arena, protobuf_c_message_get_packed_size(&addition.base));
+    const size_t len = protobuf_c_message_pack(&addition.base, packed);
+    return sql_exec(sql, err, "UPDATE instances_snapshots SET instance = CAST(instance || ?2 AS BLOB) WHERE id = ?1",
+                    "ib", target->row.id, packed, len);
 }
 
 static int check_etag(struct sql *sql, const struct snapshot_request *request, const struct snapshot_target *target,
@@ -257,6 +281,11 @@ static void link_snapshot(const struct snapshot_target *target)
 
 /* ---- snapshots.schedule ---- */
 
+static bool schedules_volumes(const struct instance *instance)
+{
+    return str_eq(settings_get(&instance->expanded.config, "snapshots.schedule.disk_volumes"), "all-exclusive");
+}
+
 static const ProtobufCMessage *scheduled_request(const struct instance *instance, struct arena *arena)
 {
     if (!config_flag(&instance->expanded.config, "snapshots.schedule.stopped", false) &&
@@ -267,6 +296,7 @@ static const ProtobufCMessage *scheduled_request(const struct instance *instance
     covey__v1__create_instance_snapshot_request__init(request);
     request->instance = (char *)instance->name;
     request->project = (char *)instance->project;
+    request->disk_volumes_mode = schedules_volumes(instance) ? "all-exclusive" : "";
     return &request->base;
 }
 
@@ -286,7 +316,8 @@ static struct timetable timetable = {.event = "snapshots.schedule",
 void snapshot_at_start(struct op *op, const struct instance *instance)
 {
     const char *schedule = settings_get(&instance->expanded.config, "snapshots.schedule");
-    const struct snapshot_request request = {.project = instance->project, .object = instance->name};
+    const struct snapshot_request request = {
+        .project = instance->project, .object = instance->name, .with_companions = schedules_volumes(instance)};
     struct error err = ERROR_INIT;
     if (str_empty(schedule) || !schedule_at_start(schedule)) {
         return;
@@ -346,6 +377,8 @@ const struct snapshot_owner instance_snapshot_owner = {
     .resources = list_resources,
     .resource_key = "instances_snapshots",
     .url = url_of,
+    .store_consistency = store_consistency,
+    .find_companions = attached_volumes_find,
     .check_mounted = volume_check_pool_mounted,
     .take = take_snapshot,
     .link = link_snapshot,
@@ -378,7 +411,9 @@ static int create_snapshot(struct rpc_call *call, const Covey__V1__CreateInstanc
                                       .object = request->instance,
                                       .name = request->name,
                                       .expires_at = request->expires_at};
-    if (request->stateful && prepare_stateful(&change, rpc_arena(call), err) != STATUS_OK) {
+    if (attached_volumes_read_mode("disk_volumes_mode", request->disk_volumes_mode, &change.with_companions, err) !=
+            STATUS_OK ||
+        (request->stateful && prepare_stateful(&change, rpc_arena(call), err) != STATUS_OK)) {
         return (int)err->code;
     }
     return snapshot_create(&instance_snapshot_owner, call, &change, response, err);
@@ -411,8 +446,11 @@ static int rename_snapshot(struct rpc_call *call, const Covey__V1__RenameInstanc
 static int delete_snapshot(struct rpc_call *call, const Covey__V1__InstanceSnapshotRequest *request,
                            Covey__V1__Operation **response, struct error *err, void *ud)
 {
-    const struct snapshot_request change = {
+    struct snapshot_request change = {
         .project = project_or_default(request->project), .object = request->instance, .name = request->name};
+    if (attached_volumes_read_mode("disk-volumes", request->disk_volumes, &change.with_companions, err) != STATUS_OK) {
+        return (int)err->code;
+    }
     return snapshot_delete(&instance_snapshot_owner, call, &change, response, err);
 }
 

@@ -1,7 +1,8 @@
-/* Restores an instance's root and configuration from a snapshot. A running instance is stopped and started again. Every
- * step can be repeated, because the snapshot does not change. */
+/* Restores an instance's root and configuration from a snapshot, and on request its custom volumes. A running instance
+ * is stopped and started again. Every step can be repeated, because the snapshot does not change. */
 #include "snapshot_restore.h"
 
+#include "attached_volumes.h"
 #include "server/services/instances/admission/admission.h"
 #include "server/services/instances/admission/nics.h"
 #include "server/services/instances/change/apply_order.h"
@@ -20,8 +21,8 @@
 #include <inttypes.h>
 #include <string.h>
 
-enum { ARG_INSTANCE, ARG_SNAPSHOT, ARG_RAN, ARG_COUNT };
-#define RUNS_FROM_STATE "state" /* as ARG_RAN, instead of 0 or 1 */
+enum { ARG_INSTANCE, ARG_SNAPSHOT, ARG_RAN, ARG_VOLUMES, ARG_COUNT }; /* ARG_VOLUMES is absent without them */
+#define RUNS_FROM_STATE "state"                                       /* as ARG_RAN, instead of 0 or 1 */
 
 struct restored { /* the instance after the restore */
     struct spec own, expanded;
@@ -85,6 +86,7 @@ static int compose_restored(struct sql *sql, const struct instance *now, const C
     devices_from_map(&out->own.devices, was->devices, was->n_devices, arena);
     const char *former = settings_get(config, owners);
     settings_set(config, "volatile.last_state.power", "STOPPED", arena);
+    settings_set(config, ATTACHED_VOLUMES_KEY, NULL, arena);
     /* The instance stays where it is, and keeps the member to which it returns. */
     static const char *const placement[] = {"volatile.evacuate.origin", "volatile.cluster.group"};
     for (size_t i = 0; i < sizeof placement / sizeof *placement; i++) {
@@ -125,7 +127,9 @@ struct restoring {
     struct op *op;
     int64_t instance_id, snapshot_id;
     bool ran; /* when the request arrived; a later run may find the instance stopped */
-    bool stateful;
+    bool stateful, with_volumes;
+    struct snapshot_companions volumes;
+    bool is_mixed; /* a failure has left some volumes restored */
     struct snapshot_target target;
     struct instance *instance; /* these two are from the target's record */
     Covey__Internal__V1__InstanceSpec *spec;
@@ -149,7 +153,8 @@ static int read_restoring(struct sql *sql, void *ud, struct error *err)
 static int read_allowed(struct sql *sql, void *ud, struct error *err)
 {
     struct restoring *in = ud;
-    if (read_restoring(sql, in, err) != STATUS_OK) {
+    if (read_restoring(sql, in, err) != STATUS_OK ||
+        (in->with_volumes && attached_volumes_find_restorable(sql, &in->target, &in->volumes, err) != STATUS_OK)) {
         return err->code;
     }
     return compose_restored(sql, in->instance, in->snapshot->was, true, op_arena(in->op), &in->next, err);
@@ -179,6 +184,11 @@ static int write_restored(struct sql *sql, void *ud, struct buf *result, struct 
     if (instance_load_id(sql, in->instance_id, arena, &now, err) != STATUS_OK ||
         instance_restore_settings(sql, now, in->snapshot->was, arena, err) != STATUS_OK) {
         return err->code;
+    }
+    for (size_t i = 0; i < in->volumes.count; i++) {
+        const struct snapshot_target *one = &in->volumes.items[i];
+        volume_lifecycle(op_requestor(in->op), "storage-volume-restored", one->object.record, NULL,
+                         snapshot_event_context("snapshot", one->row.name, arena));
     }
     return volume_settings_restore(sql, now->id, in->snapshot_id, err);
 }
@@ -247,14 +257,48 @@ static int start_from_state(struct restoring *in, struct error *err)
     return status;
 }
 
-/* An instance that was running is started again even if the restore fails. */
+static int restore_volumes(struct restoring *in, struct error *err)
+{
+    for (size_t i = 0; i < in->volumes.count; i++) {
+        const struct snapshot_target *one = &in->volumes.items[i];
+        if (snapshot_restore_content(in->volumes.owner, one, err) != STATUS_OK) {
+            return error_prefix(err, "Storage volume \"%s\"", one->object.name);
+        }
+        in->is_mixed = true;
+    }
+    const int status = restore_root(in, err);
+    in->is_mixed = in->is_mixed && status != STATUS_OK;
+    return status;
+}
+
+/* The previous holder of a volume's lock may have changed it. */
+static int check_locked(struct restoring *in, const struct snapshot_companions *locked, struct error *err)
+{
+    if (locked->count > 0 && daemon_read(the_daemon, DB_LINEARIZABLE, read_allowed, in, NULL, err) != STATUS_OK) {
+        return (int)err->code;
+    }
+    return snapshot_companions_match(locked, &in->volumes)
+               ? STATUS_OK
+               : error_set(err, STATUS_ABORTED, "The volumes of the snapshot were changed meanwhile");
+}
+
+/* An instance that was running is started again even if the restore fails, unless its volumes no longer match. */
 static int restore_locked(struct restoring *in, struct error *err)
 {
     if (daemon_read(the_daemon, DB_LINEARIZABLE, read_allowed, in, NULL, err) != STATUS_OK ||
-        stop_instance(in, err) != STATUS_OK) {
-        return err->code;
+        attached_volumes_lock(&in->volumes, err) != STATUS_OK) {
+        return (int)err->code;
     }
-    int status = restore_root(in, err);
+    const struct snapshot_companions locked = in->volumes;
+    const bool stopped = check_locked(in, &locked, err) == STATUS_OK && stop_instance(in, err) == STATUS_OK;
+    const int status = stopped ? restore_volumes(in, err) : (int)err->code;
+    attached_volumes_release(&locked);
+    if (!stopped) {
+        return status;
+    }
+    if (in->is_mixed) {
+        return error_prefix(err, "Only some volumes were restored, so the instance stays stopped; repeat the restore");
+    }
     if (status == STATUS_OK && in->stateful) {
         return start_from_state(in, err);
     }
@@ -285,12 +329,14 @@ static int restore_run(struct op *op, struct error *err)
     if (args == NULL) {
         return err->code;
     }
-    if (args->n_values != ARG_COUNT || parse_i64(args->values[ARG_INSTANCE], 1, INT64_MAX, &in.instance_id) != 0 ||
+    if (args->n_values < ARG_VOLUMES || args->n_values > ARG_COUNT ||
+        parse_i64(args->values[ARG_INSTANCE], 1, INT64_MAX, &in.instance_id) != 0 ||
         parse_i64(args->values[ARG_SNAPSHOT], 1, INT64_MAX, &in.snapshot_id) != 0) {
         return error_set(err, STATUS_INTERNAL, "The stored request of a snapshot restore is invalid");
     }
     in.ran = strcmp(args->values[ARG_RAN], "1") == 0;
     in.stateful = strcmp(args->values[ARG_RAN], RUNS_FROM_STATE) == 0;
+    in.with_volumes = args->n_values == ARG_COUNT;
     if (instance_enter(in.instance_id, "restore", false, err) != STATUS_OK) {
         return err->code;
     }
@@ -311,11 +357,22 @@ const struct op_kind snapshot_restore_kind = {
 struct restore_request {
     struct arena *arena;
     const char *project, *instance, *snapshot;
-    bool admin, stateful;
+    bool admin, stateful, with_volumes;
     struct instance *found;
     Covey__Internal__V1__InstanceSpec *spec;
     struct snapshot *found_snapshot;
 };
+
+static int check_volumes(struct sql *sql, const struct restore_request *in, struct error *err)
+{
+    const struct snapshot_request request = {.project = in->project, .object = in->instance, .name = in->snapshot};
+    struct snapshot_target target = {.arena = in->arena};
+    struct snapshot_companions unused;
+    if (snapshot_target_find(&instance_snapshot_owner, sql, &request, &target, err) != STATUS_OK) {
+        return (int)err->code;
+    }
+    return attached_volumes_find_restorable(sql, &target, &unused, err);
+}
 
 static int check_request(struct sql *sql, void *ud, struct error *err)
 {
@@ -336,7 +393,8 @@ static int check_request(struct sql *sql, void *ud, struct error *err)
     if (in->stateful && in->found->member_state == MEMBER_EVACUATED) {
         return error_set(err, STATUS_PERMISSION_DENIED, "Cluster member is evacuated");
     }
-    if (compose_restored(sql, in->found, in->found_snapshot->was, in->admin, in->arena, &next, err) != STATUS_OK) {
+    if (compose_restored(sql, in->found, in->found_snapshot->was, in->admin, in->arena, &next, err) != STATUS_OK ||
+        (in->with_volumes && check_volumes(sql, in, err) != STATUS_OK)) {
         return err->code;
     }
     return instance_reachable(in->found, err);
@@ -351,8 +409,12 @@ int instance_restore(struct rpc_call *call, const Covey__V1__UpdateInstanceReque
     in.admin = !rpc_caller(call)->restricted;
     in.snapshot = slash != NULL ? slash + 1 : request->restore;
     in.stateful = request->stateful;
+    if (attached_volumes_read_mode("restore_disk_volumes_mode", request->restore_disk_volumes_mode, &in.with_volumes,
+                                   err) != STATUS_OK) {
+        return (int)err->code;
+    }
     const int checks = daemon_read(the_daemon, DB_LINEARIZABLE, check_request, &in, NULL, err);
-    char *values[ARG_COUNT] = {"", "", "0"};
+    char *values[ARG_COUNT] = {"", "", "0", "volumes"};
     if (checks == STATUS_OK) {
         values[ARG_INSTANCE] = arena_printf(in.arena, "%" PRId64, in.found->id);
         values[ARG_SNAPSHOT] = arena_printf(in.arena, "%" PRId64, in.found_snapshot->id);
@@ -361,7 +423,7 @@ int instance_restore(struct rpc_call *call, const Covey__V1__UpdateInstanceReque
     }
     Covey__V1__StringList args = COVEY__V1__STRING_LIST__INIT;
     args.values = values;
-    args.n_values = ARG_COUNT;
+    args.n_values = in.with_volumes ? ARG_COUNT : ARG_VOLUMES;
     struct op_spec op = {.kind = &snapshot_restore_kind,
                          .project = in.project,
                          .member = in.found != NULL ? in.found->member : 0,

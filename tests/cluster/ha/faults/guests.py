@@ -1,4 +1,4 @@
-"""A virtual machine whose agent cannot set up the guest, or whose pool is full."""
+"""A virtual machine whose agent cannot set up or freeze the guest, or whose pool is full."""
 import os
 import pathlib
 
@@ -8,7 +8,7 @@ from harness import wait_until
 from hidden_files import in_mounts_of
 
 
-@fault("guest")
+@fault("guest", "crash-consistent")
 def share_cannot_be_mounted(cluster):
     member = cluster[2]
     source = f"{member.dir}.guest-share"
@@ -21,6 +21,12 @@ def share_cannot_be_mounted(cluster):
     machines.wait_for_agent(member, "v1")
     yield Finding("guest", "v1", "device data", "/etc/inittab", member=member, url="/1.0/instances/v1")
     member.covey("config", "device", "set", "v1", "data", "path=/data")
+    yield
+    hook = "/etc/covey/freeze-hook.d/fails"
+    machines.shell(member, "v1", f"mkdir -p $(dirname {hook}); ln -s /bin/busybox {hook}")
+    member.covey("snapshot", "v1")
+    yield Finding("crash-consistent", "v1", hook, member=member, url="/1.0/instances/v1")
+    member.covey("config", "set", "v1", "agent.freeze=false")
     yield
     member.covey("delete", "v1", "--force")
     member.covey("image", "delete", image)

@@ -1,0 +1,329 @@
+/* See capture.h. */
+#include "capture.h"
+
+#include "disk_users.h"
+#include "server/agent/instance/saved_state.h"
+#include "server/agent/registry/registry.h"
+#include "server/agent/storage/disk.h"
+#include "server/agent/storage/idmaps.h"
+#include "server/agent/storage/volume_scan.h"
+#include <errno.h>
+#include <fcntl.h>
+#include <stdlib.h>
+#include <unistd.h>
+
+enum { OPEN_DIRECTORY = O_RDONLY | O_DIRECTORY | O_NOFOLLOW | O_CLOEXEC };
+
+static int copy_all(struct capture *capture, struct error *err);
+
+/* ---- files ---- */
+
+static int offer_clone(void *ud, const struct pool *pool, char **path, struct error *err)
+{
+    const struct capture_part *part = ud;
+    if (str_eq(part->source->pool.folder, pool->folder)) {
+        *path = xstrdup(part->source->path);
+    }
+    return STATUS_OK;
+}
+
+static int measure_disk(void *ud, int64_t *disk_bytes, struct error *err)
+{
+    *disk_bytes = disk__size(((const struct capture_part *)ud)->source->path);
+    return STATUS_OK;
+}
+
+static int copy_files(void *ud, const char *source, struct error *err)
+{
+    const struct capture_part *part = ud;
+    struct host *host = part->capture->host;
+    struct id_ranges ids = {0};
+    json_t *unused = json_object();
+    if (part->owner != NULL) {
+        idmap__new(host, part->owner, &ids, unused);
+    }
+    const struct id_ranges *wanted = part->owner != NULL ? &ids : NULL;
+    const int status = part->method == CAPTURE_MIRROR
+                           ? volumes__copy_beside_disk(host, source, part->folder, wanted, err)
+                           : volumes__copy_files(host, source, part->folder, wanted, false, err);
+    json_decref(unused);
+    id_ranges_free(&ids);
+    return status;
+}
+
+static int fill_with_files(void *ud, const char *folder, struct error *err)
+{
+    struct capture_part *part = ud;
+    const struct opened_volume *source = part->source;
+    part->folder = folder;
+    return part->method == CAPTURE_UNUSED_DISK
+               ? disk_users__pause_for(part->capture->host, source->spec, source->path, copy_files, part, err)
+               : copy_files(part, source->path, err);
+}
+
+static int create_volume(struct capture_part *part, struct error *err)
+{
+    return part->create != NULL ? part->create(part->ud, &part->content, err) : volumes__make(&part->plan, err);
+}
+
+/* ---- mirrors ---- */
+
+static int start_mirror(void *ud, const char *folder, struct error *err)
+{
+    struct capture_part *part = ud;
+    struct capture *capture = part->capture;
+    const char *source = part->source->path, *root = arena_printf(&capture->arena, "%s/rootfs", folder);
+    part->folder = folder;
+    if (mkdir(root, 0700) < 0 && errno != EEXIST) {
+        return error_errno(err, errno, "Failed to create %s", root);
+    }
+    if (disk__resize(folder, disk__size(source), err) != STATUS_OK ||
+        (!volume__is_root(part->source->spec) && copy_files(part, source, err) != STATUS_OK)) {
+        return (int)err->code;
+    }
+    return quiesce__copy_disk(&capture->quiesce, source, folder, err);
+}
+
+/* A root also has the firmware's variables, the TPM's state and any saved state. */
+static int copy_beside_mirror(struct capture_part *part, struct error *err)
+{
+    const char *source = part->source->path;
+    if (lstat(arena_printf(&part->capture->arena, "%s/" VOLUME_DISK, source), &part->disk) < 0) {
+        return error_errno(err, errno, "Failed to read the time of the disk");
+    }
+    return volume__is_root(part->source->spec) ? copy_files(part, source, err) : STATUS_OK;
+}
+
+static bool flush_file_system(const char *directory)
+{
+    const int fd = open(directory, OPEN_DIRECTORY);
+    const bool flushed = fd >= 0 && syncfs(fd) == 0;
+    const int reason = errno;
+    if (fd >= 0) {
+        close(fd);
+    }
+    errno = reason;
+    return flushed;
+}
+
+/* The disk belongs to the owner of its directory. Saved state recognizes an attached disk by its time. */
+static int complete_mirror(const struct capture_part *part, struct error *err)
+{
+    struct arena *arena = &part->capture->arena;
+    const char *root = arena_printf(arena, "%s/rootfs", part->folder);
+    const char *disk = arena_printf(arena, "%s/" VOLUME_DISK, part->folder);
+    const struct timespec times[] = {part->disk.st_atim, part->disk.st_mtim};
+    struct stat owner;
+    if (lstat(root, &owner) < 0 || lchown(disk, owner.st_uid, owner.st_gid) < 0 ||
+        utimensat(AT_FDCWD, disk, times, AT_SYMLINK_NOFOLLOW) < 0 || !flush_file_system(root) ||
+        !flush_file_system(part->folder)) {
+        return error_errno(err, errno, "Failed to complete the copy of the disk");
+    }
+    return STATUS_OK;
+}
+
+/* Another function may create the first volume, so everything else happens while that one is being filled. */
+static int fill_first_mirror(void *ud, const char *folder, struct error *err)
+{
+    struct capture_part *part = ud;
+    if (start_mirror(part, folder, err) != STATUS_OK) {
+        quiesce__resume(&part->capture->quiesce);
+        return (int)err->code;
+    }
+    return copy_all(part->capture, err) == STATUS_OK ? complete_mirror(part, err) : (int)err->code;
+}
+
+/* ---- the instant ---- */
+
+static int copy_at_instant(void *ud, struct error *err)
+{
+    struct capture *capture = ud;
+    capture->has_copied = true;
+    for (size_t i = 0; i < capture->count; i++) {
+        struct capture_part *part = &capture->parts[i];
+        if (part->method == CAPTURE_UNUSED_DISK) {
+            continue;
+        }
+        if ((part->method == CAPTURE_MIRROR ? copy_beside_mirror(part, err) : create_volume(part, err)) != STATUS_OK) {
+            return (int)err->code;
+        }
+        if (capture->count > 1) {
+            crash_point("snapshot:one-of-several");
+        }
+    }
+    return STATUS_OK;
+}
+
+static bool needs_pause(const struct capture *capture)
+{
+    const struct capture_part *first = &capture->parts[0];
+    const struct storage_driver *driver = first->source->pool.driver;
+    return capture->count > 1 || first->method != CAPTURE_CLONE ||
+           (driver->volume_needs_freeze != NULL && driver->volume_needs_freeze(first->source->path));
+}
+
+/* A clone first writes the volume's cached data to the disk, and reports a failure to do so. */
+static void flush_clones(struct capture *capture)
+{
+    for (size_t i = 0; i < capture->count; i++) {
+        if (capture->parts[i].method == CAPTURE_CLONE) {
+            flush_file_system(arena_printf(&capture->arena, "%s/rootfs", capture->parts[i].source->path));
+        }
+    }
+}
+
+static int pass_instant(struct capture *capture, struct error *err)
+{
+    struct quiesce *quiesce = &capture->quiesce;
+    if (quiesce__await_copies(quiesce, capture->call, err) != STATUS_OK) {
+        return (int)err->code;
+    }
+    if (capture->count > 1 || quiesce->capture != NULL) { /* this keeps the freeze short */
+        flush_clones(capture);
+    }
+    if (capture->saves != NULL) {
+        quiesce__flush_guest(quiesce);
+        return saved_state__snapshot(quiesce, capture->saves, capture->run, copy_at_instant, capture, err);
+    }
+    quiesce__freeze_guest(quiesce);
+    if (needs_pause(capture) && quiesce__pause(quiesce, err) != STATUS_OK) {
+        return (int)err->code;
+    }
+    return copy_at_instant(capture, err);
+}
+
+/* Creates all volumes, except the first if that is a mirror. */
+static int copy_all(struct capture *capture, struct error *err)
+{
+    struct capture_part *parts = capture->parts;
+    char **folders = arena_alloc(&capture->arena, capture->count * sizeof *folders);
+    int status = STATUS_OK;
+    size_t begun = 1;
+    for (; begun < capture->count && status == STATUS_OK; begun++) {
+        if (parts[begun].method == CAPTURE_MIRROR) {
+            status = volumes__make_begin(&parts[begun].plan, &folders[begun], err);
+        }
+    }
+    if (status == STATUS_OK) {
+        status = pass_instant(capture, err);
+    }
+    quiesce__resume(&capture->quiesce);
+    for (size_t i = 0; i < begun; i++) {
+        if (status == STATUS_OK && parts[i].method == CAPTURE_UNUSED_DISK) {
+            status = create_volume(&parts[i], err);
+        } else if (i > 0 && parts[i].method == CAPTURE_MIRROR) {
+            status = volumes__make_end(&parts[i].plan, folders[i],
+                                       status == STATUS_OK ? complete_mirror(&parts[i], err) : status, err);
+        }
+    }
+    return status;
+}
+
+/* ---- the capture ---- */
+
+static bool is_own_disk(struct capture *capture, const struct opened_volume *source)
+{
+    const struct instance *one = capture->quiesce.one;
+    const InstanceSpec *writer = disk_users__find_writer(capture->host, source->spec, source->path, &capture->arena);
+    return volume__is_root(source->spec) ||
+           (writer != NULL && one != NULL && str_eq(writer->project, one->project) && str_eq(writer->name, one->name));
+}
+
+static void choose_method(struct capture *capture, struct capture_part *part)
+{
+    const struct opened_volume *source = part->source;
+    part->capture = capture;
+    part->content =
+        (struct volume_content){offer_clone, fill_with_files, part, .is_volume = true, .measure = measure_disk};
+    part->plan.content = &part->content;
+    if (pool__clones(&source->pool) && str_eq(source->pool.folder, part->plan.pool->folder)) {
+        part->method = CAPTURE_CLONE;
+    } else if (!is_own_disk(capture, source)) {
+        part->method = disk_users__can_write(source->spec) ? CAPTURE_UNUSED_DISK : CAPTURE_FILES;
+    } else if (capture->quiesce.capture != NULL) {
+        part->method = CAPTURE_MIRROR;
+        part->content.fill = part == capture->parts ? fill_first_mirror : start_mirror;
+    } else {
+        part->method = CAPTURE_FILES;
+    }
+}
+
+/* A mirror that fills its pool would stall every machine there. A volume of a fixed size has its space reserved. */
+static int check_space(const struct capture *capture, const struct pool *pool, struct error *err)
+{
+    int64_t bytes = 0;
+    if (pool->driver->sized || pool__clones(pool)) {
+        return STATUS_OK;
+    }
+    for (size_t i = 0; i < capture->count; i++) {
+        const struct capture_part *part = &capture->parts[i];
+        if (part->method == CAPTURE_MIRROR && str_eq(part->plan.pool->folder, pool->folder)) {
+            bytes += disk__usage(&part->source->pool, part->source->path).used;
+        }
+    }
+    return bytes <= 0 || volume_scan__fits(pool, bytes, 0)
+               ? STATUS_OK
+               : error_set(err, STATUS_RESOURCE_EXHAUSTED,
+                           "Storage pool \"%s\" has no space left for a copy of the machine's %lld bytes",
+                           pool->spec->name, (long long)bytes);
+}
+
+static int attempt(struct capture *capture, struct error *err)
+{
+    for (size_t i = 0; i < capture->count; i++) {
+        choose_method(capture, &capture->parts[i]);
+    }
+    for (size_t i = 0; i < capture->count; i++) {
+        if (check_space(capture, capture->parts[i].plan.pool, err) != STATUS_OK) {
+            return (int)err->code;
+        }
+    }
+    return capture->parts[0].method == CAPTURE_MIRROR ? create_volume(&capture->parts[0], err) : copy_all(capture, err);
+}
+
+int capture__run(struct capture *capture, struct error *err)
+{
+    struct error why = ERROR_INIT;
+    if (attempt(capture, &why) == STATUS_OK) {
+        return STATUS_OK;
+    }
+    if (!capture->has_copied && capture->saves == NULL && quiesce__notice_stop(&capture->quiesce)) {
+        return attempt(capture, err);
+    }
+    *err = why;
+    return (int)err->code;
+}
+
+int capture__begin(struct capture *capture, struct error *err)
+{
+    const struct opened_volume *first = capture->parts[0].source;
+    capture->quiesce = (struct quiesce){.consistency = ""};
+    arena_init(&capture->arena);
+    for (size_t i = 0; i < capture->count; i++) {
+        if (volume__check_files(capture->parts[i].source, err) != STATUS_OK) {
+            return (int)err->code;
+        }
+    }
+    const InstanceSpec *user = volume__is_root(first->spec)
+                                   ? &first->instance
+                                   : disk_users__find_writer(capture->host, first->spec, first->path, &capture->arena);
+    if (user != NULL && !capture->is_paused &&
+        quiesce__begin(capture->host, user, &capture->quiesce, err) != STATUS_OK) {
+        return (int)err->code;
+    }
+    for (size_t i = 0; i < capture->count; i++) {
+        if (volumes__read_begin(capture->parts[i].source->path, &capture->parts[i].reading, err) != STATUS_OK) {
+            return (int)err->code;
+        }
+    }
+    return STATUS_OK;
+}
+
+void capture__end(struct capture *capture)
+{
+    for (size_t i = 0; i < capture->count; i++) {
+        volumes__read_end(&capture->parts[i].reading);
+    }
+    quiesce__end(&capture->quiesce);
+    arena_clear(&capture->arena);
+}

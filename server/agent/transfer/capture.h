@@ -1,0 +1,53 @@
+/* Creates volumes on this member as copies of others, all at one instant. Every snapshot, backup, copy and replica
+ * update of a volume that may be in use gets its data here. Any thread; blocks.
+ *
+ * A pool that can clone does so at that instant. Otherwise a running machine's disks are mirrored beforehand, so its
+ * pause does not depend on their size. All other files are copied while their instance is paused. */
+#ifndef COVEY_SERVER_AGENT_TRANSFER_CAPTURE_H
+#define COVEY_SERVER_AGENT_TRANSFER_CAPTURE_H
+
+#include "server/agent/storage/quiesce.h"
+#include "server/agent/storage/volume_access.h"
+#include <sys/stat.h>
+
+struct capture;
+
+struct capture_part {
+    const struct opened_volume *source;
+    struct volume_plan plan; /* without content; with `create`, only its pool */
+    /* Only for the first part, and optional: creates the volume instead of volumes__make(). */
+    int (*create)(void *ud, const struct volume_content *content, struct error *err);
+    void *ud;
+    const InstanceSpec *owner; /* the instance whose root the copy becomes; NULL keeps the files' IDs */
+
+    /* Private. */
+    struct capture *capture;
+    enum { CAPTURE_CLONE, CAPTURE_FILES, CAPTURE_MIRROR, CAPTURE_UNUSED_DISK } method;
+    struct volume_content content;
+    struct volume_reading reading;
+    const char *folder; /* the unfinished volume of a mirror */
+    struct stat disk;   /* the mirrored one, at the instant */
+};
+
+/* The caller sets the first block of fields, and those of the parts. */
+struct capture {
+    struct host *host;
+    struct capture_part *parts; /* further ones are custom volumes of the instance whose root is the first */
+    size_t count;
+    struct rpc_call *call;     /* optional: its end cancels the capture */
+    const InstanceSpec *saves; /* optional: the root also gets the state of this machine, as that of `run` */
+    const char *run;
+    bool is_paused; /* the caller has paused the instance, so all parts must be clones */
+
+    struct quiesce quiesce; /* has the consistency after capture__run() */
+    struct arena arena;
+    bool has_copied; /* the instant has passed */
+};
+
+/* Marks the instance that uses the first source as busy. Call capture__end() after a failure too. */
+int capture__begin(struct capture *capture, struct error *err);
+/* After a failure, some of the volumes may exist. */
+int capture__run(struct capture *capture, struct error *err);
+void capture__end(struct capture *capture);
+
+#endif

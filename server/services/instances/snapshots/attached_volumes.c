@@ -1,0 +1,208 @@
+/* See attached_volumes.h. */
+#include "attached_volumes.h"
+
+#include "server/services/volumes/admission.h"
+#include "server/services/volumes/devices.h"
+#include "server/services/volumes/snapshots.h"
+#include "server/services/volumes/volumes.h"
+#include <stdlib.h>
+
+static struct instance *instance_of(const struct snapshot_target *target)
+{
+    return ((const struct snapshot_instance *)target->object.record)->instance;
+}
+
+/* An older member would leave the volumes out, and an older leader could not resume the operation. */
+static int check_level(struct sql *sql, void *ud, struct error *err)
+{
+    return volume_require_level(sql, COVEY_API_0_3, err);
+}
+
+int attached_volumes_read_mode(const char *field, const char *mode, bool *included, struct error *err)
+{
+    *included = str_eq(mode, "all-exclusive");
+    if (*included) {
+        return daemon_read(the_daemon, DB_LINEARIZABLE, check_level, NULL, NULL, err);
+    }
+    return str_empty(mode) || str_eq(mode, "root")
+               ? STATUS_OK
+               : error_set(err, STATUS_INVALID_ARGUMENT, "%s: must be \"root\" or \"all-exclusive\", not \"%.64s\"",
+                           field, mode);
+}
+
+/* *out is NULL if the device attaches no volume on the instance's member. */
+static int find_volume(struct sql *sql, const struct snapshot_target *target, const struct device_settings *device,
+                       struct volume **out, struct error *err)
+{
+    const struct instance *instance = instance_of(target);
+    const struct device_set one = {.items = (struct device_settings *)device, .count = 1};
+    size_t count = 0;
+    return volumes_attached(sql, instance->project_id, instance->member, &one, target->arena, out, &count, err);
+}
+
+/* ---- creating ---- */
+
+/* `taken` maps the IDs of volumes to those of their snapshots, because several devices can attach one volume. */
+static int insert_for_device(struct sql *sql, const struct snapshot_target *target,
+                             const struct device_settings *device, const char *operation, json_t *taken,
+                             json_t *devices, struct error *err)
+{
+    const struct instance *instance = instance_of(target);
+    struct volume *volume = NULL;
+    bool own = false;
+    if (find_volume(sql, target, device, &volume, err) != STATUS_OK ||
+        (volume != NULL && !volume->iso &&
+         volume_attached_only_by(sql, volume, instance->id, target->arena, &own, err) != STATUS_OK)) {
+        return (int)err->code;
+    }
+    if (own && json_object_get(taken, volume->volume) == NULL) {
+        const struct snapshot_request request = {
+            .project = instance->project,
+            .object = volume->name,
+            .pool = volume->pool,
+            .member = instance->member,
+            .description =
+                arena_printf(target->arena, "Created alongside %s %s/%s snapshot in project %s",
+                             instance_type_name(instance->type), instance->name, target->row.name, instance->project)};
+        struct snapshot_row row;
+        if (snapshot_companion_insert(&volume_snapshot_owner, sql, &request, target, operation, &row, err) !=
+            STATUS_OK) {
+            return error_prefix(err, "Storage volume \"%s\"", volume->name);
+        }
+        json_object_set_new(taken, volume->volume, json_string(row.volume));
+    }
+    if (own && json_object_set(devices, device->name, json_object_get(taken, volume->volume)) < 0) {
+        return error_set(err, STATUS_INVALID_ARGUMENT, "The name of device \"%s\" is not UTF-8", device->name);
+    }
+    return STATUS_OK;
+}
+
+int attached_volumes_insert(struct sql *sql, const struct snapshot_target *target, const char *operation,
+                            const char **value, struct error *err)
+{
+    const struct device_set *all = &instance_of(target)->expanded.devices;
+    json_t *taken = json_object(), *devices = json_object();
+    int status = check_level(sql, NULL, err);
+    for (size_t i = 0; i < all->count && status == STATUS_OK; i++) {
+        status = insert_for_device(sql, target, &all->items[i], operation, taken, devices, err);
+    }
+    char *text = json_dumps(devices, JSON_COMPACT | JSON_SORT_KEYS);
+    if (text == NULL) {
+        core_oom();
+    }
+    *value = arena_strdup(target->arena, text);
+    free(text);
+    json_decref(devices);
+    json_decref(taken);
+    return status;
+}
+
+/* ---- finding ---- */
+
+static int add_companion(struct sql *sql, const struct snapshot_target *target, const struct device_settings *device,
+                         const struct snapshot *snapshot, const char *operation, struct snapshot_companions *out,
+                         struct error *err)
+{
+    struct volume *volume = NULL;
+    int64_t id = 0;
+    if (find_volume(sql, target, device, &volume, err) != STATUS_OK ||
+        (volume != NULL && sql_get_int(sql, &id, err,
+                                       "SELECT coalesce(min(id), 0) FROM storage_volumes_snapshots"
+                                       " WHERE storage_volume_id = ?1 AND creation_date = ?2 AND operation = ?3",
+                                       "iis", volume->id, snapshot->created_ns, operation) != STATUS_OK)) {
+        return (int)err->code;
+    }
+    if (id == 0) {
+        const char *name = volume_of_device(device, target->arena);
+        out->missing = name != NULL ? name : device->name;
+        return STATUS_OK;
+    }
+    for (size_t i = 0; i < out->count; i++) {
+        if (out->items[i].row.id == id) {
+            return STATUS_OK;
+        }
+    }
+    out->items = arena_grow(target->arena, out->items, out->count, sizeof *out->items);
+    out->items[out->count] = (struct snapshot_target){.arena = target->arena};
+    return snapshot_target_load(out->owner, sql, (struct snapshot_selection){.id = id}, &out->items[out->count++], err);
+}
+
+/* The recorded devices follow the renames of volumes. */
+int attached_volumes_find(struct sql *sql, const struct snapshot_target *target, const char *operation,
+                          struct snapshot_companions *out, struct error *err)
+{
+    const struct snapshot_filter filter = {
+        .id = target->row.id, .instance = target->object.id, .name = target->row.name, .operation = operation};
+    struct snapshot *snapshot = NULL;
+    struct spec was = {0};
+    size_t count = 0;
+    *out = (struct snapshot_companions){.owner = &volume_snapshot_owner};
+    int status = snapshots_load(sql, &filter, target->arena, &snapshot, &count, err);
+    if (status != STATUS_OK || count == 0) {
+        return status;
+    }
+    settings_from_map(&was.config, snapshot->was->config, snapshot->was->n_config, target->arena);
+    devices_from_map(&was.devices, snapshot->was->expanded_devices, snapshot->was->n_expanded_devices, target->arena);
+    const char *value = settings_get(&was.config, ATTACHED_VOLUMES_KEY);
+    json_t *devices = value != NULL ? json_loads(value, 0, NULL) : NULL;
+    out->were_taken = json_is_object(devices);
+    for (size_t i = 0; i < was.devices.count && status == STATUS_OK; i++) {
+        if (json_object_get(devices, was.devices.items[i].name) != NULL) {
+            status = add_companion(sql, target, &was.devices.items[i], snapshot, operation, out, err);
+        }
+    }
+    json_decref(devices);
+    return status;
+}
+
+/* ---- restoring ---- */
+
+int attached_volumes_find_restorable(struct sql *sql, const struct snapshot_target *target,
+                                     struct snapshot_companions *out, struct error *err)
+{
+    if (attached_volumes_find(sql, target, "", out, err) != STATUS_OK) {
+        return (int)err->code;
+    }
+    if (!out->were_taken) {
+        return error_set(err, STATUS_FAILED_PRECONDITION,
+                         "Snapshot \"%s\" was taken without custom volumes: restore only its root disk",
+                         target->row.name);
+    }
+    if (out->missing != NULL) {
+        return error_set(err, STATUS_FAILED_PRECONDITION,
+                         "Storage volume \"%s\" has no snapshot that belongs to \"%s\" on this member any more",
+                         out->missing, target->row.name);
+    }
+    for (size_t i = 0; i < out->count; i++) {
+        const struct volume *volume = out->items[i].object.record;
+        bool own = false;
+        if (volume_attached_only_by(sql, volume, target->object.id, target->arena, &own, err) != STATUS_OK) {
+            return (int)err->code;
+        }
+        if (!own) {
+            return error_set(err, STATUS_FAILED_PRECONDITION,
+                             "Storage volume \"%s\" cannot be restored, because another instance attaches it",
+                             volume->name);
+        }
+    }
+    return STATUS_OK;
+}
+
+int attached_volumes_lock(const struct snapshot_companions *companions, struct error *err)
+{
+    struct snapshot_companions locked = *companions;
+    for (locked.count = 0; locked.count < companions->count; locked.count++) {
+        if (volume_lock(locked.items[locked.count].object.record, "restore", err) != STATUS_OK) {
+            attached_volumes_release(&locked);
+            return (int)err->code;
+        }
+    }
+    return STATUS_OK;
+}
+
+void attached_volumes_release(const struct snapshot_companions *companions)
+{
+    for (size_t i = 0; i < companions->count; i++) {
+        volume_release(companions->items[i].object.record);
+    }
+}

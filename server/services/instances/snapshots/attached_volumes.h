@@ -1,0 +1,34 @@
+/* The custom volumes in a snapshot of an instance (LXD's disk volumes mode "all-exclusive"). Their snapshots are its
+ * companions (server/services/snapshots/companions.h). On the leader. */
+#ifndef COVEY_SERVER_SERVICES_INSTANCES_SNAPSHOTS_ATTACHED_VOLUMES_H
+#define COVEY_SERVER_SERVICES_INSTANCES_SNAPSHOTS_ATTACHED_VOLUMES_H
+
+#include "server/services/instances/read/snapshots.h"
+#include "server/services/snapshots/companions.h"
+
+/* In a snapshot's configuration, as in LXD: a JSON object that maps devices to the IDs of their volumes' snapshots.
+ * A move or a backup changes those, so the snapshots are found by their creation time instead. */
+#define ATTACHED_VOLUMES_KEY "volatile.attached_volumes"
+
+/* Validates the mode in a request's `field`, and sets *included unless it means only the root. Blocks. */
+int attached_volumes_read_mode(const char *field, const char *mode, bool *included, struct error *err);
+
+/* ---- inside a transaction ---- */
+
+/* For a new snapshot: inserts the rows of its companions, and returns the value of ATTACHED_VOLUMES_KEY. */
+int attached_volumes_insert(struct sql *sql, const struct snapshot_target *target, const char *operation,
+                            const char **value, struct error *err);
+/* The owner's hook find_companions. */
+int attached_volumes_find(struct sql *sql, const struct snapshot_target *target, const char *operation,
+                          struct snapshot_companions *out, struct error *err);
+/* The same for a restore. Fails unless all exist, and no other instance attaches their volumes. */
+int attached_volumes_find_restorable(struct sql *sql, const struct snapshot_target *target,
+                                     struct snapshot_companions *out, struct error *err);
+
+/* ---- for a restore, with the instance's lock; these block ---- */
+
+/* Takes all locks of volume_lock(), or none. */
+int attached_volumes_lock(const struct snapshot_companions *companions, struct error *err);
+void attached_volumes_release(const struct snapshot_companions *companions);
+
+#endif

@@ -1,0 +1,38 @@
+/* See companions.h. create.c inserts their rows. */
+#include "companions.h"
+
+int snapshot_companions_find(const struct snapshot_owner *owner, struct sql *sql, const struct snapshot_target *target,
+                             const char *operation, struct snapshot_companions *out, struct error *err)
+{
+    *out = (struct snapshot_companions){0};
+    return owner->find_companions != NULL ? owner->find_companions(sql, target, operation, out, err) : STATUS_OK;
+}
+
+int snapshot_companions_enter(const struct snapshot_companions *companions, struct error *err)
+{
+    struct snapshot_companions entered = *companions;
+    for (entered.count = 0; entered.count < companions->count; entered.count++) {
+        if (busy_enter(entered.owner->lock, entered.items[entered.count].object.id, "snapshot", NULL, err) !=
+            STATUS_OK) {
+            snapshot_companions_leave(&entered);
+            return (int)err->code;
+        }
+    }
+    return STATUS_OK;
+}
+
+void snapshot_companions_leave(const struct snapshot_companions *companions)
+{
+    for (size_t i = 0; i < companions->count; i++) {
+        busy_leave(companions->owner->lock, companions->items[i].object.id);
+    }
+}
+
+bool snapshot_companions_match(const struct snapshot_companions *first, const struct snapshot_companions *second)
+{
+    bool same = first->count == second->count;
+    for (size_t i = 0; same && i < first->count; i++) {
+        same = first->items[i].object.id == second->items[i].object.id;
+    }
+    return same;
+}

@@ -1,0 +1,31 @@
+/* The companions of a snapshot: snapshots of other objects that were taken at the same instant, as those of an
+ * instance's custom volumes. Otherwise they are ordinary snapshots. They get the same creation time and expiry, and are
+ * deleted or restored together only on request. On the leader. */
+#ifndef COVEY_SERVER_SNAPSHOTS_COMPANIONS_H
+#define COVEY_SERVER_SNAPSHOTS_COMPANIONS_H
+
+#include "snapshots.h"
+
+struct snapshot_companions {
+    const struct snapshot_owner *owner;
+    struct snapshot_target *items; /* complete, in the arena of the snapshot */
+    size_t count;
+    bool were_taken;     /* the snapshot was requested with companions, even if there were none */
+    const char *missing; /* the name of an object whose companion is gone, or NULL */
+};
+
+/* Inside a transaction: calls the owner's hook, if it has one. */
+int snapshot_companions_find(const struct snapshot_owner *owner, struct sql *sql, const struct snapshot_target *target,
+                             const char *operation, struct snapshot_companions *out, struct error *err);
+/* Inside the write that inserts the snapshot `of`: inserts the row of a companion, and sets *out to it. */
+int snapshot_companion_insert(const struct snapshot_owner *owner, struct sql *sql,
+                              const struct snapshot_request *request, const struct snapshot_target *of,
+                              const char *operation, struct snapshot_row *out, struct error *err);
+
+/* Takes the locks of all their objects, or none. The caller has the lock of the snapshot's own object. */
+int snapshot_companions_enter(const struct snapshot_companions *companions, struct error *err);
+void snapshot_companions_leave(const struct snapshot_companions *companions);
+/* Whether a second search has found the companions of the same objects. */
+bool snapshot_companions_match(const struct snapshot_companions *first, const struct snapshot_companions *second);
+
+#endif

@@ -1,0 +1,127 @@
+"""Snapshots of a container that include its own custom volumes (LXD's disk volumes mode "all-exclusive")."""
+import datetime
+import json
+
+from background import speed_up
+from crashes import allow_crashes, crash_during
+from harness import Cluster, main, needs_covey, refused, test, wait_until
+from replicated import fails, shell
+
+ALL = "--disk-volumes=all-exclusive"
+C1 = "/1.0/instances/c1"
+
+
+def volume_snapshots(member, volume):
+    listed = member.rest.get(f"/1.0/storage-pools/default/volumes/custom/{volume}/snapshots?recursion=1")
+    return {one["name"].rpartition("/")[2]: one for one in listed}
+
+
+def attach(member, instance, volume, path):
+    member.covey("config", "device", "add", instance, path, "disk", "pool=default", f"source={volume}", f"path=/{path}")
+
+
+def write(member, text):
+    shell(member, "c1", f"for place in /root /own /shared; do echo {text} >$place/file; done")
+
+
+def read(member):
+    return shell(member, "c1", "cat /root/file /own/file /shared/file").split()
+
+
+def check_creation_and_restore(member):
+    write(member, "first")
+    member.covey("snapshot", "c1", "all", ALL)
+    member.covey("snapshot", "c1", "root")
+    taken, own = member.rest.get(f"{C1}/snapshots/all"), volume_snapshots(member, "own")
+    assert list(own) == ["snap0"] and not volume_snapshots(member, "shared"), own
+    assert (own["snap0"]["created_at"], own["snap0"]["expires_at"]) == (taken["created_at"], taken["expires_at"])
+    assert sorted(json.loads(taken["config"]["volatile.attached_volumes"])) == ["again", "own"]
+    assert "with volumes" in member.covey("info", "c1").stdout
+
+    write(member, "second")
+    member.covey("restore", "c1", "all")
+    assert read(member) == ["first", "second", "second"]
+    member.covey("restore", "c1", "all", ALL)
+    assert read(member) == ["first", "first", "second"]
+    assert "volatile.attached_volumes" not in member.rest.get(C1)["config"]
+
+
+def check_refusals(member):
+    """None of them stops the instance."""
+    pid = member.rest.get(f"{C1}/state")["pid"]
+    refused(400, "disk_volumes_mode: must be", member.rest.post, f"{C1}/snapshots", {"disk_volumes_mode": "all"})
+    refused(400, "disk-volumes: must be", member.rest.delete, f"{C1}/snapshots/all?disk-volumes=all")
+    fails(member, "taken without custom volumes", "restore", "c1", "root", ALL)
+    attach(member, "c2", "own", "own")
+    fails(member, "another instance attaches it", "restore", "c1", "all", ALL)
+    member.covey("config", "device", "remove", "c2", "own")
+    member.covey("snapshot", "c1", "lost", ALL)
+    member.covey("storage", "volume", "delete", "default", "own/snap1")
+    fails(member, 'volume "own" has no snapshot that belongs to "lost"', "restore", "c1", "lost", ALL)
+    member.covey("delete", "c1/lost", ALL)
+    assert member.rest.get(f"{C1}/state")["pid"] == pid
+
+
+def check_deletion_and_expiry(member):
+    member.covey("snapshot", "c1", "both", ALL)
+    member.rest.delete(f"{C1}/snapshots/both?disk-volumes=all-exclusive")
+    assert list(volume_snapshots(member, "own")) == ["snap0"]
+    member.covey("snapshot", "c1", "expires", ALL)
+    past = datetime.datetime.now(datetime.timezone.utc).isoformat()
+    member.rest.put(f"{C1}/snapshots/expires", {"expires_at": past})
+    wait_until(lambda: list(volume_snapshots(member, "own")) == ["snap0"], 60, "the expiry")
+
+
+def check_interrupted_creation(member):
+    """The snapshots of the first attempt would not match the later ones."""
+    write(member, "before")
+    crash_during(member, "snapshot:one-of-several", member.rest.post, f"{C1}/snapshots",
+                 {"name": "resumed", "disk_volumes_mode": "all-exclusive"})
+    member.start()
+    member.expected_down = False
+    wait_until(lambda: len(volume_snapshots(member, "own")) == 2, 60, "the resumed operation")
+    write(member, "after")
+    member.covey("restore", "c1", "resumed", ALL)
+    assert read(member) == ["before", "before", "after"]
+    member.covey("delete", "c1/resumed")
+    assert len(volume_snapshots(member, "own")) == 2
+
+
+@test(300)
+def snapshots_with_volumes():
+    needs_covey("LXD 5.0 has no such snapshots")
+    speed_up()
+    cluster = Cluster(1, formed=False)
+    member = cluster[1]
+    member.stop()
+    allow_crashes(member).start()
+    cluster.form()
+    cluster.import_image()
+    for name in ("c1", "c2"):
+        member.covey("init", "busybox", name, "-c", "snapshots.expiry=2H", "-c", "boot.host_shutdown_timeout=0")
+    for volume in ("own", "shared"):
+        member.covey("storage", "volume", "create", "default", volume, "snapshots.expiry=1H")
+        attach(member, "c1", volume, volume)
+    attach(member, "c1", "own", "again")
+    attach(member, "c2", "shared", "shared")
+    member.covey("start", "c1")
+    check_creation_and_restore(member)
+    check_refusals(member)
+    check_deletion_and_expiry(member)
+    check_interrupted_creation(member)
+
+    # The snapshots belong together after renames, and schedules can include volumes.
+    member.covey("stop", "c1", "--force")
+    member.covey("storage", "volume", "rename", "default", "own/snap0", "own/renamed")
+    member.covey("storage", "volume", "rename", "default", "own", "mine")
+    member.covey("restore", "c1", "all", ALL)
+    member.covey("config", "set", "c1", "snapshots.schedule=@startup", "snapshots.schedule.disk_volumes=all-exclusive")
+    member.covey("start", "c1")
+    assert read(member) == ["first", "first", "after"]
+    assert len(volume_snapshots(member, "mine")) == 3
+    member.covey("config", "set", "c1", "snapshots.schedule=* * * * *")
+    wait_until(lambda: len(volume_snapshots(member, "mine")) > 3, 130, "the schedule", every=0.5)
+
+
+if __name__ == "__main__":
+    main()
