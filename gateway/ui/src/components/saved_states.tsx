@@ -18,12 +18,26 @@ function nameOf(state: SavedState): string {
   return state.name.slice(state.name.indexOf("/") + 1);
 }
 
+function hasVolumes(snapshot: SavedState): boolean {
+  return (snapshot.config?.["volatile.attached_volumes"] ?? "{}") !== "{}";
+}
+
+/** Marks a snapshot, a backup or a replica. */
+export function ConsistencyTag({ consistency }: { consistency?: string }): JSX.Element | null {
+  return consistency === "crash" ? (
+    <span class="tag" title="The guest had not frozen its file systems, so the disks are as after a power loss.">
+      crash-consistent
+    </span>
+  ) : null;
+}
+
 const COLUMNS: Column<SavedState>[] = [
   [
     "Name",
     (state) => (
       <>
-        {nameOf(state)} {state.stateful && <span class="tag">with memory</span>}
+        {nameOf(state)} {state.stateful && <span class="tag">with memory</span>}{" "}
+        {hasVolumes(state) && <span class="tag">with volumes</span>} <ConsistencyTag consistency={state.consistency} />
       </>
     ),
   ],
@@ -43,6 +57,23 @@ function memoryField(offered?: boolean): Record<string, FieldSpec> {
   return offered ? { memory: MEMORY_FIELD } : {};
 }
 
+const ALL_VOLUMES = "all-exclusive";
+const VOLUMES_FIELD: FieldSpec = {
+  label: "Volumes",
+  choices: [
+    [ALL_VOLUMES, "The root disk and the instance's own custom volumes"],
+    ["root", "Only the root disk"],
+  ],
+};
+
+function volumesField(offered?: boolean): Record<string, FieldSpec> {
+  return offered ? { volumes: VOLUMES_FIELD } : {};
+}
+
+function volumesIf(field: string, volumes?: string): Config {
+  return volumes === ALL_VOLUMES ? { [field]: volumes } : {};
+}
+
 /** The requests for volumes have no such field. */
 function statefulIf(memory?: string): object {
   return memory ? { stateful: true } : {};
@@ -51,6 +82,8 @@ function statefulIf(memory?: string): object {
 interface Props {
   /** The owner is a running machine, whose snapshots can include its memory. */
   hasMemory?: boolean;
+  /** The owner is an instance that attaches custom volumes. */
+  attachesVolumes?: boolean;
   url: OwnerUrl;
   /** Creates a new instance or volume from a backup's file. */
   restoreBackup: (archive: Blob, name: string, member?: string) => Promise<unknown>;
@@ -59,7 +92,8 @@ interface Props {
   restoreWarning?: string;
 }
 
-export function SavedStates({ url, restoreBackup, hasMemory, memberField, restoreWarning = "" }: Props): JSX.Element {
+export function SavedStates(props: Props): JSX.Element {
+  const { url, restoreBackup, hasMemory, attachesVolumes, memberField, restoreWarning = "" } = props;
   const snapshots = useResource<SavedState[]>(url("/snapshots", { recursion: "1" }), /-snapshot-/);
   const backups = useResource<SavedState[]>(url("/backups", { recursion: "1" }), /-backup-/);
   const writable = useWritable();
@@ -72,8 +106,14 @@ export function SavedStates({ url, restoreBackup, hasMemory, memberField, restor
             label="Take snapshot"
             title="Take a snapshot"
             primary
-            fields={{ ...OPTIONAL_NAME, ...memoryField(hasMemory) }}
-            submit={({ name, memory }: Config) => change("POST", url("/snapshots"), { name, ...statefulIf(memory) })}
+            fields={{ ...OPTIONAL_NAME, ...memoryField(hasMemory), ...volumesField(attachesVolumes) }}
+            submit={({ name, memory, volumes }: Config) =>
+              change("POST", url("/snapshots"), {
+                name,
+                ...statefulIf(memory),
+                ...volumesIf("disk_volumes_mode", volumes),
+              })
+            }
           />
         }
       >
@@ -88,10 +128,25 @@ export function SavedStates({ url, restoreBackup, hasMemory, memberField, restor
                 title={`Restore ${nameOf(snapshot)}?`}
                 danger
                 text="All changes since the snapshot are lost."
-                fields={memoryField(snapshot.stateful)}
-                submit={({ memory }) => change("PUT", url(""), { restore: nameOf(snapshot), ...statefulIf(memory) })}
+                fields={{ ...memoryField(snapshot.stateful), ...volumesField(hasVolumes(snapshot)) }}
+                submit={({ memory, volumes }) =>
+                  change("PUT", url(""), {
+                    restore: nameOf(snapshot),
+                    ...statefulIf(memory),
+                    ...volumesIf("restore_disk_volumes_mode", volumes),
+                  })
+                }
               />
-              <DeleteButton what={`snapshot ${nameOf(snapshot)}`} url={url(segments`/snapshots/${nameOf(snapshot)}`)} />
+              <AskButton
+                label="Delete"
+                title={`Delete snapshot ${nameOf(snapshot)}?`}
+                danger
+                text="This cannot be undone."
+                fields={volumesField(hasVolumes(snapshot))}
+                submit={({ volumes }) =>
+                  change("DELETE", url(segments`/snapshots/${nameOf(snapshot)}`, volumesIf("disk-volumes", volumes)))
+                }
+              />
             </>
           )}
         />

@@ -127,4 +127,7 @@ export interface SavedState {
   expires_at: string | null;
   /** A snapshot has the memory of a machine. */
   stateful?: boolean;
+  /** "crash" if it was taken from a machine whose guest had not frozen its file systems. */
+  consistency?: string;
+  config?: Config;
 }

@@ -5,6 +5,7 @@ import { useState } from "preact/hooks";
 import { Card, Empty, Facts, Loaded, Notice, Page, Search, Table } from "../components/basics";
 import { DeleteButton } from "../components/dialog";
 import { Action } from "../components/feedback";
+import { ConsistencyTag } from "../components/saved_states";
 import { apiUrl, change, segments } from "../data/api";
 import { formatBytes, formatTime, plural } from "../data/format";
 import { useResource } from "../data/resource";
@@ -24,6 +25,7 @@ interface StoredBackup {
   created_at: string;
   size: number;
   scheduled: boolean;
+  consistency?: string;
   format: string;
 }
 
@@ -110,8 +112,12 @@ function Target({ target }: { target: BackupTarget }): JSX.Element {
               ["Size", (backup) => (backup.format === "restic" ? "Incremental" : formatBytes(backup.size))],
               [
                 "Note",
-                ({ key, scheduled }) =>
-                  damaged.has(key) ? <span class="status bad">Damaged</span> : scheduled ? "Scheduled" : "Manual",
+                ({ key, scheduled, consistency }) => (
+                  <>
+                    {damaged.has(key) ? <span class="status bad">Damaged</span> : scheduled ? "Scheduled" : "Manual"}{" "}
+                    <ConsistencyTag consistency={consistency} />
+                  </>
+                ),
               ],
             ]}
             actions={(backup) => <BackupActions target={name} backup={backup} />}

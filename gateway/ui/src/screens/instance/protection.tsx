@@ -4,7 +4,7 @@ import type { JSX } from "preact";
 import { Card, Facts, ResourceTable, Tags } from "../../components/basics";
 import { AskButton, type FieldSpec } from "../../components/dialog";
 import { Action } from "../../components/feedback";
-import { SavedStates } from "../../components/saved_states";
+import { ConsistencyTag, SavedStates } from "../../components/saved_states";
 import { change, update } from "../../data/api";
 import { MACHINE, formatDuration, formatTime } from "../../data/format";
 import { instanceUrl } from "../../data/instances";
@@ -19,6 +19,10 @@ const REPLICAS_POLL_MS = 15_000;
 const SCHEDULE = "@hourly, @daily, @weekly, or a cron expression. Empty means the profiles' value, or none.";
 const SCHEDULE_FIELDS: Record<string, FieldSpec> = {
   "snapshots.schedule": { label: "Take snapshots", hint: SCHEDULE },
+  "snapshots.schedule.disk_volumes": {
+    label: "Volumes in snapshots",
+    hint: "all-exclusive adds the instance's own custom volumes. Empty means only the root disk.",
+  },
   "snapshots.expiry": { label: "Keep snapshots for", hint: "For example, 2w." },
   "backups.schedule": { label: "Create backups", hint: SCHEDULE },
   "backups.keep": { label: "Number of backups to keep" },
@@ -45,6 +49,7 @@ interface Replica {
   taken_at: string;
   volumes: string[];
   problem?: string;
+  consistency?: string;
 }
 
 function KeysButton(props: { instance: Instance; label: string; keys: Record<string, FieldSpec> }): JSX.Element {
@@ -90,7 +95,14 @@ function Replicas({ instance }: { instance: Instance }): JSX.Element {
         empty={["No replicas", "With a replica, another member can take over if this one fails."]}
         columns={[
           ["Member", (replica) => replica.location],
-          ["Taken", (replica) => formatTime(replica.taken_at)],
+          [
+            "Taken",
+            (replica) => (
+              <>
+                {formatTime(replica.taken_at)} <ConsistencyTag consistency={replica.consistency} />
+              </>
+            ),
+          ],
           ["Age", (replica) => formatDuration(Math.max(0, Date.now() - Date.parse(replica.taken_at)) / 1000)],
           ["Volumes", (replica) => <Tags names={replica.volumes} />],
           ["State", (replica) => (replica.problem ? `Unusable (${replica.problem})` : "Usable")],
@@ -110,6 +122,7 @@ export function Protection({ instance }: { instance: Instance }): JSX.Element {
     <>
       <SavedStates
         hasMemory={instance.type === MACHINE && instance.status !== "Stopped"}
+        attachesVolumes={Object.values(instance.expanded_devices).some(({ pool, source }) => pool && source)}
         url={(suffix, query) => instanceUrl(instance, suffix, query)}
         restoreBackup={(archive, name, member) => importInstance(instance.project, archive, { name, target: member })}
         memberField={memberField}
