@@ -155,7 +155,8 @@ function DraftForm(props: { shape: Shape; draft: Draft; onChange: (draft: Draft)
   };
   return (
     <div class="editor">
-      <div>
+      {/* An edit in the form would replace the text, whose changes the form does not have. */}
+      <fieldset disabled={draft.error !== ""}>
         {fields.map(formOf)}
         {fields.includes("config") && fields.length > 1 && <h3>Keys</h3>}
         {fields.includes("config") && (
@@ -176,7 +177,7 @@ function DraftForm(props: { shape: Shape; draft: Draft; onChange: (draft: Draft)
             onChange={(devices) => edit({ devices })}
           />
         )}
-      </div>
+      </fieldset>
       <div class="yaml">
         <textarea
           aria-label="YAML"
@@ -185,7 +186,14 @@ function DraftForm(props: { shape: Shape; draft: Draft; onChange: (draft: Draft)
           value={draft.text}
           onInput={(event) => editText(event.currentTarget.value)}
         />
-        {draft.error && <Notice>{draft.error}</Notice>}
+        {draft.error && (
+          <Notice>
+            <span>{draft.error}</span>
+            <button type="button" onClick={() => edit({})}>
+              Back to the last valid text
+            </button>
+          </Notice>
+        )}
       </div>
     </div>
   );

@@ -5,9 +5,10 @@ import { useEffect, useState } from "preact/hooks";
 import { Card, Loaded, Table } from "../../components/basics";
 import { AskButton, DeleteButton, Dialog, ask, openDialog } from "../../components/dialog";
 import { Action, UploadButton } from "../../components/feedback";
-import { change, forEachLimited, get, request } from "../../data/api";
+import { ApiError, change, forEachLimited, get, request } from "../../data/api";
 import { formatBytes } from "../../data/format";
 import { instanceUrl } from "../../data/instances";
+import { withLineEndsOf, withLineFeeds } from "../../data/line_ends";
 import { useResource } from "../../data/resource";
 import { navigate } from "../../data/route";
 import type { Instance } from "../../data/types";
@@ -43,6 +44,8 @@ function useAttributes(urls: string[]): Map<string, Attributes> {
   return known;
 }
 
+class NotTextError extends Error {}
+
 async function readText(url: string): Promise<string> {
   const reader = (await request(url)).body?.getReader();
   const decoder = new TextDecoder("utf-8", { fatal: true, ignoreBOM: true });
@@ -56,31 +59,61 @@ async function readText(url: string): Promise<string> {
     }
     if (bytes > EDITABLE_BYTES_MAX || part.value.includes(0)) {
       await reader?.cancel();
-      throw new Error(`Only UTF-8 text up to ${formatBytes(EDITABLE_BYTES_MAX)} can be opened. Download the file.`);
+      throw new NotTextError(
+        `Only UTF-8 text up to ${formatBytes(EDITABLE_BYTES_MAX)} can be opened. Download the file.`,
+      );
     }
   }
   return text;
 }
 
+/** The contents of a file that may have been deleted, or may no longer be text. Those give null. */
+function readAgain(url: string): Promise<string | null> {
+  return readText(url).catch((error: unknown) => {
+    if (error instanceof NotTextError || (error instanceof ApiError && error.status === 404)) {
+      return null;
+    }
+    throw error;
+  });
+}
+
 function FileDialog({ path, url, original }: { path: string; url: string; original: string }): JSX.Element {
-  const [text, setText] = useState(original);
-  // A text area turns every line ending into LF.
-  const lineEnd = original.includes("\r\n") ? "\r\n" : "\n";
+  const [text, setText] = useState(withLineFeeds(original));
+  // What the file had at the last attempt to save. The user has been told if that is not the original.
+  const [known, setKnown] = useState<string | null>(original);
+  const save = async (): Promise<unknown> => {
+    const present = await readAgain(url);
+    setKnown(present);
+    if (present !== known && present !== original) {
+      throw new Error("Not saved: the file was changed while it was open. Overwrite discards that change.");
+    }
+    return change("POST", url, new Blob([withLineEndsOf(original, text)]));
+  };
+  const conflict = known !== original;
   return (
     <Dialog
       title={path}
       wide
-      unsaved={text !== original}
-      submit={() => change("POST", url, new Blob([text.replace(/\r?\n/g, lineEnd)]))}
+      button={conflict ? "Overwrite" : "Save"}
+      danger={conflict}
+      unsaved={text !== withLineFeeds(original)}
+      submit={save}
     >
       <textarea
         aria-label="Contents"
-        rows={24}
+        rows={conflict ? 10 : 24}
         wrap="off"
         spellcheck={false}
         value={text}
         onInput={(event) => setText(event.currentTarget.value)}
       />
+      {conflict && known === null && <p>The file has been deleted, or is no longer text that can be opened.</p>}
+      {conflict && known !== null && (
+        <label class="field">
+          <span>The file now</span>
+          <textarea readOnly rows={10} wrap="off" value={known} />
+        </label>
+      )}
     </Dialog>
   );
 }
