@@ -179,25 +179,6 @@ int run_auth_access(struct cli *cli, struct error *err)
 
 /* ---- groups and provider groups ---- */
 
-int run_auth_create(struct cli *cli, struct error *err)
-{
-    const struct noun *noun = cli->command->noun;
-    struct covey_client *client = NULL;
-    char *name = NULL;
-    if (noun_resolve(cli, noun, &client, &name, err) != STATUS_OK) {
-        return (int)err->code;
-    }
-    char *method = xasprintf("%s/Create%s", noun->service, noun->type);
-    json_t *request = json_pack("{s:s, s:s*}", "name", name, "description", cli_flag(cli, "description"));
-    const int status = cli_call(cli, client, method, request, NULL, err);
-    if (status == STATUS_OK) {
-        cli_say(cli, "%s %s created\n", noun->label, name);
-    }
-    free(method);
-    free(name);
-    return status;
-}
-
 /* Parses the arguments after the group: "project NAME ROLE" or "server ROLE". Returns NULL on error. */
 static json_t *parse_permission(const struct cli *cli, struct error *err)
 {

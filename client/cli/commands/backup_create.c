@@ -3,6 +3,7 @@
 #include "client/cli/core/call.h"
 #include "client/cli/core/output.h"
 #include "client/cli/core/remote.h"
+#include "proto/core/hint.h"
 
 #include <stdlib.h>
 #include <string.h>
@@ -140,7 +141,8 @@ int run_backup_create(struct cli *cli, struct error *err)
 {
     struct sending in = {.cli = cli};
     if (cli->argc == 1 && !cli_switch(cli, "backup-database")) {
-        return error_set(err, STATUS_INVALID_ARGUMENT, "Name an instance or a POOL/VOLUME, or give --database");
+        error_set(err, STATUS_INVALID_ARGUMENT, "Name an instance or a POOL/VOLUME, or give --database");
+        return error_hint(err, "the backup target comes first, as in \"%s backup create offsite web\"", cli->program);
     }
     const int status =
         cli_resolve(cli, cli->argv[0], &in.client, &in.target, err) == STATUS_OK ? send_all(&in, err) : (int)err->code;

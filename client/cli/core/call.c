@@ -222,7 +222,8 @@ static int await_operation(struct cli *cli, struct covey_client *client, const j
             *final = json_incref((json_t *)operation);
         return done;
     }
-    if (waiting.terminal && cli->command && str_prefix(cli->command->path, "backup ")) { /* their first step can be silent for long */
+    const char *path = cli->command ? cli->command->path : "";
+    if (waiting.terminal && (str_prefix(path, "backup ") || str_prefix(path, "replica ") || str_eq(path, "rebuild"))) { /* they can be silent for long */
         terminal_progress(stdout, json_text(operation, "description"), 0);
         waiting.shown = strlen(json_text(operation, "description"));
     }

@@ -4,7 +4,7 @@
 
 #include "client/cli/core/cli.h"
 
-#define HELP_PROGRAM_SUMMARY "Manage system containers on a covey server or cluster"
+#define HELP_PROGRAM_SUMMARY "Manage containers and virtual machines on a covey server or cluster"
 #define HELP_PROGRAM_DESCRIPTION                                                                                       \
     "Commands use the local daemon by default. To use another server, add it with \"covey remote add\" and put its "   \
     "name and a colon before an argument."

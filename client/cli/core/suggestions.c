@@ -50,6 +50,12 @@ static const char *word_below(const char *path, const char *group)
 
 static const char *find_nearest_command(const char *group, const char *word)
 {
+    static const char *const of_docker[][2] = {{"run", "launch"}, {"ps", "list"}};
+    for (size_t i = 0; i < sizeof of_docker / sizeof *of_docker && *group == '\0'; i++) {
+        if (str_eq(word, of_docker[i][0])) {
+            return of_docker[i][1];
+        }
+    }
     const char *found = NULL;
     size_t best = HINT_DISTANCE_MAX + 1;
     for (size_t i = 0; i < command_count; i++) {

@@ -1,8 +1,9 @@
 /* Rows of the command table (../table.c): backups in targets. */
 {"backup", "", "", 0, 0, "",
  "Manage backups in buckets and directories", NULL,
- .description = "Backups go to a target; begin with \"covey backup target add\". To send them on a schedule, set "
-                "backups.schedule and backups.target on instances, profiles or volumes.\n"
+ .description = "Backups go to a target; begin with \"covey backup target add\". To send them on a schedule, run "
+                "\"covey protect\", or set backups.schedule and backups.target on instances, profiles or "
+                "volumes.\n"
                 "A <backup> is an ID or a key from \"covey backup list\". Except for deleting, it can also be an "
                 "instance or a POOL/VOLUME, which means its newest backup."},
 {"backup target", "", "", 0, 0, "",
@@ -102,7 +103,7 @@
  "Rebuild a lost cluster from a target", run_backup_restore,
  .description = "Creates the projects, profiles, networks, ACLs, zones, roles, volumes and instances of the cluster that "
                 "wrote the backups. This cluster must have no instances, and storage pools of the same names. Objects "
-                "that it already has under those names are replaced.\n"
+                "that it already has under those names are replaced. For one instance, use \"covey backup recover\".\n"
                 "Instances stay stopped, and schedules and published addresses paused, until \"covey backup confirm\". "
                 "After an interruption or a failure, run the command again.",
  .examples = "covey backup restore offsite --dry-run\n"

@@ -136,6 +136,7 @@ static void refuses(void **state)
         {"cluster lst", "unknown command \"lst\" for \"covey cluster\"; did you mean \"list\"?", "cluster"},
         {"lsit", "unknown command \"lsit\" for \"covey\"; did you mean \"list\"?", ""},
         {"lanch", "unknown command \"lanch\" for \"covey\"; did you mean \"launch\"?", ""},
+        {"run", "unknown command \"run\" for \"covey\"; did you mean \"launch\"?", ""},
         {"nonsense", "unknown command \"nonsense\" for \"covey\"", ""},
         {"remote add --domain x y", "--domain of \"covey remote add\" is not implemented", "remote add"},
         {"pull file", "unknown command \"pull\" for \"covey\"; did you mean \"file pull\"?", ""},
