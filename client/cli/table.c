@@ -6,6 +6,7 @@
 #include "client/cli/commands/auth.h"
 #include "client/cli/commands/commands.h"
 #include "client/cli/commands/noun.h"
+#include "client/cli/commands/protect.h"
 #include "client/cli/commands/zone.h"
 #include "client/cli/core/command.h"
 #include "client/cli/core/complete.h"

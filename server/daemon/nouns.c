@@ -31,6 +31,7 @@
     X(replicas)                                                                                                        \
     X(rehearsals)                                                                                                      \
     X(forecast)                                                                                                        \
+    X(protection)                                                                                                      \
     X(health)                                                                                                          \
     X(alerts)                                                                                                          \
     X(image_catalog)                                                                                                   \

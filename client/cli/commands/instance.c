@@ -2,6 +2,7 @@
 #include "client/cli/commands/commands.h"
 #include "client/cli/commands/instance.h"
 #include "client/cli/commands/snapshot.h"
+#include "client/cli/commands/protect.h"
 #include "client/cli/core/call.h"
 #include "client/cli/core/output.h"
 #include "client/cli/core/questions.h"
@@ -387,6 +388,7 @@ int run_info(struct cli *cli, struct error *err)
             print_instance(instance, state);
             cli_print_snapshots(json_object_get(snapshots, "snapshots"));
             cli_show_replicas(cli, client, name);
+            cli_show_protection(cli, client, name);
         }
         if (!status && cli_switch(cli, "show-log"))
             status = print_log(cli, client, instance, err);

@@ -194,10 +194,25 @@ static int add_volume(struct launch *launch, json_t *request, const char *pool, 
     return STATUS_OK;
 }
 
+static int add_spread(const char *label, json_t *config, struct error *err)
+{
+    if (label == NULL) {
+        return STATUS_OK;
+    }
+    if (*label == '\0' || json_object_set_new(config, "placement.spread.among", json_string(label)) != 0) {
+        return error_set(err, STATUS_INVALID_ARGUMENT, "--spread needs a label in UTF-8");
+    }
+    json_object_update_missing_new(config, json_pack("{s:s}", "placement.spread", "member"));
+    return STATUS_OK;
+}
+
 int launch_extend_request(struct launch *launch, const char *pool, json_t *request, struct error *err)
 {
     const char *values[CLI_FLAGS_MAX];
     struct arena arena;
+    if (add_spread(cli_flag(launch->cli, "launch-spread"), json_object_get(request, "config"), err) != STATUS_OK) {
+        return (int)err->code;
+    }
     arena_init(&arena);
     int status = add_environment(launch->cli, json_object_get(request, "config"), &arena, err);
     size_t count = cli_flag_list(launch->cli, "launch-publish", values, CLI_FLAGS_MAX);

@@ -1,7 +1,7 @@
 /* Rows of the command table (../table.c): instances, their files and their snapshots. */
 {"launch", "", "[<remote>:]<image> [<remote>:][<name>]", 1, 2,
  "target,config,profile,no-profiles,network,storage,ephemeral,empty,device,type,vm,description,dry-run,console,"
- "env,env-file,environment-file,launch-volume,launch-publish,wait-healthy,healthy-timeout",
+ "env,env-file,environment-file,launch-volume,launch-publish,launch-spread,wait-healthy,healthy-timeout",
  "Create and start an instance", run_launch,
  .description = "Creates a container from an image and starts it. Without a name, the server generates one. In a "
                 "cluster, the scheduler chooses the member unless --target names a member or a group.",
@@ -10,9 +10,9 @@
              "covey launch images:debian/12 db -c limits.cpu=2 -c limits.memory=4GiB --target @fast\n"
              "# Show where the instance would be placed, and why\n"
              "covey launch images:debian/12 web --dry-run"},
-{"init", "", "[<remote>:][<image>] [<remote>:][<name>]", 0, 2,
+{"init", "create", "[<remote>:][<image>] [<remote>:][<name>]", 0, 2,
  "target,config,profile,no-profiles,network,storage,ephemeral,empty,device,type,vm,description,dry-run,"
- "env,env-file,environment-file,launch-volume,launch-publish",
+ "env,env-file,environment-file,launch-volume,launch-publish,launch-spread",
  "Create an instance without starting it", run_init,
  .description = "Takes the same options as \"covey launch\". With --empty, the instance has an empty root file "
                 "system and no image is given.",
@@ -32,8 +32,9 @@
              "covey list -c ns4,limits.memory:MEMORY --format csv"},
 {"info", "", "[<remote>:][<instance>]", 0, 1, "target,resources,show-log,placement",
  "Show the state of an instance or of the server", run_info,
- .description = "For an instance, shows its status, resource usage, addresses, snapshots and replicas. Without an "
-                "instance, shows the server's configuration and environment.",
+ .description = "For an instance, shows its status, resource usage, addresses, snapshots and replicas, and what "
+                "the loss of hosts would cost. Without an instance, shows the server's configuration and "
+                "environment.",
  .examples = "covey info web --show-log\n"
              "covey info web --placement\n"
              "covey info --resources --target node2"},
@@ -168,6 +169,30 @@
  "Restore an instance from a snapshot", run_restore,
  .description = "Changes that were made after the snapshot are lost.",
  .examples = "covey restore web before-upgrade"},
+{"protect", "", "[<remote>:]<instance>...", 1, -1,
+ "no-failover,protect-replicas,replica-schedule,failover-after,no-backups,backup-target,backup-schedule,backup-keep,"
+ "dry-run,yes",
+ "Set up failover and backups for instances and their volumes", run_protect,
+ .description = "Shows its plan, including any change for the whole cluster, and asks. It then waits for the first "
+                "usable replicas and backups, and says what the loss of a host, or of all hosts, would cost. "
+                "\"covey info\" shows the same later.\n"
+                "Without a flag, a value that the instance or its profiles have is kept. The exit status is 1 if a "
+                "planned copy or failover is not ready. \"covey unprotect\" undoes the changes.",
+ .examples = "covey protect db web1 web2\n"
+             "covey protect db --backup-target offsite --backup-schedule @hourly --backup-keep 48"},
+{"unprotect", "", "[<remote>:]<instance>...", 1, -1, "dry-run,yes",
+ "Undo \"covey protect\"", run_unprotect,
+ .description = "The keys that \"covey protect\" has changed get their former values. Those of the cluster follow with "
+                "the last instance that needs them. Replicas are deleted, and existing backups stay.",
+ .examples = "covey unprotect db"},
+{"expose", "", "[<remote>:]<instance>...", 1, -1, "expose-address,expose-port,expose-network,force",
+ "Publish ports of instances at an address that fails over", run_expose,
+ .description = "Creates a load balancer with health checks, or adds the ports to the one at this address. On an "
+                "overlay, choose a free address of the hosts' link, and on an OVN network one of the uplink's routes.\n"
+                "With --force, the instances replace those that a port has now. \"covey network load-balancer delete\" "
+                "withdraws the address.",
+ .examples = "covey expose web1 web2 --address 192.0.2.50 --port 80:8080 --port 443:8443\n"
+             "covey expose dns --address 192.0.2.53 --port 53 --port 53/udp"},
 {"replica", "", "", 0, 0, "",
  "Manage the replicas of instances", NULL,
  .description = "With the instance key replica.members, other members keep copies of an instance. If its member is "

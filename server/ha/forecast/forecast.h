@@ -3,6 +3,7 @@
 #define COVEY_SERVER_FORECAST_H
 
 #include "covey/v1/forecast.rpc.h"
+#include "server/services/instances/instance.h"
 #include "server/services/placement/candidates.h"
 
 struct forecast_member {
@@ -17,6 +18,7 @@ struct forecast_member {
 struct forecast {
     const Covey__V1__GetFailureForecastRequest *request;
     struct arena *arena;
+    struct instance_filter among;    /* the instances to consider */
     struct forecast_member *members; /* without pending ones */
     size_t member_count;
     struct online_members survivors;    /* the members that may receive instances */

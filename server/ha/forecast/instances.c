@@ -246,7 +246,7 @@ int forecast_instances(struct sql *sql, struct forecast *forecast, struct error 
     const char *remote_pools = NULL;
     size_t count = 0, lost_count = 0;
     *err = (struct error)ERROR_INIT;
-    if (instances_load(sql, &(struct instance_filter){0}, true, arena, &instances, &count, err) != STATUS_OK ||
+    if (instances_load(sql, &forecast->among, true, arena, &instances, &count, err) != STATUS_OK ||
         pools_remote(sql, arena, &remote_pools, err) != STATUS_OK) {
         return (int)err->code;
     }

@@ -5,6 +5,7 @@
 #include "server/cluster/noun.h"
 #include "server/core/base/keys.h"
 #include "server/ha/evacuation/rules.h"
+#include "single.h"
 
 #include <string.h>
 
@@ -120,20 +121,50 @@ static int read_forecast(struct sql *sql, void *ud, struct error *err)
     return forecast_instances(sql, forecast, err);
 }
 
+static void begin_forecast(struct forecast *forecast)
+{
+    forecast->healing = config_int("cluster.healing_threshold") > 0;
+    forecast->answer = arena_alloc(forecast->arena, sizeof *forecast->answer);
+    covey__v1__failure_forecast__init(forecast->answer);
+    load_members(forecast);
+}
+
+int forecast_instance(const struct instance *instance, struct arena *arena, const Covey__V1__InstanceForecast **out,
+                      struct error *err)
+{
+    static const Covey__V1__GetFailureForecastRequest request = COVEY__V1__GET_FAILURE_FORECAST_REQUEST__INIT;
+    struct forecast forecast = {.request = &request, .arena = arena};
+    struct placement_rules rules;
+    placement_rules_read(&instance->expanded.config, &rules);
+    /* Otherwise the failovers before its own can take its memory or its member. */
+    if (instance->type != INSTANCE_TYPE_MACHINE && !placement_rules_any(&rules)) {
+        forecast.among = (struct instance_filter){.project = instance->project, .name = instance->name};
+    }
+    begin_forecast(&forecast);
+    if (mark_member(&forecast, instance->member_name) &&
+        daemon_read(the_daemon, DB_LINEARIZABLE, read_forecast, &forecast, NULL, err) != STATUS_OK) {
+        return (int)err->code;
+    }
+    for (size_t i = 0; i < forecast.answer->n_instances; i++) {
+        *out = forecast.answer->instances[i];
+        if (str_eq((*out)->project, instance->project) && str_eq((*out)->name, instance->name)) {
+            return STATUS_OK;
+        }
+    }
+    return error_set(err, STATUS_ABORTED, "The instance was moved, renamed or deleted meanwhile");
+}
+
 static int get_failure_forecast(struct rpc_call *call, const Covey__V1__GetFailureForecastRequest *request,
                                 Covey__V1__FailureForecast **response, struct error *err, void *ud)
 {
-    struct forecast forecast = {
-        .request = request, .arena = rpc_arena(call), .healing = config_int("cluster.healing_threshold") > 0};
+    struct forecast forecast = {.request = request, .arena = rpc_arena(call)};
     if (!daemon_clustered(the_daemon)) {
         return error_set(err, STATUS_FAILED_PRECONDITION, "Server is not clustered");
     }
     if (str_empty(request->members) && str_empty(request->failure_domain)) {
         return error_set(err, STATUS_INVALID_ARGUMENT, "Name at least one cluster member or a failure domain");
     }
-    forecast.answer = arena_alloc(forecast.arena, sizeof *forecast.answer);
-    covey__v1__failure_forecast__init(forecast.answer);
-    load_members(&forecast);
+    begin_forecast(&forecast);
     if (mark_listed_members(&forecast, err) != STATUS_OK ||
         daemon_read(the_daemon, DB_LINEARIZABLE, read_forecast, &forecast, NULL, err) != STATUS_OK) {
         return (int)err->code;

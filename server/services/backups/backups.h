@@ -53,6 +53,8 @@ int backup_volume_index(struct sql *sql, const struct volume *volume, const stru
 
 /* ---- create.c ---- */
 int backup_name_check(const char *name, struct error *err);
+/* Inside a transaction: PERMISSION_DENIED if the project's restrictions forbid backups. */
+int backup_check_project(struct sql *sql, const char *project, struct error *err);
 
 /* ---- make.c ---- */
 
@@ -80,7 +82,7 @@ struct backup_plan {               /* the backups.* keys that apply to an instan
     bool without_snapshots;
 };
 struct backup_plan backup_plan_of_instance(const struct instance *instance);
-/* The next three run inside a transaction. A volume without a schedule follows the first instance that attaches it and
+/* Those below with `sql` run inside a transaction. A volume without a schedule follows the first instance that attaches it and
  * has scheduled backups to a target. */
 int backup_plan_of(struct sql *sql, const struct backup_owner *owner, struct arena *arena, struct backup_plan *out,
                    struct error *err);
@@ -88,6 +90,9 @@ struct planned_volume {
     struct volume *volume;
     struct backup_plan plan;
 };
+/* The requests that the schedules send: CreateInstanceBackup and CreateVolumeBackup. */
+const ProtobufCMessage *backup_scheduled_request(const struct instance *instance, struct arena *arena);
+const ProtobufCMessage *backup_scheduled_volume_request(const struct planned_volume *one, struct arena *arena);
 /* Lists the volumes that have a schedule. */
 int backup_planned_volumes(struct sql *sql, struct arena *arena, struct planned_volume **out, size_t *count,
                            struct error *err);

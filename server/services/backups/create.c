@@ -63,7 +63,7 @@ static int read_name(struct sql *sql, void *ud, struct error *err)
     return status;
 }
 
-static int check_project(struct sql *sql, const char *project, struct error *err)
+int backup_check_project(struct sql *sql, const char *project, struct error *err)
 {
     int64_t id = 0;
     bool blocked = false;
@@ -93,7 +93,7 @@ static int insert_backup(struct sql *sql, struct backup_request *in, const char 
     char file[37];
     bool known = false;
     if (backup_owner_load(sql, in->request, in->arena, &in->owner, err) != STATUS_OK ||
-        check_project(sql, in->owner.project, err) != STATUS_OK ||
+        backup_check_project(sql, in->owner.project, err) != STATUS_OK ||
         (in->owner.volume != NULL && volume_check_copy(sql, in->owner.volume, err) != STATUS_OK) ||
         backups_known(sql, &known, err) != STATUS_OK) {
         return (int)err->code;

@@ -68,7 +68,9 @@ struct recovery_instance {
 struct recovery {
     struct arena *arena;
     const Covey__V1__RecoverBackupRequest *request;
-    struct op *op; /* NULL before the operation */
+    struct op *op;         /* NULL before the operation */
+    struct stored *listed; /* the backups to choose from; NULL: all in the target */
+    size_t listed_count;
     struct bucket bucket;
     const char *project, *name;     /* of the result */
     const char *source_name;        /* of the original */

@@ -47,7 +47,10 @@ static int adopt_former(const struct recovery *recovery, struct stored *list, si
 static int list_backups(struct search *search, struct error *err)
 {
     struct recovery *recovery = search->recovery;
-    if (bucket_list(&recovery->bucket, "", recovery->arena, &search->list, &search->count, err) != STATUS_OK) {
+    search->list = recovery->listed;
+    search->count = recovery->listed_count;
+    if (search->list == NULL &&
+        bucket_list(&recovery->bucket, "", recovery->arena, &search->list, &search->count, err) != STATUS_OK) {
         return (int)err->code;
     }
     return adopt_former(recovery, search->list, search->count, err);

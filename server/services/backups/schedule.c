@@ -123,7 +123,7 @@ static Covey__V1__BackupUpload *upload_to(const char *target, struct arena *aren
     return upload;
 }
 
-static const ProtobufCMessage *instance_request(const struct instance *instance, struct arena *arena)
+const ProtobufCMessage *backup_scheduled_request(const struct instance *instance, struct arena *arena)
 {
     const struct backup_plan plan = backup_plan_of_instance(instance);
     Covey__V1__CreateInstanceBackupRequest *request = arena_alloc(arena, sizeof *request);
@@ -138,7 +138,7 @@ static const ProtobufCMessage *instance_request(const struct instance *instance,
 
 static int list_instances(struct sql *sql, struct timetable_round *round, struct error *err)
 {
-    return instances_list_scheduled(sql, "backups.schedule", instance_request, round, err);
+    return instances_list_scheduled(sql, "backups.schedule", backup_scheduled_request, round, err);
 }
 
 static bool has_schedule(const struct backup_plan *plan)
@@ -165,12 +165,12 @@ static int describe_instance(struct sql *sql, struct arena *arena, struct timeta
     const struct backup_plan plan = backup_plan_of_instance(one);
     if (has_schedule(&plan) && one->phase == PHASE_CREATED) {
         *entry = (struct timetable_entry){
-            one->id, entry->minute, one->project, one->name, instance_request(one, arena), one->member};
+            one->id, entry->minute, one->project, one->name, backup_scheduled_request(one, arena), one->member};
     }
     return STATUS_OK;
 }
 
-static const ProtobufCMessage *volume_request(const struct planned_volume *one, struct arena *arena)
+const ProtobufCMessage *backup_scheduled_volume_request(const struct planned_volume *one, struct arena *arena)
 {
     Covey__V1__CreateVolumeBackupRequest *request = arena_alloc(arena, sizeof *request);
     covey__v1__create_volume_backup_request__init(request);
@@ -188,8 +188,8 @@ static const ProtobufCMessage *volume_request(const struct planned_volume *one, 
 static struct timetable_entry volume_entry(const struct planned_volume *one, int64_t minute, struct arena *arena)
 {
     const struct volume *volume = one->volume;
-    return (struct timetable_entry){volume->id,    minute, volume->project, volume->name, volume_request(one, arena),
-                                    volume->member};
+    return (struct timetable_entry){
+        volume->id, minute, volume->project, volume->name, backup_scheduled_volume_request(one, arena), volume->member};
 }
 
 static int describe_volume(struct sql *sql, struct arena *arena, struct timetable_entry *entry, struct error *err)

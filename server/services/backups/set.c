@@ -43,7 +43,7 @@ int backup_set_choose_time(struct sql *sql, int64_t *created_ns, struct error *e
     }
 }
 
-static int pool_has_snapshots(struct sql *sql, int64_t pool, uint64_t member, struct arena *arena, bool *has,
+int backup_pool_has_snapshots(struct sql *sql, int64_t pool, uint64_t member, struct arena *arena, bool *has,
                               struct error *err)
 {
     Covey__Internal__V1__PoolSpec *spec = NULL;
@@ -67,7 +67,7 @@ static int can_capture(struct sql *sql, const struct instance *instance, const s
     if (volume->member != instance->member || volume->iso) {
         return STATUS_OK;
     }
-    int status = pool_has_snapshots(sql, volume->pool_id, volume->member, arena, can, err);
+    int status = backup_pool_has_snapshots(sql, volume->pool_id, volume->member, arena, can, err);
     if (status != STATUS_OK || *can || !freezes) {
         return status;
     }
@@ -104,7 +104,7 @@ static int plan_capture(struct sql *sql, const char *operation, struct arena *ar
         return status;
     }
     if (instance_load_id(sql, rows[0].instance, arena, &instance, err) != STATUS_OK ||
-        pool_has_snapshots(sql, instance->pool_id, instance->member, arena, &can, err) != STATUS_OK) {
+        backup_pool_has_snapshots(sql, instance->pool_id, instance->member, arena, &can, err) != STATUS_OK) {
         return (int)err->code;
     }
     const bool freezes =

@@ -27,6 +27,9 @@ struct backup_set {
 
 /* ---- set.c: inside transactions ---- */
 
+/* Whether the member can take a snapshot in the pool without copying the volume. */
+int backup_pool_has_snapshots(struct sql *sql, int64_t pool, uint64_t member, struct arena *arena, bool *has,
+                              struct error *err);
 /* Moves *created_ns to a millisecond that no running backup has. */
 int backup_set_choose_time(struct sql *sql, int64_t *created_ns, struct error *err);
 /* After the instance's row was inserted for `operation`: adds the rows of its volumes. Those are all that it attaches,

@@ -7,6 +7,7 @@
 #include "server/services/instances/change/apply.h"
 #include "server/services/instances/change/apply_order.h"
 #include "server/services/instances/admission/nics.h"
+#include "server/services/instances/policy/protection_record.h"
 #include "proto/core/hint.h"
 #include "server/core/base/change.h"
 #include "server/core/base/project.h"
@@ -42,7 +43,7 @@ void instance_keep_volatile(const struct settings *old, struct settings *next, s
     for (size_t i = 0; i < old->count; i++) {
         const char *key = old->items[i].key;
         bool ids = str_prefix(key, "volatile.idmap.") || strcmp(key, "volatile.last_state.idmap") == 0;
-        if (ids || str_eq(key, "volatile.last_state.readonly") || str_prefix(key, "volatile.vm.") || strcmp(key, "volatile.uuid") == 0 || strcmp(key, "volatile.container.oci") == 0) {
+        if (ids || str_eq(key, PROTECTION_RECORD_KEY) || str_eq(key, "volatile.last_state.readonly") || str_prefix(key, "volatile.vm.") || strcmp(key, "volatile.uuid") == 0 || strcmp(key, "volatile.container.oci") == 0) {
             settings_set(next, key, old->items[i].value, arena);
         }
     }

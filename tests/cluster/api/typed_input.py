@@ -116,6 +116,11 @@ def typed_documents() -> None:
         assert '"ingress[0].destination_ports" is ignored; did you mean "destination_port"?' in result.stderr
     for noun, name in ((("network", "acl"), "a"), (("profile",), "default"), (("storage",), "default")):
         assert not member.covey(*noun, "edit", name, stdin=member.covey(*noun, "show", name).stdout).stderr
+    permissions = [{"entity_type": "server", "url": "/1.0", "entitlement": "viewer"}]
+    member.covey("auth", "group", "create", "g", stdin=json.dumps({"permissions": permissions}))
+    assert member.rest.get("/1.0/auth/groups/g")["permissions"] == permissions
+    member.covey("create", "--empty", "c1", "--spread", "web")
+    assert member.covey("list", "-c", "placement.spread,placement.spread.among", "-f", "csv").stdout == "member,web\n"
     assert member.covey("network", "acl", "list", "-f", "csv").stdout == "a,=1,0\n"
     assert member.covey("network", "acl", "list", "-f", "csv-safe").stdout == '"a","\'=1","0"\n'
 

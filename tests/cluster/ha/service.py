@@ -7,7 +7,6 @@ import itertools
 import os
 import pathlib
 import re
-import shutil
 import signal
 import socket
 import subprocess
@@ -21,11 +20,13 @@ from host_cluster import run_inside
 from leftovers import power_off
 from overlay_cluster import OverlayCluster, host
 from published import LINK, answering, plug
-from s3_server import ACCESS_KEY, SECRET_KEY, S3Server
 
 SECONDS = 180
 REQUEST_SECONDS = 20
-LONG_REBOOT_SECONDS = 24  # more than the page's cluster.healing_threshold
+LONG_REBOOT_SECONDS = 24  # more than the healing threshold
+# What `cluster form` offers at a terminal, with a shorter threshold.
+OFFERED = {"cluster.shutdown_action": "evacuate", "cluster.healing_threshold": "20",
+           "cluster.healing_restore_delay": "300"}
 SUBNET = "192.0.2"
 ADDRESS, OUTSIDE = f"{SUBNET}.50", f"{SUBNET}.200"
 BLOCK = re.compile(r"^<!-- not run: tests/cluster/ha/service.py runs it -->\n```\n(.*?)^```$", re.MULTILINE | re.DOTALL)
@@ -64,16 +65,22 @@ def create_images(member):
         member.covey("delete", "model")
 
 
-def follow_guide(member, heading, without="^$"):
-    """Runs the commands of a section, except the lines that match `without`."""
+def commands_of(heading):
     page = pathlib.Path(ROOT, "docs", "guide", "service.md").read_text(encoding="utf-8")
     block, = BLOCK.findall(page.split(f"\n## {heading}\n")[1].split("\n## ")[0])
-    script = "\n".join(line for line in block.splitlines() if not re.search(without, line))
-    script = script.replace("=ACCESS", f"={ACCESS_KEY}").replace("=SECRET", f"={SECRET_KEY}")
+    return block.splitlines()
+
+
+def follow_guide(member, heading, key=""):
+    """Runs the commands of a section, answers their questions, and returns their output."""
     path = f"{os.path.dirname(program('covey'))}:{os.environ['PATH']}"
-    member.run(["env", "-C", harness.CURRENT.dir, "bash", "-exc", script], stdin="", env={"PATH": path},
-               seconds=2 * SECONDS)
-    note(heading)
+    said = ""
+    for line in commands_of(heading):
+        said += member.run(["bash", "-ec", line.replace("/mnt/backups", f"{harness.CURRENT.dir}/backups")],
+                           stdin=key if "target add" in line else "yes\n", env={"PATH": path},
+                           seconds=2 * SECONDS).stdout
+    note(f"{heading}\n{said}")
+    return said
 
 
 def note(text):
@@ -89,7 +96,7 @@ def add_link_address(member):
 
 def form(members):
     preseed = write_preseed([{"name": one.name, "address": one.host, "storage_config": {"size": "1GiB"}}
-                             for one in members], storage={"driver": "btrfs"})
+                             for one in members], storage={"driver": "btrfs"}, config=OFFERED)
     for member in members:
         add_link_address(member)
     for command in [Form(member, "--preseed", preseed) for member in members]:
@@ -286,7 +293,7 @@ def lose_host(cluster, earlier):
     return kept
 
 
-def lose_cluster(cluster, orders):
+def lose_cluster(cluster, orders, key):
     follow_guide(cluster[1], "Back up now")
     for member in cluster:
         cut_power(cluster, member)
@@ -294,14 +301,12 @@ def lose_cluster(cluster, orders):
     for member in new:
         member.wait_ready()
     form(new)
-    follow_guide(new[0], "Configure the cluster", without="^openssl")
-    follow_guide(new[0], "Restore into a new cluster")
+    assert follow_guide(new[0], "Restore into a new cluster", key).count("It would fail over") == 3
     with Customers(cluster.outside).active() as customers:
         customers.wait_for_service()
     assert orders | customers.accepted() <= stored(new[0])
     now = where(new[0])
     assert set(now) == BACKENDS | {"db"} and now["web1"][0] != now["web2"][0], now
-    new[0].covey("replica", "update", "db")
     note("the service runs in the new cluster")
 
 
@@ -309,15 +314,15 @@ def lose_cluster(cluster, orders):
 def service_stays_available():
     cluster = OverlayCluster(3, formed=False)
     cluster.outside.run("ip", "addr", "add", f"{OUTSIDE}/24", "dev", LINK)
-    server = S3Server(OUTSIDE, launcher=("nsenter", f"--net=/run/netns/{cluster.switch}"))
-    shutil.copy(f"{server.certificate}.crt", os.path.join(harness.CURRENT.dir, "ca.crt"))
+    os.mkdir(f"{harness.CURRENT.dir}/backups")
     form(cluster.members)
     create_images(cluster[1])
     note("formed")
-    for heading in ("Configure the cluster", "Start the service", "Publish the service"):
-        follow_guide(cluster[1], heading)
+    commands = commands_of("Set up the service")
+    assert len(commands) <= 8 and not any("=" in line for line in commands), commands
+    key = re.search(r"[0-9a-f]{64}", follow_guide(cluster[1], "Set up the service")).group()
     wait_until(lambda: Client(cluster.outside, "order").request().text.isdigit(), SECONDS, "the first order")
-    lose_cluster(cluster, lose_host(cluster, reboot_all(cluster)))
+    lose_cluster(cluster, lose_host(cluster, reboot_all(cluster)), key)
 
 
 main()

@@ -2,6 +2,7 @@
  * Nothing changes on any host before the question is answered. Main thread. */
 #include "form.h"
 
+#include "availability.h"
 #include "client/cli/core/command.h"
 #include "client/cli/core/output.h"
 #include "client/cli/core/questions.h"
@@ -20,6 +21,7 @@ struct formation {
     struct form *form;
     struct lobby lobby;
     struct plan plan; /* hosts[i + 1] is lobby.guests[i] */
+    struct availability availability;
 };
 
 static bool is_standalone(const struct formation *run)
@@ -194,6 +196,8 @@ static int confirm_plan(struct formation *run, struct error *err)
         printf("\n%s", text.data);
     fflush(stdout);
     buf_free(&text);
+    if (availability_offer(form, &run->plan, &run->availability, err))
+        return (int)err->code;
     if (!agreed && cli_ask_bool(form->cli, "Continue? (yes/no) [default=no]: ", "no", &agreed, err))
         return error_set(err, STATUS_CANCELLED, "The question was not answered, and nothing was changed; see --yes");
     if (!agreed)
@@ -279,7 +283,7 @@ static int form_cluster(struct formation *run, size_t *failures, struct error *e
         return (int)err->code;
     crash_point("form:confirmed");
     signals_set_farewell("Interrupted; the cluster is partly set up. " RUN_AGAIN);
-    if (setup_apply(form, &run->plan, err)) {
+    if (availability_apply(form, &run->availability, err) || setup_apply(form, &run->plan, err)) {
         const struct error cause = *err;
         return error_set(err, cause.code, "%.900s\n" RUN_AGAIN, cause.text);
     }

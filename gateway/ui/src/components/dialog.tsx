@@ -30,13 +30,15 @@ interface DialogProps {
   wide?: boolean;
   /** Closing the dialog would lose an edit, so it asks first. */
   unsaved?: boolean;
+  /** The form cannot be submitted yet. */
+  incomplete?: boolean;
   /** The equivalent command line. */
   command?: string;
   children: ComponentChildren;
 }
 
 export function Dialog(props: DialogProps): JSX.Element {
-  const { title, submit, button = "Save", danger, wide, unsaved = false, command, children } = props;
+  const { title, submit, button = "Save", danger, wide, unsaved = false, incomplete, command, children } = props;
   const element = useRef<HTMLDialogElement>(null);
   const [busy, setBusy] = useState(false);
   const [error, setError] = useState("");
@@ -98,7 +100,7 @@ export function Dialog(props: DialogProps): JSX.Element {
             {submit && !busy ? "Cancel" : "Close"}
           </button>
           {submit && (
-            <button class={danger ? "danger" : "primary"} disabled={busy} aria-busy={busy}>
+            <button class={danger ? "danger" : "primary"} disabled={busy || incomplete} aria-busy={busy}>
               {button}
             </button>
           )}

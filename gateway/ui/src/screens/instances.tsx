@@ -16,6 +16,7 @@ import type { Instance, InstanceState } from "../data/types";
 import { type Usage, addressesOf, useUsage } from "../data/usage";
 import { ImportButton } from "./instance/import";
 import { PowerActions } from "./instance/power";
+import { ProtectButton } from "./instance/protect";
 
 /** Must equal the row height of `.instances` in style.css. */
 const ROW_PX = 44;
@@ -216,6 +217,7 @@ export function InstancesScreen(): JSX.Element {
           {selected.length > 0 && " selected"}
         </span>
         <div class="actions">
+          <ProtectButton targets={selected} />
           <PowerActions targets={selected} />
         </div>
       </div>

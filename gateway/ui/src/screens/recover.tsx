@@ -1,6 +1,6 @@
 /** Restores an instance with its volumes, or a volume, from a backup target. The server's dry run is the preview. */
 import type { JSX } from "preact";
-import { useEffect, useState } from "preact/hooks";
+import { useState } from "preact/hooks";
 
 import { Notice, Table } from "../components/basics";
 import { NAME_FIELD } from "../components/collection";
@@ -8,15 +8,15 @@ import { Dialog, Field, openDialog } from "../components/dialog";
 import { notify } from "../components/feedback";
 import { Progress } from "../components/progress";
 import { useWritable } from "../components/writable";
-import { apiUrl, change, messageOf, post, segments } from "../data/api";
+import { apiUrl, change, segments } from "../data/api";
 import { isRunning, operations } from "../data/events";
 import { formatTime } from "../data/format";
+import { usePreview } from "../data/preview";
 import { type Resource, useResource } from "../data/resource";
 import { isAdministrator, isClustered, members } from "../data/session";
 import { useStore } from "../data/store";
 import type { Pool } from "../data/types";
 
-const PREVIEW_DELAY_MS = 500;
 const ACTIONS: Record<string, string> = { create: "New", replace: "Replaced", keep: "Attached as it is" };
 
 /** Without a key, the newest backup of the instance. */
@@ -31,25 +31,6 @@ interface Plan {
   location: string;
   objects: { kind: string; pool: string; name: string; action: string; created_at: string }[];
   notes: { text: string; incomplete: boolean }[];
-}
-
-function usePlan(url: string, request: object): Resource<Plan> {
-  const body = JSON.stringify({ ...request, dry_run: true });
-  const [plan, setPlan] = useState<Resource<Plan> & { asked: string }>();
-  useEffect(() => {
-    let current = true;
-    const timer = setTimeout(() => {
-      post<{ plan: Plan }>(url, JSON.parse(body)).then(
-        (result) => current && setPlan({ asked: url + body, value: result.plan, error: "" }),
-        (error: unknown) => current && setPlan({ asked: url + body, error: messageOf(error) }),
-      );
-    }, PREVIEW_DELAY_MS);
-    return () => {
-      current = false;
-      clearTimeout(timer);
-    };
-  }, [url, body]);
-  return plan?.asked === url + body ? plan : { error: "" };
 }
 
 function Preview({ plan: { value, error } }: { plan: Resource<Plan> }): JSX.Element {
@@ -92,7 +73,8 @@ function RecoverDialog({ target, backup }: { target: string; backup: Backup }): 
     ...(key ? { key } : { source: backup.name }),
     ...(inPlace ? { in_place: true } : { name, pool: place.pool, disk: mode === "disk" }),
   };
-  const plan = usePlan(url, request);
+  const preview = usePreview<{ plan: Plan }>(url, request);
+  const plan = { value: preview.value?.plan, error: preview.error };
   const running = useStore(operations).find(
     (one) =>
       isRunning(one) &&

@@ -49,23 +49,27 @@ static int choose_profiles(struct sql *sql, const struct instance *now, const Co
     return status;
 }
 
-/* A snapshot from before the instance had replicas would otherwise delete them, and end its failover unnoticed. */
-static int keep_replication(struct sql *sql, const struct instance *now, struct restored *out, struct arena *arena,
-                            struct error *err)
+/* A snapshot from before the instance had replicas or a backup target would otherwise end its failover or its backups
+ * unnoticed. The first key of each group turns that protection on. */
+static int keep_protection(struct sql *sql, const struct instance *now, struct restored *out, struct arena *arena,
+                           struct error *err)
 {
-    static const char *const keys[] = {"replica.members", "replica.schedule", "volumes.follow"};
-    const char *members = settings_get(&now->expanded.config, keys[0]);
+    static const char *const groups[][8] = {{"replica.members", "replica.schedule", "volumes.follow"},
+                                            {"backups.target", "backups.schedule", "backups.freeze", "backups.keep",
+                                             "backups.keep.daily", "backups.keep.weekly", "backups.keep.monthly"}};
     struct spec then = {0};
-    if (str_empty(members) || str_eq(members, "0")) {
-        return STATUS_OK;
+    if (instance_expand(sql, out->profiles, out->profile_count, &out->own, &then, arena, err) != STATUS_OK) {
+        return (int)err->code;
     }
-    const int status = instance_expand(sql, out->profiles, out->profile_count, &out->own, &then, arena, err);
-    if (status != STATUS_OK || settings_get(&then.config, keys[0]) != NULL) {
-        return status;
-    }
-    for (size_t i = 0; i < sizeof keys / sizeof *keys; i++) {
-        if (settings_get(&then.config, keys[i]) == NULL) {
-            settings_set(&out->own.config, keys[i], settings_get(&now->expanded.config, keys[i]), arena);
+    for (size_t i = 0; i < sizeof groups / sizeof *groups; i++) {
+        const char *first = settings_get(&now->expanded.config, groups[i][0]);
+        if (str_empty(first) || str_eq(first, "0") || settings_get(&then.config, groups[i][0]) != NULL) {
+            continue;
+        }
+        for (const char *const *key = groups[i]; *key != NULL; key++) {
+            if (settings_get(&then.config, *key) == NULL) {
+                settings_set(&out->own.config, *key, settings_get(&now->expanded.config, *key), arena);
+            }
         }
     }
     return STATUS_OK;
@@ -94,7 +98,7 @@ static int compose_restored(struct sql *sql, const struct instance *now, const C
     }
     /* The snapshots of a copy have the MAC addresses of the original. */
     if (instance_keep_own_macs(sql, now->id, &now->own.config, config, arena, err) != STATUS_OK ||
-        keep_replication(sql, now, out, arena, err) != STATUS_OK) {
+        keep_protection(sql, now, out, arena, err) != STATUS_OK) {
         return (int)err->code;
     }
     struct instance then = *now;

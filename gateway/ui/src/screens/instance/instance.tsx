@@ -24,6 +24,7 @@ import { Logs } from "./logs";
 import { ManageActions } from "./manage";
 import { MoveProgress } from "./move";
 import { PowerActions, SavedMemory } from "./power";
+import { ProtectionCard } from "./protect";
 import { Protection } from "./protection";
 import { MachineScreen } from "./screen";
 import { Console, Shell } from "./terminal";
@@ -87,6 +88,7 @@ function Summary({ instance }: { instance: Instance }): JSX.Element {
   return (
     <>
       <Details instance={instance} />
+      <ProtectionCard instance={instance} />
       <UsageHistory url={(range) => instanceUrl(instance, "/history", { range })} />
       {devices.length > 0 && (
         <Card title="Devices">

@@ -1,0 +1,28 @@
+/** The result of a dry run, for the values that a form has now. */
+import { useEffect, useState } from "preact/hooks";
+
+import { messageOf, post } from "./api";
+import type { Resource } from "./resource";
+
+const PREVIEW_DELAY_MS = 500;
+
+/** Has no value until the answer to this very request has arrived. A new `attempt` repeats the request. */
+export function usePreview<T>(url: string, request: object, attempt = 0): Resource<T> {
+  const body = JSON.stringify({ ...request, dry_run: true });
+  const asked = `${attempt} ${url} ${body}`;
+  const [preview, setPreview] = useState<Resource<T> & { asked: string }>();
+  useEffect(() => {
+    let current = true;
+    const timer = setTimeout(() => {
+      post<T>(url, JSON.parse(body)).then(
+        (value) => current && setPreview({ asked, value, error: "" }),
+        (error: unknown) => current && setPreview({ asked, error: messageOf(error) }),
+      );
+    }, PREVIEW_DELAY_MS);
+    return () => {
+      current = false;
+      clearTimeout(timer);
+    };
+  }, [asked]);
+  return preview?.asked === asked ? preview : { error: "" };
+}

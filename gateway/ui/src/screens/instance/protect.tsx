@@ -1,0 +1,254 @@
+/** Sets up failover and backups, and shows what a loss would cost. The server has the rules and the sentences. */
+import type { JSX } from "preact";
+import { useState } from "preact/hooks";
+
+import { Card, Loaded, Notice, Tags } from "../../components/basics";
+import { Dialog, Field, openDialog } from "../../components/dialog";
+import { Progress } from "../../components/progress";
+import { useWritable } from "../../components/writable";
+import { apiUrl, change } from "../../data/api";
+import { isRunning, operations } from "../../data/events";
+import { plural, shellWord } from "../../data/format";
+import { instanceUrl } from "../../data/instances";
+import { usePreview } from "../../data/preview";
+import { type Resource, useResource } from "../../data/resource";
+import { operates } from "../../data/roles";
+import { isAdministrator, isClustered } from "../../data/session";
+import { useStore } from "../../data/store";
+import type { Config, Instance } from "../../data/types";
+
+/** Each report reads the backup target. */
+const REPORT_POLL_MS = 60_000;
+const NONE = "(none)"; // no backup target can have this name
+const TONES: Record<string, "good" | "warn" | "bad"> = { automatic: "good", manual: "warn" };
+
+interface LossCost {
+  outcome: string;
+  summary: string;
+}
+
+interface Report {
+  host_loss: LossCost | null;
+  total_loss: LossCost;
+  warnings: string[];
+  undoable: boolean;
+}
+
+interface Plan {
+  id: string;
+  steps: { instance: string; config: Config; effects: string[]; warnings: string[] }[];
+}
+
+function useReport(instance: Instance): Resource<Report> {
+  return useResource<Report>(instanceUrl(instance, "/protection"), /^instance-updated/, REPORT_POLL_MS);
+}
+
+function Warnings({ texts }: { texts: string[] }): JSX.Element {
+  return (
+    <>
+      {texts.map((text) => (
+        <Notice key={text} tone="warn">
+          {text}
+        </Notice>
+      ))}
+    </>
+  );
+}
+
+function Cost({ title, cost, tones }: { title: string; cost: LossCost; tones: typeof TONES }): JSX.Element {
+  return (
+    <div class={`notice ${tones[cost.outcome] ?? "bad"}`}>
+      <span>
+        <strong>{title}</strong> {cost.summary}
+      </span>
+    </div>
+  );
+}
+
+function Costs({ from }: { from: Resource<Report> }): JSX.Element {
+  return (
+    <Loaded from={from}>
+      {({ host_loss, total_loss, warnings }) => (
+        <div class="stack">
+          {host_loss && <Cost title="If its host is lost:" cost={host_loss} tones={TONES} />}
+          <Cost
+            title={host_loss ? "If all hosts are lost:" : "If the host is lost:"}
+            cost={total_loss}
+            tones={{ manual: "good" }}
+          />
+          <Warnings texts={warnings} />
+        </div>
+      )}
+    </Loaded>
+  );
+}
+
+function Result({ instance }: { instance: Instance }): JSX.Element {
+  return (
+    <section class="stack" aria-label={instance.name}>
+      <h3>{instance.name}</h3>
+      <Costs from={useReport(instance)} />
+    </section>
+  );
+}
+
+/** The cluster comes first, so that a long list of instances cannot hide it. */
+function Steps({ plan }: { plan: Plan }): JSX.Element {
+  const steps = [...plan.steps].sort((a, b) => Number(a.instance !== "") - Number(b.instance !== ""));
+  return (
+    <>
+      {steps.map(({ instance, config, effects, warnings }) => (
+        <section key={instance} class="stack" aria-label={instance || "The whole cluster"}>
+          <h3>{instance || "The whole cluster"}</h3>
+          {effects.map((text) => (
+            <p key={text}>{text}</p>
+          ))}
+          <Warnings texts={warnings} />
+          <Tags names={Object.entries(config).map(([key, value]) => `${key}=${value || "(unset)"}`)} />
+        </section>
+      ))}
+    </>
+  );
+}
+
+interface PlanProps {
+  targets: Instance[];
+  undo?: boolean;
+  options?: object;
+  flags?: string[];
+  children?: JSX.Element;
+}
+
+function PlanDialog({ targets, undo = false, options, flags = [], children }: PlanProps): JSX.Element {
+  const names = targets.map(({ name }) => name);
+  const project = targets[0]?.project ?? "";
+  const subject = names.length === 1 ? names.join() : plural(names.length, "instance");
+  const url = apiUrl(undo ? "/protection/undo" : "/protection", { project });
+  const request = { ...options, instances: names };
+  const [attempt, setAttempt] = useState(0);
+  const [busy, setBusy] = useState(false);
+  const preview = usePreview<Plan>(url, request, attempt);
+  const plan = preview.value;
+  const running = useStore(operations).find(
+    (one) => isRunning(one) && one.project === project && one.metadata?.protection_progress,
+  );
+  const submit = async (): Promise<void> => {
+    setBusy(true);
+    try {
+      await change("POST", url, { ...request, plan_id: plan?.id });
+    } finally {
+      setBusy(false);
+      setAttempt(attempt + 1);
+    }
+    openDialog(
+      <Dialog title={`Protection of ${subject}`} wide>
+        {targets.map((instance) => (
+          <Result key={instance.name} instance={instance} />
+        ))}
+      </Dialog>,
+    );
+  };
+  const words = [undo ? "unprotect" : "protect", ...names, ...flags, "--project", project];
+  return (
+    <Dialog
+      title={undo ? `Undo the protection of ${subject}?` : `Protect ${subject}`}
+      button={undo ? "Undo" : "Protect"}
+      danger={undo}
+      wide
+      incomplete={!plan}
+      command={`covey ${words.map(shellWord).join(" ")}`}
+      submit={submit}
+    >
+      {children}
+      {plan && <Steps plan={plan} />}
+      {!plan && (preview.error ? <Notice tone="warn">{preview.error}</Notice> : <p>Planning…</p>)}
+      {busy && running && <Progress operation={running} />}
+    </Dialog>
+  );
+}
+
+function ProtectDialog({ targets }: { targets: Instance[] }): JSX.Element {
+  const known = useResource<{ name: string }[]>(isAdministrator() ? apiUrl("/backup-targets", { recursion: 1 }) : "");
+  const [values, setValues] = useState({ replicas: "", backups: "", target: "", keep: "" });
+  const control = (name: keyof typeof values) => ({
+    value: values[name],
+    onChange: (value: string) => setValues({ ...values, [name]: value }),
+  });
+  const noFailover = values.replicas === NONE;
+  const noBackups = values.backups === NONE;
+  const options = {
+    ...(noFailover ? { no_failover: true } : { replicas: Number(values.replicas) }),
+    ...(noBackups
+      ? { no_backups: true }
+      : { backup_target: values.target.trim(), backup_schedule: values.backups, backup_keep: Number(values.keep) }),
+  };
+  const flags = Object.entries(options)
+    .filter(([, value]) => value)
+    .map(([name, value]) => `--${name.replaceAll("_", "-")}${value === true ? "" : `=${String(value)}`}`);
+  const automatic: [string, string] = ["", "As set, or the default"];
+  return (
+    <PlanDialog targets={targets} options={options} flags={flags}>
+      <div class="facts">
+        {isClustered() && (
+          <Field
+            label="Replicas for failover"
+            choices={[automatic, "1", "2", "3", [NONE, "No failover"]]}
+            {...control("replicas")}
+          />
+        )}
+        <Field
+          label="Backups"
+          choices={[automatic, ["@hourly", "Hourly"], ["@daily", "Daily"], ["@weekly", "Weekly"], [NONE, "No backups"]]}
+          {...control("backups")}
+        />
+        {!noBackups && (
+          <>
+            <Field
+              label="Backup target"
+              choices={isAdministrator() ? [automatic, ...(known.value ?? []).map(({ name }) => name)] : undefined}
+              {...control("target")}
+            />
+            <Field label="Backups to keep" hint="Empty keeps the present number, or 7." digits {...control("keep")} />
+          </>
+        )}
+      </div>
+    </PlanDialog>
+  );
+}
+
+/** The instances must be in one project. */
+export function ProtectButton({ targets }: { targets: Instance[] }): JSX.Element | null {
+  const projects = [...new Set(targets.map(({ project }) => project))];
+  return projects.length > 0 && projects.every(operates) ? (
+    <button
+      type="button"
+      disabled={projects.length > 1}
+      title={projects.length > 1 ? "Select instances of one project." : undefined}
+      onClick={() => openDialog(<ProtectDialog targets={targets} />)}
+    >
+      Protect
+    </button>
+  ) : null;
+}
+
+export function ProtectionCard({ instance }: { instance: Instance }): JSX.Element {
+  const report = useReport(instance);
+  const undoable = useWritable() && report.value?.undoable;
+  return (
+    <Card
+      title="Protection"
+      actions={
+        <>
+          {undoable && (
+            <button type="button" onClick={() => openDialog(<PlanDialog targets={[instance]} undo />)}>
+              Undo
+            </button>
+          )}
+          <ProtectButton targets={[instance]} />
+        </>
+      }
+    >
+      <Costs from={report} />
+    </Card>
+  );
+}

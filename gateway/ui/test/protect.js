@@ -1,0 +1,100 @@
+/** The dialog that protects instances, and the editors' care for unsaved and concurrent work. */
+import assert from "node:assert/strict";
+
+import {
+  acceptFailedRequests,
+  api,
+  button,
+  covey,
+  field,
+  fill,
+  fillDialog,
+  follow,
+  inBrowser,
+  loginLink,
+  row,
+  screenshot,
+  sees,
+} from "./support.js";
+
+const closed = (page) => page.locator("dialog").waitFor({ state: "detached" });
+const inside = (script) => covey("exec", "db", "--", "sh", "-c", script);
+
+async function protection(page) {
+  const dialog = page.locator("dialog");
+  acceptFailedRequests(/\/protection\?project=default$/); // the preview without failover and backups
+  await follow(page, "Instances");
+  await field(page, "Select all").check();
+  await button(page, "Protect").click();
+  await sees(dialog, "2 other members keep a replica, with the volume default/data");
+  await sees(dialog, "Fencing: ");
+  await screenshot(page, "protect-plan");
+  await fill(dialog, { "Replicas for failover": "(none)", Backups: "(none)" });
+  await sees(dialog, "nothing to set up");
+  assert(await button(dialog, "Protect").isDisabled());
+  await fillDialog(page, { "Replicas for failover": "1", Backups: "@hourly", "Backups to keep": "24" });
+  await sees(field(dialog, "db"), "It would fail over after about 60 s");
+  await sees(field(dialog, "web"), "Its backup in offsite");
+  await screenshot(page, "protect-result");
+  await button(dialog, "Close").click();
+  const { config } = await api("/instances/db");
+  assert.deepEqual([config["replica.members"], config["backups.keep"]], ["1", "24"]);
+  assert.deepEqual((await api("/instances/db/replicas"))[0].volumes, ["default/data"]);
+
+  await follow(page, "db");
+  await sees(field(page, "Protection"), "Backups are scheduled every hour");
+  await screenshot(page, "protect-summary");
+  await button(page, "Undo").click();
+  await sees(dialog, "Its replicas are deleted");
+  await screenshot(page, "protect-undo");
+  await fillDialog(page);
+  await sees(dialog, "It would stay down");
+  await button(dialog, "Close").click();
+  assert.deepEqual(await api("/instances/db/replicas"), []);
+}
+
+async function files(page) {
+  const dialog = page.locator("dialog");
+  await inside(String.raw`printf 'one\ntwo\r\n\nthree\r\n\r\nfour\rfive\n' >/notes`);
+  await follow(page, "Files");
+  await button(row(page, "notes"), "Open").click();
+  await fillDialog(page, { Contents: "first\ntwo\n\nthree\n\nfour\nfive\nsix\n" });
+  await closed(page);
+  assert.equal(await inside("cat /notes | tr '\\r' R"), "first\ntwoR\n\nthreeR\nR\nfourRfive\nsix\n");
+
+  await button(row(page, "notes"), "Open").click();
+  await field(dialog, "Contents").fill("mine\n");
+  for (const theirs of ["theirs", "theirs again"]) {
+    await inside(`echo ${theirs} >/notes`);
+    await fillDialog(page);
+    await dialog.locator("button.danger:enabled").waitFor();
+    await sees(dialog, "changed while it was open");
+    assert.equal(await dialog.locator("textarea[readonly]").inputValue(), `${theirs}\n`);
+    assert.equal(await inside("cat /notes"), `${theirs}\n`);
+  }
+  await screenshot(page, "file-conflict");
+  await button(dialog, "Overwrite").click();
+  await closed(page);
+  assert.equal(await inside("cat /notes"), "mine\n");
+}
+
+async function configuration(page) {
+  await follow(page, "Configuration");
+  const yaml = field(page, "YAML");
+  const valid = await yaml.inputValue();
+  await yaml.fill(`${valid}unfinished: [\n`);
+  await button(page, "Back to the last valid text").waitFor();
+  assert(await field(page, "Description").isDisabled());
+  await screenshot(page, "configuration-invalid");
+  await button(page, "Back to the last valid text").click();
+  await field(page, "Description").fill("edited");
+  assert.equal(await yaml.inputValue(), valid.replace('description: ""', "description: edited"));
+  await screenshot(page, "configuration-valid");
+}
+
+await inBrowser(async (open) => {
+  const page = await open(await loginLink("node1"));
+  for (const step of [protection, files, configuration]) {
+    await step(page);
+  }
+});

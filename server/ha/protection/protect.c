@@ -1,0 +1,386 @@
+/* Chooses the keys that protect instances. A value that works is kept, also one from a profile, unless the request has
+ * another. What an instance cannot get is refused, and what the cluster cannot give yet is a warning. */
+#include "protection.h"
+
+#include "proto/core/hint.h"
+#include "proto/rpc/roles.h"
+#include "server/core/base/quota.h"
+#include "server/core/base/restrictions.h"
+#include "server/ha/evacuation/rules.h"
+#include "server/ha/replicas/replicas.h"
+#include "server/ha/replicas/send_volumes.h"
+#include "server/model/spelling.h"
+#include "server/services/backups/retention.h"
+#include "server/services/backups/set.h"
+#include "server/services/instances/policy/protection_record.h"
+#include "server/services/pools/pools.h"
+#include "server/services/pools/remote.h"
+#include "server/services/volumes/devices.h"
+#include <inttypes.h>
+#include <string.h>
+
+enum { REPLICAS_DEFAULT = 2, BACKUPS_KEPT_DEFAULT = 7, MS_PER_S = 1000 };
+
+#define ONLY_BACKUPS "to set up only backups, leave failover out (--no-failover)"
+#define ONLY_FAILOVER "leave backups out (--no-backups)"
+
+static const char *value_of(const struct protection_step *step, const char *key)
+{
+    return settings_get(&step->next.expanded.config, key);
+}
+
+static void set_number(struct protection_plan *plan, struct protection_step *step, const char *key, int64_t number)
+{
+    protection__set(plan, step, key, arena_printf(plan->arena, "%" PRId64, number));
+}
+
+static void set_schedule(struct protection_plan *plan, struct protection_step *step, const char *key,
+                         const char *requested, const char *fallback)
+{
+    if (!str_empty(requested)) {
+        protection__set(plan, step, key, spelling_normalize(&instance_keys, key, requested, plan->arena));
+    } else if (!protection__has_schedule(value_of(step, key))) {
+        protection__set(plan, step, key, fallback);
+    }
+}
+
+static const char *with_volumes(const struct volume *volumes, size_t count, struct arena *arena)
+{
+    return count > 0 ? arena_printf(arena, ", with %s", protection__volumes_text(volumes, count, arena)) : "";
+}
+
+/* What all pools of an instance and of some of its volumes can do. */
+struct pool_abilities {
+    bool snapshots, differences;
+};
+
+static int read_abilities(struct sql *sql, const struct instance *instance, const struct volume *volumes, size_t count,
+                          struct arena *arena, struct pool_abilities *out, struct error *err)
+{
+    *out = (struct pool_abilities){true, true};
+    for (size_t i = 0; i <= count; i++) {
+        const int64_t pool = i < count ? volumes[i].pool_id : instance->pool_id;
+        Covey__Internal__V1__PoolSpec *spec = NULL;
+        bool snapshots = false;
+        if (pool_spec_of(sql, pool, instance->member, &spec, arena, err) != STATUS_OK ||
+            backup_pool_has_snapshots(sql, pool, instance->member, arena, &snapshots, err) != STATUS_OK) {
+            return (int)err->code;
+        }
+        out->snapshots = out->snapshots && snapshots;
+        out->differences = out->differences && replica_keeps_base(spec->driver);
+    }
+    return STATUS_OK;
+}
+
+/* ---- failover ---- */
+
+static int choose_shared(struct sql *sql, struct protection_plan *plan, struct protection_step *step, struct error *err)
+{
+    const char *remote_pools = NULL, *device = NULL;
+    if (pools_remote(sql, plan->arena, &remote_pools, err) != STATUS_OK) {
+        return (int)err->code;
+    }
+    if (evacuation_decide("", false, &step->next.expanded, remote_pools, &device) != EVACUATION_MIGRATE) {
+        error_set(err, STATUS_FAILED_PRECONDITION, "It cannot fail over, because %s",
+                  evacuation_stay_reason("", false, &step->next.expanded, device, plan->arena));
+        return error_hint(err, ONLY_BACKUPS);
+    }
+    ADD_TEXT(step->shown, effects, plan->arena, "It is on shared storage, so it needs no replicas.");
+    return STATUS_OK;
+}
+
+/* Lowers *count to the number of replicas that could be placed if all members were in service. *refusal says why. */
+static int count_possible(struct sql *sql, const struct protection_plan *plan, const struct protection_step *step,
+                          size_t *count, const char **refusal, struct error *err)
+{
+    struct instance trial = step->next;
+    trial.expanded.config = (struct settings){0};
+    settings_overlay(&trial.expanded.config, &step->next.expanded.config, plan->arena);
+    for (; *count > 0; --*count) {
+        struct replica_shortage shortage;
+        settings_set(&trial.expanded.config, REPLICA_MEMBERS, arena_printf(plan->arena, "%zu", *count), plan->arena);
+        if (replicas_shortage(sql, &trial, &plan->online, &shortage, plan->arena, err) != STATUS_OK) {
+            return (int)err->code;
+        }
+        if (!shortage.lasting) {
+            break;
+        }
+        *refusal = shortage.reason;
+    }
+    return STATUS_OK;
+}
+
+static int choose_count(struct sql *sql, struct protection_plan *plan, struct protection_step *step, struct error *err)
+{
+    const size_t requested = (size_t)plan->request->replicas, present = replicas_wanted(&step->next);
+    size_t count = requested > 0 ? requested : REPLICAS_DEFAULT;
+    const char *refusal = NULL;
+    struct replica_shortage shortage;
+    if (count_possible(sql, plan, step, &count, &refusal, err) != STATUS_OK) {
+        return (int)err->code;
+    }
+    if (count == 0 || count < requested) {
+        error_set(err, STATUS_FAILED_PRECONDITION, "%.*s", (int)strlen(refusal) - 1, refusal); /* without its period */
+        return count == 0 ? error_hint(err, ONLY_BACKUPS) : STATUS_FAILED_PRECONDITION;
+    }
+    if (requested > 0 || present == 0) {
+        set_number(plan, step, REPLICA_MEMBERS, (int64_t)count);
+    }
+    if (replicas_shortage(sql, &step->next, &plan->online, &shortage, plan->arena, err) != STATUS_OK) {
+        return (int)err->code;
+    }
+    if (shortage.reason != NULL) {
+        ADD_TEXT(step->shown, warnings, plan->arena, "%s%s", shortage.reason,
+                 shortage.lasting ? "" : " The rest follows when those members are back in service.");
+    }
+    return STATUS_OK;
+}
+
+static void warn_of_staying_volumes(struct protection_plan *plan, struct protection_step *step,
+                                    const struct followers *followers)
+{
+    for (size_t i = 0; i < step->now.volume_count; i++) {
+        const struct volume *volume = &step->now.volumes[i];
+        bool follows = false;
+        for (size_t k = 0; k < followers->count; k++) {
+            follows = follows || followers->volumes[k].id == volume->id;
+        }
+        if (!follows && !volume->remote) {
+            ADD_TEXT(step->shown, warnings, plan->arena,
+                     "The volume %s/%s is not replicated, because another instance attaches it too. A failover "
+                     "attaches another member's volume of that name.",
+                     volume->pool, volume->name);
+        }
+    }
+}
+
+static int choose_replicas(struct sql *sql, struct protection_plan *plan, struct protection_step *step,
+                           struct error *err)
+{
+    struct arena *arena = plan->arena;
+    struct followers followers;
+    struct pool_abilities pools;
+    if (config_flag(&step->next.expanded.config, VOLUMES_FOLLOW, false) == 0) { /* also for volumes that come later */
+        protection__set(plan, step, VOLUMES_FOLLOW, "true");
+    }
+    if (choose_count(sql, plan, step, err) != STATUS_OK ||
+        followers_load(sql, &step->next, arena, &followers, err) != STATUS_OK ||
+        read_abilities(sql, &step->next, followers.volumes, followers.count, arena, &pools, err) != STATUS_OK) {
+        return (int)err->code;
+    }
+    set_schedule(plan, step, REPLICA_SCHEDULE, plan->request->replica_schedule,
+                 pools.differences ? "* * * * *" : key_value(&instance_keys, REPLICA_SCHEDULE, NULL));
+    const size_t count = replicas_wanted(&step->next);
+    ADD_TEXT(step->shown, effects, arena, "%zu other member%s a replica%s, updated %s.%s", count,
+             count == 1 ? " keeps" : "s keep", with_volumes(followers.volumes, followers.count, arena),
+             protection__schedule_text(value_of(step, REPLICA_SCHEDULE), arena),
+             pools.snapshots ? "" : " Each update freezes it while its files are copied.");
+    warn_of_staying_volumes(plan, step, &followers);
+    return STATUS_OK;
+}
+
+/* ---- backups ---- */
+
+static int choose_target(struct protection_plan *plan, struct protection_step *step, struct error *err)
+{
+    const char *target = plan->request->backup_target, **names = NULL;
+    struct bucket bucket;
+    target = !str_empty(target) ? target : value_of(step, "backups.target");
+    if (str_empty(target) && !rpc_views_server(plan->caller)) {
+        error_set(err, STATUS_INVALID_ARGUMENT, "backup_target: must be named (--backup-target)");
+        return error_hint(err, "ask an administrator for the name, or " ONLY_FAILOVER);
+    }
+    const size_t count = str_empty(target) ? bucket_target_names(plan->arena, &names) : 0;
+    if (str_empty(target) && count == 0) {
+        error_set(err, STATUS_FAILED_PRECONDITION, "There is no backup target");
+        return error_hint(err, "add one with \"covey backup target add\", or " ONLY_FAILOVER);
+    }
+    if (count > 1) {
+        error_set(err, STATUS_INVALID_ARGUMENT, "backup_target: must be named (--backup-target)");
+        return error_hint(err, "there are %zu, such as %s and %s", count, names[0], names[1]);
+    }
+    target = count == 1 ? names[0] : target;
+    protection__set(plan, step, "backups.target", target);
+    return bucket_of_target(target, plan->arena, &bucket, err);
+}
+
+/* Returns the volumes whose backups will be in the instance's target, and warns of the others. */
+static size_t list_backed_up(struct protection_plan *plan, struct protection_step *step, struct volume **out)
+{
+    const char *target = value_of(step, "backups.target");
+    size_t count = 0;
+    *out = arena_alloc(plan->arena, (step->now.volume_count + 1) * sizeof **out);
+    for (size_t i = 0; i < step->now.volume_count; i++) {
+        const struct volume *volume = &step->now.volumes[i];
+        const char *schedule = settings_get(&volume->config, "backups.schedule"),
+                   *own = settings_get(&volume->config, "backups.target");
+        if (str_empty(schedule) ? str_empty(own) || str_eq(own, target)
+                                : protection__has_schedule(schedule) && str_eq(own, target)) {
+            (*out)[count++] = *volume;
+        } else {
+            ADD_TEXT(step->shown, warnings, plan->arena,
+                     "The volume %s/%s is not backed up to %s, because it has its own %s.", volume->pool, volume->name,
+                     target, str_empty(schedule) ? "backups.target" : "backups.schedule");
+        }
+    }
+    return count;
+}
+
+static int choose_backups(struct sql *sql, struct protection_plan *plan, struct protection_step *step,
+                          struct error *err)
+{
+    const Covey__V1__ProtectInstancesRequest *request = plan->request;
+    struct arena *arena = plan->arena;
+    struct volume *volumes = NULL;
+    struct pool_abilities pools;
+    if (backup_check_project(sql, step->next.project, err) != STATUS_OK) {
+        return err->code == STATUS_PERMISSION_DENIED
+                   ? error_hint(err, "an administrator can set restricted.backups=allow, or " ONLY_FAILOVER)
+                   : (int)err->code;
+    }
+    if (choose_target(plan, step, err) != STATUS_OK) {
+        return (int)err->code;
+    }
+    const size_t count = list_backed_up(plan, step, &volumes);
+    if (read_abilities(sql, &step->next, volumes, count, arena, &pools, err) != STATUS_OK) {
+        return (int)err->code;
+    }
+    if (request->backup_keep > 0 || (!protection__has_schedule(value_of(step, "backups.schedule")) &&
+                                     !retention_is_set(&step->next.expanded.config))) {
+        set_number(plan, step, "backups.keep", request->backup_keep > 0 ? request->backup_keep : BACKUPS_KEPT_DEFAULT);
+    }
+    set_schedule(plan, step, "backups.schedule", request->backup_schedule, "@daily");
+    const bool needs_freeze = count > 0 && !pools.snapshots; /* to show one instant */
+    if (needs_freeze && value_of(step, "backups.freeze") == NULL) {
+        protection__set(plan, step, "backups.freeze", "true");
+    }
+    const struct backup_plan keys = backup_plan_of_instance(&step->next);
+    ADD_TEXT(step->shown, effects, arena,
+             "It is backed up to %s %s%s. Retention keeps at least the newest %" PRId64 ".%s", keys.target,
+             protection__schedule_text(keys.schedule, arena), with_volumes(volumes, count, arena), keys.keep.last,
+             needs_freeze && config_flag(&step->next.expanded.config, "backups.freeze", false) != 0
+                 ? " Each backup freezes it while its files are copied."
+                 : "");
+    return STATUS_OK;
+}
+
+/* ---- the cluster ---- */
+
+static int64_t number_of(const struct protection_step *cluster, const char *key)
+{
+    return key_integer(&server_keys, key, value_of(cluster, key));
+}
+
+static void describe_healing(struct protection_plan *plan, bool was_on)
+{
+    struct protection_step *cluster = &plan->cluster;
+    struct arena *arena = plan->arena;
+    const int64_t after_s = protection__failover_s(number_of(cluster, HEALING_THRESHOLD_KEY)),
+                  restore_s = number_of(cluster, HEALING_RESTORE_KEY);
+    if (plan->shown->automatic) {
+        ADD_TEXT(cluster->shown, effects, arena,
+                 "Automatic failover %s for all instances with replicas or on shared storage. They start elsewhere "
+                 "when their member has been silent for %s.",
+                 was_on ? "is on" : "is turned on", protection__duration_text(after_s, arena));
+        ADD_TEXT(cluster->shown, effects, arena, "That member starts none of its instances again until %s.",
+                 restore_s > 0
+                     ? arena_printf(arena, "it has been back for %s", protection__duration_text(restore_s, arena))
+                     : "you run \"covey cluster restore\"");
+    }
+    ADD_TEXT(cluster->shown, effects, arena,
+             "Fencing: so that none runs twice, a member kills such instances when it has had no quorum, or no running "
+             "daemon, for up to %s. They start again automatically.",
+             protection__duration_text(lease_length(after_s * MS_PER_S) / MS_PER_S, arena));
+}
+
+static int choose_healing(struct protection_plan *plan, struct error *err)
+{
+    struct protection_step *cluster = &plan->cluster;
+    const int64_t requested_s = plan->request->failover_after;
+    const bool was_on = number_of(cluster, HEALING_THRESHOLD_KEY) > 0;
+    if (requested_s > 0 && plan->caller->restricted) {
+        return error_set(err, STATUS_PERMISSION_DENIED,
+                         "failover_after: applies to the whole cluster, so only an administrator may set it");
+    }
+    if (plan->member_count < HEALING_MEMBERS_MIN) {
+        ADD_TEXT(cluster->shown, warnings, plan->arena,
+                 "Nothing fails over automatically with two members, because one alone is no majority. Add a third, "
+                 "which need not run instances, and protect the instances again.");
+    } else if (!was_on && plan->caller->restricted) {
+        ADD_TEXT(cluster->shown, warnings, plan->arena,
+                 "Nothing fails over automatically until an administrator sets " HEALING_THRESHOLD_KEY ".");
+    } else {
+        plan->shown->automatic = true;
+        if (!was_on || requested_s > 0) {
+            set_number(plan, cluster, HEALING_THRESHOLD_KEY,
+                       requested_s > 0 ? requested_s : HEALING_THRESHOLD_DEFAULT_S);
+        }
+        if (!was_on && number_of(cluster, HEALING_RESTORE_KEY) == 0) {
+            set_number(plan, cluster, HEALING_RESTORE_KEY, HEALING_RESTORE_DEFAULT_S);
+        }
+    }
+    if (was_on || plan->shown->automatic) {
+        describe_healing(plan, was_on);
+    }
+    return STATUS_OK;
+}
+
+/* The oldest record has the values from before any request. */
+static int share_cluster_record(struct sql *sql, struct protection_plan *plan, struct error *err)
+{
+    struct settings former = {0};
+    struct sql_stmt *row =
+        sql_query(sql, "SELECT value FROM instances_config WHERE key = ?1 AND instr(value, ?2) > 0 ORDER BY id LIMIT 1",
+                  "ss", PROTECTION_RECORD_KEY, HEALING_THRESHOLD_KEY "=");
+    if (sql_next(row)) {
+        const struct settings other = protection__read_record(sql_text(row, 0), plan->arena);
+        protection__inherit(&former, &other, plan->arena);
+    }
+    protection__inherit(&former, &plan->cluster.record, plan->arena);
+    for (size_t i = 0; i < plan->step_count; i++) {
+        protection__inherit(&plan->steps[i].record, &former, plan->arena);
+    }
+    return sql_done(row, err);
+}
+
+/* ---- the plan ---- */
+
+static int choose_step(struct sql *sql, struct protection_plan *plan, struct protection_step *step, struct error *err)
+{
+    if (step->next.ephemeral) {
+        return error_set(err, STATUS_FAILED_PRECONDITION, "It is ephemeral, so any stop deletes it");
+    }
+    if (settings_get(&step->before, QUOTA_LEFT) != NULL) {
+        return error_set(err, STATUS_FAILED_PRECONDITION, "It is the old copy that a failover has left behind");
+    }
+    if ((plan->shown->failover &&
+         (step->now.shared ? choose_shared : choose_replicas)(sql, plan, step, err) != STATUS_OK) ||
+        (plan->shown->backups && choose_backups(sql, plan, step, err) != STATUS_OK)) {
+        return (int)err->code;
+    }
+    protection__warn_of_host_paths(&step->next, &step->shown->warnings, &step->shown->n_warnings, plan->arena);
+    return STATUS_OK;
+}
+
+int protection__choose(struct sql *sql, struct protection_plan *plan, struct error *err)
+{
+    const Covey__V1__ProtectInstancesRequest *request = plan->request;
+    plan->shown->failover = !request->no_failover && plan->member_count > 1;
+    plan->shown->backups = !request->no_backups;
+    if (!request->no_failover && !plan->shown->failover) {
+        if (request->no_backups || request->replicas > 0 || request->failover_after > 0 ||
+            !str_empty(request->replica_schedule)) {
+            return error_set(err, STATUS_FAILED_PRECONDITION, "Failover needs a cluster of several hosts");
+        }
+        ADD_TEXT(plan->cluster.shown, warnings, plan->arena, "There is only one host, so nothing can fail over.");
+    }
+    for (size_t i = 0; i < plan->step_count; i++) {
+        if (choose_step(sql, plan, &plan->steps[i], err) != STATUS_OK) {
+            return error_prefix(err, "Instance \"%s\"", plan->steps[i].next.name);
+        }
+    }
+    if (!plan->shown->failover) {
+        return STATUS_OK;
+    }
+    return choose_healing(plan, err) == STATUS_OK ? share_cluster_record(sql, plan, err) : (int)err->code;
+}

@@ -1,0 +1,219 @@
+/* What the loss of an instance's host, or of all hosts, would cost. Every age is that of a copy that a failover or a
+ * recovery would use now. Schedules are only mentioned. */
+#include "protection.h"
+
+#include "server/ha/forecast/single.h"
+#include "server/ha/replicas/replicas.h"
+#include "server/services/backups/ages.h"
+#include "server/services/backups/bucket.h"
+#include "server/services/instances/policy/protection_record.h"
+#include <inttypes.h>
+
+enum {
+    NS_PER_S = 1000000000,
+    BYTES_PER_MB = 1000000,
+    ASSUMED_BYTES_PER_SECOND = 100 * BYTES_PER_MB, /* a gigabit link */
+};
+
+struct report {
+    const Covey__V1__GetInstanceProtectionRequest *request;
+    struct arena *arena;
+    struct online_members online;
+    struct protected_instance now;
+    struct replica_assessment replicas;
+    int64_t member_count;
+
+    struct usable_backup backup;
+    const char *target;   /* of that backup */
+    struct error problem; /* of a target that could not be judged */
+    Covey__V1__InstanceProtection *out;
+};
+
+int64_t protection__failover_s(int64_t threshold_s)
+{
+    const int64_t offline_s = config_int("cluster.offline_threshold");
+    return threshold_s > offline_s ? threshold_s : offline_s;
+}
+
+static int read_report(struct sql *sql, void *ud, struct error *err)
+{
+    struct report *in = ud;
+    if (protection__load(sql, in->request->project, in->request->instance, in->arena, &in->now, err) != STATUS_OK ||
+        protection__count_members(sql, &in->member_count, err) != STATUS_OK) {
+        return (int)err->code;
+    }
+    return replicas_assess(sql, in->now.instance, &in->online, NULL, in->arena, &in->replicas, err);
+}
+
+static int64_t age_s(int64_t unix_ns)
+{
+    const int64_t age_ns = time_unix_ns() - unix_ns;
+    return age_ns > 0 ? age_ns / NS_PER_S : 0;
+}
+
+static Covey__V1__LossCost *new_cost(const char *outcome, struct arena *arena)
+{
+    Covey__V1__LossCost *cost = arena_alloc(arena, sizeof *cost);
+    covey__v1__loss_cost__init(cost);
+    cost->outcome = (char *)outcome;
+    return cost;
+}
+
+/* ---- all hosts ---- */
+
+static void try_target(struct report *in, const char *target)
+{
+    const struct backup_subject subject = {in->now.instance, in->now.volumes, in->now.volume_count};
+    struct usable_backup found;
+    struct error problem = ERROR_INIT;
+    if (backup_find_usable(target, &subject, in->arena, &found, &problem) != STATUS_OK) {
+        in->problem = in->problem.code == STATUS_OK ? problem : in->problem;
+    } else if (found.created_ns > in->backup.created_ns) {
+        in->backup = found;
+        in->target = target;
+    }
+}
+
+/* Other targets are read only if the schedule's has no backup, and the leader knows of one elsewhere. */
+static void find_backup(struct report *in)
+{
+    const char *own = backup_plan_of_instance(in->now.instance).target, **names = NULL;
+    if (!str_empty(own)) {
+        try_target(in, own);
+    }
+    if (in->backup.created_ns > 0 || backup_newest_stored_ns(STORED_INSTANCE, in->now.instance->id) == 0) {
+        return;
+    }
+    const size_t count = bucket_target_names(in->arena, &names);
+    for (size_t i = 0; i < count; i++) {
+        if (!str_eq(names[i], own)) {
+            try_target(in, names[i]);
+        }
+    }
+}
+
+static const char *describe_backup_schedule(const struct report *in)
+{
+    const struct backup_plan keys = backup_plan_of_instance(in->now.instance);
+    if (!protection__has_schedule(keys.schedule) || str_empty(keys.target)) {
+        return "No backups to a target are scheduled.";
+    }
+    if (config_restore_unconfirmed()) {
+        return "Its backups are paused until \"covey backup confirm\".";
+    }
+    return arena_printf(in->arena, "Backups are scheduled %s.", protection__schedule_text(keys.schedule, in->arena));
+}
+
+static Covey__V1__LossCost *judge_total_loss(const struct report *in)
+{
+    struct arena *arena = in->arena;
+    const struct usable_backup *backup = &in->backup;
+    Covey__V1__LossCost *cost = NULL;
+    if (backup->created_ns == 0 && in->problem.code != STATUS_OK) {
+        cost = new_cost("unknown", arena);
+        cost->summary = arena_printf(arena, "No backup can be used now: %s", in->problem.text);
+        return cost;
+    }
+    if (backup->created_ns == 0) {
+        cost = new_cost("lost", arena);
+        cost->summary =
+            arena_printf(arena, "%s, because no target has a backup of it. %s",
+                         in->now.shared ? "Only its shared pool would have its data" : "All its data would be lost",
+                         describe_backup_schedule(in));
+        return cost;
+    }
+    const int64_t limit = backup->bytes_per_second,
+                  rate = limit > 0 && limit < ASSUMED_BYTES_PER_SECOND ? limit : ASSUMED_BYTES_PER_SECOND;
+    cost = new_cost("manual", arena);
+    cost->data_loss_seconds = age_s(backup->oldest_ns);
+    cost->downtime_seconds = backup->bytes / rate + 1;
+    cost->summary = arena_printf(
+        arena,
+        "Its backup in %s lacks the last %s of changes. It would be down until you have set up a new host and restored "
+        "%" PRId64 " MB, which takes about %s at %g MB/s. %s",
+        in->target, protection__duration_text(cost->data_loss_seconds, arena), backup->bytes / BYTES_PER_MB + 1,
+        protection__duration_text(cost->downtime_seconds, arena), (double)rate / BYTES_PER_MB,
+        describe_backup_schedule(in));
+    return cost;
+}
+
+/* ---- its own host ---- */
+
+static Covey__V1__LossCost *judge_failover(const struct report *in, const Covey__V1__InstanceForecast *forecast)
+{
+    struct arena *arena = in->arena;
+    const char *schedule = settings_get(&in->now.instance->expanded.config, REPLICA_SCHEDULE);
+    Covey__V1__LossCost *cost = new_cost("automatic", arena);
+    cost->data_loss_seconds = forecast->data_loss_seconds;
+    cost->downtime_seconds = protection__failover_s(config_int(HEALING_THRESHOLD_KEY));
+    cost->summary = arena_printf(
+        arena, "It would fail over after about %s, and %s.", protection__duration_text(cost->downtime_seconds, arena),
+        in->now.shared
+            ? "lose no data"
+            : arena_printf(arena, "lose the last %s of changes. Its replicas are updated %s",
+                           protection__duration_text(cost->data_loss_seconds, arena),
+                           protection__schedule_text(key_value(&instance_keys, REPLICA_SCHEDULE, schedule), arena)));
+    return cost;
+}
+
+/* Without a failover, the best remaining copy counts. */
+static Covey__V1__LossCost *judge_outage(const struct report *in, const char *reason)
+{
+    struct arena *arena = in->arena;
+    const Covey__V1__LossCost *total = in->out->total_loss;
+    Covey__V1__LossCost *cost = new_cost("manual", arena);
+    const char *data = NULL;
+    if (in->now.shared) {
+        data = "Its shared pool would keep its data.";
+    } else if (in->replicas.usable > 0) {
+        cost->data_loss_seconds = age_s(in->replicas.newest_usable_ns);
+        data = arena_printf(arena, "Its newest replica lacks the last %s of changes.",
+                            protection__duration_text(cost->data_loss_seconds, arena));
+    } else {
+        *cost = *total;
+        data = str_eq(total->outcome, "lost") ? "All its data would be lost with the host's disks."
+                                              : "Only a backup could replace the host's disks.";
+    }
+    cost->summary = arena_printf(arena, "It would stay down. %s %s", reason, data);
+    return cost;
+}
+
+static void add_warnings(const struct report *in)
+{
+    if (in->replicas.usable > 0 && *in->replicas.left_behind != '\0') {
+        ADD_TEXT(in->out, warnings, in->arena, "%s", in->replicas.left_behind + 1);
+    }
+    if (in->backup.lacking_count > 0) {
+        ADD_TEXT(in->out, warnings, in->arena, "The backup in %s lacks %s.", in->target,
+                 protection__volumes_text(in->backup.lacking, in->backup.lacking_count, in->arena));
+    }
+    if (in->backup.created_ns > 0 && in->problem.code != STATUS_OK) {
+        ADD_TEXT(in->out, warnings, in->arena, "Other backups cannot be used now: %s", in->problem.text);
+    }
+    if (in->backup.created_ns > 0 || in->replicas.usable > 0 || in->now.shared) {
+        protection__warn_of_host_paths(in->now.instance, &in->out->warnings, &in->out->n_warnings, in->arena);
+    }
+}
+
+int protection__report(struct rpc_call *call, const Covey__V1__GetInstanceProtectionRequest *request,
+                       Covey__V1__InstanceProtection **response, struct error *err, void *ud)
+{
+    struct report in = {.request = request, .arena = rpc_arena(call), .problem = ERROR_INIT};
+    const Covey__V1__InstanceForecast *forecast = NULL;
+    online_members(&in.online, in.arena);
+    if (daemon_read(the_daemon, DB_LINEARIZABLE, read_report, &in, NULL, err) != STATUS_OK ||
+        (in.member_count > 1 && forecast_instance(in.now.instance, in.arena, &forecast, err) != STATUS_OK)) {
+        return (int)err->code;
+    }
+    find_backup(&in);
+    in.out = arena_alloc(in.arena, sizeof *in.out);
+    covey__v1__instance_protection__init(in.out);
+    in.out->undoable = settings_get(&in.now.instance->own.config, PROTECTION_RECORD_KEY) != NULL;
+    in.out->total_loss = judge_total_loss(&in);
+    if (forecast != NULL) {
+        in.out->host_loss = forecast->fails_over ? judge_failover(&in, forecast) : judge_outage(&in, forecast->reason);
+    }
+    add_warnings(&in);
+    *response = in.out;
+    return STATUS_OK;
+}

@@ -1,0 +1,113 @@
+/* Undoes protect.c: the keys get the values in the instances' records. */
+#include "protection.h"
+
+#include "server/ha/replicas/replicas.h"
+#include "server/services/backups/backups.h"
+#include "server/services/instances/policy/protection_record.h"
+
+static bool sends_backups(const struct backup_plan *keys)
+{
+    return protection__has_schedule(keys->schedule) && !str_empty(keys->target);
+}
+
+static void describe_step(struct protection_plan *plan, const struct protection_step *step)
+{
+    const struct backup_plan now = backup_plan_of_instance(step->now.instance),
+                             next = backup_plan_of_instance(&step->next);
+    if (replicas_wanted(&step->next) > 0) {
+        ADD_TEXT(step->shown, effects, plan->arena,
+                 "It keeps replicas, because " REPLICA_MEMBERS " was set otherwise, on it or on a profile.");
+    } else if (replicas_wanted(step->now.instance) > 0) {
+        ADD_TEXT(step->shown, warnings, plan->arena, "Its replicas are deleted, and it no longer fails over.");
+    }
+    if (sends_backups(&next)) {
+        ADD_TEXT(step->shown, effects, plan->arena,
+                 "It is still backed up to %s %s, because backups.schedule was set otherwise, on it or on a profile.",
+                 next.target, protection__schedule_text(next.schedule, plan->arena));
+    } else if (sends_backups(&now)) {
+        ADD_TEXT(step->shown, warnings, plan->arena, "It is no longer backed up to %s. The existing backups stay.",
+                 now.target);
+    }
+}
+
+static int revert_step(struct sql *sql, struct protection_plan *plan, struct protection_step *step, struct error *err)
+{
+    struct instance *next = &step->next;
+    if (step->record.count == 0) {
+        ADD_TEXT(step->shown, effects, plan->arena, "It has no changes by \"covey protect\" to undo.");
+    }
+    protection__revert(plan, step, &step->record);
+    step->record = (struct settings){0};
+    next->expanded = (struct spec){0};
+    if (instance_expand(sql, next->profile_ids, next->profile_count, &next->own, &next->expanded, plan->arena, err) !=
+        STATUS_OK) {
+        return (int)err->code;
+    }
+    describe_step(plan, step);
+    return STATUS_OK;
+}
+
+static bool is_planned(const struct protection_plan *plan, int64_t instance)
+{
+    for (size_t i = 0; i < plan->step_count; i++) {
+        if (plan->steps[i].next.id == instance) {
+            return true;
+        }
+    }
+    return false;
+}
+
+/* Counts the other instances that were protected with automatic failover, or have replicas. */
+static int count_dependents(struct sql *sql, const struct protection_plan *plan, size_t *out, struct error *err)
+{
+    struct instance *all = NULL;
+    size_t count = 0;
+    const int status = instances_load(sql, &(struct instance_filter){0}, true, plan->arena, &all, &count, err);
+    for (size_t i = 0; i < count && status == STATUS_OK; i++) {
+        const struct settings record =
+            protection__read_record(settings_get(&all[i].own.config, PROTECTION_RECORD_KEY), plan->arena);
+        *out += !is_planned(plan, all[i].id) &&
+                (replicas_wanted(&all[i]) > 0 || settings_get(&record, HEALING_THRESHOLD_KEY) != NULL);
+    }
+    return status;
+}
+
+static int revert_cluster(struct sql *sql, struct protection_plan *plan, const struct settings *former,
+                          struct error *err)
+{
+    struct protection_step *cluster = &plan->cluster;
+    size_t dependents = 0;
+    if (plan->caller->restricted) {
+        ADD_TEXT(cluster->shown, effects, plan->arena, "Only an administrator can change its automatic failover.");
+        return STATUS_OK;
+    }
+    if (count_dependents(sql, plan, &dependents, err) != STATUS_OK) {
+        return (int)err->code;
+    }
+    if (dependents > 0) {
+        ADD_TEXT(cluster->shown, effects, plan->arena, "Automatic failover stays as it is, for %zu other instance%s.",
+                 dependents, dependents == 1 ? "" : "s");
+        return STATUS_OK;
+    }
+    protection__revert(plan, cluster, former);
+    const char *threshold = settings_get(&cluster->next.own.config, HEALING_THRESHOLD_KEY);
+    if (key_integer(&server_keys, HEALING_THRESHOLD_KEY, threshold) > 0) {
+        ADD_TEXT(cluster->shown, effects, plan->arena, "Automatic failover gets its former settings.");
+    } else {
+        ADD_TEXT(cluster->shown, warnings, plan->arena,
+                 "Automatic failover and fencing are turned off again, also for instances on shared storage.");
+    }
+    return STATUS_OK;
+}
+
+int protection__choose_undo(struct sql *sql, struct protection_plan *plan, struct error *err)
+{
+    struct settings former = {0};
+    for (size_t i = 0; i < plan->step_count; i++) {
+        protection__inherit(&former, &plan->steps[i].record, plan->arena);
+        if (revert_step(sql, plan, &plan->steps[i], err) != STATUS_OK) {
+            return (int)err->code;
+        }
+    }
+    return former.count > 0 ? revert_cluster(sql, plan, &former, err) : STATUS_OK;
+}

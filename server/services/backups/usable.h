@@ -1,0 +1,28 @@
+/* Finds the backup from which an instance would be recovered now, by making the choice of a recovery (recover.h). */
+#ifndef COVEY_SERVER_BACKUPS_USABLE_H
+#define COVEY_SERVER_BACKUPS_USABLE_H
+
+#include "server/services/instances/instance.h"
+#include "server/services/volumes/volumes.h"
+
+struct backup_subject {
+    const struct instance *instance;
+    const struct volume *volumes; /* those that it attaches now */
+    size_t volume_count;
+};
+
+struct usable_backup {
+    int64_t created_ns;       /* of the instance's backup; 0 if this cluster has none in the target */
+    int64_t oldest_ns;        /* of that and its volumes' backups */
+    int64_t bytes;            /* that a recovery would write */
+    int64_t bytes_per_second; /* the target's limit, or 0 */
+    struct volume *lacking;   /* attached volumes that a recovery would not restore */
+    size_t lacking_count;
+};
+
+/* On the leader. Fails if the target cannot be read, or the backup is known to be damaged. Blocks on the target. The
+ * result lives in `arena`. */
+int backup_find_usable(const char *target, const struct backup_subject *subject, struct arena *arena,
+                       struct usable_backup *out, struct error *err);
+
+#endif
