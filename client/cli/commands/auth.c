@@ -10,6 +10,8 @@
 
 #include <stdlib.h>
 #include <string.h>
+#include <sys/stat.h>
+#include <unistd.h>
 
 #define PROJECTS_URL "/1.0/projects/"
 
@@ -178,6 +180,35 @@ int run_auth_access(struct cli *cli, struct error *err)
 }
 
 /* ---- groups and provider groups ---- */
+
+/* Version 0.2 read no input here, so scripts call the command in loops that read a pipe or a file themselves. */
+static bool has_own_input_file(const struct cli *cli)
+{
+    struct stat info;
+    return fstat(fileno(cli->in), &info) == 0 && S_ISREG(info.st_mode) && lseek(fileno(cli->in), 0, SEEK_CUR) == 0;
+}
+
+int run_auth_create(struct cli *cli, struct error *err)
+{
+    const struct noun *noun = cli->command->noun;
+    struct covey_client *client = NULL;
+    char *name = NULL;
+    if (has_own_input_file(cli)) {
+        return run_given_create(cli, err);
+    }
+    if (noun_resolve(cli, noun, &client, &name, err) != STATUS_OK) {
+        return (int)err->code;
+    }
+    char *method = xasprintf("%s/Create%s", noun->service, noun->type);
+    json_t *request = json_pack("{s:s, s:s*}", "name", name, "description", cli_flag(cli, "description"));
+    const int status = cli_call(cli, client, method, request, NULL, err);
+    if (status == STATUS_OK) {
+        cli_say(cli, "%s %s created\n", noun->label, name);
+    }
+    free(method);
+    free(name);
+    return status;
+}
 
 /* Parses the arguments after the group: "project NAME ROLE" or "server ROLE". Returns NULL on error. */
 static json_t *parse_permission(const struct cli *cli, struct error *err)

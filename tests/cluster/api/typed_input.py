@@ -5,7 +5,7 @@ import pathlib
 import urllib.parse
 
 from background import wait_for_background
-from harness import Cluster, Member, client_certificate, main, needs_covey, refused, test
+from harness import Cluster, Member, client_certificate, main, needs_covey, program, refused, test
 
 SPELLINGS = {
     "/1.0": [("cluster.offline_threshold", "1min 30s", "90"), ("core.shutdown_timeout", "1h", "60"),
@@ -117,8 +117,12 @@ def typed_documents() -> None:
     for noun, name in ((("network", "acl"), "a"), (("profile",), "default"), (("storage",), "default")):
         assert not member.covey(*noun, "edit", name, stdin=member.covey(*noun, "show", name).stdout).stderr
     permissions = [{"entity_type": "server", "url": "/1.0", "entitlement": "viewer"}]
-    member.covey("auth", "group", "create", "g", stdin=json.dumps({"permissions": permissions}))
-    assert member.rest.get("/1.0/auth/groups/g")["permissions"] == permissions
+    path = pathlib.Path(f"{member.dir}.yaml")
+    path.write_text(json.dumps({"permissions": permissions}), encoding="ascii")
+    create = f"{program('covey')} auth group create"
+    member.run(["bash", "-ec", f"{create} g <{path}; seq 2 >{path}; while read n; do {create} g$n; done <{path}"])
+    assert {one["name"]: one["permissions"] for one in member.rest.get("/1.0/auth/groups?recursion=1")} == {
+        "g": permissions, "g1": [], "g2": []}
     member.covey("create", "--empty", "c1", "--spread", "web")
     assert member.covey("list", "-c", "placement.spread,placement.spread.among", "-f", "csv").stdout == "member,web\n"
     assert member.covey("network", "acl", "list", "-f", "csv").stdout == "a,=1,0\n"
