@@ -376,7 +376,10 @@ static int run_task(struct task *task, const Covey__V1__ProtectionPlan *plan, st
         *err = second;
         return (int)err->code;
     }
-    return status == STATUS_OK && plan->automatic ? await_failover(task, err) : status;
+    if (status != STATUS_OK || !plan->automatic) {
+        return status;
+    }
+    return await_failover(task, err);
 }
 
 static int run_plan(struct op *op, struct error *err)

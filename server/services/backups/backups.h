@@ -82,8 +82,8 @@ struct backup_plan {               /* the backups.* keys that apply to an instan
     bool without_snapshots;
 };
 struct backup_plan backup_plan_of_instance(const struct instance *instance);
-/* Those below with `sql` run inside a transaction. A volume without a schedule follows the first instance that attaches it and
- * has scheduled backups to a target. */
+/* Those with `sql` run inside a transaction. A volume without a schedule follows the first instance that attaches it
+ * and has scheduled backups to a target. */
 int backup_plan_of(struct sql *sql, const struct backup_owner *owner, struct arena *arena, struct backup_plan *out,
                    struct error *err);
 struct planned_volume {

@@ -58,7 +58,7 @@ def healing(member: Member) -> dict[str, str]:
 
 
 def wait_for_failover(asked: Member, name: str, lost: Member) -> str:
-    wait_until(lambda: locations(asked, "Running").get(name, lost.name) != lost.name, SECONDS, f"the failover of {name}")
+    wait_until(lambda: locations(asked, "Running").get(name, lost.name) != lost.name, SECONDS, "the failover")
     return locations(asked)[name]
 
 
@@ -286,7 +286,8 @@ def two_hosts_and_a_small_member() -> None:
     small.rest.patch("/1.0", {"config": SHORT_OFFLINE})
     machines.allow_emulation(*hosts)
     add_target(small)
-    small.covey("image", "import", application_file(["sh", "-c", "exec busybox nc -ll -p 8080 -e cat"]), "--alias", "echo")
+    image = application_file(["sh", "-c", "exec busybox nc -ll -p 8080 -e cat"])
+    small.covey("image", "import", image, "--alias", "echo")
     small.covey("launch", "echo", "app", "--volume", "data:/data", "-c", "boot.host_shutdown_timeout=1")
     small.covey("init", "--empty", "--vm", "vm", "-c", "limits.memory=128MiB", "-d", "root,size=16MiB",
                 "--target", locations(small)["app"])
