@@ -198,14 +198,17 @@ def check_copies(cluster):
 
 
 def check_stateful_snapshot(member):
-    shell(member, "v1", "printf before >/data/file; printf before >/run/memory")
-    assert take_snapshot(member, "v1", "warm", "--stateful", "--disk-volumes=all-exclusive") == ""
-    shell(member, "v1", "printf after >/data/file; printf after >/run/memory; sync")
+    refused((400, 409), "is a writable disk", member.rest.post, f"{V1}/snapshots",
+            {"name": "warm", "stateful": True, "disk_volumes_mode": "all-exclusive"})
+    shell(member, "v1", "umount /data; printf before >/root/written; printf before >/run/memory")
+    member.covey("config", "device", "remove", "v1", "data")
+    assert take_snapshot(member, "v1", "warm", "--stateful") == ""
+    shell(member, "v1", "printf after >/root/written; printf after >/run/memory; sync")
     time.sleep(PAUSE_SECONDS)  # the lag to be made up
     member.covey("config", "set", "v1", "boot.host_shutdown_timeout=0")
-    member.covey("restore", "v1", "warm", "--stateful", "--disk-volumes=all-exclusive", seconds=200)
+    member.covey("restore", "v1", "warm", "--stateful", seconds=200)
     machines.wait_for_agent(member, "v1")
-    assert shell(member, "v1", "echo 3 >/proc/sys/vm/drop_caches; cat /data/file /run/memory") == "beforebefore"
+    assert shell(member, "v1", "echo 3 >/proc/sys/vm/drop_caches; cat /root/written /run/memory") == "beforebefore"
     wait_for_clock(lambda: shell(member, "v1", "date +%s"))
 
 
@@ -214,7 +217,7 @@ def check_clone_after_live_move(cluster):
     for one in cluster:
         member.covey("storage", "create", "fast", "btrfs", "size=1GiB", "--target", one.name)
     member.covey("storage", "create", "fast", "btrfs")
-    member.covey("delete", "v1/warm", "--disk-volumes=all-exclusive")
+    member.covey("delete", "v1/warm")
     shell(member, "v1", "date -s @1000000000")
     member.covey("move", "v1", "--target", "node2", "--storage", "fast", seconds=300)
     machines.wait_for_agent(member, "v1")
