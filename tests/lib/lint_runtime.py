@@ -18,7 +18,8 @@ RULES = [
     (rf'"lxcpath"|host__helper\([^,;]*,\s*"({COMMANDS})"', "sends a command to liblxc", RUNTIME),
     (r'#include "[^"]*qemu/(?!qemu_runtime\.h)', "includes a private header of the runtime of machines", MACHINES),
     (r'#include "[^"]*qemu/qemu_runtime\.h', "bypasses struct runtime", (*MACHINES, "server/agent/runtimes.c")),
-    (r'\b(qemu|hardware)__(qmp|call|run)\(|"qmp(_capabilities)?"|qemu-system-\w+", "-', "sends a command to QEMU", MACHINES),
+    (r'\b(qemu|hardware)__(qmp|call|run)\(|"qmp(_capabilities)?"|qemu-system-\w+", "-',
+     "sends a command to QEMU", MACHINES),
     # Only the title identifies a monitor that version 0.1 started, until it has been recorded.
     (r"\[lxc monitor\]", "depends on a process title", ("server/helpers/instance/container/monitor.c",)),
     # The log files are named by the API, and instance_keys.c has the syntax of the key raw.lxc.

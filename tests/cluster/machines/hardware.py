@@ -182,7 +182,8 @@ def check_nesting(member):
     member.covey("config", "set", "v1", "security.nesting=false")
     member.covey("restart", "v1", "--force")
     assert not has_nesting(member)
-    member.covey("project", "create", "team", "-c", "restricted=true", "-c", "restricted.virtual-machines.nesting=block")
+    member.covey("project", "create", "team", "-c", "restricted=true",
+                 "-c", "restricted.virtual-machines.nesting=block")
     boot_media.init_empty(member, "v1", "--project", "team", "--storage", "default")
     fails(member, "Nested virtual machines are forbidden", "config", "set", "v1", "security.nesting=true",
           "--project", "team")
@@ -225,7 +226,7 @@ def check_devices_in_guest(member):
     assert "org.qemu.guest_agent.0" in shell("cat /sys/class/virtio-ports/*/name").split()
     assert shell("grep -m1 'cpu family' /proc/cpuinfo").split()[-1] == "15"
     disk = shell(f"grep -l lxd_{LONG_NAME.replace('-', '--')} /sys/block/*/device/vpd_pg83").split("/")[3]
-    assert shell(f"cat /sys/block/{disk}/queue/logical_block_size; ls /dev/{disk}1").split() == ["4096", f"/dev/{disk}1"]
+    assert shell(f"cat /sys/block/{disk}/queue/logical_block_size; ls /dev/{disk}1") == f"4096\n/dev/{disk}1"
     mappings = pathlib.Path(f"/proc/{qemu_pid(member, 'v1')}/maps").read_text(encoding="utf-8")
     assert ("[io_uring]" if allows_io_uring() else "[aio]") in mappings
     assert "[aio]" not in mappings or not allows_io_uring()
