@@ -25,6 +25,7 @@
 #include "server/agent/storage/removal.h"
 #include "server/agent/storage/volume_access.h"
 #include "server/agent/storage/volumes.h"
+#include "server/model/volume_disks.h"
 #include "stream_cache.h"
 #include "stream_data.h"
 #include "transfers_state.h"
@@ -71,6 +72,13 @@ static void drop_temporary(struct host *host, const char *path)
 static bool is_stream_name(const char *name)
 {
     return !str_empty(name) && host__name_ok(name + 1) && strchr(name, '/') == NULL;
+}
+
+/* In an update on btrfs, each new snapshot of a disk is the base of the next state. As differences to the former
+ * replica, they would not share what was written since. */
+static bool chains_snapshots(const struct pool *pool, bool disk)
+{
+    return disk && pool->driver->stream_same_ancestor != NULL;
 }
 
 /* An earlier stream, which cannot be removed until release_base(). */
@@ -265,7 +273,9 @@ static int serve_stream(struct stream_source *in, struct sync_talk *talk, struct
         release_base(host, &base);
     }
     if (in->still != NULL && !in->kept) {
-        if (status == STATUS_OK && (!in->update || pass || is_asked(in, "keep"))) {
+        const bool chained = chains_snapshots(in->pool, volume_has_disk(in->volume)) &&
+                             in->volume->kind == COVEY__INTERNAL__V1__VOLUME_KIND__VOLUME_SNAPSHOT;
+        if (status == STATUS_OK && (!in->update || pass || chained || is_asked(in, "keep"))) {
             stream_cache__add(host, (struct cached_stream){.name = strrchr(in->still, '/') + 1,
                                                            .path = in->still,
                                                            .volume = in->origin,
@@ -356,6 +366,11 @@ static json_t *ask_for_update(const struct pool *pool, const struct stream_pull 
     const bool adopts = pool->driver->stream_adopt != NULL && (pull->keep_base || pull->pass) &&
                         str_eq(pull->like->pool->name, pool->spec->name);
     const bool whole = pull->keep_base && !whole_streams_paused(pool->host, pull->like);
+    if (!pull->compare && chains_snapshots(pool, pull->disk) && !str_empty(pull->after)) {
+        char *preceding = snapshot_path(pool, pull->after);
+        stream_cache__list(pool, preceding, true, passes);
+        free(preceding);
+    }
     if (!pull->compare && acquire_base_of(pool, pull->like, &base)) {
         json_array_append_new(passes, json_string(base.name));
     }
@@ -440,7 +455,8 @@ static int read_answer(struct stream_target *in, struct error *err)
     if (base == NULL) {
         return STATUS_OK;
     }
-    const bool found = (in->pull->like == NULL || in->pull->pass) && acquire_cached(&in->pool, base, false, &in->base);
+    const bool found = (in->pull->like == NULL || in->pull->pass || in->pull->disk) &&
+                       acquire_cached(&in->pool, base, false, &in->base);
     if (!found && (in->pull->like == NULL || !acquire_base_of(&in->pool, in->pull->like, &in->base) ||
                    !str_eq(in->base.name, base))) {
         return error_set(err, STATUS_NOT_FOUND, "The base of the stream was removed meanwhile");
@@ -521,9 +537,11 @@ static int receive_and_make(struct stream_target *in, int (*make)(void *ud, cons
         status = make(ud, path, err);
     }
     free(path);
+    const bool chained = chains_snapshots(&in->pool, in->pull->disk) &&
+                         in->pull->kind == COVEY__INTERNAL__V1__VOLUME_KIND__VOLUME_SNAPSHOT;
     if (status == STATUS_OK && in->pull->keep_base) {
         keep_received(in);
-    } else if (status == STATUS_OK && (in->pull->like == NULL || in->pull->pass)) {
+    } else if (status == STATUS_OK && (in->pull->like == NULL || in->pull->pass || chained)) {
         char *target = target_path(&in->pool, in->pull);
         stream_cache__add(in->pool.host, (struct cached_stream){.name = (char *)in->name,
                                                                 .path = in->folder,

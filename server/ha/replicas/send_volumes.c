@@ -2,7 +2,6 @@
 #include "send_volumes.h"
 
 #include "send_repair.h"
-#include "server/model/volume_disks.h"
 #include "server/services/volumes/replica_exact.h"
 
 typedef Covey__Internal__V1__VolumeSpec VolumeSpec;
@@ -13,12 +12,10 @@ bool replica_keeps_base(const char *driver)
     return str_eq(driver, "btrfs") || str_eq(driver, "zfs");
 }
 
-/* New snapshots are younger than a former replica, and ZFS sends differences only forwards in time. On btrfs, those of
- * a disk start from the new replica instead, because they would share nothing that was written since the former one. */
+/* New snapshots are younger than a former replica, and ZFS sends differences only forwards in time. */
 int replica_fetch(struct transfer *transfer, struct error *err)
 {
-    const Covey__Internal__V1__VolumeSpec *target = transfer->volume.target;
-    if (transfer->like != NULL && !(volume_has_disk(target) && str_eq(target->pool->driver, "btrfs"))) {
+    if (transfer->like != NULL) {
         return transfer_run(transfer, err);
     }
     if (transfer_run_volume(transfer, err) != STATUS_OK) {

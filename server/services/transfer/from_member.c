@@ -66,10 +66,12 @@ static int fetch_root(struct transfer *transfer, struct error *err)
     return agent_pull_instance(transfer__route(transfer), &request, NULL, err);
 }
 
-/* The disk has arrived first. Each snapshot starts from the next newer state, with which it shares the most. */
+/* The disk has arrived first. Each snapshot starts from the next newer state, with which it shares the most. The
+ * files are compared, because a btrfs stream backwards in time repeats the whole of an extent that was often changed. */
 static int fetch_snapshots_backwards(struct transfer *transfer, struct error *err)
 {
     Covey__Internal__V1__VolumeSpec *newer = transfer->volume.target;
+    transfer->compare = true;
     for (size_t i = transfer->snapshot_count; i-- > 0; newer = transfer->snapshots[i].target) {
         if (fetch_part(transfer, &transfer->snapshots[i], newer, err) != STATUS_OK) {
             return (int)err->code;
