@@ -19,6 +19,10 @@ static int discard_snapshot(struct sql *sql, const struct recovery *recovery, in
                             struct error *err)
 {
     *err = (struct error)ERROR_INIT;
+    /* A trial after the transfer has not claimed the volume, and still finds the transfer's record. */
+    if (sql_exec(sql, err, "DELETE FROM volume_copies WHERE volume = ?1", "s", volume) != STATUS_OK) {
+        return (int)err->code;
+    }
     return copy_add(sql, (struct copy_owner){operation_of(recovery), "", "", pool}, VOLUME_SNAPSHOT, recovery->member,
                     volume, "", err);
 }
