@@ -124,7 +124,9 @@ def wait_for_operations(walk):
 
 
 def problems(walk):
-    return [one for one in walk.rest.get("/1.0/cluster/problems") if not is_about_the_test_host(one)]
+    """A machine is often copied before its agent has started."""
+    return [one for one in walk.rest.get("/1.0/cluster/problems")
+            if not is_about_the_test_host(one) and one["check"] != "crash-consistent"]
 
 
 def check_doctor_names(walk, word, *kinds):

@@ -121,6 +121,19 @@ def snapshot(walk, instance):
     instance.snapshots[name] = Snapshot(instance.files, instance.attached)
 
 
+@step(5, degraded=True)
+def snapshot_unsynced(walk, instance):
+    """The machine's last change is only in its cache. The model assumes a synced disk afterwards."""
+    require(instance.kind == guests.MACHINE and len(instance.snapshots) < actions.SNAPSHOTS_MAX)
+    actions.start(walk, instance)
+    name, token = walk.new_name("s"), walk.new_name("t")
+    actions.run_script(walk, instance, f"umask 022; printf {token} >/work/{name}")
+    instance.store(instance.files | {f"work/{name}": guests.File(token.encode())})
+    walk.covey(f"snapshot {instance} {name}")
+    instance.snapshots[name] = Snapshot(instance.files, instance.attached)
+    actions.run_script(walk, instance, "sync")
+
+
 @step(4, atomic=True, degraded=True)
 def delete_snapshot(walk, instance):
     name = any_snapshot(walk, instance)
