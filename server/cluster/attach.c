@@ -163,7 +163,7 @@ static void report_take(struct peer *peer, const Covey__Internal__V1__MemberRepo
     memcpy(peer->address, moved, sizeof peer->address);
     if (report->machines != NULL) {
         peer->machines = (struct machine_support){.memory_bytes = report->machines->memory_bytes, .emulated = report->machines->emulated,
-                                                  .stamp = report->machines->stamp};
+                                                  .stamp = report->machines->stamp, .reserved_bytes = report->machines->reserved_bytes};
         snprintf(peer->machines.problem, sizeof peer->machines.problem, "%s", report->machines->problem);
     }
     if (report->instances_complete) {

@@ -2,6 +2,7 @@
  * do, its clock when asked); downwards come views and events, on completion-queue threads. The leader's side is attach.c. */
 #include "attach.h"
 
+#include "server/agent/ceph/daemons.h"
 #include "server/agent/qemu/capability.h"
 #include "server/agent/registry/statuses.h"
 #include "server/core/base/keys.h"
@@ -214,6 +215,7 @@ static int send_report(struct rpc_call *call, uint64_t sequence, bool first, str
     machines.problem = support.problem;
     machines.emulated = support.emulated;
     machines.memory_bytes = support.memory_bytes;
+    machines.reserved_bytes = ceph_daemons_memory();
     machines.stamp = support.stamp;
     report.machines = &machines;
     report.stopping = daemon_phase() == DAEMON_STOPPING; /* gets no role any more */

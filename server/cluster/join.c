@@ -160,7 +160,7 @@ static int accept_self(struct daemon *daemon, struct join *join, Covey__Internal
     request.join_id = join->join_id;
     for (size_t i = 0; nouns()[i] != NULL; i++) {
         const struct joining *joining = nouns()[i]->joining;
-        if (joining != NULL) {
+        if (joining != NULL && joining->ask != NULL) {
             joining->ask(&join->objects[i], &request);
         }
     }
@@ -204,7 +204,7 @@ static int complete_self(struct daemon *daemon, struct join *join, struct error 
     request.join_id = join->join_id;
     for (size_t i = 0; nouns()[i] != NULL; i++) {
         const struct joining *joining = nouns()[i]->joining;
-        if (joining != NULL) {
+        if (joining != NULL && joining->tell != NULL) {
             joining->tell(join, &join->objects[i], &request);
         }
     }
@@ -350,7 +350,7 @@ static int own_step(struct daemon *daemon, struct join *join, enum own_step step
             continue;
         }
         switch (step) {
-        case OWN_LOAD: status = joining->load(daemon, join, objects, err); break;
+        case OWN_LOAD: status = joining->load != NULL ? joining->load(daemon, join, objects, err) : STATUS_OK; break;
         case OWN_CHECK: status = joining->check != NULL ? joining->check(daemon, join, objects, err) : STATUS_OK; break;
         case OWN_MAKE: status = joining->make(daemon, join, objects, making->accepted, making->request, err); break;
         }

@@ -123,7 +123,7 @@ static int check_read(struct sql *sql, void *ud, struct error *err)
     struct accept *in = ud;
     for (size_t i = 0; nouns()[i] != NULL && status == STATUS_OK; i++) {
         const struct joining *joining = nouns()[i]->joining;
-        status = joining != NULL ? joining->accept(sql, in->request, in->out, in->arena, err) : STATUS_OK;
+        status = joining != NULL && joining->accept != NULL ? joining->accept(sql, in->request, in->out, in->arena, err) : STATUS_OK;
     }
     return status;
 }
@@ -254,7 +254,7 @@ static int complete_write(struct sql *sql, void *ud, struct buf *result, struct 
     }
     for (size_t i = 0; nouns()[i] != NULL && status == STATUS_OK; i++) {
         const struct joining *joining = nouns()[i]->joining;
-        status = joining != NULL ? joining->complete(sql, node, in->request, err) : STATUS_OK;
+        status = joining != NULL && joining->complete != NULL ? joining->complete(sql, node, in->request, err) : STATUS_OK;
     }
     if (status == STATUS_OK) {
         status = sql_exec(sql, err, "UPDATE nodes SET state = 0, online = 1, heartbeat = ?2 WHERE id = ?1 AND state = 1", "ii", node, in->now_ns);

@@ -18,6 +18,7 @@
 #include "server/services/networks/networks_member.h"
 #include "server/core/operations/operations.h"
 #include "server/ha/evacuation/host_shutdown.h"
+#include "server/services/ceph/ceph.h"
 #include "server/ha/recovery/offline.h"
 #include "server/ha/recovery/recovery.h"
 #include "server/ha/replicas/guard.h"
@@ -325,6 +326,9 @@ static void stop(struct daemon *daemon, int signal)
     }
     if (how.instances && how.wait) { /* while this member still serves */
         how.wait = host_shutdown_evacuate(daemon, stop_signalled_again);
+    }
+    if (how.instances && how.wait) {
+        ceph_prepare_shutdown(stop_signalled_again);
     }
     daemon_set_phase(DAEMON_STOPPING);
     host_limit_bucket_requests();

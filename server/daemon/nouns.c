@@ -13,6 +13,7 @@
     X(roles)                                                                                                           \
     X(projects)                                                                                                        \
     X(profiles)                                                                                                        \
+    X(ceph)                                                                                                            \
     X(pools)                                                                                                           \
     X(volumes)                                                                                                         \
     X(networks)                                                                                                        \

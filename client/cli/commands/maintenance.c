@@ -138,8 +138,8 @@ struct state_change {
 static json_t *request_of(const struct cli *cli, const struct state_change *change)
 {
     const char *mode = cli_flag(cli, str_eq(change->action, "evacuate") ? "evacuate-action" : "restore-action");
-    return json_pack("{s:s,s:s,s:s}", "name", change->member, "action", change->action, "mode",
-                     mode != NULL ? mode : "");
+    return json_pack("{s:s,s:s,s:s,s:b}", "name", change->member, "action", change->action, "mode",
+                     mode != NULL ? mode : "", "ignore_ceph", cli_switch(cli, "ignore-ceph"));
 }
 
 static int show_plan(struct cli *cli, const struct state_change *change, struct error *err)

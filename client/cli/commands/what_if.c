@@ -68,6 +68,9 @@ static int print_forecast(struct cli *cli, const struct columns *columns, const 
         printf("The cluster would %s its quorum: %lld of %lld voters would be left.\n",
                json_is_true(json_object_get(forecast, "quorum")) ? "keep" : "lose",
                json_number(forecast, "voters_left"), json_number(forecast, "voters"));
+        if (*json_text(forecast, "ceph_outage") != '\0') {
+            printf("Ceph would stop serving: %s.\n", json_text(forecast, "ceph_outage"));
+        }
         if (json_array_size(instances) == 0) {
             printf("No instances would be affected.\n");
             return STATUS_OK;

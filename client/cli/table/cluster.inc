@@ -61,12 +61,14 @@
 {"cluster revoke-token", "", "[<remote>:]<name>", 1, 1, "",
  "Revoke a join token", run_cluster_revoke_token},
 {"cluster form", "", "", 0, 0,
- "form-join,form-address,member-address,form-name,form-preseed,print-preseed,passphrase-file,expect,yes,form-disk,wipe",
+ "form-join,form-address,member-address,form-name,form-preseed,print-preseed,passphrase-file,expect,yes,form-disk,wipe,"
+ "ceph-disk,ceph-wipe,ceph-network",
  "Form a cluster from several hosts, or add hosts to it", run_cluster_form,
  .description = "Run the command on the first host, and with --join on the others. They find each other on the local "
                 "network and authenticate with the passphrase that the first host prints. After checking all hosts, it "
                 "shows a plan and asks once. The cluster gets a storage pool, an overlay network and a default "
-                "profile. Run the commands again to finish an interrupted set-up or to add hosts.",
+                "profile, and Ceph if three hosts give it a disk. Run the commands again to finish an interrupted "
+                "set-up or to add hosts.",
  .examples = "# On the first host, and on each of the others\n"
              "covey cluster form\n"
              "covey cluster form --join\n"
@@ -94,7 +96,7 @@
  .examples = "covey cluster what-if node2 node3\n"
              "covey cluster what-if node2 -c nor -f compact\n"
              "covey cluster what-if --failure-domain rack1"},
-{"cluster evacuate", "evac", "[<remote>:]<member>", 1, 1, "force-yes,evacuate-action,dry-run,format",
+{"cluster evacuate", "evac", "[<remote>:]<member>", 1, 1, "force-yes,evacuate-action,ignore-ceph,dry-run,format",
  "Move or stop all instances of a member", run_cluster_evacuate,
  .description = "Use this before maintenance. The key cluster.evacuate of each instance decides whether it is moved "
                 "or stopped. By default, an instance with a proxy or another device of its host stays, stopped. The "
@@ -111,8 +113,9 @@
 {"cluster wait", "", "[<remote>:]", 0, 1, "after-reboot,timeout-t",
  "Wait until the next host may shut down", run_cluster_wait,
  .description = "Returns when all members are back and restored, their instances run, the backends of load "
-                "balancers answer, and every failover address has a standby. A host needs a moment to begin its "
-                "shutdown, so use --after-reboot directly after the command that reboots it, and ask another member.",
+                "balancers answer, every failover address has a standby, and Ceph has all copies. A host needs a "
+                "moment to begin its shutdown, so use "
+                "--after-reboot directly after the command that reboots it, and ask another member.",
  .examples = "covey cluster wait --timeout 900\n"
              "covey cluster wait --after-reboot node2"},
 {"cluster try-scriptlet", "", "<file> <request.yaml>", 2, 2, "format",

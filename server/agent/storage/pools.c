@@ -3,6 +3,7 @@
  * on first use. */
 #include "pools.h"
 
+#include "server/agent/storage/drivers/ceph_shutdown.h"
 #include "server/agent/storage/drivers/disks.h"
 #include "server/agent/storage/drivers/path_lock.h"
 #include "server/agent/system/host_context.h"
@@ -349,6 +350,8 @@ void pools__down(struct host *host)
     for (struct dirent *entry; dir && (entry = readdir(dir));) {
         struct error err = ERROR_INIT;
         char *folder = pool_dir__default(host, entry->d_name);
+        if (host__name_ok(entry->d_name))
+            ceph_shutdown_pool(folder);
         if (host__name_ok(entry->d_name) && disks__mounted(folder) && unmount_pool(folder, &err) &&
             err.code != STATUS_NOT_FOUND)
             log_warn("pool.down", "pool=%s text=\"%s\"", entry->d_name, err.text);

@@ -4,6 +4,7 @@
 #include "covey/v1/maintenance.rpc.h"
 #include "server/cluster/healed.h"
 #include "server/cluster/members.h"
+#include "server/services/ceph/ceph.h"
 #include "server/services/instances/run/power.h"
 #include "server/services/networks/addresses/backends.h"
 #include "server/services/networks/addresses/failover_addresses.h"
@@ -221,6 +222,10 @@ static int inspect_addresses(struct inspection *in, struct error *err)
 
 static int inspect_outages(struct inspection *in, struct error *err)
 {
+    const char *ceph = in->status->n_obstacles == 0 ? ceph_maintenance_obstacle(in->arena) : NULL;
+    if (ceph != NULL) {
+        add_obstacle(in, "", ceph);
+    }
     struct readiness_finding *outages = NULL;
     size_t count = 0;
     const int status = in->status->n_obstacles == 0 ? list_outages(in->arena, &outages, &count, err) : STATUS_OK;

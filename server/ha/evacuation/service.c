@@ -8,6 +8,7 @@
 #include "proto/core/hint.h"
 #include "server/cluster/members.h"
 #include "server/cluster/noun.h"
+#include "server/services/ceph/ceph.h"
 
 const struct op_kind evacuate_kind = {.type = KIND_EVACUATE, .description = "Evacuating cluster member", .class = OP_TASK, .run = evacuate_run};
 const struct op_kind restore_kind = {.type = KIND_RESTORE, .description = "Restoring cluster member", .class = OP_TASK, .run = restore_run};
@@ -27,6 +28,9 @@ static int member_state_plan(struct rpc_call *call, const Covey__V1__GetMemberSt
     struct transfer transfer = {.outcomes = {rpc_arena(call)}, .name = request->name, .mode = request->mode};
     bool evacuate = false;
     if (check_action(request->action, request->mode, &evacuate, err) != STATUS_OK || member_find(request->name, &transfer.member, err) != STATUS_OK) {
+        return (int)err->code;
+    }
+    if (evacuate && !request->ignore_ceph && ceph_check_evacuation(transfer.member, rpc_arena(call), err) != STATUS_OK) {
         return (int)err->code;
     }
     const enum member_state state = evacuate ? MEMBER_EVACUATED : MEMBER_CREATED;
@@ -49,6 +53,9 @@ static int member_state_update(struct rpc_call *call, const Covey__V1__UpdateMem
         return (int)err->code;
     }
     int checks = member_find(request->name, &member, err); /* who is down cannot be evacuated by hand: its instances may still run */
+    if (checks == STATUS_OK && evacuate && !request->ignore_ceph) {
+        checks = ceph_check_evacuation(member, rpc_arena(call), err);
+    }
     struct op_spec spec = {.kind = evacuate ? &evacuate_kind : &restore_kind, .member = member, .request = &request->base};
     return op_create_checked(call, &spec, checks, response, err);
 }

@@ -20,6 +20,7 @@ struct subject { /* an instance that may be affected */
     const struct instance *instance;
     struct forecast_member *member;
     bool shared;         /* its root disk is in a pool that all members see */
+    bool stalled;        /* that pool is on a Ceph that would stop serving */
     bool in_maintenance; /* its member */
     int64_t lease_ms;    /* the longest lease that its member may hold; 0 = unlimited, -1 = none yet */
     bool leased;         /* it runs only under a limited lease */
@@ -62,6 +63,9 @@ static const char *find_obstacle(const struct forecast *forecast, const struct s
     }
     if (!forecast->answer->quorum) {
         return "The cluster would have no quorum, so nothing could fail over.";
+    }
+    if (subject->stalled) {
+        return "Ceph would stop serving its disk.";
     }
     if (!forecast->healing) {
         return "Automatic failover is off, because cluster.healing_threshold is not set.";
@@ -171,15 +175,25 @@ static int predict_failover(struct sql *sql, struct forecast *forecast, const st
     return reason != NULL ? STATUS_OK : (int)err->code;
 }
 
-/* Without a quorum, a surviving member cannot renew its lease and must stop the instances that depend on it. */
-static bool loses_lease(const struct subject *subject)
+static bool is_running(const struct instance *instance)
 {
-    const struct instance *instance = subject->instance;
-    if (!subject->leased) {
-        return false;
-    }
     const int64_t status = instance_status(the_daemon, instance->member, instance->project, instance->name, NULL);
     return status == CODE_RUNNING || status == CODE_FROZEN;
+}
+
+/* The Ceph that covey has set up has the default cluster name. */
+static int find_stall(struct sql *sql, const struct forecast *forecast, struct subject *subject, struct error *err)
+{
+    int64_t foreign = 1;
+    if (subject->shared && !str_empty(forecast->answer->ceph_outage) &&
+        sql_get_int(sql, &foreign, err,
+                    "SELECT count(*) FROM storage_pools_config WHERE storage_pool_id = ?1"
+                    " AND key = 'ceph.cluster_name' AND value <> 'ceph'",
+                    "i", subject->instance->pool_id) != STATUS_OK) {
+        return (int)err->code;
+    }
+    subject->stalled = foreign == 0;
+    return STATUS_OK;
 }
 
 static int load_subject(struct sql *sql, struct subject *subject, struct arena *arena, struct error *err)
@@ -259,10 +273,12 @@ int forecast_instances(struct sql *sql, struct forecast *forecast, struct error 
     struct subject *lost = arena_alloc(arena, count * sizeof *lost);
     for (size_t i = 0; i < count; i++) {
         struct subject subject = {.instance = &instances[i], .member = find_member(forecast, instances[i].member)};
-        if (subject.member == NULL || (!subject.member->named && (subject.member->down || forecast->answer->quorum))) {
+        const bool survivors_run = forecast->answer->quorum && str_empty(forecast->answer->ceph_outage);
+        if (subject.member == NULL || (!subject.member->named && (subject.member->down || survivors_run))) {
             continue;
         }
         if (load_subject(sql, &subject, arena, err) != STATUS_OK ||
+            find_stall(sql, forecast, &subject, err) != STATUS_OK ||
             member_in_maintenance(sql, instances[i].member, &subject.in_maintenance, err) != STATUS_OK) {
             return (int)err->code;
         }
@@ -274,9 +290,12 @@ int forecast_instances(struct sql *sql, struct forecast *forecast, struct error 
         if (subject.member->named) {
             subject.result = add_result(forecast, subject.instance);
             lost[lost_count++] = subject;
-        } else if (loses_lease(&subject)) {
+        } else if (!forecast->answer->quorum && subject.leased && is_running(subject.instance)) {
             add_result(forecast, subject.instance)->reason =
                 (char *)"Its member survives, but would stop it because leases cannot be renewed without a quorum.";
+        } else if (subject.stalled && is_running(subject.instance)) {
+            add_result(forecast, subject.instance)->reason =
+                (char *)"Its member survives, but Ceph would stop serving its disk.";
         }
     }
     qsort(lost, lost_count, sizeof *lost, by_takeover_order);

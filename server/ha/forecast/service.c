@@ -5,6 +5,7 @@
 #include "server/cluster/noun.h"
 #include "server/core/base/keys.h"
 #include "server/ha/evacuation/rules.h"
+#include "server/services/ceph/ceph.h"
 #include "single.h"
 
 #include <string.h>
@@ -66,8 +67,9 @@ static int mark_listed_members(struct forecast *forecast, struct error *err)
     return STATUS_OK;
 }
 
-static int mark_failure_domain(struct sql *sql, struct forecast *forecast, struct error *err)
+static int mark_failure_domain(struct sql *sql, void *ud, struct error *err)
 {
+    struct forecast *forecast = ud;
     const char *domain = forecast->request->failure_domain;
     size_t found = 0;
     if (str_empty(domain)) {
@@ -111,14 +113,24 @@ static void count_survivors(struct forecast *forecast)
     forecast->majority = healing_majority(heard, forecast->member_count, REPORT_FRESH_MS);
 }
 
+/* Ceph itself knows which daemons are down already, also on members whose covey daemon is not. */
+static void ask_ceph(struct forecast *forecast)
+{
+    uint64_t *lost = arena_alloc(forecast->arena, (forecast->member_count + 1) * sizeof *lost);
+    size_t count = 0;
+    for (size_t i = 0; i < forecast->member_count; i++) {
+        if (forecast->members[i].named) {
+            lost[count++] = forecast->members[i].id;
+        }
+    }
+    const char *outage = ceph_forecast_outage(lost, count, forecast->arena);
+    forecast->answer->ceph_outage = outage != NULL ? (char *)outage : "";
+}
+
 static int read_forecast(struct sql *sql, void *ud, struct error *err)
 {
-    struct forecast *forecast = ud;
-    if (mark_failure_domain(sql, forecast, err) != STATUS_OK) {
-        return (int)err->code;
-    }
-    count_survivors(forecast);
-    return forecast_instances(sql, forecast, err);
+    count_survivors(ud);
+    return forecast_instances(sql, ud, err);
 }
 
 static void begin_forecast(struct forecast *forecast)
@@ -141,8 +153,9 @@ int forecast_instance(const struct instance *instance, struct arena *arena, cons
         forecast.among = (struct instance_filter){.project = instance->project, .name = instance->name};
     }
     begin_forecast(&forecast);
-    if (mark_member(&forecast, instance->member_name) &&
-        daemon_read(the_daemon, DB_LINEARIZABLE, read_forecast, &forecast, NULL, err) != STATUS_OK) {
+    const bool known = mark_member(&forecast, instance->member_name);
+    ask_ceph(&forecast);
+    if (known && daemon_read(the_daemon, DB_LINEARIZABLE, read_forecast, &forecast, NULL, err) != STATUS_OK) {
         return (int)err->code;
     }
     for (size_t i = 0; i < forecast.answer->n_instances; i++) {
@@ -166,7 +179,11 @@ static int get_failure_forecast(struct rpc_call *call, const Covey__V1__GetFailu
     }
     begin_forecast(&forecast);
     if (mark_listed_members(&forecast, err) != STATUS_OK ||
-        daemon_read(the_daemon, DB_LINEARIZABLE, read_forecast, &forecast, NULL, err) != STATUS_OK) {
+        daemon_read(the_daemon, DB_LINEARIZABLE, mark_failure_domain, &forecast, NULL, err) != STATUS_OK) {
+        return (int)err->code;
+    }
+    ask_ceph(&forecast);
+    if (daemon_read(the_daemon, DB_LINEARIZABLE, read_forecast, &forecast, NULL, err) != STATUS_OK) {
         return (int)err->code;
     }
     *response = forecast.answer;

@@ -4,6 +4,7 @@
 #include "server/agent/storage/drivers/ceph_health.h"
 #include "server/agent/system/conditions.h"
 #include "server/model/sql_values.h"
+#include "server/services/ceph/ceph.h"
 #include "server/services/pools/pools.h"
 
 enum { ANSWER_MS = 6000 }; /* the doctor waits for this */
@@ -50,6 +51,10 @@ void check_ceph(struct arena *arena)
                                                        .name = pools.list[i]->name,
                                                        .cause = causes[i]});
         }
+    }
+    struct condition *daemons = NULL;
+    for (size_t i = 0, count = ceph_list_conditions(ANSWER_MS, arena, &daemons); i < count; i++) {
+        findings_add(&findings, daemons[i]);
     }
     conditions_replace(WARNING_CEPH, true, findings.list, findings.count);
 }

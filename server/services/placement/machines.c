@@ -40,6 +40,8 @@ static void take_reports(struct placement_query *query)
         member->machines = (struct placement_machines){.problem = str_empty(support->problem) ? NULL : support->problem,
                                                        .emulated = support->emulated,
                                                        .capacity_bytes = support->memory_bytes,
+                                                       .running_bytes = support->reserved_bytes,
+                                                       .assigned_bytes = support->reserved_bytes,
                                                        .runs_now = !query->stays_stopped};
         member->machines.wanted_bytes = memory_on(member, limit);
         member->lost = member->lost || support->memory_bytes == 0; /* it has not reported to this leader yet */

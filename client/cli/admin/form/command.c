@@ -16,6 +16,7 @@ int run_cluster_form(struct cli *cli, struct error *err)
     struct form form = {.cli = cli, .wait_s = FORM_WAIT_S};
     arena_init(&form.arena);
     int status = run_role(&form, err);
+    json_decref(form.ceph_disks);
     json_decref(form.preseed);
     arena_clear(&form.arena);
     return status;

@@ -1,6 +1,7 @@
 /* Inspects, selects and wipes this host's disk; see disks.h. */
 #include "disks.h"
 
+#include "ceph.h"
 #include "programs.h"
 #include <errno.h>
 #include <fcntl.h>
@@ -83,6 +84,8 @@ static bool is_partition(struct arena *arena, dev_t device)
 /* Returns why the filter cannot select this disk, or NULL if it can. */
 static const char *reason_to_reject(struct form *form, const char *path)
 {
+    if (form_ceph_names_disk(form, path))
+        return "is for Ceph";
     const struct disk_filter *filter = &form->disk_filter;
     uint64_t size = 0;
     int read_only = 0;

@@ -3,6 +3,8 @@
 #include "form.h"
 
 #include "availability.h"
+#include "ceph.h"
+#include "client/cli/commands/ceph.h"
 #include "client/cli/core/command.h"
 #include "client/cli/core/output.h"
 #include "client/cli/core/questions.h"
@@ -129,6 +131,7 @@ static int collect_facts(struct formation *run, struct error *err)
     struct plan *plan = &run->plan;
     Covey__Internal__V1__FormationCheck check = COVEY__INTERNAL__V1__FORMATION_CHECK__INIT;
     check.pool = (char *)plan->pool;
+    check.find_spare = run->form->find_spare = !run->form->confirmed && run->lobby.count >= 2;
     const int64_t asked_ns = time_unix_ns(), end = time_mono_ms() + FORM_ANSWER_MS;
     send_to_all(run, &check.base);
     FormFacts *own;
@@ -181,7 +184,7 @@ static int check_hosts(struct formation *run, struct error *err)
     plan_check(plan);
     if (plan->problems.len == 0)
         probe_tunnel(run);
-    return refuse_problems(plan, err);
+    return form_ceph_check(run->form, plan, err) ? (int)err->code : refuse_problems(plan, err);
 }
 
 /* ---- the question ---- */
@@ -192,6 +195,7 @@ static int confirm_plan(struct formation *run, struct error *err)
     struct buf text = {0};
     bool agreed = form->confirmed;
     plan_describe(&run->plan, &text);
+    ceph_describe_plan(run->plan.ceph_plan, &text);
     if (!agreed || !form->cli->quiet)
         printf("\n%s", text.data);
     fflush(stdout);
@@ -213,6 +217,7 @@ static int confirm_plan(struct formation *run, struct error *err)
 static int print_preseed(const struct formation *run)
 {
     json_t *preseed = plan_preseed(&run->plan, run->form->passphrase);
+    form_ceph_add_to_preseed(&run->plan, preseed);
     printf("\n# Save the following lines, and run \"covey cluster form --preseed FILE\" on every host.\n");
     int status = cli_print_yaml(preseed);
     json_decref(preseed);
@@ -279,7 +284,7 @@ static int form_cluster(struct formation *run, size_t *failures, struct error *e
             error_set(&run->lobby.guests[i].result, STATUS_CANCELLED, "It only printed a preseed; nothing was changed");
         return print_preseed(run);
     }
-    if (confirm_plan(run, err))
+    if (confirm_plan(run, err) || form_ceph_remember(&run->plan, err))
         return (int)err->code;
     crash_point("form:confirmed");
     signals_set_farewell("Interrupted; the cluster is partly set up. " RUN_AGAIN);
@@ -288,6 +293,8 @@ static int form_cluster(struct formation *run, size_t *failures, struct error *e
         return error_set(err, cause.code, "%.900s\n" RUN_AGAIN, cause.text);
     }
     *failures = join_hosts(run);
+    if (*failures == 0 && form_ceph_apply(form, &run->plan, err))
+        return (int)err->code;
     const size_t total = (is_standalone(run) ? 1 : json_object_size(run->plan.members)) + run->lobby.count;
     if (*failures == 0)
         cli_say(form->cli, "The cluster is ready, with %zu member%s.\n", total, total == 1 ? "" : "s");
@@ -304,6 +311,8 @@ int form_run_first_host(struct form *form, struct error *err)
     lobby_close(&run->lobby, status ? err : ERROR_IGNORED);
     json_decref(run->plan.members);
     json_decref(run->plan.tunnel_ends);
+    json_decref(run->plan.ceph_change);
+    json_decref(run->plan.ceph_plan);
     buf_free(&run->plan.problems);
     free(run);
     if (status || failures == 0)

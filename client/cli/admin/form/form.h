@@ -55,6 +55,10 @@ struct form {
     const char *pool;           /* NULL until the first host has chosen it */
     const char *disk;           /* NULL if none was named or selected */
     bool wipe;
+    json_t *ceph_disks; /* this host's paths for Ceph, or NULL; owned */
+    bool ceph_wipe;
+    const char *ceph_network; /* or NULL */
+    bool find_spare;          /* the facts list the disks that could be offered for Ceph */
     struct disk_filter disk_filter;
     const json_t *storage_config; /* this host's member-specific pool keys, or NULL */
     size_t expected;              /* the number of members to wait for; 0 waits for Enter */

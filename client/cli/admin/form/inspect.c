@@ -1,6 +1,7 @@
 /* Inspects this host, its daemon and its disk; see inspect.h. */
 #include "inspect.h"
 
+#include "ceph.h"
 #include "covey/version.h"
 #include "disks.h"
 #include "programs.h"
@@ -296,6 +297,9 @@ int inspect_host(struct form *form, bool standalone, FormFacts **facts, struct e
     inspect_programs(&form->arena, own);
     own->loop_btrfs = can_mount_loop_btrfs();
     inspect_disk(form, own);
+    const char *ceph_problem = form_ceph_inspect(form, own);
+    if (ceph_problem)
+        add_problem(&form->arena, own, "%s", ceph_problem);
     own->clock_ns = time_unix_ns();
     *facts = own;
     return STATUS_OK;

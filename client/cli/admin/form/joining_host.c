@@ -242,6 +242,7 @@ static int answer_checks(struct joiner *joiner, struct error *err)
         return explain_end(joiner, err);
     crash_point("form:asked");
     joiner->form->pool = arena_strdup(&joiner->form->arena, check->pool);
+    joiner->form->find_spare = check->find_spare;
     session_send(joiner->session, &inspect_self(joiner)->base);
     const FormProbe *request = SESSION_RECEIVE(joiner->session, probe, (int64_t)2 * FORM_ANSWER_MS, err);
     if (!request)
@@ -336,6 +337,9 @@ static int check_membership(struct joiner *joiner, json_t *members, struct error
     const struct form *form = joiner->form;
     int status = STATUS_NOT_FOUND;
     joiner->is_member = true;
+    if (json_array_size(form->ceph_disks) > 0)
+        cli_say(form->cli, "A member's disks for Ceph are added by the first host of an interrupted run, or by "
+                           "\"covey ceph add\".\n");
     for (int query = 0; query < MEMBER_QUERIES && status == STATUS_NOT_FOUND; query++)
         status = try_candidates(joiner, RETRY_MS_MAX, ERROR_IGNORED);
     if (status == STATUS_OK) {

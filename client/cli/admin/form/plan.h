@@ -33,6 +33,8 @@ struct plan {
     unsigned overlay_mtu; /* that of the cluster's existing overlay, or else fixed_mtu */
     json_t *tunnel_ends;  /* the tunnel addresses of the first host and of the online members, by name */
 
+    json_t *ceph_change, *ceph_plan; /* of covey.v1.Ceph; the plan is NULL if Ceph gets no disk */
+
     struct buf problems; /* one line for each */
 };
 

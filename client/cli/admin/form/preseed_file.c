@@ -22,7 +22,7 @@ struct field {
 
 static const struct field top_fields[] = {
     {"passphrase", FIELD_STRING}, {"timeout", FIELD_INTEGER}, {"hosts", FIELD_LIST}, {"config", FIELD_STRING_MAP},
-    {"storage", FIELD_MAP},       {"network", FIELD_MAP},     {NULL, FIELD_STRING},
+    {"storage", FIELD_MAP},       {"network", FIELD_MAP},     {"ceph", FIELD_MAP},   {NULL, FIELD_STRING},
 };
 static const struct field host_fields[] = {
     {"name", FIELD_STRING},
@@ -30,12 +30,15 @@ static const struct field host_fields[] = {
     {"disk", FIELD_STRING},
     {"wipe", FIELD_BOOLEAN},
     {"storage_config", FIELD_STRING_MAP},
+    {"ceph_disks", FIELD_LIST},
+    {"ceph_wipe", FIELD_BOOLEAN},
     {NULL, FIELD_STRING},
 };
 static const struct field storage_fields[] = {
     {"name", FIELD_STRING}, {"driver", FIELD_STRING}, {"config", FIELD_STRING_MAP},
     {"disks", FIELD_MAP},   {NULL, FIELD_STRING},
 };
+static const struct field ceph_fields[] = {{"network", FIELD_STRING}, {NULL, FIELD_STRING}};
 static const struct field filter_fields[] = {
     {"path", FIELD_STRING}, {"min_size", FIELD_STRING}, {"max_size", FIELD_STRING}, {NULL, FIELD_STRING}};
 static const struct field network_fields[] = {
@@ -243,6 +246,21 @@ const json_t *form_preseed_host(const json_t *preseed, const char *name)
     return NULL;
 }
 
+static int check_ceph_disks(const json_t *host, const char *prefix, struct error *err)
+{
+    const json_t *disks = json_object_get(host, "ceph_disks"), *disk;
+    size_t index;
+    json_array_foreach(disks, index, disk)
+    {
+        if (!json_is_string(disk) || json_string_value(disk)[0] != '/')
+            return error_set(err, STATUS_INVALID_ARGUMENT, "%sceph_disks[%zu]: must be an absolute path", prefix,
+                             index);
+    }
+    if (json_is_true(json_object_get(host, "ceph_wipe")) && json_array_size(disks) == 0)
+        return error_set(err, STATUS_INVALID_ARGUMENT, "%sceph_wipe: requires ceph_disks", prefix);
+    return STATUS_OK;
+}
+
 static int check_host(const json_t *preseed, size_t index, json_t *host, struct error *err)
 {
     union ip_address ip;
@@ -250,7 +268,7 @@ static int check_host(const json_t *preseed, size_t index, json_t *host, struct 
     snprintf(prefix, sizeof prefix, "hosts[%zu].", index);
     if (!json_is_object(host))
         return error_set(err, STATUS_INVALID_ARGUMENT, "hosts[%zu]: must be a map, such as \"name: node1\"", index);
-    if (convert_fields(host, host_fields, prefix, err))
+    if (convert_fields(host, host_fields, prefix, err) || check_ceph_disks(host, prefix, err))
         return (int)err->code;
     const char *name = json_text(host, "name");
     json_t *storage_config = json_object_get(host, "storage_config");
@@ -282,6 +300,7 @@ static int check_document(json_t *preseed, struct error *err)
     const json_t *timeout = json_object_get(preseed, "timeout"), *hosts = json_object_get(preseed, "hosts");
     if (convert_fields(storage, storage_fields, "storage.", err) ||
         convert_fields(json_object_get(storage, "disks"), filter_fields, "storage.disks.", err) ||
+        convert_fields(json_object_get(preseed, "ceph"), ceph_fields, "ceph.", err) ||
         convert_fields(network, network_fields, "network.", err) || form_preseed_disk_filter(preseed, &filter, err) ||
         check_server_keys(json_object_get(preseed, "config"), err) || check_network(network, err))
         return (int)err->code;

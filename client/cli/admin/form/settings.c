@@ -85,6 +85,9 @@ static int adopt_own_entry(struct form *form, struct error *err)
         form->first_address = ip_text(&ip, FORM_PORT, &form->arena);
     form->disk = *json_text(own, "disk") ? json_text(own, "disk") : NULL;
     form->wipe = json_is_true(json_object_get(own, "wipe"));
+    form->ceph_disks = json_incref(json_object_get(own, "ceph_disks"));
+    form->ceph_wipe = json_is_true(json_object_get(own, "ceph_wipe"));
+    form->ceph_network = json_string_value(json_object_get(json_object_get(form->preseed, "ceph"), "network"));
     form->storage_config = json_object_get(own, "storage_config");
     if (!json_object_get(form->storage_config, "source") &&
         form_preseed_disk_filter(form->preseed, &form->disk_filter, err))
@@ -129,9 +132,27 @@ static int refuse_flags(const struct cli *cli, const char *const *ids, const cha
     return STATUS_OK;
 }
 
+static int read_ceph_flags(struct form *form, struct error *err)
+{
+    const char *paths[CLI_FLAGS_MAX];
+    const size_t count = cli_flag_list(form->cli, "ceph-disk", paths, CLI_FLAGS_MAX);
+    form->ceph_wipe = cli_switch(form->cli, "ceph-wipe");
+    form->ceph_network = cli_flag(form->cli, "ceph-network");
+    form->ceph_disks = json_array();
+    for (size_t i = 0; i < count; i++) {
+        if (json_array_append_new(form->ceph_disks, json_string(paths[i])))
+            return error_set(err, STATUS_INVALID_ARGUMENT, "--ceph-disk must be valid UTF-8");
+    }
+    if (form->ceph_network && !utf8_valid(form->ceph_network, strlen(form->ceph_network)))
+        return error_set(err, STATUS_INVALID_ARGUMENT, "--ceph-network must be valid UTF-8");
+    if (form->ceph_wipe && count == 0)
+        return error_set(err, STATUS_INVALID_ARGUMENT, "--ceph-wipe requires --ceph-disk");
+    return STATUS_OK;
+}
+
 static int read_flags(struct form *form, struct error *err)
 {
-    static const char *const first_host_only[] = {"expect", "print-preseed", NULL};
+    static const char *const first_host_only[] = {"expect", "print-preseed", "ceph-network", NULL};
     const struct cli *cli = form->cli;
     const char *address = cli_flag(cli, "form-address"), *own = cli_flag(cli, "member-address");
     int64_t expected = 0;
@@ -141,6 +162,8 @@ static int read_flags(struct form *form, struct error *err)
     form->disk = cli_flag(cli, "form-disk");
     form->wipe = cli_switch(cli, "wipe");
     if (form->joining && refuse_flags(cli, first_host_only, "join", err))
+        return (int)err->code;
+    if (read_ceph_flags(form, err))
         return (int)err->code;
     if (form->wipe && !form->disk)
         return error_set(err, STATUS_INVALID_ARGUMENT, "--wipe requires --disk");
@@ -163,8 +186,9 @@ static int read_flags(struct form *form, struct error *err)
 
 int form_read_settings(struct form *form, struct error *err)
 {
-    static const char *const in_preseed[] = {"form-join", "form-address", "member-address", "expect",
-                                             "form-disk", "wipe",         "print-preseed",  NULL};
+    static const char *const in_preseed[] = {
+        "form-join",     "form-address", "member-address", "expect",       "form-disk", "wipe",
+        "print-preseed", "ceph-disk",    "ceph-wipe",      "ceph-network", NULL};
     const struct cli *cli = form->cli;
     const char *preseed = cli_flag(cli, "form-preseed"), *passphrase_file = cli_flag(cli, "passphrase-file");
     form->name = cli_flag(cli, "form-name") ? cli_flag(cli, "form-name") : short_host_name(form);

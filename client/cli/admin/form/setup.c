@@ -65,8 +65,13 @@ static int survey_pool(struct form *form, const json_t *profile, struct plan *pl
 {
     const char *wanted = json_string_value(preseed_field(form, "storage", "name"));
     const char *current = device_option(form, profile, "disk", "pool");
-    json_t *pool;
-    form->pool = plan->pool = wanted ? wanted : current ? current : FORM_DEFAULT_POOL;
+    json_t *pool = NULL;
+    /* A cluster that was formed with Ceph has its root disks there, but a host's --disk is still for the local pool. */
+    if (!wanted && str_eq(current, "ceph") &&
+        get_optional(form, "StoragePools/GetStoragePool", FORM_DEFAULT_POOL, &pool, err))
+        return (int)err->code;
+    form->pool = plan->pool = wanted ? wanted : current && !pool ? current : FORM_DEFAULT_POOL;
+    json_decref(pool);
     plan->preseed = form->preseed;
     plan->driver = json_string_value(preseed_field(form, "storage", "driver"));
     plan->add_root_disk = !current || (!is_clustered(plan) && !str_eq(current, plan->pool));

@@ -18,6 +18,7 @@ import { link, navigate } from "../data/route";
 import { isAdministrator, isClustered, isDown, members, server, useProject } from "../data/session";
 import { useStore } from "../data/store";
 import type { Pool, Volume } from "../data/types";
+import { CephCard } from "./ceph";
 
 const DRIVER_KEYS: Record<string, Variant["keys"]> = {
   dir: { source: { label: "Directory", hint: "An empty directory. Without one, the pool is in the state directory." } },
@@ -99,6 +100,7 @@ function Pools(): JSX.Element {
           }
         />
       </Card>
+      {isClustered() && viewsServer() && <CephCard />}
     </Page>
   );
 }

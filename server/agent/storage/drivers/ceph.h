@@ -74,6 +74,8 @@ bool ceph__device_is_mounted(const char *device);
  * name at mapping time, or "" for the current one. Returns FAILED_PRECONDITION while the device is mounted. */
 int ceph__unmap(const struct host *host, const struct ceph_image *image, const char *device, const char *owner,
                 struct error *err);
+/* Only unmaps the device. */
+int ceph__unmap_device(const struct ceph_image *image, const char *device, struct error *err);
 /* An image that has clones is kept until the last of them is removed. */
 int ceph__remove_image(const struct ceph_image *image, struct error *err);
 

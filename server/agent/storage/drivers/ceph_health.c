@@ -42,6 +42,11 @@ static const char *find_meaning(const char *code, const json_t *check)
     return str_eq(json_string_value(json_object_get(check, "severity")), "HEALTH_ERR") ? "an error" : NULL;
 }
 
+int ceph_driver_check(struct error *err)
+{
+    return ceph__usable(NULL, err);
+}
+
 bool ceph_health_is_shared(const PoolSpec *a, const PoolSpec *b)
 {
     const struct ceph_image first = ceph__locate(a), second = ceph__locate(b);

@@ -4,6 +4,8 @@
 
 #include "server/agent/system/specs.h"
 
+/* Fails with the reason if this host cannot use ceph pools. */
+int ceph_driver_check(struct error *err);
 /* Whether both pools reach the same cluster as the same user. */
 bool ceph_health_is_shared(const PoolSpec *a, const PoolSpec *b);
 /* Describes the faults that endanger data or service, or why Ceph gave no verdict. Returns NULL if there are none. */

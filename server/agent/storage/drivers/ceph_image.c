@@ -274,6 +274,11 @@ bool ceph__device_is_mounted(const char *device)
     return RUN(NULL, ERROR_IGNORED, "findmnt", "--noheadings", "--source", device) == STATUS_OK;
 }
 
+int ceph__unmap_device(const struct ceph_image *image, const char *device, struct error *err)
+{
+    return RBD(image, NULL, err, "device", "unmap", "--device-type", device_type(), device);
+}
+
 int ceph__unmap(const struct host *host, const struct ceph_image *image, const char *device, const char *owner,
                 struct error *err)
 {
@@ -284,7 +289,7 @@ int ceph__unmap(const struct host *host, const struct ceph_image *image, const c
         status = error_set(err, STATUS_FAILED_PRECONDITION, "The device %s of image %s is still mounted on this member",
                            device, image->path);
     if (!status && device)
-        status = RBD(image, NULL, err, "device", "unmap", "--device-type", device_type(), device);
+        status = ceph__unmap_device(image, device, err);
     free(found);
     if (status)
         return status;

@@ -2,6 +2,7 @@
 #include "autostart.h"
 
 #include "automatic_start.h"
+#include "ceph_gate.h"
 #include "checks.h"
 #include "covey/internal/v1/instance.pb-c.h"
 #include "halted.h"
@@ -252,6 +253,23 @@ static void autostart_one(struct daemon *daemon, const struct candidate *candida
     arena_clear(&arena);
 }
 
+/* Returns the number of instances that must wait for Ceph, which it moves to the front of the list. */
+static size_t start_in_order(struct daemon *daemon, struct candidate *list, size_t count, struct ceph_gate *gate)
+{
+    size_t postponed = 0;
+    for (size_t i = 0; i < count && background_pause(0); i++) {
+        if (!ceph_gate_admits(gate, list[i].instance)) {
+            list[postponed++] = list[i];
+            continue;
+        }
+        autostart_one(daemon, &list[i]);
+        int64_t delay = i + 1 < count ? number_of(list[i].instance, "boot.autostart.delay") : 0;
+        delay = delay > 0 ? delay : 0;
+        background_pause((delay < AUTOSTART_DELAY_MAX_S ? delay : AUTOSTART_DELAY_MAX_S) * 1000);
+    }
+    return postponed;
+}
+
 static void *autostart_main(void *ud)
 {
     struct daemon *daemon = ud;
@@ -280,13 +298,12 @@ static void *autostart_main(void *ud)
         host_boot_note_handled(daemon->host);
     }
     atomic_store(&awaited_until_ms, time_mono_ms() + AWAITED_STARTS_MS);
-    for (size_t i = 0; i < count && background_pause(0); i++) {
-        autostart_one(daemon, &list[i]);
-        int64_t delay = i + 1 < count ? number_of(list[i].instance, "boot.autostart.delay") : 0;
-        delay = delay > 0 ? delay : 0;
-        background_pause((delay < AUTOSTART_DELAY_MAX_S ? delay : AUTOSTART_DELAY_MAX_S) * 1000);
-    }
+    struct ceph_gate gate = {.arena = &arena};
+    const size_t postponed = start_in_order(daemon, list, count, &gate);
     atomic_store(&awaited_until_ms, 0);
+    if (postponed > 0 && ceph_gate_wait(&gate)) {
+        start_in_order(daemon, list, postponed, &gate);
+    }
     arena_clear(&arena);
     return NULL;
 }

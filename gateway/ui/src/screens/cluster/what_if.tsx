@@ -16,6 +16,7 @@ export interface Forecast {
   voters: number;
   voters_left: number;
   quorum: boolean;
+  ceph_outage?: string;
   instances: {
     name: string;
     project: string;
@@ -38,6 +39,7 @@ function Result({ forecast }: { forecast: Forecast }): JSX.Element {
       ) : (
         <Notice>Quorum is lost, with {voters}. The API stops, and no instance can fail over.</Notice>
       )}
+      {forecast.ceph_outage && <Notice>Ceph would stop serving: {forecast.ceph_outage}.</Notice>}
       {down > 0 && <Notice tone="warn">{plural(down, "instance")} would stay down.</Notice>}
       <Table
         rows={forecast.instances}

@@ -24,11 +24,12 @@ function Loss({ name, forecast }: { name: string; forecast?: Forecast | string }
   const lost = moved.reduce((most, instance) => Math.max(most, instance.data_loss_seconds), 0);
   const parts = [
     !forecast.quorum && "The cluster loses its quorum",
+    forecast.ceph_outage && "Ceph stops serving",
     down > 0 && `${plural(down, "instance")} would stay down`,
     moved.length > 0 && `${plural(moved.length, "instance")} would fail over`,
     lost > 0 && `up to ${formatDuration(lost)} of data would be lost`,
   ].filter(Boolean);
-  const tone = !forecast.quorum ? "bad" : down > 0 ? "warn" : "good";
+  const tone = !forecast.quorum || forecast.ceph_outage ? "bad" : down > 0 ? "warn" : "good";
   return (
     <a class={`status wraps ${tone}`} href={link("cluster", "what-if", name)}>
       {parts.join("; ") || "No instance is affected"}

@@ -1,0 +1,74 @@
+/** The Ceph cluster that covey has set up. Without one, nothing is shown. */
+import type { JSX } from "preact";
+
+import { Card, Facts, Loaded, Notice, Status, Table } from "../components/basics";
+import { Meter } from "../components/charts";
+import { apiUrl } from "../data/api";
+import { formatBytes } from "../data/format";
+import { useResource } from "../data/resource";
+
+const REFRESH_MS = 20_000; // longer than the server waits for a Ceph that does not answer
+
+interface CephStatus {
+  state: string;
+  network: string;
+  operation: string;
+  faults: { cause: string; fix: string }[];
+  health_checks: string[];
+  monitors: { member: string; address: string; state: string }[];
+  osds: { name: string; member: string; disk: string; state: string; size: number; used: number }[];
+}
+
+function Details({ status }: { status: CephStatus }): JSX.Element {
+  const monitors = status.monitors.map(({ member, address, state }) => (
+    <div key={address}>
+      {member} ({address}) <Status text={state} />
+    </div>
+  ));
+  return (
+    <>
+      {status.faults.map(({ cause, fix }) => (
+        <Notice key={cause}>
+          {cause} {fix}
+        </Notice>
+      ))}
+      {status.operation && <Notice tone="warn">A change is in progress.</Notice>}
+      <Facts
+        rows={[
+          ["State", <Status text={status.state} />],
+          ["Network", status.network || "That of the cluster"],
+          ["Monitors", monitors],
+          ["Health checks", status.health_checks.join("; ")],
+        ]}
+      />
+      <Table
+        rows={status.osds}
+        empty={["No disks are known", "Ceph does not answer, or has no disks yet."]}
+        columns={[
+          ["OSD", (osd) => osd.name],
+          ["Member", (osd) => osd.member],
+          ["Disk", (osd) => osd.disk],
+          ["State", (osd) => <Status text={osd.state} />],
+          [
+            "Disk space",
+            ({ used, size }) => (
+              <Meter used={used} total={size} label={`${formatBytes(used)} of ${formatBytes(size)}`} />
+            ),
+          ],
+        ]}
+      />
+    </>
+  );
+}
+
+export function CephCard(): JSX.Element | null {
+  const status = useResource<CephStatus>(apiUrl("/cluster/ceph"), /^storage-pool-/, REFRESH_MS);
+  if (status.value === undefined || status.value.state === "Absent") {
+    return null;
+  }
+  return (
+    <Card title="Ceph">
+      <Loaded from={status}>{(value) => <Details status={value} />}</Loaded>
+    </Card>
+  );
+}

@@ -1,0 +1,43 @@
+/* See ceph_shutdown.h. */
+#include "ceph_shutdown.h"
+
+#include "ceph.h"
+#include "layout.h"
+#include "path_lock.h"
+#include <dirent.h>
+#include <stdlib.h>
+
+static void leave_volume(const char *path)
+{
+    struct path_lock own;
+    struct ceph_disk disk = {0};
+    struct error err = ERROR_INIT;
+    path_lock__take(&own, path);
+    if (driver__holds_lock(path) && ceph__is_mounted(path) &&
+        (ceph__read_mark(path, &disk, &err) != STATUS_OK || ceph__find_mounted_device(path, &disk, &err) != STATUS_OK ||
+         own_mount__end(path, &err) != STATUS_OK ||
+         ceph__unmap_device(&disk.image, disk.mount.device, &err) != STATUS_OK)) {
+        log_warn("ceph.shutdown", "path=%s error=\"%s\"", path, err.text);
+    }
+    path_lock__release(&own);
+    own_mount__free(&disk.mount);
+}
+
+void ceph_shutdown_pool(const char *directory)
+{
+    for (size_t kind = 0; kind < VOLUME_FOLDERS; kind++) {
+        char *parent = xasprintf("%s/%s", directory, volumes__folder(kind));
+        DIR *volumes = opendir(parent);
+        for (const struct dirent *entry = NULL; volumes != NULL && (entry = readdir(volumes)) != NULL;) {
+            char *path = xasprintf("%s/%s", parent, entry->d_name);
+            if (entry->d_type == DT_DIR && !str_eq(entry->d_name, ".") && !str_eq(entry->d_name, "..")) {
+                leave_volume(path);
+            }
+            free(path);
+        }
+        if (volumes != NULL) {
+            closedir(volumes);
+        }
+        free(parent);
+    }
+}

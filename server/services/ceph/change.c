@@ -1,0 +1,422 @@
+/* The operation that changes Ceph: it adds monitors, OSDs and the pool, and then removes OSDs and a host. Each step
+ * reads Ceph's state and does what is missing, so a new leader starts from the beginning. */
+#include "internal.h"
+
+#include "covey/internal/v1/ceph.call.h"
+#include "server/agent/ceph/tool.h"
+#include "server/cluster/agents.h"
+#include "server/cluster/members.h"
+#include <inttypes.h>
+
+#define TIB (1024.0 * 1024 * 1024 * 1024) /* the unit of CRUSH weights */
+
+enum {
+    CALL_MS = 30 * 60 * 1000,
+    ABSENCE_MS = 120 * 1000, /* a member may restart its daemon meanwhile */
+    PAUSE_MS = 1000,
+    DRAIN_POLL_MS_MAX = 16 * 1000,
+    GROUP_GROWTH = 4, /* splitting groups moves data, so a smaller shortfall is accepted */
+};
+
+struct change {
+    struct op *op;
+    const CephTask *task;
+    struct arena arena; /* cleared by refresh() */
+    struct ceph_hosts hosts;
+    struct ceph_state state;
+    uint64_t term;
+};
+
+static void report(const struct change *change, const char *text)
+{
+    op_set_metadata(change->op, "ceph_progress", json_string(text));
+}
+
+/* Fails if the operation is to end here. */
+static int pause_change(const struct change *change, int64_t ms, struct error *err)
+{
+    for (int64_t left_ms = ms;; left_ms -= PAUSE_MS) {
+        if (op_cancelled(change->op)) {
+            return error_set(err, STATUS_CANCELLED, "The change was cancelled");
+        }
+        if (daemon_leading_term(the_daemon) != change->term || !background_pause(left_ms > 0 ? PAUSE_MS : 0)) {
+            return error_not_leader(err, 0);
+        }
+        if (left_ms <= 0) {
+            return STATUS_OK;
+        }
+    }
+}
+
+static int refresh(struct change *change, bool with_groups, struct error *err)
+{
+    arena_clear(&change->arena);
+    change->hosts = ceph__list_members(&change->arena);
+    if (pause_change(change, 0, err) != STATUS_OK) {
+        return (int)err->code;
+    }
+    return with_groups ? ceph_state_read(&change->arena, &change->state, err)
+                       : ceph_state_read_daemons(CEPH_COMMAND_MS, &change->arena, &change->state, err);
+}
+
+static bool is_online(const struct change *change, uint64_t member)
+{
+    const struct ceph_host *host = ceph_hosts_find(&change->hosts, member);
+    return host != NULL && host->online;
+}
+
+static int send_patiently(const struct agent_route *route, const char *service, const char *method,
+                          const ProtobufCMessage *request, ProtobufCMessage **response, struct error *err)
+{
+    const struct change *change = route->ud;
+    const struct agent_route plain = to_agent_as_leader(route->member, route->arena, CALL_MS);
+    const struct ceph_host *host = ceph_hosts_find(&change->hosts, route->member);
+    for (int64_t end_ms = 0;;) {
+        const int status = plain.send(&plain, service, method, request, response, err);
+        end_ms = end_ms != 0 ? end_ms : time_mono_ms() + ABSENCE_MS;
+        if (status == STATUS_OK || err->not_leader) {
+            return status;
+        }
+        if ((status != STATUS_UNAVAILABLE && status != STATUS_UNKNOWN) || time_mono_ms() >= end_ms) {
+            const struct error why = *err; /* UNKNOWN would start the operation again without end */
+            return error_set(err, STATUS_FAILED_PRECONDITION, "%.64s: %.900s",
+                             host != NULL ? host->name : "A former member", why.text);
+        }
+        if (pause_change(change, PAUSE_MS, err) != STATUS_OK) {
+            return (int)err->code;
+        }
+    }
+}
+
+static struct agent_route to_member(struct change *change, uint64_t member, struct arena *arena)
+{
+    return (struct agent_route){.send = send_patiently, .member = member, .arena = arena, .ud = change};
+}
+
+static bool gets_disk(const struct change *change, uint64_t member)
+{
+    bool found = false;
+    for (size_t i = 0; i < change->task->n_add; i++) {
+        found = found || change->task->add[i]->member == member;
+    }
+    return found;
+}
+
+/* ---- work on all members at once ---- */
+
+struct round {
+    struct change *change;
+    int (*work)(struct round *round, const struct ceph_host *host, struct arena *arena, struct error *err);
+    const CephAccess *access;
+    struct error *results;
+};
+
+static void work_on_member(void *ud, size_t index, struct arena *arena)
+{
+    struct round *round = ud;
+    struct error why = ERROR_INIT;
+    if (round->work(round, &round->change->hosts.list[index], arena, &why) != STATUS_OK) {
+        round->results[index] = why;
+    }
+}
+
+static int run_round(struct round round, struct error *err)
+{
+    const size_t count = round.change->hosts.count;
+    round.results = arena_alloc(&round.change->arena, (count + 1) * sizeof *round.results);
+    members_each(count, work_on_member, &round);
+    for (size_t i = 0; i < count; i++) {
+        if (round.results[i].code != STATUS_OK) {
+            *err = round.results[i];
+            return (int)err->code;
+        }
+    }
+    return STATUS_OK;
+}
+
+/* A member that misses an update of the monitors catches up at its next start. */
+static int configure_member(struct round *round, const struct ceph_host *host, struct arena *arena, struct error *err)
+{
+    struct error why = ERROR_INIT;
+    if (round->change->task->create_pool || gets_disk(round->change, host->id)) {
+        return ceph_agent_configure(to_member(round->change, host->id, arena), round->access, NULL, err);
+    }
+    if (host->online && ceph_agent_configure(to_agent(host->id, arena, 0), round->access, NULL, &why) != STATUS_OK) {
+        log_warn("ceph.configure", "member=%s error=\"%s\"", host->name, why.text);
+    }
+    return STATUS_OK;
+}
+
+static int spread_configuration(struct change *change, struct error *err)
+{
+    CephAccess access;
+    if (refresh(change, false, err) != STATUS_OK ||
+        ceph__current_access(&change->state, &change->arena, &access, err) != STATUS_OK) {
+        return (int)err->code;
+    }
+    return run_round((struct round){.change = change, .work = configure_member, .access = &access}, err);
+}
+
+/* ---- adding ---- */
+
+static int bootstrap(struct change *change, struct error *err)
+{
+    Covey__Internal__V1__CephBootstrap request = COVEY__INTERNAL__V1__CEPH_BOOTSTRAP__INIT;
+    CephAccess *access = NULL;
+    if (change->task->first_member == 0 || ceph_is_managed()) {
+        return STATUS_OK;
+    }
+    request.member = change->task->first_member;
+    request.network = change->task->network;
+    report(change, "Starting Ceph's first monitor");
+    change->hosts = ceph__list_members(&change->arena);
+    if (ceph_agent_bootstrap(to_member(change, request.member, &change->arena), &request, &access, err) != STATUS_OK) {
+        return (int)err->code;
+    }
+    return ceph__configure_self(access, &change->arena, err);
+}
+
+/* One at a time, because each changes the majority. A host that gets a disk also has its monitor started again. */
+static int add_monitors(struct change *change, struct error *err)
+{
+    const Covey__V1__Empty empty = COVEY__V1__EMPTY__INIT;
+    const struct ceph_host *chosen[CEPH_MONITORS];
+    bool *gains = arena_alloc(&change->arena, (change->hosts.count + 1) * sizeof *gains);
+    for (size_t i = 0; i < change->hosts.count; i++) {
+        const uint64_t member = change->hosts.list[i].id;
+        const struct ceph_monitor *monitor = ceph_state_find_monitor(&change->state, member);
+        gains[i] = gets_disk(change, member);
+        change->hosts.list[i].online |= gains[i];
+        if (gains[i] && monitor != NULL && !monitor->in_quorum &&
+            ceph_agent_start_monitor(to_member(change, member, &change->arena), &empty, NULL, err) != STATUS_OK) {
+            return (int)err->code;
+        }
+    }
+    const size_t count =
+        ceph_choose_monitors(&change->hosts, &change->state, gains, change->task->leaving_member, chosen);
+    for (size_t i = 0; i < count; i++) {
+        report(change, arena_printf(&change->arena, "Starting Ceph's monitor on %s", chosen[i]->name));
+        if (ceph_agent_start_monitor(to_member(change, chosen[i]->id, &change->arena), &empty, NULL, err) !=
+            STATUS_OK) {
+            return (int)err->code;
+        }
+    }
+    return count > 0 ? spread_configuration(change, err) : STATUS_OK;
+}
+
+static int start_osds(struct round *round, const struct ceph_host *host, struct arena *arena, struct error *err)
+{
+    const CephTask *task = round->change->task;
+    for (size_t i = 0; i < task->n_add; i++) {
+        if (task->add[i]->member == host->id && (pause_change(round->change, 0, err) != STATUS_OK ||
+                                                 ceph_agent_start_osd(to_member(round->change, host->id, arena),
+                                                                      task->add[i]->disk, NULL, err) != STATUS_OK)) {
+            return (int)err->code;
+        }
+    }
+    return STATUS_OK;
+}
+
+static int add_osds(struct change *change, struct error *err)
+{
+    for (size_t i = 0; i < change->task->n_add; i++) {
+        if (ceph_hosts_find(&change->hosts, change->task->add[i]->member) == NULL) {
+            return error_set(err, STATUS_FAILED_PRECONDITION, "A member that was to get a disk has left the cluster");
+        }
+    }
+    if (change->task->n_add == 0) {
+        return STATUS_OK;
+    }
+    report(change, "Starting Ceph's OSDs");
+    if (run_round((struct round){.change = change, .work = start_osds}, err) != STATUS_OK) {
+        return (int)err->code;
+    }
+    crash_point("ceph:osds");
+    return refresh(change, false, err);
+}
+
+static int provide_pool(struct change *change, struct error *err)
+{
+    const CephTask *task = change->task;
+    const size_t staying = change->state.osd_count > task->n_remove ? change->state.osd_count - task->n_remove : 0;
+    const int64_t groups = ceph_groups_for(staying), present = change->state.pool_groups;
+    if (task->create_pool) {
+        report(change, "Creating the storage pool");
+        if (ceph__create_pool(groups, &change->arena, err) != STATUS_OK) {
+            return error_prefix(err, "Failed to create the storage pool");
+        }
+        return task->default_pool ? ceph__use_pool_by_default(&change->arena, err) : STATUS_OK;
+    }
+    if (task->n_add == 0 || present == 0 || groups < GROUP_GROWTH * present) {
+        return STATUS_OK;
+    }
+    return CEPH_COMMAND(err, "osd", "pool", "set", CEPH_POOL, "pg_num",
+                        arena_printf(&change->arena, "%" PRId64, groups));
+}
+
+/* ---- removing ---- */
+
+/* NULL once it has been removed. */
+static const struct ceph_osd *leaving_osd(const struct change *change, size_t index)
+{
+    return ceph_state_find_osd(&change->state, change->task->remove[index]->uuid);
+}
+
+/* A weight of 0 moves the data once. Marking the OSD out would move it again when the OSD is deleted. */
+static int set_weights(struct change *change, bool drain, struct error *err)
+{
+    for (size_t i = 0; i < change->task->n_remove; i++) {
+        const struct ceph_osd *osd = leaving_osd(change, i);
+        if (osd != NULL && !str_empty(osd->host) && osd->weighted == drain &&
+            CEPH_COMMAND(err, "osd", "crush", "reweight", arena_printf(&change->arena, "osd.%d", osd->id),
+                         arena_printf(&change->arena, "%.5f", drain ? 0 : (double)osd->size / TIB)) != STATUS_OK) {
+            return (int)err->code;
+        }
+    }
+    return STATUS_OK;
+}
+
+/* Ceph never calls an OSD that is down safe to destroy while three hosts lack its copy, so for such an OSD it is enough
+ * that every group serves without it. */
+static bool may_destroy(struct change *change)
+{
+    const struct ceph_state *state = &change->state;
+    bool *lost = arena_alloc(&change->arena, (state->osd_count + 1) * sizeof *lost);
+    const char **argv = (const char **)arena_alloc(&change->arena, (change->task->n_remove + 4) * sizeof *argv);
+    size_t words = 0, held = 0;
+    argv[words++] = "ceph";
+    argv[words++] = "osd";
+    argv[words++] = "safe-to-destroy";
+    const size_t first_osd = words;
+    for (size_t i = 0; i < change->task->n_remove; i++) {
+        const struct ceph_osd *osd = leaving_osd(change, i);
+        if (osd != NULL) {
+            lost[osd - state->osds] = true;
+        }
+        if (osd != NULL && osd->up) {
+            argv[words++] = arena_printf(&change->arena, "%d", osd->id);
+        }
+    }
+    for (size_t i = 0; i < state->group_count; i++) {
+        for (size_t k = 0; k < state->groups[i].acting_count; k++) {
+            held += lost[state->groups[i].acting[k] - state->osds];
+        }
+    }
+    report(change, arena_printf(&change->arena,
+                                "Waiting until Ceph no longer needs the OSDs: %zu placement groups to move", held));
+    return state->groups_known && held == 0 && ceph_state_stalled_groups(state, lost) == 0 &&
+           (words == first_osd || tool__run_for(argv, NULL, NULL, CEPH_QUERY_MS, ERROR_IGNORED) == STATUS_OK);
+}
+
+/* Copying terabytes has no useful time limit. A cancellation gives the OSDs their data back. */
+static int drain(struct change *change, struct error *err)
+{
+    if (set_weights(change, true, err) != STATUS_OK) {
+        return (int)err->code;
+    }
+    for (int64_t pause_ms = PAUSE_MS; refresh(change, true, ERROR_IGNORED) != STATUS_OK || !may_destroy(change);) {
+        const int status = pause_change(change, pause_ms, err);
+        if (status == STATUS_CANCELLED &&
+            ceph_state_read_daemons(CEPH_COMMAND_MS, &change->arena, &change->state, ERROR_IGNORED) == STATUS_OK) {
+            (void)set_weights(change, false, ERROR_IGNORED); /* the status shows an OSD that keeps draining */
+        }
+        if (status != STATUS_OK) {
+            return status;
+        }
+        pause_ms = pause_ms < DRAIN_POLL_MS_MAX ? pause_ms + PAUSE_MS : pause_ms;
+    }
+    return STATUS_OK;
+}
+
+static int retire(struct change *change, uint64_t member, const char *osd_uuid, struct error *err)
+{
+    Covey__Internal__V1__CephRetirement request = COVEY__INTERNAL__V1__CEPH_RETIREMENT__INIT;
+    request.osd_uuid = osd_uuid != NULL ? (char *)osd_uuid : "";
+    request.all = osd_uuid == NULL;
+    return ceph_agent_retire(to_member(change, member, &change->arena), &request, NULL, err);
+}
+
+static int remove_osds(struct change *change, struct error *err)
+{
+    if (change->task->n_remove > 0 && drain(change, err) != STATUS_OK) {
+        return (int)err->code;
+    }
+    for (size_t i = 0; i < change->task->n_remove; i++) {
+        const struct ceph_osd *osd = leaving_osd(change, i);
+        if (osd == NULL) {
+            continue;
+        }
+        const char *id = arena_printf(&change->arena, "%d", osd->id);
+        /* A host that has just died still counts as online, and must not be waited for. */
+        const bool reachable = osd->up || (is_online(change, osd->member) && attach_member_ready(osd->member));
+        if ((reachable && retire(change, osd->member, osd->uuid, err) != STATUS_OK) ||
+            CEPH_COMMAND(err, "osd", "down", id) != STATUS_OK ||
+            CEPH_COMMAND(err, "osd", "purge", id, "--yes-i-really-mean-it") != STATUS_OK) {
+            return (int)err->code;
+        }
+    }
+    return STATUS_OK;
+}
+
+/* Removes what Ceph has under the host's names. */
+static int forget_host(struct change *change, struct error *err)
+{
+    const uint64_t member = change->task->leaving_member;
+    const struct ceph_monitor *monitor = ceph_state_find_monitor(&change->state, member);
+    for (size_t i = 0; i < change->state.bucket_count; i++) {
+        if (ceph_host_member(change->state.buckets[i]) == member &&
+            CEPH_COMMAND(err, "osd", "crush", "rm", change->state.buckets[i]) != STATUS_OK) {
+            return (int)err->code;
+        }
+    }
+    if (monitor == NULL) {
+        return STATUS_OK;
+    }
+    if (!ceph_quorum_survives_removal(&change->state, member, 0)) {
+        return error_set(err, STATUS_FAILED_PRECONDITION,
+                         "The monitor %s stays, because the others would have no quorum", monitor->name);
+    }
+    if (CEPH_COMMAND(err, "auth", "rm", arena_printf(&change->arena, "mgr.%s", monitor->name)) != STATUS_OK) {
+        return (int)err->code;
+    }
+    return CEPH_COMMAND(err, "mon", "rm", monitor->name);
+}
+
+static int remove_host(struct change *change, struct error *err)
+{
+    const uint64_t member = change->task->leaving_member;
+    if (member == 0) {
+        return STATUS_OK;
+    }
+    report(change, "Removing the host from Ceph");
+    if (refresh(change, false, err) != STATUS_OK || forget_host(change, err) != STATUS_OK ||
+        spread_configuration(change, err) != STATUS_OK) {
+        return (int)err->code;
+    }
+    return is_online(change, member) && attach_member_ready(member) ? retire(change, member, NULL, err) : STATUS_OK;
+}
+
+static int run_change(struct op *op, struct error *err)
+{
+    static int (*const steps[])(struct change * change, struct error * err) = {
+        bootstrap, spread_configuration, add_monitors, add_osds, provide_pool, remove_osds, remove_host};
+    struct change change = {.op = op, .term = daemon_leading_term(the_daemon)};
+    change.task = (const CephTask *)op_request(op, &covey__internal__v1__ceph_task__descriptor, err);
+    if (change.task == NULL) {
+        return (int)err->code;
+    }
+    int status = STATUS_OK;
+    arena_init(&change.arena);
+    for (size_t i = 0; i < sizeof steps / sizeof *steps && status == STATUS_OK; i++) {
+        status = steps[i](&change, err);
+    }
+    arena_clear(&change.arena);
+    return status;
+}
+
+const struct op_kind ceph__change_kind = {.type = KIND_CEPH_CHANGE,
+                                          .description = "Changing Ceph",
+                                          .class = OP_TASK,
+                                          .may_cancel = true,
+                                          .ends_at_stop = true,
+                                          .run = run_change};

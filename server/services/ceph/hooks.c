@@ -1,0 +1,226 @@
+/* Ceph's part in the doctor, maintenance, forecasts, and a member's start, shutdown and removal; see ceph.h. */
+#include "internal.h"
+
+#include "server/agent/ceph/tool.h"
+#include "server/core/base/background_task.h"
+#include "server/model/conditions.h"
+#include <unistd.h>
+
+#define NOOUT_MARK CEPH_DATA "/covey-noout" /* covey has set the flag for this host */
+
+enum {
+    RECOVERY_MS = 180 * 1000, /* a shutdown waits this long for a recovery */
+    OSD_START_MS = 600 * 1000,
+    POLL_MS = 3000,
+    RETRY_MS = 10 * 1000,
+};
+
+static bool has_daemons(const struct ceph_state *state, uint64_t member)
+{
+    bool found = ceph_state_find_monitor(state, member) != NULL;
+    for (size_t i = 0; i < state->osd_count; i++) {
+        found = found || state->osds[i].member == member;
+    }
+    return found;
+}
+
+/* Returns why the member's host must not stop now, or NULL. Ceph also knows which copies are outdated. */
+static const char *find_stop_objection(const struct ceph_state *state, uint64_t member, struct arena *arena)
+{
+    const char **argv = (const char **)arena_alloc(arena, (state->osd_count + 4) * sizeof *argv);
+    const char *outage = has_daemons(state, member) ? ceph_outage_without(state, &member, 1, arena) : NULL;
+    size_t words = 0;
+    argv[words++] = "ceph";
+    argv[words++] = "osd";
+    argv[words++] = "ok-to-stop";
+    const size_t first_osd = words;
+    for (size_t i = 0; i < state->osd_count; i++) {
+        if (state->osds[i].member == member && state->osds[i].up) {
+            argv[words++] = arena_printf(arena, "%d", state->osds[i].id);
+        }
+    }
+    if (outage == NULL && words > first_osd &&
+        tool__run_for(argv, NULL, NULL, CEPH_QUERY_MS, ERROR_IGNORED) != STATUS_OK) {
+        return "\"ceph osd ok-to-stop\" does not agree";
+    }
+    return outage;
+}
+
+/* ---- on the leader ---- */
+
+int ceph_check_evacuation(uint64_t member, struct arena *arena, struct error *err)
+{
+    struct ceph_state state;
+    struct error why = ERROR_INIT;
+    if (!ceph_is_managed()) {
+        return STATUS_OK;
+    }
+    const char *objection =
+        ceph_state_read(arena, &state, &why) == STATUS_OK ? find_stop_objection(&state, member, arena) : why.text;
+    return objection == NULL
+               ? STATUS_OK
+               : error_set(err, STATUS_FAILED_PRECONDITION,
+                           "Ceph would stop serving without this host: %.800s; see \"covey ceph status\", or "
+                           "evacuate with --ignore-ceph and leave the host running",
+                           objection);
+}
+
+const char *ceph_maintenance_obstacle(struct arena *arena)
+{
+    struct ceph_state state;
+    if (!ceph_is_managed()) {
+        return NULL;
+    }
+    const struct ceph_hosts hosts = ceph__list_members(arena);
+    return ceph_state_read_cached(arena, &state, ERROR_IGNORED) == STATUS_OK ? ceph_unrecovered(&state, &hosts, arena)
+                                                                             : "Ceph does not answer";
+}
+
+const char *ceph_forecast_outage(const uint64_t *members, size_t count, struct arena *arena)
+{
+    struct ceph_state state;
+    if (!ceph_is_managed()) {
+        return NULL;
+    }
+    return ceph_state_read_cached(arena, &state, ERROR_IGNORED) == STATUS_OK
+               ? ceph_outage_without(&state, members, count, arena)
+               : "it does not answer even now";
+}
+
+size_t ceph_list_conditions(int64_t timeout_ms, struct arena *arena, struct condition **out)
+{
+    struct ceph_state state;
+    struct ceph_fault *faults = NULL;
+    /* The check of the pool reports a Ceph that does not answer. */
+    if (!ceph_is_managed() || ceph_state_read_daemons(timeout_ms, arena, &state, ERROR_IGNORED) != STATUS_OK) {
+        return 0;
+    }
+    const struct ceph_hosts hosts = ceph__list_members(arena);
+    const size_t count = ceph_list_faults(&state, &hosts, arena, &faults);
+    *out = arena_alloc(arena, (count + 1) * sizeof **out);
+    for (size_t i = 0; i < count; i++) {
+        (*out)[i] = (struct condition){.kind = WARNING_CEPH,
+                                       .object = CONDITION_HOST,
+                                       .part = faults[i].part,
+                                       .cause = faults[i].cause,
+                                       .fix = faults[i].fix};
+    }
+    return count;
+}
+
+/* After a forced removal, Ceph keeps the host under its own name until "covey ceph remove-host". */
+int ceph__check_member_removal(struct daemon *daemon, uint64_t member, bool force, struct error *err)
+{
+    struct arena arena;
+    struct ceph_state state;
+    if (force || !ceph_is_managed()) {
+        return STATUS_OK;
+    }
+    arena_init(&arena);
+    const bool answered = ceph_state_read_daemons(CEPH_QUERY_MS, &arena, &state, ERROR_IGNORED) == STATUS_OK;
+    const bool needed = has_daemons(&state, member);
+    arena_clear(&arena);
+    if (!answered) {
+        return error_set(err, STATUS_FAILED_PRECONDITION, "Ceph does not answer, so it may still need this member");
+    }
+    return needed ? error_set(err, STATUS_FAILED_PRECONDITION,
+                              "The member runs daemons of Ceph; remove them first with \"covey ceph remove-host\"")
+                  : STATUS_OK;
+}
+
+/* ---- on any member ---- */
+
+/* Without a manager the groups are unknown, and a request to a volume waits until its own group serves. */
+bool ceph_is_serving(void)
+{
+    struct arena arena;
+    struct ceph_state state;
+    arena_init(&arena);
+    const bool serving = !ceph_is_managed() || (ceph_state_read(&arena, &state, ERROR_IGNORED) == STATUS_OK &&
+                                                ceph_state_stalled_groups(&state, NULL) == 0);
+    arena_clear(&arena);
+    return serving;
+}
+
+/* Waiting is useless while another host is down, as in a shutdown of the whole cluster. */
+static bool is_recovering(const struct ceph_state *state, struct arena *arena)
+{
+    bool all_up = true;
+    for (size_t i = 0; i < state->osd_count; i++) {
+        all_up = all_up && (state->osds[i].up || !state->osds[i].in);
+    }
+    return all_up && find_stop_objection(state, daemon_id(the_daemon), arena) != NULL;
+}
+
+void ceph_prepare_shutdown(bool (*is_interrupted)(void))
+{
+    struct arena arena;
+    struct ceph_state state;
+    struct error err = ERROR_INIT;
+    if (!ceph_is_managed() || !ceph_config_has_daemons()) {
+        return;
+    }
+    arena_init(&arena);
+    for (const int64_t end_ms = time_mono_ms() + RECOVERY_MS; ceph_state_read(&arena, &state, &err) == STATUS_OK &&
+                                                              is_recovering(&state, &arena) &&
+                                                              time_mono_ms() < end_ms && !is_interrupted();) {
+        log_info("ceph.shutdown", "text=\"waiting until Ceph can do without this host\"");
+        usleep(POLL_MS * 1000);
+    }
+    if (err.code != STATUS_OK || file_write_atomic(NOOUT_MARK, "", 0, 0600, &err) != STATUS_OK ||
+        tool__run_for(CEPH_WORDS("ceph", "osd", "set-group", "noout", ceph_config_get("host", &arena)), NULL, NULL,
+                      CEPH_QUERY_MS, &err) != STATUS_OK) {
+        log_warn("ceph.shutdown", "text=\"noout is not set\" error=\"%s\"", err.text);
+    }
+    arena_clear(&arena);
+}
+
+/* Sets *done unless it is too early. Ceph would at once mark an OSD out that has been down for long. */
+static int end_noout(const struct ceph_state *state, struct arena *arena, bool *done, struct error *err)
+{
+    const char *host = ceph_config_get("host", arena);
+    bool all_up = true, known = false;
+    for (size_t i = 0; i < state->osd_count; i++) {
+        all_up = all_up && (state->osds[i].up || !state->osds[i].in || !str_eq(state->osds[i].host, host));
+    }
+    for (size_t i = 0; i < state->bucket_count; i++) {
+        known = known || str_eq(state->buckets[i], host);
+    }
+    const bool marked = access(NOOUT_MARK, F_OK) == 0;
+    *done = !marked || all_up || time_mono_ms() - the_daemon->started_ms > OSD_START_MS;
+    if (!marked || !*done) {
+        return STATUS_OK;
+    }
+    if (known && CEPH_COMMAND(err, "osd", "unset-group", "noout", host) != STATUS_OK) {
+        return (int)err->code;
+    }
+    return dir_remove_all(NOOUT_MARK, err);
+}
+
+/* The monitors may have changed while this member was away. */
+static int64_t catch_up(void *ud)
+{
+    struct arena arena;
+    struct ceph_state state;
+    struct error err = ERROR_INIT;
+    CephAccess access;
+    bool done = false;
+    arena_init(&arena);
+    if (ceph_state_read_daemons(CEPH_QUERY_MS, &arena, &state, &err) != STATUS_OK ||
+        ceph__current_access(&state, &arena, &access, &err) != STATUS_OK ||
+        ceph__configure_self(&access, &arena, &err) != STATUS_OK ||
+        end_noout(&state, &arena, &done, &err) != STATUS_OK) {
+        log_info("ceph.start", "error=\"%s\"", err.text);
+        done = false;
+    }
+    arena_clear(&arena);
+    return done ? BACKGROUND_DONE : RETRY_MS;
+}
+
+void ceph__member_started(struct daemon *daemon)
+{
+    static struct background_task task = {.name = "ceph-start", .run = catch_up};
+    if (ceph_is_managed()) {
+        (void)background_task_request(&task); /* fails only while the daemon stops */
+    }
+}

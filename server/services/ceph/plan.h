@@ -1,0 +1,72 @@
+/* The rules for changing Ceph, and what its state means. Pure. Results live in the given arena. */
+#ifndef COVEY_SERVER_SERVICES_CEPH_PLAN_H
+#define COVEY_SERVER_SERVICES_CEPH_PLAN_H
+
+#include "covey/internal/v1/ceph.pb-c.h"
+#include "server/agent/ceph/state.h"
+
+typedef Covey__V1__CephChange CephChange;
+typedef Covey__Internal__V1__CephTask CephTask;
+typedef Covey__Internal__V1__CephHostFacts CephHostFacts;
+
+struct ceph_host {
+    uint64_t id; /* 0 for a host that has not joined yet */
+    const char *name, *address;
+    bool online;
+    const CephHostFacts *facts; /* NULL if it was not asked, or has failed to answer */
+    const char *failure;        /* why it has failed to answer, or NULL */
+};
+
+struct ceph_hosts {
+    struct ceph_host *list;
+    size_t count;
+};
+
+struct ceph_planning {
+    const CephChange *change;
+    struct ceph_hosts hosts;
+    const struct ceph_state *state; /* empty before the set-up */
+    bool exists;                    /* Ceph has been bootstrapped */
+    const char *cluster_id;
+    const char *network;     /* of the existing Ceph */
+    const char *pool_driver; /* of the storage pool CEPH_POOL, or NULL */
+    bool pool_created;       /* that pool is complete */
+    bool applying;           /* the task will be run */
+    struct arena *arena;
+    Covey__V1__CephPlan *plan; /* the results */
+    CephTask *task;
+};
+
+/* ---- plan.c ---- */
+
+/* Whether the change needs the facts of this host. */
+bool ceph_plan_concerns(const struct ceph_planning *planning, const struct ceph_host *host);
+/* Sets `plan` and `task`. The task may be run only if the plan has no problems. */
+void ceph_plan(struct ceph_planning *planning);
+/* Lists the hosts that get a monitor, so that three remain without the `leaving` member. `gains` is parallel to the
+ * hosts, and marks those that are about to get a disk. */
+size_t ceph_choose_monitors(const struct ceph_hosts *hosts, const struct ceph_state *state, const bool *gains,
+                            uint64_t leaving, const struct ceph_host *out[CEPH_MONITORS]);
+/* The number of placement groups for this many OSDs. */
+int64_t ceph_groups_for(size_t osd_count);
+/* Whether a majority of the monitors that stay would be in the quorum, with `added` new ones. */
+bool ceph_quorum_survives_removal(const struct ceph_state *state, uint64_t leaving, size_t added);
+
+/* ---- verdicts.c ---- */
+
+const struct ceph_host *ceph_hosts_find(const struct ceph_hosts *hosts, uint64_t member); /* NULL for 0 */
+struct ceph_fault {
+    const char *part, *cause, *fix;
+};
+/* Lists the daemons that are down or missing. */
+size_t ceph_list_faults(const struct ceph_state *state, const struct ceph_hosts *hosts, struct arena *arena,
+                        struct ceph_fault **out);
+Covey__V1__CephStatus *ceph_describe(const struct ceph_state *state, const struct ceph_hosts *hosts,
+                                     struct arena *arena);
+/* Returns why Ceph would stop serving without these members, or NULL. */
+const char *ceph_outage_without(const struct ceph_state *state, const uint64_t *members, size_t count,
+                                struct arena *arena);
+/* Returns what Ceph has yet to recover from before any host may stop, or NULL. */
+const char *ceph_unrecovered(const struct ceph_state *state, const struct ceph_hosts *hosts, struct arena *arena);
+
+#endif
