@@ -48,7 +48,7 @@ def check_settings(member):
          "its address is in the overlay's subnet"),
         ([own], {"network": {"config": {"bridge.mtu": 1451}}}, "its MTU is 1500, but the overlay's bridge.mtu=1451"),
         ([own], {"network": {"config": {"ipv4.adress": "auto"}}}, "network.config: Invalid option"),
-        ([own], {"storage": {"driver": "tape"}}, "the tape storage driver is not available"),
+        ([own], {"storage": {"driver": "tape"}}, 'storage.driver: unknown driver "tape"'),
         ([own, {"name": "absent"}], {"timeout": 1}, "Timed out after 1 s waiting for absent"),
         ([{"name": "absent"}, own], {"timeout": 1}, "No first host answered"),
     ]
