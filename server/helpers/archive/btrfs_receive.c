@@ -267,8 +267,8 @@ static int receive_all(const char *backup, struct receive_job *in, struct error 
 }
 
 /* Input: "file" (the backup), "volume" (a subvolume), "streams" (names in the backup, each after its parents),
- * "devices" (create device nodes) and "disks" (turn copy-on-write off). Output: "made", the name of each stream's subvolume in the directories "0", "1" and
- * so on. */
+ * "devices" (create device nodes) and "disks" (turn copy-on-write off). Output: "made", the name of each stream's
+ * subvolume in the directories "0", "1" and so on. */
 int helper__receive(const json_t *in, json_t *out, struct error *err)
 {
     struct receive_job receiving = {

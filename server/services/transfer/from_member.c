@@ -67,7 +67,7 @@ static int fetch_root(struct transfer *transfer, struct error *err)
 }
 
 /* The disk has arrived first. Each snapshot starts from the next newer state, with which it shares the most. The
- * files are compared, because a btrfs stream backwards in time repeats the whole of an extent that was often changed. */
+ * files are compared, because a btrfs stream backwards in time repeats all of an extent that was often changed. */
 static int fetch_snapshots_backwards(struct transfer *transfer, struct error *err)
 {
     Covey__Internal__V1__VolumeSpec *newer = transfer->volume.target;

@@ -257,7 +257,8 @@ static int run_import(struct op *op, struct error *err)
 {
     Covey__V1__CreateInstanceRequest request = COVEY__V1__CREATE_INSTANCE_REQUEST__INIT;
     Covey__V1__InstanceSource source = COVEY__V1__INSTANCE_SOURCE__INIT;
-    struct imported result = {load_upload(op, err), op_arena(op)};
+    struct imported result = {.arena = op_arena(op)};
+    result.upload = load_upload(op, err);
     if (result.upload == NULL) {
         return (int)err->code;
     }
