@@ -8,7 +8,7 @@
 #include <stdlib.h>
 #include <string.h>
 
-static const struct covey_options patient = {.timeout_ms = 10 * 60 * 1000}; /* the server waits for Ceph and disks */
+static const struct covey_options patient = {.timeout_ms = 600000}; /* the server waits for Ceph and disks */
 
 static char *size_of(const json_t *object, const char *key)
 {

@@ -13,6 +13,10 @@
 #define BOOTSTRAP CEPH_DATA "/covey-bootstrap" /* exists until the first monitor and manager run */
 #define JOINING CEPH_DATA "/covey-joining"
 
+static const char first_map[] = BOOTSTRAP "/monmap";
+static const char joining_map[] = JOINING "/monmap";
+static const char joining_keyring[] = JOINING "/keyring";
+
 enum { QUORUM_MS = 600 * 1000, POLL_MS = 1000 }; /* a new monitor first copies the store of the others */
 
 /* `workplace` has the files `keyring` and `monmap`, and gets the directory `store`. */
@@ -107,8 +111,7 @@ static int prepare_cluster(const struct ceph_self *self, const char *network, st
     const char *both = arena_printf(arena, "[mon.]\nkey = %s\ncaps mon = \"allow *\"\n%s", monitor, access.keyring);
     if (dir_remove_all(BOOTSTRAP, err) != STATUS_OK || ceph__create_directory(BOOTSTRAP, err) != STATUS_OK ||
         ceph__create_file(BOOTSTRAP, "keyring", both, arena, err) != STATUS_OK ||
-        TOOL(err, "monmaptool", "--create", "--fsid", fsid, "--addv", name, access.monitors, BOOTSTRAP "/monmap") !=
-            STATUS_OK ||
+        TOOL(err, "monmaptool", "--create", "--fsid", fsid, "--addv", name, access.monitors, first_map) != STATUS_OK ||
         create_store(BOOTSTRAP, name, fsid, arena, err) != STATUS_OK) {
         return (int)err->code;
     }
@@ -165,8 +168,8 @@ int ceph_bootstrap(const struct ceph_self *self, const char *network, struct are
 static int create_monitor(const char *name, struct arena *arena, struct error *err)
 {
     if (dir_remove_all(JOINING, err) != STATUS_OK || ceph__create_directory(JOINING, err) != STATUS_OK ||
-        CEPH_COMMAND(err, "auth", "get", "mon.", "-o", JOINING "/keyring") != STATUS_OK ||
-        CEPH_COMMAND(err, "mon", "getmap", "-o", JOINING "/monmap") != STATUS_OK ||
+        CEPH_COMMAND(err, "auth", "get", "mon.", "-o", joining_keyring) != STATUS_OK ||
+        CEPH_COMMAND(err, "mon", "getmap", "-o", joining_map) != STATUS_OK ||
         create_store(JOINING, name, ceph_config_get("fsid", arena), arena, err) != STATUS_OK ||
         ceph__daemon_remove("mon", name, arena, err) != STATUS_OK ||
         install_store(JOINING, name, arena, err) != STATUS_OK) {

@@ -139,13 +139,16 @@ static int restore_cd(const struct runtime_start *start, const json_t *part, str
 
 int generated_cds__restore(const struct runtime_start *start, struct error *err)
 {
-    const json_t *parts = start->arrival != NULL ? start->view->parts : NULL;
+    if (start->arrival == NULL) {
+        return STATUS_OK;
+    }
+    const json_t *parts = start->view->parts;
     for (size_t i = 0; i < json_array_size(parts); i++) {
         if (is_generated(json_array_get(parts, i)) && restore_cd(start, json_array_get(parts, i), err) != STATUS_OK) {
             return (int)err->code;
         }
     }
-    if (start->arrival != NULL && start->arrival->move != NULL) { /* saved state needs them until it is loaded */
+    if (start->arrival->move != NULL) { /* saved state needs them until it is loaded */
         generated_cds__discard(start->volume);
     }
     return STATUS_OK;

@@ -94,7 +94,7 @@ void raw_keys__explain(const struct runtime_start *start, struct error *err)
             continue;
         }
         const char *path = arena_printf(arena, "%.*s", (int)strcspn(at, VALUE_OPENERS ","), at);
-        if (strlen(path) > 1 && !is_visible(path) && strstr(err->text, path) != NULL) {
+        if (strlen(path) > 1 && !is_visible(path)) {
             error_hint(err, "QEMU is confined, and sees only /usr of the host's files: attach a disk or CD as a device "
                             "of type disk, and put other files under /usr/local/share");
             return;

@@ -439,6 +439,7 @@ int volumes__make_end(const struct volume_plan *plan, char *folder, int status, 
 {
     struct error why = ERROR_INIT;
     if (status == STATUS_OK) {
+        covey_assert(folder != NULL);
         status = finish_volume(plan, folder, err);
     }
     /* the unfinished or the replaced volume */

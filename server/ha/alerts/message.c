@@ -284,7 +284,7 @@ static struct alert_payload render_ntfy(const Covey__V1__AlertMessage *message, 
     static const struct style style = {ALERT_CHAT_BYTES_MAX, CHAT_ALERTS_PER_KIND};
     static const char *const priorities[] = {"Priority: high", "Priority: default", "Priority: low"};
     const Covey__V1__Alert *first = message->n_alerts > 0 ? message->alerts[0] : NULL;
-    const bool has_begun = first != NULL && str_eq(first->state, ALERT_BEGAN);
+    const bool has_begun = message->n_alerts > 0 && str_eq(first->state, ALERT_BEGAN);
     return (struct alert_payload){render_text(message, &style, arena),
                                   {"Content-Type: text/plain; charset=utf-8",
                                    arena_printf(arena, "Title: %s", encode_header(message->subject, " ", arena)),

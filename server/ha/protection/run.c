@@ -309,7 +309,7 @@ static int await_backup(struct task *task, struct error *err)
         has_changed(task, "backups.schedule") || has_changed(task, "backups.target") ? task->began_ns : 0;
     show_progress(task, "Backing up");
     for (int attempt = 1;; attempt++) {
-        struct usable_backup backup;
+        struct usable_backup backup = {0};
         struct error failure = ERROR_INIT;
         if (await_running_backup(task, err) != STATUS_OK) {
             return (int)err->code;

@@ -42,7 +42,7 @@ struct ceph_planning {
 /* Whether the change needs the facts of this host. */
 bool ceph_plan_concerns(const struct ceph_planning *planning, const struct ceph_host *host);
 /* Sets `plan` and `task`. The task may be run only if the plan has no problems. */
-void ceph_plan(struct ceph_planning *planning);
+void ceph_plan(struct ceph_planning *in);
 /* Lists the hosts that get a monitor, so that three remain without the `leaving` member. `gains` is parallel to the
  * hosts, and marks those that are about to get a disk. */
 size_t ceph_choose_monitors(const struct ceph_hosts *hosts, const struct ceph_state *state, const bool *gains,

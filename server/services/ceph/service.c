@@ -216,8 +216,9 @@ static int change_ceph(struct rpc_call *call, const CephChange *request, Covey__
                        struct error *err, void *ud)
 {
     struct ceph_planning planning = {.change = request, .arena = rpc_arena(call), .applying = true};
-    const bool refused = plan_for_members(&planning, err) != STATUS_OK ||
-                         refuse_concurrent(planning.plan->operation, err) != STATUS_OK ||
+    const int status = plan_for_members(&planning, err);
+    covey_assert(status != STATUS_OK || planning.plan != NULL);
+    const bool refused = status != STATUS_OK || refuse_concurrent(planning.plan->operation, err) != STATUS_OK ||
                          refuse_problems(planning.plan, err) != STATUS_OK;
     const struct op_spec spec = {.kind = &ceph__change_kind,
                                  .request = refused ? &request->base : &planning.task->base,

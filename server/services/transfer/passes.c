@@ -64,6 +64,7 @@ static int run_pass(struct transfer *transfer, enum pass_kind kind, struct error
     if (status != STATUS_OK) {
         return (int)err->code;
     }
+    covey_assert(response != NULL);
     transfer->passes = response->streamed ? PASSES_STREAMED : PASSES_FILES;
     log_info("transfer.pass", "volume=%s last=%d streamed=%d files=%" PRId64 " bytes=%" PRId64 " ms=%" PRId64,
              transfer->volume.source->id, kind != PASS_IN_USE, response->streamed, response->files, response->bytes,

@@ -9,7 +9,9 @@
 
 #include <cmocka.h>
 
-enum { CONDITIONS_MAX = 3000, MINUTE = 60, HOUR = 3600, START_S = 1000000 };
+enum { CONDITIONS_MAX = 3000, START_S = 1000000 };
+#define MINUTE INT64_C(60)
+#define HOUR INT64_C(3600)
 #define NS_PER_S INT64_C(1000000000)
 
 static struct world {

@@ -75,7 +75,7 @@ static void parse_state(void)
         json_array_append_new(osds, json_pack("{s:i,s:s,s:i,s:i}", "osd", i, "uuid",
                                               arena_printf(&f.arena, "uuid%d", i), "up", !f.down[i], "in", 1));
         json_array_append_new(metadata, json_pack("{s:i,s:s}", "id", i, "bluestore_bdev_size",
-                                                  arena_printf(&f.arena, "%lld", (long long)(f.gib[i] * GIB))));
+                                                  arena_printf(&f.arena, "%lld", (long long)f.gib[i] * GIB)));
         json_array_append_new(buckets, json_pack("{s:s,s:s,s:[{s:i,s:i}]}", "name", host, "type_name", "host", "items",
                                                  "id", i, "weight", 6553));
         json_array_append_new(usage, json_pack("{s:i,s:i}", "osd", i, "kb_used", i < 3 ? 50 << 20 : 0));
