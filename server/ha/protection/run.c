@@ -274,7 +274,7 @@ static int await_running_backup(struct task *task, struct error *err)
 /* Sends the requests that the schedules would send, so that retention applies to these backups too. */
 static int create_backups(struct task *task, struct error *err)
 {
-    struct usable_backup backup;
+    struct usable_backup backup = {0};
     const ProtobufCMessage *request = backup_scheduled_request(task->now.instance, &task->arena);
     if (perform(task, "covey.v1.Backups", "CreateInstanceBackup", request, err) != STATUS_OK ||
         find_backup(task, &backup, err) != STATUS_OK) {
