@@ -54,4 +54,4 @@ NOT_ANNOUNCED = {
 # covey's own names, those of later LXD and Incus versions, and one that is only a heading in LXD's documentation.
 OWN = {"backup_s3_upload", "network_bridge_overlay", "proxy_priv_drop", "access_management", "acme_eab",
        "instance_oci", "instance_oci_entrypoint", "oidc_client_secret", "oidc_device_client_id", "oidc_groups_claim",
-       "operation_requestor", "custom_volume_sftp", "file_storage_volume"}
+       "operation_requestor", "custom_volume_sftp", "file_storage_volume", "instance_snapshots_multi_volume"}

@@ -177,6 +177,8 @@ PROFILE = {
     "hardware.cd_bus": ("usb", "ide"),
     "hardware.clock": ("localtime", "some"),
     "hardware.hyperv": BOOL[:2],
+    "agent.freeze": BOOL[:2],
+    "snapshots.schedule.disk_volumes": ("all-exclusive", "some"),
     "volatile.drive_ids": ("some",),  # Both refuse it.
     **each(("7", "-1"), "backups.keep.daily backups.keep.weekly backups.keep.monthly"),
     "backups.target": ("off", "a/b"),

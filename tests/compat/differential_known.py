@@ -59,6 +59,7 @@ DIFFERENCES = {
         r"profile (healthcheck\.|oci\.|security\.csm|security\.protection\.state).*",
         r"project restricted\.images\.servers=.*",
         r"(profile hardware\.\w+|project restricted\.virtual-machines\.nesting|p2p-nic model)=.*",
+        r"profile (agent\.freeze|snapshots\.schedule\.disk_volumes)=.*",
         r"(volume |pool volume\.)initial\..*",
         r"disk io\.(bus|cache)=.*",
         r"project (features\.storage\.buckets|features\.networks\.zones|restricted\.devices\.nic\.routes)=.*",
