@@ -8,7 +8,8 @@
 #include <unistd.h>
 
 enum {
-    INPUT_BYTES_MAX = 64 << 10,
+    SEED_BYTES_MAX = 512 << 10, /* the tables of a VHDX file begin at 192 KiB */
+    GROWN_BYTES_MAX = 64 << 10,
     CHANGES_MAX = 4,
     PIECE_BYTES_MAX = 32,
 };
@@ -24,7 +25,7 @@ static const char *const edges[] = {
 };
 
 struct input {
-    uint8_t data[INPUT_BYTES_MAX];
+    uint8_t data[SEED_BYTES_MAX];
     size_t len;
 };
 
@@ -50,7 +51,7 @@ static size_t smaller(size_t a, size_t b)
 static void replace(struct input *input, size_t at, size_t count, const void *data, size_t len)
 {
     count = smaller(count, input->len - at);
-    len = smaller(len, INPUT_BYTES_MAX - input->len + count);
+    len = smaller(len, GROWN_BYTES_MAX - smaller(input->len, GROWN_BYTES_MAX) + count);
     memmove(input->data + at + len, input->data + at + count, input->len - at - count);
     memcpy(input->data + at, data, len);
     input->len = input->len - count + len;
@@ -101,7 +102,7 @@ static struct buf *read_seeds(const char *directory, size_t *count)
     must(glob(pattern, 0, NULL, &files) == 0);
     struct buf *seeds = xcalloc(files.gl_pathc, sizeof *seeds);
     for (size_t i = 0; i < files.gl_pathc; i++) {
-        must(file_read(files.gl_pathv[i], INPUT_BYTES_MAX, &seeds[i], ERROR_IGNORED) == STATUS_OK);
+        must(file_read(files.gl_pathv[i], SEED_BYTES_MAX, &seeds[i], ERROR_IGNORED) == STATUS_OK);
         buf_add(&seeds[i], "", 0); /* an empty seed needs a buffer too */
     }
     *count = files.gl_pathc;
@@ -115,7 +116,8 @@ static void run_mutations(const struct buf *seeds, size_t count, int64_t mutatio
     static struct input input;
     for (int64_t i = 0; i < mutations; i++) {
         const struct buf *seed = &seeds[below(count)];
-        replace(&input, 0, input.len, seed->data, seed->len);
+        input.len = seed->len;
+        memcpy(input.data, seed->data, seed->len);
         for (size_t left = 1 + below(CHANGES_MAX); left > 0; left--) {
             change(&input, &seeds[below(count)]);
         }

@@ -114,7 +114,8 @@ function Target({ target }: { target: BackupTarget }): JSX.Element {
                 "Note",
                 ({ key, scheduled, consistency }) => (
                   <>
-                    {damaged.has(key) ? <span class="status bad">Damaged</span> : scheduled ? "Scheduled" : "Manual"}{" "}
+                    {damaged.has(key) && <span class="status bad">Damaged</span>}
+                    {!damaged.has(key) && (scheduled ? "Scheduled" : "Manual")}{" "}
                     <ConsistencyTag consistency={consistency} />
                   </>
                 ),
