@@ -5,6 +5,17 @@
 #include "trim.h"
 #include <stdlib.h>
 
+/* A slice's reference count orders its creation before its release on another thread. ThreadSanitizer cannot see that
+ * count, because gRPC is not instrumented. */
+#ifdef __SANITIZE_THREAD__
+#include <sanitizer/tsan_interface.h>
+#define HANDED_OVER(address) __tsan_release(address)
+#define TAKEN_OVER(address) __tsan_acquire(address)
+#else
+#define HANDED_OVER(address) ((void)0)
+#define TAKEN_OVER(address) ((void)0)
+#endif
+
 static struct rpc_range *ranges_of(const struct rpc_parts *parts, size_t *count)
 {
     *count = parts->ranges.len / sizeof(struct rpc_range);
@@ -43,6 +54,7 @@ void rpc_parts_free(struct rpc_parts *parts)
 
 static void release_bytes(void *ud)
 {
+    TAKEN_OVER(ud);
     trim__release_buffer(ud);
     free(ud);
 }
@@ -67,6 +79,7 @@ static grpc_slice take_buffer(struct taken_buffers *taken, struct buf *buffer)
     *buffer = (struct buf){0};
     taken->from[taken->count] = buffer;
     taken->slices[taken->count] = grpc_slice_new_with_user_data(bytes->data, bytes->len, release_bytes, bytes);
+    HANDED_OVER(bytes);
     return taken->slices[taken->count++];
 }
 
