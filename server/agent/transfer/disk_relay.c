@@ -100,7 +100,7 @@ static void advance(struct disk_relay *relay, int64_t position, bool had_data)
 }
 
 /* Passes a hole, up to the end of the target's range `theirs`. The guest may fill the hole at any time, so it is looked
- * up anew after each write that was forwarded. */
+ * up again after each write that was forwarded. */
 static int copy_hole(struct disk_relay *relay, struct byte_range theirs, struct error *err)
 {
     struct byte_range data;

@@ -25,7 +25,7 @@ struct report {
 
     struct usable_backup backup;
     const char *target;   /* of that backup */
-    struct error problem; /* of a target that could not be judged */
+    struct error problem; /* of a target that could not be read */
     Covey__V1__InstanceProtection *out;
 };
 
