@@ -5,7 +5,6 @@
 #include "exec_private.h"
 #include "logs.h"
 #include "server/agent/registry/registry.h"
-#include "server/agent/storage/idmaps.h"
 #include "server/agent/system/step.h"
 #include "server/agent/system/threads.h"
 #include "server/agent/application/application.h"
@@ -17,7 +16,6 @@
 #include <sys/eventfd.h>
 #include <unistd.h>
 
-enum { TTY_GROUP = 5 }; /* inside, in all distributions */
 static const char *const stream_names[EXEC_STREAMS] = {"0", "1", "2", "control"};
 
 /* ---- sessions ---- */
@@ -67,13 +65,11 @@ struct exec_session *exec__find(struct host *host, const char *operation)
     return s;
 }
 
-/* The first line for the helper. */
+/* The first line for the helper. Streams wait only briefly for their session, so this must not use the pool, which may hang. */
 static char *helper_line(struct host *host, const struct runtime *runtime, const Covey__Internal__V1__ExecRequest *request, const char *key, bool console)
 {
     json_t *command = json_array(), *environment = json_array();
     const char *cwd = request->cwd;
-    int64_t uid, gid;
-    idmap__outside(host, request->spec, request->user, TTY_GROUP, &uid, &gid);
     for (size_t i = 0; i < request->n_command; i++)
         json_array_append_new(command, json_string(request->command[i]));
     for (size_t i = 0; i < request->n_environment; i++) {
@@ -83,11 +79,10 @@ static char *helper_line(struct host *host, const struct runtime *runtime, const
         if (str_empty(cwd) && str_eq(request->environment[i]->key, "HOME"))
             cwd = request->environment[i]->value;
     }
-    json_t *root = json_pack("{s:o, s:o, s:I, s:I, s:s, s:b, s:I, s:I, s:I, s:I, s:b}", "command", command,
+    json_t *root = json_pack("{s:o, s:o, s:I, s:I, s:s, s:b, s:I, s:I, s:b}", "command", command,
                              "environment", environment, "uid", (json_int_t)request->user, "gid", (json_int_t)request->group, "cwd",
                              str_empty(cwd) ? "/" : cwd, "pty", request->interactive ? 1 : 0, "width", (json_int_t)request->width, "height",
-                             (json_int_t)request->height, "tty_uid", (json_int_t)uid, "tty_gid", (json_int_t)gid,
-                             "console", console);
+                             (json_int_t)request->height, "console", console);
     if (root)
         application__complete_exec(host, key, request, root);
     if (root)

@@ -51,11 +51,16 @@ static void refuse(struct exec_link *link, enum status code, const char *text)
 static void attach_stream(struct exec_link *link, struct exec_session *session, const char *secret)
 {
     int stream = -1;
+    struct error late = ERROR_INIT;
     pthread_mutex_lock(&session->lock);
     const bool finished = session->finished; /* a command does not wait for the control stream, so a client may connect it too late */
     for (int i = 0; i < EXEC_STREAMS && !str_empty(secret); i++)
-        if ((!finished || i == EXEC_CONTROL) && session->streams[i].secret && !session->streams[i].used && secret_equal(session->streams[i].secret, secret))
+        if (session->streams[i].secret && !session->streams[i].used && secret_equal(session->streams[i].secret, secret))
             stream = i;
+    if (finished && stream >= 0 && stream != EXEC_CONTROL) {
+        error_set(&late, STATUS_FAILED_PRECONDITION, "The session has ended%s%.800s", *session->error ? ": " : "", session->error);
+        stream = -1;
+    }
     if (stream >= 0) {
         session->streams[stream].used = true;
         session->streams[stream].link = link; /* the attempt's reference goes over */
@@ -73,7 +78,10 @@ static void attach_stream(struct exec_link *link, struct exec_session *session, 
     if (stream >= 0)
         return;
     exec__unref(session);
-    refuse(link, STATUS_PERMISSION_DENIED, "not authorized");
+    if (late.code != STATUS_OK)
+        refuse(link, late.code, late.text);
+    else
+        refuse(link, STATUS_PERMISSION_DENIED, "not authorized");
     link_unref(link);
 }
 
@@ -388,7 +396,7 @@ void stream__tick(struct host *host, bool all)
         if (!late)
             return;
         if (late->operation)
-            refuse(late, STATUS_PERMISSION_DENIED, "not authorized"); /* no such session */
+            refuse(late, STATUS_FAILED_PRECONDITION, "The operation has no session on its member; try again");
         else
             refuse(late, STATUS_DEADLINE_EXCEEDED, "The stream did not identify its session in time");
         link_unref(late);

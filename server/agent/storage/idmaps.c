@@ -305,17 +305,3 @@ void idmap__next(struct host *host, const InstanceSpec *spec, struct arena *aren
     free(volume);
     free(key);
 }
-
-void idmap__outside(struct host *host, const InstanceSpec *spec, int64_t user, int64_t group, int64_t *uid,
-                    int64_t *gid)
-{
-    struct id_ranges ids = {0};
-    char *volume = NULL;
-    if (!spec->pool || volumes__root(host, spec, &volume, ERROR_IGNORED) ||
-        id_ranges_of_volume(volume, host->map.size, &ids, ERROR_IGNORED))
-        log_warn("host.idmap", "instance=%s text=\"the ID map of its files is unknown\"", spec->name);
-    *uid = id_ranges_outside(&ids, false, user);
-    *gid = id_ranges_outside(&ids, true, group);
-    id_ranges_free(&ids);
-    free(volume);
-}

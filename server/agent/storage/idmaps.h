@@ -26,9 +26,6 @@ void idmap__next(struct host *host, const InstanceSpec *spec, struct arena *aren
                  Covey__Internal__V1__InstanceKeys **out);
 /* Appends the volatile keys that describe the map of a starting container. */
 void idmap__tell(const struct id_ranges *ids, int64_t base, struct volatile_key **keys, size_t *key_count);
-/* Translates a user and a group of the container to host IDs. An unmapped ID becomes -1. */
-void idmap__outside(struct host *host, const InstanceSpec *spec, int64_t user, int64_t group, int64_t *uid,
-                    int64_t *gid);
 /* Checks that `file`, /etc/subuid or /etc/subgid, delegates the range to root. */
 int idmap__check_allowed(const char *file, bool group, const struct id_range *range, struct error *err);
 

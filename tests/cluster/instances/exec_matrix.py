@@ -1,11 +1,13 @@
 """exec over WebSockets, from every member into a container on one: exit codes, streams, terminals, signals, environment, refusals."""
+import contextlib
 import json
 import os
 import re
+import subprocess
 import time
 
-from harness import Cluster, execute, main, peer_is_lxd, program, refused, test, wait_until
-from rest import BINARY, Execution, RestError
+from harness import Cluster, execute, main, needs_covey, peer_is_lxd, program, refused, test, wait_until
+from rest import BINARY, Console, Execution, RestError
 
 TIMEOUT_SECONDS = 5  # in which the client must open its streams
 # Waits for the new size, because the control stream and stream 0 are not ordered against each other.
@@ -155,6 +157,46 @@ def exec_matrix():
     json.dumps(cluster[1].rest.get("/1.0/operations?recursion=1"))
     cluster[1].rest.put("/1.0/instances/c1/state", {"action": "stop", "timeout": 30, "force": True})
     cluster[1].rest.delete("/1.0/instances/c1")
+
+
+@contextlib.contextmanager
+def hanging(directory):
+    """Every access to the directory blocks, because nobody serves this FUSE mount."""
+    with open("/dev/fuse", "r+b", buffering=0) as device:
+        subprocess.run(["mount", "--internal-only", "--no-canonicalize", "-t", "fuse", "-o",
+                        f"fd={device.fileno()},rootmode=40000,user_id=0,group_id=0", "hanging", directory],
+                       pass_fds=[device.fileno()], check=True)
+        try:
+            yield
+        finally:
+            device.close()
+            subprocess.run(["umount", "--lazy", "--no-canonicalize", directory], check=True)
+
+
+@test(120)
+def sessions_begin_while_the_pool_hangs():
+    needs_covey("the errors are covey's")
+    cluster = Cluster(1)
+    member = cluster[1]
+    cluster.import_image()
+    member.covey("launch", "busybox", "c1")
+    member.covey("launch", "busybox", "privileged", "-c", "security.privileged=true")
+    late = member.rest.post("/1.0/instances/c1/exec", {"command": ["true"], "wait-for-websocket": True}, wait=False)
+    with hanging(os.path.join(member.dir, "storage-pools")):
+        assert execute(member.rest, "c1", ["echo", "runs"]) == (0, b"runs\n", b"")
+        for name in ("c1", "privileged"):
+            run = Execution(member.rest, name, ["stat", "-Lc", "%u:%g", "/proc/self/fd/0"], interactive=True, user=7)
+            assert run.read_all("0", 20)[0] == b"7:5\r\n", "the terminal has another owner"
+            run.close()
+        Console(member.rest, "c1").close()
+
+    # A client with the right secret learns why it is too late.
+    operation = f"/1.0/operations/{late['id']}"
+    refused(400, "Timed out waiting for websockets", member.rest.wait, operation, 20)
+    refused(400, "The session has ended: Timed out waiting for websockets", member.rest.websocket,
+            f"{operation}/websocket?secret={late['metadata']['fds']['1']}")
+    refused(403, "not authorized", member.rest.websocket, f"{operation}/websocket?secret={'0' * 64}")
+    member.covey("stop", "--force", "c1", "privileged")
 
 
 main()

@@ -1,6 +1,6 @@
 /* `exec`: one command inside a container, or its console. Descriptors 0, 1, 2 are its streams (unless a pty is asked for), descriptor 3 is a stream socket to the daemon
  * that carries lines of JSON:
- *   daemon: {"lxcpath","name","command":[…],"environment":[…],"uid","gid","cwd","pty","width","height","tty_uid","tty_gid","sets_home"}, later {"signal":N};
+ *   daemon: {"lxcpath","name","command":[…],"environment":[…],"uid","gid","cwd","pty","width","height","sets_home"}, later {"signal":N};
  *           of a console {"lxcpath","name","console":true,"pty":true,"width","height"}
  *   helper: {"pty":true} with the pty's master as SCM_RIGHTS, {"started":PID}, at last {"return":N} or {"return":N,"error":"text"}
  * The end of the socket (the daemon died or gave up) kills the command. The command dies with this process. */
@@ -28,6 +28,7 @@
 #include <unistd.h>
 
 enum {
+    TTY_GROUP = 5, /* in all distributions */
     EXIT_NOT_FOUND = 127,
     EXIT_NOT_EXECUTABLE = 126,
     DEVPTS_MAGIC = 0x1cd1,
@@ -147,6 +148,26 @@ failed:;
     _exit(reason == ENOENT || reason == ENOTDIR ? EXIT_NOT_FOUND : EXIT_NOT_EXECUTABLE);
 }
 
+/* Returns the host's ID for an ID in the user namespace of `init`, or -1. `map` is "uid_map" or "gid_map". */
+static int64_t find_host_id(pid_t init, const char *map, int64_t id)
+{
+    char path[64];
+    struct stat own, theirs;
+    long long inside, outside, count;
+    int64_t found = -1;
+    snprintf(path, sizeof(path), "/proc/%d/ns/user", (int)init);
+    if (stat("/proc/self/ns/user", &own) == 0 && stat(path, &theirs) == 0 && own.st_ino == theirs.st_ino)
+        return id; /* the file would show the IDs of the parent namespace */
+    snprintf(path, sizeof(path), "/proc/%d/%s", (int)init, map);
+    FILE *file = fopen(path, "re");
+    while (file && fscanf(file, "%lld %lld %lld", &inside, &outside, &count) == 3)
+        if (id >= inside && id - inside < count)
+            found = outside + id - inside;
+    if (file)
+        fclose(file);
+    return found;
+}
+
 /* A pty of the container's own devpts; the kernel gives the other side by the master, no path of the container is followed for it. */
 static int make_pty(struct session *s, struct lxc_container *c, struct error *err)
 {
@@ -172,8 +193,9 @@ static int make_pty(struct session *s, struct lxc_container *c, struct error *er
         rc = error_errno(err, errno, "Failed to open the container's side of the terminal");
     else if (size.ws_col > 0 && size.ws_row > 0 && ioctl(master, TIOCSWINSZ, &size) < 0)
         rc = error_errno(err, errno, "Failed to set the terminal's size");
-    uid_t uid = (uid_t)helper__number(s->in, "tty_uid", -1); /* -1: stays as it is */
-    gid_t gid = (gid_t)helper__number(s->in, "tty_gid", -1);
+    const pid_t init = c->init_pid(c);
+    uid_t uid = (uid_t)find_host_id(init, "uid_map", helper__number(s->in, "uid", 0)); /* -1: stays as it is */
+    gid_t gid = (gid_t)find_host_id(init, "gid_map", TTY_GROUP);
     if (!rc && (fchown(s->slave, uid, gid) < 0 || fchmod(s->slave, 0620) < 0))
         rc = error_errno(err, errno, "Failed to set the owner of the terminal");
     if (!rc && tell(json_pack("{s:b}", "pty", 1), master) < 0)
