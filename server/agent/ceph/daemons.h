@@ -41,5 +41,7 @@ int ceph_monitor_start(struct arena *arena, struct error *err);
 
 /* Creates an OSD on the disk unless it has one of this host, and waits until the OSD is up. */
 int ceph_osd_start(const Covey__V1__CephNewDisk *disk, struct arena *arena, struct error *err);
+/* Retires this host's OSDs that Ceph no longer has. They would restart without end, and reserve memory. */
+int ceph_osd_retire_removed(struct arena *arena, struct error *err);
 
 #endif

@@ -82,7 +82,7 @@ static int start_manager(const char *name, struct arena *arena, struct error *er
         ceph__create_file(directory, "keyring", arena_printf(arena, "%s\n", keyring), arena, err) != STATUS_OK) {
         return (int)err->code;
     }
-    return ceph__daemon_start("mgr", name, arena, err) == STATUS_OK ? wait_for_manager(name, err) : (int)err->code;
+    return ceph__daemon_start("mgr", name, arena, err);
 }
 
 /* ---- the first monitor ---- */
@@ -156,7 +156,8 @@ int ceph_bootstrap(const struct ceph_self *self, const char *network, struct are
         return (int)err->code;
     }
     crash_point("ceph:bootstrapping");
-    if (start_manager(name, arena, err) != STATUS_OK || dir_remove_all(BOOTSTRAP, err) != STATUS_OK) {
+    if (start_manager(name, arena, err) != STATUS_OK || wait_for_manager(name, err) != STATUS_OK ||
+        dir_remove_all(BOOTSTRAP, err) != STATUS_OK) {
         return (int)err->code;
     }
     return file_sync_parent(BOOTSTRAP, err);
@@ -211,8 +212,8 @@ int ceph_monitor_start(struct arena *arena, struct error *err)
     const bool exists = ceph_state_find_monitor(&state, ceph_host_member(name)) != NULL &&
                         access(ceph__daemon_directory("mon", name, arena), F_OK) == 0;
     if ((!exists && create_monitor(name, arena, err) != STATUS_OK) ||
-        ceph__daemon_start("mon", name, arena, err) != STATUS_OK) {
+        ceph__daemon_start("mon", name, arena, err) != STATUS_OK || wait_for_quorum(name, err) != STATUS_OK) {
         return (int)err->code;
     }
-    return wait_for_quorum(name, err);
+    return wait_for_manager(name, err);
 }

@@ -5,11 +5,12 @@
 #include "state.h"
 #include "tool.h"
 #include <errno.h>
+#include <glob.h>
 #include <string.h>
 #include <sys/stat.h>
 #include <unistd.h>
 
-enum { UP_MS = 300 * 1000, POLL_MS = 1000, MKFS_MS = 600 * 1000 };
+enum { UP_MS = 300 * 1000, POLL_MS = 1000, MKFS_MS = 600 * 1000, FSID_BYTES_MAX = 64 };
 
 static const char *marker_of(const char *uuid, struct arena *arena)
 {
@@ -121,4 +122,25 @@ int ceph_osd_start(const Covey__V1__CephNewDisk *disk, struct arena *arena, stru
         return (int)err->code;
     }
     return wait_until_up(id, err);
+}
+
+int ceph_osd_retire_removed(struct arena *arena, struct error *err)
+{
+    struct ceph_state state = {0};
+    glob_t files = {0};
+    (void)glob(CEPH_DATA "/osd/ceph-*/fsid", 0, NULL, &files); /* a failure leaves no paths */
+    int status = files.gl_pathc > 0 ? ceph_state_read_daemons(CEPH_QUERY_MS, arena, &state, err) : STATUS_OK;
+    /* Monitors that know no OSD at all have been created again, and the directories are needed to recover them. */
+    for (size_t i = 0; i < files.gl_pathc && state.osd_count > 0 && status == STATUS_OK; i++) {
+        struct buf text = {0};
+        (void)file_read(files.gl_pathv[i], FSID_BYTES_MAX, &text, ERROR_IGNORED); /* the OSD then stays */
+        const char *uuid = text.len > 0 ? arena_strndup(arena, text.data, strcspn(text.data, "\n")) : "";
+        buf_free(&text);
+        if (uuid_valid(uuid) && ceph_state_find_osd(&state, uuid) == NULL) {
+            log_info("ceph.retire", "osd=%s text=\"Ceph no longer has this OSD\"", uuid);
+            status = ceph_daemons_retire(uuid, arena, err);
+        }
+    }
+    globfree(&files);
+    return status;
 }

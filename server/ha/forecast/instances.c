@@ -8,6 +8,7 @@
 #include "server/ha/evacuation/start_order.h"
 #include "server/ha/replicas/replicas.h"
 #include "server/model/storage_keys.h"
+#include "server/services/ceph/ceph.h"
 #include "server/services/placement/scriptlet.h"
 #include "server/services/pools/remote.h"
 
@@ -181,19 +182,11 @@ static bool is_running(const struct instance *instance)
     return status == CODE_RUNNING || status == CODE_FROZEN;
 }
 
-/* The Ceph that covey has set up has the default cluster name. */
 static int find_stall(struct sql *sql, const struct forecast *forecast, struct subject *subject, struct error *err)
 {
-    int64_t foreign = 1;
-    if (subject->shared && !str_empty(forecast->answer->ceph_outage) &&
-        sql_get_int(sql, &foreign, err,
-                    "SELECT count(*) FROM storage_pools_config WHERE storage_pool_id = ?1"
-                    " AND key = 'ceph.cluster_name' AND value <> 'ceph'",
-                    "i", subject->instance->pool_id) != STATUS_OK) {
-        return (int)err->code;
-    }
-    subject->stalled = foreign == 0;
-    return STATUS_OK;
+    return subject->shared && !str_empty(forecast->answer->ceph_outage)
+               ? ceph_holds_pool(sql, subject->instance->pool_id, &subject->stalled, err)
+               : STATUS_OK;
 }
 
 static int load_subject(struct sql *sql, struct subject *subject, struct arena *arena, struct error *err)

@@ -6,6 +6,7 @@
 #include "server/ha/replicas/replicas.h"
 #include "server/services/backups/ages.h"
 #include "server/services/backups/bucket.h"
+#include "server/services/ceph/ceph.h"
 #include "server/services/instances/policy/protection_record.h"
 #include <inttypes.h>
 
@@ -22,6 +23,7 @@ struct report {
     struct protected_instance now;
     struct replica_assessment replicas;
     int64_t member_count;
+    bool pool_outlives_hosts; /* its pool is shared, and not on the members' own disks */
 
     struct usable_backup backup;
     const char *target;   /* of that backup */
@@ -38,10 +40,13 @@ int64_t protection__failover_s(int64_t threshold_s)
 static int read_report(struct sql *sql, void *ud, struct error *err)
 {
     struct report *in = ud;
+    bool on_members = false;
     if (protection__load(sql, in->request->project, in->request->instance, in->arena, &in->now, err) != STATUS_OK ||
-        protection__count_members(sql, &in->member_count, err) != STATUS_OK) {
+        protection__count_members(sql, &in->member_count, err) != STATUS_OK ||
+        (in->now.shared && ceph_holds_pool(sql, in->now.instance->pool_id, &on_members, err) != STATUS_OK)) {
         return (int)err->code;
     }
+    in->pool_outlives_hosts = in->now.shared && !on_members;
     return replicas_assess(sql, in->now.instance, &in->online, NULL, in->arena, &in->replicas, err);
 }
 
@@ -116,10 +121,10 @@ static Covey__V1__LossCost *judge_total_loss(const struct report *in)
     }
     if (backup->created_ns == 0) {
         cost = new_cost("lost", arena);
-        cost->summary =
-            arena_printf(arena, "%s, because no target has a backup of it. %s",
-                         in->now.shared ? "Only its shared pool would have its data" : "All its data would be lost",
-                         describe_backup_schedule(in));
+        cost->summary = arena_printf(arena, "%s, because no target has a backup of it. %s",
+                                     in->pool_outlives_hosts ? "Only its shared pool would have its data"
+                                                             : "All its data would be lost",
+                                     describe_backup_schedule(in));
         return cost;
     }
     const int64_t limit = backup->bytes_per_second,
@@ -149,7 +154,7 @@ static Covey__V1__LossCost *judge_failover(const struct report *in, const Covey_
     cost->summary = arena_printf(
         arena, "It would fail over after about %s, and %s.", protection__duration_text(cost->downtime_seconds, arena),
         in->now.shared
-            ? "lose no data"
+            ? "lose no data that it has synced"
             : arena_printf(arena, "lose the last %s of changes. Its replicas are updated %s",
                            protection__duration_text(cost->data_loss_seconds, arena),
                            protection__schedule_text(key_value(&instance_keys, REPLICA_SCHEDULE, schedule), arena)));

@@ -6,9 +6,12 @@
 #include "proto/core/core.h"
 
 struct condition;
+struct sql;
 
 /* Whether covey has set Ceph up. Reads a file. */
 bool ceph_is_managed(void);
+/* Whether this shared pool is on that Ceph. Reads a file and a row. */
+int ceph_holds_pool(struct sql *sql, int64_t pool, bool *out, struct error *err);
 
 /* ---- on the leader ---- */
 

@@ -46,6 +46,20 @@ static const char *find_stop_objection(const struct ceph_state *state, uint64_t 
     return outage;
 }
 
+/* The Ceph that covey has set up has the default cluster name. */
+int ceph_holds_pool(struct sql *sql, int64_t pool, bool *out, struct error *err)
+{
+    int64_t foreign = 1;
+    if (ceph_is_managed() && sql_get_int(sql, &foreign, err,
+                                         "SELECT count(*) FROM storage_pools_config WHERE storage_pool_id = ?1"
+                                         " AND key IN ('ceph.cluster_name', 'cephfs.cluster_name') AND value <> 'ceph'",
+                                         "i", pool) != STATUS_OK) {
+        return (int)err->code;
+    }
+    *out = foreign == 0;
+    return STATUS_OK;
+}
+
 /* ---- on the leader ---- */
 
 int ceph_check_evacuation(uint64_t member, struct arena *arena, struct error *err)
@@ -197,7 +211,7 @@ static int end_noout(const struct ceph_state *state, struct arena *arena, bool *
     return dir_remove_all(NOOUT_MARK, err);
 }
 
-/* The monitors may have changed while this member was away. */
+/* The monitors may have changed while this member was away, and its OSDs may have been removed. */
 static int64_t catch_up(void *ud)
 {
     struct arena arena;
@@ -209,7 +223,8 @@ static int64_t catch_up(void *ud)
     if (ceph_state_read_daemons(CEPH_QUERY_MS, &arena, &state, &err) != STATUS_OK ||
         ceph__current_access(&state, &arena, &access, &err) != STATUS_OK ||
         ceph__configure_self(&access, &arena, &err) != STATUS_OK ||
-        end_noout(&state, &arena, &done, &err) != STATUS_OK) {
+        end_noout(&state, &arena, &done, &err) != STATUS_OK ||
+        (done && ceph__retire_removed_osds(&arena, &err) != STATUS_OK)) {
         log_info("ceph.start", "error=\"%s\"", err.text);
         done = false;
     }

@@ -14,6 +14,7 @@ struct ceph_hosts ceph__list_members(struct arena *arena);
 int ceph__current_access(const struct ceph_state *state, struct arena *arena, CephAccess *out, struct error *err);
 /* Updates this member's files. */
 int ceph__configure_self(const CephAccess *access, struct arena *arena, struct error *err);
+int ceph__retire_removed_osds(struct arena *arena, struct error *err);
 void ceph__bind_agent(void);
 extern const struct joining ceph__joining;
 

@@ -84,6 +84,14 @@ int ceph__configure_self(const CephAccess *access, struct arena *arena, struct e
     return status;
 }
 
+int ceph__retire_removed_osds(struct arena *arena, struct error *err)
+{
+    pthread_mutex_lock(&change_lock);
+    const int status = ceph_osd_retire_removed(arena, err);
+    pthread_mutex_unlock(&change_lock);
+    return status;
+}
+
 /* ---- handlers ---- */
 
 static int inspect(struct rpc_call *call, const Covey__Internal__V1__CephInspection *request, CephHostFacts **response,

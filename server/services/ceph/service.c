@@ -13,7 +13,7 @@
 #include <stdlib.h>
 #include <string.h>
 
-enum { ITEMS_MAX = 1024, INSPECTION_MS = 120 * 1000 };
+enum { ITEMS_MAX = 1024, INSPECTION_MS = 120 * 1000, PEERING_MS = 20 * 1000, PEERING_POLL_MS = 2000 };
 
 struct records {
     struct arena *arena;
@@ -107,6 +107,22 @@ static void inspect_member(void *ud, size_t index, struct arena *scratch)
     pthread_mutex_unlock(&all->lock);
 }
 
+/* After every change of the OSDs, groups pause for some seconds. That is no reason to refuse a removal. */
+static int read_settled_state(const CephChange *change, struct arena *arena, struct ceph_state *state,
+                              struct error *err)
+{
+    const bool removes = change->n_remove > 0 || !str_empty(change->remove_host);
+    for (const int64_t end_ms = time_mono_ms() + PEERING_MS;;) {
+        if (ceph_state_read(arena, state, err) != STATUS_OK) {
+            return (int)err->code;
+        }
+        if (!removes || (state->groups_known && ceph_state_stalled_groups(state, NULL) == 0) ||
+            time_mono_ms() >= end_ms || !background_pause(PEERING_POLL_MS)) {
+            return STATUS_OK;
+        }
+    }
+}
+
 /* Completes `in`, whose change, hosts, arena and `applying` are set. */
 static int make_plan(struct ceph_planning *in, struct error *err)
 {
@@ -120,7 +136,7 @@ static int make_plan(struct ceph_planning *in, struct error *err)
     if (daemon_read(the_daemon, DB_LINEARIZABLE, read_records, &records, NULL, err) != STATUS_OK) {
         return (int)err->code;
     }
-    if (in->exists && ceph_state_read(in->arena, state, err) != STATUS_OK) {
+    if (in->exists && read_settled_state(in->change, in->arena, state, err) != STATUS_OK) {
         const struct error why = *err; /* UNAVAILABLE would be retried */
         return error_set(err, STATUS_FAILED_PRECONDITION, "%s", why.text);
     }
