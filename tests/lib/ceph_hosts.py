@@ -2,22 +2,27 @@
 
 Ceph's daemons run in Debian's units under a real systemd, which is PID 1 of a namespace and knows no other service. The
 covey daemon runs beside it, and reaches it through a wrapper of systemctl. tests/vm/rbd replaces the kernel's client,
-and the managers have no modules."""
+and the managers have no modules unless a test asks for them."""
 import contextlib
+import functools
 import glob
 import json
 import os
 import pathlib
+import re
 import shutil
 import signal
 import stat
 import subprocess
+import time
 
 import harness
 import leftovers
+from forming import Form, write_preseed
 from harness import ROOT, Skip, wait_until
 from host_cluster import HostCluster, HostMember
 
+SECONDS = 600
 DISK_BYTES = 6 << 30
 NODES = "null zero full random urandom tty ptmx"
 
@@ -25,6 +30,12 @@ NODES = "null zero full random urandom tty ptmx"
 BOOT = f"""set -e; cd $0
 mount --mkdir -t proc proc proc; cat proc/sys/kernel/random/uuid >boot-id
 mount --bind boot-id /proc/sys/kernel/random/boot_id
+if [ -d packages ]; then
+  mount -t overlay -o ro,lowerdir=packages/usr:/usr none /usr
+  for path in packages/usr/share/ceph packages/usr/lib/*/ceph packages/usr/lib/*/rados-classes; do
+    mount --bind -o ro $path ${{path#packages}}
+  done
+fi
 for path in /etc/ceph /etc/systemd/system /var/lib/ceph /var/log/ceph /usr/local/sbin; do mount -B .$path $path; done
 for path in /run/systemd /run/ceph /run/covey-rbd dev ceph-dev; do mount --mkdir -t tmpfs -o mode=755 none $path; done
 mkdir /run/systemd/system dev/pts dev/shm ceph-dev/pts ceph-dev/shm; chown ceph: /run/ceph
@@ -46,8 +57,9 @@ exec env container=test setpriv --bounding-set=-sys_time,-sys_module,-sys_boot /
 UNITS = ["ceph*.target", "ceph-m??@.service", "ceph-osd@.service", "multi-user.target", "basic.target",
          "sysinit.target", "shutdown.target"]
 # Fewer threads and no modules save CPU time. All timers are Ceph's own.
-DEFAULTS = ('CEPH_ARGS="--osd-op-num-shards=1 --osd-op-num-threads-per-shard=2 --ms-async-op-threads=1 '
-            '--mon-data-avail-crit=0 --mon-data-avail-warn=0 --mgr-module-path=/var/lib/ceph/tmp"\n')
+ARGUMENTS = ("--osd-op-num-shards=1 --osd-op-num-threads-per-shard=2 --ms-async-op-threads=1 "
+             "--mon-data-avail-crit=0 --mon-data-avail-warn=0")
+NO_MODULES = "--mgr-module-path=/var/lib/ceph/tmp"
 
 
 class Disk:
@@ -76,8 +88,9 @@ class Disk:
 
 
 class CephHost(HostMember):
-    def __init__(self, *arguments):
+    def __init__(self, *arguments, modules, packages):
         super().__init__(*arguments)
+        self.modules, self.packages = modules, packages
         self.new_namespace = self.launcher
         self.root = pathlib.Path(self.test.dir, f"host{self.index}")
         self.disks = []  # in the order of their names, from /dev/sdb
@@ -90,9 +103,12 @@ class CephHost(HostMember):
                      *(f"var/lib/ceph/{name}" for name in ("mon", "mgr", "osd", "tmp"))):
             (self.root / path).mkdir(parents=True)
         subprocess.run(["chown", "-R", "ceph:", self.root / "var/lib/ceph", self.root / "var/log/ceph"], check=True)
-        for path in (path for pattern in UNITS for path in glob.glob(f"/lib/systemd/system/{pattern}")):
-            shutil.copy(path, self.root / "units")
-        (self.root / "defaults").write_text(DEFAULTS)
+        if self.packages:
+            (self.root / "packages").symlink_to(self.packages)
+        for units in ("/lib/systemd/system", f"{self.root}/packages/usr/lib/systemd/system"):
+            for path in (path for pattern in UNITS for path in glob.glob(f"{units}/{pattern}")):
+                shutil.copy(path, self.root / "units")
+        (self.root / "defaults").write_text(f'CEPH_ARGS="{ARGUMENTS} {"" if self.modules else NO_MODULES}"\n')
         (self.root / "rbd-devices").touch()
         (self.root / "etc/ceph/rbd").write_text(shutil.which("rbd"))
         programs = self.root / "usr/local/sbin"
@@ -101,6 +117,19 @@ class CephHost(HostMember):
         (programs / "systemctl").write_text(
             f'#!/bin/sh\nexec nsenter --target "$(cat {self.root}/pid)" --mount --pid /usr/bin/systemctl "$@"\n')
         (programs / "systemctl").chmod(0o755)
+        if self.packages:
+            self.keep_rbd_fuse(programs)
+
+    def keep_rbd_fuse(self, programs):
+        """That of Debian 13 crashes while it parses its options, so this host's stays, with its libraries."""
+        kept, program = self.root / "rbd-fuse", shutil.which("rbd-fuse")
+        kept.mkdir()
+        libraries = re.findall(r"/\S+/lib(?:rbd|rados|ceph)\S+", subprocess.check_output(["ldd", program], text=True))
+        for path in (program, *libraries):
+            shutil.copy(path, kept)
+        (programs / "rbd-fuse").write_text(
+            f'#!/bin/bash\nLD_LIBRARY_PATH={kept} exec -a rbd-fuse {kept}/rbd-fuse "$@"\n')
+        (programs / "rbd-fuse").chmod(0o755)
 
     def path(self, path):
         """The file as this host sees it."""
@@ -168,6 +197,33 @@ class CephHost(HostMember):
     def ceph(self, *arguments):
         return json.loads(self.run(["ceph", "--format", "json", *arguments]).stdout or "{}")
 
+    def mapped_images(self):
+        return sorted(path.stem for path in self.path("/run/covey-rbd").glob("*/ceph/*"))
+
+    def stop_covey(self):
+        """The first part of a shutdown of the host."""
+        self.expected_down = True
+        self.admin("shutdown", seconds=SECONDS)
+        wait_until(lambda: not self.alive(), 60, "the end of the daemon")
+
+    def halt(self):
+        """The second part."""
+        self.systemctl("stop", "ceph-*@*")
+        self.power_off()
+
+    def power_on(self):
+        self.boot()
+        self.start(wait=False)
+
+    def reinstall(self):
+        """Boots a host that is off with a new system. Its name, its addresses and its disks for Ceph stay."""
+        shutil.rmtree(self.root)
+        shutil.rmtree(self.dir)
+        os.mkdir(self.dir, 0o711)
+        self.create_files()
+        self.boot()
+        self.start()
+
     def power_off(self):
         """The replacement of the RBD client dies first, so unsynced writes of instances are lost."""
         if self.holder is None:
@@ -205,10 +261,12 @@ class CephHost(HostMember):
 
 
 class CephHosts(HostCluster):
-    """Standalone servers. Use it in a `with` statement, which switches the hosts off."""
-    member_class = CephHost
+    """Standalone servers. Use it in a `with` statement, which switches the hosts off.
 
-    def __init__(self, count):
+    With `modules`, the managers load their modules. `packages` is the result of debian13_packages()."""
+
+    def __init__(self, count, modules=False, packages=None):
+        self.member_class = functools.partial(CephHost, modules=modules, packages=packages)
         if not all(map(shutil.which, ("ceph-mon", "ceph-mgr", "ceph-osd", "rbd-fuse", "systemctl"))):
             raise Skip("Ceph or systemd is not installed; run deploy/deps vm")
         harness.needs_covey("LXD does not set up Ceph")
@@ -220,3 +278,64 @@ class CephHosts(HostCluster):
     def __exit__(self, *_):
         for member in self:
             member.power_off()
+
+    def form_with_ceph(self, hosts=None, wipe=False, **fields):
+        """Runs `covey cluster form` with a preseed on the first host and on `hosts`, which are all by default. Ceph
+        gets their disks, and a host without one gets a new one."""
+        hosts = hosts or self.members
+        entries = [{"name": one.name, "address": one.host} for one in self]
+        for host in hosts:
+            disks = [disk.id for disk in host.disks or [host.plug()]]
+            entries[host.index - 1] |= {"ceph_disks": disks, "ceph_wipe": wipe}
+        preseed = write_preseed(entries, **fields)
+        for command in [Form(host, "--preseed", preseed) for host in self if host in hosts or host is self[1]]:
+            command.process.wait(SECONDS)
+            command.ends(0)
+
+    def run_steps(self, steps):
+        for step in steps:
+            began = time.monotonic()
+            print(step.__name__, flush=True)
+            step(self)
+            print(f"  {time.monotonic() - began:.0f} s", flush=True)
+
+
+def debian13_packages():
+    """The first call needs the real network."""
+    return subprocess.check_output([os.path.join(ROOT, "tests", "lib", "get-debian13-ceph")], text=True).strip()
+
+
+def status(member):
+    return member.rest.get("/1.0/cluster/ceph", timeout=120)
+
+
+def wait_for_state(member, wanted):
+    wait_until(lambda: status(member)["state"] == wanted, SECONDS, f"Ceph to be {wanted}", every=5)
+
+
+def osds(member, owner):
+    return [one["name"] for one in status(member)["osds"] if one["member"] == owner.name]
+
+
+def change(member, *arguments, **options):
+    return member.covey("ceph", *arguments, seconds=SECONDS, **options).stdout
+
+
+def problems(member):
+    return member.rest.get("/1.0/cluster/problems", timeout=120)
+
+
+def doctor(member):
+    """What the doctor says about Ceph."""
+    return " ".join(f"{one['description']} {one['fix']}" for one in problems(member) if one["check"] == "ceph")
+
+
+def obstacles(member):
+    return [one["description"] for one in member.rest.get("/1.0/cluster/maintenance", timeout=120)["obstacles"]]
+
+
+def stored_markers(member, images, markers):
+    """The markers that Ceph itself has in these images, whatever the hosts have cached."""
+    script = 'for image; do rbd export --no-progress "ceph/$image" -; done | tr -d "\\0" | grep -aoF "$0" | uniq'
+    return set(member.run(["bash", "-eo", "pipefail", "-c", script, "\n".join(markers), *images],
+                          env={"LC_ALL": "C"}, seconds=SECONDS).stdout.split())

@@ -6,31 +6,14 @@ import re
 
 import crashes
 from browser import run_script
-from ceph_hosts import CephHosts
-from forming import Form, state, unattended, write_preseed
+from ceph_hosts import SECONDS, CephHosts, change, debian13_packages, doctor, obstacles, osds, status, wait_for_state
+from forming import state, unattended
 from harness import ROOT, Cluster, main, needs_covey, refused, test, wait_until
 from host_cluster import run_inside
 from namespaces import CLIENTS
 
-SECONDS = 600
 TOOLS = {"PATH": "/usr/local/sbin:/usr/sbin:/usr/bin"}
 NETWORK = f"{CLIENTS}.0/24"
-
-
-def status(member):
-    return member.rest.get("/1.0/cluster/ceph", timeout=120)
-
-
-def wait_for_state(member, wanted):
-    wait_until(lambda: status(member)["state"] == wanted, SECONDS, f"Ceph to be {wanted}", every=4)
-
-
-def osds(member, owner):
-    return [one["name"] for one in status(member)["osds"] if one["member"] == owner.name]
-
-
-def change(member, *arguments, **options):
-    return member.covey("ceph", *arguments, seconds=SECONDS, **options).stdout
 
 
 def is_refused(member, text, *command):
@@ -38,13 +21,9 @@ def is_refused(member, text, *command):
     assert result.returncode == 1 and text in result.stderr, (command, result.stdout, result.stderr)
 
 
-def doctor(member):
-    problems = member.rest.get("/1.0/cluster/problems", timeout=120)
-    return " ".join(f"{one['description']} {one['fix']}" for one in problems if one["check"] == "ceph")
-
-
-def obstacles(member):
-    return [one["description"] for one in member.rest.get("/1.0/cluster/maintenance", timeout=120)["obstacles"]]
+def wait_for_doctor(member):
+    """Ceph's health checks follow its state after some seconds."""
+    wait_until(lambda: not doctor(member), 60, "the doctor to have no complaint about Ceph", every=5)
 
 
 def write_and_check(lab):
@@ -123,7 +102,8 @@ def cluster_works(lab):
     assert all(one[key].startswith(CLIENTS) for one in dump["osds"] for key in ("public_addr", "cluster_addr")), dump
     assert [(one["size"], one["min_size"]) for one in dump["pools"] if one["pool_name"] == "ceph"] == [(3, 2)], dump
     assert lab[1].rest.get("/1.0/profiles/default")["devices"]["root"]["pool"] == "ceph"
-    assert "Healthy" in change(lab[1], "status") and doctor(lab[1]) == "" and obstacles(lab[1]) == []
+    wait_for_doctor(lab[1])
+    assert "Healthy" in change(lab[1], "status") and obstacles(lab[1]) == []
     assert "stays osd." in change(lab[1], "add", "node3=/dev/sdb", "--dry-run")
     is_refused(lab[1], "Only 2 hosts would keep a working disk", "ceph", "remove-host", "node3", "--yes")
     is_refused(lab[1], "runs daemons of Ceph", "cluster", "remove", "node3")
@@ -183,6 +163,32 @@ def disk_is_added_and_removed(lab):
     write_and_check(lab)
 
 
+def host_starts_without_a_disk(lab):
+    """The other disk gets the name of the missing one, whose OSD is then removed with Ceph's own command."""
+    host = lab[3]
+    (kept,) = osds(lab[1], host)
+    is_refused(lab[1], "contains data (ceph_bluestore)", "ceph", "add", "node3=/dev/sdb")
+    change(lab[1], "add", "node3=/dev/sdb", "--wipe", stdin="yes\n")
+    (missing,) = set(osds(lab[1], host)) - {kept}
+    host.stop_covey()
+    host.halt()
+    unplugged = host.disks.pop(0)
+    host.power_on()
+    wanted = {kept: "Online", missing: "Offline"}
+    wait_until(lambda: {one["name"]: one["state"] for one in status(lab[1])["osds"]}.items() >= wanted.items(), SECONDS,
+               "the other OSD to start", every=5)
+    wait_until(lambda: f"covey ceph replace {missing}" in doctor(lab[1]), 60, "the doctor to name the disk", every=5)
+    lab[1].run(["ceph", "osd", "purge", missing, "--yes-i-really-mean-it"])
+    assert osds(lab[1], host) == [kept]
+    host.restart()
+    directory = host.path(f"/var/lib/ceph/osd/ceph-{missing[4:]}")
+    wait_until(lambda: not directory.exists(), 120, "the removal of the OSD's directory", every=2)
+    host.disks.append(unplugged)
+    wait_for_state(lab[1], "Healthy")
+    wait_for_doctor(lab[1])
+    write_and_check(lab)
+
+
 def failed_disk_is_replaced(lab):
     (osd,) = osds(lab[1], lab[2])
     lab[2].disks[0].fail()
@@ -199,7 +205,7 @@ def failed_disk_is_replaced(lab):
     run_script(lab, "ceph.js", launcher=lab[1].new_namespace[:3])
     assert "which is down" in change(lab[1], "replace", osd, "/dev/sdc", "--yes")
     wait_for_state(lab[1], "Healthy")
-    assert doctor(lab[1]) == ""
+    wait_for_doctor(lab[1])
     write_and_check(lab)
 
 
@@ -209,18 +215,14 @@ def wait_for_instance(lab):
 
 def host_reboots(lab):
     host = lab[1]
-    host.expected_down = True
-    host.admin("shutdown", seconds=SECONDS)
-    wait_until(lambda: not host.alive(), 60, "the end of the daemon")
+    host.stop_covey()
     assert "/storage-pools/ceph/" not in host.run(["cat", "/proc/self/mountinfo"]).stdout
-    assert not list(host.path("/run/covey-rbd").glob("*/ceph/*")), "a volume is still mapped"
+    assert not host.mapped_images(), "a volume is still mapped"
     dump = host.ceph("osd", "dump")
     assert all(one["up"] for one in dump["osds"]), "Ceph has stopped with covey"
     assert list(dump["crush_node_flags"].values()) == [["noout"]], dump["crush_node_flags"]
-    host.systemctl("stop", "ceph-*@*")
-    host.power_off()
-    host.boot()
-    host.start(wait=False)
+    host.halt()
+    host.power_on()
     lab[2].covey("cluster", "wait", "--timeout", str(SECONDS), seconds=SECONDS)
     assert status(lab[2])["state"] == "Healthy"
     wait_until(lambda: not host.ceph("osd", "dump")["crush_node_flags"], 60, "the end of noout", every=5)
@@ -232,7 +234,7 @@ def all_hosts_lose_power(lab):
     hosts = lab.members[:3]
     for host in hosts:
         host.power_off()
-    lab[3].disks = lab[3].disks[1:] + lab[3].disks[:1]
+    lab[3].disks.reverse()
     lab[2].disks.reverse()
     for host in hosts:
         host.boot(systemd=False)
@@ -257,12 +259,7 @@ def monitors(member):
 
 def host_is_added_and_a_live_one_removed(lab):
     new = lab.add()
-    entries = [*lab.members[:3], {"name": new.name, "address": new.host, "ceph_disks": [new.plug().id]}]
-    preseed = write_preseed(entries, storage={})
-    commands = [Form(host, "--preseed", preseed) for host in (lab[1], new)]
-    for command in commands:
-        command.process.wait(SECONDS)
-        command.ends(0)
+    lab.form_with_ceph([new], storage={})
     assert len(osds(new, new)) == 1 and monitors(new) == ["node1", "node2", "node3"]
     lab[1].covey("cluster", "rename", "node3", "renamed")
     lab[3].name = "renamed"
@@ -278,10 +275,10 @@ def dead_host_is_replaced(lab):
     lab[1].covey("launch", "busybox", "c2", "--target", "node2", seconds=SECONDS)
     run_inside(lab[1], "c2", "echo synced >/last; sync /last /")
     lab[2].power_off()
+    write_and_check(lab)  # while Ceph does not serve
     wait_until(lambda: "covey ceph remove-host node2" in doctor(lab[1]), 120, "the doctor to name the host", every=5)
     wait_until(lambda: [one["state"] for one in status(lab[1])["osds"]].count("Offline"), 120, "its OSD", every=4)
     wait_for_state(lab[1], "Degraded")
-    write_and_check(lab)
     lab[1].covey("cluster", "remove", "node2", "--force", "--yes", seconds=SECONDS)
     lab[1].covey("start", "c2", check=False, seconds=SECONDS)  # it may run already
     assert run_inside(lab[1], "c2", "cat /last") == "synced\n"
@@ -294,7 +291,8 @@ def dead_host_is_replaced(lab):
     change(lab[1], "add", "renamed=/dev/sdb", "--wipe", stdin="yes\n")
     assert monitors(lab[4]) == ["node1", "node4", "renamed"]
     wait_for_state(lab[1], "Healthy")
-    assert doctor(lab[1]) == "" and "node2" not in json.dumps(lab[1].ceph("osd", "tree"))
+    wait_for_doctor(lab[1])
+    assert "node2" not in json.dumps(lab[1].ceph("osd", "tree"))
     write_and_check(lab)
 
 
@@ -316,16 +314,29 @@ def two_monitors_are_lost(lab):
 
 
 STEPS = [forming_is_refused, spare_disks_are_offered, forming_resumes, cluster_works, memory_is_reserved,
-         only_the_planned_disk_is_erased, disk_is_added_and_removed, failed_disk_is_replaced, host_reboots,
-         all_hosts_lose_power, host_is_added_and_a_live_one_removed, dead_host_is_replaced, two_monitors_are_lost]
+         only_the_planned_disk_is_erased, disk_is_added_and_removed, host_starts_without_a_disk,
+         failed_disk_is_replaced, host_reboots, all_hosts_lose_power, host_is_added_and_a_live_one_removed,
+         dead_host_is_replaced, two_monitors_are_lost]
 
 
 @test(3600)
 def ceph_from_set_up_to_day_two():
     with CephHosts(3) as lab:
-        for step in STEPS:
-            print(step.__name__, flush=True)
-            step(lab)
+        lab.run_steps(STEPS)
+
+
+def daemons_are_of_ceph_18(lab):
+    versions = lab[1].ceph("versions")["overall"]
+    assert versions and all(one.startswith("ceph version 18.") for one in versions), versions
+    assert lab[1].run(["rbd", "--version"]).stdout.startswith("ceph version 18.")
+    print(f"  {list(versions)} {status(lab[1])['health_checks']}")
+
+
+@test(3600, real_network=True)
+def ceph_18_from_set_up_to_day_two():
+    """Debian 13's packages, whose managers fail to load their modules."""
+    with CephHosts(3, modules=True, packages=debian13_packages()) as lab:
+        lab.run_steps([*STEPS, daemons_are_of_ceph_18])
 
 
 @test(60)
