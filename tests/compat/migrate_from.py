@@ -6,7 +6,8 @@ import signal
 import subprocess
 
 import harness
-from harness import ROOT, client_certificate, main, needs_covey, program, test, wait_until
+from guide_blocks import follows_guide, take
+from harness import client_certificate, main, needs_covey, program, test, wait_until
 from host_cluster import HostCluster
 from peer_daemons import PeerDaemon
 
@@ -158,9 +159,7 @@ def check_instances(source, member):
 
 def run_guide(source, member, check_migrated):
     """Runs the commands of the guide. `lxc` commands run at the source."""
-    with open(os.path.join(ROOT, "docs", "guide", "migrating.md"), encoding="utf-8") as file:
-        blocks = re.findall(r"compat/migrate_from runs this block -->\n```\n(.*?)```", file.read(), re.DOTALL)
-    lines, token = "".join(blocks).splitlines(), ""
+    lines, token = "".join(block.text for block in take("migrating.md")).splitlines(), ""
     assert len(lines) >= 8, lines
     for line in lines:
         command, *words = line.replace("TOKEN", token).split()
@@ -175,6 +174,7 @@ def run_guide(source, member, check_migrated):
 
 
 @test(400)
+@follows_guide
 def migrate_from_lxd():
     """The guide's steps, with a standalone destination and btrfs on both sides."""
     source, (member,), _ = start_servers("lxd", 1, "btrfs")

@@ -11,11 +11,11 @@ import subprocess
 import harness
 from acme_authority import Authority
 from browser import run_script
-from harness import PORT, ROOT, main, needs_covey, program, test, wait_until
+from guide_blocks import follows_guide, take
+from harness import PORT, main, needs_covey, program, test, wait_until
 from oidc_provider import Provider
 
 DOMAIN = "cloud.example.net"
-BLOCK = re.compile(r"^<!-- not run: compat/oidc_guide runs it (.*?) -->\n```\n(.*?)^```$", re.MULTILINE | re.DOTALL)
 
 
 class Reader:
@@ -34,7 +34,7 @@ class Reader:
         path = {"PATH": f"{os.path.dirname(program('covey'))}:{os.environ['PATH']}"}
         if not mark.startswith("as "):
             return self.member.run(["bash", "-ec", script], stdin="", env=path).stdout
-        user = mark.removeprefix("as ").lower()
+        user = mark.removeprefix("as ")
         home = self.directory / user
         home.mkdir()
         environment = path | {"HOME": str(home), "SSL_CERT_FILE": str(self.trusted)}
@@ -60,6 +60,7 @@ def check_audit_log(member, shown):
 
 
 @test(600)
+@follows_guide
 def oidc_guide():
     """From a client ID to a team in its project, its actions in the audit log, and a renewal with a member down."""
     needs_covey("OIDC")
@@ -80,10 +81,10 @@ def oidc_guide():
         authority.resolve_all_to(public.host)
         admin.rest.patch("/1.0", {"config": authority.settings("") | {"acme.http.port": f"{public.host}:80"}})
         reader = Reader(admin, provider, authority)
-        *steps, audit = BLOCK.findall(pathlib.Path(ROOT, "docs", "guide", "oidc.md").read_text())
+        *steps, audit = [(block.mark, block.text) for block in take("oidc.md")]
         for mark, block in steps:
             output = reader.type(mark, block)
-            if "ACME" in mark:
+            if "acme.domain" in block:
                 first = wait_until(reader.certificate, 120, "the certificate", every=0.3)
             elif mark.startswith("as "):
                 assert "| shop (current) " in output and "default" not in output, output

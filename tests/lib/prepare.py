@@ -9,7 +9,8 @@ import sys
 
 from harness import ROOT
 
-VERSION_HELP = "an installed tree, or a commit such as 4c64193, which is built once into build/commits"
+VERSION_HELP = "an installed tree, or a release such as 0.2 or a commit, which is built once into build/commits"
+RELEASES = {"0.1": "a77fa768", "0.2": "1b0d9a53"}
 
 
 def step(*words):
@@ -68,7 +69,7 @@ def version(text):
     if os.path.isdir(text):
         return os.path.abspath(text)
     try:
-        return find_commit(text)
+        return find_commit(RELEASES.get(text, text))
     except LookupError as reason:
         raise argparse.ArgumentTypeError(f"{text} is neither a directory nor a known commit: {reason}") from None
 

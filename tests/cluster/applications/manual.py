@@ -1,10 +1,10 @@
 """The commands of docs/guide/applications.md, with a local registry and images of Debian's PostgreSQL and nginx."""
 import pathlib
-import re
 
 import harness
 from application_host import SECONDS, fetch, wait_for_log
-from harness import ROOT, Cluster, main, needs_covey, program, test, wait_until
+from guide_blocks import follows_guide, take
+from harness import Cluster, main, needs_covey, program, test, wait_until
 from oci_registry import Registry
 from service_images import nginx_image, postgres_image
 
@@ -25,9 +25,9 @@ class Manual:
     """Runs the page's blocks in their order."""
 
     def __init__(self, member, registry):
-        text = pathlib.Path(ROOT, "docs/guide/applications.md").read_text(encoding="utf-8")
-        text = text.replace("https://registry.example", f"{registry.url} --ca {registry.certificate}")
-        self.member, self.blocks = member, re.findall(r"^```\n(.*?)^```$", text, re.MULTILINE | re.DOTALL)
+        address = f"{registry.url} --ca {registry.certificate}"
+        self.member = member
+        self.blocks = [block.text.replace("https://registry.example", address) for block in take("applications.md")]
         self.directory = pathlib.Path(harness.CURRENT.dir, "home")
         self.directory.mkdir()
         for name, content in FILES.items():
@@ -72,6 +72,7 @@ def check_configuration_files(member, manual):
 
 
 @test(600)
+@follows_guide
 def application_manual():
     needs_covey("LXD has no applications")
     member = Cluster(1)[1]

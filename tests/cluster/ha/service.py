@@ -3,9 +3,9 @@ through a reboot of every host, the loss of one, and the loss of the whole clust
 import concurrent.futures
 import contextlib
 import dataclasses
+import functools
 import itertools
 import os
-import pathlib
 import re
 import signal
 import socket
@@ -15,7 +15,8 @@ import time
 
 import harness
 from forming import Command, Form, assert_formed, write_preseed
-from harness import ROOT, main, program, test, wait_until
+from guide_blocks import follows_guide, take
+from harness import main, program, test, wait_until
 from host_cluster import run_inside
 from leftovers import power_off
 from overlay_cluster import OverlayCluster, host
@@ -29,7 +30,6 @@ OFFERED = {"cluster.shutdown_action": "evacuate", "cluster.healing_threshold": "
            "cluster.healing_restore_delay": "300"}
 SUBNET = "192.0.2"
 ADDRESS, OUTSIDE = f"{SUBNET}.50", f"{SUBNET}.200"
-BLOCK = re.compile(r"^<!-- not run: tests/cluster/ha/service.py runs it -->\n```\n(.*?)^```$", re.MULTILINE | re.DOTALL)
 BACKENDS = {"web1", "web2"}
 UNAVAILABLE = "no database"
 
@@ -65,10 +65,10 @@ def create_images(member):
         member.covey("delete", "model")
 
 
+@functools.cache
 def commands_of(heading):
-    page = pathlib.Path(ROOT, "docs", "guide", "service.md").read_text(encoding="utf-8")
-    block, = BLOCK.findall(page.split(f"\n## {heading}\n")[1].split("\n## ")[0])
-    return block.splitlines()
+    block, = take("service.md", heading)
+    return block.text.splitlines()
 
 
 def follow_guide(member, heading, key=""):
@@ -311,6 +311,7 @@ def lose_cluster(cluster, orders, key):
 
 
 @test(900)
+@follows_guide
 def service_stays_available():
     cluster = OverlayCluster(3, formed=False)
     cluster.outside.run("ip", "addr", "add", f"{OUTSIDE}/24", "dev", LINK)

@@ -6,12 +6,11 @@ import socket
 import yaml
 
 import harness
-from harness import ROOT, main, needs_covey, program, test, wait_until
+from guide_blocks import follows_guide, take
+from harness import main, needs_covey, program, test, wait_until
 from overlay_cluster import SECONDS
 from ovn_lab import OUTSIDE, UPLINK, UPLINK_KEYS, UPLINK_PARENT, OvnCluster, expect
 
-PAGES = ("ovn.md", "load-balancers.md")
-BLOCK = re.compile(r"^<!-- with OVN -->\n```\n(.*?)^```$", re.MULTILINE | re.DOTALL)
 LAB_WORDS = {"parent=eth1": f"parent={UPLINK_PARENT}", "--storage local": "--storage default"}
 FORWARD, BALANCER = "203.0.113.5", "203.0.113.20"
 CLEAN_UP = f"""
@@ -29,10 +28,7 @@ covey cluster role remove node2 ovn-chassis
 
 
 def commands():
-    script = ""
-    for page in PAGES:
-        with open(os.path.join(ROOT, "docs", "guide", page), encoding="utf-8") as file:
-            script += "".join(BLOCK.findall(file.read()))
+    script = "".join(block.text for block in take("ovn.md") if block.has_commands)
     for written, here in LAB_WORDS.items():
         script = script.replace(written, here)
     return script
@@ -50,7 +46,7 @@ def type_with(client, member, script):
 
 
 def check_outcome(cluster):
-    """Packets take the ways that the pages describe."""
+    """Packets take the ways that the page describes."""
     app1, app2, db = cluster.instance("app1"), cluster.instance("app2"), cluster.instance("db", "red")
     expect(app2, app1, "10.50.0.11", port=80, target_port=80)
     expect(app2, app1, "rejected")
@@ -72,13 +68,15 @@ def check_outcome(cluster):
 
 
 @test(900)
+@follows_guide
 def ovn_guide():
     needs_covey("covey's own guide")
     cluster = OvnCluster(3)
     cluster.import_image("bb")
+    script = commands()
     for client in ("lxc", "incus"):
-        type_with(client, cluster[2], commands() + CLEAN_UP)
-    type_with(program("covey"), cluster[2], commands())
+        type_with(client, cluster[2], script + CLEAN_UP)
+    type_with(program("covey"), cluster[2], script)
     check_outcome(cluster)
 
 

@@ -1,17 +1,18 @@
-"""docs/guide/offline-recovery.md recovers the data of encrypted archives while no daemon runs."""
+"""The steps of docs/guide/restoring.md recover the data of encrypted archives while no daemon runs."""
 import json
 import os
 import pathlib
-import re
 import shutil
 import subprocess
 
 import harness
+from guide_blocks import blocks, follows_guide, take
 from harness import ROOT, Cluster, main, needs_covey, program, test
 from s3_server import ENCRYPTION_KEY, S3Server
 
 SECONDS = 60
 OTHER_KEY = "f" * 64
+PAGE, HEADING = "restoring.md", "Recover archives without a cluster"
 
 
 def prepare():
@@ -28,9 +29,8 @@ def run(work, *command, **options):
                           check=False, **options)
 
 
-def follow_manual(work):
-    page = pathlib.Path(ROOT, "docs", "guide", "offline-recovery.md").read_text()
-    result = run(work, "bash", "-ec", "".join(re.findall(r"^```\n(.*?)^```$", page, re.MULTILINE | re.DOTALL)))
+def follow_manual(work, block):
+    result = run(work, "bash", "-ec", block.text)
     assert result.returncode == 0, result.stderr
 
 
@@ -45,10 +45,11 @@ def refuses(text, work, source, *flags, **options):
 
 
 @test(60)
+@follows_guide
 def released_archives_open_offline():
     work = prepare()
     subprocess.run(["tar", "-C", work / "bucket", "-xf", f"{ROOT}/tests/data/format-7/bucket.tar.xz"], check=True)
-    follow_manual(work)
+    follow_manual(work, *take(PAGE, HEADING))
     for path, text in (("db/backup/container/rootfs", "late root"), ("db/backup/snapshots/early/rootfs", "early root"),
                        ("data/backup/volume", "late volume")):
         assert (work / path / "note").read_text().strip() == text
@@ -93,7 +94,7 @@ def new_archives_open_offline():
     server.stop()
 
     shutil.copytree(server.bucket, work / "bucket", dirs_exist_ok=True)
-    follow_manual(work)
+    follow_manual(work, *(block for block in blocks(PAGE) if block.heading == HEADING))
     for path in (work / "db/backup/container/rootfs/root/file", work / "data/backup/volume/file"):
         assert path.read_bytes() == data and path.stat().st_uid == 33
 

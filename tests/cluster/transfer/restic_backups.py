@@ -112,7 +112,7 @@ def check_listing(member, key):
 
 def follow_manual(member, subject):
     """Runs the manual's commands for a recovery with restic alone, and returns the directory that they ran in."""
-    page = pathlib.Path(ROOT, "docs", "guide", "incremental-backups.md").read_text(encoding="utf-8")
+    page = pathlib.Path(ROOT, "docs", "guide", "restoring.md").read_text(encoding="utf-8")
     block = re.search(r"^## Recover with restic alone$.*?^```sh\n(.*?)^```$", page, re.DOTALL | re.MULTILINE)[1]
     location = on_host(member.rest.get(f"{TARGET}/repositories")[0]["location"])
     for example, value in (("/mnt/backups/restic/CLUSTER/default", location), ("ENCRYPTION_KEY", ENCRYPTION_KEY),

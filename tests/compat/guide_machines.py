@@ -1,0 +1,90 @@
+"""The guide's pages on virtual machines, under emulation. guide_blocks.py assigns them to the scenarios."""
+import shutil
+
+import boot_media
+import foreign
+import machines
+from guide_blocks import follows_guide
+from guide_reader import Reader
+from harness import main, test
+
+
+def use_bios(reader):
+    """It boots much faster under emulation than the default firmware."""
+    reader.covey("profile", "set", "default", *(f"{key}={value}" for key, value in machines.BIOS.items()))
+
+
+@test(900)
+@follows_guide
+def guide_machines():
+    machines.need_machines()
+    reader = Reader(image=False)
+    machines.import_image(reader.first)
+    use_bios(reader)
+    reader.words |= {"images:debian/12": "machine", "limits.memory=2GiB": "limits.memory=256MiB",
+                     "covey exec v1": "until covey exec v1 -- true 2>/dev/null; do sleep 1; done; covey exec v1"}
+    assert "Linux v1" in reader.follow("machines.md")
+    boot = machines.boot_id(reader.first, "v1")
+
+    machines.allow_emulation(reader.hosts[2])
+    for member in reader.hosts:
+        reader.covey("storage", "create", "fast", "dir", "--target", member.name)
+    reader.covey("storage", "create", "fast", "dir")
+    reader.follow("moves.md")
+    moved = reader.instance("v1")
+    assert (moved["location"], moved["devices"]["root"]["pool"]) == ("node2", "fast")
+    reader.follow("snapshots.md")
+    machines.wait_for_agent(reader.first, "v1")
+    assert machines.boot_id(reader.first, "v1") == boot
+    reader.covey("stop", "v1", "--force")
+
+
+def machine_host():
+    machines.need_machines()
+    reader = Reader(1, image=False)
+    machines.allow_emulation(reader.first)
+    return reader
+
+
+@test(600)
+@follows_guide
+def guide_machine_devices():
+    reader = machine_host()
+    cd = boot_media.echo_cd("installer")
+    for name in "iso", "src":
+        (reader.home / "srv" / name).mkdir()
+    for path in "debian.iso", "srv/iso/windows11.iso", "srv/iso/virtio-win.iso":
+        shutil.copy(cd, reader.home / path)
+
+    reader.covey("init", "appliance", "--empty", "--vm")
+    reader.follow("windows.md")
+    assert reader.instance("win")["devices"]["tpm"]["type"] == "tpm"
+    reader.covey("stop", "win", "--force")
+
+    use_bios(reader)
+    reader.follow("machine-devices.md", until="Add a drive")
+    machines.wait_for_console(reader.first, "v2", "installer")
+    reader.follow("machine-devices.md")
+    reader.covey("start", "v2")  # with all devices
+    reader.covey("stop", "v2", "--force")
+
+
+@test(600)
+@follows_guide
+def guide_importing():
+    reader = machine_host()
+    disk = foreign.convert(foreign.raw_disk("uefi", foreign.UEFI_TABLE), "stream").read_bytes()
+    files = {"mail.ovf": foreign.descriptor(["disk.vmdk"], firmware="efi"), "disk.vmdk": disk}
+    (reader.home / "mail.ova").write_bytes(foreign.archive(files))
+    bios = foreign.convert(foreign.raw_disk("bios", foreign.BIOS_TABLE), "qcow2")
+    for name in "vm-100-disk-0.qcow2", "debian-12-generic-amd64.qcow2":
+        shutil.copy(bios, reader.home / name)
+    shutil.copy(foreign.raw_disk("data"), reader.home / "vm-100-disk-1.raw")
+    (reader.home / "user-data.yaml").write_text("#cloud-config\n")
+    output = reader.follow("importing.md")
+    reader.covey("stop", "--all", "--force")
+    assert "mail boots with UEFI without Secure Boot, from a disk on sata" in output
+    assert "web boots with a BIOS, from a disk on virtio-scsi" in output
+
+
+main()
