@@ -65,6 +65,21 @@ int freeze_hooks__freeze(struct freeze_hooks *hooks, struct error *err);
 /* Calls the started ones with `thaw`, in reverse order, and logs failures. */
 void freeze_hooks__thaw(struct freeze_hooks *hooks);
 
+/* freeze_record.c: the record of a freeze, which outlasts its process. It stays locked until the child exits. */
+struct freeze_record {
+    int fd;
+    bool unfinished; /* the process of an earlier freeze was killed */
+    long sysrq;      /* the value of kernel.sysrq before the freeze */
+};
+/* The lock keeps an earlier call, which the host has given up, from thawing what a later one has frozen. */
+int freeze_record__lock(struct freeze_record *out, struct error *err);
+int freeze_record__begin(struct freeze_record *record, struct error *err);
+void freeze_record__end(struct freeze_record *record);
+/* Whether the kernel can thaw at the key SysRq-J. The next two write to no disk. */
+bool freeze_record__has_sysrq(void);
+void freeze_record__enable_sysrq(const struct freeze_record *record);
+void freeze_record__restore_sysrq(const struct freeze_record *record);
+
 /* file_systems.c: the writable file systems on the guest's disks. They stay open until the child exits. */
 struct file_system {
     dev_t device;

@@ -28,6 +28,9 @@ int guest__open(const char *service, const int *sockets, size_t count, struct er
 
 static void on_session(void *ud, bool up)
 {
+    if (up) {
+        guest_thaw__follow_session();
+    }
     guest_setup__follow_session(up);
     config_share__follow_agent(up);
 }

@@ -55,11 +55,19 @@ void guest_usage__handle_metrics(struct request *request);
 
 /* guest_freeze.c: freezes the guest's file systems through either agent. */
 extern const struct supervisor_module guest_freeze_module;
-/* After covey's agent has become ready, and after qemu-guest-agent has opened its port. */
-void guest_freeze__follow_agent(void);
+/* After qemu-guest-agent has opened its port. */
 void guest_freeze__follow_qemu_agent(void);
 /* qemu-guest-agent refuses most commands while it has frozen the file systems. */
 bool guest_freeze__occupies_qemu_agent(void);
+
+/* guest_thaw.c: thaws the guest after a call of SERVICE_FREEZE has ended without an answer. */
+void guest_thaw__init(struct supervisor *supervisor);
+void guest_thaw__begin(bool accepts_sysrq);
+void guest_thaw__cancel(void);
+/* Whenever a session of covey's agent begins. */
+void guest_thaw__follow_session(void);
+/* Whether that agent is thawing now. */
+bool guest_thaw__is_running(void);
 
 /* guest_clock.c: advances the guest's clock after a pause. */
 extern const struct supervisor_module guest_clock_module;

@@ -31,9 +31,8 @@ static struct {
 
     struct watched_socket *stream; /* of SERVICE_FREEZE */
     struct lines lines;
-    bool accepted;
-    bool thaw_due; /* the process that has frozen the guest may have been killed */
-    struct guest_call *thaw_call;
+    bool accepted, accepts_sysrq;
+    bool may_be_frozen; /* the agent has accepted the call in this boot, and has not answered it */
 
     struct qemu_agent_call *qemu_call, *status_call;
 } hold;
@@ -201,20 +200,6 @@ bool guest_freeze__occupies_qemu_agent(void)
 
 /* ---- covey's agent ---- */
 
-static void on_thaw(void *ud, const json_t *answer, const struct error *err)
-{
-    hold.thaw_call = NULL;
-    hold.thaw_due = answer == NULL;
-}
-
-void guest_freeze__follow_agent(void)
-{
-    if (hold.thaw_due && hold.stream == NULL && guest_setup__is_done()) {
-        guest_call__cancel(&hold.thaw_call);
-        hold.thaw_call = guest_call__start(SERVICE_THAW, json_object(), THAW_MS_MAX, on_thaw, NULL, ERROR_IGNORED);
-    }
-}
-
 static void end_stream(const char *reason)
 {
     close_socket(&hold.stream);
@@ -225,7 +210,10 @@ static void end_stream(const char *reason)
     }
     answer_request(reason);
     enter_idle();
-    guest_freeze__follow_agent();
+    if (hold.may_be_frozen) {
+        hold.may_be_frozen = false;
+        guest_thaw__begin(hold.accepts_sysrq);
+    }
 }
 
 static void on_freeze_too_slow(uv_timer_t *timer)
@@ -242,7 +230,9 @@ static void follow_line(const json_t *line)
 {
     struct error err = ERROR_INIT;
     if (!hold.accepted && json_object_get(line, "accepted") != NULL) {
-        hold.accepted = hold.thaw_due = true;
+        hold.accepted = hold.may_be_frozen = true;
+        hold.accepts_sysrq = json_is_true(json_object_get(line, "sysrq"));
+        guest_thaw__cancel(); /* this call first ends an earlier freeze */
         if (hold.phase == PHASE_FREEZING) {
             uv_timer_start(&hold.timer, on_freeze_too_slow, GUEST_FREEZE_MS_MAX, GUEST_FREEZE_MS_MAX);
         }
@@ -251,7 +241,7 @@ static void follow_line(const json_t *line)
             enter_frozen();
         }
     } else {
-        hold.thaw_due = false;
+        hold.may_be_frozen = false;
         end_stream(guest_reports__status(line, &err) != STATUS_OK ? err.text : GUEST_INVALID);
     }
 }
@@ -341,7 +331,7 @@ static void forget_request(struct request *request)
 static void begin_freeze(void)
 {
     struct error err = ERROR_INIT;
-    if (hold.phase != PHASE_IDLE || hold.thaw_call != NULL) {
+    if (hold.phase != PHASE_IDLE || guest_thaw__is_running()) {
         answer_request("The guest has not completed its previous freeze");
     } else if (power__check_running(&err) != STATUS_OK) {
         answer_request(err.text);
@@ -383,7 +373,8 @@ static void on_event(struct supervisor *supervisor, const char *name, const json
     if (!str_eq(name, "RESET")) {
         return;
     }
-    hold.thaw_due = false;
+    hold.may_be_frozen = false;
+    guest_thaw__cancel();
     if (hold.by_qemu_agent) {
         qemu_agent__cancel(&hold.qemu_call);
         answer_request("The guest has rebooted");
@@ -395,6 +386,7 @@ static int start(struct supervisor *supervisor, struct error *err)
 {
     hold.supervisor = supervisor;
     uv_timer_init(supervisor->loop, &hold.timer);
+    guest_thaw__init(supervisor);
     return STATUS_OK;
 }
 

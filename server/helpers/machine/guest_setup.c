@@ -140,7 +140,6 @@ static void complete_setup(void)
     guest_call__start(socket_service(), NULL, GUEST_CHANGE_MS_MAX, ignore_answer, NULL, ERROR_IGNORED);
     guest_call__start(SERVICE_READY, NULL, GUEST_CHANGE_MS_MAX, ignore_answer, NULL, ERROR_IGNORED);
     setup.done = true;
-    guest_freeze__follow_agent();
     guest_clock__follow_agents();
     guest_usage__follow_agent(true);
 }

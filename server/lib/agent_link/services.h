@@ -40,10 +40,11 @@ enum { FILE_STREAM_CONTROL, FILE_STREAM_DATA, FILE_STREAM_ASIDE, FILE_STREAM_COU
 #define FAULT_DEVICE "device " /* and the device's name */
 
 /* Runs the hooks and freezes the file systems. The agent sends "accepted" at once, and then "frozen". It thaws them
- * when the stream ends, or at the latest after AGENT_FROZEN_MS_MAX, and answers when they are no longer frozen. */
+ * when the stream ends, or at the latest after AGENT_FROZEN_MS_MAX, and answers when they are no longer frozen.
+ * "sysrq" in its first message says that the key SysRq-J thaws them too. */
 #define SERVICE_FREEZE "freeze"
 enum { AGENT_FROZEN_MS_MAX = 120 * 1000 };
-/* Thaws all file systems, after a call of SERVICE_FREEZE has ended without an answer. */
+/* After a call of SERVICE_FREEZE has ended without an answer: completes that call if its process was killed. */
 #define SERVICE_THAW "thaw"
 
 /* Advances the clock to "time_ns" since 1970, unless it is later already. */
