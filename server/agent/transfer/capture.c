@@ -1,6 +1,7 @@
 /* See capture.h. */
 #include "capture.h"
 
+#include "changes.h"
 #include "disk_users.h"
 #include "server/agent/instance/saved_state.h"
 #include "server/agent/registry/registry.h"
@@ -13,6 +14,10 @@
 #include <unistd.h>
 
 enum { OPEN_DIRECTORY = O_RDONLY | O_DIRECTORY | O_NOFOLLOW | O_CLOEXEC };
+enum {
+    PASSES_MAX = 4,      /* before the pause */
+    BRIEF_PASS_MS = 250, /* the next one, in the pause, will hardly take longer */
+};
 
 static int copy_all(struct capture *capture, struct error *err);
 
@@ -133,7 +138,74 @@ static int fill_first_mirror(void *ud, const char *folder, struct error *err)
     return copy_all(part->capture, err) == STATUS_OK ? complete_mirror(part, err) : (int)err->code;
 }
 
+/* ---- passes ---- */
+
+static int start_passes(void *ud, const char *folder, struct error *err)
+{
+    struct capture_part *part = ud;
+    part->folder = folder;
+    return changes__copy_here(part->capture->host, part->source->path, folder, false, err);
+}
+
+/* An update can exceed a volume's size where a new copy does not, because a renamed file may arrive before its former
+ * name is removed. The volume is then copied in the pause. */
+static int update_copy(struct capture_part *part, bool last, struct error *err)
+{
+    struct error why = ERROR_INIT;
+    const int status = changes__copy_here(part->capture->host, part->source->path, part->folder, last, &why);
+    if (status == STATUS_OK) {
+        return STATUS_OK;
+    }
+    if (status != STATUS_RESOURCE_EXHAUSTED) {
+        *err = why;
+        return status;
+    }
+    log_warn("volume.copy", "volume=%s text=\"copying it in the pause: %s\"", part->source->spec->id, why.text);
+    volumes__make_end(&part->plan, part->unfinished, status, ERROR_IGNORED);
+    part->unfinished = NULL;
+    part->method = CAPTURE_FILES;
+    part->content.fill = fill_with_files;
+    return last ? create_volume(part, err) : STATUS_OK;
+}
+
+/* Copies the changes that were made during the first passes and the mirrors' start, for as long as that helps. */
+static int catch_up(struct capture *capture, struct error *err)
+{
+    int64_t previous_ms = INT64_MAX;
+    for (int pass = 1; pass < PASSES_MAX; pass++) {
+        const int64_t began_ms = time_mono_ms();
+        for (size_t i = 0; i < capture->count; i++) {
+            if (capture->parts[i].method == CAPTURE_PASSES &&
+                update_copy(&capture->parts[i], false, err) != STATUS_OK) {
+                return (int)err->code;
+            }
+        }
+        const int64_t took_ms = time_mono_ms() - began_ms;
+        if (took_ms <= BRIEF_PASS_MS || took_ms > previous_ms / 2) {
+            break;
+        }
+        previous_ms = took_ms;
+    }
+    return STATUS_OK;
+}
+
+static int complete_passes(const struct capture_part *part, struct error *err)
+{
+    return flush_file_system(arena_printf(&part->capture->arena, "%s/rootfs", part->folder)) &&
+                   flush_file_system(part->folder)
+               ? STATUS_OK
+               : error_errno(err, errno, "Failed to write the copy of a volume to disk");
+}
+
 /* ---- the instant ---- */
+
+static int copy_part_at_instant(struct capture_part *part, struct error *err)
+{
+    if (part->method == CAPTURE_MIRROR) {
+        return copy_beside_mirror(part, err);
+    }
+    return part->method == CAPTURE_PASSES ? update_copy(part, true, err) : create_volume(part, err);
+}
 
 static int copy_at_instant(void *ud, struct error *err)
 {
@@ -144,7 +216,7 @@ static int copy_at_instant(void *ud, struct error *err)
         if (part->method == CAPTURE_UNUSED_DISK) {
             continue;
         }
-        if ((part->method == CAPTURE_MIRROR ? copy_beside_mirror(part, err) : create_volume(part, err)) != STATUS_OK) {
+        if (copy_part_at_instant(part, err) != STATUS_OK) {
             return (int)err->code;
         }
         if (capture->count > 1) {
@@ -175,7 +247,7 @@ static void flush_clones(struct capture *capture)
 static int pass_instant(struct capture *capture, struct error *err)
 {
     struct quiesce *quiesce = &capture->quiesce;
-    if (quiesce__await_copies(quiesce, capture->call, err) != STATUS_OK) {
+    if (quiesce__await_copies(quiesce, capture->call, err) != STATUS_OK || catch_up(capture, err) != STATUS_OK) {
         return (int)err->code;
     }
     if (capture->count > 1 || quiesce->capture != NULL) { /* this keeps the freeze short */
@@ -192,28 +264,43 @@ static int pass_instant(struct capture *capture, struct error *err)
     return copy_at_instant(capture, err);
 }
 
+/* The mirrors start first, so that they run during the passes. */
+static int begin_volumes(struct capture *capture, struct error *err)
+{
+    for (int passes = 0; passes <= 1; passes++) {
+        for (size_t i = 1; i < capture->count; i++) {
+            struct capture_part *part = &capture->parts[i];
+            if (part->method == (passes ? CAPTURE_PASSES : CAPTURE_MIRROR) &&
+                volumes__make_begin(&part->plan, &part->unfinished, err) != STATUS_OK) {
+                return (int)err->code;
+            }
+        }
+    }
+    return STATUS_OK;
+}
+
+/* Discards the unfinished volume unless `status` is STATUS_OK. */
+static int end_volume(struct capture_part *part, int status, struct error *err)
+{
+    char *unfinished = part->unfinished;
+    part->unfinished = NULL;
+    if (status == STATUS_OK) {
+        status = part->method == CAPTURE_MIRROR ? complete_mirror(part, err) : complete_passes(part, err);
+    }
+    return volumes__make_end(&part->plan, unfinished, status, err);
+}
+
 /* Creates all volumes, except the first if that is a mirror. */
 static int copy_all(struct capture *capture, struct error *err)
 {
-    struct capture_part *parts = capture->parts;
-    char **folders = arena_alloc(&capture->arena, capture->count * sizeof *folders);
-    int status = STATUS_OK;
-    size_t begun = 1;
-    for (; begun < capture->count && status == STATUS_OK; begun++) {
-        if (parts[begun].method == CAPTURE_MIRROR) {
-            status = volumes__make_begin(&parts[begun].plan, &folders[begun], err);
-        }
-    }
-    if (status == STATUS_OK) {
-        status = pass_instant(capture, err);
-    }
+    int status = begin_volumes(capture, err) == STATUS_OK ? pass_instant(capture, err) : (int)err->code;
     quiesce__resume(&capture->quiesce);
-    for (size_t i = 0; i < begun; i++) {
-        if (status == STATUS_OK && parts[i].method == CAPTURE_UNUSED_DISK) {
-            status = create_volume(&parts[i], err);
-        } else if (i > 0 && parts[i].method == CAPTURE_MIRROR) {
-            status = volumes__make_end(&parts[i].plan, folders[i],
-                                       status == STATUS_OK ? complete_mirror(&parts[i], err) : status, err);
+    for (size_t i = 0; i < capture->count; i++) {
+        struct capture_part *part = &capture->parts[i];
+        if (status == STATUS_OK && part->method == CAPTURE_UNUSED_DISK) {
+            status = create_volume(part, err);
+        } else if (part->unfinished != NULL) {
+            status = end_volume(part, status, err);
         }
     }
     return status;
@@ -238,6 +325,9 @@ static void choose_method(struct capture *capture, struct capture_part *part)
     part->plan.content = &part->content;
     if (pool__clones(&source->pool) && str_eq(source->pool.folder, part->plan.pool->folder)) {
         part->method = CAPTURE_CLONE;
+    } else if (capture->quiesce.capture != NULL && part != capture->parts && !source->spec->block) {
+        part->method = CAPTURE_PASSES;
+        part->content.fill = start_passes;
     } else if (!is_own_disk(capture, source)) {
         part->method = disk_users__can_write(source->spec) ? CAPTURE_UNUSED_DISK : CAPTURE_FILES;
     } else if (capture->quiesce.capture != NULL) {

@@ -1,8 +1,9 @@
 /* Creates volumes on this member as copies of others, all at one instant. Every snapshot, backup, copy and replica
  * update of a volume that may be in use gets its data here. Any thread; blocks.
  *
- * A pool that can clone does so at that instant. Otherwise a running machine's disks are mirrored beforehand, so its
- * pause does not depend on their size. All other files are copied while their instance is paused. */
+ * A pool that can clone does so at that instant. Otherwise a running machine's disks are mirrored beforehand, and its
+ * shared directories are copied in passes, so that its pause covers only their last changes. A container's files are
+ * copied while it is paused. */
 #ifndef COVEY_SERVER_AGENT_TRANSFER_CAPTURE_H
 #define COVEY_SERVER_AGENT_TRANSFER_CAPTURE_H
 
@@ -22,10 +23,11 @@ struct capture_part {
 
     /* Private. */
     struct capture *capture;
-    enum { CAPTURE_CLONE, CAPTURE_FILES, CAPTURE_MIRROR, CAPTURE_UNUSED_DISK } method;
+    enum { CAPTURE_CLONE, CAPTURE_FILES, CAPTURE_MIRROR, CAPTURE_PASSES, CAPTURE_UNUSED_DISK } method;
     struct volume_content content;
     struct volume_reading reading;
-    const char *folder; /* the unfinished volume of a mirror */
+    const char *folder; /* the volume that is being filled */
+    char *unfinished;   /* from volumes__make_begin() */
     struct stat disk;   /* the mirrored one, at the instant */
 };
 

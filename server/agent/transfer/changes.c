@@ -3,6 +3,7 @@
 
 #include "proto/rpc/bytes.h"
 #include "server/agent/storage/deltas.h"
+#include "server/agent/storage/idmaps.h"
 #include "server/agent/system/helper.h"
 #include "server/agent/system/host_context.h"
 #include "server/agent/system/limits.h"
@@ -88,9 +89,10 @@ static const char *apply_command(const struct change_target *target)
 static json_t *apply_arguments(const struct change_target *target)
 {
     char *segments = deltas__is_delta(target->folder) ? deltas__segment_directory(target->folder) : NULL;
-    json_t *arguments = json_pack("{s:s, s:i, s:o, s:b, s:s*}", "target", segments != NULL ? segments : target->folder,
-                                  "scope", (int)target->scope, "ids", id_ranges_json(&target->ids), "empty",
-                                  (int)(target->manifest < 0), "manifest", target->next);
+    json_t *arguments =
+        json_pack("{s:s, s:i, s:o, s:b, s:s*, s:b}", "target", segments != NULL ? segments : target->folder, "scope",
+                  (int)target->scope, "ids", id_ranges_json(&target->ids), "empty", (int)(target->manifest < 0),
+                  "manifest", target->next, "unflushed", (int)target->unflushed);
     free(segments);
     return arguments;
 }
@@ -222,5 +224,35 @@ int changes__send(void *ud, const char *path, struct error *err)
         *err = why;
         return ended;
     }
+    return status;
+}
+
+/* ---- within this member ---- */
+
+static int run_local_pass(struct change_target *target, const char *volume, struct error *err)
+{
+    struct host *host = target->host;
+    struct change_source source = {
+        .host = host, .last = target->next == NULL, .in_use = true, .manifest = target->manifest, .local = target};
+    if (id_ranges_of_volume(volume, host->map.size, &target->ids, err) != STATUS_OK ||
+        changes__send(&source, volume, err) != STATUS_OK) {
+        return (int)err->code;
+    }
+    return target->manifest < 0 ? idmap__record(host, target->folder, &target->ids, err) : STATUS_OK;
+}
+
+int changes__copy_here(struct host *host, const char *volume, const char *folder, bool last, struct error *err)
+{
+    char *path = xasprintf("%s/" CHANGES_MANIFEST, folder);
+    struct change_target target = {.host = host, .folder = folder, .next = last ? NULL : path, .unflushed = last};
+    target.manifest = open(path, O_RDONLY | O_NOFOLLOW | O_CLOEXEC);
+    const int status = (target.manifest >= 0 ? unlink(path) == 0 : errno == ENOENT)
+                           ? run_local_pass(&target, volume, err)
+                           : error_errno(err, errno, "Failed to open %s", path);
+    if (target.manifest >= 0) {
+        close(target.manifest);
+    }
+    id_ranges_free(&target.ids);
+    free(path);
     return status;
 }

@@ -9,6 +9,8 @@
 #include "server/model/copy_scope.h"
 #include "server/model/id_ranges.h"
 
+#define CHANGES_MANIFEST VOLUME_MARKS "manifest" /* in a volume that expects another pass */
+
 struct change_target {
     struct host *host;
     const char *folder; /* a delta (deltas.h) records the changes */
@@ -16,6 +18,7 @@ struct change_target {
     struct id_ranges ids;   /* for COPY_MAPPED; borrowed */
     int manifest;           /* of the folder; -1 if that is empty */
     const char *next;       /* the file for the next manifest; NULL if no pass follows */
+    bool unflushed;         /* the caller writes the folder to disk */
     int64_t entries, bytes; /* the result: how much was written */
 };
 
@@ -46,6 +49,12 @@ int changes__fetch(void *ud, struct rpc_call *stream, struct error *err);
  * of that delta. */
 int changes__mirror(struct host *host, const char *folder, const char *content, enum copy_scope scope,
                     struct rpc_call *stream, struct error *err);
+
+/* ---- within this member ---- */
+
+/* One pass from a volume that may be in use to the unfinished volume `folder`, which gets the same UID/GID map. After
+ * the `last` one, the caller writes the folder to disk. After a failure, the folder must be discarded. */
+int changes__copy_here(struct host *host, const char *volume, const char *folder, bool last, struct error *err);
 
 /* ---- bytes on such a call ---- */
 

@@ -6,6 +6,7 @@
 #include "server/agent/registry/statuses.h"
 #include "server/agent/storage/quiesce.h"
 #include "server/agent/storage/volume_access.h"
+#include "server/agent/system/conditions.h"
 #include <stdlib.h>
 #include <sys/stat.h>
 
@@ -106,4 +107,22 @@ int disk_users__read(struct host *host, const VolumeSpec *volume,
                      int (*use)(void *ud, const char *path, struct error *err), void *ud, struct error *err)
 {
     return volumes__read(host, volume, use_paused, &(struct paused_read){host, volume, use, ud}, err);
+}
+
+void disk_users__report_long_pause(const InstanceSpec *machine, const char *pool, bool lasts)
+{
+    char *key = instances__key(machine->project, machine->name);
+    char *cause = xasprintf("The storage pool %s has no space for a temporary copy of the machine %s in project %s, "
+                            "which is therefore paused for the whole of each replica update or copy.",
+                            pool, machine->name, machine->project);
+    const struct condition condition = {
+        .kind = WARNING_POOL_FULL, .object = CONDITION_POOL, .name = pool, .part = key, .cause = cause};
+    if (lasts) {
+        log_warn("volume.copy", "instance=%s text=\"%s\"", key, cause);
+        condition_set(&condition);
+    } else {
+        condition_clear(&condition);
+    }
+    free(cause);
+    free(key);
 }

@@ -18,5 +18,8 @@ int disk_users__pause_for(struct host *host, const VolumeSpec *volume, const cha
 /* volumes__read(), combined with that. The pause lasts as long as `use`; see volumes__read_stable(). */
 int disk_users__read(struct host *host, const VolumeSpec *volume,
                      int (*use)(void *ud, const char *path, struct error *err), void *ud, struct error *err);
+/* Sets or clears the condition that a machine is paused for a whole transfer, because `pool` has no space for a
+ * temporary copy. Such a pool may be far from full. Does not block. */
+void disk_users__report_long_pause(const InstanceSpec *machine, const char *pool, bool lasts);
 
 #endif

@@ -26,8 +26,6 @@
 #include <stdlib.h>
 #include <unistd.h>
 
-#define MANIFEST VOLUME_MARKS "manifest"
-
 typedef Covey__Internal__V1__FetchChangesRequest FetchRequest;
 
 /* ---- the source ---- */
@@ -125,7 +123,7 @@ struct pass {
 static int fetch_changes(struct pass *pass, const char *folder, const struct id_ranges *ids, struct error *err)
 {
     const Covey__Internal__V1__CopyPassRequest *request = pass->request;
-    char *next = request->last ? NULL : xasprintf("%s/" MANIFEST, folder);
+    char *next = request->last ? NULL : xasprintf("%s/" CHANGES_MANIFEST, folder);
     struct change_target target = {
         .host = pass->host, .folder = folder, .ids = *ids, .manifest = pass->manifest, .next = next};
     FetchRequest first = COVEY__INTERNAL__V1__FETCH_CHANGES_REQUEST__INIT;
@@ -195,7 +193,7 @@ static int create_volume(struct pass *pass, struct error *err)
 /* Takes the manifest out of the volume, so that no other call can update the volume meanwhile. */
 static int take_manifest(struct pass *pass, const char *folder, struct error *err)
 {
-    char *path = xasprintf("%s/" MANIFEST, folder);
+    char *path = xasprintf("%s/" CHANGES_MANIFEST, folder);
     int status = STATUS_OK;
     pass->manifest = open(path, O_RDONLY | O_NOFOLLOW | O_CLOEXEC);
     if (pass->manifest < 0 || unlink(path) < 0) {
@@ -276,7 +274,7 @@ static int make_space(struct pass *pass, const char *folder, struct error *err)
 static int copy_base(struct pass *pass, const char *folder, struct error *err)
 {
     struct id_ranges ids = new_ids(pass);
-    char *manifest = xasprintf("%s/" MANIFEST, folder);
+    char *manifest = xasprintf("%s/" CHANGES_MANIFEST, folder);
     int status = pass->cloned ? make_space(pass, folder, err)
                               : volumes__copy_files(pass->host, pass->base, folder, &ids, true, err);
     if (status == STATUS_OK) {
@@ -306,7 +304,7 @@ static int describe_replica(void *ud, const char *folder, struct error *err)
 {
     const struct pass *pass = ud;
     struct id_ranges ids = {0};
-    char *manifest = xasprintf("%s/" MANIFEST, folder);
+    char *manifest = xasprintf("%s/" CHANGES_MANIFEST, folder);
     int status = id_ranges_of_volume(pass->base, pass->host->map.size, &ids, err);
     if (status == STATUS_OK && !idmap__has(pass->host, pass->base, &ids)) {
         status = error_set(err, STATUS_FAILED_PRECONDITION, "The owners of the replica's files are partly shifted");

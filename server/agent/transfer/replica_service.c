@@ -2,6 +2,7 @@
 #include "replica_service.h"
 
 #include "covey/internal/v1/replica_copies.rpc.h"
+#include "disk_users.h"
 #include "server/agent/registry/registry.h"
 #include "server/agent/storage/held_volumes.h"
 #include "server/agent/storage/quiesce.h"
@@ -63,7 +64,8 @@ static int open_parts(struct hold *hold, const SnapshotRequest *request, struct 
     return STATUS_OK;
 }
 
-static bool copies_fit(const struct hold *hold)
+/* Returns the name of a pool that has no space for its copies, or NULL. */
+static const char *find_full_pool(const struct hold *hold)
 {
     for (size_t i = 0; i < hold->count; i++) {
         const struct pool *pool = &hold->parts[i].volume.pool;
@@ -72,10 +74,10 @@ static bool copies_fit(const struct hold *hold)
             bytes += str_eq(hold->parts[k].volume.pool.folder, pool->folder) ? hold->parts[k].bytes : 0;
         }
         if (!pool__clones(pool) && !volume_scan__fits(pool, bytes, GROWTH_PERCENT)) {
-            return false;
+            return hold->parts[i].volume.spec->pool->name;
         }
     }
-    return true;
+    return NULL;
 }
 
 /* Freezing stops only the instance's own processes. Clients reach all its volumes through its root. */
@@ -133,10 +135,14 @@ static int hold_volumes(struct rpc_call *call, const SnapshotRequest *request,
                         .parts = arena_alloc(rpc_arena(call), (request->n_others + 1) * sizeof *hold.parts)};
     struct quiesce quiesce = {0};
     int status = open_parts(&hold, request, err);
-    if (status == STATUS_OK && !copies_fit(&hold)) {
-        const bool frozen = exclude_clients(&hold, err) == STATUS_OK &&
-                            quiesce__begin_paused(ud, &hold.parts[0].volume.instance, &quiesce, err) == STATUS_OK;
+    const char *full_pool = status == STATUS_OK ? find_full_pool(&hold) : NULL;
+    if (full_pool != NULL) {
+        const InstanceSpec *instance = &hold.parts[0].volume.instance;
+        const bool frozen =
+            exclude_clients(&hold, err) == STATUS_OK && quiesce__begin_paused(ud, instance, &quiesce, err) == STATUS_OK;
+        disk_users__report_long_pause(instance, full_pool, frozen && quiesce.capture != NULL);
         status = frozen ? hold_frozen(&hold, quiesce.consistency, call, err) : (int)err->code;
+        disk_users__report_long_pause(instance, full_pool, false);
     }
     for (size_t i = 0; i < hold.count; i++) { /* before the thaw: a volume that is still held has not changed */
         held_volumes__remove(&hold.parts[i].held);

@@ -34,14 +34,18 @@ static int copy_to_plan(const struct opened_volume *source, const struct volume_
 
 /* ---- temporary copies ---- */
 
-/* Returns the status of the instance that writes to a root or a block volume. */
+/* Returns the instance that writes to a root or a block volume, or NULL. */
+static const InstanceSpec *find_writer(struct host *host, const struct opened_volume *volume, struct arena *arena)
+{
+    return volume__is_root(volume->spec) ? &volume->instance
+                                         : disk_users__find_writer(host, volume->spec, volume->path, arena);
+}
+
 static int find_writer_status(struct host *host, const struct opened_volume *volume)
 {
     struct arena arena;
     arena_init(&arena);
-    const InstanceSpec *writer = volume__is_root(volume->spec)
-                                     ? &volume->instance
-                                     : disk_users__find_writer(host, volume->spec, volume->path, &arena);
+    const InstanceSpec *writer = find_writer(host, volume, &arena);
     const int status = writer != NULL ? instances__status(host, writer, NULL) : INSTANCE_STOPPED;
     arena_clear(&arena);
     return status;
@@ -53,22 +57,18 @@ static bool needs_temporary_copy(struct host *host, const struct opened_volume *
            (pool__clones(&volume->pool) || instances__alive(find_writer_status(host, volume)));
 }
 
+static bool is_running_disk(struct host *host, const struct opened_volume *volume)
+{
+    const int status =
+        volume->spec->machine || volume->spec->block ? find_writer_status(host, volume) : INSTANCE_STOPPED;
+    return instances__alive(status) && status != INSTANCE_FROZEN;
+}
+
 static bool avoids_long_pause(struct host *host, const struct opened_volume *volume)
 {
     const struct pool *pool = &volume->pool;
-    if (!volume->spec->machine && !volume->spec->block) {
-        return false;
-    }
-    const int status = find_writer_status(host, volume);
-    if (!instances__alive(status) || status == INSTANCE_FROZEN) {
-        return false;
-    }
-    if (pool__clones(pool) || volume_scan__fits(pool, volume_scan__copy_bytes(pool, volume->path), 0)) {
-        return true;
-    }
-    log_warn("volume.copy", "volume=%s text=\"the pool has no space for a copy, so its machine is paused instead\"",
-             volume->spec->id);
-    return false;
+    return is_running_disk(host, volume) &&
+           (pool__clones(pool) || volume_scan__fits(pool, volume_scan__copy_bytes(pool, volume->path), 0));
 }
 
 struct stable_read {
@@ -99,16 +99,34 @@ static int read_temporary_copy(const struct opened_volume *volume, const struct 
     return status;
 }
 
+static int read_in_long_pause(struct host *host, const struct opened_volume *volume, const struct stable_read *read,
+                              struct error *err)
+{
+    struct arena arena;
+    arena_init(&arena);
+    const InstanceSpec *writer = find_writer(host, volume, &arena); /* it may have stopped meanwhile */
+    if (writer != NULL) {
+        disk_users__report_long_pause(writer, volume->spec->pool->name, true);
+    }
+    const int status = disk_users__read(host, volume->spec, read->use, read->ud, err);
+    if (writer != NULL) {
+        disk_users__report_long_pause(writer, volume->spec->pool->name, false);
+    }
+    arena_clear(&arena);
+    return status;
+}
+
 static int read_stable(struct host *host, const VolumeSpec *spec, const struct stable_read *read, struct error *err)
 {
     struct opened_volume volume;
     int status = volume__open_existing(host, spec, VOLUME_FILES, &volume, err);
     const bool copies = status == STATUS_OK && read->wants_copy(host, &volume);
-    if (copies) {
-        status = read_temporary_copy(&volume, read, err);
+    const bool pauses = status == STATUS_OK && !copies && is_running_disk(host, &volume);
+    if (copies || pauses) {
+        status = copies ? read_temporary_copy(&volume, read, err) : read_in_long_pause(host, &volume, read, err);
     }
     volume__close(&volume);
-    return status != STATUS_OK || copies ? status : disk_users__read(host, spec, read->use, read->ud, err);
+    return status != STATUS_OK || copies || pauses ? status : disk_users__read(host, spec, read->use, read->ud, err);
 }
 
 int volumes__still_as(struct host *host, const VolumeSpec *spec, const char **consistency,

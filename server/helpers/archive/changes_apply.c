@@ -285,8 +285,8 @@ static int apply_confined(void *ud, struct confined_result *result, struct error
 }
 
 /* "target" (the copy), "empty" (this is the first pass), "scope", the ID map, "manifest" (the file to create; absent in
- * the last pass), "stream" (a pipe to read from), "recorded" -> "entries" and "bytes" that were written. The copy is
- * on disk afterwards. */
+ * the last pass), "stream" (a pipe to read from), "recorded", "unflushed" -> "entries" and "bytes" that were written.
+ * The copy is on disk afterwards, unless "unflushed" is set. */
 int helper__apply_changes(const json_t *in, json_t *out, struct error *err)
 {
     static struct receiver receiver; /* the exit releases everything */
@@ -304,5 +304,5 @@ int helper__apply_changes(const json_t *in, json_t *out, struct error *err)
     }
     json_object_set_new(out, "entries", json_integer(result.entries));
     json_object_set_new(out, "bytes", json_integer(result.bytes));
-    return helper__sync_volume(receiver.to.folder, err);
+    return json_is_true(json_object_get(in, "unflushed")) ? STATUS_OK : helper__sync_volume(receiver.to.folder, err);
 }
