@@ -202,10 +202,10 @@ static int snapshot_locked(struct sending *in, struct error *err)
         in->taken_ns = in->replicas[i].taken_ns >= in->taken_ns ? in->replicas[i].taken_ns + 1 : in->taken_ns;
     }
     Covey__Internal__V1__SnapshotVolumeResponse *taken = NULL;
+    const int64_t timeout_ms = request->volume->machine ? TRANSFER_MS : INSTANCE_CREATE_MS; /* it keeps running */
     if (source_hold_begin(&in->hold, in->instance->member, request, arena, &taken, err) != STATUS_OK ||
-        (in->hold.call == NULL &&
-         agent_snapshot_volume(to_agent_as_leader(in->instance->member, arena, INSTANCE_CREATE_MS), request, &taken,
-                               err) != STATUS_OK)) {
+        (in->hold.call == NULL && agent_snapshot_volume(to_agent_as_leader(in->instance->member, arena, timeout_ms),
+                                                        request, &taken, err) != STATUS_OK)) {
         return (int)err->code;
     }
     in->consistency = taken->consistency;

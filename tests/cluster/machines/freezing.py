@@ -1,5 +1,7 @@
 """Copies of running virtual machines: the guest freezes its file systems through either agent, is paused only for an
 instant, is never left frozen, and has its clock set afterwards."""
+import concurrent.futures
+import functools
 import json
 import os
 import pathlib
@@ -18,6 +20,7 @@ from frozen_guests import DELAY_WRITEBACK, SerialShell, debugfs, disk_of, freeze
 from harness import Cluster, main, refused, test, wait_until
 from hidden_files import in_mounts_of
 from machines import shell
+from replicated import fails
 
 V1 = "/1.0/instances/v1"
 HOOKS = "/etc/covey/freeze-hook.d"
@@ -198,8 +201,6 @@ def check_copies(cluster):
 
 
 def check_stateful_snapshot(member):
-    refused((400, 409), "is a writable disk", member.rest.post, f"{V1}/snapshots",
-            {"name": "warm", "stateful": True, "disk_volumes_mode": "all-exclusive"})
     shell(member, "v1", "umount /data; printf before >/root/written; printf before >/run/memory")
     member.covey("config", "device", "remove", "v1", "data")
     assert take_snapshot(member, "v1", "warm", "--stateful") == ""
@@ -345,6 +346,149 @@ def machine_copies_through_faults():
         wait_until(lambda: not os.path.exists(f"/proc/{pid}"), 120, "the end of QEMU")
     assert "consistency" not in (member.rest.wait(operation)["metadata"] or {})
     assert disks.digest(disk_of(member, "v1", "stopped")) == disks.digest(disk_of(member, "v1"))
+
+
+def check_thaw_after(member, serial, name, kill):
+    """`kill` is a line that ends the process which has frozen the guest."""
+    serial.type(f"rm -f /root/hooks; echo wait$((1 + 1)); read go; {kill}")
+    serial.console.read_until(b"wait2")
+    with snapshot_waiting_at(member, "quiesce:guest-frozen", name) as operation:
+        serial.type("")
+        assert serial.run(f"echo {name} >/root/written; cat /root/written") == name
+    assert member.rest.wait(operation)["metadata"]["consistency"] == "crash"
+    wait_until(lambda: shell(member, "v1", "cat /root/hooks", check=False) == "freeze\nthaw", 120, "the hook", every=1)
+
+
+@test(900)
+def machine_thaws_after_its_agent_is_killed():
+    member = start_machine()[1]
+    sysrq, serial = "/proc/sys/kernel/sysrq", SerialShell(member, "v1")
+    shell(member, "v1", f"""mkdir -p {HOOKS}; cd {HOOKS}; printf '#!/bin/sh\\necho $1 >>/root/hooks\\n' >a; chmod +x a
+        echo 0 >{sysrq}""")
+    check_thaw_after(member, serial, "freezer", r"kill -9 $(pidof lxd-agent | tr ' ' '\n' | sort -n | tail -n 1)")
+    kill_all = "killall -STOP lxd-agent; killall -9 lxd-agent"  # none may notice the end of another
+    # The image's loader waits for the frozen root, so only the host can act.
+    check_thaw_after(member, serial, "all", kill_all)
+    assert "Emergency Thaw complete" in shell(member, "v1", "dmesg")
+    assert shell(member, "v1", f"cat {sysrq}") == "0"
+    shell(member, "v1", f"touch /etc/no-agent; mount --bind {sysrq} {sysrq}; mount -o remount,bind,ro {sysrq}")
+    check_thaw_after(member, serial, "no-sysrq", f"{kill_all}; /run/lxd_agent/lxd-agent &")
+    assert take_snapshot(member, "v1", "after") == "filesystem" and not freeze_problems(member)
+
+
+def unfinished_volumes(member):
+    return list(pathlib.Path(member.dir, "storage-pools/default/snapshots").glob(".*"))
+
+
+def check_shared_directory(member):
+    """The files are copied before the pause, which adds only the last changes."""
+    member.covey("storage", "volume", "create", "default", "files", "--target", member.name)
+    member.covey("config", "device", "add", "v1", "files", "disk", "pool=default", "source=files", "path=/files")
+    shell(member, "v1", """set -e; cd /files; dd if=/dev/urandom of=bulk bs=1M count=4; chown 7:8 bulk; ln bulk link
+        for name in same removed moved; do echo old >$name; touch -t 202001010000 $name; done""")
+    listing = "cd /files; for name in $(find . -type f | sort); do stat -c '%n %u %g %h %Y' $name; md5sum $name; done"
+    body = {"name": "files", "disk_volumes_mode": "all-exclusive"}
+    with waiting_at(member, "quiesce:guest-frozen", lambda: begin(member, f"{V1}/snapshots", body)) as operation:
+        early, = [path.stat() for one in unfinished_volumes(member) for path in one.glob("rootfs/bulk")]
+        wanted = shell(member, "v1", f"""cd /files; echo new 1<>same; touch -t 202001010000 same; rm removed
+            mkdir directory; mv moved directory; {listing}""")
+    assert member.rest.wait(operation)["metadata"]["consistency"] == "filesystem"
+    volumes = json.loads(member.rest.get(f"{V1}/snapshots/files")["config"]["volatile.attached_volumes"])
+    copy = pathlib.Path(member.dir, "storage-pools/default/snapshots", volumes["files"])
+    assert (copy / "rootfs/bulk").stat().st_ino == early.st_ino and early.st_size == 4 << 20
+    assert not (copy / "instance.manifest").exists()
+    shell(member, "v1", "rm -r /files/*")
+    member.covey("config", "device", "remove", "v1", "files")
+    member.covey("storage", "volume", "restore", "default", "files", "snap0")
+    member.covey("config", "device", "add", "v1", "files", "disk", "pool=default", "source=files", "path=/files")
+    assert shell(member, "v1", listing) == wanted and "./directory/moved" in wanted
+    member.covey("config", "device", "remove", "v1", "files")
+
+
+def check_pause_without_space(cluster):
+    """A copy leaves 128 MiB free, which this pool does not have on the machine's member."""
+    member = cluster[1]
+    for one in cluster:
+        source = pathlib.Path(f"{one.dir}.tight")
+        source.mkdir()
+        if one is member:
+            in_mounts_of(member, "mount", "-t", "tmpfs", "-o", "size=40M", "none", source)
+        member.covey("storage", "create", "tight", "dir", f"source={source}", "--target", one.name)
+    member.covey("storage", "create", "tight", "dir")
+    member.covey("storage", "volume", "create", "tight", "small", "--type=block", "size=1MiB", "--target", member.name)
+    member.covey("config", "device", "add", "v1", "small", "disk", "pool=tight", "source=small")
+
+    def is_reported():
+        return any("pool tight has no space for a temporary copy of the machine v1" in one["description"]
+                   for one in member.rest.get("/1.0/cluster/problems"))
+    with concurrent.futures.ThreadPoolExecutor() as threads:
+        for point, command in (
+                ("quiesce:paused", "storage volume copy tight/small default/twin --target node1 "
+                                   "--destination-target node2"),
+                ("replica:fetched", "config set v1 volumes.follow=true replica.members=1 replica.schedule=@yearly")):
+            with waiting_at(member, point, functools.partial(threads.submit, member.covey, *command.split())) as done:
+                assert is_reported()
+            done.result()
+            wait_until(lambda: not is_reported(), 120, "the end of the pause", every=1)
+    wait_until(lambda: member.rest.get(f"{V1}/replicas"), 120, "the replica")
+    member.covey("delete", "v1", "--force")
+    member.covey("storage", "volume", "delete", "tight", "small")
+    in_mounts_of(member, "umount", "--lazy", f"{member.dir}.tight")
+
+
+@test(900)
+def machine_pauses_briefly_or_says_why():
+    cluster = start_machine(2)
+    check_shared_directory(cluster[1])
+    check_pause_without_space(cluster)
+
+
+def check_state_with_volume(member):
+    """The guest has the volume's file system mounted, with changes that are only in its memory."""
+    volumes, contents = "--disk-volumes=all-exclusive", "echo 3 >/proc/sys/vm/drop_caches; cat /data/file /run/memory"
+    refused((400, 409), "is a writable disk", member.rest.post, f"{V1}/snapshots", {"stateful": True})
+    machines.init(member, "other", "--target", member.name, "-d", "root,size=128MiB")
+    member.covey("config", "device", "add", "other", "data", "disk", "pool=default", "source=data")
+    fails(member, "is a writable disk", "snapshot", "v1", "--stateful", volumes)
+    member.covey("delete", "other")
+    assert not member.rest.get(f"{V1}/snapshots")
+
+    boot = shell(member, "v1", "printf before | tee /data/file >/run/memory; cat /proc/sys/kernel/random/boot_id")
+    assert take_snapshot(member, "v1", "warm", "--stateful", volumes) == ""
+    shell(member, "v1", "printf after | tee /data/file >/run/memory; sync")
+    fails(member, 'only together with the volume of device "data"', "restore", "v1", "warm", "--stateful")
+    assert shell(member, "v1", contents) == "afterafter"
+    member.covey("config", "set", "v1", "boot.host_shutdown_timeout=0")
+    member.covey("restore", "v1", "warm", "--stateful", volumes, seconds=200)
+    machines.wait_for_agent(member, "v1")
+    assert (shell(member, "v1", contents), machines.boot_id(member, "v1")) == ("beforebefore", boot)
+
+
+def check_cancelled_copy(cluster):
+    """The member drops the mirror of a leader that has died, and the next leader begins again."""
+    member = cluster[1]
+    member.restart()  # hands the leadership over
+    cluster.wait_online()
+    leader = cluster.leader()
+    assert leader is not member
+    with snapshot_waiting_at(member, "quiesce:copying", "again"):
+        mirror, = [os.open(path, os.O_RDONLY) for one in unfinished_volumes(member)
+                   for path in one.glob("rootfs/root.img")]
+        leader.kill()
+        wait_until(lambda: cluster.leader() is not leader, 60, "the next leader")
+    wait_until(lambda: f"{V1}/snapshots/again" in member.rest.get(f"{V1}/snapshots"), 120, "the snapshot")
+    wait_until(lambda: os.fstat(mirror).st_nlink == 0, 60, "the removal of the cancelled copy")
+    os.close(mirror)
+    assert is_clean(disk_of(member, "v1", "again"))
+    assert not any("/snapshots/" in target for target in open_files(member)), open_files(member)
+
+
+@test(900)
+def machine_snapshots_with_state_and_a_lost_leader():
+    cluster = start_machine(3)
+    attach_data_disk(cluster[1])
+    check_state_with_volume(cluster[1])
+    check_cancelled_copy(cluster)
 
 
 if __name__ == "__main__":

@@ -1,6 +1,7 @@
 /* See attached_volumes.h. */
 #include "attached_volumes.h"
 
+#include "proto/core/hint.h"
 #include "server/services/volumes/admission.h"
 #include "server/services/volumes/devices.h"
 #include "server/services/volumes/snapshots.h"
@@ -38,6 +39,65 @@ static int find_volume(struct sql *sql, const struct snapshot_target *target, co
     const struct device_set one = {.items = (struct device_settings *)device, .count = 1};
     size_t count = 0;
     return volumes_attached(sql, instance->project_id, instance->member, &one, target->arena, out, &count, err);
+}
+
+/* ---- saved state ---- */
+
+static bool is_included(const Covey__Internal__V1__VolumeSpec *volume,
+                        const Covey__Internal__V1__SnapshotVolumeRequest *included)
+{
+    bool found = included == NULL;
+    for (size_t i = 0; !found && i < included->n_others; i++) {
+        found = str_eq(included->others[i]->volume->id, volume->id);
+    }
+    return found;
+}
+
+const Covey__Internal__V1__InstanceSpec *
+attached_volumes_omit(const Covey__Internal__V1__InstanceSpec *spec,
+                      const Covey__Internal__V1__SnapshotVolumeRequest *included, struct arena *arena)
+{
+    Covey__Internal__V1__InstanceSpec *copy = arena_alloc(arena, sizeof *copy);
+    *copy = *spec;
+    copy->volumes = arena_alloc(arena, (spec->n_volumes + 1) * sizeof(void *));
+    copy->n_volumes = 0;
+    for (size_t i = 0; i < spec->n_volumes; i++) {
+        const Covey__Internal__V1__VolumeSpec *volume = spec->volumes[i]->volume;
+        if (volume == NULL || !volume->block || !is_included(volume, included)) {
+            copy->volumes[copy->n_volumes++] = spec->volumes[i];
+        }
+    }
+    return copy;
+}
+
+/* Fills `was`. Returns the value of ATTACHED_VOLUMES_KEY, which the caller releases, or NULL. */
+static json_t *read_included_devices(const struct snapshot *snapshot, struct spec *was, struct arena *arena)
+{
+    settings_from_map(&was->config, snapshot->was->config, snapshot->was->n_config, arena);
+    devices_from_map(&was->devices, snapshot->was->expanded_devices, snapshot->was->n_expanded_devices, arena);
+    const char *value = settings_get(&was->config, ATTACHED_VOLUMES_KEY);
+    return value != NULL ? json_loads(value, 0, NULL) : NULL;
+}
+
+int attached_volumes_check_state_alone(const struct snapshot *snapshot, struct arena *arena, struct error *err)
+{
+    struct spec was = {0};
+    json_t *devices = read_included_devices(snapshot, &was, arena);
+    const char *writable = NULL;
+    for (size_t i = 0; i < was.devices.count && writable == NULL; i++) {
+        const struct device_settings *device = &was.devices.items[i];
+        if (json_object_get(devices, device->name) != NULL && !config_flag(&device->options, "readonly", false)) {
+            writable = device->name;
+        }
+    }
+    json_decref(devices);
+    if (writable == NULL) {
+        return STATUS_OK;
+    }
+    error_set(err, STATUS_FAILED_PRECONDITION,
+              "The state in snapshot \"%s\" can be restored only together with the volume of device \"%s\"",
+              snapshot->name, writable);
+    return error_hint(err, "add --disk-volumes=all-exclusive");
 }
 
 /* ---- creating ---- */
@@ -141,10 +201,7 @@ int attached_volumes_find(struct sql *sql, const struct snapshot_target *target,
     if (status != STATUS_OK || count == 0) {
         return status;
     }
-    settings_from_map(&was.config, snapshot->was->config, snapshot->was->n_config, target->arena);
-    devices_from_map(&was.devices, snapshot->was->expanded_devices, snapshot->was->n_expanded_devices, target->arena);
-    const char *value = settings_get(&was.config, ATTACHED_VOLUMES_KEY);
-    json_t *devices = value != NULL ? json_loads(value, 0, NULL) : NULL;
+    json_t *devices = read_included_devices(snapshot, &was, target->arena);
     out->were_taken = json_is_object(devices);
     for (size_t i = 0; i < was.devices.count && status == STATUS_OK; i++) {
         if (json_object_get(devices, was.devices.items[i].name) != NULL) {

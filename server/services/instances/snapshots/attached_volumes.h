@@ -13,6 +13,14 @@
 /* Validates the mode in a request's `field`, and sets *included unless it means only the root. Blocks. */
 int attached_volumes_read_mode(const char *field, const char *mode, bool *included, struct error *err);
 
+/* Returns a copy of `spec` without the block volumes that a stateful snapshot includes, which are therefore no obstacle
+ * to it: those of `included->others`, or all if `included` is NULL. Pure. */
+const Covey__Internal__V1__InstanceSpec *
+attached_volumes_omit(const Covey__Internal__V1__InstanceSpec *spec,
+                      const Covey__Internal__V1__SnapshotVolumeRequest *included, struct arena *arena);
+/* Fails if the state in this snapshot fits only together with volumes that the guest could write to. Pure. */
+int attached_volumes_check_state_alone(const struct snapshot *snapshot, struct arena *arena, struct error *err);
+
 /* ---- inside a transaction ---- */
 
 /* For a new snapshot: inserts the rows of its companions, and returns the value of ATTACHED_VOLUMES_KEY. */

@@ -254,19 +254,22 @@ static int take_snapshot(const struct snapshot_target *target, struct agent_rout
         daemon_read(the_daemon, DB_LINEARIZABLE, read_run, &in, NULL, err) != STATUS_OK) {
         return (int)err->code;
     }
+    if (record->instance->type == INSTANCE_TYPE_MACHINE) {
+        route.timeout_ms = VOLUME_COPY_MS; /* its disks have any size, and the member gives up a copy that stalls */
+    }
     if (in.run == NULL) {
         return agent_snapshot_volume(route, volumes, response, err) == STATUS_OK
                    ? state_files_discard(record->instance, volumes->snapshot, target->arena, err)
                    : (int)err->code;
     }
-    if (saved_state_check(record->instance, record->spec, true, target->arena, err) != STATUS_OK ||
+    if (saved_state_check(record->instance, attached_volumes_omit(record->spec, volumes, target->arena), true,
+                          target->arena, err) != STATUS_OK ||
         machine_follow_devices(record->instance, target->arena, err) != STATUS_OK) {
         return (int)err->code;
     }
     request.spec = record->spec;
     request.run = (char *)in.run;
     request.snapshot = (Covey__Internal__V1__SnapshotVolumeRequest *)volumes;
-    route.timeout_ms += SAVED_STATE_MS;
     return agent_snapshot_machine(route, &request, NULL, err);
 }
 
@@ -391,7 +394,8 @@ static int prepare_stateful(struct snapshot_request *change, struct arena *arena
     struct instance *instance = NULL;
     Covey__Internal__V1__InstanceSpec *spec = NULL;
     if (instance_find(change->project, change->object, arena, &instance, &spec, err) != STATUS_OK ||
-        saved_state_check(instance, spec, true, arena, err) != STATUS_OK ||
+        saved_state_check(instance, change->with_companions ? attached_volumes_omit(spec, NULL, arena) : spec, true,
+                          arena, err) != STATUS_OK ||
         instance_reachable(instance, err) != STATUS_OK) {
         return (int)err->code;
     }

@@ -394,6 +394,10 @@ static int check_request(struct sql *sql, void *ud, struct error *err)
     if (in->stateful && saved_state_check_identity(sql, in->found, in->found_snapshot->was, err) != STATUS_OK) {
         return (int)err->code;
     }
+    if (in->stateful && !in->with_volumes &&
+        attached_volumes_check_state_alone(in->found_snapshot, in->arena, err) != STATUS_OK) {
+        return (int)err->code;
+    }
     if (in->stateful && in->found->member_state == MEMBER_EVACUATED) {
         return error_set(err, STATUS_PERMISSION_DENIED, "Cluster member is evacuated");
     }
