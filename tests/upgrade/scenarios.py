@@ -9,7 +9,8 @@ from unittest import mock
 
 import machines
 from crashes import allow_crashes, crash_during
-from harness import Cluster, Member, execute, main, refused, test, wait_until
+from frozen_guests import freeze_problems, take_snapshot
+from harness import Cluster, Member, Skip, execute, main, refused, test, wait_until
 
 EARLIER, CURRENT = os.environ["COVEY_EARLIER_PREFIX"], os.environ["COVEY_PREFIX"]
 LEASES = {"cluster.offline_threshold": "10", "cluster.healing_threshold": "10"}
@@ -352,6 +353,84 @@ def block_volumes_reach_a_machine():
     script = "cd /sys/block; for one in sd*; do [ $(cat $one/size) != 16384 ] || head -n 1 /dev/$one; done"
     found = machines.shell(member, "v", script).split()
     assert sorted(found) == [f"{pool}-{text}" for pool in pools for text in ("backup", "current", "snapshot")], found
+
+
+LONG_NAME = "a-volume-whose-name-is-too-long-for-a-serial-number"
+# The device 105a is the share `config`, which comes and goes.
+HARDWARE = """for one in /sys/bus/pci/devices/*; do echo ${one##*/} $(cat $one/vendor $one/device); done | grep -v 105a
+    cd /sys/block; for one in sd* vd*; do echo $(cat $one/size) $(ls $one/mq); done | sort
+    cat /sys/class/virtio-ports/*/name /sys/class/net/eth0/address; ls /sys/bus/acpi/devices"""
+DRIVE_IDS = """modprobe virtio_blk; echo "- - -" >/sys/class/scsi_host/host0/scan; cat /sys/block/vda/serial; echo
+    for one in /sys/block/sd*/device; do echo 1 >$one/rescan; cat $one/vpd_pg80 $one/vpd_pg83 | strings; done | sort"""
+
+
+def launch_with_drives(member, name):
+    machines.init(member, name, "--target", member.name, "-d", "root,size=128MiB", config={"volumes.follow": "true"})
+    member.covey("config", "device", "add", name, "eth0", "nic", "nictype=p2p")
+    for device, bus in ((LONG_NAME, "virtio-scsi"), (f"{LONG_NAME}-too", "virtio-blk")):
+        member.covey("storage", "volume", "create", "default", f"{name}-{bus}", "--type=block", "size=1MiB",
+                     "--target", member.name)
+        member.covey("config", "device", "add", name, device, "disk", "pool=default", f"source={name}-{bus}",
+                     f"io.bus={bus}")
+    member.covey("start", name)
+
+
+def describe_guest(member, name):
+    """Returns the IDs of its drives, its other hardware, and its boot ID. The rescan asks QEMU again."""
+    machines.wait_for_agent(member, name)
+    return (machines.shell(member, name, DRIVE_IDS),
+            machines.shell(member, name, f"echo 1 >/sys/bus/pci/rescan; {HARDWARE}"), machines.boot_id(member, name))
+
+
+def check_earlier_guest_is_copied(member, name, reason):
+    """Its supervisor or its agent cannot freeze it."""
+    assert take_snapshot(member, name, "plain") == "crash"
+    assert reason in freeze_problems(member), freeze_problems(member)
+    member.covey("delete", f"{name}/plain")
+
+
+@test(1800)
+def earlier_machines_keep_their_hardware():
+    """One machine runs through the upgrade from version 0.2, and the other one is saved."""
+    if not os.path.exists(f"{EARLIER}/libexec/covey/covey-machine"):
+        raise Skip("the earlier version has no virtual machines")
+    first, second = cluster = Hosts(2)
+    machines.prepare(cluster)
+    for name in ("runs", "saved"):
+        launch_with_drives(first, name)
+    before = {name: describe_guest(first, name) for name in ("runs", "saved")}
+    assert before["runs"][0].count("lxd_") >= 5, before
+    first.covey("stop", "saved", "--stateful", seconds=300)
+
+    def check_unchanged(name, member):
+        found = describe_guest(member, name)
+        assert found == before[name], (found, before[name])
+
+    def move_and_check(name, target):
+        first.covey("move", name, "--target", target.name, seconds=300)
+        check_unchanged(name, target)
+
+    first.upgrade()
+    cluster.wait_online()
+    move_and_check("runs", second)  # to the earlier version
+    second.upgrade()
+    cluster.wait_online()
+    check_earlier_guest_is_copied(second, "runs", "started by an older version")
+    move_and_check("runs", first)
+    check_earlier_guest_is_copied(first, "runs", "agent is of an older version")
+
+    first.covey("start", "saved", seconds=300)
+    check_unchanged("saved", first)
+    move_and_check("saved", second)
+    first.covey("stop", "saved", "--force")
+
+    # A boot gets the new board and agent, and the same drives.
+    machines.shell(first, "runs", "sync")
+    first.covey("restart", "runs", "--force")
+    drives, hardware, _ = describe_guest(first, "runs")
+    assert drives == before["runs"][0]
+    assert "org.qemu.guest_agent.0" in hardware and "org.qemu.guest_agent.0" not in before["runs"][1]
+    assert take_snapshot(first, "runs", "frozen") == "filesystem" and not freeze_problems(first)
 
 
 @test()
