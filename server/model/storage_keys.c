@@ -8,16 +8,27 @@
 #include "schedule.h"
 #include "snapshot_pattern.h"
 #include <ctype.h>
+#include <stdio.h>
 #include <stdlib.h>
 #include <string.h>
 
 enum { KEY_NAME_BYTES_MAX = 255, VOLUME_VALUE_BYTES_MAX = 64 * 1024 };
 
-#define DRIVERS "btrfs ceph dir lvm zfs"
+#define DRIVERS "btrfs ceph cephfs dir lvm zfs"
 
 bool pool_driver_remote(const char *driver)
 {
-    return str_eq(driver, "ceph"); /* must agree with POOL_REMOTE */
+    return pool_driver_exclusive(driver) || pool_driver_concurrent(driver); /* must agree with POOL_REMOTE */
+}
+
+bool pool_driver_exclusive(const char *driver)
+{
+    return str_eq(driver, "ceph"); /* must agree with POOL_EXCLUSIVE */
+}
+
+bool pool_driver_concurrent(const char *driver)
+{
+    return str_eq(driver, "cephfs");
 }
 
 /* ---- pools ---- */
@@ -34,6 +45,21 @@ static bool lvm_name_valid(const char *name)
 static bool ceph_name_valid(const char *name)
 {
     return lvm_name_valid(name) && strlen(name) <= 63;
+}
+
+/* The name of a file system, and optionally a path in it. It is safe among the options of a mount. */
+static bool cephfs_path_valid(const char *value)
+{
+    char part[64];
+    for (const char *at = value; *at != '\0';) {
+        const size_t length = strcspn(at, "/");
+        snprintf(part, sizeof part, "%.*s", (int)length, at);
+        if (length == 0 || length >= sizeof part || !ceph_name_valid(part) || part[0] == '.') {
+            return false;
+        }
+        at += length + (at[length] == '/');
+    }
+    return true;
 }
 
 /* Clones need layering. exclusive-lock would conflict with the lock that covey takes. */
@@ -92,20 +118,26 @@ static const struct value_type clone_mode = {VALUE_STRING, "not a boolean, nor \
 static const struct value_type record_size = {VALUE_SIZE, "not a power of two from 512 bytes to 16 MiB", record_valid};
 static const struct value_type ceph_name = {
     VALUE_STRING, "not a name of at most 63 letters, digits, \"+\", \"_\", \".\" and \"-\"", ceph_name_valid};
+static const struct value_type cephfs_path = {VALUE_STRING,
+                                              "not FILE-SYSTEM or FILE-SYSTEM/PATH, whose parts have at most 63 "
+                                              "letters, digits, \"+\", \"_\", \".\" and \"-\", and "
+                                              "begin with neither of the last two",
+                                              cephfs_path_valid};
 static const struct value_type rbd_features = {
     VALUE_STRING, "not layering, alone or with striping and deep-flatten (others are not implemented)",
     ceph_features_valid};
 
 static const struct config_key pool_rows[] = {
     {"source", &any_string, NULL, KEY_AT_CREATION,
-     "Location of the data: a directory, an empty block device, or an existing volume group, ZFS dataset or OSD pool.",
+     "Location of the data: a directory, an empty block device, or an existing volume group, ZFS dataset, OSD pool "
+     "or CephFS path.",
      .local = true, .fixed = true},
     {"volatile.initial_source", &any_string, NULL, KEY_AT_CREATION, "The value that `source` had at creation.",
      .local = true, .fixed = true},
     {"size", &byte_size, NULL, KEY_LIVE, "Size of the loop file that is created without a `source`.",
      .only = "btrfs lvm zfs", .local = true},
-    {"rsync.bwlimit", &byte_size, NULL, KEY_IGNORED, "Accepted but ignored.", .only = "dir btrfs lvm zfs"},
-    {"rsync.compression", &boolean, NULL, KEY_IGNORED, "Accepted but ignored.", .only = "dir btrfs lvm zfs"},
+    {"rsync.bwlimit", &byte_size, NULL, KEY_IGNORED, "Accepted but ignored.", .only = "dir btrfs lvm zfs cephfs"},
+    {"rsync.compression", &boolean, NULL, KEY_IGNORED, "Accepted but ignored.", .only = "dir btrfs lvm zfs cephfs"},
     {"volume.size", &byte_size, NULL, KEY_AT_CREATION,
      "Default `size` of new volumes. Without it, volumes on block devices have 10GiB."},
     {"volume.block.filesystem", &file_system, "ext4", KEY_AT_CREATION,
@@ -157,8 +189,24 @@ static const struct config_key pool_rows[] = {
      .only = "ceph"},
     {"ceph.rbd.features", &rbd_features, NULL, KEY_AT_CREATION,
      "Features of new RBD images: `layering`, optionally with `striping` and `deep-flatten`.", .only = "ceph"},
-    {"volatile.ceph.id", &any_string, NULL, KEY_AT_CREATION, "ID by which members recognize their OSD pool.",
-     .only = "ceph"},
+    {"cephfs.cluster_name", &ceph_name, "ceph", KEY_NEXT_START, "Name of the Ceph cluster.", .only = "cephfs"},
+    {"cephfs.user.name", &ceph_name, "admin", KEY_NEXT_START,
+     "Name of the Ceph user, who needs the permissions `rwps`.", .only = "cephfs"},
+    {"cephfs.path", &cephfs_path, NULL, KEY_AT_CREATION,
+     "Name of the file system, optionally followed by the path of an empty directory in it; instead of `source`.",
+     .only = "cephfs", .fixed = true},
+    {"cephfs.fscache", &boolean, "false", KEY_NEXT_START, "Let the kernel's client cache files with `cachefilesd`.",
+     .only = "cephfs"},
+    {"cephfs.create_missing", &boolean, "false", KEY_AT_CREATION,
+     "Create the file system and its OSD pools if they do not exist.", .only = "cephfs"},
+    {"cephfs.data_pool", &ceph_name, NULL, KEY_AT_CREATION,
+     "OSD pool for the data of a new file system. Default: its name and `-data`.", .only = "cephfs"},
+    {"cephfs.meta_pool", &ceph_name, NULL, KEY_AT_CREATION,
+     "OSD pool for the metadata of a new file system. Default: its name and `-metadata`.", .only = "cephfs"},
+    {"cephfs.osd_pg_num", &number, "32", KEY_AT_CREATION, "Number of placement groups of these OSD pools.",
+     .only = "cephfs"},
+    {"volatile.ceph.id", &any_string, NULL, KEY_AT_CREATION,
+     "ID by which members recognize their OSD pool or CephFS path.", .only = "ceph cephfs"},
     {"volatile.pool.pristine", &any_string, NULL, KEY_AT_CREATION,
      "Whether the OSD pool was empty when covey began to use it.", .only = "ceph", .local = true},
     USER_KEYS,

@@ -429,7 +429,7 @@ def errors_name_what_is_missing(member):
     member.covey("project", "create", "bare")
     for command, error in (("image show busybx", 'Image "busybx" not found'),
                            ("launch busybx c9", 'Image "busybx" not found; for an image of the public server, use'),
-                           ("storage create fast btrsf", 'Unknown driver "btrsf"; there are btrfs, ceph, dir, lvm'),
+                           ("storage create fast btrsf", 'Unknown driver "btrsf"; there are btrfs, ceph, cephfs, dir'),
                            ("init c9 --empty --project bare", "a profile gets one by"),
                            ("launch busybx c9 --project none", 'Project "none" not found'),
                            ("exec c1 ls -l", "unknown flag: -l; put -- before a command that has flags of its own"),

@@ -621,7 +621,7 @@ def _leaked_mounts(before):
     """Mounts that the scenario added. These may stay: network namespaces, a disk that the scenario mounted as its own
     or a member's directory, and storage pools, because stopping a daemon leaves its instances running."""
     disks = [CURRENT.dir] + [member.dir for member in CURRENT.members]
-    parents = ["/run/netns"] + [os.path.join(member.dir, "storage-pools") for member in CURRENT.members]
+    parents = ["/run/netns"] + [os.path.join(member.dir, name) for member in CURRENT.members for name in ("storage-pools", "storage-mounts")]
     return [point for point in user_host.mounts_since(before) if point not in disks and os.path.dirname(point) not in parents]
 
 

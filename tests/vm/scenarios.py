@@ -191,6 +191,21 @@ def ceph_cluster():
     with_rbd_fuse("env", "COVEY_TEST_HOST=real", sys.executable, scenarios)
 
 
+CEPHFS = ("env", "COVEY_TEST_HOST=real", sys.executable, os.path.join(ROOT, "tests", "cluster", "storage", "cephfs.py"))
+
+
+@scenario(HOUR)
+def cephfs_cluster():
+    run(script("with-ceph"), script("with-cephfs"), *CEPHFS, "cephfs_is_shared_through_faults")
+
+
+@scenario(HOUR)
+def cephfs_kernel():
+    run(script("run"), "--prepare", machine=USER_MODE)
+    run(script("with-ceph"), script("with-cephfs"), script("run"), script("ceph-client"), "env",
+        f"PYTHONPATH={ROOT}/tests/lib", *CEPHFS, "cephfs_is_shared", machine=USER_MODE)
+
+
 @scenario(HOUR)
 def ceph_fencing():
     run(script("run"), "--prepare", machine=USER_MODE)

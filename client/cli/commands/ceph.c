@@ -29,6 +29,10 @@ static void print_summary(const json_t *status)
         printf("%-10s%s (%s): %s\n", i == 0 ? "Monitors:" : "", json_text(one, "member"), json_text(one, "address"),
                json_text(one, "state"));
     }
+    json_array_foreach(json_object_get(status, "metadata_servers"), i, one)
+    {
+        printf("%-10s%s: %s\n", i == 0 ? "CephFS:" : "", json_text(one, "member"), json_text(one, "state"));
+    }
     if (*json_text(status, "operation") != '\0') {
         printf("Changing: operation %s\n", json_text(status, "operation"));
     }
@@ -230,6 +234,15 @@ int run_ceph_add(struct cli *cli, struct error *err)
         }
     }
     return run_change(cli, client, json_pack("{s:o,s:s*}", "add", disks, "network", cli_flag(cli, "ceph-subnet")), err);
+}
+
+int run_ceph_add_cephfs(struct cli *cli, struct error *err)
+{
+    struct covey_client *client = NULL;
+    if (cli_resolve(cli, cli->argc > 0 ? cli->argv[0] : NULL, &client, NULL, err) != STATUS_OK) {
+        return (int)err->code;
+    }
+    return run_change(cli, client, json_pack("{s:b}", "cephfs", true), err);
 }
 
 /* Returns the name of the OSD's member, which the caller frees, or NULL with an error. */

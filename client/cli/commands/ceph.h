@@ -6,6 +6,7 @@
 
 int run_ceph_status(struct cli *cli, struct error *err);
 int run_ceph_add(struct cli *cli, struct error *err);
+int run_ceph_add_cephfs(struct cli *cli, struct error *err);
 int run_ceph_replace(struct cli *cli, struct error *err);
 int run_ceph_remove(struct cli *cli, struct error *err);
 int run_ceph_remove_host(struct cli *cli, struct error *err);

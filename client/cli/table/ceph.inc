@@ -13,6 +13,11 @@
                 "--yes, a disk that is not blank must be named by its path in /dev/disk/by-id.",
  .examples = "covey ceph add node1=/dev/sdb node2=/dev/sdb node3=/dev/sdb\n"
              "covey ceph add node4=/dev/disk/by-id/nvme-eui.0025385b71b07e2f --wipe --yes"},
+{"ceph add-cephfs", "", "[<remote>:]", 0, 1, "yes,dry-run",
+ "Add CephFS, for volumes that instances on several members share", run_ceph_add_cephfs,
+ .description = "Starts a metadata server beside each monitor, and creates the storage pool \"cephfs\". These hosts need "
+                "the package ceph-mds. Repeating the command starts the servers that are down.",
+ .examples = "covey ceph add-cephfs"},
 {"ceph replace", "", "[<remote>:]<osd> <disk>", 2, 2, "wipe-disks,yes,dry-run",
  "Replace a disk of Ceph by another on the same host", run_ceph_replace,
  .description = "The new disk is erased. An old disk that still works first hands over its data.",

@@ -8,6 +8,7 @@
 /* Ceph's default osd_memory_target; and a monitor, a manager and the system. */
 #define CEPH_OSD_MEMORY_BYTES (INT64_C(4) << 30)
 #define CEPH_BASE_MEMORY_BYTES (INT64_C(2) << 30)
+#define CEPH_METADATA_MEMORY_BYTES (INT64_C(2) << 30) /* a metadata server, whose cache covey limits */
 
 /* ---- units.c ---- */
 
@@ -18,7 +19,7 @@ int64_t ceph_daemons_memory(void);
 /* Stops the OSD with this UUID, or with NULL all daemons, and deletes their directories. */
 int ceph_daemons_retire(const char *osd_uuid, struct arena *arena, struct error *err);
 
-/* For this directory. `type` is "mon", "mgr" or "osd". */
+/* For this directory. `type` is "mon", "mgr", "mds" or "osd". */
 const char *ceph__daemon_directory(const char *type, const char *id, struct arena *arena);
 int ceph__daemon_start(const char *type, const char *id, struct arena *arena, struct error *err);
 int ceph__daemon_remove(const char *type, const char *id, struct arena *arena, struct error *err);
@@ -36,6 +37,13 @@ bool ceph_bootstrap_is_unfinished(void);
 int ceph_configure(const struct ceph_self *self, const CephAccess *access, struct arena *arena, struct error *err);
 /* Starts a manager and a monitor, and waits until the monitor is in the quorum. */
 int ceph_monitor_start(struct arena *arena, struct error *err);
+
+/* ---- metadata_server.c ---- */
+
+/* Returns why this host cannot run one, or "". */
+const char *ceph_metadata_server_problem(void);
+/* Starts one, and waits until the monitors know it. */
+int ceph_metadata_server_start(struct arena *arena, struct error *err);
 
 /* ---- osd.c ---- */
 

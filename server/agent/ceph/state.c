@@ -127,6 +127,57 @@ static void parse_monitors(const json_t *report, struct arena *arena, struct cep
     }
 }
 
+static void add_metadata_server(const json_t *one, struct arena *arena, struct ceph_state *state)
+{
+    state->metadata_servers =
+        arena_grow(arena, state->metadata_servers, state->metadata_server_count, sizeof *state->metadata_servers);
+    state->metadata_servers[state->metadata_server_count++] =
+        (struct ceph_metadata_server){.member = ceph_host_member(text_of(one, "name")),
+                                      .standby = str_prefix(text_of(one, "state"), "up:standby"),
+                                      .active = str_eq(text_of(one, "state"), "up:active")};
+}
+
+static void parse_metadata_servers(const json_t *report, struct arena *arena, struct ceph_state *state)
+{
+    const json_t *one = NULL, *server = NULL;
+    const char *key = NULL;
+    size_t i = 0;
+    json_array_foreach(list_of(report, "fsmap", "standbys"), i, one)
+    {
+        add_metadata_server(one, arena, state);
+    }
+    json_array_foreach(list_of(report, "fsmap", "filesystems"), i, one)
+    {
+        const bool own = str_eq(text_of(json_object_get(one, "mdsmap"), "fs_name"), CEPH_FS);
+        state->has_cephfs = state->has_cephfs || own;
+        json_object_foreach(own ? list_of(one, "mdsmap", "info") : NULL, key, server)
+        {
+            if (json_object_get(server, "laggy_since") == NULL) { /* it is dead, and no standby has replaced it */
+                add_metadata_server(server, arena, state);
+            }
+        }
+    }
+}
+
+const struct ceph_metadata_server *ceph_state_find_metadata_server(const struct ceph_state *state, uint64_t member)
+{
+    for (size_t i = 0; i < state->metadata_server_count && member != 0; i++) {
+        if (state->metadata_servers[i].member == member) {
+            return &state->metadata_servers[i];
+        }
+    }
+    return NULL;
+}
+
+bool ceph_state_cephfs_is_stalled(const struct ceph_state *state)
+{
+    bool active = false;
+    for (size_t i = 0; i < state->metadata_server_count; i++) {
+        active = active || state->metadata_servers[i].active;
+    }
+    return state->has_cephfs && !active;
+}
+
 static bool contains_any(const char *text, const char *const words[])
 {
     while (*words != NULL && strstr(text, *words) == NULL) {
@@ -190,6 +241,7 @@ void ceph_state_parse(const json_t *report, const json_t *dump, struct arena *ar
     parse_osds(report, arena, out);
     parse_hosts(report, arena, out);
     parse_monitors(report, arena, out);
+    parse_metadata_servers(report, arena, out);
     parse_groups(report, dump, arena, out);
     json_array_foreach(list_of(report, "osdmap", "pools"), i, one)
     {

@@ -5,7 +5,9 @@
 #include "proto/core/core.h"
 #include <jansson.h>
 
-#define CEPH_POOL "ceph" /* the name of covey's storage pool, and of its OSD pool */
+#define CEPH_POOL "ceph"           /* the name of covey's storage pool, and of its OSD pool */
+#define CEPH_FS "cephfs"           /* likewise for the file system */
+#define CEPH_METADATA_SERVER "fs-" /* precedes the host's name, because a server's name must not begin with a digit */
 
 enum { CEPH_COPIES = 3, CEPH_MONITORS = 3 };
 
@@ -28,6 +30,11 @@ struct ceph_monitor {
     bool in_quorum;
 };
 
+struct ceph_metadata_server { /* one that is up */
+    uint64_t member;
+    bool standby, active;
+};
+
 struct ceph_group { /* a placement group */
     bool serving;
     bool complete;   /* it has all its copies */
@@ -44,8 +51,11 @@ struct ceph_state {
     const char **buckets; /* the hosts in the CRUSH map, also those without OSDs */
     const char **checks;  /* the messages of the health checks */
     size_t osd_count, monitor_count, group_count, bucket_count, check_count;
-    bool blocked;        /* writes are paused, or an OSD is full */
-    bool groups_known;   /* a manager has reported them */
+    bool blocked;                                  /* writes are paused, or an OSD is full */
+    bool groups_known;                             /* a manager has reported them */
+    bool has_cephfs;                               /* CEPH_FS exists */
+    struct ceph_metadata_server *metadata_servers; /* those of CEPH_FS, and the standbys */
+    size_t metadata_server_count;
     int64_t pool_groups; /* pg_num of CEPH_POOL, or 0 */
 };
 
@@ -63,6 +73,9 @@ int ceph_state_read_cached(struct arena *arena, struct ceph_state *out, struct e
 void ceph_state_parse(const json_t *report, const json_t *dump, struct arena *arena, struct ceph_state *out);
 const struct ceph_osd *ceph_state_find_osd(const struct ceph_state *state, const char *uuid);
 const struct ceph_monitor *ceph_state_find_monitor(const struct ceph_state *state, uint64_t member);
+const struct ceph_metadata_server *ceph_state_find_metadata_server(const struct ceph_state *state, uint64_t member);
+/* Whether CEPH_FS exists, but has no active metadata server. */
+bool ceph_state_cephfs_is_stalled(const struct ceph_state *state);
 /* The value of mon_host. */
 const char *ceph_state_monitor_list(const struct ceph_state *state, struct arena *arena);
 const char *ceph_monitor_addresses(const char *address, struct arena *arena);

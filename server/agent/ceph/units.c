@@ -65,7 +65,8 @@ int64_t ceph_daemons_memory(void)
         return 0;
     }
     return (int64_t)count_paths(CEPH_DATA "/osd/ceph-*") * CEPH_OSD_MEMORY_BYTES +
-           (count_paths(CEPH_DATA "/mon/ceph-*") > 0 ? CEPH_BASE_MEMORY_BYTES : 0);
+           (count_paths(CEPH_DATA "/mon/ceph-*") > 0 ? CEPH_BASE_MEMORY_BYTES : 0) +
+           (int64_t)count_paths(CEPH_DATA "/mds/ceph-*") * CEPH_METADATA_MEMORY_BYTES;
 }
 
 const char *ceph__daemon_directory(const char *type, const char *id, struct arena *arena)
@@ -104,6 +105,7 @@ int ceph__daemon_start(const char *type, const char *id, struct arena *arena, st
     const char *unit = arena_printf(arena, "ceph-%s@%s.service", type, id);
     if (file_write_atomic(FIND_DISK, find_disk, strlen(find_disk), 0644, err) != STATUS_OK ||
         write_drop_in("mgr", DROP_IN, arena, err) != STATUS_OK ||
+        write_drop_in("mds", DROP_IN, arena, err) != STATUS_OK ||
         write_drop_in("osd", DROP_IN "ExecStartPre=/bin/sh " FIND_DISK " %i\n", arena, err) != STATUS_OK ||
         TOOL(err, "systemctl", "enable", "ceph.target", arena_printf(arena, "ceph-%s.target", type), unit) !=
             STATUS_OK ||
@@ -144,7 +146,7 @@ int ceph_daemons_retire(const char *osd_uuid, struct arena *arena, struct error 
 {
     glob_t found = {0};
     int status = STATUS_OK;
-    (void)glob(osd_uuid != NULL ? CEPH_DATA "/osd/ceph-*" : CEPH_DATA "/{osd,mgr,mon}/ceph-*", GLOB_BRACE, NULL,
+    (void)glob(osd_uuid != NULL ? CEPH_DATA "/osd/ceph-*" : CEPH_DATA "/{mds,osd,mgr,mon}/ceph-*", GLOB_BRACE, NULL,
                &found);
     for (size_t i = 0; i < found.gl_pathc && status == STATUS_OK; i++) {
         const char *type = found.gl_pathv[i] + strlen(CEPH_DATA "/"), *id = type + strlen("osd/ceph-");

@@ -11,6 +11,7 @@
 #include "server/agent/system/helper.h"
 #include "server/model/device_rules.h"
 #include "server/model/instance_type.h"
+#include "server/model/storage_keys.h"
 #include "server/model/volume_source.h"
 #include <errno.h>
 #include <limits.h>
@@ -119,6 +120,12 @@ static int shift_volume(const struct attached_volume *found, const char *path, s
     }
     if (view->dry_run) {
         return STATUS_OK;
+    }
+    if (pool_driver_concurrent(found->volume->pool->driver) &&
+        pools__key(found->volume->pool, POOL_SOLE_USER) == NULL) {
+        return error_set(err, STATUS_FAILED_PRECONDITION,
+                         "its files have another UID/GID map than the instance, and an instance on another cluster "
+                         "member is using it; give all its instances the same map, and start one of them first");
     }
     struct volume_visit *exclusion = NULL;
     if (volume_visits__exclude(view->host, found->volume->id, &exclusion, err) != STATUS_OK) {

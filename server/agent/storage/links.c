@@ -179,7 +179,8 @@ int links__set(struct host *host, const Covey__Internal__V1__VolumeNames *names_
 {
     struct pool pool;
     int status = pool__open(host, names_of->pool, &pool, err);
-    for (size_t i = 0; i < names_of->n_names && status == STATUS_OK; i++) {
+    /* A link into a network file system could block the work on all others. */
+    for (size_t i = 0; i < names_of->n_names && status == STATUS_OK && !pool.driver->concurrent; i++) {
         const VolumeName *one = names_of->names[i];
         if (!host__name_ok(one->id)) {
             status = error_set(err, STATUS_INVALID_ARGUMENT, "Invalid volume ID");

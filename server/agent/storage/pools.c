@@ -4,6 +4,7 @@
 #include "pools.h"
 
 #include "server/agent/storage/drivers/ceph_shutdown.h"
+#include "server/agent/storage/drivers/cephfs.h"
 #include "server/agent/storage/drivers/disks.h"
 #include "server/agent/storage/drivers/path_lock.h"
 #include "server/agent/system/host_context.h"
@@ -163,8 +164,8 @@ static int check_claimable(const struct pool *pool, struct error *err)
         *err = why;
         return (int)err->code;
     }
-    bool empty = true;
-    if (check_if_empty(pool->folder, &empty, err) != STATUS_OK) {
+    bool empty = true; /* a concurrent driver has just saved its settings there */
+    if (!pool->driver->concurrent && check_if_empty(pool->folder, &empty, err) != STATUS_OK) {
         return (int)err->code;
     }
     return empty ? STATUS_OK
@@ -351,7 +352,7 @@ void pools__down(struct host *host)
         struct error err = ERROR_INIT;
         char *folder = pool_dir__default(host, entry->d_name);
         if (host__name_ok(entry->d_name))
-            ceph_shutdown_pool(folder);
+            (driver__is_concurrent_pool(folder) ? cephfs__shut_down : ceph_shutdown_pool)(folder);
         if (host__name_ok(entry->d_name) && disks__mounted(folder) && unmount_pool(folder, &err) &&
             err.code != STATUS_NOT_FOUND)
             log_warn("pool.down", "pool=%s text=\"%s\"", entry->d_name, err.text);
@@ -370,7 +371,8 @@ void pools__clean(struct host *host)
         if (!host__name_ok(entry->d_name))
             continue;
         char *folder = pool_dir__default(host, entry->d_name);
-        own_mount__begin_all(folder); /* the last daemon may have died before mounting them */
+        if (!driver__is_concurrent_pool(folder))
+            own_mount__begin_all(folder); /* the last daemon may have died before mounting them */
         volumes__clean(host, folder);
         shared_uses__load(host, folder);
         free(folder);

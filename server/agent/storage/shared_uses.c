@@ -82,10 +82,11 @@ void shared_uses__end(struct host *host, const char *path)
 static void load_directory(struct host *host, const char *pool, size_t kind)
 {
     char *directory = xasprintf("%s/%s", pool, volumes__folder(kind));
+    const bool concurrent = driver__is_concurrent_pool(pool);
     DIR *dir = opendir(directory);
     for (const struct dirent *entry; dir != NULL && (entry = readdir(dir)) != NULL;) {
         char *path = xasprintf("%s/%s", directory, entry->d_name);
-        if (entry->d_name[0] != '.' && entry->d_type == DT_DIR && driver__holds_lock(path)) {
+        if (entry->d_name[0] != '.' && entry->d_type == DT_DIR && (concurrent || driver__holds_lock(path))) {
             shared_uses__begin(host, path);
             shared_uses__end(host, path);
         }

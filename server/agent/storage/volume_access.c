@@ -147,7 +147,7 @@ int volume__open_local(struct host *host, const VolumeSpec *spec, struct opened_
     if (status != STATUS_OK) {
         return status;
     }
-    if (out->pool.driver->volume_find == NULL) {
+    if (out->pool.driver->volume_find == NULL || out->pool.driver->concurrent) {
         volume__close(out);
         return volume__open_existing(host, spec, VOLUME_DIRECTORY, out, err);
     }
@@ -171,7 +171,8 @@ bool volumes__is_elsewhere(struct host *host, const VolumeSpec *spec)
     struct opened_volume volume;
     const bool here =
         volume__open_local(host, spec, &volume, ERROR_IGNORED) == STATUS_OK && !driver__is_unlocked(volume.path);
-    const bool shared = volume.pool.driver != NULL && volume.pool.driver->volume_find != NULL;
+    const bool shared =
+        volume.pool.driver != NULL && volume.pool.driver->volume_find != NULL && !volume.pool.driver->concurrent;
     volume__close(&volume);
     return !here && shared;
 }

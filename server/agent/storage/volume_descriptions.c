@@ -196,12 +196,28 @@ int volumes__list_unpacked(struct host *host, const PoolSpec *spec, struct arena
     return status;
 }
 
+static int list_concurrent(const struct pool *pool, int kind, struct arena *arena,
+                           Covey__Internal__V1__ListVolumesResponse *out, struct error *err)
+{
+    json_t *ids = json_array();
+    const int status = pool->driver->volume_list(pool, (size_t)kind, ids, err);
+    for (size_t i = 0; i < json_array_size(ids); i++) {
+        add_volume(out, (Covey__Internal__V1__VolumeKind)kind, json_string_value(json_array_get(ids, i)), arena);
+    }
+    json_decref(ids);
+    return status;
+}
+
 int volumes__list(struct host *host, const PoolSpec *spec, struct arena *arena,
                   Covey__Internal__V1__ListVolumesResponse *out, struct error *err)
 {
     struct pool pool;
     int status = pool__open(host, spec, &pool, err);
     for (int kind = 0; kind <= VOLUME_IMAGE && !status; kind++) {
+        if (pool.driver->concurrent) {
+            status = list_concurrent(&pool, kind, arena, out, err);
+            continue;
+        }
         char *folder = xasprintf("%s/%s", pool.folder, volumes__folder((size_t)kind));
         DIR *dir = opendir(folder);
         if (!dir && errno != ENOENT)

@@ -169,6 +169,9 @@ static int fill_volume(const struct volume_plan *plan, const char *folder, struc
     if (content->delta_of != NULL) {
         return create_as_delta(plan, folder, err);
     }
+    if (content->snapshot_of != NULL) {
+        return plan->pool->driver->volume_snapshot(plan->pool, content->snapshot_of, folder, err);
+    }
     char *original = NULL;
     int status = content->original != NULL && pool__clones(plan->pool)
                      ? content->original(content->ud, plan->pool, &original, err)
@@ -252,12 +255,18 @@ static bool is_read(uint64_t number)
     return reading;
 }
 
+/* Does not wait for a network file system that is mounted there. */
+static bool is_present(const char *path)
+{
+    struct statx info;
+    return statx(AT_FDCWD, path, AT_STATX_DONT_SYNC, 0, &info) == 0;
+}
+
 int volumes__read_begin(const char *path, struct volume_reading *reading, struct error *err)
 {
     *reading = (struct volume_reading){0};
     pthread_mutex_lock(&removed.lock);
-    int status =
-        access(path, F_OK) == 0 ? STATUS_OK : error_set(err, STATUS_NOT_FOUND, "The volume was removed meanwhile");
+    int status = is_present(path) ? STATUS_OK : error_set(err, STATUS_NOT_FOUND, "The volume was removed meanwhile");
     if (!status) {
         *reading = (struct volume_reading){removed.readings, hash_path(path)};
         removed.readings = reading;
@@ -398,8 +407,7 @@ static int write_owner(const char *folder, const char *uuid, struct error *err)
     return status;
 }
 
-/* Renames the filled volume into place. Afterwards `folder` names the volume that it replaced, or nothing. */
-static int finish_volume(const struct volume_plan *plan, const char *folder, struct error *err)
+static int complete_directory(const struct volume_plan *plan, const char *folder, struct error *err)
 {
     if (!str_empty(plan->uuid) && write_owner(folder, plan->uuid, err) != STATUS_OK) {
         return (int)err->code;
@@ -412,12 +420,26 @@ static int finish_volume(const struct volume_plan *plan, const char *folder, str
         return (int)err->code;
     }
     (void)utimensat(AT_FDCWD, folder, NULL, 0); /* for volume_scan__is_unchanged(); an earlier time only costs speed */
-    struct path_lock lock;                      /* no request may mount or discard the replaced volume meanwhile */
+    return STATUS_OK;
+}
+
+/* Renames the filled volume into place. Afterwards `folder` names the volume that it replaced, or nothing. */
+static int finish_volume(const struct volume_plan *plan, const char *folder, struct error *err)
+{
+    const struct storage_driver *driver = plan->pool->driver;
+    if (plan->content->snapshot_of == NULL && complete_directory(plan, folder, err) != STATUS_OK) {
+        return (int)err->code;
+    }
+    struct path_lock lock; /* no request may mount or discard the replaced volume meanwhile */
     path_lock__take(&lock, plan->path);
     const int put = put_shared(plan, folder, err);
     path_lock__release(&lock);
-    if (put != STATUS_OK) {
-        return put;
+    /* Such a driver has unmounted the volumes for the rename. */
+    const int found = driver->concurrent
+                          ? driver->volume_find(plan->pool, plan->path, put == STATUS_OK ? err : ERROR_IGNORED)
+                          : STATUS_OK;
+    if (put != STATUS_OK || found != STATUS_OK) {
+        return (int)err->code;
     }
     return sync_parent(plan->path, err);
 }
@@ -605,7 +627,7 @@ static int clean_entry(void *ud, const char *folder, const char *name, struct er
     bool image = str_eq(strrchr(folder, '/') + 1, "images") && !image_volumes__has_file(host, name);
     char *pool = xasprintf("%.*s", (int)(strrchr(folder, '/') - folder), folder);
     const bool orphan = str_eq(strrchr(folder, '/') + 1, "snapshots") && bases__is_orphan(pool, name);
-    if (name[0] != '.') {
+    if (name[0] != '.' && !driver__is_concurrent_pool(pool)) {
         char *volume = xasprintf("%s/%s", folder, name), *real = realpath(volume, NULL);
         if (real != NULL && str_eq(strrchr(real, '/') + 1, name)) /* not a link to it */
             deltas__report_unmerged(strrchr(pool, '/') + 1, volume);
@@ -641,10 +663,10 @@ int volumes__find(const struct pool *pool, const char *path, enum volume_need ne
 {
     const struct storage_driver *driver = pool->driver;
     struct error why = ERROR_INIT;
-    if (need != VOLUME_DIRECTORY && access(path, F_OK) < 0 && pool__there(pool, err) != STATUS_OK) {
+    if (need != VOLUME_DIRECTORY && !is_present(path) && pool__there(pool, err) != STATUS_OK) {
         return (int)err->code;
     }
-    if (need == VOLUME_FILES && !pool__clones(pool) && deltas__is_delta(path)) {
+    if (need == VOLUME_FILES && !driver->shared && !pool__clones(pool) && deltas__is_delta(path)) {
         return deltas__merge(pool, path, err);
     }
     int status = driver->volume_find != NULL ? driver->volume_find(pool, path, &why) : STATUS_OK;

@@ -316,6 +316,19 @@ static bool is_own_disk(struct capture *capture, const struct opened_volume *sou
            (writer != NULL && one != NULL && str_eq(writer->project, one->project) && str_eq(writer->name, one->name));
 }
 
+bool capture__has_snapshots(const struct opened_volume *source)
+{
+    return source->pool.driver->volume_snapshot != NULL &&
+           source->spec->kind == COVEY__INTERNAL__V1__VOLUME_KIND__VOLUME_CUSTOM;
+}
+
+static bool becomes_snapshot(struct capture *capture, const struct capture_part *part)
+{
+    const char *snapshots = arena_printf(&capture->arena, "%s/%s/", part->source->pool.folder,
+                                         volumes__folder(COVEY__INTERNAL__V1__VOLUME_KIND__VOLUME_SNAPSHOT));
+    return capture__has_snapshots(part->source) && part->plan.path != NULL && str_prefix(part->plan.path, snapshots);
+}
+
 static void choose_method(struct capture *capture, struct capture_part *part)
 {
     const struct opened_volume *source = part->source;
@@ -323,7 +336,9 @@ static void choose_method(struct capture *capture, struct capture_part *part)
     part->content =
         (struct volume_content){offer_clone, fill_with_files, part, .is_volume = true, .measure = measure_disk};
     part->plan.content = &part->content;
-    if (pool__clones(&source->pool) && str_eq(source->pool.folder, part->plan.pool->folder)) {
+    part->content.snapshot_of = becomes_snapshot(capture, part) ? source->path : NULL;
+    if (part->content.snapshot_of != NULL ||
+        (pool__clones(&source->pool) && str_eq(source->pool.folder, part->plan.pool->folder))) {
         part->method = CAPTURE_CLONE;
     } else if (capture->quiesce.capture != NULL && part != capture->parts && !source->spec->block) {
         part->method = CAPTURE_PASSES;

@@ -46,6 +46,9 @@ struct capture {
     bool has_copied; /* the instant has passed */
 };
 
+/* Whether the volume's pool can take a snapshot of it, although it cannot clone. */
+bool capture__has_snapshots(const struct opened_volume *source);
+
 /* Marks the instance that uses the first source as busy. Call capture__end() after a failure too. */
 int capture__begin(struct capture *capture, struct error *err);
 /* After a failure, some of the volumes may exist. */

@@ -120,7 +120,7 @@ static int read_stable(struct host *host, const VolumeSpec *spec, const struct s
 {
     struct opened_volume volume;
     int status = volume__open_existing(host, spec, VOLUME_FILES, &volume, err);
-    const bool copies = status == STATUS_OK && read->wants_copy(host, &volume);
+    const bool copies = status == STATUS_OK && (capture__has_snapshots(&volume) || read->wants_copy(host, &volume));
     const bool pauses = status == STATUS_OK && !copies && is_running_disk(host, &volume);
     if (copies || pauses) {
         status = copies ? read_temporary_copy(&volume, read, err) : read_in_long_pause(host, &volume, read, err);
@@ -182,14 +182,31 @@ static void close_pair(struct volume_pair *pair)
     volume__close(&pair->target);
 }
 
+static int copy_view(void *ud, const char *path, struct error *err)
+{
+    const struct volume_pair *pair = ud;
+    const struct volume_plan plan = volume__plan(&pair->target);
+    struct opened_volume view = pair->source;
+    view.path = (char *)path;
+    return copy_to_plan(&view, &plan, err);
+}
+
+/* Instances on other members may be writing to the source, so the files come from a temporary snapshot. */
+static int copy_pair(struct volume_pair *pair, struct error *err)
+{
+    return capture__has_snapshots(&pair->source) &&
+                   pair->target.spec->kind == COVEY__INTERNAL__V1__VOLUME_KIND__VOLUME_CUSTOM
+               ? read_temporary_copy(&pair->source, &(struct stable_read){.use = copy_view, .ud = pair}, err)
+               : copy_view(pair, pair->source.path, err);
+}
+
 int volumes__copy(struct host *host, const Covey__Internal__V1__CopyVolumeRequest *request, struct error *err)
 {
     struct volume_pair pair;
     bool exists = false;
     int status = open_pair(host, request->source, request->target, &pair, &exists, err);
     if (status == STATUS_OK && !exists) {
-        const struct volume_plan plan = volume__plan(&pair.target);
-        status = copy_to_plan(&pair.source, &plan, err);
+        status = copy_pair(&pair, err);
     }
     close_pair(&pair);
     return status;

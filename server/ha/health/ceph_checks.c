@@ -18,8 +18,8 @@ struct ceph_pools {
 static int read_pools(struct sql *sql, void *ud, struct error *err)
 {
     struct ceph_pools *pools = ud;
-    struct sql_stmt *s =
-        sql_query(sql, "SELECT id FROM storage_pools WHERE driver = ?1 AND state = " SQL_PHASED_CREATED, "s", "ceph");
+    struct sql_stmt *s = sql_query(
+        sql, "SELECT id FROM storage_pools WHERE driver IN ('ceph', 'cephfs') AND state = " SQL_PHASED_CREATED, "");
     for (pools->count = 0; sql_next(s); pools->count++) {
         pools->list = arena_grow(pools->arena, pools->list, pools->count, sizeof(void *));
         if (pool_spec_of(sql, sql_int(s, 0), daemon_id(the_daemon), &pools->list[pools->count], pools->arena, err) !=

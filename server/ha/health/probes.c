@@ -149,13 +149,18 @@ static int check_volumes(struct sql *sql, const struct round *round, const struc
 static int check_storage(struct sql *sql, const struct round *round, const struct probe *probe, struct error *err)
 {
     if (!str_empty(probe->storage->failure)) {
-        const char *cause =
-            arena_printf(round->findings->arena, "A test write has failed: %s.", probe->storage->failure);
-        findings_add(round->findings, (struct condition){.kind = WARNING_POOL_UNWRITABLE,
-                                                         .object = CONDITION_POOL,
-                                                         .name = probe->pool->name,
-                                                         .member = probe->member,
-                                                         .cause = cause});
+        const bool on_ceph = pool_driver_remote(probe->pool->driver); /* its volumes are only measured */
+        const char *cause = arena_printf(round->findings->arena, "%s has failed: %s.",
+                                         on_ceph ? "A check of its volumes" : "A test write", probe->storage->failure);
+        findings_add(
+            round->findings,
+            (struct condition){
+                .kind = WARNING_POOL_UNWRITABLE,
+                .object = CONDITION_POOL,
+                .name = probe->pool->name,
+                .member = probe->member,
+                .cause = cause,
+                .fix = on_ceph ? "Run \"ceph status\" on that member, and repair Ceph or the network to it." : NULL});
     }
     return probe->storage->n_volumes > 0 ? check_volumes(sql, round, probe, err) : STATUS_OK;
 }

@@ -574,7 +574,7 @@ static bool runs_by_lease(const Covey__Internal__V1__InstanceSpec *spec)
                parse_i64(spec->config[i]->value, 1, INT64_MAX, &members) == 0;
     }
     for (size_t i = 0; i < spec->n_volumes && !does; i++) {
-        does = pool_driver_remote(spec->volumes[i]->volume->pool->driver);
+        does = pool_driver_exclusive(spec->volumes[i]->volume->pool->driver);
     }
     return does;
 }

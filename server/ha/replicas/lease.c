@@ -88,8 +88,8 @@ int lease_bar(struct sql *sql, const char *operation, uint64_t member, struct er
                     "is", (int64_t)member, operation);
 }
 
-/* The condition that a device names a shared pool. */
-#define REMOTE_DEVICE " c.key = 'pool' AND c.value IN (SELECT o.name FROM storage_pools o WHERE o." POOL_REMOTE ")"
+/* The condition that a device names a shared pool whose volumes only one member at a time may use. */
+#define REMOTE_DEVICE " c.key = 'pool' AND c.value IN (SELECT o.name FROM storage_pools o WHERE o." POOL_EXCLUSIVE ")"
 
 /* The instances that need a lease: those that have or should have replicas, and those with a root or a volume in a
  * shared pool. Listing too many does no harm. */

@@ -98,7 +98,7 @@ static int check_promotion(struct sql *sql, void *ud, struct error *err)
         return (int)err->code;
     }
     for (size_t i = 0; i < spec->n_volumes; i++) {
-        in->promotion.uses_shared_pool |= pool_driver_remote(spec->volumes[i]->volume->pool->driver);
+        in->promotion.uses_shared_pool |= pool_driver_exclusive(spec->volumes[i]->volume->pool->driver);
     }
     if (in->instance->phase != PHASE_CREATED) {
         return error_set(err, STATUS_FAILED_PRECONDITION, "The instance is being created or deleted");

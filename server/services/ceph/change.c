@@ -254,6 +254,46 @@ static int provide_pool(struct change *change, struct error *err)
                         arena_printf(&change->arena, "%" PRId64, groups));
 }
 
+/* Every monitor has a metadata server beside it. One that does not start fails only the change that has asked for
+ * CephFS; the status shows it in any case. */
+static int provide_cephfs(struct change *change, struct error *err)
+{
+    const Covey__V1__Empty empty = COVEY__V1__EMPTY__INIT;
+    const bool creates = change->task->create_cephfs;
+    if (!creates && !change->state.has_cephfs) {
+        return STATUS_OK;
+    }
+    if (refresh(change, false, err) != STATUS_OK) {
+        return (int)err->code;
+    }
+    for (size_t i = 0; i < change->state.monitor_count; i++) {
+        const struct ceph_monitor *monitor = &change->state.monitors[i];
+        struct error why = ERROR_INIT;
+        if (!monitor->in_quorum || !is_online(change, monitor->member) ||
+            monitor->member == change->task->leaving_member ||
+            ceph_state_find_metadata_server(&change->state, monitor->member) != NULL) {
+            continue;
+        }
+        report(change, "Starting Ceph's metadata servers");
+        if (ceph_agent_start_metadata_server(to_member(change, monitor->member, &change->arena), &empty, NULL, &why) ==
+            STATUS_OK) {
+            continue;
+        }
+        if (creates || why.not_leader || why.code == STATUS_CANCELLED) {
+            *err = why;
+            return (int)err->code;
+        }
+        log_warn("ceph.metadata_server", "host=%s error=\"%s\"", monitor->name, why.text);
+    }
+    if (!creates) {
+        return STATUS_OK;
+    }
+    report(change, "Creating the storage pool"); /* its two OSD pools together get as many groups as the first */
+    return ceph__create_cephfs_pool(ceph_groups_for(change->state.osd_count) / 2, &change->arena, err) == STATUS_OK
+               ? STATUS_OK
+               : error_prefix(err, "Failed to create the storage pool");
+}
+
 /* ---- removing ---- */
 
 /* NULL once it has been removed. */
@@ -376,7 +416,10 @@ static int forget_host(struct change *change, struct error *err)
         return error_set(err, STATUS_FAILED_PRECONDITION,
                          "The monitor %s stays, because the others would have no quorum", monitor->name);
     }
-    if (CEPH_COMMAND(err, "auth", "rm", arena_printf(&change->arena, "mgr.%s", monitor->name)) != STATUS_OK) {
+    if (CEPH_COMMAND(err, "auth", "rm", arena_printf(&change->arena, "mgr.%s", monitor->name)) != STATUS_OK ||
+        (change->state.has_cephfs &&
+         CEPH_COMMAND(err, "auth", "rm",
+                      arena_printf(&change->arena, "mds." CEPH_METADATA_SERVER "%s", monitor->name)) != STATUS_OK)) {
         return (int)err->code;
     }
     return CEPH_COMMAND(err, "mon", "rm", monitor->name);
@@ -398,8 +441,9 @@ static int remove_host(struct change *change, struct error *err)
 
 static int run_change(struct op *op, struct error *err)
 {
-    static int (*const steps[])(struct change * change, struct error * err) = {
-        bootstrap, spread_configuration, add_monitors, add_osds, provide_pool, remove_osds, remove_host};
+    static int (*const steps[])(struct change * change,
+                                struct error * err) = {bootstrap,    spread_configuration, add_monitors, add_osds,
+                                                       provide_pool, provide_cephfs,       remove_osds,  remove_host};
     struct change change = {.op = op, .term = daemon_leading_term(the_daemon)};
     change.task = (const CephTask *)op_request(op, &covey__internal__v1__ceph_task__descriptor, err);
     if (change.task == NULL) {

@@ -27,6 +27,7 @@ extern const struct op_kind ceph__change_kind;
 
 /* ---- pool.c: inside the operation ---- */
 int ceph__create_pool(int64_t groups, struct arena *arena, struct error *err);
+int ceph__create_cephfs_pool(int64_t groups, struct arena *arena, struct error *err);
 int ceph__use_pool_by_default(struct arena *arena, struct error *err);
 
 #endif

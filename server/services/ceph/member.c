@@ -109,6 +109,8 @@ static int inspect(struct rpc_call *call, const Covey__Internal__V1__CephInspect
     facts->has_ceph = ceph_config_has_ceph();
     facts->client_problem = ceph_driver_check(&why) == STATUS_OK ? "" : arena_strdup(arena, why.text);
     facts->daemon_problem = (char *)ceph_daemons_problem(arena);
+    facts->cephfs_problem = cephfs_driver_check(&why) == STATUS_OK ? "" : arena_strdup(arena, why.text);
+    facts->metadata_server_problem = (char *)ceph_metadata_server_problem();
     facts->memory_bytes = sysinfo(&system) == 0 ? (int64_t)system.totalram * system.mem_unit : 0;
     facts->n_addresses = ceph_config_list_addresses(arena, &facts->addresses);
     facts->n_spare = request->find_spare ? ceph_disk_list_spare(arena, &facts->spare) : 0;
@@ -170,6 +172,13 @@ static int start_monitor(struct rpc_call *call, const Covey__V1__Empty *request,
     return begin_change(err) == STATUS_OK ? end_change(ceph_monitor_start(rpc_arena(call), err)) : (int)err->code;
 }
 
+static int start_metadata_server(struct rpc_call *call, const Covey__V1__Empty *request, Covey__V1__Empty **response,
+                                 struct error *err, void *ud)
+{
+    return begin_change(err) == STATUS_OK ? end_change(ceph_metadata_server_start(rpc_arena(call), err))
+                                          : (int)err->code;
+}
+
 static int start_osd(struct rpc_call *call, const Covey__V1__CephNewDisk *request, Covey__V1__Empty **response,
                      struct error *err, void *ud)
 {
@@ -194,6 +203,7 @@ void ceph__bind_agent(void)
         RPC_METHOD(Internal_CephAgent, Bootstrap, bootstrap),
         RPC_METHOD(Internal_CephAgent, Configure, configure),
         RPC_METHOD(Internal_CephAgent, StartMonitor, start_monitor),
+        RPC_METHOD(Internal_CephAgent, StartMetadataServer, start_metadata_server),
         RPC_METHOD(Internal_CephAgent, StartOsd, start_osd),
         RPC_METHOD(Internal_CephAgent, Retire, retire),
     };

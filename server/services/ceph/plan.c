@@ -73,7 +73,7 @@ bool ceph_plan_concerns(const struct ceph_planning *in, const struct ceph_host *
     for (size_t i = 0; i < in->change->n_add; i++) {
         named = named || str_eq(in->change->add[i]->member, host->name);
     }
-    return named || sets_up(in) || (host->id == 0 && in->exists);
+    return named || sets_up(in) || in->change->cephfs || (host->id == 0 && in->exists);
 }
 
 int64_t ceph_groups_for(size_t osd_count)
@@ -490,6 +490,63 @@ static void plan_set_up(struct draft *draft)
     }
 }
 
+static void check_metadata_host(struct draft *draft, const struct ceph_host *host, const struct outlook *outlook)
+{
+    const int64_t needed =
+        (int64_t)outlook->osds * CEPH_OSD_MEMORY_BYTES + CEPH_BASE_MEMORY_BYTES + CEPH_METADATA_MEMORY_BYTES;
+    if (!str_empty(host->facts->metadata_server_problem)) {
+        add_problem(draft, "%s: %s", host->name, host->facts->metadata_server_problem);
+    }
+    if (host->facts->memory_bytes < needed) {
+        add_problem(draft, "%s: it has %.1f GiB of memory, but Ceph needs %.0f GiB with a metadata server", host->name,
+                    (double)host->facts->memory_bytes / GIB, (double)needed / GIB);
+    }
+}
+
+/* A host that takes over a monitor gets a metadata server too. */
+static void plan_metadata_servers(struct draft *draft)
+{
+    const struct ceph_planning *in = draft->in;
+    const struct ceph_host *chosen[CEPH_MONITORS];
+    const size_t added = ceph_choose_monitors(&in->hosts, in->state, draft->gains, in->task->leaving_member, chosen);
+    for (size_t i = 0; i < in->hosts.count; i++) {
+        const struct ceph_host *host = &in->hosts.list[i];
+        bool gets = host->online && host->id != in->task->leaving_member &&
+                    ceph_state_find_monitor(in->state, host->id) != NULL &&
+                    ceph_state_find_metadata_server(in->state, host->id) == NULL;
+        for (size_t k = 0; k < added; k++) {
+            gets = gets || chosen[k] == host;
+        }
+        if (gets) {
+            add_step(draft, "Start a metadata server on %s.", host->name);
+        }
+        if (gets && host->facts != NULL) {
+            check_metadata_host(draft, host, &draft->outlooks[i]);
+        }
+    }
+}
+
+static void plan_cephfs(struct draft *draft)
+{
+    const struct ceph_planning *in = draft->in;
+    if (!in->pool_created && !sets_up(in)) {
+        add_problem(draft, "CephFS needs Ceph; set it up with \"covey ceph add\"");
+    }
+    if (in->cephfs_driver != NULL && !str_eq(in->cephfs_driver, "cephfs")) {
+        add_problem(draft, "The cluster already has a storage pool named \"" CEPH_FS "\"");
+    }
+    for (size_t i = 0; i < in->hosts.count; i++) {
+        const struct ceph_host *host = &in->hosts.list[i];
+        if (host->facts != NULL && !str_empty(host->facts->cephfs_problem)) {
+            add_problem(draft, "%s: %s", host->name, host->facts->cephfs_problem);
+        }
+    }
+    in->task->create_cephfs = true;
+    add_step(draft, in->cephfs_driver != NULL ? "Keep the storage pool \"" CEPH_FS "\"."
+                                              : "Create the storage pool \"" CEPH_FS
+                                                "\", with three copies on three hosts.");
+}
+
 static void allocate_results(struct ceph_planning *in)
 {
     in->plan = arena_alloc(in->arena, sizeof *in->plan);
@@ -535,6 +592,12 @@ void ceph_plan(struct ceph_planning *in)
     plan_monitors(&draft);
     if (sets_up(in)) {
         plan_set_up(&draft);
+    }
+    if (in->change->cephfs || in->state->has_cephfs) {
+        plan_metadata_servers(&draft);
+    }
+    if (in->change->cephfs) {
+        plan_cephfs(&draft);
     }
     plan_osd_removals(&draft);
 }

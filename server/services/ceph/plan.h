@@ -28,10 +28,11 @@ struct ceph_planning {
     const struct ceph_state *state; /* empty before the set-up */
     bool exists;                    /* Ceph has been bootstrapped */
     const char *cluster_id;
-    const char *network;     /* of the existing Ceph */
-    const char *pool_driver; /* of the storage pool CEPH_POOL, or NULL */
-    bool pool_created;       /* that pool is complete */
-    bool applying;           /* the task will be run */
+    const char *network;       /* of the existing Ceph */
+    const char *pool_driver;   /* of the storage pool CEPH_POOL, or NULL */
+    bool pool_created;         /* that pool is complete */
+    const char *cephfs_driver; /* of the storage pool CEPH_FS, or NULL */
+    bool applying;             /* the task will be run */
     struct arena *arena;
     Covey__V1__CephPlan *plan; /* the results */
     CephTask *task;

@@ -1,4 +1,4 @@
-/* Creates the storage pool on the new Ceph through the public API, as an administrator would. Blocks. */
+/* Creates the storage pools on the new Ceph through the public API, as an administrator would. Blocks. */
 #include "internal.h"
 
 #include "covey/v1/profile.pb-c.h"
@@ -16,12 +16,11 @@ static int call_api(const char *service, const char *method, const ProtobufCMess
                                response != NULL ? (ProtobufCMessage **)response : &unused, arena, err);
 }
 
-static int define_on_members(struct arena *arena, struct error *err)
+static int define_on_members(const char *name, struct arena *arena, struct error *err)
 {
     const struct ceph_hosts members = ceph__list_members(arena);
     Covey__V1__CreateStoragePoolRequest request = COVEY__V1__CREATE_STORAGE_POOL_REQUEST__INIT;
-    request.name = CEPH_POOL;
-    request.driver = "ceph";
+    request.name = request.driver = (char *)name;
     for (size_t i = 0; i < members.count; i++) {
         struct error why = ERROR_INIT;
         request.target = (char *)members.list[i].name;
@@ -34,15 +33,14 @@ static int define_on_members(struct arena *arena, struct error *err)
     return STATUS_OK;
 }
 
-int ceph__create_pool(int64_t groups, struct arena *arena, struct error *err)
+/* Each pool is named after its driver. */
+static int create_pool(const char *name, const struct settings *config, struct arena *arena, struct error *err)
 {
     Covey__V1__GetStoragePoolRequest question = COVEY__V1__GET_STORAGE_POOL_REQUEST__INIT;
     Covey__V1__CreateStoragePoolRequest request = COVEY__V1__CREATE_STORAGE_POOL_REQUEST__INIT;
     Covey__V1__StoragePool *pool = NULL;
-    struct settings config = {0};
     struct error why = ERROR_INIT;
-    question.name = request.name = CEPH_POOL;
-    request.driver = "ceph";
+    question.name = request.name = request.driver = (char *)name;
     const int found = call_api("covey.v1.StoragePools", "GetStoragePool", &question.base, (void *)&pool, arena, &why);
     if (found != STATUS_OK && found != STATUS_NOT_FOUND) {
         *err = why;
@@ -52,14 +50,29 @@ int ceph__create_pool(int64_t groups, struct arena *arena, struct error *err)
         return STATUS_OK;
     }
     if (found == STATUS_NOT_FOUND || str_eq(pool->status, "Pending")) { /* an errored pool has its keys already */
-        if (define_on_members(arena, err) != STATUS_OK) {
+        if (define_on_members(name, arena, err) != STATUS_OK) {
             return (int)err->code;
         }
-        settings_set(&config, "ceph.osd.pg_num", arena_printf(arena, "%" PRId64, groups), arena);
         request.config = (Covey__V1__CreateStoragePoolRequest__ConfigEntry **)settings_to_map(
-            &config, &covey__v1__create_storage_pool_request__config_entry__descriptor, &request.n_config, arena);
+            config, &covey__v1__create_storage_pool_request__config_entry__descriptor, &request.n_config, arena);
     }
     return call_api("covey.v1.StoragePools", "CreateStoragePool", &request.base, NULL, arena, err);
+}
+
+int ceph__create_pool(int64_t groups, struct arena *arena, struct error *err)
+{
+    struct settings config = {0};
+    settings_set(&config, "ceph.osd.pg_num", arena_printf(arena, "%" PRId64, groups), arena);
+    return create_pool(CEPH_POOL, &config, arena, err);
+}
+
+int ceph__create_cephfs_pool(int64_t groups, struct arena *arena, struct error *err)
+{
+    struct settings config = {0};
+    settings_set(&config, "cephfs.path", CEPH_FS, arena);
+    settings_set(&config, "cephfs.create_missing", "true", arena);
+    settings_set(&config, "cephfs.osd_pg_num", arena_printf(arena, "%" PRId64, groups), arena);
+    return create_pool(CEPH_FS, &config, arena, err);
 }
 
 int ceph__use_pool_by_default(struct arena *arena, struct error *err)

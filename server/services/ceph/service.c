@@ -18,7 +18,7 @@ enum { ITEMS_MAX = 1024, INSPECTION_MS = 120 * 1000, PEERING_MS = 20 * 1000, PEE
 struct records {
     struct arena *arena;
     const char *operation; /* of the change in progress, or "" */
-    const char *pool_driver;
+    const char *pool_driver, *cephfs_driver;
     bool pool_created;
 };
 
@@ -38,6 +38,11 @@ static int read_records(struct sql *sql, void *ud, struct error *err)
     const bool found = sql_next(s);
     out->pool_driver = found ? arena_strdup(out->arena, sql_text(s, 0)) : NULL;
     out->pool_created = found && sql_int(s, 1) != 0;
+    if (sql_done(s, err) != STATUS_OK) {
+        return (int)err->code;
+    }
+    s = sql_query(sql, "SELECT driver FROM storage_pools WHERE name = ?1", "s", CEPH_FS);
+    out->cephfs_driver = sql_next(s) ? arena_strdup(out->arena, sql_text(s, 0)) : NULL;
     if (sql_done(s, err) != STATUS_OK) {
         return (int)err->code;
     }
@@ -144,6 +149,7 @@ static int make_plan(struct ceph_planning *in, struct error *err)
     in->cluster_id = ceph__cluster_id(in->arena);
     in->network = in->exists ? ceph_config_get("public_network", in->arena) : "";
     in->pool_driver = records.pool_driver;
+    in->cephfs_driver = records.cephfs_driver;
     in->pool_created = records.pool_created;
     members_each(in->hosts.count, inspect_member, &inspections);
     ceph_plan(in);
@@ -157,8 +163,9 @@ static int plan_for_members(struct ceph_planning *in, struct error *err)
         return error_set(err, STATUS_FAILED_PRECONDITION,
                          "Ceph needs a cluster of at least three hosts; see \"covey cluster form\"");
     }
-    if (in->change->n_add == 0 && in->change->n_remove == 0 && str_empty(in->change->remove_host)) {
-        return error_set(err, STATUS_INVALID_ARGUMENT, "add, remove or remove_host must be set");
+    if (in->change->n_add == 0 && in->change->n_remove == 0 && str_empty(in->change->remove_host) &&
+        !in->change->cephfs) {
+        return error_set(err, STATUS_INVALID_ARGUMENT, "add, remove, remove_host or cephfs must be set");
     }
     in->hosts = ceph__list_members(in->arena);
     return make_plan(in, err);

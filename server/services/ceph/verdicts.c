@@ -88,6 +88,11 @@ static size_t count_hosts_with_disks(const struct ceph_state *state)
     return count;
 }
 
+static bool lacks_metadata_server(const struct ceph_state *state, const struct ceph_monitor *monitor)
+{
+    return state->has_cephfs && ceph_state_find_metadata_server(state, monitor->member) == NULL;
+}
+
 size_t ceph_list_faults(const struct ceph_state *state, const struct ceph_hosts *hosts, struct arena *arena,
                         struct ceph_fault **out)
 {
@@ -104,6 +109,14 @@ size_t ceph_list_faults(const struct ceph_state *state, const struct ceph_hosts 
             add_fault(&faults, arena_printf(arena, "mon.%s", name),
                       arena_printf(arena, "Ceph's monitor on %s is down.", name_of(hosts, name)),
                       arena_printf(arena, "See \"journalctl -u ceph-mon@%s\" there.", name));
+        }
+        if (lacks_metadata_server(state, &state->monitors[i]) && !add_absent_host(&faults, name)) {
+            add_fault(&faults, arena_printf(arena, "mds.%s", name),
+                      arena_printf(arena, "Ceph's metadata server on %s is down.", name_of(hosts, name)),
+                      arena_printf(arena,
+                                   "See \"journalctl -u ceph-mds@" CEPH_METADATA_SERVER
+                                   "%s\" there; \"covey ceph add-cephfs\" starts it again.",
+                                   name));
         }
     }
     if (with_disks < CEPH_COPIES || state->monitor_count < CEPH_MONITORS) {
@@ -144,6 +157,24 @@ static void describe_daemons(const struct ceph_state *state, const struct ceph_h
     }
 }
 
+static void describe_metadata_servers(const struct ceph_state *state, const struct ceph_hosts *hosts,
+                                      struct arena *arena, Covey__V1__CephStatus *status)
+{
+    status->metadata_servers =
+        (Covey__V1__CephMetadataServer **)arena_alloc(arena, (state->monitor_count + 1) * sizeof(void *));
+    for (size_t i = 0; i < state->monitor_count && state->has_cephfs; i++) {
+        const struct ceph_metadata_server *server = ceph_state_find_metadata_server(state, state->monitors[i].member);
+        Covey__V1__CephMetadataServer *shown = arena_alloc(arena, sizeof *shown);
+        covey__v1__ceph_metadata_server__init(shown);
+        shown->member = (char *)name_of(hosts, state->monitors[i].name);
+        shown->state = server == NULL    ? "Offline"
+                       : server->active  ? "Active"
+                       : server->standby ? "Standby"
+                                         : "Starting";
+        status->metadata_servers[status->n_metadata_servers++] = shown;
+    }
+}
+
 Covey__V1__CephStatus *ceph_describe(const struct ceph_state *state, const struct ceph_hosts *hosts,
                                      struct arena *arena)
 {
@@ -161,10 +192,12 @@ Covey__V1__CephStatus *ceph_describe(const struct ceph_state *state, const struc
     status->health_checks = (char **)state->checks;
     status->n_health_checks = state->check_count;
     describe_daemons(state, hosts, arena, status);
-    status->state = state->blocked || ceph_state_stalled_groups(state, NULL) > 0 ? "Unavailable"
-                    : !state->groups_known                                       ? "Unknown"
-                    : count > 0 || ceph_state_incomplete_groups(state) > 0       ? "Degraded"
-                                                                                 : "Healthy";
+    describe_metadata_servers(state, hosts, arena, status);
+    status->state = state->blocked || ceph_state_cephfs_is_stalled(state) || ceph_state_stalled_groups(state, NULL) > 0
+                        ? "Unavailable"
+                    : !state->groups_known                                 ? "Unknown"
+                    : count > 0 || ceph_state_incomplete_groups(state) > 0 ? "Degraded"
+                                                                           : "Healthy";
     return status;
 }
 
@@ -189,6 +222,13 @@ const char *ceph_outage_without(const struct ceph_state *state, const uint64_t *
     }
     if (2 * monitors <= state->monitor_count) {
         return arena_printf(arena, "only %zu of its %zu monitors would be left", monitors, state->monitor_count);
+    }
+    size_t servers = 0;
+    for (size_t i = 0; i < state->metadata_server_count; i++) {
+        servers += !is_among(state->metadata_servers[i].member, members, count);
+    }
+    if (state->has_cephfs && servers == 0 && state->metadata_server_count > 0) {
+        return "CephFS would have no metadata server";
     }
     for (size_t i = 0; i < state->osd_count; i++) {
         lost[i] = is_among(state->osds[i].member, members, count);
@@ -216,6 +256,9 @@ const char *ceph_unrecovered(const struct ceph_state *state, const struct ceph_h
             return arena_printf(arena, "Ceph's osd.%d on %s is down", state->osds[i].id,
                                 name_of(hosts, state->osds[i].host));
         }
+    }
+    if (ceph_state_cephfs_is_stalled(state) || (state->has_cephfs && state->metadata_server_count < 2)) {
+        return "CephFS lacks an active metadata server or a standby";
     }
     if (!state->groups_known) {
         return "no manager of Ceph reports the state of the data";

@@ -9,6 +9,7 @@
 #include "server/model/type_rules.h"
 #include "server/services/networks/addresses/devices.h"
 #include "server/services/pools/pools.h"
+#include "server/services/pools/remote.h"
 #include "server/services/volumes/devices.h"
 #include "server/services/instances/read/application_nics.h"
 
@@ -79,7 +80,10 @@ int instance_find_pool(struct sql *sql, const struct device_set *devices, int64_
     if (status == STATUS_NOT_FOUND) {
         return error_set(err, STATUS_INVALID_ARGUMENT, "Failed loading storage pool \"%.128s\": Storage pool not found", pool);
     }
-    status = status == STATUS_OK ? sql_get_int(sql, &state, err, "SELECT state FROM storage_pools WHERE id = ?1", "i", *id) : status;
+    if (status != STATUS_OK || pool_takes_instances(sql, *id, err) != STATUS_OK) {
+        return (int)err->code;
+    }
+    status = sql_get_int(sql, &state, err, "SELECT state FROM storage_pools WHERE id = ?1", "i", *id);
     return status == STATUS_OK && state != 1 ? error_set(err, STATUS_FAILED_PRECONDITION, "Storage pool \"%.128s\" is not created", pool) : status;
 }
 

@@ -24,9 +24,6 @@ int pool_driver_check(const char *driver, struct error *err)
     if (words_contain(pool_keys.variants, driver)) {
         return STATUS_OK;
     }
-    if (strcmp(driver, "cephfs") == 0) {
-        return error_set(err, STATUS_FAILED_PRECONDITION, "Storage driver \"cephfs\" is not supported: CephFS is not implemented");
-    }
     struct buf known = {0};
     char name[WORD_BYTES_MAX];
     for (const char *rest = pool_keys.variants; words_next(&rest, name);) {

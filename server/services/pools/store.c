@@ -35,6 +35,17 @@ int pools_remote(struct sql *sql, struct arena *arena, const char **out, struct 
     return sql_done(s, err);
 }
 
+int pool_takes_instances(struct sql *sql, int64_t pool, struct error *err)
+{
+    struct sql_stmt *s = sql_query(sql, "SELECT name, driver FROM storage_pools WHERE id = ?1", "i", pool);
+    if (sql_next(s) && pool_driver_concurrent(sql_text(s, 1))) {
+        error_set(err, STATUS_INVALID_ARGUMENT, "Storage pool \"%s\" cannot hold a root disk: the driver %s has only custom volumes", sql_text(s, 0), sql_text(s, 1));
+        sql_done(s, ERROR_IGNORED);
+        return STATUS_INVALID_ARGUMENT;
+    }
+    return sql_done(s, err);
+}
+
 void pool_spec_tell(Covey__Internal__V1__PoolSpec *pool, const char *key, const char *value, struct arena *arena)
 {
     Covey__Internal__V1__PoolSpec__ConfigEntry *entry = arena_alloc(arena, sizeof *entry);

@@ -103,6 +103,10 @@ static int check_content_type(const struct check *check, struct error *err)
     if (!next->block) {
         return STATUS_OK;
     }
+    if (pool_driver_concurrent(check->driver)) {
+        return error_set(err, STATUS_INVALID_ARGUMENT, "A %s pool has only volumes of content type \"filesystem\"",
+                         check->driver);
+    }
     if (current != NULL && next->iso && volume_size(&current->config) != volume_size(&next->config)) {
         return error_set(err, STATUS_INVALID_ARGUMENT, "The size of a volume of content type \"iso\" cannot change");
     }

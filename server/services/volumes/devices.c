@@ -298,7 +298,7 @@ int volumes_add_shared(struct sql *sql, int64_t project, int64_t instance, uint6
             find_device_volume(sql, project, member, &devices->items[i], arena, &volume, err) != STATUS_OK) {
             return (int)err->code;
         }
-        if (volume == NULL || !volume->remote || is_listed(*list, *count, volume->id)) {
+        if (volume == NULL || !volume->remote || volume->concurrent || is_listed(*list, *count, volume->id)) {
             continue;
         }
         if (volume_attached_only_by(sql, volume, instance, arena, &only, err) != STATUS_OK) {
@@ -375,7 +375,7 @@ int volumes_find_sharers(struct sql *sql, int64_t project, int64_t instance, con
         size_t user_count = 0;
         int status =
             name != NULL ? find_device_volume(sql, project, 0, &devices->items[i], arena, &volume, err) : STATUS_OK;
-        if (status == STATUS_OK && volume != NULL && volume->remote) {
+        if (status == STATUS_OK && volume != NULL && volume->remote && !volume->concurrent) {
             status = volume_users(sql, volume, arena, &users, &user_count, err);
         }
         if (status != STATUS_OK) {

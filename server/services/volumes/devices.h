@@ -40,8 +40,8 @@ bool volumes_may_follow(enum instance_type type, const struct settings *config);
 int volumes_following(struct sql *sql, int64_t project, int64_t instance, uint64_t member, const struct spec *expanded,
                       struct arena *arena, struct volume **out, size_t *count, struct error *err);
 
-/* Appends the devices' volumes in pools that all members share, each once. A live move copies them, because only one
- * member at a time can open a volume. FAILED_PRECONDITION if another instance attaches one of them too. */
+/* Appends the devices' volumes in shared pools, each once, if only one member at a time can open them. A live move
+ * copies them. FAILED_PRECONDITION if another instance attaches one of them too. */
 int volumes_add_shared(struct sql *sql, int64_t project, int64_t instance, uint64_t member,
                        const struct device_set *devices, struct arena *arena, struct volume **list, size_t *count,
                        struct error *err);
@@ -63,7 +63,7 @@ struct volume_sharer {
     const char *volume; /* its name */
     int64_t instance;
 };
-/* Lists the other instances that attach one of the devices' volumes in a shared pool. An instance may appear twice. */
+/* Lists the other instances that attach one of those volumes. An instance may appear twice. */
 int volumes_find_sharers(struct sql *sql, int64_t project, int64_t instance, const struct device_set *devices,
                          struct arena *arena, struct volume_sharer **out, size_t *count, struct error *err);
 

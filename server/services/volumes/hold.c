@@ -27,9 +27,47 @@ static int read_users(struct sql *sql, void *ud, struct error *err)
     return volume_spec(sql, in->volume, in->arena, &in->spec, err);
 }
 
-static int check_users(struct holding *in, struct error *err)
+static int check_member(const struct holding *in, uint64_t member, struct error *err)
 {
     Covey__Internal__V1__VolumeUsage *answer = NULL;
+    if (agent_get_volume_usage(to_agent(member, in->arena, 0), in->spec, &answer, err) != STATUS_OK) {
+        return (int)err->code;
+    }
+    return str_empty(answer->user) ? STATUS_OK
+                                   : error_set(err, STATUS_FAILED_PRECONDITION,
+                                               "Storage volume \"%s\" is used by the running instance \"%s\"",
+                                               in->volume->name, answer->user);
+}
+
+/* Every member with an instance that attaches the volume is asked once. */
+static int check_other_members(const struct holding *in, struct error *err)
+{
+    uint64_t *asked = arena_alloc(in->arena, (in->count + 1) * sizeof *asked);
+    size_t count = 0;
+    for (size_t i = 0; i < in->count; i++) {
+        const uint64_t member = in->users[i].member;
+        size_t k = 0;
+        while (k < count && asked[k] != member) {
+            k++;
+        }
+        if (k < count || in->users[i].instance == 0 || member == in->volume->member) {
+            continue;
+        }
+        asked[count++] = member;
+        if (!member_online(the_daemon, member)) {
+            return error_set(err, STATUS_FAILED_PRECONDITION,
+                             "Storage volume \"%s\" may be in use by %s, whose cluster member is offline",
+                             in->volume->name, in->users[i].url);
+        }
+        if (check_member(in, member, err) != STATUS_OK) {
+            return (int)err->code;
+        }
+    }
+    return STATUS_OK;
+}
+
+static int check_users(struct holding *in, struct error *err)
+{
     int status = daemon_read(the_daemon, DB_LINEARIZABLE, read_users, in, NULL, err);
     for (size_t i = 0; i < in->count && status == STATUS_OK; i++) {
         int64_t instance = in->users[i].instance;
@@ -42,15 +80,10 @@ static int check_users(struct holding *in, struct error *err)
             busy_leave(BUSY_INSTANCE, instance);
         }
     }
-    if (status != STATUS_OK ||
-        agent_get_volume_usage(to_agent(in->volume->member, in->arena, 0), in->spec, &answer, err) != STATUS_OK) {
+    if (status != STATUS_OK || check_member(in, in->volume->member, err) != STATUS_OK) {
         return (int)err->code;
     }
-    const char *user = answer->user;
-    return str_empty(user)
-               ? STATUS_OK
-               : error_set(err, STATUS_FAILED_PRECONDITION,
-                           "Storage volume \"%s\" is used by the running instance \"%s\"", in->volume->name, user);
+    return in->volume->concurrent ? check_other_members(in, err) : STATUS_OK;
 }
 
 int volume_lock(const struct volume *volume, const char *action, struct error *err)

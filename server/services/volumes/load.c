@@ -53,6 +53,7 @@ static int take_rows(struct sql *sql, struct sql_stmt *s, struct arena *arena, s
                                              .volume = arena_strdup(arena, sql_text(s, 5)),
                                              .member_name = remote ? "" : arena_strdup(arena, sql_text(s, 6)),
                                              .remote = remote,
+                                             .concurrent = pool_driver_concurrent(sql_text(s, 12)),
                                              .project = arena_strdup(arena, sql_text(s, 7)),
                                              .pool_id = sql_int(s, 8),
                                              .project_id = sql_int(s, 9),

@@ -2,16 +2,19 @@
  * only. */
 #include "remote.h"
 
+#include "files.h"
 #include "server/cluster/agents.h"
 #include "server/cluster/members.h"
 #include "server/core/scheduler/scheduler.h"
 #include "server/model/sql_values.h"
 #include "server/services/pools/pools.h"
+#include "server/services/pools/remote.h"
 #include "server/services/pools/rules.h"
 #include "volumes.h"
+#include <inttypes.h>
 #include <stdlib.h>
 
-enum { COME_TRIES = 5, ADOPT_AGAIN_MS = 60 * 1000 };
+enum { COME_TRIES = 5, SHARE_TRIES = 30 /* of BUSY_WAIT_MS each */, ADOPT_AGAIN_MS = 60 * 1000 };
 
 struct handover {
     struct arena *arena;
@@ -76,8 +79,9 @@ static int hand_over_locked(struct handover *in, struct error *err)
     if (in->volume->member == in->to) {
         return STATUS_OK;
     }
-    const int status =
-        member_online(the_daemon, in->volume->member) ? release_with_snapshots(in, err) : take_from_offline(in, err);
+    const int status = in->volume->concurrent                          ? volume_files_end_visits(in->volume, err)
+                       : member_online(the_daemon, in->volume->member) ? release_with_snapshots(in, err)
+                                                                       : take_from_offline(in, err);
     crash_point("volume:released");
     if (status != STATUS_OK) {
         return error_prefix(err, "Storage volume \"%s\"", in->volume->name);
@@ -123,17 +127,88 @@ static int bring_to_member(struct handover *in, struct error *err)
     return error_set(err, STATUS_FAILED_PRECONDITION, "Other members keep taking storage volume \"%s\"", name);
 }
 
+struct sharing {
+    struct arena *arena;
+    int64_t id;
+    uint64_t member;
+    bool sole; /* no instance on another member runs with the volume, or is starting */
+};
+
+static int read_sharing(struct sql *sql, void *ud, struct error *err)
+{
+    struct sharing *in = ud;
+    struct volume *volume = NULL;
+    struct volume_user *users = NULL;
+    size_t count = 0;
+    int64_t active = 0;
+    if (volume_load(sql, in->id, in->arena, &volume, err) != STATUS_OK ||
+        volume_users(sql, volume, in->arena, &users, &count, err) != STATUS_OK) {
+        return (int)err->code;
+    }
+    for (size_t i = 0; i < count && active == 0; i++) {
+        if (users[i].member != in->member &&
+            sql_get_int(sql, &active, err,
+                        "SELECT count(*) FROM instances WHERE id = ?1 AND power NOT IN ('off', 'stopped', 'failed')",
+                        "i", users[i].instance) != STATUS_OK) {
+            return (int)err->code;
+        }
+    }
+    in->sole = active == 0;
+    return STATUS_OK;
+}
+
+/* The sole user's member may change the owners of the files, so instances on other members wait until it is done. */
+static int lock_concurrent(struct sharing *in, struct error *err)
+{
+    if (daemon_read(the_daemon, DB_LINEARIZABLE, read_sharing, in, NULL, err) != STATUS_OK) {
+        return (int)err->code;
+    }
+    const char *action = in->sole ? arena_printf(in->arena, "attach %" PRIu64, in->member) : "attach";
+    struct error why = ERROR_INIT;
+    for (unsigned tries = 1; busy_enter(BUSY_VOLUME_PLACE, in->id, action, action, &why) != STATUS_OK; tries++) {
+        if (tries == SHARE_TRIES || !daemon_leads(the_daemon)) {
+            *err = why;
+            return (int)err->code;
+        }
+    }
+    if (in->sole && daemon_read(the_daemon, DB_LINEARIZABLE, read_sharing, in, NULL, err) != STATUS_OK) {
+        busy_leave(BUSY_VOLUME_PLACE, in->id);
+        return (int)err->code;
+    }
+    return STATUS_OK;
+}
+
+struct shared_device {
+    int64_t id;
+    Covey__Internal__V1__PoolSpec *pool;
+};
+
+static int attach_shared(const struct shared_device *device, uint64_t member, struct arena *arena, struct error *err)
+{
+    if (!pool_driver_concurrent(device->pool->driver)) {
+        return bring_to_member(&(struct handover){.arena = arena, .id = device->id, .to = member}, err);
+    }
+    struct sharing sharing = {.arena = arena, .id = device->id, .member = member};
+    if (lock_concurrent(&sharing, err) != STATUS_OK) {
+        return (int)err->code;
+    }
+    if (sharing.sole) {
+        pool_spec_tell(device->pool, POOL_SOLE_USER, "true", arena);
+    }
+    return STATUS_OK;
+}
+
 struct id_lookup {
     Covey__Internal__V1__DeviceVolume *const *list;
     size_t count;
-    struct remote_volumes *out;
-    struct arena *arena;
+    struct shared_device *found;
+    size_t found_count;
 };
 
 /* All instances lock in the same order, which prevents deadlocks. */
 static int by_id(const void *a, const void *b)
 {
-    const int64_t x = *(const int64_t *)a, y = *(const int64_t *)b;
+    const int64_t x = ((const struct shared_device *)a)->id, y = ((const struct shared_device *)b)->id;
     return x < y ? -1 : x > y;
 }
 
@@ -144,35 +219,38 @@ static bool is_shared(const Covey__Internal__V1__DeviceVolume *one)
 
 static int find_ids(struct sql *sql, void *ud, struct error *err)
 {
-    const struct id_lookup *in = ud;
+    struct id_lookup *in = ud;
     int status = STATUS_OK;
-    in->out->ids = arena_alloc(in->arena, (in->count + 1) * sizeof *in->out->ids);
-    in->out->count = 0;
+    in->found_count = 0;
     for (size_t i = 0; i < in->count && status == STATUS_OK; i++) {
         if (is_shared(in->list[i])) {
-            status = sql_get_int(sql, &in->out->ids[in->out->count++], err,
+            in->found[in->found_count].pool = in->list[i]->volume->pool;
+            status = sql_get_int(sql, &in->found[in->found_count++].id, err,
                                  "SELECT id FROM storage_volumes WHERE volume = ?1", "s", in->list[i]->volume->id);
         }
     }
-    qsort(in->out->ids, in->out->count, sizeof *in->out->ids, by_id);
+    qsort(in->found, in->found_count, sizeof *in->found, by_id);
     return status;
 }
 
 int remote_volumes_come(Covey__Internal__V1__DeviceVolume *const *list, size_t count, uint64_t member,
                         struct arena *arena, struct remote_volumes *out, struct error *err)
 {
-    struct id_lookup finding = {list, count, out, arena};
+    struct id_lookup finding = {list, count, arena_alloc(arena, (count + 1) * sizeof *finding.found), 0};
     bool any = false;
-    *out = (struct remote_volumes){0};
+    *out = (struct remote_volumes){.ids = arena_alloc(arena, (count + 1) * sizeof *out->ids)};
     for (size_t i = 0; i < count; i++) {
         any = any || is_shared(list[i]);
     }
     int status = any ? daemon_read(the_daemon, DB_LINEARIZABLE, find_ids, &finding, NULL, err) : STATUS_OK;
-    const size_t all = out->count;
-    out->count = 0;
-    for (size_t i = 0; i < all && status == STATUS_OK; i++) {
-        struct handover in = {.arena = arena, .id = out->ids[i], .to = member};
-        status = bring_to_member(&in, err);
+    for (size_t i = 0; i < finding.found_count && status == STATUS_OK; i++) {
+        const struct shared_device *device = &finding.found[i];
+        if (i > 0 && device->id == device[-1].id) { /* two devices attach it, and it is locked already */
+            *device->pool = *device[-1].pool;
+            continue;
+        }
+        status = attach_shared(device, member, arena, err);
+        out->ids[out->count] = device->id;
         out->count += status == STATUS_OK;
     }
     if (status != STATUS_OK) {

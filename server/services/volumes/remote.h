@@ -1,5 +1,6 @@
 /* Custom volumes in pools that all members share. The row names the member that has the volume or had it last, and only
- * that member works on it. On the leader; blocks. */
+ * that member works on it. Instances on other members can attach a `concurrent` volume nevertheless. On the leader;
+ * blocks. */
 #ifndef COVEY_SERVER_VOLUMES_REMOTE_H
 #define COVEY_SERVER_VOLUMES_REMOTE_H
 
@@ -11,7 +12,8 @@ struct remote_volumes {
     size_t count;
 };
 /* Hands the shared volumes in the list over to the instance's member. They stay there until remote_volumes_leave(),
- * which follows their attachment. FAILED_PRECONDITION if an instance on another member is using one. */
+ * which follows their attachment. FAILED_PRECONDITION if an instance on another member is using one. A concurrent
+ * volume stays where it is, and its specification gets POOL_SOLE_USER if that applies. */
 int remote_volumes_come(Covey__Internal__V1__DeviceVolume *const *list, size_t count, uint64_t member,
                         struct arena *arena, struct remote_volumes *out, struct error *err);
 void remote_volumes_leave(const struct remote_volumes *volumes);

@@ -25,6 +25,7 @@ struct volume {
     const char *volume;      /* its ID on disk, which is used once */
     const char *member_name; /* "" in a shared pool */
     bool remote;             /* its pool is shared by all members */
+    bool concurrent;         /* and several of them can use it at once */
     struct settings config;
     bool block; /* it is a disk: its content type is "block" or "iso" */
     bool iso;   /* its content type is "iso" */

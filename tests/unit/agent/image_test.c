@@ -549,8 +549,6 @@ static void test_pools(void **state)
     NEEDS_ROOT();
     Covey__Internal__V1__PoolSpec *pool = pool_spec("p2", "foo", NULL);
     FAILS(STATUS_INVALID_ARGUMENT, "Unknown driver", world_call("CreatePool", &pool->base, NULL));
-    pool = pool_spec("p2", "cephfs", NULL);
-    FAILS(STATUS_FAILED_PRECONDITION, "Storage driver \"cephfs\" is not supported", world_call("CreatePool", &pool->base, NULL));
     pool = pool_spec("../x", "dir", NULL);
     FAILS(STATUS_INVALID_ARGUMENT, "Invalid storage pool name", world_call("CreatePool", &pool->base, NULL));
     pool = pool_spec("p2", "dir", "/nonexistent-covey");

@@ -16,10 +16,14 @@ static void drivers(void **state)
     assert_int_equal(pool_driver_check("dir", &err), STATUS_OK);
     assert_int_equal(pool_driver_check("ceph", &err), STATUS_OK);
     assert_int_equal(pool_driver_check("floppy", &err), STATUS_INVALID_ARGUMENT);
-    assert_string_equal(err.text, "Unknown driver \"floppy\"; there are btrfs, ceph, dir, lvm and zfs");
+    assert_string_equal(err.text, "Unknown driver \"floppy\"; there are btrfs, ceph, cephfs, dir, lvm and zfs");
     assert_int_equal(pool_driver_check("", &err), STATUS_INVALID_ARGUMENT);
-    assert_int_equal(pool_driver_check("cephfs", &err), STATUS_FAILED_PRECONDITION); /* before anything is recorded */
-    assert_non_null(strstr(err.text, "not implemented"));
+    assert_int_equal(pool_driver_check("cephfs", &err), STATUS_OK);
+    assert_int_equal(pool_key_check("cephfs", "cephfs.path", "fs/a.b/c", &err), STATUS_OK);
+    const char *const paths[] = {"/fs", "fs//a", "fs/../a", "fs/.snap", "fs,name=x", "-o", "fs/a b"};
+    for (size_t i = 0; i < sizeof paths / sizeof *paths; i++) {
+        assert_int_equal(pool_key_check("cephfs", "cephfs.path", paths[i], &err), STATUS_INVALID_ARGUMENT);
+    }
 }
 
 static void names(void **state)

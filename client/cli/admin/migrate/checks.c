@@ -283,8 +283,8 @@ static int check_volume(struct migration *run, struct item *item, struct error *
         item_note(item, "Its content is not compared, because LXD and Incus make no backups of ISO volumes.");
     }
     if (str_eq(driver, "cephfs") && json_object_get(run->pools, item->parent) == NULL) {
-        item_refuse(item,
-                    "covey has no CephFS driver. To copy the files to another kind of pool, name it with --pool.");
+        item_refuse(item, "The source is using the CephFS path of its pool. Create a pool with another path, and name "
+                          "it with --pool.");
     } else {
         check_pool(run, item, translate_parent(run, item));
     }

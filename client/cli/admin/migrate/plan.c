@@ -1,6 +1,7 @@
 /* Decides what happens to each object of the source. */
 #include "client/cli/admin/migrate/migrate.h"
 #include "client/cli/core/remote.h"
+#include "server/model/storage_keys.h"
 
 #include <stdlib.h>
 #include <string.h>
@@ -280,7 +281,7 @@ static bool has_namesake(const struct migration *run, const struct item *item, b
 static bool is_on_shared_pool(const struct migration *run, const struct item *volume)
 {
     const json_t *pool = json_object_get(run->destination.pools, translate_name(run->pools, volume->parent));
-    return str_eq(json_text(pool, "driver"), "ceph");
+    return pool_driver_remote(json_text(pool, "driver"));
 }
 
 /* ---- actions ---- */

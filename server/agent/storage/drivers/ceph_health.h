@@ -6,7 +6,8 @@
 
 /* Fails with the reason if this host cannot use ceph pools. */
 int ceph_driver_check(struct error *err);
-/* Whether both pools reach the same cluster as the same user. */
+int cephfs_driver_check(struct error *err); /* likewise for cephfs pools */
+/* Whether both pools get the same verdict: they are RBD pools, and reach the same cluster as the same user. */
 bool ceph_health_is_shared(const PoolSpec *a, const PoolSpec *b);
 /* Describes the faults that endanger data or service, or why Ceph gave no verdict. Returns NULL if there are none. */
 const char *ceph_health_describe(const PoolSpec *pool, int64_t timeout_ms, struct arena *arena);

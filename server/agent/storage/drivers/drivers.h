@@ -48,9 +48,9 @@ struct stream_copy {
 
 struct storage_driver {
     const char *name;
-    const char *unbuilt;  /* if set, what is not implemented; all other fields are then NULL */
     bool cheap_snapshots; /* a clone takes constant time and shares its data */
     bool shared;          /* all members see the same volumes */
+    bool concurrent;      /* and can use one at the same time; its directory is then a mount of a network file system */
     bool sized;           /* a volume's capacity is its size, whatever is free in the pool */
 
     /* Checks that this host has what the driver needs. `version` may be NULL; the caller frees *version. */
@@ -79,6 +79,8 @@ struct storage_driver {
      * 0700; `bytes` is 0 if no size is known. Without `volume_clone`, files are copied. */
     int (*volume_make)(const struct pool *pool, const char *path, int64_t bytes, struct error *err);
     int (*volume_clone)(const struct pool *pool, const char *from, const char *to, struct error *err);
+    /* Optional, instead of `volume_clone`: makes `to` a read-only view of the custom volume `from` at this instant. */
+    int (*volume_snapshot)(const struct pool *pool, const char *from, const char *to, struct error *err);
     /* Optional. Tunes an empty volume for the small writes to a disk, before that disk is created in it. */
     int (*volume_prepare_disk)(const struct pool *pool, const char *path, struct error *err);
     /* Optional. With `open`, makes everything in a clone of `from` writable, so that it can be filled. Without it,
@@ -110,6 +112,8 @@ struct storage_driver {
     /* Attaches the volume that another member created, or this member before a reboot. Succeeds if there is none.
      * May return VOLUME_UNMOUNTED. */
     int (*volume_find)(const struct pool *pool, const char *path, struct error *err);
+    /* Only if `concurrent`. Adds the IDs of all volumes of that kind to the JSON array. */
+    int (*volume_list)(const struct pool *pool, size_t kind, json_t *ids, struct error *err);
     int (*volume_keep)(const char *path, struct error *err); /* saves changes to the files beside `rootfs` */
     int (*volume_release)(const struct pool *pool, const char *path, struct error *err);
     /* Like volume_release, but keeps the directory for recovery, and marks it with VOLUME_UNLOCKED. Succeeds if the
@@ -150,7 +154,7 @@ struct storage_driver {
     int (*inner_lock)(const char *volume, const char *path, bool read_only, struct error *err);
 };
 
-/* Returns the driver with that name, or NULL with an error if it is unknown or not implemented. */
+/* Returns the driver with that name, or NULL with an error. */
 const struct storage_driver *driver__find(const char *name, struct error *err);
 void drivers__tick(struct host *host);
 /* These act on a volume of any driver, for callers that know only its path. */
@@ -160,6 +164,9 @@ int driver__keep_volume(const char *path, struct error *err);
 int driver__unlock_volume(const struct host *host, const char *path, struct error *err);
 bool driver__holds_lock(const char *path);  /* whether this member keeps the volume from all others */
 bool driver__is_unlocked(const char *path); /* whether only the directory of a shared volume is left */
+/* Whether the pool in this directory has a `concurrent` driver. Looking into its volumes can block without a limit,
+ * unless volume_find has just succeeded. */
+bool driver__is_concurrent_pool(const char *directory);
 
 /* A key of the pool, or its default from the key table. */
 const char *pools__value(const PoolSpec *spec, const char *key);

@@ -1,6 +1,7 @@
 /* The table of storage drivers. `dir` comes after the drivers that recognize their own volumes, because it removes any
- * directory. Any thread. */
+ * directory. `cephfs` comes first, because the others look into a volume. Any thread. */
 #include "available.h"
+#include "cephfs.h"
 #include "disks.h"
 #include "drivers.h"
 #include "server/model/storage_keys.h"
@@ -13,23 +14,17 @@
 
 enum { PROBE_INTERVAL_MS = 30 * 1000 }; /* tools may be installed while the daemon runs */
 
-extern const struct storage_driver driver_dir, driver_btrfs, driver_lvm, driver_zfs, driver_ceph;
-static const struct storage_driver cephfs = {.name = "cephfs", .unbuilt = "Ceph file systems"};
+extern const struct storage_driver driver_dir, driver_btrfs, driver_lvm, driver_zfs, driver_ceph, driver_cephfs;
 
-static const struct storage_driver *const drivers[] = {&driver_btrfs, &driver_lvm, &driver_zfs,
-                                                       &driver_ceph,  &driver_dir, &cephfs};
+static const struct storage_driver *const drivers[] = {&driver_cephfs, &driver_btrfs, &driver_lvm,
+                                                       &driver_zfs,    &driver_ceph,  &driver_dir};
 enum { DRIVERS = sizeof(drivers) / sizeof(drivers[0]) };
 
 const struct storage_driver *driver__find(const char *name, struct error *err)
 {
     for (size_t i = 0; i < DRIVERS; i++) {
-        if (!str_eq(drivers[i]->name, name))
-            continue;
-        if (!drivers[i]->unbuilt)
+        if (str_eq(drivers[i]->name, name))
             return drivers[i];
-        error_set(err, STATUS_FAILED_PRECONDITION, "Storage driver \"%s\" is not supported: %s are not implemented",
-                  name, drivers[i]->unbuilt);
-        return NULL;
     }
     error_set(err, STATUS_INVALID_ARGUMENT, "Unknown driver");
     return NULL;
@@ -61,8 +56,7 @@ int driver__remove_volume(struct host *host, const char *path, struct error *err
     }
     int status = STATUS_UNIMPLEMENTED;
     for (size_t i = 0; i < DRIVERS && status == STATUS_UNIMPLEMENTED; i++)
-        if (!drivers[i]->unbuilt)
-            status = drivers[i]->volume_remove(host, path, err);
+        status = drivers[i]->volume_remove(host, path, err);
     return status;
 }
 
@@ -100,12 +94,17 @@ static bool has_marker(const char *volume, const char *name)
 
 bool driver__holds_lock(const char *path)
 {
-    return has_marker(path, CEPH_MARK) && !driver__is_unlocked(path);
+    return !cephfs__has_volume(path) && has_marker(path, CEPH_MARK) && !driver__is_unlocked(path);
 }
 
 bool driver__is_unlocked(const char *path)
 {
     return has_marker(path, VOLUME_UNLOCKED);
+}
+
+bool driver__is_concurrent_pool(const char *directory)
+{
+    return has_marker(directory, CEPHFS_SETTINGS);
 }
 
 void drivers__tick(struct host *host)
@@ -128,8 +127,7 @@ size_t host_storage_drivers(struct host_storage_driver out[HOST_STORAGE_DRIVERS_
     bool probe = time_mono_ms() >= next_probe_ms;
     for (size_t i = 0; i < DRIVERS; i++) {
         char *version = NULL;
-        if (probe && !known[i].name && !drivers[i]->unbuilt &&
-            drivers[i]->usable(&version, ERROR_IGNORED) == STATUS_OK) {
+        if (probe && !known[i].name && drivers[i]->usable(&version, ERROR_IGNORED) == STATUS_OK) {
             known[i] = (struct host_storage_driver){.name = drivers[i]->name, .remote = drivers[i]->shared};
             snprintf(known[i].version, sizeof(known[i].version), "%s", version);
         }

@@ -3,6 +3,7 @@
 
 #include "server/core/base/cluster_calls.h"
 #include "server/core/base/settings.h"
+#include "server/model/storage_keys.h"
 #include "server/services/ceph/ceph.h"
 
 enum { ORDER_MS = 120 * 1000, POLL_MS = 2000, POLL_MS_MAX = 20 * 1000 };
@@ -12,7 +13,7 @@ static bool is_on_ceph(struct ceph_gate *gate, const char *name)
     for (size_t i = 0; i < gate->pools->n_pools; i++) {
         const Covey__V1__StoragePool *pool = gate->pools->pools[i];
         if (str_eq(pool->name, name)) {
-            return str_eq(pool->driver, "ceph");
+            return pool_driver_remote(pool->driver);
         }
     }
     return false;
