@@ -22,8 +22,8 @@ NOT_ANNOUNCED = {
         network_nat_order instances_nic_host_name instances_nic_limits_priority network_bridge_external_create
         instance_nic_macvlan_mode network_bridge_acl_devices instance_nic_routed_host_address network_ipv4_dhcp_routes
         network_dns_nameservers""",
-    "CephFS and buckets": """
-        storage_cephfs storage_cephfs_fscache storage_cephfs_create_missing container_disk_ceph storage_buckets
+    "Ceph paths as disks, and buckets": """
+        container_disk_ceph storage_buckets
         storage_buckets_create_credentials storage_buckets_local storage_bucket_backup storage_buckets_all_projects""",
     "storage keys that are accepted but ignored": """
         storage_zfs_remove_snapshots storage_zfs_use_refquota storage_rsync_bwlimit storage_rsync_compression

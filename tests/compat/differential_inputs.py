@@ -292,7 +292,8 @@ POOL = {
                    "lvm.vg.force_reuse volume.lvm.stripes volume.lvm.stripes.size zfs.pool_name zfs.clone_copy "
                    "zfs.export ceph.cluster_name ceph.osd.pool_name ceph.osd.data_pool_name ceph.osd.pg_num "
                    "ceph.user.name ceph.rbd.clone_copy ceph.rbd.du ceph.rbd.features volatile.ceph.id cephfs.path "
-                   "volatile.pool.pristine"),
+                   "cephfs.cluster_name cephfs.user.name cephfs.fscache cephfs.create_missing cephfs.data_pool "
+                   "cephfs.meta_pool cephfs.osd_pg_num volatile.pool.pristine"),
 }
 
 MEMBER = {"scheduler.instance": ("manual", "never", "all", "group"), "user.note": TEXT, "nonesuch": ("1",),

@@ -1,0 +1,103 @@
+"""CephFS on the Ceph that covey sets up."""
+import pathlib
+import re
+
+from ceph_hosts import SECONDS, CephHosts, change, debian13_packages, doctor, obstacles, status, wait_for_state
+from harness import ROOT, main, program, test, wait_until
+from host_cluster import run_inside
+
+
+def servers(member):
+    return {one["member"]: one["state"] for one in status(member)["metadata_servers"]}
+
+
+def append_and_read(lab, writer, reader):
+    lab.lines.append(f"line{len(lab.lines)}")
+    run_inside(lab.asked, writer, f"echo {lab.lines[-1]} >>/srv/uploads/log; sync /srv/uploads/log")
+    assert run_inside(lab.asked, reader, "cat /srv/uploads/log").split() == lab.lines
+
+
+def missing_package_is_named(lab):
+    lab[2].run(["mount", "--bind", "/dev/null", "/usr/bin/ceph-mds"])
+    result = lab[1].covey("ceph", "add-cephfs", "--yes", check=False, seconds=SECONDS)
+    lab[2].run(["umount", "/usr/bin/ceph-mds"])
+    assert result.returncode == 1 and 'node2: it lacks a package of Ceph; run "apt install ceph-mds"' in result.stderr
+    assert servers(lab[1]) == {} and lab[1].ceph("fs", "ls") == []
+
+
+def manual_is_followed(lab):
+    lab.import_image("bb")
+    for block in re.findall(r"^```\n(.*?)^```", pathlib.Path(ROOT, "docs/guide/cephfs.md").read_text(), re.M | re.S):
+        lab[1].run(["sh", "-ec", block.replace("covey ", f"{program('covey')} ")], seconds=SECONDS)
+    lab.asked, lab.lines = lab[1], []
+    append_and_read(lab, "web1", "web2")
+    wait_for_state(lab[1], "Healthy")
+    assert sorted(servers(lab[1]).values()) == ["Active", "Standby", "Standby"]
+    assert doctor(lab[1]) == "" and obstacles(lab[1]) == [] and "Standby" in change(lab[1], "status")
+    pools = {one["pool_name"]: (one["size"], one["min_size"]) for one in lab[1].ceph("osd", "dump")["pools"]}
+    assert pools["cephfs-data"] == pools["cephfs-metadata"] == (3, 2), pools
+
+
+def stopped_server_is_started_again(lab):
+    standby = next(host for host in lab if servers(lab[1])[host.name] == "Standby")
+    standby.systemctl("stop", "ceph-mds@*")
+    wait_until(lambda: f"metadata server on {standby.name} is down" in doctor(lab[1]), 60, "the doctor", every=3)
+    assert f"Start a metadata server on {standby.name}." in change(lab[1], "add-cephfs", "--yes")
+    assert servers(lab[1])[standby.name] == "Standby"
+
+
+def active_server_loses_power(lab):
+    host = next(host for host in lab if servers(lab[1])[host.name] == "Active")
+    survivor = "web2" if host is lab[1] else "web1"
+    lab.asked = next(one for one in lab if one is not host)
+    host.power_off()
+    wait_until(lambda: "Active" in [state for name, state in servers(lab.asked).items() if name != host.name], 240,
+               "a standby to take over", every=5)
+    append_and_read(lab, survivor, survivor)
+    host.power_on()
+    wait_for_state(lab.asked, "Healthy")
+    for name in ("web1", "web2"):
+        wait_until(lambda: lab.asked.rest.get(f"/1.0/instances/{name}/state")["status"] == "Running", SECONDS, name,
+                   every=2)
+    append_and_read(lab, "web2", "web1")
+    append_and_read(lab, "web1", "web2")
+
+
+def new_host_takes_over_a_server(lab):
+    new = lab.add()
+    lab.form_with_ceph([new], storage={})
+    assert "Start a metadata server on node4." in change(lab[1], "remove-host", "node3", "--yes")
+    assert sorted(servers(lab[1])) == ["node1", "node2", "node4"]
+    assert not list(lab[3].path("/var/lib/ceph").glob("mds/*"))
+    wait_for_state(lab[1], "Healthy")
+    lab[1].covey("launch", "bb", "web4", "--target", "node4", seconds=SECONDS)
+    lab[1].covey("storage", "volume", "attach", "cephfs", "uploads", "web4", "/srv/uploads", seconds=SECONDS)
+    append_and_read(lab, "web4", "web1")
+
+
+def shutdown_unmounts(lab):
+    lab[1].stop_covey()
+    assert "ceph-fuse" not in lab[1].run(["cat", "/proc/self/mounts"]).stdout
+
+
+def add_cephfs(lab, *steps):
+    lab.form_with_ceph(storage={})
+    lab[1].covey("profile", "set", "default", "boot.host_shutdown_timeout=1")
+    lab[1].covey("storage", "set", "ceph", "volume.size=200MiB")
+    lab.run_steps([missing_package_is_named, manual_is_followed, *steps, shutdown_unmounts])
+
+
+@test(2400)
+def ceph_gets_cephfs():
+    with CephHosts(3) as lab:
+        add_cephfs(lab, stopped_server_is_started_again, active_server_loses_power, new_host_takes_over_a_server)
+
+
+@test(1200, real_network=True)
+def ceph_18_gets_cephfs():
+    with CephHosts(3, packages=debian13_packages()) as lab:
+        add_cephfs(lab)
+
+
+if __name__ == "__main__":
+    main()
