@@ -4,6 +4,7 @@ Ceph's daemons run in Debian's units under a real systemd, which is PID 1 of a n
 covey daemon runs beside it, and reaches it through a wrapper of systemctl. tests/vm/rbd replaces the kernel's client,
 and the managers have no modules unless a test asks for them."""
 import contextlib
+import fcntl
 import functools
 import glob
 import json
@@ -67,8 +68,9 @@ class Disk:
 
     def __init__(self, serial):
         self.id = f"/dev/disk/by-id/ata-{serial}"
-        self.memory = os.memfd_create(serial)
+        self.memory = os.memfd_create(serial, os.MFD_CLOEXEC | os.MFD_ALLOW_SEALING)
         os.ftruncate(self.memory, DISK_BYTES)
+        fcntl.fcntl(self.memory, fcntl.F_ADD_SEALS, fcntl.F_SEAL_GROW)  # a write during fail() would repair the disk
         self.loop = subprocess.check_output(["losetup", "--find", "--show", f"/proc/{os.getpid()}/fd/{self.memory}"],
                                             text=True).strip()
         self.fd = os.open(self.loop, os.O_RDONLY)
