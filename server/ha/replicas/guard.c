@@ -28,13 +28,15 @@ enum {
     UNLIMITED_GAP_MS = 5000,
     /* how long an instance stays guarded after its last use, because the leader may still be storing it */
     KEPT_MS = 120 * 1000,
-    RESTART_TRIES = 40, /* for a killed instance; one try follows each renewal */
-    NOTHING_MS = 1,     /* the longest lease of a member that runs nothing under one */
+    /* for a killed instance, whose storage may return later than the lease */
+    RESTART_TRIES = 20,
+    RESTART_GAP_MS = 15 * 1000,
+    NOTHING_MS = 1, /* the longest lease of a member that runs nothing under one */
 };
 
 struct guarded {
     char *project, *name, *container;
-    int64_t wanted_ms;
+    int64_t wanted_ms, restart_due_ms;
     bool killed;      /* when a lease expired, and not started since */
     unsigned restart; /* tries that are left to start it again */
     bool lost, stops; /* another member has it now; a thread is stopping it here */
@@ -150,6 +152,7 @@ static void note_killed(char *answer)
             if (strcmp(guard.list[i].container, line + 1) == 0) {
                 guard.list[i].killed = true;
                 guard.list[i].restart = RESTART_TRIES;
+                guard.list[i].restart_due_ms = 0;
                 log_warn("replicas.killed", "instance=%s text=\"the lease expired\"", line + 1);
             }
         }
@@ -393,16 +396,21 @@ static void *restart_main(void *ud)
     const struct start_condition condition = {
         .member = daemon_id(the_daemon), .used_ns = INT64_MAX, .generation = ANY_GENERATION, .event = POWER_AUTOSTART};
     arena_init(&arena);
-    if (!host_has_final_stop(the_daemon->host, one->project, one->name) && /* an older leader would not refuse it */
+    const bool stays = host_has_final_stop(the_daemon->host, one->project, one->name); /* older leaders do not know */
+    if (!stays &&
         automatic_start_request(one->project, one->name, &condition, ASK_MS, &arena, &operation, &err) != STATUS_OK) {
         log_warn("replicas.restart", "instance=%s project=%s error=\"%s\"", one->name, one->project, err.text);
     }
     arena_clear(&arena);
-    free_guarded(one);
-    free(one);
     pthread_mutex_lock(&guard.lock);
+    struct guarded *listed = find_guarded(one->project, one->name);
+    if (listed != NULL && !listed->killed && (stays || err.code == STATUS_ABORTED)) {
+        listed->restart = 0;
+    }
     guard.restarts = false;
     pthread_mutex_unlock(&guard.lock);
+    free_guarded(one);
+    free(one);
     return NULL;
 }
 
@@ -416,18 +424,25 @@ static void restart(const struct guarded *one)
     }
 }
 
-/* Restarts one instance at a time. */
+/* Restarts one instance at a time. A killed process that waits for its disk exits only when that disk answers, so the
+ * tries begin then. */
 static void restart_killed(void)
 {
     pthread_mutex_lock(&guard.lock);
     for (size_t i = 0; i < guard.count && lease_is_valid() && !guard.restarts; i++) {
         struct guarded *one = &guard.list[i];
-        if (one->restart > 0 && !one->lost && is_stopped(one)) {
+        if (one->restart == 0) {
+            continue;
+        }
+        const int64_t status = status_of(one);
+        if (one->lost || (!one->killed && (status == CODE_RUNNING || status == CODE_FROZEN))) {
             one->restart = 0;
+        } else if (status == CODE_STOPPED && time_mono_ms() >= one->restart_due_ms) {
+            one->restart--;
+            one->restart_due_ms = time_mono_ms() + RESTART_GAP_MS;
             one->killed = false;
             restart(one);
         }
-        one->restart -= one->restart > 0;
     }
     pthread_mutex_unlock(&guard.lock);
 }
@@ -588,6 +603,10 @@ int guard_before_start(void *ud, const Covey__Internal__V1__InstanceSpec *spec, 
     int status = atomic_load(&stage) == SHUTDOWN_STOPPED
                      ? error_set(err, STATUS_UNAVAILABLE, "The member is shutting down")
                      : require_lease(project_or_default(spec->project), spec->name, err);
+    struct guarded *one = find_guarded(project_or_default(spec->project), spec->name);
+    if (status == STATUS_OK && one != NULL && one->killed && status_of(one) != CODE_RUNNING) {
+        one->killed = false; /* the killed run has ended, and another begins */
+    }
     pthread_mutex_unlock(&guard.lock);
     return status;
 }
