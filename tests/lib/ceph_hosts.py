@@ -105,11 +105,7 @@ class CephHost(HostMember):
                      *(f"var/lib/ceph/{name}" for name in ("mon", "mgr", "osd", "tmp"))):
             (self.root / path).mkdir(parents=True)
         subprocess.run(["chown", "-R", "ceph:", self.root / "var/lib/ceph", self.root / "var/log/ceph"], check=True)
-        if self.packages:
-            (self.root / "packages").symlink_to(self.packages)
-        for units in ("/lib/systemd/system", f"{self.root}/packages/usr/lib/systemd/system"):
-            for path in (path for pattern in UNITS for path in glob.glob(f"{units}/{pattern}")):
-                shutil.copy(path, self.root / "units")
+        self.copy_units("/lib/systemd/system")
         (self.root / "defaults").write_text(f'CEPH_ARGS="{ARGUMENTS} {"" if self.modules else NO_MODULES}"\n')
         (self.root / "rbd-devices").touch()
         (self.root / "etc/ceph/rbd").write_text(shutil.which("rbd"))
@@ -120,11 +116,18 @@ class CephHost(HostMember):
             f'#!/bin/sh\nexec nsenter --target "$(cat {self.root}/pid)" --mount --pid /usr/bin/systemctl "$@"\n')
         (programs / "systemctl").chmod(0o755)
         if self.packages:
-            self.keep_rbd_fuse(programs)
+            self.install(self.packages)
 
-    def keep_rbd_fuse(self, programs):
-        """That of Debian 13 crashes while it parses its options, so this host's stays, with its libraries."""
-        kept, program = self.root / "rbd-fuse", shutil.which("rbd-fuse")
+    def copy_units(self, directory):
+        for path in (path for pattern in UNITS for path in glob.glob(f"{directory}/{pattern}")):
+            shutil.copy(path, self.root / "units")
+
+    def install(self, packages):
+        """Takes effect at the next boot. Debian 13's rbd-fuse crashes while it parses its options, so the present one
+        stays, with its libraries."""
+        (self.root / "packages").symlink_to(packages)
+        self.copy_units(f"{packages}/usr/lib/systemd/system")
+        kept, program, programs = self.root / "rbd-fuse", shutil.which("rbd-fuse"), self.root / "usr/local/sbin"
         kept.mkdir()
         libraries = re.findall(r"/\S+/lib(?:rbd|rados|ceph)\S+", subprocess.check_output(["ldd", program], text=True))
         for path in (program, *libraries):

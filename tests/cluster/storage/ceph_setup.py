@@ -109,6 +109,10 @@ def cluster_works(lab):
     is_refused(lab[1], "runs daemons of Ceph", "cluster", "remove", "node3")
     assert "Ceph" not in lab[1].covey("cluster", "what-if", "node2").stdout
     assert "only 1 of its 3 monitors" in lab[1].covey("cluster", "what-if", "node2", "node3").stdout
+    launch_instance(lab)
+
+
+def launch_instance(lab):
     lab[1].covey("storage", "set", "ceph", "volume.size=200MiB")
     lab.import_image()
     lab[1].covey("launch", "busybox", "c1", "--target", "node1", "-c", "boot.host_shutdown_timeout=1", seconds=SECONDS)
@@ -337,6 +341,32 @@ def ceph_18_from_set_up_to_day_two():
     """Debian 13's packages, whose managers fail to load their modules."""
     with CephHosts(3, modules=True, packages=debian13_packages()) as lab:
         lab.run_steps([*STEPS, daemons_are_of_ceph_18])
+
+
+def hosts_are_upgraded(lab):
+    """The steps of the manual. Each host gets its new monitor and its new OSD at once."""
+    packages = debian13_packages()
+    lab[1].run(["ceph", "osd", "set", "noout"])
+    for host in lab:
+        host.stop_covey()
+        host.halt()
+        host.install(packages)
+        host.power_on()
+        lab[host.index % 3 + 1].covey("cluster", "wait", "--timeout", str(SECONDS), seconds=SECONDS)
+        write_and_check(lab)
+    lab[1].run(["sh", "-ec", "ceph osd require-osd-release reef; ceph osd unset noout"])
+    (osd,) = osds(lab[1], lab[3])
+    change(lab[1], "replace", osd, lab[3].plug().id, "--yes")
+    wait_for_state(lab[1], "Healthy")
+    wait_for_doctor(lab[1])
+    write_and_check(lab)
+
+
+@test(1800, real_network=True)
+def ceph_16_is_upgraded_to_18():
+    with CephHosts(3, modules=True) as lab:
+        lab.form_with_ceph()
+        lab.run_steps([launch_instance, hosts_are_upgraded, daemons_are_of_ceph_18])
 
 
 @test(60)
