@@ -8,6 +8,8 @@ from guide_blocks import follows_guide
 from guide_reader import Reader
 from harness import main, test
 
+WAIT_FOR_BOOT = "until covey exec v1 -- true 2>/dev/null; do covey info v1 | grep -q RUNNING; sleep 1; done"
+
 
 def use_bios(reader):
     """It boots much faster under emulation than the default firmware."""
@@ -20,13 +22,14 @@ def guide_machines():
     machines.need_machines()
     reader = Reader(image=False)
     machines.import_image(reader.first)
+    machines.allow_emulation(reader.hosts[1], reader.hosts[2])
+    reader.covey("cluster", "set", "node2", "scheduler.instance=manual")  # The machine is to move there.
     use_bios(reader)
     reader.words |= {"images:debian/12": "machine", "limits.memory=2GiB": "limits.memory=256MiB",
-                     "covey exec v1": "until covey exec v1 -- true 2>/dev/null; do sleep 1; done; covey exec v1"}
+                     "covey exec v1": f"{WAIT_FOR_BOOT}; covey exec v1"}
     assert "Linux v1" in reader.follow("machines.md")
     boot = machines.boot_id(reader.first, "v1")
 
-    machines.allow_emulation(reader.hosts[2])
     for member in reader.hosts:
         reader.covey("storage", "create", "fast", "dir", "--target", member.name)
     reader.covey("storage", "create", "fast", "dir")
@@ -59,7 +62,7 @@ def guide_machine_devices():
     reader.covey("init", "appliance", "--empty", "--vm")
     reader.follow("windows.md")
     assert reader.instance("win")["devices"]["tpm"]["type"] == "tpm"
-    reader.covey("stop", "win", "--force")
+    reader.covey("delete", "win", "--force")
 
     use_bios(reader)
     reader.follow("machine-devices.md", until="Add a drive")

@@ -100,5 +100,7 @@ class Reader:
     def shell(self, member, script):
         environment = {"PATH": f"{self.prefix}/bin:{os.environ['PATH']}", "no_proxy": "*",
                        "COVEY_CONF": f"{self.home}/{member.name}.conf"}
-        script = f"exec 2>&1; cd {self.home}; {PRELUDE}{script.replace('/var/lib/covey', member.dir)}"
-        return member.run(["bash", "-ec", script], stdin="", env=environment, seconds=SECONDS).stdout
+        typed = f"exec 2>&1; cd {self.home}; {PRELUDE}{script.replace('/var/lib/covey', member.dir)}"
+        result = member.run(["bash", "-ec", typed], stdin="", env=environment, seconds=SECONDS, check=False)
+        assert result.returncode == 0, f"exit {result.returncode} on {member.name}:\n{script}\n{result.stdout}"
+        return result.stdout
