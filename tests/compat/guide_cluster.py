@@ -130,7 +130,7 @@ def guide_recovery():
     def without_the_others(heading):
         for member in others:
             member.kill()
-        wait_until(lambda: not reader.first.status(digest=False).get("leader"), SECONDS, "the loss of the leader")
+        wait_until(lambda: not reader.first.status(digest=False).get("leader_id"), SECONDS, "no leader")
         reader.follow(page, heading)
         reader.covey("profile", "set", "default", f"user.step={heading}")
         reader.control_daemons(others, "start")
