@@ -9,23 +9,40 @@
 
 enum { RELEASE_MS = 60000 };
 
-bool shared_root_bring(const Covey__Internal__V1__InstanceSpec *spec, uint64_t member, struct arena *arena)
+static bool bring_volume(const Covey__Internal__V1__VolumeSpec *volume, uint64_t member, struct arena *arena)
 {
-    if (spec->pool == NULL || !pool_driver_remote(spec->pool->driver)) {
-        return false;
-    }
-    const Covey__Internal__V1__VolumeSpec *root = root_volume(spec, arena);
     struct online_members online;
-    if (agent_get_volume_usage(to_agent_as_leader(member, arena, RELEASE_MS), root, NULL, ERROR_IGNORED) == STATUS_OK) {
+    if (agent_get_volume_usage(to_agent_as_leader(member, arena, RELEASE_MS), volume, NULL, ERROR_IGNORED) ==
+        STATUS_OK) {
         return false; /* the failure had another cause */
     }
     online_members(&online, arena);
     for (size_t i = 0; i < online.count; i++) {
         if (online.ids[i] != member) {
             /* members that do not have it return an error */
-            agent_release_volume(to_agent_as_leader(online.ids[i], arena, RELEASE_MS), root, NULL, ERROR_IGNORED);
+            agent_release_volume(to_agent_as_leader(online.ids[i], arena, RELEASE_MS), volume, NULL, ERROR_IGNORED);
         }
     }
-    return agent_get_volume_usage(to_agent_as_leader(member, arena, RELEASE_MS), root, NULL, ERROR_IGNORED) ==
+    return agent_get_volume_usage(to_agent_as_leader(member, arena, RELEASE_MS), volume, NULL, ERROR_IGNORED) ==
            STATUS_OK;
+}
+
+bool shared_root_bring(const Covey__Internal__V1__InstanceSpec *spec, uint64_t member, struct arena *arena)
+{
+    return spec->pool != NULL && pool_driver_remote(spec->pool->driver) &&
+           bring_volume(root_volume(spec, arena), member, arena);
+}
+
+bool shared_volumes_bring(const Covey__Internal__V1__InstanceSpec *spec, uint64_t member, struct arena *arena)
+{
+    bool brought = shared_root_bring(spec, member, arena);
+    for (size_t i = 0; i < spec->n_volumes; i++) {
+        const Covey__Internal__V1__DeviceVolume *one = spec->volumes[i];
+        const char *driver = one->volume->pool->driver;
+        if (str_empty(one->busy) && pool_driver_remote(driver) && !pool_driver_concurrent(driver) &&
+            bring_volume(one->volume, member, arena)) {
+            brought = true;
+        }
+    }
+    return brought;
 }

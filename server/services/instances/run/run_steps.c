@@ -212,7 +212,7 @@ int instance_start_accepted(struct op *op, const struct instance *instance, Cove
         return (int)err->code;
     }
     int status = call_start(op, instance->member, spec, arena, &in.started, err);
-    if (status == STATUS_FAILED_PRECONDITION && shared_root_bring(spec, instance->member, arena)) {
+    if (status == STATUS_FAILED_PRECONDITION && shared_volumes_bring(spec, instance->member, arena)) {
         *err = (struct error)ERROR_INIT;
         status = call_start(op, instance->member, spec, arena, &in.started, err);
     }
