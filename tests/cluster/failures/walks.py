@@ -11,7 +11,8 @@ FAULTS = "kill_daemon reset_host restart_all_hosts fill_pool lose_power partitio
 def walk(seed, *then):
     sys.path.insert(0, os.path.join(ROOT, "tests", "soak"))
     from data_walk import driver
-    driver.run(seed, STEPS, weights=dict.fromkeys(FAULTS, 0), then=then)
+    taken = driver.run(seed, STEPS, weights=dict.fromkeys(FAULTS, 0), then=then)
+    assert set(then) <= set(taken), taken
 
 
 @test(900)

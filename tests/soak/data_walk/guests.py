@@ -12,6 +12,7 @@ import subprocess
 import tarfile
 import typing
 
+import foreign
 import harness
 import machines
 from oci_images import MTIME, base_entries, directory, entry, layer, link, runtime_config
@@ -69,22 +70,29 @@ def _container_image(kind):
     return [path]
 
 
-def _machine_image():
-    """Adds the web server to the tests' image, without booting it."""
+def machine_disk(texts):
+    """Returns a raw copy of the tests' disk with the web server and these files, without booting it."""
     def run(*command, script=None):
         return subprocess.run(command, input=script, cwd=work, text=True, capture_output=True, check=True).stdout
     work = pathlib.Path(harness.CURRENT.dir)
-    report = REPORT.format(f"{OPEN_BLOCK_VOLUME}cp -a /work .")
-    for name, text in (("files", report), ("rc.local", "#!/bin/sh\nhttpd -h /www\n")):
-        (work / name).write_text(text)
-        (work / name).chmod(0o755)
+    programs = {"www/cgi-bin/files": REPORT.format(f"{OPEN_BLOCK_VOLUME}cp -a /work ."),
+                "etc/rc.local": "#!/bin/sh\nhttpd -h /www\n"}
+    script = "mkdir work\nmkdir www\nmkdir www/cgi-bin\n"
+    for number, (path, text) in enumerate((programs | texts).items()):
+        (work / f"file{number}").write_text(text)
+        (work / f"file{number}").chmod(0o755 if path in programs else 0o644)
+        script += f"write file{number} {path}\n"
     run("cp", machines.image_file("disk.raw"), "disk.raw")
     sector = json.loads(run("sfdisk", "--json", "disk.raw"))["partitiontable"]["partitions"][-1]["start"]
-    run("debugfs", "-w", "-f", "-", f"disk.raw?offset={sector * 512}",
-        script="mkdir work\nmkdir www\nmkdir www/cgi-bin\nwrite files www/cgi-bin/files\nwrite rc.local etc/rc.local\n")
-    run("qemu-img", "convert", "-f", "raw", "-O", "qcow2", "disk.raw", "disk.qcow2")
-    (work / "disk.raw").unlink()
-    return [machines.image_file("metadata.tar.gz"), work / "disk.qcow2"]
+    run("debugfs", "-w", "-f", "-", f"disk.raw?offset={sector * 512}", script=script)
+    return work / "disk.raw"
+
+
+def _machine_image():
+    raw = machine_disk({})
+    qcow2 = foreign.convert(raw, "qcow2")
+    raw.unlink()
+    return [machines.image_file("metadata.tar.gz"), qcow2]
 
 
 def image_files(kind):

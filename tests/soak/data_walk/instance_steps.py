@@ -4,6 +4,8 @@ from .hosts import POOLS
 from .model import Instance, Snapshot
 from .session import PROJECTS, require, step
 
+WITH_VOLUMES = "--disk-volumes=all-exclusive"
+
 
 def anywhere(walk):
     return {"name": walk.new_name("i"), "member": walk.dice.choice(walk.members), "pool": walk.dice.choice(POOLS),
@@ -134,11 +136,52 @@ def snapshot_unsynced(walk, instance):
     actions.run_script(walk, instance, "sync")
 
 
+@step(8, atomic=True, degraded=True)
+def snapshot_with_volume(walk, instance):
+    """The pattern gives the volume's snapshot a name that is never used again."""
+    volume, name = require(walk.model.volume(instance.attached)), walk.new_name("s")
+    require(max(len(instance.snapshots), len(volume.snapshots)) < actions.SNAPSHOTS_MAX)
+    walk.covey(f"storage volume set {volume} snapshots.pattern={name}")
+    if not walk.failures:
+        walk.covey(f"snapshot {instance} {name} {WITH_VOLUMES}")
+        instance.snapshots[name] = Snapshot(instance.files, instance.attached, companion=name)
+        volume.snapshots[name] = Snapshot(volume.files)
+
+
+def find_companion(walk, instance, name):
+    """Returns the volume if it still has the snapshot that was taken with this one, on the instance's member."""
+    saved = instance.snapshots[name]
+    volume = walk.model.volume(saved.attached)
+    return volume if volume and volume.member == instance.member and saved.companion in volume.snapshots else None
+
+
+@step(12, degraded=True)
+def restore_with_volume(walk, instance):
+    """The write before makes both disks differ from their snapshots."""
+    name = walk.dice.choice(require(sorted(name for name, one in instance.snapshots.items() if one.companion)))
+    saved, volume = instance.snapshots[name], find_companion(walk, instance, name)
+    line = f"restore {instance} {name} {WITH_VOLUMES}"
+    if not volume:
+        require(saved.attached == instance.attached)
+        walk.refused("has no snapshot that belongs to", line)
+        return
+    require(walk.model.users(volume) in ([], [instance]))
+    actions.write(walk, instance)
+    walk.covey(line)
+    instance.store(saved.files)
+    volume.store(volume.snapshots[saved.companion].files)
+    instance.attached = saved.attached
+
+
 @step(4, atomic=True, degraded=True)
 def delete_snapshot(walk, instance):
     name = any_snapshot(walk, instance)
-    walk.covey(f"delete {instance}/{name}")
-    del instance.snapshots[name]
+    volume = find_companion(walk, instance, name)
+    together = bool(volume) and walk.dice.random() < 0.5
+    walk.covey(f"delete {instance}/{name}" + f" {WITH_VOLUMES}" * together)
+    saved = instance.snapshots.pop(name)
+    if together:
+        del volume.snapshots[saved.companion]
 
 
 @step(2, degraded=True)

@@ -7,6 +7,7 @@ import time
 class Snapshot:
     files: dict
     attached: tuple | None = None  # the pool and name of the volume that the instance had
+    companion: str = ""  # the name of that volume's snapshot, if both were taken together
     created: float = dataclasses.field(default_factory=time.time)
 
 
