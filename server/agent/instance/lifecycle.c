@@ -48,8 +48,9 @@ int instances__make(struct host *host, const InstanceSpec *spec, const struct vo
         rc = error_set(err, STATUS_ALREADY_EXISTS, "Instance \"%s\" already exists on this member and is running", spec->name);
     else
         rc = volumes__root_make(host, spec, content, err);
-    if (!rc && ((rc = dir_make(run, 0711, err)) || (rc = dir_make(logs, 0700, err))))
-        volumes__root_delete(host, spec, ERROR_IGNORED);
+    /* The volume may have existed before, so after a failure only the leader can know whether to delete it. */
+    if (!rc && !(rc = dir_make(run, 0711, err)))
+        rc = dir_make(logs, 0700, err);
     if (!rc) {
         exit_reason__forget_final_stop(host, one->key); /* of an earlier stay on this member */
         instances__set_volume(one, spec->volume);

@@ -523,6 +523,28 @@ static void test_instance(void **state)
     WAIT_FOR(nothing_left(pool, "containers"));
 }
 
+/* A repeated request and the last pass of a move create the instance around a volume that has its data already. */
+static void test_failed_creation(void **state)
+{
+    const char *driver = *state;
+    NEEDS(driver);
+    Pool *pool = pool_of(driver);
+    Spec *one = instance_in(pool, "c1"), *other = instance_in(pool, "c2"), *fresh = instance_in(pool, "c3");
+    OK(create(one, w.image));
+    write_text(root_of(one), "note", "kept");
+    other->volume = one->volume;
+    FAILS(STATUS_ALREADY_EXISTS, "A volume of instance", create(other, w.image));
+    has_text(root_of(one), "note", "kept");
+    shell(arena_printf(&w.arena, "cd %s; mv logs logs.aside; touch logs", w.dir));
+    assert_int_not_equal(create(one, w.image), STATUS_OK);
+    assert_int_not_equal(create(fresh, w.image), STATUS_OK);
+    shell(arena_printf(&w.arena, "cd %s; rm logs; mv logs.aside logs", w.dir));
+    has_text(root_of(one), "note", "kept");
+    OK(world_call("DeleteInstance", &one->base, NULL));
+    OK(world_call("DeleteInstance", &fresh->base, NULL));
+    WAIT_FOR(nothing_left(pool, "containers"));
+}
+
 /* An instance is a clone of its image if the driver can clone. The image is unpacked once, and that copy is removed
  * with the image. */
 static void test_clone_of_image(void **state)
@@ -1229,6 +1251,7 @@ int main(int argc, char **argv)
         ON(test_differences, 1, "btrfs"),
         ON(test_differences, 3, "zfs"),
         OVER(test_instance),
+        OVER(test_failed_creation),
         OVER_OWN(test_clone_of_image),
         ON(test_image_of_all, 4, "ceph"),
         OVER(test_size),
