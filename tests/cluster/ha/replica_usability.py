@@ -208,6 +208,27 @@ def lost_files_do_not_replace_replicas():
         assert first.covey("file", "pull", f"{name}/is-{name}", "-").stdout == "kept"
 
 
+@test(300)
+def unusable_replica_is_not_promoted():
+    """The replicas are from before a move to another pool. The instance keeps its row, and its data when it returns."""
+    first, second, home = cluster = start_cluster({"cluster.offline_threshold": "6"})
+    create_pool(cluster, "other", "dir")
+    launch_marked(home, "db")
+    settle(first)
+    with refusing_copies((first, second), "other"):
+        first.covey("move", "db", "--storage", "other")
+        leftovers.power_off(home)
+    wait_until(lambda: first.members()[home.name]["status"] == "Offline", SECONDS, "an offline member")
+    for target in ((), ("--target", second.name)):
+        refusal = fails(first, "cannot start from a replica", "replica", "promote", "db", "--force", "--host-is-off",
+                        *target)
+        assert "former storage pool" in refusal, refusal
+    assert locations(first) == {"db": home.name}
+    home.start()
+    cluster.wait_online()
+    assert first.covey("file", "pull", "db/is-db", "-").stdout == "kept"
+
+
 @test(400)
 def rescue_after_a_forced_shutdown():
     """The manual's steps for damage that no check can tell from the instance's own changes."""
