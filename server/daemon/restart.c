@@ -3,6 +3,7 @@
 #include "restart.h"
 
 #include "server/core/listener/listener.h"
+#include "server/ha/alerts/outage.h"
 #include "route.h"
 #include <errno.h>
 #include <jansson.h>
@@ -17,7 +18,7 @@
 #include <unistd.h>
 
 enum {
-    START_ROOM_BYTES = 24 << 20, /* free on the state directory's disk: two segments of Raft's log and a small database */
+    START_ROOM_BYTES = OUTAGE_SPACE_BYTES, /* free on the state directory's disk */
     ROOM_POLL_MS = 1000,
     REQUEST_MS_MAX = 200,
     REQUEST_BYTES_MAX = 16 << 10,
@@ -107,6 +108,7 @@ int restart_wait_room(struct daemon *daemon, struct error *err)
         }
     }
     inherited_return(socket);
+    outage_recall_full_disk(waits);
     return status;
 }
 
@@ -130,6 +132,7 @@ void daemon_start_anew(void)
     while (atomic_flag_test_and_set(&begun)) {
         pause(); /* another thread does it */
     }
+    outage_report_full_disk();
     gateway_kill();
     restart_in_place();
     _exit(1); /* whoever started this process starts it again */

@@ -1,8 +1,11 @@
 /* A member that reaches no leader cannot use the queues, so it sends that alert and its end itself. Of the members that
  * reach each other, the one with the lowest ID sends, and the next one if that fails. The local database remembers
- * which destinations wait for the end. */
-#include "alerts.h"
+ * which destinations wait for the end.
+ *
+ * The same applies to a single server whose disk is too full to store a condition. */
+#include "outage.h"
 
+#include "alerts.h"
 #include "covey/internal/v1/alerts.rpc.h"
 #include "plan.h"
 #include "proto/core/speedup.h"
@@ -11,12 +14,15 @@
 #include "server/core/base/timestamp.h"
 #include "server/ha/health/ready.h"
 
+#include <pthread.h>
 #include <stdatomic.h>
 #include <stdlib.h>
 #include <string.h>
+#include <sys/statvfs.h>
 
 #define SERVICE "covey.internal.v1.OutageAlerts"
 #define TOLD_KEY "alerts.outage"
+#define TOLD_VARIABLE "COVEY_TOLD_OF_FULL_DISK" /* passes that list to the next start, because it cannot be stored */
 
 enum {
     ROUND_MS = 10 * 1000,
@@ -25,13 +31,17 @@ enum {
     NAME_BYTES_MAX = 256,
 };
 
-/* Only the thread uses this. The lists have names of destinations, each between two newlines, or are NULL. */
+static pthread_mutex_t round_lock = PTHREAD_MUTEX_INITIALIZER;
+
+/* Only a round uses this, under round_lock. The lists have names of destinations, each between two newlines, or are NULL. */
 static struct {
     char *told;                    /* these have the beginning and wait for the end */
     char *missed;                  /* these could not be told */
     int64_t absent_ms, present_ms; /* since when a leader is absent or present; 0 if it is not */
     int64_t changed_ns;
-    bool is_covered; /* another member has reported this outage */
+    bool is_covered;  /* another member has reported this outage */
+    bool lacks_space; /* that is the cause of this outage */
+    bool has_waited;  /* for space, before this start; no round has seen that yet */
     int64_t repeats, ended_ms;
     unsigned failures;
     int64_t attempt_ms;
@@ -111,6 +121,19 @@ static bool consult_peers(const char **silent, struct arena *arena)
 
 /* ---- sending ---- */
 
+static void describe_full_disk(Covey__V1__Alert *alert, bool lasts, struct arena *arena)
+{
+    alert->id = arena_printf(arena, "no-space-%llu", (unsigned long long)daemon_id(the_daemon));
+    alert->check = (char *)condition_kind(WARNING_DISK_FULL)->check;
+    alert->type = "No space for the database";
+    alert->description = lasts ? "Its disk is full, so it can neither change anything nor report other conditions."
+                               : "Its disk was full, and now has space again.";
+    alert->fix = lasts ? alert_line(arena_printf(arena, "Free at least %d MiB on the file system of %s.",
+                                                 OUTAGE_SPACE_BYTES >> 20, the_daemon->dir),
+                                    arena)
+                       : "";
+}
+
 static Covey__V1__AlertMessage *describe(const char *state, const char *silent, struct arena *arena)
 {
     Covey__V1__Alert *alert = arena_alloc(arena, sizeof *alert), **list = arena_memdup(arena, &alert, sizeof(void *));
@@ -134,6 +157,9 @@ static Covey__V1__AlertMessage *describe(const char *state, const char *silent, 
     alert->fix = lasts ? "Run \"covey admin doctor\" there. Repair its network, or bring the voters back. If they are "
                          "lost, run \"covey admin cluster rescue\"."
                        : "";
+    if (outage.lacks_space) {
+        describe_full_disk(alert, lasts, arena);
+    }
     return alert_message_here(list, 1, arena);
 }
 
@@ -229,21 +255,54 @@ static void note_leader(bool is_present)
     }
 }
 
-static void run_round(struct arena *arena)
+/* In a cluster, the others report this member. */
+static bool is_alone_without_space(void)
+{
+    struct statvfs disk;
+    const struct view *view = view_get();
+    const bool alone = view->message->n_members <= 1;
+    view_unref(view);
+    return alone && statvfs(the_daemon->dir, &disk) == 0 && disk.f_bavail * disk.f_frsize < OUTAGE_SPACE_BYTES;
+}
+
+/* Those who were not told before this start learn of it now. */
+static void recall_wait_for_space(const struct destination *destinations, size_t count)
+{
+    struct buf missed = {0};
+    const struct view *view = view_get();
+    outage.lacks_space = view->message->n_members <= 1;
+    view_unref(view);
+    for (size_t i = 0; i < count && outage.lacks_space; i++) {
+        buf_printf(&missed, "\n%s\n", destinations[i].name);
+    }
+    replace_list(&outage.missed, &missed);
+    outage.has_waited = false;
+}
+
+/* With `is_last`, the daemon is about to restart, and only a full disk is reported. */
+static void run_round(bool is_last, struct arena *arena)
 {
     struct receivers receivers = {.arena = arena};
     struct destination *destinations = NULL;
     receivers_of_view(&receivers);
     const size_t count = destinations_list(&receivers, &destinations);
-    note_leader(count == 0 || member_is_ready(arena));
+    const bool is_full = count > 0 && is_alone_without_space();
+    if (is_last && !is_full) {
+        return;
+    }
+    if (outage.has_waited) {
+        recall_wait_for_space(destinations, count);
+    }
+    note_leader(count == 0 || (!is_full && member_is_ready(arena)));
     const int64_t now_ms = time_mono_ms();
     const bool is_absent = outage.absent_ms != 0, is_open = outage.told != NULL || outage.missed != NULL;
+    outage.lacks_space = is_full || (is_open && outage.lacks_space);
     if (!is_open && now_ms - outage.ended_ms >= speedup_shorten(ALERT_FORGET_MS)) {
         outage.repeats = 0;
     }
     const bool is_due = is_absent ? !outage.is_covered && now_ms - outage.absent_ms >= speedup_shorten(OUTAGE_MS)
                                   : is_open && now_ms - outage.present_ms >= alert_hold_ms(outage.repeats);
-    if (is_due && now_ms >= outage.attempt_ms && daemon_phase() != DAEMON_STOPPING) {
+    if (is_last || (is_due && now_ms >= outage.attempt_ms && daemon_phase() != DAEMON_STOPPING)) {
         send_news(destinations, count, is_absent, arena);
         if (!is_absent && outage.told == NULL && outage.missed == NULL) {
             outage.repeats++;
@@ -254,19 +313,47 @@ static void run_round(struct arena *arena)
     atomic_store(&is_sent, outage.told != NULL && outage.missed == NULL);
 }
 
+static void run_locked(bool is_last)
+{
+    struct arena arena;
+    arena_init(&arena);
+    pthread_mutex_lock(&round_lock);
+    run_round(is_last, &arena);
+    pthread_mutex_unlock(&round_lock);
+    arena_clear(&arena);
+}
+
 static void *watch_leader(void *ud)
 {
-    outage.told = local_state_get(the_daemon->local, TOLD_KEY);
+    pthread_mutex_lock(&round_lock);
+    outage.told = outage.told != NULL ? outage.told : local_state_get(the_daemon->local, TOLD_KEY);
     atomic_store(&is_sent, outage.told != NULL);
+    pthread_mutex_unlock(&round_lock);
     while (background_pause(speedup_shorten(ROUND_MS))) {
-        struct arena arena;
-        arena_init(&arena);
         if (daemon_phase() != DAEMON_STOPPING && daemon_phase() != DAEMON_REMOVED) {
-            run_round(&arena);
+            run_locked(false);
         }
-        arena_clear(&arena);
     }
     return NULL;
+}
+
+void outage_report_full_disk(void)
+{
+    run_locked(true);
+    pthread_mutex_lock(&round_lock);
+    if (outage.lacks_space && outage.told != NULL) {
+        (void)setenv(TOLD_VARIABLE, outage.told, 1); /* without it, the end is reported as a past event */
+    }
+    pthread_mutex_unlock(&round_lock);
+}
+
+void outage_recall_full_disk(bool has_waited)
+{
+    const char *told = getenv(TOLD_VARIABLE);
+    outage.has_waited = has_waited;
+    outage.lacks_space = told != NULL;
+    outage.told = told != NULL ? xstrdup(told) : NULL;
+    (void)unsetenv(TOLD_VARIABLE); /* fails only for an invalid name */
 }
 
 void outage_alerts_start(void)

@@ -4,6 +4,8 @@ import os
 import subprocess
 import time
 
+from alert_receivers import WebReceiver, receiver_config
+from background import speed_up
 from harness import Cluster, RestError, busybox_image, main, needs_covey, refused, test, wait_until
 
 DISK = "96m"
@@ -94,6 +96,32 @@ def full_disk_at_checkpoint():
     os.unlink(ballast)
     member.wait_ready()
     assert "/1.0/profiles/large0" in member.rest.get("/1.0/profiles")
+
+
+@test(240)
+def alerts_of_a_single_server_with_a_full_disk():
+    """Once while the daemon runs on, and once when a write makes it restart and wait."""
+    needs_covey("LXD sends no alerts")
+    speed_up(10)
+    member, web = SmallDisks(1)[1], WebReceiver()
+    member.rest.patch("/1.0", {"config": receiver_config("hook", web.keys("webhook", "/hook"))})
+
+    def states():
+        return [alert["state"] for alert in web.alerts("/hook", "disk") if alert["id"].startswith("no-space")]
+    ballast = fill(member)
+    wait_until(lambda: states() == ["began"], 60, "the alert")
+    os.unlink(ballast)
+    wait_until(lambda: len(states()) == 2, 60, "its end")
+    member.wait_ready()
+    subprocess.run(["fallocate", "--keep-size", "--length", "16M", f"{member.dir}/database/global.sqlite-wal"], check=True)
+    ballast = fill(member)
+    with contextlib.suppress(OSError, RestError):
+        write(member, "large", 100)
+    wait_until(lambda: logged(member, "daemon.no-space"), 30, "a member that waits for space")
+    assert states()[2:] == ["began"], states()
+    os.unlink(ballast)
+    wait_until(lambda: len(states()) == 4, 90, "the end after the restart")
+    assert states() == ["began", "ended"] * 2, states()
 
 
 @test(120)
