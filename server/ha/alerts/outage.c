@@ -33,7 +33,8 @@ enum {
 
 static pthread_mutex_t round_lock = PTHREAD_MUTEX_INITIALIZER;
 
-/* Only a round uses this, under round_lock. The lists have names of destinations, each between two newlines, or are NULL. */
+/* Only a round uses this, under round_lock. The lists have names of destinations, each between two newlines, or are
+ * NULL. */
 static struct {
     char *told;                    /* these have the beginning and wait for the end */
     char *missed;                  /* these could not be told */
