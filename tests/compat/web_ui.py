@@ -8,7 +8,7 @@ import boot_media
 import foreign
 import harness
 import machines
-from background import speed_up
+from background import SHORT_OFFLINE, speed_up
 from browser import run_script
 from harness import certificate_body, client_certificate, main, refused, test, wait_until
 from host_cluster import HostCluster
@@ -146,6 +146,38 @@ def logins():
     refused(403, "invalid, expired or already used", cluster[2].tls().post, "/1.0/auth/login", {"secret": unused})
     count = ("sql", "global", "SELECT 'left: ' || count(*) FROM logins")
     wait_until(lambda: "left: 0" in cluster[1].admin(*count).stdout, 60, "the deletion of expired logins")
+
+
+@test(180)
+def login_handover():
+    """A login moves to another member once, and only while its own member is offline."""
+    speed_up()
+    cluster = harness.Cluster(3, config=SHORT_OFFLINE)
+    other, (serving, _) = cluster.leader(), cluster.followers()
+    cookie, revoked = (log_in(serving, other.rest.post("/1.0/auth/logins", {})["secret"]) for _ in range(2))
+    url = "/1.0/auth/logins?recursion=1&handover=true"
+    (before,), (ended,) = (serving.tls().get(url, headers=one) for one in (cookie, revoked))
+    assert not other.rest.get(url) and "handover" not in str(other.rest.get("/1.0/auth/logins?recursion=1"))
+    other.rest.delete(f"/1.0/auth/logins/{ended['id']}")
+
+    def refuse(code, text, secret):
+        refused(code, text, other.tls().post, "/1.0/auth/login", {"secret": secret})
+
+    refuse(400, f"considers {serving.name} offline", before["handover"])
+    of_online_member = other.tls().get(url, headers=cookie)[0]["handover"]
+    serving.kill()
+    wait_until(lambda: other.rest.get(f"/1.0/cluster/members/{serving.name}")["status"] == "Offline", 60, "its status")
+    refuse(400, f"considers {other.name} offline", of_online_member)
+    login, member, signature = before["handover"].split(".")
+    for secret in (ended["handover"], f"{login}.{member}.", f"{login}.999.{signature}", f"{login}..", "." * 5000,
+                   f"{login}.{member}.{ended['handover'].split('.')[2]}"):
+        refuse(403, "invalid, expired or already used", secret)
+
+    moved = log_in(other, before["handover"])
+    (after,) = other.tls().get("/1.0/auth/logins?recursion=1", headers=moved)
+    assert (after["id"], after["expires_at"], after["current"]) == (before["id"], before["expires_at"], True)
+    refused(403, "not authorized", other.tls().get, "/1.0/projects", headers=cookie)
+    refuse(403, "invalid, expired or already used", before["handover"])
 
 
 main()

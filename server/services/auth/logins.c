@@ -6,6 +6,7 @@
 #include "logins.h"
 
 #include "covey/v1/login.rpc.h"
+#include "handover.h"
 #include "proto/core/login_secret.h"
 #include "server/cluster/members.h"
 #include "server/core/audit/audit.h"
@@ -36,9 +37,9 @@ struct login_write {
     int64_t now;
     char uuid[UUID_SIZE];
     char digest[FINGERPRINT_SIZE];
-    char link_digest[FINGERPRINT_SIZE];
-    const char *id;             /* of the login to revoke; NULL means the caller's own */
-    const char *account_column; /* set by require_table() */
+    char link_digest[FINGERPRINT_SIZE]; /* for a handover: that of the former cookie */
+    const char *id;                     /* of the login to revoke; NULL means the caller's own */
+    const char *account_column;         /* set by require_table() */
 };
 
 static struct login_write write_for(struct rpc_call *call)
@@ -223,19 +224,70 @@ static int activate_login(struct sql *sql, void *ud, struct buf *result, struct 
     if (!found) {
         return refuse_link(err);
     }
-    if (!retried) {
-        emit_event("login-redeemed", in);
+    if (retried) {
+        return STATUS_OK;
     }
+    emit_event("login-redeemed", in);
     return sql_exec(sql, err,
                     "UPDATE logins SET digest = ?2, active = 1, address = ?3, expires_at = ?4 WHERE uuid = ?1", "sssi",
                     in->uuid, in->digest, in->caller->address, in->now + LOGIN_SECONDS);
+}
+
+static int read_cookie_digest(struct sql *sql, void *ud, struct error *err)
+{
+    struct login_write *in = ud;
+    if (require_table(sql, &in->account_column, err) != STATUS_OK) {
+        return err->code;
+    }
+    struct sql_stmt *row = sql_query(sql, "SELECT digest FROM logins WHERE uuid = ?1 AND active AND expires_at > ?2",
+                                     "si", in->uuid, in->now);
+    snprintf(in->link_digest, sizeof in->link_digest, "%s", sql_next(row) ? sql_text(row, 0) : "");
+    return sql_done(row, err);
+}
+
+static int replace_cookie(struct sql *sql, void *ud, struct buf *result, struct error *err)
+{
+    struct login_write *in = ud;
+    int64_t found = 0;
+    if (sql_get_int(sql, &found, err, "SELECT count(*) FROM logins WHERE uuid = ?1 AND digest = ?2", "ss", in->uuid,
+                    in->link_digest) != STATUS_OK) {
+        return err->code;
+    }
+    if (found == 0) {
+        return refuse_link(err);
+    }
+    emit_event("login-redeemed", in);
+    return sql_exec(sql, err, "UPDATE logins SET digest = ?2, address = ?3 WHERE uuid = ?1", "sss", in->uuid,
+                    in->digest, in->caller->address);
+}
+
+/* The signature is verified outside the transaction, because any client can send one. */
+static int hand_over(const struct handover *handover, struct login_write *in, struct arena *arena, struct error *err)
+{
+    snprintf(in->uuid, sizeof in->uuid, "%s", handover->login);
+    if (daemon_read(the_daemon, DB_LINEARIZABLE, read_cookie_digest, in, NULL, err) != STATUS_OK) {
+        return err->code;
+    }
+    if (str_eq(in->link_digest, in->digest)) { /* a retry */
+        view_propagate(the_daemon);
+        return STATUS_OK;
+    }
+    if (str_empty(in->link_digest) || !handover_is_authentic(handover, in->link_digest, arena)) {
+        return refuse_link(err);
+    }
+    if (handover_check_member(handover, err) != STATUS_OK) {
+        return err->code;
+    }
+    return commit_and_propagate(replace_cookie, in, err);
 }
 
 static int redeem_login(struct rpc_call *call, const Covey__V1__RedeemLoginRequest *request,
                         Covey__V1__LoginCookie **response, struct error *err, void *ud)
 {
     struct login_write in = write_for(call);
-    if (!login_secret_digest(request->secret, in.link_digest)) {
+    struct handover handover;
+    const bool is_handover = handover_parse(request->secret, &handover, rpc_arena(call));
+    if (!is_handover && !login_secret_digest(request->secret, in.link_digest)) {
         return refuse_link(err);
     }
     /* A retry after a leader change has the same request ID, and so derives the same cookie. */
@@ -243,8 +295,10 @@ static int redeem_login(struct rpc_call *call, const Covey__V1__RedeemLoginReque
     const char *seed = arena_printf(rpc_arena(call), "%s:%s", request->secret, rpc_request_id(call));
     sha256_hex(seed, strlen(seed), cookie);
     covey_assert(login_secret_digest(cookie, in.digest));
-    if (commit_and_propagate(activate_login, &in, err) != STATUS_OK) {
-        return err->code;
+    const int status =
+        is_handover ? hand_over(&handover, &in, rpc_arena(call), err) : commit_and_propagate(activate_login, &in, err);
+    if (status != STATUS_OK) {
+        return status;
     }
     *response = cookie_response(rpc_arena(call), cookie_value(rpc_arena(call), cookie, LOGIN_SECONDS));
     return STATUS_OK;
@@ -373,6 +427,21 @@ static int read_logins(struct sql *sql, void *ud, struct error *err)
     return sql_done(row, err);
 }
 
+/* Reduces the list to the caller's own login. */
+static int add_handover(struct rpc_call *call, Covey__V1__ListLoginsResponse *out, struct error *err)
+{
+    const size_t count = out->n_logins;
+    out->n_logins = 0;
+    for (size_t i = 0; i < count; i++) {
+        if (out->logins[i]->current) {
+            Covey__V1__Login *own = out->logins[out->n_logins++] = out->logins[i];
+            return handover_sign(own->id, rpc_caller(call)->fingerprint, member_asked(call), &own->handover,
+                                 rpc_arena(call), err);
+        }
+    }
+    return STATUS_OK;
+}
+
 static int list_logins(struct rpc_call *call, const Covey__V1__ListLoginsRequest *request,
                        Covey__V1__ListLoginsResponse **response, struct error *err, void *ud)
 {
@@ -381,7 +450,8 @@ static int list_logins(struct rpc_call *call, const Covey__V1__ListLoginsRequest
     covey__v1__list_logins_response__init(out);
     out->logins = arena_alloc(arena, ALL_LOGINS_MAX * sizeof(Covey__V1__Login *));
     struct login_list list = {call, out};
-    if (daemon_read(the_daemon, DB_LINEARIZABLE, read_logins, &list, NULL, err) != STATUS_OK) {
+    if (daemon_read(the_daemon, DB_LINEARIZABLE, read_logins, &list, NULL, err) != STATUS_OK ||
+        (request->handover && add_handover(call, out, err) != STATUS_OK)) {
         return err->code;
     }
     if (request->recursion == 0) {
