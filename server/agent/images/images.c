@@ -3,6 +3,7 @@
  * start. Uploads have one user thread each; everything else from any thread. */
 #include "images.h"
 
+#include "archive_extension.h"
 #include "bare_disk.h"
 #include "image_store.h"
 #include "server/agent/storage/image_volumes.h"
@@ -43,8 +44,7 @@ static const struct {
     {".tar.lz4", 0, 4, "\x04\x22\x4d\x18"}, {".qcow2", 0, 4, "QFI\xfb"},
 };
 
-/* The file name's end by the first bytes, NULL if not known. */
-static const char *extension_of(int fd)
+const char *archive_extension(int fd)
 {
     char head[MAGIC_BYTES] = {0};
     ssize_t n = pread(fd, head, sizeof(head), 0);
@@ -134,7 +134,7 @@ int host_image_write(struct host_image_upload *upload, enum host_image_file file
 static int read_info(struct host *host, char *const path[2], int fd[2], const int64_t size[2], bool check, struct host_image_info *out, struct error *err)
 {
     bool split = fd[1] >= 0;
-    const char *extension[2] = {extension_of(fd[0]), split ? extension_of(fd[1]) : ""};
+    const char *extension[2] = {archive_extension(fd[0]), split ? archive_extension(fd[1]) : ""};
     if (!extension[0] || !extension[1])
         return error_set(err, STATUS_INVALID_ARGUMENT, "Unsupported compression; this file is not an image, which is a tar archive (optionally compressed) or a squashfs, or a disk in the format qcow2, VMDK, VHDX, VDI or raw");
     json_t *answer = NULL, *in = json_pack("{s:s, s:s, s:b}", "path", path[0], "rootfs", split ? path[1] : "", "check", check);

@@ -3,6 +3,7 @@
 #include "backups.h"
 
 #include "proto/core/hint.h"
+#include "server/agent/images/archive_extension.h"
 #include "server/agent/transfer/backup_files.h"
 #include "server/agent/transfer/uploaded_disk.h"
 #include "server/cluster/members.h"
@@ -84,7 +85,8 @@ void backup_holder_register(void)
 
 /* ---- export ---- */
 
-int backup_export_file(struct rpc_call *call, const char *id, struct error *err)
+/* `stem` is the file's name without the extension. */
+static int export_file(struct rpc_call *call, const char *id, const char *stem, struct error *err)
 {
     Covey__V1__ExportImageResponse head = COVEY__V1__EXPORT_IMAGE_RESPONSE__INIT;
     Covey__V1__ExportFile file = COVEY__V1__EXPORT_FILE__INIT, *files = &file;
@@ -92,7 +94,8 @@ int backup_export_file(struct rpc_call *call, const char *id, struct error *err)
     if (host_backup_open(the_daemon->host, id, &fd, &file.size, err) != STATUS_OK) {
         return (int)err->code;
     }
-    file.name = "backup";
+    const char *extension = archive_extension(fd);
+    file.name = arena_printf(rpc_arena(call), "%s%s", stem, extension != NULL ? extension : "");
     head.files = &files;
     head.n_files = 1;
     int status = rpc_send(call, &head.base, err);
@@ -103,23 +106,28 @@ int backup_export_file(struct rpc_call *call, const char *id, struct error *err)
     return status;
 }
 
-static int export_backup(struct rpc_call *call, struct error *err)
+int backup_export_file(struct rpc_call *call, const char *id, struct error *err)
+{
+    return export_file(call, id, "backup", err);
+}
+
+static int export_backup(struct rpc_call *call, const char *owner, const char *name, struct error *err)
 {
     const Covey__Internal__V1__LocateBackupResponse *found = rpc_call_object(call);
     covey_assert(found != NULL);
-    return backup_export_file(call, found->file, err);
+    return export_file(call, found->file, arena_printf(rpc_arena(call), "%s-%s", owner, name), err);
 }
 
 int export_instance_backup(struct rpc_call *call, const Covey__V1__InstanceBackupRequest *request,
                            Covey__V1__ExportImageResponse **response, struct error *err, void *ud)
 {
-    return export_backup(call, err);
+    return export_backup(call, request->instance, request->name, err);
 }
 
 int export_volume_backup(struct rpc_call *call, const Covey__V1__VolumeBackupRequest *request,
                          Covey__V1__ExportImageResponse **response, struct error *err, void *ud)
 {
-    return export_backup(call, err);
+    return export_backup(call, request->volume, request->name, err);
 }
 
 /* ---- import ---- */
