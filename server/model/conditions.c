@@ -257,7 +257,9 @@ static const struct condition_kind kinds[WARNING_KIND_END] = {
          .periodic = true},
     [WARNING_REPLICAS_IMPOSSIBLE] = {.check = "replica-impossible",
                                      .name = "Instance lacks replicas",
-                                     .fix = "Remove the cause, or run \"covey config set {object} replica.members=0\".",
+                                     .fix = "Remove the cause; \"covey protect {object} --no-backups\" lets attached "
+                                            "volumes follow. To do without replicas, run \"covey config set {object} "
+                                            "replica.members=0\".",
                                      .severity = WARNING_MODERATE},
     [WARNING_REPLICA_UNUSABLE] = {.check = "replica-unusable",
                                   .name = "Replica is unusable",
