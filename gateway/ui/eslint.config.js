@@ -1,7 +1,8 @@
 import js from "@eslint/js";
+import hooks from "eslint-plugin-react-hooks";
 import typescript from "typescript-eslint";
 
-export default typescript.config(js.configs.recommended, ...typescript.configs.recommended, {
+const everywhere = {
   languageOptions: {
     globals: {
       process: "readonly",
@@ -26,4 +27,25 @@ export default typescript.config(js.configs.recommended, ...typescript.configs.r
       },
     ],
   },
-});
+};
+
+const withTypes = {
+  files: ["src/**/*.{ts,tsx}"],
+  languageOptions: { parserOptions: { projectService: true } },
+  plugins: { "react-hooks": hooks },
+  rules: {
+    "@typescript-eslint/await-thenable": "error",
+    "@typescript-eslint/no-floating-promises": "error",
+    "@typescript-eslint/no-misused-promises": "error",
+    "react-hooks/exhaustive-deps": "error",
+    "react-hooks/rules-of-hooks": "error",
+  },
+};
+
+export default typescript.config(
+  { ignores: ["build"] },
+  js.configs.recommended,
+  ...typescript.configs.recommended,
+  everywhere,
+  withTypes,
+);

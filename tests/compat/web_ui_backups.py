@@ -7,9 +7,6 @@ from restic_program import use_restic
 
 
 class BackupHost(Host):
-    def directory(self):
-        return f"{self.cluster[1].test.dir}/nas"
-
     def damage(self):
         pack = max(pathlib.Path(self.directory()).glob("restic/**/data/*/*"), key=lambda path: path.stat().st_size)
         with pack.open("r+b") as file:
@@ -22,7 +19,6 @@ def web_ui_backups():
     use_restic()
     cluster = Cluster(1)
     host = BackupHost(cluster)
-    pathlib.Path(host.directory()).mkdir()
     cluster.import_image()
     cluster[1].covey("init", "busybox", "web")
     cluster[1].covey("file", "push", "-", "web/root/a & b.txt", stdin="keep this")

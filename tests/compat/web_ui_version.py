@@ -5,7 +5,7 @@ import socket
 from application_host import IDLE, fetch, wait_for_log
 from browser import Host, run_script
 from harness import Cluster, main, test
-from oci_images import base_layer, entry, layer, shell
+from oci_images import base_layer, directory, entry, layer, shell
 from oci_registry import Registry
 
 
@@ -15,9 +15,9 @@ def web_ui_new_version():
     host = Host(cluster)
     with Registry() as registry, socket.create_server(("127.0.0.1", 0)) as taken:
         for version in "12":
-            script = f'httpd -h /www; echo "version {version}|$A|${{EMPTY-unset}}|$PEM|"; {IDLE}'
-            registry.push(f"web:{version}", [base_layer(), layer(entry("www/index.html", f"page {version}"))],
-                          shell(script))
+            script = f'date >/state/x; httpd -h /www; echo "version {version}|$A|${{EMPTY-unset}}|$PEM|"; {IDLE}'
+            files = layer(entry("www/index.html", f"page {version}"), directory("state"))
+            registry.push(f"web:{version}", [base_layer(), files], shell(script) | {"Volumes": {"/state": {}}})
         host.sources = lambda: {"registry": registry.url, "takenPort": taken.getsockname()[1],
                                 "certificate": pathlib.Path(registry.certificate).read_text()}
         run_script(cluster, "version.js", host=host)

@@ -1,7 +1,6 @@
 """An administrator's ordinary tasks in the browser; gateway/ui/test/week.js has them."""
 import os
 import pathlib
-import signal
 import socket
 
 import harness
@@ -10,7 +9,7 @@ from background import speed_up
 from browser import Host, run_script
 from harness import busybox_image, main, refused, test
 from image_server import ImageServer, split
-from namespaces import inside
+from namespaces import NETWORK, inside
 from oci_images import base_layer, directory, entry, layer
 from oci_registry import Registry
 from overlay_cluster import OUTSIDE, OverlayCluster
@@ -33,7 +32,7 @@ class WeekHost(Host):
     def sources(self):
         return {"imageServer": self.image_server.url, "registry": self.registry.url.removeprefix("https://"),
                 "certificate": pathlib.Path(self.registry.certificate).read_text(),
-                "machineImage": machines.image_file("unified.tar.gz")}
+                "machineImage": machines.image_file("unified.tar.gz"), "freeAddress": f"{NETWORK}.200"}
 
     def answers(self, address, port):
         """Whether a client outside the cluster gets the application's page."""
@@ -44,9 +43,6 @@ class WeekHost(Host):
                 return reply.read().endswith(b"the shop")
         except OSError:
             return False
-
-    def crash(self, name):
-        os.kill(self.cluster[1].rest.get(f"/1.0/instances/{name}/state?project=shop")["pid"], signal.SIGKILL)
 
 
 def check_catalog_refusals(member, url):

@@ -6,6 +6,7 @@ import os
 import pathlib
 import re
 import shutil
+import signal
 import subprocess
 
 import harness
@@ -39,6 +40,22 @@ class Host:
 
     def start(self, name):
         self.members[name].start()
+
+    def suspend(self, name):
+        """The daemon keeps its connections, and answers nothing."""
+        self.members[name].process.send_signal(signal.SIGSTOP)
+
+    def resume(self, name):
+        self.members[name].process.send_signal(signal.SIGCONT)
+
+    def crash(self, instance, project="default"):
+        os.kill(self.cluster[1].rest.get(f"/1.0/instances/{instance}/state?project={project}")["pid"], signal.SIGKILL)
+
+    def directory(self):
+        """For a backup target."""
+        path = pathlib.Path(harness.CURRENT.dir, "nas")
+        path.mkdir(exist_ok=True)
+        return str(path)
 
     def hold(self, point):
         """Makes the leader's next thread that reaches this crash point wait there until release()."""

@@ -5,6 +5,7 @@ import { useEffect, useLayoutEffect, useState } from "preact/hooks";
 import { Empty, Notice, Page } from "./components/basics";
 import { DialogHost, ask } from "./components/dialog";
 import { Action, Toasts } from "./components/feedback";
+import { Guard } from "./components/guard";
 import { Writable } from "./components/writable";
 import { apiUrl } from "./data/api";
 import { followEvents } from "./data/events";
@@ -14,11 +15,13 @@ import { useResource } from "./data/resource";
 import { administers, operates, permissions, viewsServer } from "./data/roles";
 import { interruptedLink, link, route } from "./data/route";
 import {
+  continuationLink,
   identity,
   isAdministrator,
   isDown,
   isOwnMemberDown,
   logOut,
+  loginDelay,
   loginError,
   members,
   otherMembers,
@@ -31,7 +34,7 @@ import {
   watchPermissions,
 } from "./data/session";
 import { useStore } from "./data/store";
-import type { Identity, Named } from "./data/types";
+import type { Identity, Project } from "./data/types";
 import { forgetEdits } from "./data/unsaved";
 import { AccessScreen } from "./screens/access";
 import { ActivityScreen, OperationsBar } from "./screens/activity";
@@ -49,7 +52,7 @@ import { ProfilesScreen } from "./screens/profiles";
 import { ProjectsScreen } from "./screens/projects";
 import { RolesScreen } from "./screens/roles";
 import { SettingsScreen } from "./screens/settings";
-import { StorageScreen } from "./screens/storage";
+import { StorageScreen } from "./screens/storage/storage";
 import { WarningsBanner, WarningsScreen } from "./screens/warnings";
 import "./style.css";
 
@@ -114,7 +117,12 @@ const SECTIONS: Section[] = [
     writable: operates,
     screen: (path) => <StorageScreen path={path} />,
   },
-  { title: "Backups", icon: "M3 5h18v4H3zM5 9v11h14V9M10 13h4", allowed: viewsServer, screen: () => <BackupsScreen /> },
+  {
+    title: "Backups",
+    icon: "M3 5h18v4H3zM5 9v11h14V9M10 13h4",
+    allowed: viewsServer,
+    screen: ([tab = "targets"]) => <BackupsScreen tab={tab} />,
+  },
   {
     title: "Networks",
     icon: "M9 3h6v5H9zM3 16h6v5H3zM15 16h6v5h-6zM12 8v4M6 16v-4h12v4",
@@ -152,7 +160,7 @@ function ThemeChoice(): JSX.Element {
 }
 
 function ProjectChoice(): JSX.Element {
-  const projects = useResource<Named[]>(apiUrl("/projects", { recursion: 1 }), /^project-/).value ?? [];
+  const projects = useResource<Project[]>(apiUrl("/projects", { recursion: 1 }), /^project-/).value ?? [];
   return (
     <select
       aria-label="Project"
@@ -181,7 +189,7 @@ function ClusterProblems(): JSX.Element | null {
         {isOwnMemberDown(reason) && (
           <span class="actions">
             {otherMembers.value.map(([name, origin]) => (
-              <a key={name} href={`${origin}/ui/${location.hash}`}>
+              <a key={name} href={continuationLink(origin)}>
                 Continue on {name}
               </a>
             ))}
@@ -208,7 +216,7 @@ function Frame({ user }: { user: Identity }): JSX.Element {
   const project = useProject();
   const sections = SECTIONS.filter((section) => section.allowed?.() ?? true);
   const current = first ? sections.find(({ title }) => title.toLowerCase() === first) : sections[0];
-  const serverName = server.value?.environment.server_name;
+  const serverName = server.value?.environment?.server_name;
   return (
     <div class="frame">
       <aside>
@@ -216,7 +224,9 @@ function Frame({ user }: { user: Identity }): JSX.Element {
           <img src="/ui/icon.svg" alt="" />
           covey
         </a>
-        <ProjectChoice />
+        <Guard what="The choice of projects">
+          <ProjectChoice />
+        </Guard>
         <nav aria-label="Main">
           {sections.map(
             (section) =>
@@ -243,17 +253,25 @@ function Frame({ user }: { user: Identity }): JSX.Element {
         </div>
       </aside>
       <main tabIndex={0}>
-        <ClusterProblems />
-        {viewsServer() && !["Overview", "Warnings"].includes(current?.title ?? "") && <WarningsBanner />}
+        <Guard what="The state of the cluster">
+          <ClusterProblems />
+        </Guard>
+        <Guard what="The list of warnings">
+          {viewsServer() && !["Overview", "Warnings"].includes(current?.title ?? "") && <WarningsBanner />}
+        </Guard>
         {current ? (
-          <Writable value={(current.writable ?? isAdministrator)(project)}>{current.screen(path)}</Writable>
+          <Guard what="This screen">
+            <Writable value={(current.writable ?? isAdministrator)(project)}>{current.screen(path)}</Writable>
+          </Guard>
         ) : (
           <Page title="Not found">
             <Empty title="This page does not exist">Choose one from the menu.</Empty>
           </Page>
         )}
       </main>
-      <OperationsBar />
+      <Guard what="The bar of operations">
+        <OperationsBar />
+      </Guard>
       <DialogHost />
       <Toasts />
     </div>
@@ -308,15 +326,21 @@ function NoRoleScreen({ user }: { user: Identity }): JSX.Element {
 
 function Session({ user }: { user: Identity }): JSX.Element {
   const granted = useStore(permissions);
-  useEffect(watchPermissions, []);
+  useEffect(() => watchPermissions(), []);
   // With other roles, all lists and the event stream start again.
   return granted.length > 0 ? <Frame key={JSON.stringify(granted)} user={user} /> : <NoRoleScreen user={user} />;
 }
 
 function App(): JSX.Element | null {
   const user = useStore(identity);
+  const delay = useStore(loginDelay);
   if (!user) {
-    return null;
+    return delay ? (
+      <main class="login card">
+        <h1>Logging in…</h1>
+        <Notice tone="warn">{delay}. This page keeps trying.</Notice>
+      </main>
+    ) : null;
   }
   return user.trusted ? <Session user={user} /> : <LoginScreen />;
 }

@@ -6,6 +6,7 @@ import {
   act,
   api,
   button,
+  closed,
   fill,
   fillDialog,
   follow,
@@ -15,13 +16,8 @@ import {
   row,
   screenshot,
   sees,
+  shownText,
 } from "./support.js";
-
-const closed = (page) => page.locator("dialog").waitFor({ state: "detached" });
-const shownText = (page) =>
-  page.evaluate(() =>
-    [document.body.innerText, ...[...document.querySelectorAll("input, textarea")].map(({ value }) => value)].join(),
-  );
 
 await inBrowser(async (open) => {
   const keys = await host("mail_keys");

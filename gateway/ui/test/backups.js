@@ -43,7 +43,7 @@ async function editTarget(page, key) {
   await button(page, "Edit").click();
   assert.equal(await field(page, "Encryption key").inputValue(), "");
   await page.getByText("More options").click();
-  await fill(page, { "Bandwidth limit": "50MiB", "Verification schedule": "@daily" });
+  await fill(page, { "Bandwidth limit": "50", "Verification schedule": "@daily" });
   await screenshot(page, "backup-target-edit");
   await fillDialog(page);
   await sees(page.getByRole("region", { name: "nas" }), "50MiB");
@@ -71,7 +71,10 @@ async function readBackup(page) {
   const [download] = await Promise.all([page.waitForEvent("download"), link.click()]);
   assert.equal(readFileSync(await download.path(), "utf8"), "keep this");
   await screenshot(page, "backup-files");
-  await closeDialog(page);
+
+  await covey("file", "delete", "--force", "web/root");
+  await expectingFailedRequests(() => act(page, row(page.locator("dialog"), "a & b.txt"), "Restore"));
+  assert.equal(await covey("file", "pull", "web/root/a & b.txt", "-"), "keep this");
 
   await act(page, page, "Verify");
   await sees(page, "No damage was found");

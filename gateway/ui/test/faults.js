@@ -91,6 +91,13 @@ await inBrowser(async (open) => {
     await page.getByRole("alert").first().waitFor({ state: "detached" });
     await follow(page, "Activity");
     await sees(page, /instances\/newcomer|Events may be missing/);
+
+    // The login moves with the user, although the browser has no cookie for the other member.
+    await follow(page, "Instances");
+    await host("kill", serving);
+    await follow(page, `Continue on ${third}`);
+    await page.waitForURL(`${new URL(other).origin}/ui/#/instances`);
+    await row(page, "newcomer").waitFor();
     await page.close();
   });
 });

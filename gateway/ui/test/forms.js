@@ -18,6 +18,7 @@ import {
   row,
   screenshot,
   sees,
+  tab,
 } from "./support.js";
 
 /** Submits the open dialog, and expects the error at the field with this label in `scope`. */
@@ -56,9 +57,9 @@ async function ambiguousErrors(page) {
   await discard(page);
   await follow(page, "Instances");
   await follow(page, "web1");
-  await follow(page, "Snapshots");
-  await button(page, "Set schedules").click();
-  await refusedAt(page, { "Number of backups to keep": "x" }, "Number of backups to keep", "whole number");
+  await tab(page, "Backups");
+  await button(page, "Set schedule").click();
+  await refusedAt(page, { "Number of backups to keep": "9999999999" }, "Number of backups to keep", "backups.keep");
   await discard(page);
   await follow(page, "Networks");
 }
@@ -127,8 +128,10 @@ async function clusterForms(page) {
 async function smallForms(page) {
   await follow(page, "Storage");
   await follow(page, "default");
-  const [chooser] = await Promise.all([page.waitForEvent("filechooser"), button(page, "Upload ISO image").click()]);
-  await chooser.setFiles({ name: "Setup disc.iso", mimeType: "application/octet-stream", buffer: Buffer.alloc(65536) });
+  await button(page, "Upload").click();
+  const image = { name: "Setup disc.iso", mimeType: "application/octet-stream", buffer: Buffer.alloc(65536) };
+  await field(page, "File").setInputFiles(image);
+  await fillDialog(page);
   await row(page, "Setup-disc").getByText("iso", { exact: true }).waitFor();
 
   await covey("config", "set", "backups.target.off.site.url=https://127.0.0.1:1");

@@ -12,6 +12,7 @@ import {
   fillDialog,
   follow,
   hasFocus,
+  hasStatus,
   host,
   inBrowser,
   loginLink,
@@ -32,7 +33,6 @@ async function seesGreen(page) {
 
 /** The guest writes this once for each boot. */
 const boots = async () => (await covey("console", "v1", "--show-log")).split("ready").length - 1;
-const hasStatus = (page, status) => page.locator(".page-header").getByText(status, { exact: true }).waitFor();
 
 /** A running guest is given 20 s to release its configuration share, which this one cannot do. */
 async function freeze(page) {
@@ -94,6 +94,16 @@ async function liveMove(page) {
   assert((await boots()) <= before, "the guest has booted");
 }
 
+async function liveMoveFromList(page) {
+  await follow(page, "Instances");
+  await field(page, "Select v1").check();
+  await act(page, page, "Move", { Member: "node2" });
+  assert.equal((await api("/instances/v1")).location, "node2");
+  await follow(page, "v1");
+  await follow(page, "Screen");
+  await seesGreen(page);
+}
+
 await inBrowser(async (open) => {
   const page = await open(await loginLink("node1"));
   await follow(page, "Instances");
@@ -137,6 +147,7 @@ await inBrowser(async (open) => {
   acceptFailedRequests(/\/instances\/v1\/|\/wait\?/); // polls overlap the stops, and the cancelled move fails
   await savedState(page);
   await liveMove(page);
+  await liveMoveFromList(page);
   await covey("stop", "--force", "v1");
   await sees(page, "The machine is not running");
 });

@@ -5,6 +5,7 @@ import {
   acceptFailedRequests,
   api,
   button,
+  closed,
   covey,
   field,
   fill,
@@ -17,7 +18,6 @@ import {
   sees,
 } from "./support.js";
 
-const closed = (page) => page.locator("dialog").waitFor({ state: "detached" });
 const inside = (script) => covey("exec", "db", "--", "sh", "-c", script);
 
 async function protection(page) {

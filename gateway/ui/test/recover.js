@@ -5,6 +5,7 @@ import {
   acceptFailedRequests,
   api,
   button,
+  closed,
   fill,
   fillDialog,
   follow,
@@ -14,9 +15,8 @@ import {
   row,
   screenshot,
   sees,
+  tab,
 } from "./support.js";
-
-const closed = (page) => page.locator("dialog").waitFor({ state: "detached" });
 
 await inBrowser(async (open) => {
   const page = await open(await loginLink("node1"));
@@ -38,8 +38,8 @@ await inBrowser(async (open) => {
 
   await follow(page, "Instances");
   await follow(page, "web");
-  await follow(page, "Snapshots");
-  await button(page, "Recover from off").click();
+  await tab(page, "Backups");
+  await button(page, "Restore the newest").click();
   await fill(page.locator("dialog"), { "Restore as": "original" });
   await row(page.locator("dialog"), "Volume default/data").getByText("Replaced").waitFor();
   await screenshot(page, "recover-in-place");

@@ -18,7 +18,7 @@ import {
 
 const WRITES = new RegExp(
   "^(Create|Delete|Edit|Save|Start|Stop|Restart|Move|Upload|Download|Add|Take|Remove|Grant|Block|" +
-    "Set|Copy|Rename|Publish|Export|Import|Rebuild|Freeze|Apply|Restore|Evacuate|Back up)",
+    "Set|Copy|Rename|Publish|Export|Import|Rebuild|Freeze|Apply|Restore|Evacuate|Back up|Attach|Detach|Snapshot)",
 );
 
 async function visitReadOnly(page, names) {
@@ -34,7 +34,14 @@ async function asProjectViewer(page) {
   await row(page, "theirs").waitFor();
   assert.equal(await row(page, "secret").count(), 0);
   assert.equal(await page.getByRole("link", { name: /^(Launch|Roles|Settings)$/ }).count(), 0);
-  await visitReadOnly(page, ["Instances", "theirs", "Snapshots", "Configuration"]);
+  await visitReadOnly(page, [
+    "Instances",
+    "theirs",
+    "Snapshots",
+    "Backups",
+    ...(SINGLE ? [] : ["Replicas"]),
+    "Configuration",
+  ]);
   assert.match(await field(page, "YAML").inputValue(), /volatile\./);
   assert.equal(await page.getByRole("link", { name: /^(Terminal|Console|Files|Logs)$/ }).count(), 0);
   await screenshot(page, "viewer");
@@ -50,6 +57,7 @@ async function asServerViewer(page) {
     "Settings",
     "Overview",
     "Backups",
+    "Schedules",
     "Warnings",
     "Alerts",
     "Storage",

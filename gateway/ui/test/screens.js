@@ -5,6 +5,7 @@ import { readFileSync } from "node:fs";
 
 import { forms } from "./forms.js";
 import {
+  NARROW_PX,
   SINGLE,
   WINDOW,
   acceptFailedRequests,
@@ -23,6 +24,7 @@ import {
   row,
   screenshot,
   sees,
+  tab,
   until,
   upload,
 } from "./support.js";
@@ -100,10 +102,10 @@ async function launch(page) {
   await field(page, "Name").fill("web1");
   await field(page, "small").check();
   await expectingFailedRequests(async () => {
-    await field(page, "Memory").fill("2G");
-    await page.locator("[aria-label=Memory][aria-invalid=true] + [role=alert]").waitFor();
+    await field(page, "Memory").fill("lots");
+    await page.locator("label:has([aria-label=Memory][aria-invalid=true]) [role=alert]").waitFor();
   });
-  await field(page, "Memory").fill("256MiB");
+  await field(page, "Memory").fill("256");
   if (!SINGLE) {
     await field(page, "Target").selectOption("node2");
     await row(page, "node2").getByText("Chosen", { exact: true }).waitFor();
@@ -170,12 +172,14 @@ async function files(page) {
 async function snapshots(page) {
   await follow(page, "Snapshots");
   await act(page, page, "Take snapshot", { Name: "before" });
-  await act(page, page, "Create backup", { Name: "weekly" });
-  await row(page, "weekly").waitFor();
+  await row(page, "before").waitFor();
   await screenshot(page, "snapshots");
   await covey("exec", "web1", "--", "rmdir", "/root/logs");
   await act(page, row(page, "before"), "Restore");
   await covey("exec", "web1", "--", "test", "-d", "/root/logs");
+  await tab(page, "Backups");
+  await act(page, page, "Create backup", { Name: "weekly" });
+  await row(page, "weekly").waitFor();
 }
 
 async function configuration(page) {
@@ -379,7 +383,7 @@ async function activity(page) {
 }
 
 async function narrowWindow(page) {
-  await page.setViewportSize({ width: 390, height: 760 });
+  await page.setViewportSize({ width: NARROW_PX, height: 760 });
   for (const name of ["Overview", "Cluster", "Settings", "Instances"]) {
     await page.getByRole("navigation", { name: "Main" }).getByRole("link", { name }).press("Enter");
     await page.getByRole("heading", { name, level: 1 }).waitFor();

@@ -12,6 +12,7 @@ import { unreachableControls } from "./keyboard.js";
 export const WINDOW = { width: 1280, height: 760 };
 /** All members are one server without clustering. */
 export const SINGLE = process.env.COVEY_WORLD === "single";
+export const NARROW_PX = 390;
 const TIMEOUT_MS = 60_000;
 const RETRY_MS = 200;
 const FAILED_REQUEST = /^(Failed to load resource|WebSocket connection to)/;
@@ -20,6 +21,7 @@ const replies = createInterface({ input: process.stdin })[Symbol.asyncIterator](
 const problems = [];
 const unreliableUrls = [];
 let failuresExpected = false;
+let faultsExpected = false;
 
 /** Calls a method of `Host` in browser.py. */
 export async function host(...call) {
@@ -45,6 +47,13 @@ export async function expectingFailedRequests(work) {
   failuresExpected = true;
   await work();
   failuresExpected = false;
+}
+
+/** For a test that makes a part of the page fail, which the page logs. Uncaught errors still fail the test. */
+export async function expectingFaults(work) {
+  faultsExpected = true;
+  await work();
+  faultsExpected = false;
 }
 
 /** Accepts failed requests to matching URLs from now on, for responses that can arrive at any later time. */
@@ -81,7 +90,14 @@ export async function screenshot(page, name) {
   await savePicture(page, name);
   await page.emulateMedia({ colorScheme: "dark" });
   await checkAccessibility(page, `${name}, dark`, { runOnly: ["color-contrast"] });
-  await savePicture(page, `${name}-dark`);
+  if (process.env.COVEY_SCREENSHOTS && process.env.COVEY_NARROW_SCREENSHOTS) {
+    const size = page.viewportSize();
+    await page.setViewportSize({ ...size, width: NARROW_PX });
+    await savePicture(page, `${name}-dark`);
+    await page.setViewportSize(size);
+  } else {
+    await savePicture(page, `${name}-dark`);
+  }
   await page.emulateMedia({ colorScheme: "light" });
 }
 
@@ -89,8 +105,24 @@ export const button = (scope, name) => scope.getByRole("button", { name, exact: 
 export const field = (scope, name) => scope.getByLabel(name, { exact: true });
 export const row = (page, text) => page.getByRole("row").filter({ hasText: text });
 export const follow = (page, name) => page.getByRole("link", { name, exact: true }).first().click();
+export const tab = (page, name) => follow(page.getByRole("navigation", { name: "Sections" }), name);
+export const card = (page, name) => page.getByRole("region", { name, exact: true });
+export const closed = (page) => page.locator("dialog").waitFor({ state: "detached" });
+export const hasStatus = (page, status) => page.locator(".page-header").getByText(status, { exact: true }).waitFor();
+/** All text on the page, with the values and placeholders of its controls. */
+export const shownText = (page) =>
+  page.evaluate(() => {
+    const controls = [...document.querySelectorAll("input, textarea")];
+    return [document.body.textContent, ...controls.flatMap(({ value, placeholder }) => [value, placeholder])].join();
+  });
 export const hasFocus = (locator) => locator.evaluate((element) => element === document.activeElement);
 export const sees = (scope, text) => scope.getByText(text).first().waitFor();
+
+export async function showInstance(page, name, section) {
+  await follow(page, "Instances");
+  await follow(page, name);
+  await tab(page, section);
+}
 
 export async function fill(scope, values) {
   for (const [label, value] of Object.entries(values)) {
@@ -116,7 +148,7 @@ export async function fillDialog(page, values = {}) {
 export async function act(page, scope, name, values = {}) {
   await button(scope, name).click();
   await fillDialog(page, values);
-  await page.locator("dialog").waitFor({ state: "detached" });
+  await closed(page);
 }
 
 /** Runs `test` with a function that opens a URL in a new browser profile. */
@@ -137,7 +169,7 @@ export async function inBrowser(test) {
     page.on("console", (message) => {
       const source = message.location().url;
       const mayFail = failuresExpected || unreliableUrls.some((pattern) => pattern.test(source));
-      if (message.type() === "error" && !(mayFail && FAILED_REQUEST.test(message.text()))) {
+      if (message.type() === "error" && !faultsExpected && !(mayFail && FAILED_REQUEST.test(message.text()))) {
         problems.push(`${message.text()} (${source})`);
       }
     });

@@ -2,7 +2,47 @@
 import assert from "node:assert/strict";
 import { Buffer } from "node:buffer";
 
-import { act, api, button, field, fill, follow, host, inBrowser, loginLink, screenshot, sees } from "./support.js";
+import {
+  act,
+  api,
+  button,
+  closed,
+  expectingFailedRequests,
+  field,
+  fill,
+  fillDialog,
+  follow,
+  hasStatus,
+  showInstance,
+  host,
+  inBrowser,
+  loginLink,
+  screenshot,
+  sees,
+} from "./support.js";
+
+const DISCARD = { "Data under the image's VOLUME paths": "discard" };
+
+async function rebuild(page, registry, certificate) {
+  await follow(page, "Images");
+  const source = { "Image server": registry, Protocol: "oci", Alias: "web:2" };
+  await act(page, page, "Download from a server", { ...source, "Private certificate authority": certificate });
+  await showInstance(page, "web", "Summary");
+  await act(page, page, "Stop", { Method: "force" });
+  await button(page, "Rebuild").click();
+  const labels = await field(page, "Image").getByRole("option").allInnerTexts();
+  assert.deepEqual(labels.sort(), ["Choose…", "web:1", "web:2"]);
+  assert.equal(await field(page, "Image").inputValue(), (await api("/instances/web")).config["volatile.base_image"]);
+  await expectingFailedRequests(async () => {
+    await fillDialog(page);
+    await sees(page.locator(".field-error"), "would delete the data in /state");
+  });
+  await screenshot(page, "rebuild");
+  await fillDialog(page, DISCARD);
+  await closed(page);
+  await button(page, "Start").click();
+  await hasStatus(page, "Running");
+}
 
 await inBrowser(async (open) => {
   const { registry, certificate, takenPort } = await host("sources");
@@ -35,5 +75,7 @@ await inBrowser(async (open) => {
 
   await fill(page, { "Published ports": "127.0.0.1:18080:80" });
   await button(page, "Launch").click();
-  await act(page, page, "New version", { "Name and tag": "web:2" });
+  await hasStatus(page, "Running");
+  await rebuild(page, registry, certificate);
+  await act(page, page, "New version", { "Name and tag": "web:2", ...DISCARD });
 });

@@ -7,25 +7,29 @@ import {
   act,
   api,
   button,
+  closed,
+  expectingFailedRequests,
   field,
   fill,
   fillDialog,
   follow,
   hasFocus,
+  hasStatus,
   host,
   inBrowser,
   loginLink,
   row,
   screenshot,
   sees,
+  tab,
   until,
   upload,
 } from "./support.js";
 
 const LISTEN = "198.51.100.1";
+const ROUTED = { "Kind of address": "" };
 
 const instance = (name) => api(`/instances/${name}?project=shop`);
-const hasStatus = (page, status) => page.locator(".page-header").getByText(status, { exact: true }).waitFor();
 const answers = (port) => host("answers", LISTEN, port);
 
 /** Uses only the keyboard. */
@@ -95,16 +99,29 @@ async function launchAll(page) {
 async function publish(page) {
   await follow(page, "Networks");
   await follow(page, "net1");
-  await act(page, page, "Create forward", { "Listen address": LISTEN, "Listen ports": "80,81", Target: "shop/web" });
-  await until(async () => (await answers(80)) && (await answers(81)));
-  await act(page, page, "Create load balancer", {
-    "Listen address": "198.51.100.2",
-    "Backend name": "one",
+  await act(page, page, "Create forward", {
+    "Listen address": LISTEN,
+    ...ROUTED,
+    "Listen ports": "80,81",
     Target: "shop/web",
-    "Listen ports": "80",
-    Backends: "one",
   });
+  await until(async () => (await answers(80)) && (await answers(81)));
+  const balancer = { "Backend name": "one", Target: "shop/web", "Listen ports": "80", Backends: "one" };
+  await act(page, page, "Create load balancer", { "Listen address": "198.51.100.2", ...ROUTED, ...balancer });
   await until(() => host("answers", "198.51.100.2", 80));
+
+  // By default, the address must be one that a member can answer for.
+  const { freeAddress } = await host("sources");
+  await button(page, "Create load balancer").click();
+  await expectingFailedRequests(async () => {
+    await fillDialog(page, { "Listen address": "198.51.100.3", "Health checks": "true", ...balancer });
+    await sees(page.locator(".field-error"), "not a host address");
+  });
+  await screenshot(page, "load-balancer");
+  await fillDialog(page, { "Listen address": freeAddress });
+  await closed(page);
+  await until(() => host("answers", freeAddress, 80));
+  await sees(row(page, freeAddress), /Held by node\d/);
   await screenshot(page, "published");
 
   await follow(page, "Networks");
@@ -120,15 +137,20 @@ async function backUpAndRestore(page) {
   await follow(page, "Files");
   await upload(page, { name: "notes", mimeType: "text/plain", buffer: Buffer.from("keep this") });
   await row(page, "notes").waitFor();
-  await follow(page, "Snapshots");
+  await tab(page, "Backups");
   await act(page, page, "Create backup", { Name: "monday" });
-  await act(page, page, "Set replicas", { "Number of replicas": "1" });
+  await tab(page, "Replicas");
+  await button(page, "Set replicas").click();
+  await fillDialog(page, { "Replicas for failover": "1" });
+  await sees(page.locator("dialog"), "If its host is lost");
+  await button(page, "Close").click();
   await button(page, "Update now").click();
   await page
     .getByRole("region", { name: "Replicas" })
     .getByText(/^node\d$/)
     .waitFor();
-  await screenshot(page, "protection");
+  await screenshot(page, "replicas");
+  await tab(page, "Backups");
   await act(page, row(page, "monday"), "Restore", { "New name": "restored" });
   await page.getByRole("heading", { name: "restored" }).waitFor();
   await follow(page, "Files");
@@ -154,9 +176,9 @@ async function useBucket(page) {
   });
   await page.locator("dialog").waitFor({ state: "detached" });
   await show(page, "tools");
-  await follow(page, "Snapshots");
-  await act(page, page, "Set schedules", { "Create backups": "@daily", "Backup target": "offsite" });
-  await button(page, "Back up to offsite now").click();
+  await tab(page, "Backups");
+  await act(page, page, "Set schedule", { "Create backups": "@daily", "Backup target": "offsite" });
+  await button(page, "Back up now").click();
   await follow(page, "Backups");
   await act(page, row(page, "tools"), "Restore", { Name: "fetched" });
   await screenshot(page, "backups");
@@ -169,6 +191,7 @@ async function manage(page) {
   await page.getByRole("heading", { name: "template" }).waitFor();
   await act(page, page, "Publish", { Alias: "golden" });
   const [download] = await Promise.all([page.waitForEvent("download"), button(page, "Export").click()]);
+  assert.match(download.suggestedFilename(), /^template-export-\w+\.tar\.gz$/);
   const archive = await download.path();
   await act(page, page, "Copy", { "New name": "second" });
   await page.getByRole("heading", { name: "second" }).waitFor();
@@ -209,7 +232,7 @@ async function findFault(page) {
   await row(page, "node2").getByText("would stay down").waitFor();
   await row(page, "tools").getByText("Replica").waitFor();
   await screenshot(page, "overview");
-  await host("crash", "web");
+  await host("crash", "web", "shop");
   const problem = row(page.getByRole("region", { name: "Health" }), "instances/web");
   await problem.getByText(/should run/).waitFor();
   await screenshot(page, "overview-fault");

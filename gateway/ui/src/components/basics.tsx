@@ -4,6 +4,7 @@ import { useEffect } from "preact/hooks";
 
 import type { Resource } from "../data/resource";
 import { link } from "../data/route";
+import { Guard } from "./guard";
 
 interface Titled {
   title: string;
@@ -27,7 +28,7 @@ export function Page(props: Titled & { parent?: [title: string, href: string]; b
         {props.badge}
         <div class="actions">{props.actions}</div>
       </header>
-      {props.children}
+      <Guard what="This screen">{props.children}</Guard>
     </>
   );
 }
@@ -39,7 +40,7 @@ export function Card({ title, actions, children }: Titled): JSX.Element {
         <h2>{title}</h2>
         <div class="actions">{actions}</div>
       </header>
-      {children}
+      <Guard what="This part">{children}</Guard>
     </section>
   );
 }

@@ -34,6 +34,6 @@ export function Meter({ used, total, label }: { used: number; total: number; lab
 }
 
 /** Shows bytes. */
-export function AmountMeter({ amount }: { amount?: Amount }): JSX.Element | null {
+export function AmountMeter({ amount }: { amount?: Amount | null }): JSX.Element | null {
   return amount ? <Meter {...amount} label={`${formatBytes(amount.used)} of ${formatBytes(amount.total)}`} /> : null;
 }

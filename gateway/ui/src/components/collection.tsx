@@ -2,7 +2,7 @@
 import type { JSX } from "preact";
 
 import { change } from "../data/api";
-import type { Named } from "../data/types";
+import type { Input } from "../data/types";
 import type { Column } from "./basics";
 import { AskButton, type FieldSpec } from "./dialog";
 
@@ -18,7 +18,9 @@ export const NAME_WORDS = [
   "interface contains",
 ];
 export const NAME_FIELD: FieldSpec = { label: "Name", required: true, names: NAME_WORDS };
-export const USED_BY: Column<Named> = ["Used by", (object) => object.used_by?.length ?? 0];
+export const USED_BY: Column<{ used_by: string[] }> = ["Used by", (object) => object.used_by.length];
+
+type Named = { name: string; description: string };
 
 export function nameColumn<T extends Named>(href?: (object: T) => string): Column<T> {
   return [
@@ -33,7 +35,7 @@ export function nameColumn<T extends Named>(href?: (object: T) => string): Colum
 }
 
 /** Creates an object from a name and a description. */
-export function CreateButton({ kind, url }: { kind: string; url: string }): JSX.Element {
+export function CreateButton<Message extends Named>({ kind, url }: { kind: string; url: string }): JSX.Element {
   return (
     <AskButton
       label={`Create ${kind}`}
@@ -41,7 +43,7 @@ export function CreateButton({ kind, url }: { kind: string; url: string }): JSX.
       button="Create"
       primary
       fields={{ name: NAME_FIELD, description: { label: "Description" } }}
-      submit={(body) => change("POST", url, body)}
+      submit={(body) => change<Message>("POST", url, body as Input<Message>)}
     />
   );
 }

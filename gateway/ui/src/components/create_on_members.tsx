@@ -2,15 +2,17 @@
 import type { JSX } from "preact";
 import { useState } from "preact/hooks";
 
-import { apiUrl, change, segments } from "../data/api";
+import { type Query, apiUrl, change, segments } from "../data/api";
 import { keyGroups, memberKeyTest, useKeyTables, withValue } from "../data/keys";
 import { isClustered, members } from "../data/session";
-import type { Config } from "../data/types";
+import type { Config, CreateNetworkRequest, CreateStoragePoolRequest, Input } from "../data/types";
 import { Notice } from "./basics";
 import { NAME_FIELD } from "./collection";
 import { Dialog, Field, type FieldSpec, openDialog } from "./dialog";
 import { KeyForm } from "./key_form";
 import { useWritable } from "./writable";
+
+type CreateRequest = CreateNetworkRequest | CreateStoragePoolRequest;
 
 /** A driver, or a type of network. */
 export interface Variant {
@@ -19,12 +21,12 @@ export interface Variant {
   /** The name of its key table. */
   entity: string;
   /** The request's fields that select it. */
-  body: object;
+  body: Input<CreateRequest>;
   /** The keys that have a field of their own. */
   keys: Record<string, FieldSpec>;
   config?: Config;
   /** One request creates it, with this query. */
-  direct?: Record<string, string>;
+  direct?: Query;
 }
 
 interface Props {
@@ -65,10 +67,10 @@ function CreateDialog({ kind, path, choice, variants }: Props): JSX.Element {
     }
     for (const target of targets) {
       const own = { ...part(true), ...overrides[target] };
-      await change("POST", apiUrl(path, { target }), { ...variant.body, name, config: own });
+      await change<CreateRequest>("POST", apiUrl(path, { target }), { ...variant.body, name, config: own });
       setLeftover(name);
     }
-    await change("POST", apiUrl(path, variant.direct), { ...variant.body, name, config: part(false) });
+    await change<CreateRequest>("POST", apiUrl(path, variant.direct), { ...variant.body, name, config: part(false) });
   };
   const choose = (chosen: string): void => {
     setId(chosen);
@@ -81,6 +83,7 @@ function CreateDialog({ kind, path, choice, variants }: Props): JSX.Element {
       label={`${variant.keys[key]?.label ?? key} on ${target}`}
       names={overrides[target]?.[key] ? [key] : []}
       scope={target}
+      control={variant.keys[key]?.control}
       value={overrides[target]?.[key] ?? ""}
       onChange={(value) => setOverrides({ ...overrides, [target]: withValue(overrides[target] ?? {}, key, value) })}
     />

@@ -1,6 +1,6 @@
 /** Modal dialogs. The native element traps the focus and closes on Escape. */
-import type { ComponentChildren, JSX } from "preact";
-import { useId, useLayoutEffect, useRef, useState } from "preact/hooks";
+import type { ComponentChildren, ComponentType, JSX } from "preact";
+import { useErrorBoundary, useId, useLayoutEffect, useRef, useState } from "preact/hooks";
 
 import { change, messageOf } from "../data/api";
 import { Store, useStore } from "../data/store";
@@ -18,6 +18,11 @@ export function openDialog(content: JSX.Element): void {
 }
 
 export function DialogHost(): JSX.Element | null {
+  useErrorBoundary((error: unknown) => {
+    console.error(error);
+    current.set(undefined);
+    notify(`The dialog was closed, because of a fault in the web UI: ${messageOf(error)}`, "bad");
+  });
   return useStore(current) ?? null;
 }
 
@@ -110,10 +115,24 @@ export function Dialog(props: DialogProps): JSX.Element {
   );
 }
 
+/** What a field passes to a control of its own. */
+export interface ControlProps {
+  /** For the main element. */
+  attributes: Pick<JSX.InputHTMLAttributes, "aria-label" | "aria-invalid" | "aria-describedby" | "required">;
+  label: string;
+  placeholder?: string;
+  value: string;
+  onChange: (value: string) => void;
+}
+
 export interface FieldSpec {
   label: string;
   hint?: string;
   initial?: string;
+  /** Says what an empty value means. */
+  placeholder?: string;
+  /** Replaces the text box. */
+  control?: ComponentType<ControlProps>;
   required?: boolean;
   multiline?: boolean;
   secret?: boolean;
@@ -131,23 +150,27 @@ export interface FieldSpec {
   choices?: (string | [string, string])[];
 }
 
+/** The forms of some fields of a message. */
+export type FieldsOf<Message, Spec = FieldSpec> = Partial<Record<keyof Message, Spec>>;
+
 const DIGITS = { inputMode: "numeric", pattern: "\\d{0,15}", title: "A whole number" };
 
 export function Field(props: FieldSpec & { value: string; onChange: (value: string) => void }): JSX.Element {
   const { label, hint, required, multiline, secret, names = [], suggestions, choices, value, onChange } = props;
+  const { control: Control, placeholder } = props;
   const error = useFieldError(names, props.scope, props.scopeLabel);
   const list = useId();
+  const attributes = { ...error.attributes, required, "aria-label": label };
   const control = {
-    ...error.attributes,
+    ...attributes,
     value,
-    required,
-    "aria-label": label,
     onInput: (event: { currentTarget: { value: string } }) => onChange(event.currentTarget.value),
   };
   const options = choices?.map((choice) => (typeof choice === "string" ? [choice, choice] : choice));
   return (
     <label class="field">
       <span>{label}</span>
+      {Control && <Control {...{ attributes, label, placeholder, value, onChange }} />}
       {options && (
         <select {...control}>
           {options.map(([id, text]) => (
@@ -158,6 +181,7 @@ export function Field(props: FieldSpec & { value: string; onChange: (value: stri
         </select>
       )}
       {!options &&
+        !Control &&
         (multiline ? (
           <textarea {...control} rows={5} spellcheck={false} />
         ) : (
@@ -165,6 +189,7 @@ export function Field(props: FieldSpec & { value: string; onChange: (value: stri
             {...control}
             type={secret ? "password" : "text"}
             autocomplete="off"
+            placeholder={placeholder}
             onChange={({ currentTarget }) => {
               // A pasted name often ends with a space. Other text is the server's to interpret.
               const trimmed = currentTarget.value.trim();
@@ -187,7 +212,7 @@ export function Field(props: FieldSpec & { value: string; onChange: (value: stri
   );
 }
 
-interface Question<K extends string> extends Pick<DialogProps, "title" | "button" | "danger"> {
+export interface Question<K extends string> extends Pick<DialogProps, "title" | "button" | "danger"> {
   text?: string;
   fields?: Record<K, FieldSpec>;
   command?: (values: Record<K, string>) => string;
@@ -244,6 +269,21 @@ export function AskButton<K extends string>(
       {label}
     </button>
   );
+}
+
+/** A button that opens a dialog of its own. */
+export function DialogButton(props: {
+  label: string;
+  primary?: boolean;
+  disabled?: boolean;
+  children: JSX.Element;
+}): JSX.Element | null {
+  const { label, primary, disabled, children } = props;
+  return useWritable() ? (
+    <button type="button" class={primary ? "primary" : ""} disabled={disabled} onClick={() => openDialog(children)}>
+      {label}
+    </button>
+  ) : null;
 }
 
 export function DeleteButton(props: { what: string; url: string; label?: string; then?: () => void }): JSX.Element {

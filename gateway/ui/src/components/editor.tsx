@@ -1,15 +1,29 @@
 /** Edits an API object as a form and as YAML, side by side. Saving sends If-Match, so no other change is lost. */
 import type { JSX } from "preact";
 import { useEffect, useState } from "preact/hooks";
-import { parse, stringify } from "yaml";
 
 import { ApiError, change, getTagged, messageOf } from "../data/api";
-import { isHidden, keyGroups, useKeyTables } from "../data/keys";
+import {
+  type Document,
+  type Draft,
+  differBeyondVolatile,
+  draftOf,
+  formConfig,
+  hasSecrets,
+  isUnsaved,
+  validDocument,
+  withChanges,
+  withCurrentVolatile,
+  withFormConfig,
+  withText,
+} from "../data/draft";
+import { isTrue, keyGroups, useKeyTables, withValue } from "../data/keys";
 import { isClustered, isDown, members } from "../data/session";
-import type { Config, Devices } from "../data/types";
+import { useLatest } from "../data/store";
+import type { Input } from "../data/types";
 import { useUnsaved } from "../data/unsaved";
 import { Notice } from "./basics";
-import { Dialog, openDialog } from "./dialog";
+import { Dialog, Field, type FieldSpec, openDialog } from "./dialog";
 import { Action, notify } from "./feedback";
 import { useFormError } from "./form_errors";
 import { DevicesForm, type Inherited, type InheritedDevices, KeyForm } from "./key_form";
@@ -31,18 +45,16 @@ const VALUES: Record<string, ValueSpec> = {
   projects: { label: "Projects", kind: "words", names: ["project"] },
 };
 
-export interface Document {
-  description?: string;
-  config?: Config;
-  devices?: Devices;
-  [field: string]: unknown;
-}
-
-interface Shape {
+/** `Message` is the request that writes the object. */
+interface Shape<Message = Document> {
   /** The name of the object's key table; empty if it has none. */
   entity: string;
   /** The writable fields. */
-  fields: string[];
+  fields: NoInfer<keyof Message & string>[];
+  /** Boolean keys that have a field of their own, with the choices "true" and "". */
+  switches?: Record<string, FieldSpec>;
+  /** The project of the volumes and networks that devices can name. */
+  project?: string;
   /** The forms of fields that only this kind of object has. */
   values?: Record<string, ValueSpec>;
   lists?: Record<string, ListSpec>;
@@ -52,73 +64,11 @@ interface Shape {
   memberKeys?: boolean;
 }
 
-export type Editable = Shape & {
-  url: string;
-  /** Keys that the server returns, but that must not appear on the screen. */
-  secrets?: RegExp;
-};
-
-interface Draft {
-  loaded: Document;
-  document: Document;
-  text: string;
-  /** Why the text is invalid. */
-  error: string;
-}
-
-function isMapOf(value: unknown, check: (item: unknown) => boolean): boolean {
-  return typeof value === "object" && value !== null && !Array.isArray(value) && Object.values(value).every(check);
-}
-
-/** Configuration values are strings, and are kept as typed: 1.10 does not become 1.1. */
-function parseDocument(text: string, loaded: Document): Document {
-  const typed: unknown = parse(text);
-  if (!isMapOf(typed, () => true)) {
-    throw new Error("The document must be a map of fields");
-  }
-  const document = typed as Document;
-  const literal = parse(text, { schema: "failsafe" }) as Document;
-  const isConfig = (value: unknown): boolean => isMapOf(value, (item) => typeof item === "string");
-  if (document.config && !isConfig(literal.config)) {
-    throw new Error("config must be a map of keys to text");
-  }
-  if (document.devices && !isMapOf(literal.devices, isConfig)) {
-    throw new Error("devices must be a map of names to options");
-  }
-  for (const field of ["description", "config", "devices"].filter((name) => document[name] != null)) {
-    document[field] = literal[field];
-  }
-  // As text, the placeholder of a hidden value would become the new secret.
-  for (const [key, value] of Object.entries(loaded.config ?? {})) {
-    if (isHidden(value) && document.config?.[key] === "true") {
-      document.config[key] = value;
-    }
-  }
-  return document;
-}
-
-function toYaml(document: Document): string {
-  return stringify(document, { lineWidth: 0 });
-}
-
-function draftOf(document: Document): Draft {
-  return { loaded: document, document, text: toYaml(document), error: "" };
-}
-
-function isUnsaved(draft?: Draft): boolean {
-  return draft !== undefined && draft.text !== toYaml(draft.loaded);
-}
-
-function validDocument(draft?: Draft): Document {
-  if (!draft || draft.error) {
-    throw new Error(draft ? `The YAML is invalid: ${draft.error}` : "Nothing is loaded yet");
-  }
-  return draft.document;
-}
+type Editable<Message = Document> = Shape<Message> & { url: string };
 
 function DraftForm(props: { shape: Shape; draft: Draft; onChange: (draft: Draft) => void }): JSX.Element {
   const { shape, draft, onChange } = props;
-  const { entity, fields, lists = {} } = shape;
+  const { entity, fields, lists = {}, switches = {} } = shape;
   const { document } = draft;
   const tables = useKeyTables();
   if (!useWritable()) {
@@ -128,22 +78,21 @@ function DraftForm(props: { shape: Shape; draft: Draft; onChange: (draft: Draft)
       </div>
     );
   }
-  const edit = (changes: Document): void => {
-    const changed = { ...document, ...changes };
-    onChange({ ...draft, document: changed, text: toYaml(changed), error: "" });
-  };
-  const editText = (text: string): void => {
-    try {
-      onChange({ ...draft, text, document: parseDocument(text, draft.loaded), error: "" });
-    } catch (error) {
-      onChange({ ...draft, text, error: messageOf(error) });
-    }
-  };
+  const edit = (changes: Document): void => onChange(withChanges(draft, changes));
   const groups = keyGroups(tables, entity);
   const omitted = groups
     .flatMap(([, keys]) => keys)
     .filter(({ scope }) => shape.memberKeys === (scope !== "local"))
     .map(({ name }) => name);
+  const switchOf = ([key, spec]: [string, FieldSpec]): JSX.Element => (
+    <Field
+      key={key}
+      names={[key]}
+      {...spec}
+      value={isTrue(document.config?.[key]) ? "true" : ""}
+      onChange={(value) => edit({ config: withValue(document.config ?? {}, key, value) })}
+    />
+  );
   const formOf = (name: string): JSX.Element | undefined => {
     const [value, list, spec] = [document[name], lists[name], shape.values?.[name] ?? VALUES[name]];
     const set = (changed: unknown): void => edit({ [name]: changed });
@@ -157,20 +106,23 @@ function DraftForm(props: { shape: Shape; draft: Draft; onChange: (draft: Draft)
     <div class="editor">
       {/* An edit in the form would replace the text, whose changes the form does not have. */}
       <fieldset disabled={draft.error !== ""}>
-        {fields.map(formOf)}
+        {fields.filter((name) => !lists[name]).map(formOf)}
+        {Object.entries(switches).map(switchOf)}
+        {fields.filter((name) => lists[name]).map(formOf)}
         {fields.includes("config") && fields.length > 1 && <h3>Keys</h3>}
         {fields.includes("config") && (
           <KeyForm
-            omitted={omitted}
+            omitted={[...omitted, ...Object.keys(switches)]}
             groups={groups}
-            config={document.config ?? {}}
+            config={formConfig(draft)}
             inherited={shape.inherited}
-            onChange={(config) => edit({ config })}
+            onChange={(config) => onChange(withFormConfig(draft, config))}
           />
         )}
         {fields.includes("devices") && <h3>Devices</h3>}
         {fields.includes("devices") && (
           <DevicesForm
+            project={shape.project ?? "default"}
             tables={tables}
             devices={document.devices ?? {}}
             inherited={shape.inheritedDevices}
@@ -179,12 +131,21 @@ function DraftForm(props: { shape: Shape; draft: Draft; onChange: (draft: Draft)
         )}
       </fieldset>
       <div class="yaml">
+        {hasSecrets(draft) && (
+          <button
+            type="button"
+            disabled={draft.error !== ""}
+            onClick={() => onChange(withChanges({ ...draft, revealed: !draft.revealed }, {}))}
+          >
+            {draft.revealed ? "Hide secrets" : "Show secrets"}
+          </button>
+        )}
         <textarea
           aria-label="YAML"
           spellcheck={false}
           wrap="off"
           value={draft.text}
-          onInput={(event) => editText(event.currentTarget.value)}
+          onInput={(event) => onChange(withText(draft, event.currentTarget.value))}
         />
         {draft.error && (
           <Notice>
@@ -199,33 +160,6 @@ function DraftForm(props: { shape: Shape; draft: Draft; onChange: (draft: Draft)
   );
 }
 
-function withoutVolatile({ config = {}, ...rest }: Document): string {
-  return stringify(
-    { ...rest, config: Object.fromEntries(Object.entries(config).filter(([key]) => !key.startsWith("volatile."))) },
-    { sortMapEntries: true },
-  );
-}
-
-/** The server changes volatile keys at each start. Those that the user has not edited get their current values. */
-function withCurrentVolatile(loaded: Document, edited: Document, current: Document): Document {
-  const [before = {}, after = {}, now = {}] = [loaded.config, edited.config, current.config];
-  const follows = (key: string): boolean => key.startsWith("volatile.") && before[key] === after[key];
-  const entries = [
-    ...Object.entries(after).filter(([key]) => !follows(key)),
-    ...Object.entries(now).filter(([key]) => follows(key)),
-  ];
-  return edited.config ? { ...edited, config: Object.fromEntries(entries) } : edited;
-}
-
-/** Replaces the values of the matching keys. */
-function mapKeys(document: Document, keys: RegExp | undefined, to: (key: string, value: string) => unknown): Document {
-  const entries = Object.entries(document.config ?? {}).map(([key, value]) => [
-    key,
-    keys?.test(key) ? to(key, value) : value,
-  ]);
-  return document.config ? { ...document, config: Object.fromEntries(entries) as Config } : document;
-}
-
 interface Editor {
   form: JSX.Element;
   unsaved: boolean;
@@ -233,38 +167,36 @@ interface Editor {
   load: () => Promise<void>;
 }
 
-function useEditor({ url, secrets, ...shape }: Editable): Editor {
+function useEditor({ url, ...shape }: Editable): Editor {
   // The effect runs only after a frame, in which the draft of the former URL must not accept edits.
   const [kept, setKept] = useState<{ url: string; draft?: Draft }>();
   const draft = kept?.url === url ? kept.draft : undefined;
   const setDraft = (next?: Draft): void => setKept({ url, draft: next });
   const [loadError, setLoadError] = useState("");
-  const read = async (): Promise<[shown: Document, etag: string, stored: Document]> => {
+  const read = useLatest(async (): Promise<[document: Document, etag: string]> => {
     const { value, etag } = await getTagged<Document>(url);
-    const stored = Object.fromEntries(shape.fields.map((field) => [field, value[field]]));
-    return [mapKeys(stored, secrets, () => true), etag, stored];
-  };
+    return [Object.fromEntries(shape.fields.map((field) => [field, value[field]])), etag];
+  });
   const load = async (): Promise<void> => setDraft(draftOf((await read())[0]));
   useEffect(() => {
     let wanted = true;
-    setDraft(undefined);
+    setKept(undefined);
     setLoadError("");
     read().then(
-      ([document]) => wanted && setDraft(draftOf(document)),
+      ([document]) => wanted && setKept({ url, draft: draftOf(document) }),
       (error: unknown) => wanted && setLoadError(messageOf(error)),
     );
     return () => (wanted = false);
-  }, [url]);
+  }, [url, read]);
   const save = async (): Promise<void> => {
     const conflict = new Error("Not saved: another change was made meanwhile. Reload, and edit again.");
-    const shown = validDocument(draft);
+    const edited = validDocument(draft);
     const loaded = draft?.loaded ?? {};
-    const [current, etag, stored] = await read();
-    const edited = mapKeys(shown, secrets, (key, value) => (isHidden(value) ? stored.config?.[key] : value));
-    if (withoutVolatile(current) !== withoutVolatile(loaded)) {
+    const [current, etag] = await read();
+    if (differBeyondVolatile(current, loaded)) {
       throw conflict;
     }
-    await change("PUT", url, withCurrentVolatile(loaded, edited, current), { "If-Match": etag }).catch(
+    await change<Document>("PUT", url, withCurrentVolatile(loaded, edited, current), { "If-Match": etag }).catch(
       (error: unknown) => {
         throw error instanceof ApiError && error.status === 412 ? conflict : error;
       },
@@ -275,7 +207,7 @@ function useEditor({ url, secrets, ...shape }: Editable): Editor {
   return { form, unsaved: isUnsaved(draft), save, load };
 }
 
-export function InlineEditor(props: Editable & { title: string }): JSX.Element {
+export function InlineEditor<Message = object>(props: Editable<Message> & { title: string }): JSX.Element {
   const { form, unsaved, save, load } = useEditor(props);
   const [error, setError] = useState("");
   const [withErrors, generalError] = useFormError(error);
@@ -306,7 +238,7 @@ export function InlineEditor(props: Editable & { title: string }): JSX.Element {
   );
 }
 
-type EditProps = Editable & {
+type EditProps<Message = Document> = Editable<Message> & {
   what: string;
   /** For an object with keys that differ between members: its URL on one of them. */
   memberUrl?: (member: string) => string;
@@ -340,7 +272,7 @@ function EditorDialog({ what, memberUrl, ...props }: EditProps): JSX.Element {
   );
 }
 
-export function EditButton(props: EditProps): JSX.Element {
+export function EditButton<Message = object>(props: EditProps<Message>): JSX.Element {
   const writable = useWritable();
   const dialog = (
     <Writable value={writable}>
@@ -350,17 +282,17 @@ export function EditButton(props: EditProps): JSX.Element {
   return <button onClick={() => openDialog(dialog)}>{writable ? "Edit" : "View"}</button>;
 }
 
-type Creatable = Shape & { kind: string; initial?: Document; create: (document: Document) => Promise<unknown> };
+type Creatable<Message> = Shape<Message> & { kind: string; url: string; initial?: NoInfer<Input<Message>> };
 
-function CreateDialog({ kind, initial = {}, create, ...shape }: Creatable): JSX.Element {
-  const [draft, setDraft] = useState(() => draftOf(initial));
+function CreateDialog({ kind, url, initial, ...shape }: Creatable<Document>): JSX.Element {
+  const [draft, setDraft] = useState(() => draftOf((initial ?? {}) as Document));
   return (
     <Dialog
       title={`Create ${kind}`}
       button="Create"
       wide
       unsaved={isUnsaved(draft)}
-      submit={async () => create(validDocument(draft))}
+      submit={async () => change<Document>("POST", url, validDocument(draft))}
     >
       <DraftForm shape={shape} draft={draft} onChange={setDraft} />
     </Dialog>
@@ -368,9 +300,9 @@ function CreateDialog({ kind, initial = {}, create, ...shape }: Creatable): JSX.
 }
 
 /** Creates an object with the same forms that edit it. */
-export function NewButton(props: Creatable): JSX.Element | null {
+export function NewButton<Message = object>(props: Creatable<Message>): JSX.Element | null {
   return useWritable() ? (
-    <button class="primary" onClick={() => openDialog(<CreateDialog {...props} />)}>
+    <button class="primary" onClick={() => openDialog(<CreateDialog {...(props as Creatable<Document>)} />)}>
       Create {props.kind}
     </button>
   ) : null;

@@ -97,7 +97,7 @@ export function UploadButton({
       const input = document.createElement("input");
       input.type = "file";
       input.oncancel = resolve;
-      input.onchange = () => upload([...(input.files ?? [])]).then(resolve, reject);
+      input.onchange = () => void upload([...(input.files ?? [])]).then(resolve, reject);
       input.click();
     });
   return <Action run={choose}>{label}</Action>;

@@ -66,10 +66,8 @@ export function useFieldError(names: string[], scope = "", scopeLabel = scope): 
   const { message, claims, shownAt } = useContext(context);
   const id = useId();
   const notice = useRef<HTMLElement>(null);
-  useEffect(() => {
-    claims.set(id, { names, scope });
-    return () => claims.delete(id);
-  }, [names.join(), scope]);
+  claims.set(id, { names, scope });
+  useEffect(() => () => claims.delete(id), [claims, id]);
   useEffect(() => reveal(notice), [message, shownAt]);
   if (shownAt !== id) {
     return { attributes: {} };

@@ -4,6 +4,7 @@ import { useState } from "preact/hooks";
 
 import { formatBytes, formatPercent } from "../data/format";
 import { useResource } from "../data/resource";
+import type { UsageHistory as History, UsageSample } from "../data/types";
 import { Card, Loaded, Notice } from "./basics";
 
 const POLL_MS = 15_000;
@@ -11,16 +12,7 @@ const RANGES = { "1h": "1 hour", "24h": "24 hours", "7d": "7 days", "30d": "30 d
 const [WIDTH, HEIGHT] = [1000, 100];
 const DAY_S = 86_400;
 
-type Quantity = "cpu" | "memory" | "disk_read" | "disk_written" | "received" | "sent" | "disk_space";
-type Sample = Record<Quantity | "time", number>;
-
-interface History {
-  start: number;
-  end: number;
-  step_seconds: number;
-  samples: Sample[];
-  unread: string[];
-}
+type Quantity = Exclude<keyof UsageSample, "time">;
 
 interface ChartSpec {
   title: string;

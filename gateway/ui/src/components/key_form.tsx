@@ -1,10 +1,16 @@
 /** Forms for configuration keys and device options, built from the server's key tables. */
 import type { JSX } from "preact";
-import { useState } from "preact/hooks";
+import { useId, useState } from "preact/hooks";
 
+import { apiUrl } from "../data/api";
 import { type KeyGroups, type KeyInfo, type KeyTables, isHidden, keyGroups, withValue } from "../data/keys";
-import type { Config, Devices } from "../data/types";
+import { useResource } from "../data/resource";
+import { isSecret, isSecretKey } from "../data/secrets";
+import type { Config, Devices, Network, StoragePool } from "../data/types";
+import { useVolumes } from "../data/volumes";
+import { DiskSize, Expiry, MemorySize } from "./amounts";
 import { Search } from "./basics";
+import type { FieldSpec } from "./dialog";
 import { useFieldError } from "./form_errors";
 
 /** Values that apply where the object sets none, with the name of the profile that provides each. */
@@ -43,24 +49,47 @@ interface KeyProps {
   info?: KeyInfo;
   value: string;
   inherited?: Inherited[string];
+  /** Offered while the user types. */
+  suggestions?: string[];
   onChange: (value: string) => void;
 }
 
-function KeyField({ device, name, info, value: stored, inherited, onChange }: KeyProps): JSX.Element {
+function controlFor(name: string, info?: KeyInfo): FieldSpec["control"] {
+  if (name === "limits.memory" && info?.format !== "size") {
+    return MemorySize; // that of an instance can be a percentage
+  }
+  if (name.endsWith("snapshots.expiry")) {
+    return Expiry;
+  }
+  return info?.format === "size" ? DiskSize : undefined;
+}
+
+function KeyField({ device, name, info, value: stored, inherited, suggestions, onChange }: KeyProps): JSX.Element {
   const error = useFieldError([name], device);
+  const list = useId();
   const value = isHidden(stored) ? "" : stored;
-  const fallback = isHidden(stored) ? "set, and not shown" : (inherited?.value ?? info?.default ?? "");
+  const isMasked = isHidden(stored) || isSecret(name, inherited?.value ?? "");
+  const fallback = isMasked ? "set, and not shown" : (inherited?.value ?? info?.default ?? "");
+  const Control = controlFor(name, info);
+  const attributes = { ...error.attributes, "aria-label": name };
   const choices = info?.type === "bool" ? ["true", "false"] : (info?.choices ?? []);
   const control = {
-    ...error.attributes,
+    ...attributes,
     value,
-    "aria-label": name,
     onInput: (event: { currentTarget: { value: string } }) => onChange(event.currentTarget.value),
   };
   let input = (
-    <input {...control} placeholder={fallback} type={info?.secret ? "password" : "text"} autocomplete="off" />
+    <input
+      {...control}
+      placeholder={fallback}
+      type={info?.secret || isSecretKey(name) ? "password" : "text"}
+      list={suggestions && list}
+      autocomplete="off"
+    />
   );
-  if (choices.length > 0 && info?.type === "bool") {
+  if (Control) {
+    input = <Control {...{ attributes, value, onChange }} label={name} placeholder={fallback} />;
+  } else if (choices.length > 0 && info?.type === "bool") {
     input = (
       <select {...control}>
         <option value="">{fallback ? `not set (${fallback})` : "not set"}</option>
@@ -81,6 +110,13 @@ function KeyField({ device, name, info, value: stored, inherited, onChange }: Ke
         {info?.scope === "local" && <span class="tag">per member</span>}
       </span>
       {input}
+      {suggestions && (
+        <datalist id={list}>
+          {suggestions.map((text) => (
+            <option key={text} value={text} />
+          ))}
+        </datalist>
+      )}
       {error.notice}
       {info && (
         <small title={info.longdesc}>
@@ -183,15 +219,32 @@ export function KeyForm({ omitted = [], device, groups, config, inherited = {}, 
   );
 }
 
+/** Returns the names that an option of a device can have. */
+function useSuggestions(project: string): (device: Config, option: string) => string[] | undefined {
+  const pools = useResource<StoragePool[]>(apiUrl("/storage-pools", { recursion: 1 })).value;
+  const networks = useResource<Network[]>(apiUrl("/networks", { recursion: 1, project })).value;
+  const volumes = useVolumes(project).value;
+  return (device, option) => {
+    const lists: Record<string, { name: string }[] | undefined> = {
+      pool: pools,
+      network: networks?.filter(({ managed }) => managed),
+      source: volumes?.filter(({ pool }) => pool === device.pool),
+    };
+    return lists[option] && [...new Set(lists[option].map(({ name }) => name))];
+  };
+}
+
 interface DevicesProps {
+  project: string;
   tables?: KeyTables;
   devices: Devices;
   inherited?: InheritedDevices;
   onChange: (devices: Devices) => void;
 }
 
-export function DevicesForm({ tables, devices, inherited = {}, onChange }: DevicesProps): JSX.Element {
+export function DevicesForm({ project, tables, devices, inherited = {}, onChange }: DevicesProps): JSX.Element {
   const [newType, setNewType] = useState("disk");
+  const suggest = useSuggestions(project);
   const all = keyGroups(tables, "devices");
   const optionsOf = (type: string): KeyInfo[] =>
     all.find(([title]) => title === type.replace(/^unix-(char|block)$/, "unix-char-block"))?.[1] ?? [];
@@ -211,6 +264,7 @@ export function DevicesForm({ tables, devices, inherited = {}, onChange }: Devic
               name={option}
               info={optionsOf(type).find((info) => info.name === option)}
               value={options[option] ?? ""}
+              suggestions={suggest(options, option)}
               onChange={(value) => onChange({ ...devices, [name]: withValue({ type, ...options }, option, value) })}
             />
           ))}

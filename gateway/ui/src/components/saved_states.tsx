@@ -1,25 +1,40 @@
 /** The snapshots and backups of an instance or a custom volume. */
 import type { JSX } from "preact";
 
-import { change, request, segments } from "../data/api";
+import { type Query, change, request, segments } from "../data/api";
 import { formatTime } from "../data/format";
 import { useResource } from "../data/resource";
-import type { Config, SavedState } from "../data/types";
+import type {
+  Backup,
+  CreateInstanceBackupRequest,
+  CreateInstanceSnapshotRequest,
+  CreateVolumeBackupRequest,
+  InstanceSnapshot,
+  StorageVolumeSnapshot,
+  UpdateInstanceRequest,
+} from "../data/types";
 import { Card, type Column, ResourceTable } from "./basics";
 import { NAME_FIELD, NAME_WORDS } from "./collection";
 import { AskButton, DeleteButton, type FieldSpec } from "./dialog";
 import { useWritable } from "./writable";
 
 /** Returns the URL of the owner, followed by an encoded suffix. */
-export type OwnerUrl = (suffix: string, query?: Record<string, string>) => string;
+export type OwnerUrl = (suffix: string, query?: Query) => string;
+/** The requests for volumes have the fields of those for instances, except for memory and attached volumes. */
+type Snapshot = (InstanceSnapshot | StorageVolumeSnapshot) & Partial<Pick<InstanceSnapshot, "stateful">>;
 
 /** Volumes name theirs "VOLUME/NAME". */
-function nameOf(state: SavedState): string {
+export function nameOf(state: Snapshot | Backup): string {
   return state.name.slice(state.name.indexOf("/") + 1);
 }
 
-function hasVolumes(snapshot: SavedState): boolean {
-  return (snapshot.config?.["volatile.attached_volumes"] ?? "{}") !== "{}";
+/** The devices whose volumes have a snapshot of the same instant. */
+export function devicesInSnapshot({ config }: Snapshot): string[] {
+  return Object.keys(JSON.parse(config["volatile.attached_volumes"] ?? "{}") as object);
+}
+
+function hasVolumes(snapshot: Snapshot): boolean {
+  return devicesInSnapshot(snapshot).length > 0;
 }
 
 /** Marks a snapshot, a backup or a replica. */
@@ -31,20 +46,21 @@ export function ConsistencyTag({ consistency }: { consistency?: string }): JSX.E
   ) : null;
 }
 
-const COLUMNS: Column<SavedState>[] = [
+const COLUMNS: Column<Snapshot | Backup>[] = [
   [
     "Name",
     (state) => (
       <>
-        {nameOf(state)} {state.stateful && <span class="tag">with memory</span>}{" "}
-        {hasVolumes(state) && <span class="tag">with volumes</span>} <ConsistencyTag consistency={state.consistency} />
+        {nameOf(state)} {"stateful" in state && state.stateful && <span class="tag">with memory</span>}{" "}
+        {"config" in state && hasVolumes(state) && <span class="tag">with volumes</span>}{" "}
+        <ConsistencyTag consistency={state.consistency} />
       </>
     ),
   ],
   ["Created", (state) => formatTime(state.created_at)],
   ["Expires", (state) => formatTime(state.expires_at)],
 ];
-const OPTIONAL_NAME = { name: { label: "Name", hint: "Leave empty for an automatic name.", names: NAME_WORDS } };
+export const OPTIONAL_NAME = { name: { label: "Name", hint: "Leave empty for an automatic name.", names: NAME_WORDS } };
 const MEMORY_FIELD: FieldSpec = {
   label: "Contents",
   choices: [
@@ -57,7 +73,7 @@ function memoryField(offered?: boolean): Record<string, FieldSpec> {
   return offered ? { memory: MEMORY_FIELD } : {};
 }
 
-const ALL_VOLUMES = "all-exclusive";
+export const ALL_VOLUMES = "all-exclusive";
 const VOLUMES_FIELD: FieldSpec = {
   label: "Volumes",
   choices: [
@@ -66,24 +82,87 @@ const VOLUMES_FIELD: FieldSpec = {
   ],
 };
 
-function volumesField(offered?: boolean): Record<string, FieldSpec> {
+export function volumesField(offered?: boolean): Record<string, FieldSpec> {
   return offered ? { volumes: VOLUMES_FIELD } : {};
 }
 
-function volumesIf(field: string, volumes?: string): Config {
-  return volumes === ALL_VOLUMES ? { [field]: volumes } : {};
+function volumesMode(volumes?: string): string | undefined {
+  return volumes === ALL_VOLUMES ? volumes : undefined;
 }
 
-/** The requests for volumes have no such field. */
-function statefulIf(memory?: string): object {
-  return memory ? { stateful: true } : {};
-}
-
-interface Props {
+interface SnapshotsProps<T> {
+  url: OwnerUrl;
   /** The owner is a running machine, whose snapshots can include its memory. */
   hasMemory?: boolean;
   /** The owner is an instance that attaches custom volumes. */
   attachesVolumes?: boolean;
+  copyButton: (snapshot: T) => JSX.Element;
+}
+
+export function Snapshots<T extends Snapshot>(props: SnapshotsProps<T>): JSX.Element {
+  const { url, hasMemory, attachesVolumes, copyButton } = props;
+  const snapshots = useResource<T[]>(url("/snapshots", { recursion: "1" }), /-snapshot-/);
+  return (
+    <Card
+      title="Snapshots"
+      actions={
+        <AskButton<string>
+          label="Take snapshot"
+          title="Take a snapshot"
+          primary
+          fields={{ ...OPTIONAL_NAME, ...memoryField(hasMemory), ...volumesField(attachesVolumes) }}
+          submit={({ name, memory, volumes }) =>
+            change<CreateInstanceSnapshotRequest>("POST", url("/snapshots"), {
+              name,
+              stateful: memory ? true : undefined,
+              disk_volumes_mode: volumesMode(volumes),
+            })
+          }
+        />
+      }
+    >
+      <ResourceTable
+        from={snapshots}
+        columns={COLUMNS}
+        empty={["No snapshots", "Take one before a risky change, or set a schedule."]}
+        actions={(snapshot) => (
+          <>
+            <AskButton
+              label="Restore"
+              title={`Restore ${nameOf(snapshot)}?`}
+              danger
+              text="All changes since the snapshot are lost."
+              fields={{ ...memoryField(snapshot.stateful), ...volumesField(hasVolumes(snapshot)) }}
+              submit={({ memory, volumes }) =>
+                change<UpdateInstanceRequest>("PUT", url(""), {
+                  restore: nameOf(snapshot),
+                  stateful: memory ? true : undefined,
+                  restore_disk_volumes_mode: volumesMode(volumes),
+                })
+              }
+            />
+            {copyButton(snapshot)}
+            <AskButton
+              label="Delete"
+              title={`Delete snapshot ${nameOf(snapshot)}?`}
+              danger
+              text="This cannot be undone."
+              fields={volumesField(hasVolumes(snapshot))}
+              submit={({ volumes }) =>
+                change(
+                  "DELETE",
+                  url(segments`/snapshots/${nameOf(snapshot)}`, { "disk-volumes": volumesMode(volumes) }),
+                )
+              }
+            />
+          </>
+        )}
+      />
+    </Card>
+  );
+}
+
+interface BackupsProps {
   url: OwnerUrl;
   /** Creates a new instance or volume from a backup's file. */
   restoreBackup: (archive: Blob, name: string, member?: string) => Promise<unknown>;
@@ -92,110 +171,56 @@ interface Props {
   restoreWarning?: string;
 }
 
-export function SavedStates(props: Props): JSX.Element {
-  const { url, restoreBackup, hasMemory, attachesVolumes, memberField, restoreWarning = "" } = props;
-  const snapshots = useResource<SavedState[]>(url("/snapshots", { recursion: "1" }), /-snapshot-/);
-  const backups = useResource<SavedState[]>(url("/backups", { recursion: "1" }), /-backup-/);
+export function LocalBackups({ url, restoreBackup, memberField, restoreWarning = "" }: BackupsProps): JSX.Element {
+  const backups = useResource<Backup[]>(url("/backups", { recursion: "1" }), /-backup-/);
   const writable = useWritable();
   return (
-    <>
-      <Card
-        title="Snapshots"
-        actions={
-          <AskButton
-            label="Take snapshot"
-            title="Take a snapshot"
-            primary
-            fields={{ ...OPTIONAL_NAME, ...memoryField(hasMemory), ...volumesField(attachesVolumes) }}
-            submit={({ name, memory, volumes }: Config) =>
-              change("POST", url("/snapshots"), {
-                name,
-                ...statefulIf(memory),
-                ...volumesIf("disk_volumes_mode", volumes),
-              })
-            }
-          />
-        }
-      >
-        <ResourceTable
-          from={snapshots}
-          columns={COLUMNS}
-          empty={["No snapshots", "Take one before a risky change, or set snapshots.schedule."]}
-          actions={(snapshot) => (
-            <>
-              <AskButton
-                label="Restore"
-                title={`Restore ${nameOf(snapshot)}?`}
-                danger
-                text="All changes since the snapshot are lost."
-                fields={{ ...memoryField(snapshot.stateful), ...volumesField(hasVolumes(snapshot)) }}
-                submit={({ memory, volumes }) =>
-                  change("PUT", url(""), {
-                    restore: nameOf(snapshot),
-                    ...statefulIf(memory),
-                    ...volumesIf("restore_disk_volumes_mode", volumes),
-                  })
-                }
-              />
-              <AskButton
-                label="Delete"
-                title={`Delete snapshot ${nameOf(snapshot)}?`}
-                danger
-                text="This cannot be undone."
-                fields={volumesField(hasVolumes(snapshot))}
-                submit={({ volumes }) =>
-                  change("DELETE", url(segments`/snapshots/${nameOf(snapshot)}`, volumesIf("disk-volumes", volumes)))
-                }
-              />
-            </>
-          )}
+    <Card
+      title="Backups on the member"
+      actions={
+        <AskButton
+          label="Create backup"
+          title="Create a backup"
+          fields={OPTIONAL_NAME}
+          submit={({ name }) =>
+            change<CreateInstanceBackupRequest | CreateVolumeBackupRequest>("POST", url("/backups"), { name })
+          }
         />
-      </Card>
-      <Card
-        title="Backups"
-        actions={
-          <AskButton
-            label="Create backup"
-            title="Create a backup"
-            fields={OPTIONAL_NAME}
-            submit={({ name }) => change("POST", url("/backups"), { name })}
-          />
-        }
-      >
-        <ResourceTable
-          from={backups}
-          columns={COLUMNS}
-          empty={["No backups", "A backup is an archive that you can download and import elsewhere."]}
-          actions={(backup) => (
-            <>
-              <AskButton
-                label="Restore"
-                title={`Restore ${nameOf(backup)} under a new name`}
-                text={`The backup passes through this browser, so keep the page open. ${restoreWarning}`}
-                fields={
-                  { name: { ...NAME_FIELD, label: "New name" }, ...(memberField && { member: memberField }) } as Record<
-                    string,
-                    FieldSpec
-                  >
-                }
-                submit={async ({ name = "", member }) =>
-                  restoreBackup(
-                    await (await request(url(segments`/backups/${nameOf(backup)}/export`))).blob(),
-                    name,
-                    member,
-                  )
-                }
-              />
-              {writable && (
-                <a class="button" download href={url(segments`/backups/${nameOf(backup)}/export`)}>
-                  Download
-                </a>
-              )}
-              <DeleteButton what={`backup ${nameOf(backup)}`} url={url(segments`/backups/${nameOf(backup)}`)} />
-            </>
-          )}
-        />
-      </Card>
-    </>
+      }
+    >
+      <ResourceTable
+        from={backups}
+        columns={COLUMNS}
+        empty={["No backups", "A backup is an archive that you can download and import elsewhere."]}
+        actions={(backup) => (
+          <>
+            <AskButton
+              label="Restore"
+              title={`Restore ${nameOf(backup)} under a new name`}
+              text={`The backup passes through this browser, so keep the page open. ${restoreWarning}`}
+              fields={
+                { name: { ...NAME_FIELD, label: "New name" }, ...(memberField && { member: memberField }) } as Record<
+                  string,
+                  FieldSpec
+                >
+              }
+              submit={async ({ name = "", member }) =>
+                restoreBackup(
+                  await (await request(url(segments`/backups/${nameOf(backup)}/export`))).blob(),
+                  name,
+                  member,
+                )
+              }
+            />
+            {writable && (
+              <a class="button" download href={url(segments`/backups/${nameOf(backup)}/export`)}>
+                Download
+              </a>
+            )}
+            <DeleteButton what={`backup ${nameOf(backup)}`} url={url(segments`/backups/${nameOf(backup)}`)} />
+          </>
+        )}
+      />
+    </Card>
   );
 }

@@ -1,7 +1,9 @@
 /** Requests to the REST API, on the origin that served the page. */
-import type { Operation } from "./types";
+import type { Input, Operation, QueryParameter } from "./types";
 
-type Query = Record<string, string | number | undefined>;
+export type Query = Partial<Record<QueryParameter, string | number>>;
+/** The caller must name the request's message, so that the compiler checks the fields. */
+type Body<Message> = NoInfer<Input<Message>>;
 /** Empty ones are omitted. */
 type HeaderFields = Record<string, string>;
 
@@ -80,12 +82,17 @@ async function submit<T>(method: string, url: string, body: unknown, extra: Head
 }
 
 /** Sends a POST request, and returns its result or its operation without waiting. */
-export async function post<T>(url: string, body: unknown = {}): Promise<T> {
-  return (await submit<T>("POST", url, body))[1];
+export async function post<T, Message = never>(url: string, body?: Body<Message>): Promise<T> {
+  return (await submit<T>("POST", url, body ?? {}))[1];
 }
 
 /** Sends a write, and waits for its operation if it starts one. Throws if either fails. */
-export async function change(method: string, url: string, body?: unknown, headers?: HeaderFields): Promise<Operation> {
+export async function change<Message = never>(
+  method: string,
+  url: string,
+  body?: Body<Message> | Blob,
+  headers?: HeaderFields,
+): Promise<Operation> {
   const [type, first] = await submit<Operation>(method, url, body, headers);
   let operation = first;
   while (type === "async" && operation.status_code < OPERATION_SUCCESS) {
@@ -98,15 +105,32 @@ export async function change(method: string, url: string, body?: unknown, header
   return operation;
 }
 
+/** For a method that responds with a result instead of an operation. */
+export async function patch<T, Message>(url: string, body: Body<Message>): Promise<T> {
+  return (await submit<T>("PATCH", url, body))[1];
+}
+
 /** Reads an object and writes it back changed. Fails if another client has changed it in between. */
-export async function update<T>(url: string, edit: (stored: T) => object): Promise<Operation> {
+export async function update<T, Message>(url: string, edit: (stored: T) => Body<Message>): Promise<Operation> {
   const { value, etag } = await getTagged<T>(url);
-  return change("PUT", url, edit(value), { "If-Match": etag });
+  return change<Message>("PUT", url, edit(value), { "If-Match": etag });
 }
 
 /** The name of the instance that an operation has created. */
 export function createdInstance(operation: Operation): string {
-  return operation.resources?.instances?.[0]?.replace(/^.*\/|\?.*/g, "") ?? "";
+  return operation.resources.instances?.[0]?.replace(/^.*\/|\?.*/g, "") ?? "";
+}
+
+/** Deletes the objects that a failed series of requests has created. Returns a clause about the outcome. */
+export async function undoCreations(urls: string[]): Promise<string> {
+  try {
+    for (const url of urls) {
+      await change("DELETE", url);
+    }
+    return "nothing was kept";
+  } catch (error) {
+    return `the instance or its new volumes remain: ${messageOf(error)}`;
+  }
 }
 
 /** Runs `work` for each item, a few at a time, so that requests leave connections free for the rest of the page. */

@@ -1,27 +1,15 @@
 /** The members' load, memory and disk space, which change without events. */
-import { useEffect, useState } from "preact/hooks";
+import { useState } from "preact/hooks";
 
 import { apiUrl, forEachLimited, get, segments } from "./api";
 import { viewsServer } from "./roles";
 import { isOffline } from "./session";
-import { repeat } from "./store";
+import { useRepeat } from "./store";
+import type { MemberState, Resources, Usage } from "./types";
 
 const POLL_MS = 10_000;
 
-export interface Amount {
-  used: number;
-  total: number;
-}
-
-interface MemberState {
-  sysinfo: { uptime: number; load_averages: number[] };
-  storage_pools: Record<string, { space: Amount }> | null;
-}
-
-interface Resources {
-  cpu: { total: number };
-  memory: Amount;
-}
+export type Amount = Pick<Usage, "used" | "total">;
 
 /** `resources` is missing if the user may not read them. */
 export type Capacity = MemberState & { resources?: Resources };
@@ -41,6 +29,6 @@ export function useCapacities(names: string[]): Record<string, Capacity | undefi
     const capacity = isOffline(name) ? undefined : await measure(name).catch(() => undefined);
     setAll((old) => ({ ...old, [name]: capacity }));
   };
-  useEffect(() => repeat(() => forEachLimited(names, sample), POLL_MS), [names.join(), names.filter(isOffline).join()]);
+  useRepeat(() => forEachLimited(names, sample), POLL_MS, JSON.stringify([names, names.filter(isOffline)]));
   return all;
 }

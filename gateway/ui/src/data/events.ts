@@ -1,21 +1,15 @@
 /** The event stream. After a lost connection it resumes at the last event's number, or reports a gap. */
 import { OPERATION_SUCCESS, apiUrl, get, openSocket } from "./api";
 import { Store } from "./store";
-import type { Lifecycle, Operation } from "./types";
+import type { Event, Lifecycle, Operation } from "./types";
 
 const RECONNECT_MS = 1000;
 const REFUSALS_MAX = 2;
 export const TIMELINE_MAX = 2000;
 export const FINISHED_OPERATIONS_MAX = 200;
 
-interface Message {
-  type: string;
-  number: string;
-  timestamp: string;
-  location?: string;
-  project?: string;
-  metadata: unknown;
-}
+/** The parameter `numbered` adds the number. */
+type Message = Event & { number: string };
 
 export interface TimelineEntry {
   number: string;

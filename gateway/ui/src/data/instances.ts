@@ -1,7 +1,7 @@
 /** The instances of all projects. The list is loaded once, and then follows the events. */
-import { ApiError, apiUrl, forEachLimited, get, messageOf, segments } from "./api";
+import { ApiError, type Query, apiUrl, forEachLimited, get, messageOf, segments } from "./api";
 import { type TimelineEntry, type TrackedOperation, lastEvent, lastFinished, streamEpoch } from "./events";
-import { MACHINE } from "./format";
+import { MACHINE, decodeName } from "./format";
 import type { Resource } from "./resource";
 import { identity, isDown, isOffline, members, outage } from "./session";
 import { Store } from "./store";
@@ -24,7 +24,7 @@ const RECORD_CHANGES = /^instance-(created|updated|renamed|restored|rebuilt|read
 const LIST_CHANGES = /^(project-renamed|profile-(updated|renamed)|cluster-member-(renamed|evacuated|restored|healed))$/;
 const MOVES = /^(Migrating|Live-migrating|Moving)/;
 
-type InstanceName = Pick<Instance, "project" | "name">;
+export type InstanceName = Pick<Instance, "project" | "name">;
 
 export const instances = new Store<Resource<Map<string, Instance>>>({ error: "" });
 
@@ -33,7 +33,7 @@ export function instanceKey({ project, name }: InstanceName): string {
 }
 
 /** `suffix` must already be encoded. */
-export function instanceUrl({ project, name }: InstanceName, suffix = "", query: Record<string, string> = {}): string {
+export function instanceUrl({ project, name }: InstanceName, suffix = "", query: Query = {}): string {
   return apiUrl(segments`/instances/${name}` + suffix, { project, ...query });
 }
 
@@ -132,11 +132,11 @@ export function markStale(name?: InstanceName): void {
 
 function nameIn(url: string, project: string): InstanceName | undefined {
   const name = /^\/1\.0\/instances\/([^/?]+)(\?|$)/.exec(url)?.[1];
-  return name ? { name: decodeURIComponent(name), project: project || "default" } : undefined;
+  return name ? { name: decodeName(name), project: project || "default" } : undefined;
 }
 
 export function isMoveOf({ description, resources, project }: TrackedOperation, instance: InstanceName): boolean {
-  const url = resources?.instances?.[0] ?? "";
+  const url = resources.instances?.[0] ?? "";
   const moved = nameIn(url, new URL(url, location.origin).searchParams.get("project") ?? project);
   return MOVES.test(description) && moved !== undefined && instanceKey(moved) === instanceKey(instance);
 }

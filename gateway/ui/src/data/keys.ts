@@ -1,26 +1,14 @@
 /** The server's key tables, from which the configuration forms are built. */
 import { apiUrl } from "./api";
 import { useResource } from "./resource";
-import type { Config } from "./types";
+import type { Config, ConfigurationKey, ConfigurationMetadata } from "./types";
 
-export interface KeyInfo {
-  name: string;
-  shortdesc: string;
-  longdesc: string;
-  type: string;
-  default?: string;
-  choices: string[];
-  applies: string;
-  secret: boolean;
-  scope: string;
-}
-
-type Entity = Record<string, { keys: Record<string, Omit<KeyInfo, "name">>[] }>;
-export type KeyTables = Record<string, Entity>;
+export type KeyInfo = ConfigurationKey & { name: string };
+export type KeyTables = ConfigurationMetadata["configs"];
 export type KeyGroups = [title: string, keys: KeyInfo[]][];
 
 export function useKeyTables(): KeyTables | undefined {
-  return useResource<{ configs: KeyTables }>(apiUrl("/metadata/configuration")).value?.configs;
+  return useResource<ConfigurationMetadata>(apiUrl("/metadata/configuration")).value?.configs;
 }
 
 /** Returns an entity's settable keys by group. Patterns such as `user.*` have no field of their own. */

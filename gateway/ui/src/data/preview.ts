@@ -3,18 +3,23 @@ import { useEffect, useState } from "preact/hooks";
 
 import { messageOf, post } from "./api";
 import type { Resource } from "./resource";
+import type { Input } from "./types";
 
 const PREVIEW_DELAY_MS = 500;
 
 /** Has no value until the answer to this very request has arrived. A new `attempt` repeats the request. */
-export function usePreview<T>(url: string, request: object, attempt = 0): Resource<T> {
+export function usePreview<T, Message extends { dry_run: boolean }>(
+  url: string,
+  request: Input<Message>,
+  attempt = 0,
+): Resource<T> {
   const body = JSON.stringify({ ...request, dry_run: true });
   const asked = `${attempt} ${url} ${body}`;
   const [preview, setPreview] = useState<Resource<T> & { asked: string }>();
   useEffect(() => {
     let current = true;
     const timer = setTimeout(() => {
-      post<T>(url, JSON.parse(body)).then(
+      post<T, Message>(url, JSON.parse(body) as Input<Message>).then(
         (value) => current && setPreview({ asked, value, error: "" }),
         (error: unknown) => current && setPreview({ asked, error: messageOf(error) }),
       );
@@ -23,6 +28,6 @@ export function usePreview<T>(url: string, request: object, attempt = 0): Resour
       current = false;
       clearTimeout(timer);
     };
-  }, [asked]);
+  }, [asked, url, body]);
   return preview?.asked === asked ? preview : { error: "" };
 }

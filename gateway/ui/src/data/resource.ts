@@ -4,7 +4,7 @@ import { useEffect, useState } from "preact/hooks";
 import { get, messageOf } from "./api";
 import { lastEvent, streamEpoch } from "./events";
 import { outage } from "./session";
-import { Store } from "./store";
+import { Store, useLatest } from "./store";
 
 const RELOAD_DELAY_MS = 150;
 
@@ -20,40 +20,54 @@ export const localWrites = new Store(0);
 /** `actions` matches the lifecycle actions that trigger a reload. An empty `url` loads nothing.
  * `pollMs` is for objects that change without an event. */
 export function useResource<T>(url: string, actions?: RegExp, pollMs = 0): Resource<T> {
-  const [state, setState] = useState<Resource<T> & { url: string }>({ url, error: "" });
+  return useLoaded(url, () => get<T>(url), actions, pollMs);
+}
+
+/** Like `useResource`, for a value that needs several requests. `id` names that value. */
+export function useLoaded<T>(id: string, read: () => Promise<T>, actions?: RegExp, pollMs = 0): Resource<T> {
+  const [state, setState] = useState<Resource<T> & { id: string }>({ id, error: "" });
+  const readLatest = useLatest(read);
+  const concerns = useLatest((action: string) => actions?.test(action));
   useEffect(() => {
-    let latest = 0;
+    let started = 0;
+    let shown = 0;
     let timer = 0;
+    // A slow response counts unless a newer one has arrived. Otherwise reloads could keep an old value forever.
+    const settle = (attempt: number, next: Parameters<typeof setState>[0]): void => {
+      if (attempt > shown) {
+        shown = attempt;
+        setState(next);
+      }
+    };
     const load = (): void => {
-      const attempt = ++latest;
+      const attempt = ++started;
       timer = 0;
-      get<T>(url).then(
-        (value) => attempt === latest && setState({ url, value, error: "" }),
+      readLatest().then(
+        (value) => settle(attempt, { id, value, error: "" }),
         (error: unknown) =>
-          attempt === latest &&
-          setState((old) => ({ url, value: old.url === url ? old.value : undefined, error: messageOf(error) })),
+          settle(attempt, (old) => ({ id, value: old.id === id ? old.value : undefined, error: messageOf(error) })),
       );
     };
     const schedule = (): void => {
       timer ||= setTimeout(load, RELOAD_DELAY_MS);
     };
-    if (!url) {
+    if (!id) {
       return;
     }
     load();
-    const poll = pollMs && setInterval(() => document.hidden || schedule(), pollMs);
+    const poll = pollMs && setInterval(() => document.hidden || started > shown || schedule(), pollMs);
     const subscriptions = [
-      lastEvent.subscribe((entry) => actions?.test(entry?.event?.action ?? "") && schedule()),
+      lastEvent.subscribe((entry) => concerns(entry?.event?.action ?? "") && schedule()),
       outage.subscribe((reason) => reason || schedule()),
       streamEpoch.subscribe((epoch) => epoch > 1 && schedule()),
       localWrites.subscribe(schedule),
     ];
     return () => {
-      latest++;
+      shown = Infinity;
       clearTimeout(timer);
       clearInterval(poll);
       subscriptions.forEach((unsubscribe) => unsubscribe());
     };
-  }, [url, pollMs]);
-  return state.url === url ? state : { error: "" };
+  }, [id, pollMs, readLatest, concerns]);
+  return state.id === id ? state : { error: "" };
 }

@@ -1,14 +1,9 @@
 /** What the user's roles allow. The server enforces them; the UI only leaves out what would be refused. */
 import { apiUrl, get } from "./api";
 import { Store } from "./store";
+import type { CurrentIdentity, Permission } from "./types";
 
 const PROJECTS_URL = "/1.0/projects/";
-
-export interface Permission {
-  entity_type: string;
-  url: string;
-  entitlement: string;
-}
 
 /** The highest role on the server and in each project. */
 export const permissions = new Store<Permission[]>([]);
@@ -26,7 +21,7 @@ export function projectOf({ url }: Permission): string {
 }
 
 export async function readPermissions(): Promise<Permission[]> {
-  return (await get<{ effective_permissions: Permission[] }>(apiUrl("/auth/identities/current"))).effective_permissions;
+  return (await get<CurrentIdentity>(apiUrl("/auth/identities/current"))).effective_permissions;
 }
 
 export function viewsServer(): boolean {

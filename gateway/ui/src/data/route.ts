@@ -27,6 +27,12 @@ addEventListener("hashchange", ({ oldURL }) => {
   }
 });
 
+/** Shows a screen without an entry in the browser's history. */
+export function replaceRoute(hash: string): void {
+  history.replaceState(null, "", location.pathname + hash);
+  route.set(parse());
+}
+
 export function link(...path: string[]): string {
   return "#/" + path.map(encodeURIComponent).join("/");
 }
@@ -35,13 +41,19 @@ export function navigate(...path: string[]): void {
   location.hash = link(...path);
 }
 
+/** The segments of an API URL after "/1.0", and its project. */
+export function parseApiUrl(url: string): { path: string[]; project: string } {
+  const { pathname, searchParams } = new URL(url, location.origin);
+  return { path: pathname.split("/").slice(2).map(decodeName), project: searchParams.get("project") ?? "default" };
+}
+
 /** The screen that shows the object with this API URL, if there is one. */
 export function linkToObject(url: string): string | undefined {
-  const { pathname, searchParams } = new URL(url, location.origin);
-  const [kind, first = "", second = ""] = pathname.split("/").slice(2).map(decodeName);
+  const { path, project } = parseApiUrl(url);
+  const [kind, first = "", second = ""] = path;
   switch (kind) {
     case "instances":
-      return link("instances", searchParams.get("project") ?? "default", first);
+      return link("instances", project, first);
     case "cluster":
       return first === "members" ? link("cluster", first, second) : undefined;
     case "storage-pools":

@@ -1,9 +1,11 @@
 /** Who is logged in, which project is selected, and the state of the cluster as this member reports it. */
 import { ApiError, apiUrl, get, messageOf, post } from "./api";
 import { lastEvent } from "./events";
+import { decodeName } from "./format";
 import { operates, permissions, readPermissions, viewsServer } from "./roles";
+import { replaceRoute } from "./route";
 import { Store, repeat, useStore } from "./store";
-import type { Identity, Member, Server } from "./types";
+import type { Identity, Login, Member, RedeemLoginRequest, ServerInfo } from "./types";
 
 const MEMBER_POLL_MS = 3000;
 const PERMISSION_POLL_MS = 5000;
@@ -11,16 +13,24 @@ const PERMISSION_POLL_MS = 5000;
 const LEADER_PATIENCE_MS = 5000;
 const OWN_MEMBER_PATIENCE_MS = 3000;
 const OTHER_MEMBERS_MAX = 3;
+/** A new certificate of the cluster invalidates the secret of a handover, and causes no change of the member list. */
+const HANDOVER_RENEWAL_MS = 10 * 60_000;
+const LOGIN_PATIENCE_MS = 3 * 60_000;
+const LOGIN_RETRY_MS = 2000;
 const NO_RESPONSE = "does not respond. Reconnecting…";
 
 export const identity = new Store<Identity | undefined>(undefined);
-export const server = new Store<Server | undefined>(undefined);
+export const server = new Store<ServerInfo | undefined>(undefined);
 export const members = new Store<Member[]>([]);
 /** Why the cluster cannot be reached; empty if it can. */
 export const outage = new Store("");
 /** The names and origins of a few other members that serve the UI too. */
 export const otherMembers = new Store<[name: string, origin: string][]>([]);
 export const loginError = new Store("");
+/** Why a login link is not accepted yet. */
+export const loginDelay = new Store("");
+/** The secret that moves the login to another member, should this one fail. */
+let handover = "";
 /** Empty means all projects. */
 export const selectedProject = new Store(sessionStorage.getItem("project") ?? "");
 selectedProject.subscribe((name) => sessionStorage.setItem("project", name));
@@ -30,7 +40,7 @@ export function isAdministrator(): boolean {
 }
 
 export function isClustered(): boolean {
-  return server.value?.environment.server_clustered ?? false;
+  return server.value?.environment?.server_clustered ?? false;
 }
 
 /** An evacuated member keeps that status when it is offline, and only its message tells. */
@@ -49,13 +59,13 @@ export function useProject(): string {
   return useStore(selectedProject) || (visible.find((name) => operates(name)) ?? visible[0] ?? "default");
 }
 
-const NOBODY: Identity = { trusted: false, name: "", restricted: true, projects: [], login: false };
+const NOBODY: Identity = { trusted: false, name: "", restricted: true, projects: [], login: false, oidc: false };
 
 async function loadIdentity(): Promise<void> {
   const found = await get<Identity>(apiUrl("/auth/identity"));
   try {
     if (found.trusted) {
-      const [about, granted] = await Promise.all([get<Server>(apiUrl("")), readPermissions()]);
+      const [about, granted] = await Promise.all([get<ServerInfo>(apiUrl("")), readPermissions()]);
       server.set(about);
       permissions.set(granted);
     }
@@ -82,12 +92,27 @@ async function reloadAfterRefusal(): Promise<void> {
   await loadIdentity().catch(() => undefined); // the next poll reports a connection problem
 }
 
+/** After a member's failure, the others need some time to notice it, and perhaps to elect a leader. */
+async function redeem(secret: string): Promise<void> {
+  for (const deadline = performance.now() + LOGIN_PATIENCE_MS; ;) {
+    try {
+      return await post<void, RedeemLoginRequest>(apiUrl("/auth/login"), { secret });
+    } catch (error) {
+      if (isRefusal(error) || performance.now() > deadline) {
+        return loginError.set(messageOf(error));
+      }
+      loginDelay.set(messageOf(error));
+      await new Promise((resolve) => setTimeout(resolve, LOGIN_RETRY_MS));
+    }
+  }
+}
+
 /** Redeems the secret of a login link, if there is one, and finds out who the user is. */
 export async function startSession(): Promise<void> {
-  const secret = /^#login=(.*)$/.exec(location.hash)?.[1];
+  const [, secret, screen = ""] = /^#login=([^#]*)(#.*)?$/.exec(location.hash) ?? [];
   if (secret !== undefined) {
-    history.replaceState(null, "", location.pathname);
-    await post(apiUrl("/auth/login"), { secret }).catch((error: unknown) => loginError.set(messageOf(error)));
+    replaceRoute(screen);
+    await redeem(decodeName(secret));
   }
   await loadIdentity().catch((error: unknown) => {
     loginError.set(messageOf(error));
@@ -110,21 +135,36 @@ async function explainOutage(): Promise<string> {
   return responds
     ? "The cluster has no leader. Instances keep running, but nothing can be read or changed until a majority of " +
         "the voters is online."
-    : `${server.value?.environment.server_name ?? location.host}, which serves this page, ${NO_RESPONSE}`;
+    : `${server.value?.environment?.server_name ?? location.host}, which serves this page, ${NO_RESPONSE}`;
 }
 
 export function isOwnMemberDown(reason: string): boolean {
   return reason.endsWith(NO_RESPONSE);
 }
 
+async function renewHandover(): Promise<void> {
+  if (identity.value?.login && isClustered()) {
+    const url = apiUrl("/auth/logins", { recursion: 1, handover: "true" });
+    // After a failure, the former secret is the best that there is.
+    handover = (await get<Login[]>(url).catch(() => []))[0]?.handover ?? handover;
+  }
+}
+
+/** The present screen on another member. A browser sends the login's cookie only to this one. */
+export function continuationLink(origin: string): string {
+  return `${origin}/ui/${handover && `#login=${encodeURIComponent(handover)}`}${location.hash}`;
+}
+
 /** Clients may use another network than members, so each member is asked while the cluster still answers. */
 async function learnAddresses(list: Member[]): Promise<void> {
-  const own = server.value?.environment.server_name;
+  const own = server.value?.environment?.server_name;
   const others = list.filter((one) => one.server_name !== own && !isDown(one)).slice(0, OTHER_MEMBERS_MAX);
   const found = await Promise.all(
     others.map(async ({ server_name: name, url }): Promise<[string, string]> => {
-      const about = viewsServer() ? await get<Server>(apiUrl("", { target: name })).catch(() => undefined) : undefined;
-      const addresses = about?.environment.addresses ?? [];
+      const about = viewsServer()
+        ? await get<ServerInfo>(apiUrl("", { target: name })).catch(() => undefined)
+        : undefined;
+      const addresses = about?.environment?.addresses ?? [];
       const address = addresses.find((one) => url.endsWith(one) && addresses.length > 1) ?? addresses[0];
       return [name, address ? `https://${address}` : url];
     }),
@@ -160,6 +200,8 @@ async function pollMembers(): Promise<void> {
 export function watchCluster(): () => void {
   const stops = [
     repeat(pollMembers, MEMBER_POLL_MS),
+    repeat(renewHandover, HANDOVER_RENEWAL_MS),
+    outage.subscribe((reason) => reason || void renewHandover()),
     lastEvent.subscribe((entry) => entry?.event?.action.startsWith("cluster-member-") && void pollMembers()),
   ];
   return () => stops.forEach((stop) => stop());

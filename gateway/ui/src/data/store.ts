@@ -1,5 +1,5 @@
 /** Shared values that re-render the components that use them. */
-import { useLayoutEffect, useState } from "preact/hooks";
+import { useCallback, useEffect, useLayoutEffect, useRef, useState } from "preact/hooks";
 
 export class Store<T> {
   private readonly listeners = new Set<(value: T) => void>();
@@ -41,4 +41,17 @@ export function repeat(work: () => Promise<void>, pauseMs: number): () => void {
     stopped = true;
     clearTimeout(timer);
   };
+}
+
+/** Returns a function that never changes, and calls the `work` of the last render. Effects can depend on it. */
+export function useLatest<Arguments extends unknown[], Result>(work: (...values: Arguments) => Result): typeof work {
+  const latest = useRef(work);
+  latest.current = work;
+  return useCallback((...values) => latest.current(...values), []);
+}
+
+/** Repeats `work` while the component exists. A new `subject` starts it again at once. */
+export function useRepeat(work: () => Promise<void>, pauseMs: number, subject = ""): void {
+  const latest = useLatest(work);
+  useEffect(() => repeat(latest, pauseMs), [latest, pauseMs, subject]);
 }

@@ -1,10 +1,10 @@
 /** Samples the resource usage of the instances on screen. The small graphs of the list show these samples. */
-import { useEffect, useRef } from "preact/hooks";
+import { useRef } from "preact/hooks";
 
 import { forEachLimited, get } from "./api";
 import { instanceKey, instanceUrl, instances, isActive, markStale } from "./instances";
 import { isOffline } from "./session";
-import { Store, repeat, useStore } from "./store";
+import { Store, useRepeat, useStore } from "./store";
 import type { Instance, InstanceState } from "./types";
 
 const TICK_MS = 500;
@@ -36,8 +36,9 @@ function withSample(old: Usage | undefined, state: InstanceState): Usage {
   if (!old) {
     return { takenMs, state, cpu: [] };
   }
+  const usedNs = (state.cpu?.usage ?? 0) - (old.state.cpu?.usage ?? 0);
   // The counter starts again from zero when the instance restarts.
-  const percent = Math.max(0, (100 * (state.cpu.usage - old.state.cpu.usage)) / NS_PER_MS / (takenMs - old.takenMs));
+  const percent = Math.max(0, (100 * usedNs) / NS_PER_MS / (takenMs - old.takenMs));
   return { takenMs, state, cpu: [...old.cpu.slice(1 - SAMPLES_MAX), percent] };
 }
 
@@ -71,13 +72,9 @@ async function sample(key: string): Promise<void> {
 export function useUsage(shown: Instance[]): (instance: Instance) => Usage | undefined {
   const keys = useRef<string[]>([]);
   keys.current = shown.map(instanceKey);
-  useEffect(
-    () =>
-      repeat(
-        () => forEachLimited(keys.current, async (key) => (keys.current.includes(key) ? sample(key) : undefined)),
-        TICK_MS,
-      ),
-    [],
+  useRepeat(
+    () => forEachLimited(keys.current, async (key) => (keys.current.includes(key) ? sample(key) : undefined)),
+    TICK_MS,
   );
   const all = useStore(usages);
   return (instance) => (isActive(instance) ? all.get(instanceKey(instance)) : undefined);

@@ -11,32 +11,14 @@ import { encodeToken, formatTime, shortName } from "../data/format";
 import { useResource } from "../data/resource";
 import { viewsServer } from "../data/roles";
 import { isAdministrator } from "../data/session";
-import type { Operation } from "../data/types";
-
-interface Certificate {
-  name: string;
-  type: string;
-  fingerprint: string;
-  restricted: boolean;
-  projects: string[];
-}
-
-interface Login {
-  id: string;
-  owner: string;
-  owner_name: string;
-  status: string;
-  address: string;
-  expires_at: string;
-  current: boolean;
-}
+import type { Certificate, CreateCertificateRequest, Login, Operation, UpdateCertificateRequest } from "../data/types";
 
 async function createToken({ name, projects: text }: Record<"name" | "projects", string>): Promise<void> {
   const projects = text
     .split(",")
     .map((project) => project.trim())
     .filter(Boolean);
-  const operation = await post<Operation>(apiUrl("/certificates"), {
+  const operation = await post<Operation, CreateCertificateRequest>(apiUrl("/certificates"), {
     type: "client",
     token: true,
     name,
@@ -93,7 +75,7 @@ function Certificates(): JSX.Element {
         actions={({ name, type, fingerprint }) =>
           type !== "server" && (
             <>
-              <EditButton
+              <EditButton<UpdateCertificateRequest>
                 what={`certificate ${name}`}
                 url={urlOf(fingerprint)}
                 entity=""

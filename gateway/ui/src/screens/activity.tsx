@@ -23,11 +23,7 @@ const ENTRIES_PER_PAGE = 200;
 const READS = /-(retrieved|exec|console)$/;
 
 function objectOf(operation: Operation): string {
-  return formatSource(
-    Object.values(operation.resources ?? {})
-      .flat()
-      .at(-1) ?? "",
-  );
+  return formatSource(Object.values(operation.resources).flat().at(-1) ?? "");
 }
 
 export function OperationsBar(): JSX.Element {

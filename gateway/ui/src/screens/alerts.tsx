@@ -9,22 +9,11 @@ import { Action, notify } from "../components/feedback";
 import { useWritable } from "../components/writable";
 import { apiUrl, change, get, post, segments } from "../data/api";
 import { useResource } from "../data/resource";
-import type { Config } from "../data/types";
-
-interface Receiver {
-  name: string;
-  type: string;
-  destination: string;
-  severity: string;
-  config: Config;
-  queued: number;
-  problem: string;
-}
+import { HIDDEN } from "../data/secrets";
+import type { AlertReceiver as Receiver, AlertTest, Config, UpdateServerRequest } from "../data/types";
 
 const POLL_MS = 5000;
 const RECEIVERS = apiUrl("/alert-receivers", { recursion: 1 });
-/** The server's placeholder for a secret. */
-const HIDDEN = "(hidden)";
 
 const SEVERITIES: [string, string][] = [
   ["low", "All"],
@@ -86,7 +75,7 @@ const TYPES: Record<string, ReceiverType> = {
 
 function store(name: string, values: [key: string, value: string][]): Promise<unknown> {
   const config = Object.fromEntries(values.map(([key, value]) => [`alerts.receiver.${name}.${key}`, value]));
-  return change("PATCH", apiUrl(""), { config });
+  return change<UpdateServerRequest>("PATCH", apiUrl(""), { config });
 }
 
 function ReceiverDialog({ receiver }: { receiver?: Receiver }): JSX.Element {
@@ -144,8 +133,8 @@ function ReceiverDialog({ receiver }: { receiver?: Receiver }): JSX.Element {
   );
 }
 
-async function sendTest(name: string): Promise<void> {
-  const { sender } = await post<{ sender: string }>(apiUrl(segments`/alert-receivers/${name}/test`));
+export async function sendTest(name: string): Promise<void> {
+  const { sender } = await post<AlertTest>(apiUrl(segments`/alert-receivers/${name}/test`));
   notify(`The receiver ${name} has accepted a test from ${sender}.`);
 }
 

@@ -6,36 +6,11 @@ import { Card, Loaded, Notice, Page, Status, Table } from "../components/basics"
 import { apiUrl } from "../data/api";
 import { formatTime } from "../data/format";
 import { useResource } from "../data/resource";
+import type { AuditRecord, ListAuditRecordsRequest, ListAuditRecordsResponse } from "../data/types";
 
 const PAGE_RECORDS = 200;
 
-interface AuditRecord {
-  time: string;
-  location: string;
-  identity: string;
-  name: string;
-  address: string;
-  method: string;
-  project: string;
-  object: string;
-  detail: string;
-  keys: string[];
-  result: string;
-  count: number;
-}
-
-interface AuditLog {
-  records: AuditRecord[];
-  more: boolean;
-  unread: { location: string; error: string }[];
-}
-
-interface Filter {
-  project: string;
-  user: string;
-  since: string;
-  until: string;
-}
+type Filter = Pick<ListAuditRecordsRequest, "project" | "user" | "since" | "until">;
 
 function describe({ count, detail, keys }: AuditRecord): string {
   return [count > 0 && `${count}:`, detail, keys.length > 0 && `keys: ${keys.join(", ")}`].filter(Boolean).join(" ");
@@ -60,7 +35,7 @@ function FilterForm({ apply }: { apply: (filter: Filter) => void }): JSX.Element
 
 export function AuditScreen(): JSX.Element {
   const [filter, setFilter] = useState<Filter>({ project: "", user: "", since: "", until: "" });
-  const log = useResource<AuditLog>(apiUrl("/audit", { ...filter, limit: PAGE_RECORDS }));
+  const log = useResource<ListAuditRecordsResponse>(apiUrl("/audit", { ...filter, limit: PAGE_RECORDS }));
   return (
     <Page title="Audit log">
       <Card title="Requests" actions={<FilterForm apply={setFilter} />}>

@@ -3,67 +3,115 @@ import type { JSX } from "preact";
 import { useState } from "preact/hooks";
 
 import { Loaded, Table } from "../components/basics";
-import { Dialog, Field, openDialog } from "../components/dialog";
+import { AskButton, Dialog, Field, type FieldSpec, openDialog } from "../components/dialog";
 import { notify } from "../components/feedback";
 import { Progress } from "../components/progress";
 import { useWritable } from "../components/writable";
-import { apiUrl, change, segments } from "../data/api";
+import { ApiError, type Query, apiUrl, change, request, segments } from "../data/api";
 import { isRunning, operations } from "../data/events";
 import { command, formatBytes, formatTime } from "../data/format";
+import { instanceUrl } from "../data/instances";
 import { useResource } from "../data/resource";
 import { useStore } from "../data/store";
-
-interface BackupFile {
-  name: string;
-  type: string;
-  size: number;
-  mode: number;
-  uid: number;
-  gid: number;
-  modified_at: string;
-  link_target: string;
-}
-
-interface Listing {
-  files: BackupFile[];
-  next: string;
-  snapshots: string[];
-}
+import type { BackupFile, ListBackupFilesResponse, StoredBackup, VerifyBackupsRequest } from "../data/types";
+import { useVolumes, volumeUrl } from "../data/volumes";
 
 interface FilesProps {
   /** The target's path in the API. */
   path: string;
-  backup: { key: string; name: string; created_at: string };
+  backup: StoredBackup;
+}
+
+function pathOf(files: BackupFile[]): string {
+  return "/" + files.map(({ name }) => name).join("/");
+}
+
+/** Writes the last of `files` to today's instance or volume. The others are its directories, from the root. */
+async function restoreFile(
+  backup: StoredBackup & { location: string },
+  source: string,
+  files: BackupFile[],
+): Promise<void> {
+  const write = (file: BackupFile, content: Blob): Promise<unknown> => {
+    const query = { path: pathOf(files.slice(0, files.indexOf(file) + 1)) };
+    const url = backup.kind === "volume" ? volumeUrl(backup, "/files", query) : instanceUrl(backup, "/files", query);
+    return change("POST", url, content, {
+      "X-LXD-type": file.type,
+      "X-LXD-uid": `${file.uid}`,
+      "X-LXD-gid": `${file.gid}`,
+      "X-LXD-mode": file.mode.toString(8).padStart(4, "0"),
+    });
+  };
+  // The present file stays until the whole of the old one has arrived.
+  const content = await (await request(source)).blob();
+  await write(files.at(-1) as BackupFile, content).catch(async (error: unknown) => {
+    if (!(error instanceof ApiError && error.status === 404)) {
+      throw error;
+    }
+    for (const file of files) {
+      await write(file, file.type === "directory" ? new Blob() : content);
+    }
+  });
+  notify(`${pathOf(files)} was restored in ${backup.name}.`);
 }
 
 function FilesDialog({ path, backup }: FilesProps): JSX.Element {
-  const [directory, setDirectory] = useState<string[]>([]);
+  const [directory, setDirectory] = useState<BackupFile[]>([]);
   const [snapshot, setSnapshot] = useState("");
   // The last name of each page before the present one.
   const [pages, setPages] = useState<string[]>([]);
-  const query = (...names: string[]): Record<string, string> => ({
+  const query = (...files: BackupFile[]): Query => ({
     key: backup.key,
     snapshot,
-    path: "/" + [...directory, ...names].join("/"),
+    path: pathOf([...directory, ...files]),
   });
-  const listing = useResource<Listing>(apiUrl(`${path}/files`, { ...query(), after: pages.at(-1) }));
+  const listing = useResource<ListBackupFilesResponse>(apiUrl(`${path}/files`, { ...query(), after: pages.at(-1) }));
   // A directory that a snapshot lacks must not remove the choice of another one.
   const [snapshots, setSnapshots] = useState<string[]>([]);
   if (listing.value && listing.value.snapshots.length > snapshots.length) {
     setSnapshots(listing.value.snapshots);
   }
-  const enter = (names: string[]): void => {
-    setDirectory(names);
+  const enter = (files: BackupFile[]): void => {
+    setDirectory(files);
     setPages([]);
   };
-  const nameOf = ({ name, type, link_target }: BackupFile): JSX.Element | string =>
-    type === "directory" ? (
-      <button type="button" class="plain link" onClick={() => enter([...directory, name])}>
-        {name}/
+  const nameOf = (file: BackupFile): JSX.Element | string =>
+    file.type === "directory" ? (
+      <button type="button" class="plain link" onClick={() => enter([...directory, file])}>
+        {file.name}/
       </button>
     ) : (
-      name + (link_target ? ` → ${link_target}` : "")
+      file.name + (file.link_target ? ` → ${file.link_target}` : "")
     );
+  const places = (useVolumes(backup.kind === "volume" ? backup.project : "").value ?? [])
+    .filter(({ pool, name }) => pool === backup.pool && name === backup.name)
+    .map(({ location }) => location);
+  const member: FieldSpec = {
+    label: "Member",
+    hint: "Several have a volume of this name.",
+    required: true,
+    choices: [["", "Choose…"], ...places],
+  };
+  const actionsOf = (file: BackupFile): JSX.Element => (
+    <>
+      <AskButton<string>
+        label="Restore"
+        title={`Restore ${pathOf([...directory, file])}?`}
+        text={
+          `The file is written to the ${backup.kind} ${backup.name} of the project ${backup.project}, where it ` +
+          "replaces a file of that name. It passes through this browser, so keep the page open."
+        }
+        danger
+        fields={places.length > 1 ? { member } : {}}
+        submit={({ member: location = "" }) =>
+          restoreFile({ ...backup, location }, apiUrl(`${path}/file`, query(file)), [...directory, file])
+        }
+      />
+      <a class="button" download={file.name} href={apiUrl(`${path}/file`, query(file))}>
+        Download
+      </a>
+    </>
+  );
   return (
     <Dialog title={`Files of ${backup.name}, ${formatTime(backup.created_at)}`} wide>
       {snapshots.length > 0 && (
@@ -78,7 +126,7 @@ function FilesDialog({ path, backup }: FilesProps): JSX.Element {
         />
       )}
       <nav class="path" aria-label="Path">
-        {["/", ...directory].map((name, depth) => (
+        {["/", ...directory.map(({ name }) => name)].map((name, depth) => (
           <button type="button" class="plain link" onClick={() => enter(directory.slice(0, depth))}>
             {name}
           </button>
@@ -97,13 +145,7 @@ function FilesDialog({ path, backup }: FilesProps): JSX.Element {
                 ["Owner", ({ uid, gid }) => `${uid}:${gid}`],
                 ["Modified", (file) => formatTime(file.modified_at)],
               ]}
-              actions={({ name, type }) =>
-                type === "file" && (
-                  <a class="button" download={name} href={apiUrl(`${path}/file`, query(name))}>
-                    Download
-                  </a>
-                )
-              }
+              actions={(file) => file.type === "file" && actionsOf(file)}
             />
             <div class="actions">
               {pages.length > 0 && (
@@ -134,7 +176,9 @@ function VerifyDialog({ name }: { name: string }): JSX.Element {
   const running = useStore(operations).find((one) => isRunning(one) && one.metadata?.verify_backup_progress);
   const submit = async (): Promise<void> => {
     setSent(true);
-    await change("POST", apiUrl(segments`/backup-targets/${name}/verify`), { percent: Number(percent) });
+    await change<VerifyBackupsRequest>("POST", apiUrl(segments`/backup-targets/${name}/verify`), {
+      percent: Number(percent),
+    });
     notify(`No damage was found in the restic backups of ${name}.`);
   };
   return (

@@ -2,34 +2,25 @@
 import type { JSX } from "preact";
 import { useState } from "preact/hooks";
 
+import { Bandwidth } from "../components/amounts";
 import { Notice, Table } from "../components/basics";
 import { NAME_FIELD } from "../components/collection";
 import { AskButton, Dialog, Field, type FieldSpec, openDialog } from "../components/dialog";
 import { Action, notify } from "../components/feedback";
+import { ScheduleInput } from "../components/schedules";
 import { useWritable } from "../components/writable";
-import { apiUrl, change, post, segments } from "../data/api";
+import { apiUrl, change, patch, post, segments } from "../data/api";
 import { plural } from "../data/format";
-import type { Config } from "../data/types";
+import { HIDDEN } from "../data/secrets";
+import type {
+  BackupTarget,
+  BackupTargetReport as Report,
+  Config,
+  CreateBackupTargetRequest,
+  UpdateBackupTargetRequest,
+} from "../data/types";
 
-export interface BackupTarget {
-  name: string;
-  config: Config;
-  format: string;
-  location: string;
-  encrypted: boolean;
-}
-
-interface Report {
-  format: string;
-  backups: number;
-  encryption_key: string;
-  members: { name: string; problem: string; restic: string }[];
-  notes: string[];
-}
-
-/** The server's placeholder for a secret. */
-const HIDDEN = "(hidden)";
-const SCHEDULE = "For restic. Empty means @weekly; @never turns it off.";
+const SCHEDULE = { control: ScheduleInput, placeholder: "Default: weekly", hint: "Only for restic." };
 
 const OF_BUCKET: Record<string, FieldSpec> = {
   url: { label: "URL of the S3 server", required: true },
@@ -51,10 +42,15 @@ const MORE_OF_BUCKET: Record<string, FieldSpec> = {
 };
 const MORE: Record<string, FieldSpec> = {
   path: { label: "Subdirectory" },
-  bandwidth_limit: { label: "Bandwidth limit", hint: "For each transfer, such as 10MiB (per second) or 100Mbit." },
-  verify_schedule: { label: "Verification schedule", hint: SCHEDULE },
+  bandwidth_limit: {
+    label: "Bandwidth limit",
+    control: Bandwidth,
+    placeholder: "No limit",
+    hint: "For each transfer.",
+  },
+  verify_schedule: { label: "Verification schedule", ...SCHEDULE },
   verify_percent: { label: "Percentage that each verification reads", hint: "Empty means 10.", digits: true },
-  prune_schedule: { label: "Schedule for freeing space", hint: SCHEDULE },
+  prune_schedule: { label: "Schedule for freeing space", ...SCHEDULE },
   grace_period: { label: "Minutes until a backup is late", hint: "Empty means 60.", digits: true },
 };
 const FORMATS: [string, string][] = [
@@ -131,10 +127,14 @@ function TargetDialog({ target }: { target?: BackupTarget }): JSX.Element {
       ...unused.map((key) => [key, ""]),
     ]) as Config;
     if (target) {
-      const report = await change("PATCH", apiUrl(segments`/backup-targets/${target.name}`), { config, force });
-      announce(`The target ${target.name} was saved`, report as unknown as Report);
+      const url = apiUrl(segments`/backup-targets/${target.name}`);
+      announce(
+        `The target ${target.name} was saved`,
+        await patch<Report, UpdateBackupTargetRequest>(url, { config, force }),
+      );
     } else {
-      announce(`The target ${name} was added`, await post<Report>(apiUrl("/backup-targets"), { name, config, force }));
+      const report = await post<Report, CreateBackupTargetRequest>(apiUrl("/backup-targets"), { name, config, force });
+      announce(`The target ${name} was added`, report);
     }
   };
   const keyHint = target ? "To change it, enter NEW,OLD." : "Needed if the location has backups. Empty generates one.";

@@ -1,40 +1,27 @@
-/** Backup targets, and their backups. */
+/** Backup targets, their backups, and the schedules that fill them. */
 import type { JSX } from "preact";
 import { useState } from "preact/hooks";
 
-import { Card, Empty, Facts, Loaded, Notice, Page, Search, Table } from "../components/basics";
+import { Card, Empty, Facts, Loaded, Notice, Page, Search, Table, Tabs } from "../components/basics";
 import { DeleteButton } from "../components/dialog";
 import { Action } from "../components/feedback";
 import { ConsistencyTag } from "../components/saved_states";
 import { apiUrl, change, segments } from "../data/api";
 import { formatBytes, formatTime, plural } from "../data/format";
-import { useResource } from "../data/resource";
+import { type Resource, useResource } from "../data/resource";
+import type { BackupRepository, BackupTarget, CreateDatabaseBackupRequest, StoredBackup } from "../data/types";
 import { FilesButton, VerifyButton } from "./backup_contents";
-import { AddTargetButton, type BackupTarget, TargetButtons } from "./backup_target";
+import { BackupSchedules } from "./backup_schedules";
+import { AddTargetButton, TargetButtons } from "./backup_target";
 import { RecoverButton } from "./recover";
 
 const ROWS_PER_PAGE = 100;
 
-interface StoredBackup {
-  key: string;
-  cluster: string;
-  kind: string;
-  project: string;
-  pool: string;
-  name: string;
-  created_at: string;
-  size: number;
-  scheduled: boolean;
-  consistency?: string;
-  format: string;
-}
-
-interface Repository {
-  verified_at: string | null;
-  damaged: string[];
-}
-
 const nameOf = ({ pool, name }: StoredBackup): string => (pool ? `${pool}/${name}` : name);
+
+export function backUpDatabase(target: string): Promise<unknown> {
+  return change<CreateDatabaseBackupRequest>("POST", apiUrl(segments`/backup-targets/${target}/database`), {});
+}
 
 function BackupActions({ target, backup }: { target: string; backup: StoredBackup }): JSX.Element {
   const { key, kind } = backup;
@@ -52,57 +39,44 @@ function BackupActions({ target, backup }: { target: string; backup: StoredBacku
 }
 
 /** The time by which all repositories had been verified. */
-function lastVerified(repositories: Repository[]): string {
-  const oldest = repositories.map(({ verified_at }) => verified_at ?? "").sort()[0] ?? "";
+function lastVerified(repositories: BackupRepository[]): string {
+  const oldest = repositories.map(({ verified_at }) => verified_at).sort()[0] ?? "";
   return Date.parse(oldest) > 0 ? formatTime(oldest) : "Never";
 }
 
-function Target({ target }: { target: BackupTarget }): JSX.Element {
-  const { name } = target;
-  const path = segments`/backup-targets/${name}`;
-  const stored = useResource<StoredBackup[]>(apiUrl(`${path}/backups`), /^config-|backup/);
-  const hasRestic = stored.value?.some(({ format }) => format === "restic") ?? false;
-  const repositories = useResource<Repository[]>(hasRestic ? apiUrl(`${path}/repositories`) : "");
-  const damaged = new Set(repositories.value?.flatMap((repository) => repository.damaged));
-  const [filter, setFilter] = useState("");
+interface Contents {
+  stored: Resource<StoredBackup[]>;
+  repositories: Resource<BackupRepository[]>;
+  /** The keys of the backups. */
+  damaged: Set<string>;
+}
+
+export function useContents(target: string): Contents {
+  const path = segments`/backup-targets/${target}`;
+  const stored = useResource<StoredBackup[]>(target && apiUrl(`${path}/backups`), /^config-|backup/);
+  const hasRestic = stored.value?.some(({ format }) => format === "restic");
+  const repositories = useResource<BackupRepository[]>(hasRestic ? apiUrl(`${path}/repositories`) : "");
+  return { stored, repositories, damaged: new Set(repositories.value?.flatMap((repository) => repository.damaged)) };
+}
+
+interface TableProps {
+  target: string;
+  contents: Contents;
+  matches: (backup: StoredBackup) => boolean;
+  empty: [title: string, hint: string];
+}
+
+export function StoredBackups({ target, contents: { stored, damaged }, matches, empty }: TableProps): JSX.Element {
   const [limit, setLimit] = useState(ROWS_PER_PAGE);
-  const rows = (stored.value ?? [])
-    .filter(({ key, kind }) => kind !== "configuration" && key.includes(filter))
-    .sort((a, b) => Date.parse(b.created_at) - Date.parse(a.created_at));
+  const rows = (stored.value ?? []).filter(matches).sort((a, b) => Date.parse(b.created_at) - Date.parse(a.created_at));
   const hasSeveralClusters = new Set(stored.value?.map(({ cluster }) => cluster)).size > 1;
-  const bandwidth = target.config.bandwidth_limit?.replace(/(\/s)?$/, "/s for each transfer");
-  const facts: [string, string][] = [
-    ["Location", target.location],
-    ["Format", target.format === "restic" ? "Incremental (restic)" : "Complete archives"],
-    ["Encrypted", target.encrypted ? "Yes" : "No"],
-    ["Bandwidth limit", bandwidth ?? "None"],
-  ];
-  if (repositories.value) {
-    facts.push(["Last verified", lastVerified(repositories.value)]);
-  }
-  const damagedCount = stored.value?.filter(({ key }) => damaged.has(key)).length ?? 0;
   return (
-    <Card
-      title={name}
-      actions={
-        <>
-          <Search label={`Search ${name}`} value={filter} onChange={setFilter} />
-          <Action run={() => change("POST", apiUrl(`${path}/database`), {})}>Back up the database</Action>
-          {hasRestic && <VerifyButton name={name} />}
-          <TargetButtons target={target} />
-        </>
-      }
-    >
-      <Facts rows={facts} />
-      {repositories.error && <Notice>{repositories.error}</Notice>}
-      {damagedCount > 0 && <Notice>The last verification found {plural(damagedCount, "damaged backup")}.</Notice>}
+    <>
       <Loaded from={stored}>
         {() => (
           <Table
             rows={rows.slice(0, limit)}
-            empty={
-              filter ? ["No backups match", ""] : ["No backups", "Name this target on an instance's Snapshots tab."]
-            }
+            empty={empty}
             columns={[
               ["Created", (backup) => formatTime(backup.created_at)],
               ["Kind", (backup) => backup.kind],
@@ -121,18 +95,60 @@ function Target({ target }: { target: BackupTarget }): JSX.Element {
                 ),
               ],
             ]}
-            actions={(backup) => <BackupActions target={name} backup={backup} />}
+            actions={(backup) => <BackupActions target={target} backup={backup} />}
           />
         )}
       </Loaded>
       {rows.length > limit && (
         <button onClick={() => setLimit(limit + ROWS_PER_PAGE)}>Show more ({rows.length - limit} left)</button>
       )}
+    </>
+  );
+}
+
+function Target({ target }: { target: BackupTarget }): JSX.Element {
+  const { name } = target;
+  const contents = useContents(name);
+  const { stored, repositories, damaged } = contents;
+  const hasRestic = stored.value?.some(({ format }) => format === "restic");
+  const [filter, setFilter] = useState("");
+  const bandwidth = target.config.bandwidth_limit?.replace(/(\/s)?$/, "/s for each transfer");
+  const facts: [string, string][] = [
+    ["Location", target.location],
+    ["Format", target.format === "restic" ? "Incremental (restic)" : "Complete archives"],
+    ["Encrypted", target.encrypted ? "Yes" : "No"],
+    ["Bandwidth limit", bandwidth ?? "None"],
+  ];
+  if (repositories.value) {
+    facts.push(["Last verified", lastVerified(repositories.value)]);
+  }
+  const damagedCount = stored.value?.filter(({ key }) => damaged.has(key)).length ?? 0;
+  return (
+    <Card
+      title={name}
+      actions={
+        <>
+          <Search label={`Search ${name}`} value={filter} onChange={setFilter} />
+          <Action run={() => backUpDatabase(name)}>Back up the database</Action>
+          {hasRestic && <VerifyButton name={name} />}
+          <TargetButtons target={target} />
+        </>
+      }
+    >
+      <Facts rows={facts} />
+      {repositories.error && <Notice>{repositories.error}</Notice>}
+      {damagedCount > 0 && <Notice>The last verification found {plural(damagedCount, "damaged backup")}.</Notice>}
+      <StoredBackups
+        target={name}
+        contents={contents}
+        matches={({ key, kind }) => kind !== "configuration" && key.includes(filter)}
+        empty={filter ? ["No backups match", ""] : ["No backups", "Select instances, and choose Protect or Back up."]}
+      />
     </Card>
   );
 }
 
-export function BackupsScreen(): JSX.Element {
+function Targets(): JSX.Element {
   const cards = (targets: BackupTarget[]): JSX.Element =>
     targets.length > 0 ? (
       <>
@@ -148,10 +164,15 @@ export function BackupsScreen(): JSX.Element {
       </div>
     );
   return (
+    <Loaded from={useResource<BackupTarget[]>(apiUrl("/backup-targets", { recursion: 1 }), /^config-/)}>{cards}</Loaded>
+  );
+}
+
+export function BackupsScreen({ tab }: { tab: string }): JSX.Element {
+  return (
     <Page title="Backups" actions={<AddTargetButton />}>
-      <Loaded from={useResource<BackupTarget[]>(apiUrl("/backup-targets", { recursion: 1 }), /^config-/)}>
-        {cards}
-      </Loaded>
+      <Tabs base={["backups"]} names={["Targets", "Schedules"]} current={tab} />
+      {tab === "schedules" ? <BackupSchedules /> : <Targets />}
     </Page>
   );
 }

@@ -9,19 +9,26 @@ import { apiUrl, change, segments } from "../data/api";
 import { command, formatBytes, formatTime, MACHINE, shortName, typeName } from "../data/format";
 import { useResource } from "../data/resource";
 import { useProject } from "../data/session";
-import type { Image } from "../data/types";
+import type { CreateImageAliasRequest, CreateImageRequest, Image, UpdateImageRequest } from "../data/types";
 
 /** The server of the command-line clients' remote `images:`. */
 export const DEFAULT_IMAGE_SERVER = "https://images.linuxcontainers.org";
 
 export const TYPE_CHOICES = ["container", MACHINE].map((type): [string, string] => [type, typeName(type)]);
 
+function imageName({ aliases, update_source: source, properties, type }: Image): string {
+  const name = aliases[0]?.name ?? (source?.alias || properties.description) ?? "";
+  return type === MACHINE ? `${name} (virtual machine)` : name;
+}
+
+/** Images without a name of their own are told apart by their fingerprints. */
 export function imageChoices(images: Image[]): [string, string][] {
-  return images.map(({ fingerprint, aliases, properties, type }) => [
-    fingerprint,
-    (aliases[0]?.name ?? properties.description ?? shortName(fingerprint)) +
-      (type === MACHINE ? " (virtual machine)" : ""),
-  ]);
+  const names = images.map(imageName);
+  return images.map(({ fingerprint }, index) => {
+    const name = names[index] ?? "";
+    const isUnique = name !== "" && names.indexOf(name) === names.lastIndexOf(name);
+    return [fingerprint, isUnique ? name : `${name} ${shortName(fingerprint)}`.trim()];
+  });
 }
 
 function ImageActions({ image: { fingerprint }, project }: { image: Image; project: string }): JSX.Element {
@@ -34,9 +41,11 @@ function ImageActions({ image: { fingerprint }, project }: { image: Image; proje
         title={`Add an alias to ${what}`}
         fields={{ name: { label: "Alias", required: true, names: ["alias", "name"] } }}
         command={({ name }) => command`image alias create ${name} ${shortName(fingerprint)} --project ${project}`}
-        submit={({ name }) => change("POST", apiUrl("/images/aliases", { project }), { name, target: fingerprint })}
+        submit={({ name }) =>
+          change<CreateImageAliasRequest>("POST", apiUrl("/images/aliases", { project }), { name, target: fingerprint })
+        }
       />
-      <EditButton
+      <EditButton<UpdateImageRequest>
         what={what}
         url={url}
         entity=""
@@ -70,8 +79,13 @@ export function ImagesScreen(): JSX.Element {
               protocol: { label: "Protocol", choices: ["simplestreams", "lxd", "oci"] },
               alias: { label: "Alias", hint: "For example, debian/12.", required: true },
               image_type: { label: "Type", choices: TYPE_CHOICES },
+              certificate: { label: "Private certificate authority", hint: "In PEM. Usually empty.", multiline: true },
             }}
-            submit={(source) => change("POST", url, { source: { type: "image", mode: "pull", ...source } })}
+            submit={({ server, protocol, alias, image_type, certificate }) =>
+              change<CreateImageRequest>("POST", url, {
+                source: { type: "image", mode: "pull", server, protocol, alias, image_type, certificate },
+              })
+            }
           />
         </>
       }
@@ -85,8 +99,12 @@ export function ImagesScreen(): JSX.Element {
               "Image",
               (image) => (
                 <>
-                  {image.properties.description}
-                  <small>{shortName(image.fingerprint)}</small>
+                  {image.properties.description || image.update_source?.alias}
+                  <small>
+                    {[shortName(image.fingerprint), image.properties.description && image.update_source?.alias]
+                      .filter(Boolean)
+                      .join(", ")}
+                  </small>
                 </>
               ),
             ],

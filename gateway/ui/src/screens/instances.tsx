@@ -12,8 +12,9 @@ import { operates } from "../data/roles";
 import { link } from "../data/route";
 import { isClustered, isOffline, members, selectedProject } from "../data/session";
 import { useStore } from "../data/store";
-import type { Instance, InstanceState } from "../data/types";
+import type { Instance } from "../data/types";
 import { type Usage, addressesOf, useUsage } from "../data/usage";
+import { BulkActions } from "./instance/bulk";
 import { ImportButton } from "./instance/import";
 import { PowerActions } from "./instance/power";
 import { ProtectButton } from "./instance/protect";
@@ -29,7 +30,7 @@ const collator = new Intl.Collator(undefined, { numeric: true });
 /** Addresses need the state of every instance, so they are loaded only while the search may be one. */
 function useAddresses(search: string): Resource<Map<string, string>> {
   const wanted = /(^| )(\d{1,3}\.\d|\.\d{1,3}\b|[0-9a-f]{1,4}:)/i.test(search);
-  const { value, error } = useResource<(Instance & { state: InstanceState | null })[]>(
+  const { value, error } = useResource<Instance[]>(
     wanted ? apiUrl("/instances", { recursion: 2, "all-projects": "true" }) : "",
   );
   return useMemo(
@@ -83,7 +84,7 @@ function Row({ instance, usage, selected, toggle }: RowProps): JSX.Element {
           </span>
         )}
       </td>
-      <td>{usage && formatBytes(usage.state.memory.usage)}</td>
+      <td>{usage?.state.memory && formatBytes(usage.state.memory.usage)}</td>
     </tr>
   );
 }
@@ -218,6 +219,7 @@ export function InstancesScreen(): JSX.Element {
         </span>
         <div class="actions">
           <ProtectButton targets={selected} />
+          <BulkActions targets={selected} />
           <PowerActions targets={selected} />
         </div>
       </div>

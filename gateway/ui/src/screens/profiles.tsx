@@ -8,14 +8,17 @@ import { EditButton } from "../components/editor";
 import { apiUrl, segments } from "../data/api";
 import { useResource } from "../data/resource";
 import { useProject } from "../data/session";
-import type { Profile } from "../data/types";
+import type { CreateProfileRequest, Profile, UpdateProfileRequest } from "../data/types";
 
 export function ProfilesScreen(): JSX.Element {
   const project = useProject();
   const profiles = useResource<Profile[]>(apiUrl("/profiles", { project, recursion: 1 }), /^profile-/);
   const urlOf = (name: string): string => apiUrl(segments`/profiles/${name}`, { project });
   return (
-    <Page title="Profiles" actions={<CreateButton kind="profile" url={apiUrl("/profiles", { project })} />}>
+    <Page
+      title="Profiles"
+      actions={<CreateButton<CreateProfileRequest> kind="profile" url={apiUrl("/profiles", { project })} />}
+    >
       <Card title={`Project ${project}`}>
         <ResourceTable
           from={profiles}
@@ -28,10 +31,11 @@ export function ProfilesScreen(): JSX.Element {
           ]}
           actions={({ name }) => (
             <>
-              <EditButton
+              <EditButton<UpdateProfileRequest>
                 what={`profile ${name}`}
                 url={urlOf(name)}
                 entity="instance"
+                project={project}
                 fields={["description", "config", "devices"]}
               />
               {name !== "default" && <DeleteButton what={`profile ${name}`} url={urlOf(name)} />}

@@ -12,10 +12,10 @@ import { isTrue } from "../data/keys";
 import { useResource } from "../data/resource";
 import { viewsServer } from "../data/roles";
 import { selectedProject } from "../data/session";
-import type { Named } from "../data/types";
+import type { CreateProjectRequest, Project, ProjectState, UpdateProjectRequest } from "../data/types";
 
 function Limits({ project }: { project: string }): JSX.Element {
-  const { value, error } = useResource<{ resources: Record<string, { Limit: number; Usage: number }> }>(
+  const { value, error } = useResource<ProjectState>(
     apiUrl(segments`/projects/${project}/state`),
     /^(project|instance|storage-volume)-(created|updated|deleted)/,
   );
@@ -35,11 +35,11 @@ function Limits({ project }: { project: string }): JSX.Element {
 }
 
 export function ProjectsScreen(): JSX.Element {
-  const projects = useResource<Named[]>(apiUrl("/projects", { recursion: 1 }), /^project-/);
+  const projects = useResource<Project[]>(apiUrl("/projects", { recursion: 1 }), /^project-/);
   const urlOf = (name: string): string => apiUrl(segments`/projects/${name}`);
-  const hasLimits = ({ config }: Named): boolean => Object.keys(config).some((key) => key.startsWith("limits."));
+  const hasLimits = ({ config }: Project): boolean => Object.keys(config).some((key) => key.startsWith("limits."));
   return (
-    <Page title="Projects" actions={<CreateButton kind="project" url={apiUrl("/projects")} />}>
+    <Page title="Projects" actions={<CreateButton<CreateProjectRequest> kind="project" url={apiUrl("/projects")} />}>
       <Card title="Projects">
         <ResourceTable
           from={projects}
@@ -53,7 +53,7 @@ export function ProjectsScreen(): JSX.Element {
           actions={({ name }) =>
             viewsServer() && (
               <>
-                <EditButton
+                <EditButton<UpdateProjectRequest>
                   what={`project ${name}`}
                   url={urlOf(name)}
                   entity="project"

@@ -15,23 +15,12 @@ import { usePreview } from "../data/preview";
 import { type Resource, useResource } from "../data/resource";
 import { isAdministrator, isClustered, members } from "../data/session";
 import { useStore } from "../data/store";
-import type { Pool } from "../data/types";
+import type { Input, RecoverBackupRequest, RecoveryPlan as Plan, StoragePool, StoredBackup } from "../data/types";
 
 const ACTIONS: Record<string, string> = { create: "New", replace: "Replaced", keep: "Attached as it is" };
 
 /** Without a key, the newest backup of the instance. */
-interface Backup {
-  key?: string;
-  kind: string;
-  project: string;
-  name: string;
-}
-
-interface Plan {
-  location: string;
-  objects: { kind: string; pool: string; name: string; action: string; created_at: string }[];
-  notes: { text: string; incomplete: boolean }[];
-}
+type Backup = Pick<StoredBackup, "kind" | "project" | "name"> & Partial<Pick<StoredBackup, "key">>;
 
 function Preview({ plan: { value, error } }: { plan: Resource<Plan> }): JSX.Element {
   if (!value) {
@@ -61,7 +50,7 @@ function Preview({ plan: { value, error } }: { plan: Resource<Plan> }): JSX.Elem
 
 function RecoverDialog({ target, backup }: { target: string; backup: Backup }): JSX.Element {
   const { key, kind, project } = backup;
-  const pools = useResource<Pool[]>(apiUrl("/storage-pools", { recursion: 1 })).value ?? [];
+  const pools = useResource<StoragePool[]>(apiUrl("/storage-pools", { recursion: 1 })).value ?? [];
   const memberNames = useStore(members).map(({ server_name }) => server_name);
   const [mode, setMode] = useState("copy");
   const [copy, setCopy] = useState(`${backup.name}-copy`);
@@ -69,11 +58,10 @@ function RecoverDialog({ target, backup }: { target: string; backup: Backup }): 
   const inPlace = mode === "original";
   const name = inPlace ? backup.name : copy;
   const url = apiUrl(segments`/backup-targets/${target}/recover`, { project, target: inPlace ? "" : place.target });
-  const request = {
-    ...(key ? { key } : { source: backup.name }),
-    ...(inPlace ? { in_place: true } : { name, pool: place.pool, disk: mode === "disk" }),
-  };
-  const preview = usePreview<{ plan: Plan }>(url, request);
+  const source: Input<RecoverBackupRequest> = key ? { key } : { source: backup.name };
+  const result: typeof source = inPlace ? { in_place: true } : { name, pool: place.pool, disk: mode === "disk" };
+  const request = { ...source, ...result };
+  const preview = usePreview<{ plan: Plan }, RecoverBackupRequest>(url, request);
   const plan = { value: preview.value?.plan, error: preview.error };
   const running = useStore(operations).find(
     (one) =>
@@ -84,7 +72,7 @@ function RecoverDialog({ target, backup }: { target: string; backup: Backup }): 
   // The user accepts only the omissions that the preview has shown.
   const incomplete = plan.value?.notes.some((note) => note.incomplete) ?? false;
   const submit = async (): Promise<void> => {
-    await change("POST", url, { ...request, allow_incomplete: incomplete });
+    await change<RecoverBackupRequest>("POST", url, { ...request, allow_incomplete: incomplete });
     notify(`${name} was restored in the project ${project}${incomplete ? ", but is incomplete" : ""}.`);
   };
   const modes: [string, string][] = [

@@ -11,33 +11,25 @@ import { apiUrl, change, get, segments, update } from "../data/api";
 import { command, plural, shortName } from "../data/format";
 import { isTrue } from "../data/keys";
 import { type Resource, useResource } from "../data/resource";
-import { type Permission, administers, permission, projectOf, viewsServer } from "../data/roles";
+import { administers, permission, projectOf, viewsServer } from "../data/roles";
 import { isAdministrator } from "../data/session";
-import type { Named } from "../data/types";
+import type {
+  AuthGroup as Group,
+  AuthGroupRequest,
+  AuthIdentity as Identity,
+  Permission,
+  Project,
+  ProviderGroup,
+  ProviderGroupRequest,
+  UpdateIdentityRequest,
+  UpdateIdentityStateRequest,
+} from "../data/types";
 
 const ROWS_PER_PAGE = 100;
 const CHANGES = /^(auth-group|identity|certificate|project)-/;
 
-interface Group {
-  name: string;
-  description: string;
-  permissions: Permission[];
-  identities: Record<string, string[]>;
-  identity_provider_groups: string[];
-}
-
-/** An identity or a provider group. */
-interface GroupMember {
-  name: string;
-  groups: string[];
-}
-
-interface Identity extends GroupMember {
-  authentication_method: string;
-  type: string;
-  id: string;
-  blocked: boolean;
-}
+type GroupMember = Identity | ProviderGroup;
+type MembershipRequest = UpdateIdentityRequest | ProviderGroupRequest;
 
 function useList<T>(path: string): Resource<T[]> {
   return useResource<T[]>(apiUrl(path, { recursion: 1 }), CHANGES);
@@ -77,9 +69,9 @@ function describe(one: Permission): string {
 }
 
 async function grant(url: string, project: string, role: string): Promise<void> {
-  await change("PATCH", url, { permissions: [permission(project, role)] });
+  await change<AuthGroupRequest>("PATCH", url, { permissions: [permission(project, role)] });
   if (project && role !== "viewer") {
-    const { config } = await get<Named>(apiUrl(segments`/projects/${project}`));
+    const { config } = await get<Project>(apiUrl(segments`/projects/${project}`));
     if (!isTrue(config.restricted)) {
       notify(`Project ${project} is not restricted, so its operators can become root on the hosts.`, "bad");
     }
@@ -87,7 +79,7 @@ async function grant(url: string, project: string, role: string): Promise<void> 
 }
 
 function withdraw(url: string, described: string): Promise<unknown> {
-  return update<Group>(url, ({ description, permissions }) => ({
+  return update<Group, AuthGroupRequest>(url, ({ description, permissions }) => ({
     description,
     permissions: permissions.filter((one) => describe(one) !== described),
   }));
@@ -133,13 +125,13 @@ function GroupActions({ group, projects }: { group: Group; projects: string[] })
 }
 
 function Groups(): JSX.Element {
-  const projects = (useList<Named>("/projects").value ?? []).map(({ name }) => name).filter(administers);
+  const projects = (useList<Project>("/projects").value ?? []).map(({ name }) => name).filter(administers);
   return (
     <SearchCard
       title="Groups"
       from={useList<Group>("/auth/groups")}
       text={(group) => [group.name, group.description, ...group.permissions.map(describe)]}
-      create={isAdministrator() && <CreateButton kind="group" url={apiUrl("/auth/groups")} />}
+      create={isAdministrator() && <CreateButton<AuthGroupRequest> kind="group" url={apiUrl("/auth/groups")} />}
     >
       {(shown) => (
         <ResourceTable
@@ -169,7 +161,7 @@ function Groups(): JSX.Element {
 function MembershipActions({ member, url, all }: { member: GroupMember; url: string; all?: Group[] }): JSX.Element {
   const others = (all ?? []).map(({ name }) => name).filter((name) => !member.groups.includes(name));
   const leave = ({ group }: { group: string }): Promise<unknown> =>
-    update<GroupMember>(url, ({ groups }) => ({ groups: groups.filter((name) => name !== group) }));
+    update<GroupMember, MembershipRequest>(url, ({ groups }) => ({ groups: groups.filter((name) => name !== group) }));
   return (
     <>
       <AskButton
@@ -177,7 +169,7 @@ function MembershipActions({ member, url, all }: { member: GroupMember; url: str
         title={`Add ${member.name} to a group`}
         disabled={others.length === 0}
         fields={{ group: { label: "Group", choices: others } }}
-        submit={({ group }) => change("PATCH", url, { groups: [group] })}
+        submit={({ group }) => change<MembershipRequest>("PATCH", url, { groups: [group] })}
       />
       <AskButton
         label="Remove from group"
@@ -203,7 +195,7 @@ function IdentityActions({ identity, groups }: { identity: Identity; groups?: Gr
         text={blocked ? undefined : "All its requests are refused at once, and its terminals and transfers end."}
         danger={!blocked}
         command={() => command`auth identity ${action} ${`${method}/${id}`}`}
-        submit={() => change("PUT", `${url}/state`, { action })}
+        submit={() => change<UpdateIdentityStateRequest>("PUT", `${url}/state`, { action })}
       />
       {method === "oidc" && !blocked && <DeleteButton what={`the record of ${name}`} url={url} />}
     </>
@@ -250,7 +242,7 @@ function ProviderGroups(): JSX.Element {
   return (
     <SearchCard
       title="Provider groups"
-      from={useList<GroupMember>(path)}
+      from={useList<ProviderGroup>(path)}
       text={(one) => [one.name, ...one.groups]}
       create={
         <AskButton
@@ -259,7 +251,7 @@ function ProviderGroups(): JSX.Element {
           button="Create"
           primary
           fields={{ name: { ...NAME_FIELD, hint: "As it appears in the token's claim that oidc.groups.claim names." } }}
-          submit={(body) => change("POST", apiUrl(path), body)}
+          submit={({ name }) => change<ProviderGroupRequest>("POST", apiUrl(path), { name })}
         />
       }
     >

@@ -7,12 +7,10 @@ import { apiUrl } from "../data/api";
 import { interruptedLink, navigate } from "../data/route";
 import { isClustered, members, server } from "../data/session";
 import { useStore } from "../data/store";
-
-const SECRETS =
-  /^(backups\.target\..+\.(secret_key|encryption_key|session_token)|alerts\.receiver\..+\.(url|password|token))$/;
+import type { UpdateServerRequest } from "../data/types";
 
 export function SettingsScreen({ member }: { member?: string }): JSX.Element {
-  const target = isClustered() ? (member ?? server.value?.environment.server_name) : "";
+  const target = isClustered() ? (member ?? server.value?.environment?.server_name) : "";
   const all = useStore(members);
   useStore(interruptedLink); // resets the choice if an unsaved edit prevents the change
   return (
@@ -34,13 +32,12 @@ export function SettingsScreen({ member }: { member?: string }): JSX.Element {
         )
       }
     >
-      <InlineEditor
+      <InlineEditor<UpdateServerRequest>
         key={target}
         title="Server configuration"
         url={apiUrl("", { target })}
         entity="server"
         fields={["config"]}
-        secrets={SECRETS}
       />
     </Page>
   );

@@ -10,26 +10,13 @@ import { viewsServer } from "../data/roles";
 import { link, linkToObject } from "../data/route";
 import { outage } from "../data/session";
 import { useStore } from "../data/store";
-import type { Instance } from "../data/types";
+import type { Instance, UpdateWarningRequest, Warning } from "../data/types";
+import { Remedies } from "./remedies";
 
 const POLL_MS = 5000;
 const BANNER_WARNINGS_MAX = 3;
 const SEVERITIES = ["high", "moderate", "low"];
 const OPEN_WARNINGS = apiUrl("/warnings", { recursion: 1, details: "true", filter: "status ne resolved" });
-
-interface Warning {
-  uuid: string;
-  type: string;
-  status: string;
-  severity: string;
-  location: string;
-  entity_url: string;
-  last_message: string;
-  last_seen_at: string;
-  /** A leader of an earlier version sends neither of these. */
-  description?: string;
-  fix?: string;
-}
 
 export function bySeverity<T extends { severity: string }>(list: T[]): T[] {
   return [...list].sort((a, b) => SEVERITIES.indexOf(a.severity) - SEVERITIES.indexOf(b.severity));
@@ -78,6 +65,10 @@ export function WarningsBanner(): JSX.Element | null {
   );
 }
 
+function acknowledge({ uuid }: Warning): Promise<unknown> {
+  return change<UpdateWarningRequest>("PUT", apiUrl(segments`/warnings/${uuid}`), { status: "acknowledged" });
+}
+
 export function WarningsScreen(): JSX.Element {
   return (
     <Page title="Warnings">
@@ -105,13 +96,13 @@ export function WarningsScreen(): JSX.Element {
             ["Member", (warning) => warning.location],
             ["Last seen", (warning) => formatTime(warning.last_seen_at)],
           ]}
-          actions={({ uuid, status }) => (
-            <Action
-              disabled={status !== "new"}
-              run={() => change("PUT", apiUrl(segments`/warnings/${uuid}`), { status: "acknowledged" })}
-            >
-              {status === "new" ? "Acknowledge" : "Acknowledged"}
-            </Action>
+          actions={(warning) => (
+            <>
+              <Remedies condition={warning} />
+              <Action disabled={warning.status !== "new"} run={() => acknowledge(warning)}>
+                {warning.status === "new" ? "Acknowledge" : "Acknowledged"}
+              </Action>
+            </>
           )}
         />
       </Card>

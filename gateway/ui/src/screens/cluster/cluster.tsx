@@ -15,13 +15,19 @@ import { viewsServer } from "../../data/roles";
 import { link } from "../../data/route";
 import { isAdministrator, isClustered, members } from "../../data/session";
 import { useStore } from "../../data/store";
-import type { Named, Operation } from "../../data/types";
+import type {
+  ClusterGroup,
+  CreateClusterGroupRequest,
+  CreateJoinTokenRequest,
+  Operation,
+  UpdateClusterGroupRequest,
+} from "../../data/types";
 import { MemberActions, MemberScreen, Roles } from "./member";
 import { Rebalance } from "./rebalance";
 import { WhatIf } from "./what_if";
 
 async function createJoinToken({ name }: { name: string }): Promise<void> {
-  const operation = await post<Operation>(apiUrl("/cluster/members"), { server_name: name });
+  const operation = await post<Operation, CreateJoinTokenRequest>(apiUrl("/cluster/members"), { server_name: name });
   showToken(
     `Join token for ${name}`,
     "On the new host, run “covey admin init” and paste this token. It works once.",
@@ -77,7 +83,7 @@ function Members(): JSX.Element {
           ["Roles", (member) => <Roles member={member} />],
           ["Failure domain", (member) => member.failure_domain],
           ["Instances", (member) => counts.get(member.server_name) ?? 0],
-          ["Load", (member) => states[member.server_name]?.sysinfo.load_averages[0]?.toFixed(2)],
+          ["Load", (member) => states[member.server_name]?.sysinfo?.load_averages[0]?.toFixed(2)],
           viewsServer() && [
             "Memory",
             ({ server_name: name }) => <AmountMeter amount={states[name]?.resources?.memory} />,
@@ -93,14 +99,22 @@ function Groups(): JSX.Element {
   const url = apiUrl("/cluster/groups", { recursion: 1 });
   const urlOf = (name: string): string => apiUrl(segments`/cluster/groups/${name}`);
   return (
-    <Card title="Cluster groups" actions={<CreateButton kind="group" url={apiUrl("/cluster/groups")} />}>
+    <Card
+      title="Cluster groups"
+      actions={<CreateButton<CreateClusterGroupRequest> kind="group" url={apiUrl("/cluster/groups")} />}
+    >
       <ResourceTable
-        from={useResource<(Named & { members: string[] | null })[]>(url, /^cluster-/)}
+        from={useResource<ClusterGroup[]>(url, /^cluster-/)}
         empty={["No groups", "Instances can be placed by group."]}
-        columns={[nameColumn(), ["Members", (group) => <Tags names={group.members ?? []} />]]}
+        columns={[nameColumn(), ["Members", (group) => <Tags names={group.members} />]]}
         actions={({ name }) => (
           <>
-            <EditButton what={`group ${name}`} url={urlOf(name)} entity="" fields={["description", "members"]} />
+            <EditButton<UpdateClusterGroupRequest>
+              what={`group ${name}`}
+              url={urlOf(name)}
+              entity=""
+              fields={["description", "members"]}
+            />
             {name !== "default" && <DeleteButton what={`group ${name}`} url={urlOf(name)} />}
           </>
         )}

@@ -9,7 +9,13 @@ import { apiUrl, change, segments } from "../../data/api";
 import { command, plural } from "../../data/format";
 import { useResource } from "../../data/resource";
 import { isDown } from "../../data/session";
-import type { Member, Operation } from "../../data/types";
+import type {
+  InstanceOutcome as Outcome,
+  Member,
+  MemberStatePlan,
+  Operation,
+  UpdateMemberStateRequest,
+} from "../../data/types";
 
 const MODES: Record<string, [string, string][]> = {
   evacuate: [
@@ -25,17 +31,6 @@ const MODES: Record<string, [string, string][]> = {
   ],
 };
 
-interface Outcome {
-  name: string;
-  project: string;
-  from: string;
-  to: string;
-  was_running: boolean;
-  running: boolean;
-  why: string;
-  live?: boolean;
-}
-
 function isLeftStopped({ was_running: wasRunning, running }: Outcome): boolean {
   return wasRunning && !running;
 }
@@ -49,7 +44,7 @@ function fateOf({ running, from, to }: Outcome): string {
 
 /** Reports the result of an evacuation, a restore or a rebalance. What it left undone stays on the screen. */
 export function reportOutcomes(operation: Operation): void {
-  const outcomes = (operation.metadata as { instances?: Outcome[] } | null)?.instances;
+  const outcomes = (operation.metadata as Partial<MemberStatePlan> | null)?.instances;
   if (!outcomes) {
     return;
   }
@@ -89,14 +84,14 @@ function MaintenanceDialog({ name, label }: { name: string; label: string }): JS
   const action = label.toLowerCase();
   const path = segments`/cluster/members/${name}/state`;
   const [mode, setMode] = useState("");
-  const plan = useResource<{ instances: Outcome[] }>(apiUrl(`${path}/plan`, { action, mode }));
+  const plan = useResource<MemberStatePlan>(apiUrl(`${path}/plan`, { action, mode }));
   return (
     <Dialog
       title={`${label} ${name}?`}
       button={label}
       wide
       command={command`cluster ${action} ${name}` + (mode && ` --action ${mode}`)}
-      submit={() => change("POST", apiUrl(path), { action, mode }).then(reportOutcomes)}
+      submit={() => change<UpdateMemberStateRequest>("POST", apiUrl(path), { action, mode }).then(reportOutcomes)}
     >
       <p>Unless it moves live, a running instance is stopped for its move and started again.</p>
       <Field label="Instances" choices={MODES[action]} value={mode} onChange={setMode} />

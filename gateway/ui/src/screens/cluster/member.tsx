@@ -15,7 +15,7 @@ import { viewsServer } from "../../data/roles";
 import { link, navigate } from "../../data/route";
 import { isAdministrator, isDown, members } from "../../data/session";
 import { useStore } from "../../data/store";
-import type { Member } from "../../data/types";
+import type { Member, UpdateMemberRequest } from "../../data/types";
 import { MaintenanceButton } from "./maintenance";
 
 const INSTANCES_PER_PAGE = 100;
@@ -34,7 +34,7 @@ export function MemberActions({ member }: { member: Member }): JSX.Element {
   return (
     <>
       {isAdministrator() && <MaintenanceButton member={member} />}
-      <EditButton
+      <EditButton<UpdateMemberRequest>
         what={name}
         url={apiUrl(segments`/cluster/members/${name}`)}
         entity="cluster"
@@ -127,9 +127,9 @@ export function MemberScreen({ name }: { name: string }): JSX.Element {
             ["Roles", member.roles.length > 0 && <Roles member={member} />],
             ["Groups", member.groups.length > 0 && <Tags names={member.groups} />],
             ["Failure domain", member.failure_domain],
-            ["Uptime of the host", capacity && formatDuration(capacity.sysinfo.uptime)],
-            ["Load", capacity?.sysinfo.load_averages.map((load) => load.toFixed(2)).join(", ")],
-            ["CPU threads", capacity?.resources?.cpu.total],
+            ["Uptime of the host", capacity?.sysinfo && formatDuration(capacity.sysinfo.uptime)],
+            ["Load", capacity?.sysinfo?.load_averages.map((load) => load.toFixed(2)).join(", ")],
+            ["CPU threads", capacity?.resources?.cpu?.total],
             ["Memory", capacity?.resources && <AmountMeter amount={capacity.resources.memory} />],
             ...pools.map(([pool, { space }]): [string, JSX.Element] => [
               `Pool ${pool}`,

@@ -7,6 +7,7 @@ import { AskButton } from "../../components/dialog";
 import { apiUrl, change } from "../../data/api";
 import { command, formatPercent, plural } from "../../data/format";
 import { useResource } from "../../data/resource";
+import type { RebalanceClusterRequest, RebalancePlan as Plan } from "../../data/types";
 import { reportOutcomes } from "./maintenance";
 
 const REASONS: Record<string, string> = {
@@ -15,20 +16,6 @@ const REASONS: Record<string, string> = {
   memory: "Balances memory use",
   cpu: "Balances CPU load",
 };
-
-interface Plan {
-  moves: { instance: string; project: string; from: string; to: string; why: string }[];
-  members: {
-    member: string;
-    instances: number;
-    instances_after: number;
-    memory: number;
-    memory_after: number;
-    cpu: number;
-    cpu_after: number;
-  }[];
-  more: boolean;
-}
 
 function beforeAndAfter(before: number, after: number): JSX.Element {
   return <Meter used={after} total={100} label={`${formatPercent(before)} → ${formatPercent(after)}`} />;
@@ -47,7 +34,9 @@ function PlanCards({ plan }: { plan: Plan }): JSX.Element {
             disabled={plan.moves.length === 0}
             command={() => command`cluster rebalance`}
             text="Running instances that cannot move live are restarted. The plan is computed again first."
-            submit={() => change("POST", apiUrl("/cluster/rebalance"), {}).then(reportOutcomes)}
+            submit={() =>
+              change<RebalanceClusterRequest>("POST", apiUrl("/cluster/rebalance"), {}).then(reportOutcomes)
+            }
           />
         }
       >

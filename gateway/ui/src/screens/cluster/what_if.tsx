@@ -9,26 +9,11 @@ import { useResource } from "../../data/resource";
 import { link } from "../../data/route";
 import { members } from "../../data/session";
 import { useStore } from "../../data/store";
+import type { FailureForecast } from "../../data/types";
 
 const REFRESH_MS = 10_000;
 
-export interface Forecast {
-  voters: number;
-  voters_left: number;
-  quorum: boolean;
-  ceph_outage?: string;
-  instances: {
-    name: string;
-    project: string;
-    location: string;
-    fails_over: boolean;
-    target: string;
-    data_loss_seconds: number;
-    reason: string;
-  }[];
-}
-
-function Result({ forecast }: { forecast: Forecast }): JSX.Element {
+function Result({ forecast }: { forecast: FailureForecast }): JSX.Element {
   const voters = `${forecast.voters_left} of ${plural(forecast.voters, "voter")} left`;
   const down = forecast.instances.filter((instance) => !instance.fails_over).length;
   const loss = (seconds: number): string => (seconds > 0 ? `the last ${formatDuration(seconds)}` : "none");
@@ -61,7 +46,7 @@ export function WhatIf({ member }: { member?: string }): JSX.Element {
   const all = useStore(members);
   const [lost, setLost] = useState(member ? [member] : []);
   const url = lost.length > 0 ? apiUrl("/cluster/what-if", { members: lost.join() }) : "";
-  const forecast = useResource<Forecast>(url, /^(instance|cluster)-/, REFRESH_MS);
+  const forecast = useResource<FailureForecast>(url, /^(instance|cluster)-/, REFRESH_MS);
   const choice = (label: string, names: string[]): JSX.Element => {
     const chosen = names.every((name) => lost.includes(name));
     const others = lost.filter((name) => !names.includes(name));

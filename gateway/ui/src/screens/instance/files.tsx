@@ -11,6 +11,7 @@ import { instanceUrl } from "../../data/instances";
 import { withLineEndsOf, withLineFeeds } from "../../data/line_ends";
 import { useResource } from "../../data/resource";
 import { navigate } from "../../data/route";
+import { useLatest } from "../../data/store";
 import type { Instance } from "../../data/types";
 
 /** Each entry's attributes cost a request. */
@@ -25,22 +26,21 @@ interface Attributes {
 
 function useAttributes(urls: string[]): Map<string, Attributes> {
   const [known, setKnown] = useState(new Map<string, Attributes>());
+  const unknown = useLatest(() => urls.filter((url) => !known.has(url)));
+  const listed = urls.join();
   useEffect(() => {
     let wanted = true;
-    void forEachLimited(
-      urls.filter((url) => !known.has(url)),
-      async (url) => {
-        // An entry that vanished or cannot be read is listed without attributes.
-        const response = wanted ? await request(url, { method: "HEAD" }).catch(() => undefined) : undefined;
-        const header = (name: string): string => response?.headers.get(`X-LXD-${name}`) ?? "";
-        const attributes = { type: header("type"), mode: header("mode"), owner: `${header("uid")}:${header("gid")}` };
-        if (response) {
-          setKnown((old) => new Map(old).set(url, attributes));
-        }
-      },
-    );
+    void forEachLimited(unknown(), async (url) => {
+      // An entry that vanished or cannot be read is listed without attributes.
+      const response = wanted ? await request(url, { method: "HEAD" }).catch(() => undefined) : undefined;
+      const header = (name: string): string => response?.headers.get(`X-LXD-${name}`) ?? "";
+      const attributes = { type: header("type"), mode: header("mode"), owner: `${header("uid")}:${header("gid")}` };
+      if (response) {
+        setKnown((old) => new Map(old).set(url, attributes));
+      }
+    });
     return () => (wanted = false);
-  }, [urls.join()]);
+  }, [listed, unknown]);
   return known;
 }
 

@@ -9,7 +9,7 @@ import { useResource } from "../../data/resource";
 import { navigate } from "../../data/route";
 import { isClustered, members, useProject } from "../../data/session";
 import { useStore } from "../../data/store";
-import type { Pool } from "../../data/types";
+import type { StoragePool } from "../../data/types";
 
 /** Empty options mean those in the backup. Shows the new instance. */
 export async function importInstance(
@@ -45,7 +45,7 @@ export function useMemberField(initial = ""): FieldSpec | undefined {
 
 function ImportDialog(): JSX.Element {
   const project = useProject();
-  const pools = useResource<Pool[]>(apiUrl("/storage-pools", { recursion: 1 })).value ?? [];
+  const pools = useResource<StoragePool[]>(apiUrl("/storage-pools", { recursion: 1 })).value ?? [];
   const [file, setFile] = useState<File>();
   const [options, setOptions] = useState({ name: "", pool: "", target: "" });
   const memberField = useMemberField();

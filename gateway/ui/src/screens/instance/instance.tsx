@@ -2,10 +2,10 @@
 import type { JSX } from "preact";
 import { useEffect } from "preact/hooks";
 
-import { Card, Empty, Facts, Loaded, Notice, Page, Status, Table, Tabs, Tags } from "../../components/basics";
+import { Card, Empty, Facts, Loaded, Notice, Page, Status, Tabs, Tags } from "../../components/basics";
 import { InlineEditor } from "../../components/editor";
 import { UsageHistory } from "../../components/history";
-import { type Inherited, type InheritedDevices, describeDevice } from "../../components/key_form";
+import { type Inherited, type InheritedDevices } from "../../components/key_form";
 import { Verdicts } from "../../components/verdicts";
 import { Writable } from "../../components/writable";
 import { apiUrl } from "../../data/api";
@@ -16,20 +16,32 @@ import { operates } from "../../data/roles";
 import { link, navigate } from "../../data/route";
 import { isClustered, isOffline, members } from "../../data/session";
 import { useStore } from "../../data/store";
-import type { Instance, InstanceState, Placement, Profile } from "../../data/types";
+import type { Instance, InstanceState, Placement, Profile, UpdateInstanceRequest } from "../../data/types";
 import { addressesOf } from "../../data/usage";
 import { useShouldRun } from "../warnings";
+import { BackupsTab, ReplicasTab, SnapshotsTab } from "./copies";
+import { DevicesCard } from "./devices";
 import { Files } from "./files";
 import { Logs } from "./logs";
 import { ManageActions } from "./manage";
 import { MoveProgress } from "./move";
 import { PowerActions, SavedMemory } from "./power";
 import { ProtectionCard } from "./protect";
-import { Protection } from "./protection";
 import { MachineScreen } from "./screen";
 import { Console, Shell } from "./terminal";
 
-const TABS = ["Summary", "Terminal", "Console", "Screen", "Files", "Logs", "Snapshots", "Configuration"];
+const TABS = [
+  "Summary",
+  "Terminal",
+  "Console",
+  "Screen",
+  "Files",
+  "Logs",
+  "Snapshots",
+  "Backups",
+  "Replicas",
+  "Configuration",
+];
 /** These tabs enter the instance, which needs its member and the role operator. */
 const ENTER = ["terminal", "console", "screen", "files", "logs"];
 const STATE_POLL_MS = 3000;
@@ -41,7 +53,9 @@ function Details({ instance }: { instance: Instance }): JSX.Element {
     /^instance-(?!deleted|renamed)/,
     isActive(instance) ? STATE_POLL_MS : 0,
   );
-  useEffect(() => void (error && markStale(instance)), [error]); // its member may have died, which causes no event
+  const { project, name } = instance;
+  // Its member may have died, which causes no event.
+  useEffect(() => void (error && markStale({ project, name })), [error, project, name]);
   const live = isActive(instance) && !error ? state : undefined;
   const limits = Object.entries(instance.expanded_config).filter(([key]) => key.startsWith("limits."));
   const diskBytes = Object.values(state?.disk ?? {}).reduce((total, { usage }) => total + Math.max(0, usage), 0);
@@ -71,7 +85,7 @@ function Details({ instance }: { instance: Instance }): JSX.Element {
           ["Image", instance.config["image.description"]],
           ["Profiles", instance.profiles.length > 0 && <Tags names={instance.profiles} />],
           ["Limits", limits.length > 0 && <Tags names={limits.map((pair) => pair.join("="))} />],
-          ["Memory in use", live && formatBytes(live.memory.usage)],
+          ["Memory in use", live?.memory && formatBytes(live.memory.usage)],
           ["Disk space in use", diskBytes > 0 && formatBytes(diskBytes)],
           ["Processes", live?.processes === -1 ? "Unknown: no guest agent runs" : live?.processes],
           // The record of an offline member's instance has no creation time.
@@ -84,25 +98,12 @@ function Details({ instance }: { instance: Instance }): JSX.Element {
 
 function Summary({ instance }: { instance: Instance }): JSX.Element {
   const placement = useResource<Placement>(isClustered() ? instanceUrl(instance, "/placement") : "");
-  const devices = Object.entries(instance.expanded_devices);
   return (
     <>
       <Details instance={instance} />
       <ProtectionCard instance={instance} />
+      <DevicesCard instance={instance} />
       <UsageHistory url={(range) => instanceUrl(instance, "/history", { range })} />
-      {devices.length > 0 && (
-        <Card title="Devices">
-          <Table
-            rows={devices}
-            empty={["", ""]}
-            columns={[
-              ["Name", ([name]) => name],
-              ["Options", ([, options]) => <span class="mono">{describeDevice(options)}</span>],
-              ["Defined in", ([name]) => (name in instance.devices ? "the instance" : "a profile")],
-            ]}
-          />
-        </Card>
-      )}
       {isClustered() && (
         <Card title="Why it is on this member">
           <Loaded from={placement}>{(value) => <Verdicts placement={value} />}</Loaded>
@@ -125,10 +126,11 @@ function Configuration({ instance }: { instance: Instance }): JSX.Element {
     Object.entries(devices).forEach(([name, options]) => (inheritedDevices[name] = { options, profile }));
   }
   return (
-    <InlineEditor
+    <InlineEditor<UpdateInstanceRequest>
       title="Configuration"
       url={instanceUrl(instance)}
       entity="instance"
+      project={instance.project}
       inherited={inherited}
       inheritedDevices={inheritedDevices}
       fields={["description", "architecture", "profiles", "ephemeral", "config", "devices"]}
@@ -155,7 +157,11 @@ function TabContent({ instance, tab, path }: { instance: Instance; tab: string; 
     case "logs":
       return <Logs instance={instance} />;
     case "snapshots":
-      return <Protection instance={instance} />;
+      return <SnapshotsTab instance={instance} />;
+    case "backups":
+      return <BackupsTab instance={instance} />;
+    case "replicas":
+      return <ReplicasTab instance={instance} />;
     case "configuration":
       return <Configuration instance={instance} />;
     default:
@@ -186,7 +192,9 @@ export function InstanceScreen(props: { project: string; name: string; path: str
   const writable = operates(project);
   const tabs = TABS.filter(
     (one) =>
-      (one !== "Screen" || instance.type === "virtual-machine") && (writable || !ENTER.includes(one.toLowerCase())),
+      (one !== "Screen" || instance.type === "virtual-machine") &&
+      (one !== "Replicas" || isClustered()) &&
+      (writable || !ENTER.includes(one.toLowerCase())),
   );
   return (
     <Writable value={writable}>

@@ -7,6 +7,7 @@ import { messageOf, request } from "../../data/api";
 import { formatBytes } from "../../data/format";
 import { instanceUrl } from "../../data/instances";
 import { type Resource, useResource } from "../../data/resource";
+import { useLatest } from "../../data/store";
 import type { Instance } from "../../data/types";
 
 const SHOWN_BYTES_MAX = 1 << 20;
@@ -16,7 +17,7 @@ const ESCAPE_SEQUENCE = /\x1b\[[0-9;?]*[A-Za-z]/g;
 /** Every read is an event and a record in the audit log, so logs are not polled. */
 function useLog(url: string, attempt: number): Resource<{ text: string; cut: boolean }> {
   const [log, setLog] = useState<ReturnType<typeof useLog> & { url: string }>();
-  const load = async (): Promise<void> => {
+  const load = useLatest(async (): Promise<void> => {
     try {
       const whole = await (await request(url)).blob();
       const text = (await whole.slice(-SHOWN_BYTES_MAX).text()).replace(ESCAPE_SEQUENCE, "");
@@ -24,8 +25,8 @@ function useLog(url: string, attempt: number): Resource<{ text: string; cut: boo
     } catch (error) {
       setLog({ url, error: messageOf(error) });
     }
-  };
-  useEffect(() => void load(), [url, attempt]);
+  });
+  useEffect(() => void load(), [url, attempt, load]);
   return log?.url === url ? log : { error: "" };
 }
 

@@ -13,12 +13,22 @@ import { instanceUrl, isMoveOf } from "../../data/instances";
 import { useResource } from "../../data/resource";
 import { isClustered, members } from "../../data/session";
 import { useStore } from "../../data/store";
-import type { Instance, InstanceState, Pool } from "../../data/types";
+import type { Instance, InstanceState, RenameInstanceRequest, StoragePool } from "../../data/types";
 
 const METHODS: [string, string][] = [
   ["live", "Live: it keeps running"],
   ["cold", "With a restart"],
 ];
+
+/** An empty member or pool stays as it is. Unless the move is live, a running instance is restarted. */
+export function moveInstance(
+  instance: Instance,
+  to: { target?: string; pool?: string; live: boolean },
+): Promise<unknown> {
+  const { target, pool, live } = to;
+  const url = instanceUrl(instance, "", { target });
+  return change<RenameInstanceRequest>("POST", url, { name: instance.name, migration: true, live, pool });
+}
 
 /** Shows nothing unless the instance is moving. */
 export function MoveProgress({ instance }: { instance: Instance }): JSX.Element | null {
@@ -42,7 +52,7 @@ function MoveDialog({ instance }: { instance: Instance }): JSX.Element {
   const [target, setTarget] = useState(others[0] ?? "");
   const [pool, setPool] = useState("");
   const [method, setMethod] = useState("live");
-  const pools = useResource<Pool[]>(apiUrl("/storage-pools", { recursion: 1 }), /^storage-pool-/).value ?? [];
+  const pools = useResource<StoragePool[]>(apiUrl("/storage-pools", { recursion: 1 }), /^storage-pool-/).value ?? [];
   const runs = status !== "Stopped";
   const isRunningMachine = runs && instance.type === MACHINE;
   const state = useResource<InstanceState>(isRunningMachine ? instanceUrl(instance, "/state") : "");
@@ -52,7 +62,7 @@ function MoveDialog({ instance }: { instance: Instance }): JSX.Element {
     if (!target && !pool) {
       throw new Error(`Choose another ${isClustered() ? "member or " : ""}pool.`);
     }
-    await change("POST", instanceUrl(instance, "", { target }), { name, migration: true, live, pool });
+    await moveInstance(instance, { target, pool, live });
   };
   const flags = [!live && "--stateless", target && `--target ${target}`, pool && `--storage ${pool}`];
   return (

@@ -6,25 +6,30 @@ import { AskButton } from "../../components/dialog";
 import { Action } from "../../components/feedback";
 import { change, forEachLimited, get, messageOf } from "../../data/api";
 import { MACHINE, plural } from "../../data/format";
-import { instanceUrl, isActive } from "../../data/instances";
+import { type InstanceName, instanceUrl, isActive } from "../../data/instances";
 import { isTrue } from "../../data/keys";
-import type { Instance } from "../../data/types";
+import type { Instance, UpdateInstanceStateRequest } from "../../data/types";
 
 const STOP_TIMEOUT_S = 60;
 const FAILURES_NAMED = 3;
 const STATEFUL_STOP: [string, string] = ["stateful", "Save the memory, to continue at the next start"];
 
 export function setState(
-  instance: Instance,
+  instance: InstanceName,
   action: string,
   { force = false, stateful = false } = {},
 ): Promise<unknown> {
-  return change("PUT", instanceUrl(instance, "/state"), { action, force, stateful, timeout: STOP_TIMEOUT_S });
+  return change<UpdateInstanceStateRequest>("PUT", instanceUrl(instance, "/state"), {
+    action,
+    force,
+    stateful,
+    timeout: STOP_TIMEOUT_S,
+  });
 }
 
 /** A start without `stateful` would discard a machine's saved state, which the list may not show yet. */
-async function start(instance: Instance): Promise<unknown> {
-  const stateful = instance.type === MACHINE && (await get<Instance>(instanceUrl(instance))).stateful;
+export async function start(instance: InstanceName & { type?: string }): Promise<unknown> {
+  const stateful = instance.type !== "container" && (await get<Instance>(instanceUrl(instance))).stateful;
   return setState(instance, "start", { stateful });
 }
 
@@ -43,8 +48,12 @@ export function SavedMemory({ instance }: { instance: Instance }): JSX.Element |
   ) : null;
 }
 
+export function describeTargets(list: Instance[]): string {
+  return (list.length === 1 && list[0]?.name) || plural(list.length, "instance");
+}
+
 /** A failure does not stop the others. */
-async function forAll(targets: Instance[], work: (instance: Instance) => Promise<unknown>): Promise<void> {
+export async function forAll(targets: Instance[], work: (instance: Instance) => Promise<unknown>): Promise<void> {
   const failures: string[] = [];
   await forEachLimited(targets, async (instance) => {
     await work(instance).catch((error: unknown) => failures.push(`${instance.name}: ${messageOf(error)}`));
@@ -90,8 +99,6 @@ export function PowerActions({ targets, shouldRun, deleted }: Props): JSX.Elemen
   const startable = targets.filter(({ status }) => status === "Stopped" || status === "Frozen");
   const running = targets.filter((instance) => isActive(instance) || isBetweenRuns(instance));
   const stoppable = shouldRun ? targets : [...running, ...targets.filter(({ status }) => status === "Frozen")];
-  const describe = (list: Instance[]): string =>
-    (list.length === 1 && list[0]?.name) || plural(list.length, "instance");
   return (
     <>
       <Action
@@ -102,13 +109,13 @@ export function PowerActions({ targets, shouldRun, deleted }: Props): JSX.Elemen
       </Action>
       <AskButton
         label="Restart"
-        title={`Restart ${describe(running)}?`}
+        title={`Restart ${describeTargets(running)}?`}
         disabled={running.length === 0}
         submit={() => forAll(running, (one) => setState(one, "restart"))}
       />
       <AskButton
         label="Stop"
-        title={`Stop ${describe(stoppable)}?`}
+        title={`Stop ${describeTargets(stoppable)}?`}
         disabled={stoppable.length === 0}
         fields={{
           how: {
@@ -126,7 +133,7 @@ export function PowerActions({ targets, shouldRun, deleted }: Props): JSX.Elemen
       />
       <AskButton
         label="Delete"
-        title={`Delete ${describe(targets)}?`}
+        title={`Delete ${describeTargets(targets)}?`}
         disabled={targets.length === 0}
         danger
         text="Running instances are stopped first. Their files and snapshots are deleted. This cannot be undone."

@@ -3,8 +3,9 @@ import type { JSX } from "preact";
 import { useState } from "preact/hooks";
 
 import { Card, Loaded, Notice, Tags } from "../../components/basics";
-import { Dialog, Field, openDialog } from "../../components/dialog";
+import { Dialog, DialogButton, Field, openDialog } from "../../components/dialog";
 import { Progress } from "../../components/progress";
+import { TargetInput } from "../../components/schedules";
 import { useWritable } from "../../components/writable";
 import { apiUrl, change } from "../../data/api";
 import { isRunning, operations } from "../../data/events";
@@ -15,29 +16,22 @@ import { type Resource, useResource } from "../../data/resource";
 import { operates } from "../../data/roles";
 import { isAdministrator, isClustered } from "../../data/session";
 import { useStore } from "../../data/store";
-import type { Config, Instance } from "../../data/types";
+import type {
+  Input,
+  Instance,
+  InstanceProtection as Report,
+  LossCost,
+  ProtectInstancesRequest,
+  ProtectionPlan as Plan,
+  UnprotectInstancesRequest,
+} from "../../data/types";
 
 /** Each report reads the backup target. */
 const REPORT_POLL_MS = 60_000;
 const NONE = "(none)"; // no backup target can have this name
 const TONES: Record<string, "good" | "warn" | "bad"> = { automatic: "good", manual: "warn" };
 
-interface LossCost {
-  outcome: string;
-  summary: string;
-}
-
-interface Report {
-  host_loss: LossCost | null;
-  total_loss: LossCost;
-  warnings: string[];
-  undoable: boolean;
-}
-
-interface Plan {
-  id: string;
-  steps: { instance: string; config: Config; effects: string[]; warnings: string[] }[];
-}
+type Options = Input<ProtectInstancesRequest>;
 
 function useReport(instance: Instance): Resource<Report> {
   return useResource<Report>(instanceUrl(instance, "/protection"), /^instance-updated/, REPORT_POLL_MS);
@@ -71,11 +65,13 @@ function Costs({ from }: { from: Resource<Report> }): JSX.Element {
       {({ host_loss, total_loss, warnings }) => (
         <div class="stack">
           {host_loss && <Cost title="If its host is lost:" cost={host_loss} tones={TONES} />}
-          <Cost
-            title={host_loss ? "If all hosts are lost:" : "If the host is lost:"}
-            cost={total_loss}
-            tones={{ manual: "good" }}
-          />
+          {total_loss && (
+            <Cost
+              title={host_loss ? "If all hosts are lost:" : "If the host is lost:"}
+              cost={total_loss}
+              tones={{ manual: "good" }}
+            />
+          )}
           <Warnings texts={warnings} />
         </div>
       )}
@@ -114,12 +110,11 @@ function Steps({ plan }: { plan: Plan }): JSX.Element {
 interface PlanProps {
   targets: Instance[];
   undo?: boolean;
-  options?: object;
-  flags?: string[];
+  options?: Options;
   children?: JSX.Element;
 }
 
-function PlanDialog({ targets, undo = false, options, flags = [], children }: PlanProps): JSX.Element {
+function PlanDialog({ targets, undo = false, options = {}, children }: PlanProps): JSX.Element {
   const names = targets.map(({ name }) => name);
   const project = targets[0]?.project ?? "";
   const subject = names.length === 1 ? names.join() : plural(names.length, "instance");
@@ -127,7 +122,7 @@ function PlanDialog({ targets, undo = false, options, flags = [], children }: Pl
   const request = { ...options, instances: names };
   const [attempt, setAttempt] = useState(0);
   const [busy, setBusy] = useState(false);
-  const preview = usePreview<Plan>(url, request, attempt);
+  const preview = usePreview<Plan, ProtectInstancesRequest | UnprotectInstancesRequest>(url, request, attempt);
   const plan = preview.value;
   const running = useStore(operations).find(
     (one) => isRunning(one) && one.project === project && one.metadata?.protection_progress,
@@ -135,7 +130,7 @@ function PlanDialog({ targets, undo = false, options, flags = [], children }: Pl
   const submit = async (): Promise<void> => {
     setBusy(true);
     try {
-      await change("POST", url, { ...request, plan_id: plan?.id });
+      await change<ProtectInstancesRequest | UnprotectInstancesRequest>("POST", url, { ...request, plan_id: plan?.id });
     } finally {
       setBusy(false);
       setAttempt(attempt + 1);
@@ -148,6 +143,9 @@ function PlanDialog({ targets, undo = false, options, flags = [], children }: Pl
       </Dialog>,
     );
   };
+  const flags = Object.entries(options)
+    .filter(([, value]) => value)
+    .map(([name, value]) => `--${name.replaceAll("_", "-")}${value === true ? "" : `=${String(value)}`}`);
   const words = [undo ? "unprotect" : "protect", ...names, ...flags, "--project", project];
   return (
     <Dialog
@@ -167,48 +165,63 @@ function PlanDialog({ targets, undo = false, options, flags = [], children }: Pl
   );
 }
 
-function ProtectDialog({ targets }: { targets: Instance[] }): JSX.Element {
-  const known = useResource<{ name: string }[]>(isAdministrator() ? apiUrl("/backup-targets", { recursion: 1 }) : "");
-  const [values, setValues] = useState({ replicas: "", backups: "", target: "", keep: "" });
+function ProtectDialog({ targets, onlyReplicas }: { targets: Instance[]; onlyReplicas?: boolean }): JSX.Element {
+  const [values, setValues] = useState({
+    replicas: "",
+    delay: "",
+    backups: onlyReplicas ? NONE : "",
+    target: "",
+    keep: "",
+  });
   const control = (name: keyof typeof values) => ({
     value: values[name],
     onChange: (value: string) => setValues({ ...values, [name]: value }),
   });
   const noFailover = values.replicas === NONE;
   const noBackups = values.backups === NONE;
-  const options = {
-    ...(noFailover ? { no_failover: true } : { replicas: Number(values.replicas) }),
-    ...(noBackups
-      ? { no_backups: true }
-      : { backup_target: values.target.trim(), backup_schedule: values.backups, backup_keep: Number(values.keep) }),
-  };
-  const flags = Object.entries(options)
-    .filter(([, value]) => value)
-    .map(([name, value]) => `--${name.replaceAll("_", "-")}${value === true ? "" : `=${String(value)}`}`);
+  const failover: Options = noFailover
+    ? { no_failover: true }
+    : { replicas: Number(values.replicas), failover_after: Number(values.delay) };
+  const backups: Options = noBackups
+    ? { no_backups: true }
+    : { backup_target: values.target, backup_schedule: values.backups, backup_keep: Number(values.keep) };
   const automatic: [string, string] = ["", "As set, or the default"];
   return (
-    <PlanDialog targets={targets} options={options} flags={flags}>
-      <div class="facts">
+    <PlanDialog targets={targets} options={{ ...failover, ...backups }}>
+      <div class="fields">
         {isClustered() && (
           <Field
             label="Replicas for failover"
-            choices={[automatic, "1", "2", "3", [NONE, "No failover"]]}
+            choices={[
+              automatic,
+              "1",
+              "2",
+              "3",
+              ...(onlyReplicas ? [] : [[NONE, "No failover"] satisfies [string, string]]),
+            ]}
             {...control("replicas")}
           />
         )}
-        <Field
-          label="Backups"
-          choices={[automatic, ["@hourly", "Hourly"], ["@daily", "Daily"], ["@weekly", "Weekly"], [NONE, "No backups"]]}
-          {...control("backups")}
-        />
+        {isClustered() && isAdministrator() && !noFailover && (
+          <Field label="Seconds until a failover" placeholder="As set, or 60" digits {...control("delay")} />
+        )}
+        {!onlyReplicas && (
+          <Field
+            label="Backups"
+            choices={[
+              automatic,
+              ["@hourly", "Hourly"],
+              ["@daily", "Daily"],
+              ["@weekly", "Weekly"],
+              [NONE, "No backups"],
+            ]}
+            {...control("backups")}
+          />
+        )}
         {!noBackups && (
           <>
-            <Field
-              label="Backup target"
-              choices={isAdministrator() ? [automatic, ...(known.value ?? []).map(({ name }) => name)] : undefined}
-              {...control("target")}
-            />
-            <Field label="Backups to keep" hint="Empty keeps the present number, or 7." digits {...control("keep")} />
+            <Field label="Backup target" control={TargetInput} placeholder={automatic[1]} {...control("target")} />
+            <Field label="Backups to keep" placeholder="As set, or 7" digits {...control("keep")} />
           </>
         )}
       </div>
@@ -229,6 +242,15 @@ export function ProtectButton({ targets }: { targets: Instance[] }): JSX.Element
       Protect
     </button>
   ) : null;
+}
+
+/** The plan includes what replicas need to be of use: volumes that follow, and automatic failover. */
+export function ReplicasButton({ instance }: { instance: Instance }): JSX.Element {
+  return (
+    <DialogButton label="Set replicas" primary>
+      <ProtectDialog targets={[instance]} onlyReplicas />
+    </DialogButton>
+  );
 }
 
 export function ProtectionCard({ instance }: { instance: Instance }): JSX.Element {

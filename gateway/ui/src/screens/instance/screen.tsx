@@ -7,7 +7,7 @@ import { useEffect, useRef, useState } from "preact/hooks";
 import { Empty, Notice } from "../../components/basics";
 import { apiUrl, messageOf, openSocket, post, request, segments, socketUrl } from "../../data/api";
 import { instanceUrl, isActive } from "../../data/instances";
-import type { Instance, Operation } from "../../data/types";
+import type { ConsoleInstanceRequest, Instance, Operation } from "../../data/types";
 
 const ELEMENT_ID = "machine-screen";
 const CTRL_ALT_DELETE = [17, 18, 46];
@@ -85,12 +85,13 @@ function Viewer({ instance }: { instance: Instance }): JSX.Element {
   const [ended, setEnded] = useState("");
   const toolbar = useRef<HTMLDivElement>(null);
   const onKey = useLeavingKeys(() => toolbar.current?.querySelector("button")?.focus());
+  const url = instanceUrl(instance, "/console");
   useEffect(() => {
     let left = false;
     let detach: (() => void) | undefined;
     setEnded("");
     // Reconnecting takes the screen over from another viewer.
-    post<Operation>(instanceUrl(instance, "/console"), { type: "vga", force: attempt > 0 }).then(
+    post<Operation, ConsoleInstanceRequest>(url, { type: "vga", force: attempt > 0 }).then(
       (operation) => {
         detach = attach(operation, setEnded);
         if (left) {
@@ -103,7 +104,7 @@ function Viewer({ instance }: { instance: Instance }): JSX.Element {
       left = true;
       detach?.();
     };
-  }, [attempt]);
+  }, [attempt, url]);
   return (
     <>
       {ended ? (

@@ -9,8 +9,8 @@ import { Card, Empty, Notice } from "../../components/basics";
 import { apiUrl, messageOf, openSocket, post, request, segments } from "../../data/api";
 import { instanceKey, instanceUrl, isActive } from "../../data/instances";
 import { link } from "../../data/route";
-import { Store, useStore } from "../../data/store";
-import type { Instance, Operation } from "../../data/types";
+import { Store, useLatest, useStore } from "../../data/store";
+import type { ConsoleInstanceRequest, ExecInstanceRequest, Instance, Operation } from "../../data/types";
 import { guardPage } from "../../data/unsaved";
 
 const LOGIN_SHELL = ["sh", "-c", "if command -v bash >/dev/null; then exec bash -l; else exec sh -l; fi"];
@@ -105,10 +105,11 @@ function SessionView({ start, keep }: { start: Start; keep?: string }): JSX.Elem
   const frame = useRef<HTMLDivElement>(null);
   const [attempt, setAttempt] = useState(0);
   const [ended, setEnded] = useState("");
+  const startLatest = useLatest(start);
   useEffect(() => {
     const parent = frame.current as HTMLDivElement;
     const kept = keep && attempt === 0 ? shells.value.get(keep) : undefined;
-    const session = kept ?? openSession(parent, start);
+    const session = kept ?? openSession(parent, startLatest);
     if (kept) {
       parent.append(kept.host);
       kept.terminal.focus();
@@ -126,7 +127,7 @@ function SessionView({ start, keep }: { start: Start; keep?: string }): JSX.Elem
         keepShell(keep);
       }
     };
-  }, [attempt]);
+  }, [attempt, keep, startLatest]);
   return (
     <>
       {ended && (
@@ -163,7 +164,7 @@ export function Shell({ instance }: { instance: Instance }): JSX.Element {
     );
   }
   const start: Start = ({ cols, rows }) =>
-    post(instanceUrl(instance, "/exec"), {
+    post<Operation, ExecInstanceRequest>(instanceUrl(instance, "/exec"), {
       command: LOGIN_SHELL,
       interactive: true,
       "wait-for-websocket": true,
@@ -174,13 +175,14 @@ export function Shell({ instance }: { instance: Instance }): JSX.Element {
   return <SessionView start={start} keep={instanceKey(instance)} />;
 }
 
-async function consoleLog(instance: Instance): Promise<string> {
-  return (await request(instanceUrl(instance, "/console"))).text();
+async function consoleLog(url: string): Promise<string> {
+  return (await request(url)).text();
 }
 
 function ConsoleLog({ instance }: { instance: Instance }): JSX.Element {
   const [log, setLog] = useState("");
-  useEffect(() => void consoleLog(instance).catch(messageOf).then(setLog), []);
+  const url = instanceUrl(instance, "/console");
+  useEffect(() => void consoleLog(url).catch(messageOf).then(setLog), [url]);
   return (
     <Card title="Console log">
       {log ? (
@@ -194,8 +196,12 @@ function ConsoleLog({ instance }: { instance: Instance }): JSX.Element {
 
 export function Console({ instance }: { instance: Instance }): JSX.Element {
   const start: Start = async (terminal) => {
-    terminal.write(await consoleLog(instance));
-    return post(instanceUrl(instance, "/console"), { type: "console", width: terminal.cols, height: terminal.rows });
+    terminal.write(await consoleLog(instanceUrl(instance, "/console")));
+    return post<Operation, ConsoleInstanceRequest>(instanceUrl(instance, "/console"), {
+      type: "console",
+      width: terminal.cols,
+      height: terminal.rows,
+    });
   };
   return isActive(instance) ? <SessionView start={start} /> : <ConsoleLog instance={instance} />;
 }

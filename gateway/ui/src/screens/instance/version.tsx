@@ -1,23 +1,33 @@
 /** Updates an application from a registry. */
 import type { JSX } from "preact";
 
-import { AskButton } from "../../components/dialog";
+import { AskButton, type FieldSpec } from "../../components/dialog";
 import { apiUrl, change, get } from "../../data/api";
 import { instanceUrl, isActive } from "../../data/instances";
 import { useResource } from "../../data/resource";
-import type { Instance } from "../../data/types";
+import type { Image, Instance, RebuildInstanceRequest } from "../../data/types";
 import { type RegistryChoice, registrySource } from "../launch/source";
 import { isBetweenRuns, setState } from "./power";
 
-interface PulledImage {
-  fingerprint: string;
-  update_source?: { server: string; alias: string; certificate: string };
-}
+export const DISCARD_FIELD: FieldSpec = {
+  label: "Data under the image's VOLUME paths",
+  hint: "This concerns only paths without an attached volume.",
+  names: ["--discard-data"],
+  choices: [
+    ["", "Refuse if there is any"],
+    ["discard", "Delete it"],
+  ],
+};
 
 /** The server downloads the image and checks the request while the application is still running. */
-async function update(shown: Instance, choice: RegistryChoice): Promise<void> {
+async function update(shown: Instance, choice: RegistryChoice & { discard: string }): Promise<void> {
   const url = instanceUrl(shown, "/rebuild");
-  const { metadata } = await change("POST", url, { source: registrySource(choice), prepare: true });
+  const discards = Boolean(choice.discard);
+  const { metadata } = await change<RebuildInstanceRequest>("POST", url, {
+    source: registrySource(choice),
+    discard_data: discards,
+    prepare: true,
+  });
   const instance = await get<Instance>(instanceUrl(shown));
   const runs = isActive(instance) || isBetweenRuns(instance);
   if (runs && instance.ephemeral) {
@@ -27,7 +37,10 @@ async function update(shown: Instance, choice: RegistryChoice): Promise<void> {
     await setState(instance, "stop");
   }
   try {
-    await change("POST", url, { source: { type: "image", fingerprint: metadata?.["fingerprint"] } });
+    await change<RebuildInstanceRequest>("POST", url, {
+      source: { type: "image", fingerprint: metadata?.fingerprint as string },
+      discard_data: discards,
+    });
   } finally {
     if (runs) {
       await setState(instance, "start");
@@ -37,7 +50,7 @@ async function update(shown: Instance, choice: RegistryChoice): Promise<void> {
 
 export function NewVersionButton({ instance }: { instance: Instance }): JSX.Element {
   const { name, project, config } = instance;
-  const images = useResource<PulledImage[]>(apiUrl("/images", { recursion: 1, project }), /^image-/).value;
+  const images = useResource<Image[]>(apiUrl("/images", { recursion: 1, project }), /^image-/).value;
   const source = images?.find(({ fingerprint }) => fingerprint === config["volatile.base_image"])?.update_source;
   return (
     <AskButton
@@ -52,6 +65,7 @@ export function NewVersionButton({ instance }: { instance: Instance }): JSX.Elem
         user: { label: "User" },
         password: { label: "Password", secret: true },
         certificate: { label: "Private certificate authority", multiline: true, initial: source?.certificate ?? "" },
+        discard: DISCARD_FIELD,
       }}
       submit={(choice) => update(instance, choice)}
     />

@@ -1,8 +1,22 @@
 /** Creates and starts an instance with the options of options.tsx, in the same steps as `covey launch`. */
-import { apiUrl, change, createdInstance, get, messageOf, post, segments } from "../../data/api";
+import { apiUrl, change, createdInstance, get, messageOf, post, undoCreations } from "../../data/api";
 import { command, shellWord } from "../../data/format";
 import { instanceUrl } from "../../data/instances";
-import type { Config, Devices, Instance, Placement } from "../../data/types";
+import { maskAssignment } from "../../data/secrets";
+import type {
+  Config,
+  CreateInstanceRequest,
+  CreateStorageVolumeRequest,
+  Devices,
+  Input,
+  Instance,
+  InstanceSource,
+  Placement,
+  StorageVolume,
+  UpdateInstanceRequest,
+  UpdateInstanceStateRequest,
+} from "../../data/types";
+import { volumeUrl, volumesUrl } from "../../data/volumes";
 import type { Options } from "./options";
 
 /** The address of an application to which its published ports connect. */
@@ -10,10 +24,7 @@ const PUBLISHED_ADDRESS = "169.254.80.1";
 const VOLUME = /^(?:(\/[^:]*)|(?:([^:/.][^:/]*)\/)?([^:/.][^:/]*)):(\/[^:]*)(?::(ro|rw))?$/;
 const PORT = /^(?:(.+):)?([\d,-]+):([\d,-]+)(?:\/(tcp|udp))?$/;
 
-interface Body {
-  config: Config;
-  devices: Devices;
-}
+type Body = Pick<CreateInstanceRequest, "config" | "devices">;
 
 function entriesOf(text: string): string[] {
   return text
@@ -50,7 +61,7 @@ function variablesOf({ variables, longVariables }: Options): (string | undefined
 /** The flags of the equivalent command. */
 export function optionWords(options: Options): string[] {
   return [
-    ...variablesOf(options).map((one) => command`--env ${one ?? ""}`),
+    ...variablesOf(options).map((one) => command`--env ${maskAssignment(one ?? "")}`),
     ...entriesOf(options.volumes).map((one) => command`--volume ${one.trim()}`),
     ...entriesOf(options.ports).map((one) => command`--publish ${one.trim()}`),
   ];
@@ -109,17 +120,8 @@ function diskDevice(text: string, rootPool: string): Config {
   };
 }
 
-function volumesUrl(disk: Config, query: Record<string, string>, name = ""): string {
-  return apiUrl(segments`/storage-pools/${disk.pool ?? ""}/volumes/custom` + (name && segments`/${name}`), query);
-}
-
-interface Volume {
-  name: string;
-  config?: Config;
-}
-
-async function findVolume(disk: Config, project: string): Promise<Volume | undefined> {
-  return (await get<Volume[]>(volumesUrl(disk, { project, recursion: "1" }))).find(({ name }) => name === disk.source);
+async function findVolume({ pool = "", source }: Config, project: string): Promise<StorageVolume | undefined> {
+  return (await get<StorageVolume[]>(volumesUrl(pool, { project, recursion: 1 }))).find(({ name }) => name === source);
 }
 
 /** Names of disk devices. */
@@ -148,7 +150,7 @@ export async function withOptions(
       disks.missing.push(name);
     }
     // Filling would replace the owner and mode that the volume's creator has chosen.
-    if (disk.pool && !disk.readonly && !["uid", "gid", "mode"].some((key) => volume?.config?.[`initial.${key}`])) {
+    if (disk.pool && !disk.readonly && !["uid", "gid", "mode"].some((key) => volume?.config[`initial.${key}`])) {
       disks.fillable.push(name);
     }
   }
@@ -158,7 +160,7 @@ export async function withOptions(
 interface Creation {
   project: string;
   target: string;
-  request: Body & { name: string; source: object };
+  request: Body & { name: string; source: Input<InstanceSource> };
   options: Options;
   disks: Disks;
   starts: boolean;
@@ -171,19 +173,21 @@ interface Creation {
 async function createVolumes({ project, target, request, disks }: Creation, created: string[]): Promise<void> {
   const devices = Object.fromEntries(Object.entries(request.devices).filter(([name]) => !disks.missing.includes(name)));
   const trial = apiUrl("/instances", { project, target, "dry-run": 1 });
-  const { member, members } = await post<Placement>(trial, { ...request, devices });
+  const { member, members } = await post<Placement, CreateInstanceRequest>(trial, { ...request, devices });
   if (!member) {
     throw new Error(
       ["No member can take the instance", ...members.map((one) => `${one.member}: ${one.why}`)].join("; "),
     );
   }
-  const place = { project, target: member === "none" ? "" : member };
-  for (const disk of disks.missing.map((name) => request.devices[name] ?? {})) {
-    const url = volumesUrl(disk, place, disk.source);
+  const location = member === "none" ? "" : member;
+  for (const { pool = "", source: name = "" } of disks.missing.map((device) => request.devices[device] ?? {})) {
+    const url = volumeUrl({ pool, project, name, location });
     if (!created.includes(url)) {
-      await change("POST", volumesUrl(disk, place), { name: disk.source }).catch((error: unknown) => {
-        throw new Error(`${messageOf(error)}; if the project has limits.disk, first create the volume with a size`);
-      });
+      await change<CreateStorageVolumeRequest>("POST", volumesUrl(pool, { project, target: location }), { name }).catch(
+        (error: unknown) => {
+          throw new Error(`${messageOf(error)}; if the project has limits.disk, first create the volume with a size`);
+        },
+      );
       created.push(url);
     }
   }
@@ -195,7 +199,7 @@ function filledDisks({ request, disks }: Creation): Devices {
 
 /** For other images, only the new instance shows whether it is an application. */
 function isFromRegistry({ request: { source } }: Creation): boolean {
-  return "protocol" in source && source.protocol === "oci";
+  return source.protocol === "oci";
 }
 
 async function complete(named: Pick<Instance, "project" | "name">, creation: Creation): Promise<void> {
@@ -206,19 +210,7 @@ async function complete(named: Pick<Instance, "project" | "name">, creation: Cre
     throw new Error("Ports, and empty or multi-line variables, need an OCI image and version 0.3 on all members");
   }
   if (isApplication && !isFromRegistry(creation) && creation.disks.fillable.length > 0) {
-    await change("PATCH", instanceUrl(named), { devices: filledDisks(creation) });
-  }
-}
-
-/** Returns a sentence about the outcome. */
-async function undo(urls: string[]): Promise<string> {
-  try {
-    for (const url of urls) {
-      await change("DELETE", url);
-    }
-    return "nothing was kept";
-  } catch (error) {
-    return `the instance or its new volumes remain: ${messageOf(error)}`;
+    await change<UpdateInstanceRequest>("PATCH", instanceUrl(named), { devices: filledDisks(creation) });
   }
 }
 
@@ -231,14 +223,17 @@ export async function create(creation: Creation): Promise<string> {
       await createVolumes(creation, created);
     }
     const devices = { ...request.devices, ...(isFromRegistry(creation) && filledDisks(creation)) };
-    const operation = await change("POST", apiUrl("/instances", { project, target }), { ...request, devices });
+    const operation = await change<CreateInstanceRequest>("POST", apiUrl("/instances", { project, target }), {
+      ...request,
+      devices,
+    });
     named.name = request.name || createdInstance(operation);
     created.unshift(instanceUrl(named));
     if (hasOptions) {
       await complete(named, creation);
     }
     if (starts) {
-      await change("PUT", instanceUrl(named, "/state"), { action: "start" });
+      await change<UpdateInstanceStateRequest>("PUT", instanceUrl(named, "/state"), { action: "start" });
     }
   } catch (error) {
     if (created.length === 0) {
@@ -246,7 +241,7 @@ export async function create(creation: Creation): Promise<string> {
     }
     throw new Error(
       hasOptions
-        ? `${messageOf(error).split("\n")[0]}; ${await undo(created)}`
+        ? `${messageOf(error).split("\n")[0]}; ${await undoCreations(created)}`
         : `${named.name} was created, but did not start: ${messageOf(error)}`,
     );
   }

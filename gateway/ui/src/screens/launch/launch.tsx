@@ -2,6 +2,7 @@
 import type { JSX } from "preact";
 import { useEffect, useState } from "preact/hooks";
 
+import { DiskSize, MemorySize } from "../../components/amounts";
 import { Card, Empty, Notice, Page } from "../../components/basics";
 import { Field, type FieldSpec } from "../../components/dialog";
 import { notify } from "../../components/feedback";
@@ -9,14 +10,28 @@ import { useFormError } from "../../components/form_errors";
 import { KeyForm } from "../../components/key_form";
 import { Verdicts } from "../../components/verdicts";
 import { apiUrl, messageOf, post } from "../../data/api";
-import { MACHINE, command } from "../../data/format";
+import { MACHINE, command, shellWord } from "../../data/format";
 import { keyGroups, useKeyTables, withValue } from "../../data/keys";
 import { useResource } from "../../data/resource";
 import { link, navigate, route } from "../../data/route";
+import { maskAssignment } from "../../data/secrets";
 import { isClustered, members, useProject } from "../../data/session";
 import { useStore } from "../../data/store";
-import type { Config, Devices, Image, Named, Network, Placement, Pool, Profile } from "../../data/types";
+import type {
+  ClusterGroup,
+  Config,
+  CreateInstanceRequest,
+  Devices,
+  Image,
+  Input,
+  Network,
+  Placement,
+  StoragePool,
+  Profile,
+} from "../../data/types";
 import { useUnsaved } from "../../data/unsaved";
+import { useVolumes } from "../../data/volumes";
+import { BOOTS_FIRST } from "../instance/devices";
 import { create, optionWords, withOptions } from "./creation";
 import { NO_OPTIONS, OptionFields } from "./options";
 import { NO_SOURCE, SourceFields, sourceOf } from "./source";
@@ -26,27 +41,31 @@ const MAIN_KEYS = { cpu: "limits.cpu", memory: "limits.memory", userData: "cloud
 
 type Preview = { placement?: Placement; error?: string };
 
-function usePlacementPreview(project: string, target: string, body?: object): Preview {
+function usePlacementPreview(project: string, target: string, body?: Input<CreateInstanceRequest>): Preview {
   const [preview, setPreview] = useState<Preview>({});
   const online = useStore(members)
     .map(({ status }) => status)
     .join();
+  const text = JSON.stringify(body);
   useEffect(() => {
     let wanted = true;
     const dryRun = (): Promise<Preview> =>
-      post<Placement>(apiUrl("/instances", { project, target, "dry-run": 1 }), body).then(
+      post<Placement, CreateInstanceRequest>(
+        apiUrl("/instances", { project, target, "dry-run": 1 }),
+        JSON.parse(text) as object,
+      ).then(
         (placement) => ({ placement }),
         (error: unknown) => ({ error: messageOf(error) }),
       );
     const timer = setTimeout(
-      () => body && void dryRun().then((result) => wanted && setPreview(result)),
+      () => text && void dryRun().then((result) => wanted && setPreview(result)),
       DRY_RUN_DELAY_MS,
     );
     return () => {
       wanted = false;
       clearTimeout(timer);
     };
-  }, [project, target, online, JSON.stringify(body)]);
+  }, [project, target, online, text]);
   return body ? preview : {};
 }
 
@@ -60,7 +79,7 @@ function PreviewCard({ preview: { placement, error } }: { preview: Preview }): J
   );
 }
 
-function ProfileChoice(props: { all: Named[]; chosen: string[]; onChange: (names: string[]) => void }): JSX.Element {
+function ProfileChoice(props: { all: Profile[]; chosen: string[]; onChange: (names: string[]) => void }): JSX.Element {
   const { all, chosen, onChange } = props;
   return (
     <fieldset>
@@ -100,16 +119,25 @@ function devicesOf(form: Record<"pool" | "size" | "network", string>, profiles: 
   };
 }
 
+/** The drive for an ISO image that is named POOL/NAME. */
+function mediumOf(id: string): Config | undefined {
+  const [pool, source] = id.split("/");
+  return pool && source ? { pool, source, ...BOOTS_FIRST } : undefined;
+}
+
+function useList<T>(project: string, path: string, actions?: RegExp): T[] | undefined {
+  return useResource<T[]>(path && apiUrl(path, { recursion: 1, project }), actions).value;
+}
+
 export function LaunchScreen(): JSX.Element {
   const project = useProject();
   const tables = useKeyTables();
-  const listOf = <T,>(path: string, actions?: RegExp): T[] | undefined =>
-    useResource<T[]>(path && apiUrl(path, { recursion: 1, project }), actions).value;
-  const images = listOf<Image>("/images", /^image-/);
-  const allProfiles = listOf<Profile>("/profiles", /^profile-/) ?? [];
-  const pools = listOf<Pool>("/storage-pools", /^storage-pool-/) ?? [];
-  const networks = listOf<Network>("/networks", /^network-/)?.filter(({ managed }) => managed) ?? [];
-  const groups = listOf<Named>(isClustered() ? "/cluster/groups" : "") ?? [];
+  const images = useList<Image>(project, "/images", /^image-/);
+  const allProfiles = useList<Profile>(project, "/profiles", /^profile-/) ?? [];
+  const pools = useList<StoragePool>(project, "/storage-pools", /^storage-pool-/) ?? [];
+  const networks = useList<Network>(project, "/networks", /^network-/)?.filter(({ managed }) => managed) ?? [];
+  const groups = useList<ClusterGroup>(project, isClustered() ? "/cluster/groups" : "") ?? [];
+  const volumes = useVolumes(project).value ?? [];
   const [form, setForm] = useState({ name: "", target: "", pool: "", size: "", network: "" });
   const [choice, setChoice] = useState(NO_SOURCE);
   const [profiles, setProfiles] = useState(["default"]);
@@ -128,7 +156,15 @@ export function LaunchScreen(): JSX.Element {
 
   const { type, ...source } = sourceOf(choice, images ?? []);
   const chosenProfiles = profiles.flatMap((name) => allProfiles.filter((one) => one.name === name));
-  const body = { type, profiles, config, devices: devicesOf(form, chosenProfiles) };
+  const isEmpty = source.word === "--empty";
+  const medium = isEmpty ? mediumOf(choice.medium) : undefined;
+  const devices = { ...devicesOf(form, chosenProfiles), ...(medium && { cd: { type: "disk", ...medium } }) };
+  const body = { type, profiles, config, devices };
+  const inheritedValue = (key: string): string | undefined =>
+    chosenProfiles
+      .map((one) => one.config[key])
+      .filter(Boolean)
+      .at(-1);
   const rootPool = form.pool || (rootOf(chosenProfiles)?.[1].pool ?? "");
   const previewBody = images && { ...body, source: source.localRequest }; // on a single server, only for its errors
   const preview = usePlacementPreview(project, form.target, previewBody);
@@ -141,10 +177,10 @@ export function LaunchScreen(): JSX.Element {
     try {
       const { disks, ...extended } = await withOptions(body, options, { project, rootPool });
       const request = { ...body, ...extended, name: form.name, source: source.request };
-      const isEmpty = source.word === "--empty"; // it needs an installation medium first
-      const name = await create({ project, target: form.target, request, options, disks, starts: !isEmpty });
+      const starts = !isEmpty || medium !== undefined;
+      const name = await create({ project, target: form.target, request, options, disks, starts });
       if (route.value[0] === "launch") {
-        navigate("instances", project, name, isEmpty ? "configuration" : "summary");
+        navigate("instances", project, name, medium ? "screen" : "summary");
       }
     } catch (error) {
       setProgress({ busy: false, error: messageOf(error) });
@@ -154,7 +190,7 @@ export function LaunchScreen(): JSX.Element {
     }
   };
   const words = [
-    command`${source.word === "--empty" ? "init" : "launch"} ${source.word}`,
+    command`${isEmpty ? "init" : "launch"} ${source.word}`,
     ...[
       form.name && command`${form.name}`,
       type === MACHINE ? "--vm" : "",
@@ -164,11 +200,19 @@ export function LaunchScreen(): JSX.Element {
       form.network && command`-n ${form.network}`,
       command`--project ${project}`,
       ...(profiles.length > 0 ? profiles.map((name) => command`-p ${name}`) : ["--no-profiles"]),
-      ...Object.entries(config).map((pair) => command`-c ${pair.join("=")}`),
+      ...Object.entries(config).map((pair) => command`-c ${maskAssignment(pair.join("="))}`),
       ...optionWords(options),
     ].map((text) => text.replace(/^covey /, "")),
   ];
-  const fromProfiles = (list: Named[]): FieldSpec["choices"] => [
+  if (medium) {
+    const name = form.name || "NAME";
+    words.push(
+      "&& " + command`config device add ${name} cd disk --project ${project}`,
+      ...Object.entries(medium).map((pair) => shellWord(pair.join("="))),
+      "&& " + command`start ${name} --project ${project}`,
+    );
+  }
+  const fromProfiles = (list: { name: string }[]): FieldSpec["choices"] => [
     ["", "As in the profiles"],
     ...list.map(({ name }) => name),
   ];
@@ -180,20 +224,29 @@ export function LaunchScreen(): JSX.Element {
         names={["instance name", "already exists"]}
         {...bind("name")}
       />
-      {images && <SourceFields project={project} images={images} choice={choice} onChange={setChoice} />}
+      {images && (
+        <SourceFields project={project} images={images} volumes={volumes} choice={choice} onChange={setChoice} />
+      )}
       <ProfileChoice all={allProfiles} chosen={profiles} onChange={setProfiles} />
       <div class="pair">
         <Field
           label="CPUs"
-          hint={type === MACHINE ? "Empty means 1." : "Empty means no limit."}
+          placeholder={inheritedValue(MAIN_KEYS.cpu) ?? (type === MACHINE ? "1" : "No limit")}
           {...bindKey(MAIN_KEYS.cpu)}
         />
         <Field
           label="Memory"
-          hint={type === MACHINE ? "Empty means 1GiB." : "For example, 2GiB."}
+          control={MemorySize}
+          placeholder={inheritedValue(MAIN_KEYS.memory) ?? (type === MACHINE ? "1GiB" : "No limit")}
           {...bindKey(MAIN_KEYS.memory)}
         />
-        <Field label="Disk size" hint="For example, 20GiB." names={["size"]} {...bind("size")} />
+        <Field
+          label="Disk size"
+          control={DiskSize}
+          placeholder={rootOf(chosenProfiles)?.[1].size ?? "Default"}
+          names={["size"]}
+          {...bind("size")}
+        />
         <Field label="Pool" choices={fromProfiles(pools)} {...bind("pool")} />
         <Field label="Network" choices={fromProfiles(networks)} {...bind("network")} />
         {isClustered() && (
@@ -208,7 +261,7 @@ export function LaunchScreen(): JSX.Element {
           />
         )}
       </div>
-      <OptionFields options={options} onChange={setOptions} />
+      <OptionFields options={options} volumes={volumes} onChange={setOptions} />
       <Field label="cloud-init user data" multiline {...bindKey(MAIN_KEYS.userData)} />
       <details>
         <summary>All configuration keys</summary>

@@ -4,6 +4,7 @@ import type { JSX } from "preact";
 import { Field } from "../../components/dialog";
 import { notify } from "../../components/feedback";
 import { messageOf } from "../../data/api";
+import { type PoolVolume, volumeChoices } from "../../data/volumes";
 
 const FILE_BYTES_MAX = 1 << 20;
 
@@ -63,7 +64,7 @@ function LongVariables({ options, onChange }: Props): JSX.Element {
   );
 }
 
-export function OptionFields({ options, onChange }: Props): JSX.Element {
+export function OptionFields({ options, volumes, onChange }: Props & { volumes: PoolVolume[] }): JSX.Element {
   const bind = (field: "variables" | "volumes" | "ports"): { value: string; onChange: (value: string) => void } => ({
     value: options[field],
     onChange: (value) => onChange({ ...options, [field]: value }),
@@ -73,6 +74,9 @@ export function OptionFields({ options, onChange }: Props): JSX.Element {
       onChange({ ...options, variables: [options.variables, text].filter(Boolean).join("\n") });
     void (file && readVariables(file).then(append, (error: unknown) => notify(messageOf(error), "bad")));
   };
+  const mountable = volumeChoices(volumes.filter(({ content_type: type }) => type === "filesystem"));
+  const mount = (id: string): void =>
+    bind("volumes").onChange([options.volumes.trimEnd(), `${id}:/mnt/${id.split("/")[1]}`].filter(Boolean).join("\n"));
   return (
     <details>
       <summary>Variables, volumes and ports</summary>
@@ -96,6 +100,14 @@ export function OptionFields({ options, onChange }: Props): JSX.Element {
           multiline
           {...bind("volumes")}
         />
+        {mountable.length > 0 && (
+          <Field
+            label="Add an existing volume"
+            choices={[["", "Choose…"], ...mountable]}
+            value=""
+            onChange={(id) => id && mount(id)}
+          />
+        )}
         <Field
           label="Published ports"
           hint="One [ADDRESS:]HOST_PORT:PORT[/udp] per line, for applications only."

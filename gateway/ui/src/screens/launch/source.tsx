@@ -6,7 +6,8 @@ import { Field } from "../../components/dialog";
 import { Action } from "../../components/feedback";
 import { apiUrl, get } from "../../data/api";
 import { MACHINE, formatBytes, shortName } from "../../data/format";
-import type { Image } from "../../data/types";
+import type { CatalogImage, Image, Input, InstanceSource } from "../../data/types";
+import { type PoolVolume, volumeChoices } from "../../data/volumes";
 import { DEFAULT_IMAGE_SERVER, TYPE_CHOICES, imageChoices } from "../images";
 
 const [SERVER, REGISTRY, EMPTY] = ["remote", "registry", "empty"];
@@ -22,21 +23,16 @@ export const NO_SOURCE = {
   user: "",
   password: "",
   certificate: "",
+  /** The ISO image from which an empty machine boots, as POOL/NAME. */
+  medium: "",
 };
 type Choice = typeof NO_SOURCE;
 
-interface CatalogEntry {
-  aliases: string[];
-  description: string;
-  type: string;
-  size: number;
-}
-
 export interface Source {
   type: string;
-  request: object;
+  request: Input<InstanceSource>;
   /** For the preview, which must not contact another server on every keystroke. */
-  localRequest: object;
+  localRequest: Input<InstanceSource>;
   /** As the command line names it. */
   word: string;
 }
@@ -47,7 +43,13 @@ function chosenImage({ image }: Choice, images: Image[]): string {
 
 export type RegistryChoice = Pick<Choice, "registry" | "alias" | "user" | "password" | "certificate">;
 
-export function registrySource({ registry, alias, user, password, certificate }: RegistryChoice): object {
+export function registrySource({
+  registry,
+  alias,
+  user,
+  password,
+  certificate,
+}: RegistryChoice): Input<InstanceSource> {
   const credentials = user && `${encodeURIComponent(user)}:${encodeURIComponent(password)}@`;
   const server = registry.replace(/^(\w+:\/\/)?/, (scheme) => (scheme || "https://") + credentials);
   return { type: "image", protocol: "oci", server, alias, certificate };
@@ -58,7 +60,7 @@ export function sourceOf(choice: Choice, images: Image[]): Source {
   const image = chosenImage(choice, images);
   const none = { type: "none" };
   if (image === SERVER) {
-    const request = { type: "image", protocol: "simplestreams", server, alias };
+    const request: Input<InstanceSource> = { type: "image", protocol: "simplestreams", server, alias };
     return {
       type,
       request,
@@ -74,7 +76,7 @@ export function sourceOf(choice: Choice, images: Image[]): Source {
     return { type: MACHINE, request: none, localRequest: none, word: "--empty" };
   }
   const local = images.find(({ fingerprint }) => fingerprint === image);
-  const request = { type: "image", fingerprint: image };
+  const request: Input<InstanceSource> = { type: "image", fingerprint: image };
   return {
     type: local?.type ?? type,
     request,
@@ -86,11 +88,11 @@ export function sourceOf(choice: Choice, images: Image[]): Source {
 /** The member contacts the server only when the user asks for its catalog. */
 function Catalog(props: { project: string; choice: Choice; pick: (alias: string) => void }): JSX.Element {
   const { project, choice, pick } = props;
-  const [catalog, setCatalog] = useState<{ server: string; entries: CatalogEntry[] }>();
+  const [catalog, setCatalog] = useState<{ server: string; entries: CatalogImage[] }>();
   const { server } = choice;
   if (catalog?.server !== server) {
     const load = async (): Promise<void> =>
-      setCatalog({ server, entries: await get<CatalogEntry[]>(apiUrl("/image-catalog", { project, server })) });
+      setCatalog({ server, entries: await get<CatalogImage[]>(apiUrl("/image-catalog", { project, server })) });
     return <Action run={load}>Browse the server's images</Action>;
   }
   const words = choice.alias.toLowerCase().split(" ");
@@ -117,11 +119,12 @@ function Catalog(props: { project: string; choice: Choice; pick: (alias: string)
 interface Props {
   project: string;
   images: Image[];
+  volumes: PoolVolume[];
   choice: Choice;
   onChange: (choice: Choice) => void;
 }
 
-export function SourceFields({ project, images, choice, onChange }: Props): JSX.Element {
+export function SourceFields({ project, images, volumes, choice, onChange }: Props): JSX.Element {
   const image = chosenImage(choice, images);
   const bind = (field: keyof Choice): { value: string; onChange: (value: string) => void } => ({
     value: choice[field],
@@ -137,7 +140,7 @@ export function SourceFields({ project, images, choice, onChange }: Props): JSX.
           ...imageChoices(images),
           [SERVER, "From an image server…"],
           [REGISTRY, "An application from an OCI registry…"],
-          [EMPTY, "None: an empty virtual machine"],
+          [EMPTY, "None: an empty virtual machine, or one from an ISO image…"],
         ]}
       />
       {image === SERVER && (
@@ -147,6 +150,14 @@ export function SourceFields({ project, images, choice, onChange }: Props): JSX.
           <Field label="Image alias" hint="For example, debian/12." required {...bind("alias")} />
           <Catalog project={project} choice={choice} pick={bind("alias").onChange} />
         </>
+      )}
+      {image === EMPTY && (
+        <Field
+          label="ISO image"
+          hint="The machine boots from it, on a member that has it. Upload others under Storage."
+          choices={[["", "None"], ...volumeChoices(volumes.filter(({ content_type: type }) => type === "iso"))]}
+          {...bind("medium")}
+        />
       )}
       {image === REGISTRY && (
         <>

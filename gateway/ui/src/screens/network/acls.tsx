@@ -3,17 +3,22 @@ import type { JSX } from "preact";
 
 import { Card, ResourceTable, Tags } from "../../components/basics";
 import { NAME_FIELD, USED_BY, nameColumn } from "../../components/collection";
-import { AskButton, DeleteButton } from "../../components/dialog";
+import { AskButton, DeleteButton, type FieldsOf } from "../../components/dialog";
 import { EditButton, NewButton } from "../../components/editor";
-import type { ListSpec } from "../../components/list_form";
-import { apiUrl, change, segments, update } from "../../data/api";
+import type { ValueSpec } from "../../components/list_form";
+import { apiUrl, segments, update } from "../../data/api";
 import { useResource } from "../../data/resource";
 import { useProject } from "../../data/session";
-import type { Config, Named, Network } from "../../data/types";
+import type {
+  CreateNetworkAclRequest,
+  Network,
+  NetworkAcl,
+  NetworkAclRule,
+  UpdateNetworkAclRequest,
+  UpdateNetworkRequest,
+} from "../../data/types";
 
-type Acl = Named & { ingress: Config[]; egress: Config[] };
-
-const RULE: ListSpec["columns"] = {
+const RULE = {
   action: { label: "Action", choices: ["allow", "reject", "drop"] },
   protocol: { label: "Protocol", choices: [["", "any"], "tcp", "udp", "icmp4", "icmp6"] },
   source: { label: "Source", hint: "Addresses or subnets. Empty means any." },
@@ -22,8 +27,8 @@ const RULE: ListSpec["columns"] = {
   destination_port: { label: "Destination ports", hint: "For example, 80,8000-8099." },
   description: { label: "Comment" },
   state: { label: "State", choices: ["enabled", "logged", "disabled"] },
-};
-const FIELDS = ["description", "ingress", "egress"];
+} satisfies FieldsOf<NetworkAclRule, ValueSpec>;
+const FIELDS = ["description", "ingress", "egress"] as const;
 const SHAPE = {
   entity: "network_acl",
   lists: {
@@ -32,7 +37,7 @@ const SHAPE = {
   },
 };
 
-function describe({ action, protocol, source, destination, destination_port: port, state }: Config): string {
+function describe({ action, protocol, source, destination, destination_port: port, state }: NetworkAclRule): string {
   return [
     action,
     protocol ?? "any",
@@ -64,14 +69,17 @@ function ApplyButton({ acl, project, networks }: { acl: string; project: string;
         },
       }}
       submit={({ name, egress }) =>
-        update<Network>(apiUrl(segments`/networks/${name}`, { project }), ({ description, config }) => ({
-          description,
-          config: {
-            ...config,
-            ...(egress && { "security.acls.default.egress.action": egress }),
-            "security.acls": added(config["security.acls"]),
-          },
-        }))
+        update<Network, UpdateNetworkRequest>(
+          apiUrl(segments`/networks/${name}`, { project }),
+          ({ description, config }) => ({
+            description,
+            config: {
+              ...config,
+              ...(egress && { "security.acls.default.egress.action": egress }),
+              "security.acls": added(config["security.acls"]),
+            },
+          }),
+        )
       }
     />
   );
@@ -79,18 +87,18 @@ function ApplyButton({ acl, project, networks }: { acl: string; project: string;
 
 export function Acls({ networks }: { networks: string[] }): JSX.Element {
   const project = useProject();
-  const acls = useResource<Acl[]>(apiUrl("/network-acls", { project, recursion: 1 }), /^network-acl-/);
+  const acls = useResource<NetworkAcl[]>(apiUrl("/network-acls", { project, recursion: 1 }), /^network-acl-/);
   const urlOf = (name: string): string => apiUrl(segments`/network-acls/${name}`, { project });
   return (
     <Card
       title="Firewall rules (ACLs)"
       actions={
-        <NewButton
+        <NewButton<CreateNetworkAclRequest>
           kind="ACL"
           {...SHAPE}
           fields={["name", ...FIELDS]}
           values={{ name: NAME_FIELD }}
-          create={(acl) => change("POST", apiUrl("/network-acls", { project }), acl)}
+          url={apiUrl("/network-acls", { project })}
         />
       }
     >
@@ -106,7 +114,12 @@ export function Acls({ networks }: { networks: string[] }): JSX.Element {
         actions={({ name }) => (
           <>
             <ApplyButton acl={name} project={project} networks={networks} />
-            <EditButton what={`ACL ${name}`} url={urlOf(name)} {...SHAPE} fields={[...FIELDS, "config"]} />
+            <EditButton<UpdateNetworkAclRequest>
+              what={`ACL ${name}`}
+              url={urlOf(name)}
+              {...SHAPE}
+              fields={[...FIELDS, "config"]}
+            />
             <DeleteButton what={`ACL ${name}`} url={urlOf(name)} />
           </>
         )}

@@ -14,7 +14,7 @@ import { useResource } from "../../data/resource";
 import { operates, viewsServer } from "../../data/roles";
 import { link } from "../../data/route";
 import { isAdministrator, isClustered, useProject } from "../../data/session";
-import type { Named, Network } from "../../data/types";
+import type { Network, NetworkLease, Project, UpdateNetworkRequest } from "../../data/types";
 import { Acls } from "./acls";
 import { Forwards, LoadBalancers, Peers } from "./published";
 import { ZoneScreen, Zones } from "./zones";
@@ -32,14 +32,6 @@ const PARENT: Variant["keys"] = {
   parent: { label: "Host interface" },
   vlan: { label: "VLAN", hint: "Empty means untagged." },
 };
-
-interface Lease {
-  hostname: string;
-  address: string;
-  hwaddr: string;
-  type: string;
-  location: string;
-}
 
 function isOverlay({ config }: Network): boolean {
   return config["bridge.mode"] === OVERLAY;
@@ -92,7 +84,7 @@ function Networks({ changesZones }: { changesZones: boolean }): JSX.Element {
           ]}
           actions={({ name, type }) => (
             <>
-              <EditButton
+              <EditButton<UpdateNetworkRequest>
                 what={`network ${name}`}
                 url={urlOf(name)}
                 memberUrl={type !== OVN && viewsServer() ? (member) => urlOf(name, member) : undefined}
@@ -118,13 +110,13 @@ function isRouted({ type }: Network): boolean {
 
 function NetworkDetails({ network, project }: { network: Network; project: string }): JSX.Element {
   const { name, type } = network;
-  const leases = useResource<Lease[]>(
+  const leases = useResource<NetworkLease[]>(
     isRouted(network) ? apiUrl(segments`/networks/${name}/leases`, { project }) : "",
     /^instance-/,
     LEASE_POLL_MS,
   );
   const spansMembers = isOverlay(network) || type === OVN;
-  const place = { network: name, project };
+  const place = { network: name, project, overlay: isOverlay(network) };
   return (
     <>
       {isRouted(network) && <Forwards {...place} perMember={type !== OVN} />}
@@ -164,7 +156,7 @@ function NetworkScreen({ name }: { name: string }): JSX.Element {
 /** A zone's route is "zones/NAME", and a network's has one segment. */
 export function NetworksScreen({ path: [name, zone] }: { path: string[] }): JSX.Element {
   const project = useProject();
-  const { config = {} } = useResource<Named>(apiUrl(segments`/projects/${project}`), /^project-/).value ?? {};
+  const { config = {} } = useResource<Project>(apiUrl(segments`/projects/${project}`), /^project-/).value ?? {};
   // Operators change only what their project owns. The networks of `default` belong to the hosts.
   const ownsNetworks = project !== "default" && isTrue(config["features.networks"]);
   const ownsZones = project === "default" || ownsNetworks || isTrue(config["features.networks.zones"]);

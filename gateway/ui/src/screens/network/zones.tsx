@@ -3,16 +3,22 @@ import type { JSX } from "preact";
 
 import { Card, Page, ResourceTable, Tags } from "../../components/basics";
 import { NAME_FIELD, NAME_WORDS, USED_BY, nameColumn } from "../../components/collection";
-import { AskButton, DeleteButton, type FieldSpec } from "../../components/dialog";
+import { AskButton, DeleteButton, type FieldSpec, type FieldsOf } from "../../components/dialog";
 import { EditButton, NewButton } from "../../components/editor";
-import { type ListSpec, newRow } from "../../components/list_form";
+import { type ListSpec, type ValueSpec, newRow } from "../../components/list_form";
 import { apiUrl, change, segments } from "../../data/api";
 import { useResource } from "../../data/resource";
 import { link } from "../../data/route";
 import { useProject } from "../../data/session";
-import type { Named } from "../../data/types";
-
-type ZoneRecord = Named & { entries: { type: string; value: string }[] };
+import type {
+  CreateNetworkZoneRecordRequest,
+  CreateNetworkZoneRequest,
+  NetworkZone,
+  NetworkZoneRecord,
+  NetworkZoneRecordEntry,
+  UpdateNetworkZoneRecordRequest,
+  UpdateNetworkZoneRequest,
+} from "../../data/types";
 
 const ENTRIES: ListSpec = {
   noun: "entry",
@@ -26,7 +32,7 @@ const ENTRIES: ListSpec = {
     },
     value: { label: "Value", required: true, names: ["invalid value"] },
     ttl: { label: "TTL", hint: "In seconds. Empty means 300.", kind: "number" },
-  },
+  } satisfies FieldsOf<NetworkZoneRecordEntry, ValueSpec>,
 };
 const RECORD_NAME: FieldSpec = {
   ...NAME_FIELD,
@@ -58,7 +64,7 @@ export function Zones(): JSX.Element {
             key: { label: "Its TSIG key", hint: "In Base64. Optional.", secret: true, names: [".key"] },
           }}
           submit={({ name, address, key }) =>
-            change("POST", apiUrl("/network-zones", { project }), {
+            change<CreateNetworkZoneRequest>("POST", apiUrl("/network-zones", { project }), {
               name,
               config: {
                 ...(address && { "peers.secondary.address": address }),
@@ -70,12 +76,12 @@ export function Zones(): JSX.Element {
       }
     >
       <ResourceTable
-        from={useResource<Named[]>(apiUrl("/network-zones", { project, recursion: 1 }), /^network-zone-/)}
+        from={useResource<NetworkZone[]>(apiUrl("/network-zones", { project, recursion: 1 }), /^network-zone-/)}
         empty={["No zones", "A zone gives the names of instances to your DNS servers."]}
         columns={[nameColumn((zone) => link("networks", "zones", zone.name)), USED_BY]}
         actions={({ name }) => (
           <>
-            <EditButton
+            <EditButton<UpdateNetworkZoneRequest>
               what={`zone ${name}`}
               url={urlOf(name)}
               entity="network_zone"
@@ -92,25 +98,25 @@ export function Zones(): JSX.Element {
 export function ZoneScreen({ name }: { name: string }): JSX.Element {
   const project = useProject();
   const path = segments`/network-zones/${name}/records`;
-  const urlOf = (record: Named): string => apiUrl(path + segments`/${record.name}`, { project });
+  const urlOf = (record: NetworkZoneRecord): string => apiUrl(path + segments`/${record.name}`, { project });
   return (
     <Page
       title={name}
       parent={["Networks", link("networks")]}
       actions={
-        <NewButton
+        <NewButton<CreateNetworkZoneRecordRequest>
           kind="record"
           {...RECORD}
           fields={["name", "entries"]}
           values={{ name: RECORD_NAME }}
           initial={{ name: "", entries: [newRow(ENTRIES)] }}
-          create={(record) => change("POST", apiUrl(path, { project }), record)}
+          url={apiUrl(path, { project })}
         />
       }
     >
       <Card title="Records">
         <ResourceTable
-          from={useResource<ZoneRecord[]>(apiUrl(path, { project, recursion: 1 }), /^network-zone-/)}
+          from={useResource<NetworkZoneRecord[]>(apiUrl(path, { project, recursion: 1 }), /^network-zone-/)}
           empty={["No records", "Instances get theirs automatically. Add others here."]}
           columns={[
             nameColumn(),
@@ -118,7 +124,7 @@ export function ZoneScreen({ name }: { name: string }): JSX.Element {
           ]}
           actions={(record) => (
             <>
-              <EditButton
+              <EditButton<UpdateNetworkZoneRecordRequest>
                 what={`record ${record.name}`}
                 url={urlOf(record)}
                 {...RECORD}

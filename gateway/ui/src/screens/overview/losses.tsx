@@ -1,6 +1,6 @@
 /** The members, and what the failure of each would cause. */
 import type { JSX } from "preact";
-import { useEffect, useState } from "preact/hooks";
+import { useState } from "preact/hooks";
 
 import { Card, Status, Table } from "../../components/basics";
 import { AmountMeter } from "../../components/charts";
@@ -9,8 +9,8 @@ import type { Capacity } from "../../data/capacity";
 import { formatDuration, plural } from "../../data/format";
 import { link } from "../../data/route";
 import { isDown, members } from "../../data/session";
-import { repeat, useStore } from "../../data/store";
-import type { Forecast } from "../cluster/what_if";
+import { useRepeat, useStore } from "../../data/store";
+import type { FailureForecast as Forecast } from "../../data/types";
 
 const POLL_MS = 30_000;
 
@@ -45,7 +45,7 @@ export function MemberLosses({ capacities }: { capacities: Record<string, Capaci
     const forecast = await get<Forecast>(apiUrl("/cluster/what-if", { members: name })).catch(messageOf);
     setForecasts((old) => ({ ...old, [name]: forecast }));
   };
-  useEffect(() => repeat(() => forEachLimited(online, load), POLL_MS), [online.join()]);
+  useRepeat(() => forEachLimited(online, load), POLL_MS, online.join());
   return (
     <Card title="Members">
       <Table
@@ -54,7 +54,7 @@ export function MemberLosses({ capacities }: { capacities: Record<string, Capaci
         columns={[
           ["Name", ({ server_name: name }) => <a href={link("cluster", "members", name)}>{name}</a>],
           ["Status", (member) => <Status text={isDown(member) ? "Offline" : member.status} />],
-          ["Load", ({ server_name: name }) => capacities[name]?.sysinfo.load_averages[0]?.toFixed(2)],
+          ["Load", ({ server_name: name }) => capacities[name]?.sysinfo?.load_averages[0]?.toFixed(2)],
           ["Memory", ({ server_name: name }) => <AmountMeter amount={capacities[name]?.resources?.memory} />],
           [
             "If it failed now",

@@ -4,27 +4,45 @@ import type { JSX } from "preact";
 import { Card, Loaded, Notice, Page, Status, Table } from "../../components/basics";
 import { AmountMeter } from "../../components/charts";
 import { UsageHistory } from "../../components/history";
-import { apiUrl } from "../../data/api";
+import { apiUrl, segments } from "../../data/api";
 import { type Amount, type Capacity, useCapacities } from "../../data/capacity";
 import { formatSource, plural } from "../../data/format";
 import { instances, isActive } from "../../data/instances";
-import { useResource } from "../../data/resource";
+import { type Resource, useResource } from "../../data/resource";
 import { link, linkToObject } from "../../data/route";
-import { isClustered, isDown, isOffline, members } from "../../data/session";
+import { isClustered, isDown, isOffline, members, outage } from "../../data/session";
 import { useStore } from "../../data/store";
-import type { Pool } from "../../data/types";
+import type { Member, Problem, StoragePool } from "../../data/types";
+import { isSharedDriver } from "../../data/volumes";
+import { Remedies } from "../remedies";
 import { Fix, bySeverity } from "../warnings";
 import { MemberLosses } from "./losses";
 import { Protection } from "./protection";
 
 const PROBLEMS_POLL_MS = 10_000;
 
-interface Problem {
-  location: string;
-  description: string;
-  fix: string;
-  entity_url: string;
-  severity: string;
+function offlineProblem({ server_name: name, message }: Member): Problem {
+  return {
+    check: "member",
+    severity: "high",
+    location: name,
+    entity_url: apiUrl(segments`/cluster/members/${name}`),
+    description: `${name} is offline. ${message}`,
+    fix: "Check its host, daemon and network.",
+  };
+}
+
+/** The checks wait many seconds for a member that is dead, so the member list supplements their last result. */
+function useProblems(): Resource<Problem[]> {
+  const { value, error } = useResource<Problem[]>(apiUrl("/cluster/problems"), /^warning-/, PROBLEMS_POLL_MS);
+  const reason = useStore(outage);
+  // After a failure, an earlier result would claim a health that nobody has checked.
+  const checked = error || (reason && value?.length === 0) ? undefined : value;
+  const offline = useStore(members)
+    .filter(isDown)
+    .map(offlineProblem)
+    .filter((own) => !checked?.some(({ check, location }) => check === own.check && location === own.location));
+  return { value: offline.length > 0 ? [...offline, ...(checked ?? [])] : checked, error };
 }
 
 function Subject({ problem: { entity_url: url, location } }: { problem: Problem }): JSX.Element {
@@ -34,7 +52,7 @@ function Subject({ problem: { entity_url: url, location } }: { problem: Problem 
 }
 
 function Health(): JSX.Element {
-  const problems = useResource<Problem[]>(apiUrl("/cluster/problems"), /^warning-/, PROBLEMS_POLL_MS);
+  const problems = useProblems();
   const list = (found: Problem[]): JSX.Element => (
     <Table
       rows={bySeverity(found)}
@@ -55,13 +73,12 @@ function Health(): JSX.Element {
           ),
         ],
       ]}
+      actions={(problem) => <Remedies condition={problem} />}
     />
   );
-  // After a failed request, an earlier result would claim a health that nobody has checked.
-  const current = problems.error ? { error: problems.error } : problems;
   return (
     <Card title="Health">
-      <Loaded from={current}>
+      <Loaded from={problems}>
         {(found) => (found.length > 0 ? list(found) : <Notice tone="good">No problems found.</Notice>)}
       </Loaded>
     </Card>
@@ -100,17 +117,17 @@ function share({ used, total }: Amount): string {
 
 function ClusterFigures({ measured }: { measured: Capacity[] }): JSX.Element {
   const all = useStore(members);
-  const pools = useResource<Pool[]>(apiUrl("/storage-pools", { recursion: 1 }), /^storage-pool-/).value ?? [];
+  const pools = useResource<StoragePool[]>(apiUrl("/storage-pools", { recursion: 1 }), /^storage-pool-/).value ?? [];
   const memory = sum(measured.flatMap(({ resources }) => resources?.memory ?? []));
-  const cores = measured.reduce((total, { resources }) => total + (resources?.cpu.total ?? 0), 0);
-  const load = measured.reduce((total, { sysinfo }) => total + (sysinfo.load_averages[0] ?? 0), 0);
+  const cores = measured.reduce((total, { resources }) => total + (resources?.cpu?.total ?? 0), 0);
+  const load = measured.reduce((total, { sysinfo }) => total + (sysinfo?.load_averages[0] ?? 0), 0);
   const evacuated = all.filter(({ status }) => status === "Evacuated").length;
   // Every member reports the whole of a shared pool.
-  const space = ({ name, driver }: Pool): Amount =>
+  const space = ({ name, driver }: StoragePool): Amount =>
     sum(
       measured
-        .flatMap(({ storage_pools: spaces }) => spaces?.[name]?.space ?? [])
-        .slice(0, driver.startsWith("ceph") ? 1 : undefined),
+        .flatMap(({ storage_pools: spaces }) => spaces[name]?.space ?? [])
+        .slice(0, isSharedDriver(driver) ? 1 : undefined),
     );
   return (
     <>

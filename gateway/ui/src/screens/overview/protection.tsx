@@ -1,6 +1,6 @@
 /** The age of backups and replicas, which the leader reports among its metrics. */
 import type { JSX } from "preact";
-import { useEffect, useState } from "preact/hooks";
+import { useState } from "preact/hooks";
 
 import { Card, Loaded, Table } from "../../components/basics";
 import { apiUrl, messageOf, request } from "../../data/api";
@@ -9,7 +9,7 @@ import { instanceKey, instances } from "../../data/instances";
 import type { Resource } from "../../data/resource";
 import { link } from "../../data/route";
 import { isClustered, members } from "../../data/session";
-import { repeat, useStore } from "../../data/store";
+import { useRepeat, useStore } from "../../data/store";
 
 const POLL_MS = 30_000;
 const ROWS_FIRST = 10;
@@ -68,11 +68,11 @@ function useAges(): Resource<Age[]> {
       setAges({ error: messageOf(error) });
     }
   };
-  useEffect(() => (leader || !isClustered() ? repeat(load, POLL_MS) : undefined), [leader]);
+  useRepeat(async () => (leader || !isClustered() ? load() : undefined), POLL_MS, leader);
   return ages;
 }
 
-function Subject({ age: { kind, labels } }: { age: Age }): JSX.Element {
+function Subject({ age: { kind, copy, labels } }: { age: Age }): JSX.Element {
   const { project = "", pool = "", name = "" } = labels;
   if (kind === "database") {
     return <>The cluster's database</>;
@@ -80,7 +80,7 @@ function Subject({ age: { kind, labels } }: { age: Age }): JSX.Element {
   return kind === "volume" ? (
     <a href={link("storage", pool)}>Volume {name}</a>
   ) : (
-    <a href={link("instances", project, name, "snapshots")}>{name}</a>
+    <a href={link("instances", project, name, copy === "replica" ? "replicas" : "backups")}>{name}</a>
   );
 }
 
@@ -113,7 +113,7 @@ function Ages({ ages }: { ages: Age[] }): JSX.Element {
       )}
       <Table
         rows={ages.slice(0, limit)}
-        empty={["No replicas or backups", "Schedule them on an instance's Snapshots tab."]}
+        empty={["No replicas or backups", "Select instances, and choose Protect."]}
         columns={[
           ["Object", (age) => <Subject age={age} />],
           ["Project", (age) => age.labels.project],

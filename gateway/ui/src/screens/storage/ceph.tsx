@@ -1,23 +1,14 @@
 /** The Ceph cluster that covey has set up. Without one, nothing is shown. */
 import type { JSX } from "preact";
 
-import { Card, Facts, Loaded, Notice, Status, Table } from "../components/basics";
-import { Meter } from "../components/charts";
-import { apiUrl } from "../data/api";
-import { formatBytes } from "../data/format";
-import { useResource } from "../data/resource";
+import { Card, Facts, Loaded, Notice, Status, Table } from "../../components/basics";
+import { Meter } from "../../components/charts";
+import { apiUrl } from "../../data/api";
+import { formatBytes } from "../../data/format";
+import { useResource } from "../../data/resource";
+import type { CephStatus } from "../../data/types";
 
 const REFRESH_MS = 20_000; // longer than the server waits for a Ceph that does not answer
-
-interface CephStatus {
-  state: string;
-  network: string;
-  operation: string;
-  faults: { cause: string; fix: string }[];
-  health_checks: string[];
-  monitors: { member: string; address: string; state: string }[];
-  osds: { name: string; member: string; disk: string; state: string; size: number; used: number }[];
-}
 
 function Details({ status }: { status: CephStatus }): JSX.Element {
   const monitors = status.monitors.map(({ member, address, state }) => (

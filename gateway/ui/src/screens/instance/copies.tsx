@@ -1,0 +1,190 @@
+/** The tabs for an instance's snapshots, backups and replicas, each with its schedule. */
+import type { JSX } from "preact";
+
+import { Card, ResourceTable, Tags } from "../../components/basics";
+import { AskButton } from "../../components/dialog";
+import { Action } from "../../components/feedback";
+import { ALL_VOLUMES, ConsistencyTag, LocalBackups, Snapshots } from "../../components/saved_states";
+import {
+  INSTANCE_BACKUP_KEYS,
+  SNAPSHOT_KEYS,
+  ScheduleCard,
+  ScheduleInput,
+  type ScheduleKeys,
+} from "../../components/schedules";
+import { change } from "../../data/api";
+import { MACHINE, formatDuration, formatTime } from "../../data/format";
+import { type InstanceName, instanceUrl } from "../../data/instances";
+import { useResource } from "../../data/resource";
+import { viewsServer } from "../../data/roles";
+import type {
+  Instance,
+  InstanceReplica,
+  InstanceSnapshot,
+  StoredBackup,
+  UpdateInstanceRequest,
+} from "../../data/types";
+import { attachesVolumes } from "../../data/volumes";
+import { StoredBackups, useContents } from "../backups";
+import { RecoverButton } from "../recover";
+import { backUp } from "./bulk";
+import { CopyButton } from "./copy";
+import { importInstance, useMemberField } from "./import";
+import { ReplicasButton } from "./protect";
+
+const REPLICAS_POLL_MS = 15_000;
+const INSTANCE_SNAPSHOT_KEYS: ScheduleKeys = {
+  ...SNAPSHOT_KEYS,
+  "snapshots.schedule.disk_volumes": {
+    label: "Volumes in snapshots",
+    placeholder: "Default: only the root disk",
+    choices: [
+      [ALL_VOLUMES, "Also its own custom volumes"],
+      ["root", "Only the root disk"],
+    ],
+  },
+};
+const REPLICA_KEYS: ScheduleKeys = {
+  "replica.schedule": {
+    label: "Update the replicas",
+    control: ScheduleInput,
+    placeholder: "Default: every 15 minutes",
+  },
+};
+
+interface Props {
+  instance: Instance;
+}
+
+function Schedule({ instance, what, keys }: Props & { what: string; keys: ScheduleKeys }): JSX.Element {
+  return (
+    <ScheduleCard
+      what={`${what} of ${instance.name}`}
+      url={instanceUrl(instance)}
+      keys={keys}
+      config={instance.config}
+      expanded={instance.expanded_config}
+    />
+  );
+}
+
+export function SnapshotsTab({ instance }: Props): JSX.Element {
+  return (
+    <>
+      <Schedule instance={instance} what="snapshots" keys={INSTANCE_SNAPSHOT_KEYS} />
+      <Snapshots<InstanceSnapshot>
+        url={(suffix, query) => instanceUrl(instance, suffix, query)}
+        hasMemory={instance.type === MACHINE && instance.status !== "Stopped"}
+        attachesVolumes={attachesVolumes(instance.expanded_devices)}
+        copyButton={(snapshot) => <CopyButton instance={instance} snapshot={snapshot} />}
+      />
+    </>
+  );
+}
+
+function TargetBackups({ instance, target }: Props & { target: string }): JSX.Element {
+  const contents = useContents(viewsServer() ? target : "");
+  const { project, name } = instance;
+  const isOwn = (backup: StoredBackup): boolean =>
+    backup.kind === "instance" && backup.project === project && backup.name === name;
+  const own = new Set(contents.stored.value?.filter(isOwn).map(({ key }) => key));
+  return (
+    <Card
+      title={`Backups in ${target}`}
+      actions={
+        <>
+          <RecoverButton label="Restore the newest" target={target} backup={{ kind: "instance", project, name }} />
+          <Action primary run={() => backUp(instance, target)}>
+            Back up now
+          </Action>
+        </>
+      }
+    >
+      {viewsServer() ? (
+        <StoredBackups
+          target={target}
+          contents={contents}
+          matches={({ key, set }) => own.has(key) || own.has(set)}
+          empty={["No backups under this name", "Each backup includes the attached volumes."]}
+        />
+      ) : (
+        <span class="muted">Only an administrator of the server can list and restore these backups.</span>
+      )}
+    </Card>
+  );
+}
+
+export function BackupsTab({ instance }: Props): JSX.Element {
+  const target = instance.expanded_config["backups.target"];
+  const attaches = attachesVolumes(instance.expanded_devices);
+  const memberField = useMemberField(attaches ? instance.location : "");
+  return (
+    <>
+      <Schedule instance={instance} what="backups" keys={INSTANCE_BACKUP_KEYS} />
+      {target && <TargetBackups instance={instance} target={target} />}
+      <LocalBackups
+        url={(suffix, query) => instanceUrl(instance, suffix, query)}
+        restoreBackup={(archive, name, member) => importInstance(instance.project, archive, { name, target: member })}
+        memberField={memberField}
+        restoreWarning={attaches ? "The copy attaches the same volumes as the original, with their present data." : ""}
+      />
+    </>
+  );
+}
+
+export function updateReplicas(instance: InstanceName): Promise<unknown> {
+  return change("POST", instanceUrl(instance, "/replicas"));
+}
+
+export function ReplicasTab({ instance }: Props): JSX.Element {
+  const replicas = useResource<InstanceReplica[]>(instanceUrl(instance, "/replicas"), /^instance-/, REPLICAS_POLL_MS);
+  const wanted = Number(instance.expanded_config["replica.members"] ?? 0) > 0;
+  return (
+    <>
+      {wanted && <Schedule instance={instance} what="replicas" keys={REPLICA_KEYS} />}
+      <Card
+        title="Replicas"
+        actions={
+          <>
+            <Action disabled={!wanted} run={() => updateReplicas(instance)}>
+              Update now
+            </Action>
+            <Action disabled={!wanted} run={() => change("POST", instanceUrl(instance, "/replicas/verify"))}>
+              Verify
+            </Action>
+            <AskButton
+              label="Remove"
+              title={`Remove the replicas of ${instance.name}?`}
+              text="The instance then stays down if its member fails."
+              danger
+              disabled={!wanted}
+              submit={() =>
+                change<UpdateInstanceRequest>("PATCH", instanceUrl(instance), { config: { "replica.members": "0" } })
+              }
+            />
+            <ReplicasButton instance={instance} />
+          </>
+        }
+      >
+        <ResourceTable
+          from={replicas}
+          empty={["No replicas", "With a replica, another member can take over if this one fails."]}
+          columns={[
+            ["Member", (replica) => replica.location],
+            [
+              "Taken",
+              (replica) => (
+                <>
+                  {formatTime(replica.taken_at)} <ConsistencyTag consistency={replica.consistency} />
+                </>
+              ),
+            ],
+            ["Age", (replica) => formatDuration(Math.max(0, Date.now() - Date.parse(replica.taken_at)) / 1000)],
+            ["Volumes", (replica) => <Tags names={replica.volumes} />],
+            ["State", (replica) => (replica.problem ? `Unusable (${replica.problem})` : "Usable")],
+          ]}
+        />
+      </Card>
+    </>
+  );
+}

@@ -1,0 +1,123 @@
+/** Storage pools. */
+import type { JSX } from "preact";
+
+import { DiskSize } from "../../components/amounts";
+import { Card, Page, ResourceTable, Status } from "../../components/basics";
+import { Meter } from "../../components/charts";
+import { USED_BY, nameColumn } from "../../components/collection";
+import { CreateOnMembers, type Variant } from "../../components/create_on_members";
+import { DeleteButton } from "../../components/dialog";
+import { EditButton } from "../../components/editor";
+import { Writable } from "../../components/writable";
+import { apiUrl, segments } from "../../data/api";
+import { formatBytes } from "../../data/format";
+import { useResource } from "../../data/resource";
+import { viewsServer } from "../../data/roles";
+import { link } from "../../data/route";
+import { isAdministrator, isClustered, isDown, members, server, useProject } from "../../data/session";
+import { useStore } from "../../data/store";
+import type { StoragePool, StoragePoolResources, UpdateStoragePoolRequest } from "../../data/types";
+import { isSharedDriver } from "../../data/volumes";
+import { CephCard } from "./ceph";
+import { VolumeScreen, Volumes } from "./volumes";
+
+const DRIVER_KEYS: Record<string, Variant["keys"]> = {
+  dir: { source: { label: "Directory", hint: "An empty directory. Without one, the pool is in the state directory." } },
+  ceph: {
+    "ceph.cluster_name": { label: "Ceph cluster" },
+    "ceph.osd.pool_name": { label: "OSD pool", hint: "Empty means the name of this pool." },
+  },
+  cephfs: {
+    source: { label: "File system", hint: "Its name, optionally with a directory: NAME/PATH.", required: true },
+    "cephfs.cluster_name": { label: "Ceph cluster", placeholder: "ceph" },
+    "cephfs.user.name": { label: "Ceph user", placeholder: "admin" },
+  },
+};
+const DISK_KEYS: Variant["keys"] = {
+  source: { label: "Disk", hint: "A block device, whose data is lost. Without one, the pool is a loop file." },
+  size: { label: "Size of the loop file", control: DiskSize, placeholder: "Automatic" },
+};
+
+function variantsOf(drivers: string[]): Variant[] {
+  return [...drivers]
+    .sort((a, b) => Number(b === "dir") - Number(a === "dir"))
+    .map((driver) => ({
+      id: driver,
+      label: driver,
+      entity: `storage_${driver}`,
+      body: { driver },
+      keys: DRIVER_KEYS[driver] ?? (isSharedDriver(driver) ? {} : DISK_KEYS),
+    }));
+}
+
+function PoolUsage({ pool, target }: { pool: string; target?: string }): JSX.Element {
+  const url = apiUrl(segments`/storage-pools/${pool}/resources`, { target });
+  const { value, error } = useResource<StoragePoolResources>(url);
+  const { used = 0, total = 0 } = value?.space ?? {};
+  const amounts = value ? `${formatBytes(used)} of ${formatBytes(total)}` : error;
+  return <Meter used={used} total={total} label={target ? `${target}: ${amounts}` : amounts} />;
+}
+
+function Pools(): JSX.Element {
+  const pools = useResource<StoragePool[]>(apiUrl("/storage-pools", { recursion: 1 }), /^storage-pool-/);
+  const online = useStore(members)
+    .filter((member) => !isDown(member))
+    .map((member) => member.server_name);
+  const drivers = server.value?.environment?.storage_supported_drivers.map(({ Name }) => Name) ?? [];
+  const urlOf = (name: string, target = ""): string => apiUrl(segments`/storage-pools/${name}`, { target });
+  return (
+    <Page
+      title="Storage"
+      actions={
+        isAdministrator() && (
+          <CreateOnMembers kind="pool" path="/storage-pools" choice="Driver" variants={variantsOf(drivers)} />
+        )
+      }
+    >
+      <Card title="Pools">
+        <ResourceTable
+          from={pools}
+          empty={["No storage pools", "Instances need a pool. Create one first."]}
+          columns={[
+            nameColumn((pool) => link("storage", pool.name)),
+            ["Driver", (pool) => pool.driver],
+            ["Status", (pool) => <Status text={pool.status} />],
+            viewsServer() && [
+              "Disk space",
+              ({ name, status, driver }) =>
+                status === "Created" &&
+                (isClustered() && !isSharedDriver(driver) ? online : [undefined]).map((target) => (
+                  <PoolUsage pool={name} target={target} />
+                )),
+            ],
+            USED_BY,
+          ]}
+          actions={({ name, driver }) =>
+            viewsServer() && (
+              <Writable value={isAdministrator()}>
+                <EditButton<UpdateStoragePoolRequest>
+                  what={`pool ${name}`}
+                  url={urlOf(name)}
+                  memberUrl={(member) => urlOf(name, member)}
+                  entity={`storage_${driver}`}
+                  fields={["description", "config"]}
+                />
+                <DeleteButton what={`pool ${name}`} url={urlOf(name)} />
+              </Writable>
+            )
+          }
+        />
+      </Card>
+      {isClustered() && viewsServer() && <CephCard />}
+    </Page>
+  );
+}
+
+export function StorageScreen({ path }: { path: string[] }): JSX.Element {
+  const selected = useProject();
+  const [pool, volume, location = "", project = selected] = path;
+  if (pool && volume) {
+    return <VolumeScreen volume={{ pool, project, name: volume, location }} />;
+  }
+  return pool ? <Volumes pool={pool} /> : <Pools />;
+}

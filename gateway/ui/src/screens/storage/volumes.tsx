@@ -1,0 +1,229 @@
+/** The custom volumes of a pool, and a volume's snapshots and backups. */
+import type { JSX } from "preact";
+import { useState } from "preact/hooks";
+
+import { DiskSize } from "../../components/amounts";
+import { Card, Loaded, Page, ResourceTable } from "../../components/basics";
+import { NAME_FIELD, USED_BY, nameColumn } from "../../components/collection";
+import { AskButton, DeleteButton, Dialog, DialogButton, Field, type FieldSpec } from "../../components/dialog";
+import { EditButton } from "../../components/editor";
+import { notify } from "../../components/feedback";
+import { LocalBackups, type OwnerUrl, Snapshots, nameOf } from "../../components/saved_states";
+import { SNAPSHOT_KEYS, ScheduleCard, backupKeys } from "../../components/schedules";
+import { Writable } from "../../components/writable";
+import { apiUrl, change } from "../../data/api";
+import { useResource } from "../../data/resource";
+import { operates } from "../../data/roles";
+import { link, navigate } from "../../data/route";
+import { isClustered, members, useProject } from "../../data/session";
+import { useStore } from "../../data/store";
+import type {
+  CreateStorageVolumeRequest,
+  StoragePool,
+  StorageVolume,
+  StorageVolumeSnapshot,
+  UpdateStorageVolumeRequest,
+} from "../../data/types";
+import {
+  CONTENT_TYPES,
+  type VolumeName,
+  copyVolume,
+  isSharedDriver,
+  memberOf,
+  volumeUrl,
+  volumesUrl,
+} from "../../data/volumes";
+
+const UPLOADS: [string, string][] = [
+  ["iso", "An ISO image"],
+  ["disk", "A raw, qcow2, VMDK, VHDX or VDI disk"],
+  ["backup", "The backup of a volume"],
+];
+
+function usePools(): StoragePool[] {
+  return useResource<StoragePool[]>(apiUrl("/storage-pools", { recursion: 1 }), /^storage-pool-/).value ?? [];
+}
+
+function memberField(automatic: string): FieldSpec {
+  const names = members.value.map((member) => member.server_name);
+  return {
+    label: "Member",
+    hint: "Only its instances can attach the volume.",
+    names: [],
+    choices: [["", automatic], ...names],
+  };
+}
+
+function hasOnlyFiles(pool?: StoragePool): boolean {
+  return pool?.driver === "cephfs";
+}
+
+function isPerMember(pool?: StoragePool): boolean {
+  return isClustered() && !isSharedDriver(pool?.driver);
+}
+
+function upload(to: VolumeName, file: Blob, type: string): Promise<unknown> {
+  if (/[^ -~]/.test(to.name)) {
+    throw new Error("The name of an upload may contain only ASCII characters"); // a header cannot carry the others
+  }
+  const url = volumesUrl(to.pool, { project: to.project, target: memberOf(to) });
+  return change("POST", url, file, { "X-LXD-name": to.name, "X-LXD-type": type });
+}
+
+function UploadDialog({ pool, project }: { pool: StoragePool; project: string }): JSX.Element {
+  const types = UPLOADS.filter(([type]) => type === "backup" || !hasOnlyFiles(pool));
+  const [file, setFile] = useState<File>();
+  const [form, setForm] = useState({ name: "", type: types[0]?.[0] ?? "", location: "" });
+  const bind = (field: keyof typeof form) => ({
+    value: form[field],
+    onChange: (value: string) => setForm({ ...form, [field]: value }),
+  });
+  const choose = (chosen?: File): void => {
+    const [, stem = "", extension = ""] = /^(.*?)(\.tar(?:\.\w+)?|\.\w+)?$/s.exec(chosen?.name ?? "") ?? [];
+    const type =
+      /^\.(tar|tgz)/i.test(extension) || hasOnlyFiles(pool) ? "backup" : /^\.iso$/i.test(extension) ? "iso" : "disk";
+    setFile(chosen);
+    setForm({ ...form, type, name: form.name || stem.replace(/[^\w.-]+/g, "-") });
+  };
+  return (
+    <Dialog
+      title={`Upload a volume to ${pool.name}`}
+      button="Upload"
+      submit={async () => upload({ ...form, pool: pool.name, project }, file ?? new Blob(), form.type)}
+    >
+      <label class="field">
+        <span>File</span>
+        <input type="file" aria-label="File" required onChange={(event) => choose(event.currentTarget.files?.[0])} />
+      </label>
+      <Field label="Contents" choices={types} {...bind("type")} />
+      <Field {...NAME_FIELD} {...bind("name")} />
+      {isPerMember(pool) && <Field {...memberField("The one that serves this page")} {...bind("location")} />}
+    </Dialog>
+  );
+}
+
+function CopyButton(props: { volume: VolumeName; snapshot?: string; pools: StoragePool[] }): JSX.Element {
+  const { volume, snapshot, pools } = props;
+  return (
+    <AskButton<string>
+      label="Copy"
+      title={snapshot ? `Create a volume from ${volume.name}/${snapshot}` : `Copy ${volume.name}`}
+      text={snapshot ? undefined : "The copy has no snapshots."}
+      fields={{
+        name: { ...NAME_FIELD, label: "New name" },
+        pool: { label: "Pool", initial: volume.pool, names: [], choices: pools.map(({ name }) => name) },
+        ...(isClustered() && { member: memberField("That of the original") }),
+      }}
+      submit={async ({ name = "", pool = "", member }) => {
+        const location = isPerMember(pools.find((one) => one.name === pool)) ? member || volume.location : "";
+        await copyVolume(volume, { ...volume, name, pool, location }, snapshot);
+        notify(`The volume ${pool}/${name} was created.`);
+      }}
+    />
+  );
+}
+
+export function Volumes({ pool }: { pool: string }): JSX.Element {
+  const project = useProject();
+  const pools = usePools();
+  const own = pools.find(({ name }) => name === pool);
+  const all = useResource<StorageVolume[]>(volumesUrl(pool, { project, recursion: 1 }), /^storage-volume-/);
+  const volumes = { ...all, value: all.value?.filter(({ name }) => !name.includes("/")) };
+  useStore(members);
+  const buttons = own && (
+    <>
+      <DialogButton label="Upload">
+        <UploadDialog pool={own} project={project} />
+      </DialogButton>
+      <AskButton<string>
+        label="Create volume"
+        title="Create a custom volume"
+        button="Create"
+        primary
+        fields={{
+          name: NAME_FIELD,
+          size: { label: "Size", control: DiskSize, placeholder: "The pool's default" },
+          ...(!hasOnlyFiles(own) && { content_type: { label: "Type", choices: CONTENT_TYPES } }),
+          ...(isPerMember(own) && { target: memberField("Automatic") }),
+        }}
+        submit={({ name, size, content_type, target }) =>
+          change<CreateStorageVolumeRequest>("POST", volumesUrl(pool, { project, target }), {
+            name,
+            content_type,
+            config: size ? { size } : {},
+          })
+        }
+      />
+    </>
+  );
+  const actionsOf = (volume: VolumeName): JSX.Element => (
+    <>
+      <CopyButton volume={volume} pools={pools} />
+      <EditButton<UpdateStorageVolumeRequest>
+        what={`volume ${volume.name}`}
+        url={volumeUrl(volume)}
+        entity={`storage_volume_${own?.driver}`}
+        fields={["description", "config"]}
+      />
+      <DeleteButton what={`volume ${volume.name}`} url={volumeUrl(volume)} />
+    </>
+  );
+  return (
+    <Page title={pool} parent={["Storage", link("storage")]} actions={buttons}>
+      <Card title={`Custom volumes of project ${project}`}>
+        <ResourceTable
+          from={volumes}
+          empty={["No custom volumes", "A custom volume holds data that outlives instances, or an ISO image."]}
+          columns={[
+            nameColumn<StorageVolume>((volume) => link("storage", pool, volume.name, volume.location, project)),
+            ["Type", (volume) => volume.content_type],
+            ["Size", (volume) => volume.config.size ?? "no limit"],
+            isClustered() && ["Member", (volume) => volume.location || "all"],
+            USED_BY,
+          ]}
+          actions={({ name, location }) => actionsOf({ pool, project, name, location })}
+        />
+      </Card>
+    </Page>
+  );
+}
+
+export function VolumeScreen({ volume }: { volume: VolumeName }): JSX.Element {
+  const { pool, name } = volume;
+  const pools = usePools();
+  const url: OwnerUrl = (suffix, query) => volumeUrl(volume, suffix, query);
+  const restore = async (archive: Blob, copy: string): Promise<void> => {
+    await upload({ ...volume, name: copy }, archive, "backup");
+    navigate("storage", pool);
+  };
+  const cards = ({ config }: StorageVolume): JSX.Element => (
+    <>
+      <ScheduleCard
+        title="Snapshot schedule"
+        what={`snapshots of ${name}`}
+        url={url("")}
+        keys={SNAPSHOT_KEYS}
+        config={config}
+      />
+      <Snapshots<StorageVolumeSnapshot>
+        url={url}
+        copyButton={(snapshot) => <CopyButton volume={volume} snapshot={nameOf(snapshot)} pools={pools} />}
+      />
+      <ScheduleCard
+        title="Backup schedule"
+        what={`backups of ${name}`}
+        url={url("")}
+        keys={backupKeys("With its instance, if that has a target")}
+        config={config}
+      />
+      <LocalBackups url={url} restoreBackup={restore} />
+    </>
+  );
+  return (
+    <Page title={name} parent={[pool, link("storage", pool)]}>
+      <Writable value={operates(volume.project)}>
+        <Loaded from={useResource<StorageVolume>(url(""), /^storage-volume-updated/)}>{cards}</Loaded>
+      </Writable>
+    </Page>
+  );
+}

@@ -1,0 +1,50 @@
+"""Everyday tasks in the browser, and the web UI's safeguards; the scripts in gateway/ui/test have the steps."""
+import boot_media
+import foreign
+import machines
+from background import speed_up
+from browser import Host, run_script
+from harness import Cluster, main, test
+
+
+@test(600)
+def web_ui_tasks():
+    """Sizes, pickers, schedules, copies from snapshots, a restore in place, and actions on many instances."""
+    cluster = Cluster(3)
+    cluster.import_image()
+    host, member = Host(cluster), cluster[1]
+    member.covey("backup", "target", "add", "nas", host.directory(), "format=archive")
+    member.covey("storage", "volume", "create", "default", "logs", "--target", cluster[2].name)
+    member.covey("storage", "volume", "create", "default", "elsewhere", "--target", member.name)
+    for name in ("web1", "web2"):
+        member.covey("init", "--empty", name, "--target", member.name)
+    run_script(cluster, "tasks.js", host=host)
+
+
+@test(600)
+def web_ui_safety():
+    """Masked secrets, remedies, screens that fail, and a silent member."""
+    speed_up()
+    cluster = Cluster(3)
+    cluster.import_image()
+    member = cluster[1]
+    member.covey("storage", "volume", "create", "default", "data", "--target", member.name)
+    member.covey("launch", "busybox", "db", "--target", member.name)
+    member.covey("storage", "volume", "attach", "default", "data", "db", "/data")
+    run_script(cluster, "safety.js")
+
+
+@test(400)
+def web_ui_iso():
+    """An ISO image and a qcow2 disk are uploaded to another member, and picked for a machine."""
+    cluster = Cluster(2)
+    machines.allow_emulation(*cluster)
+    cluster[1].rest.patch("/1.0/profiles/default", {"config": machines.BIOS | {"limits.memory": "128MiB"}})
+    disk = foreign.convert(foreign.raw_disk("data", foreign.UEFI_TABLE), "qcow2")
+    host = Host(cluster)
+    host.files = lambda: {"iso": boot_media.echo_cd("ready"), "disk": str(disk)}
+    run_script(cluster, "iso.js", host=host)
+    cluster[1].covey("delete", "--force", "v1")
+
+
+main()
