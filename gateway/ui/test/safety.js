@@ -127,6 +127,7 @@ async function remedies(page) {
   await follow(page, "Overview");
   await button(row(health, "instances/db"), "Start").waitFor();
   await button(row(health, "is evacuated"), "Restore").waitFor();
+  await health.scrollIntoViewIfNeeded();
   await screenshot(page, "remedies");
   await button(health, "Start").click();
   await until(async () => (await api("/instances/db")).status === "Running");
@@ -153,8 +154,11 @@ async function remedies(page) {
   await showInstance(page, "db", "Replicas");
   await act(page, page, "Remove");
   await until(async () => (await api("/instances/db/replicas")).length === 0);
+  await host("crash", "db");
   await follow(page, "Overview");
+  await button(health, "Leave stopped").click();
   await sees(health, "No problems found");
+  assert.equal((await api("/instances/db")).config["volatile.last_state.power"], "STOPPED");
 }
 
 /** A host that answers nothing delays the checks by more than their interval. */

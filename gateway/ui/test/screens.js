@@ -224,7 +224,7 @@ async function instanceList(page) {
   await field(page, "Search instances").fill("stopped");
   await sees(page, "4 instances");
   await field(page, "Select all").check();
-  await sees(page, "4 of 4 instances");
+  await sees(page, "4 of 4 selected");
   await button(page, "Start").click();
   await sees(page, "No instance matches");
   await field(page, "Search instances").fill("");

@@ -49,6 +49,7 @@ async function launch(page) {
 
 async function attachVolumes(page) {
   await act(page, row(page, "source=logs"), "Detach");
+  await covey("config", "unset", "db", "volumes.follow"); // the dialog sets it again, which the move needs
   await button(page, "Attach volume").click();
   await fill(page, { Name: "data", Size: "2 g", "Path in the instance": "/" });
   await expectingFailedRequests(async () => {
@@ -128,7 +129,9 @@ async function schedules(page) {
 
 async function bulkCopies(page) {
   await follow(page, "Instances");
+  const list = await page.locator(".instances").boundingBox();
   await field(page, "Select all").check();
+  assert.equal((await page.locator(".instances").boundingBox()).y, list.y, "a selection moves the list");
   await screenshot(page, "instances-selected");
   await act(page, page, "Snapshot", { Name: "monday" });
   for (const name of ["db", "web1", "web2"]) {

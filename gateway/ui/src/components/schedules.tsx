@@ -125,9 +125,9 @@ export const SNAPSHOT_KEYS: ScheduleKeys = {
 export function retentionKeys(prefix: string, usual: string): ScheduleKeys {
   return {
     [prefix]: { label: "Number of backups to keep", digits: true, placeholder: usual },
-    [`${prefix}.daily`]: { label: "Also one per day, for days", digits: true, placeholder: "0" },
-    [`${prefix}.weekly`]: { label: "Also one per week, for weeks", digits: true, placeholder: "0" },
-    [`${prefix}.monthly`]: { label: "Also one per month, for months", digits: true, placeholder: "0" },
+    [`${prefix}.daily`]: { label: "Additional daily backups", digits: true, placeholder: "0" },
+    [`${prefix}.weekly`]: { label: "Additional weekly backups", digits: true, placeholder: "0" },
+    [`${prefix}.monthly`]: { label: "Additional monthly backups", digits: true, placeholder: "0" },
   };
 }
 
@@ -196,11 +196,12 @@ export function ScheduleButton({ what, url, keys, config, expanded = config }: P
 
 export function ScheduleCard(props: Props & { title?: string }): JSX.Element {
   const { title = "Schedule", keys, config, expanded = config } = props;
+  const [main = ""] = Object.keys(keys); // without it, the defaults of the others have no effect
   return (
     <Card title={title} actions={<ScheduleButton {...props} />}>
       <Facts
         rows={Object.entries(keys)
-          .filter(([key]) => !/\.keep\./.test(key) || key in expanded)
+          .filter(([key]) => key === main || key in expanded || (main in expanded && !key.includes(".keep.")))
           .map(([key, spec]) => [spec.label, describeValue(spec, expanded[key])])}
       />
     </Card>

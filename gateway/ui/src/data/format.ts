@@ -8,6 +8,11 @@ export function formatBytes(bytes: number): string {
   return `${value.toFixed(power > 0 && value < 10 ? 1 : 0)} ${UNITS[power]}`;
 }
 
+/** For the value of a key, which may be a bare number of bytes. */
+export function formatSize(size: string): string {
+  return /^\d+$/.test(size) ? formatBytes(Number(size)) : size;
+}
+
 export function formatPercent(percent: number): string {
   return `${percent.toFixed(percent < 10 ? 1 : 0)} %`;
 }

@@ -1,6 +1,7 @@
 /** The custom volumes of a project, and the disk devices that attach them. */
 import { type Query, apiUrl, change, get, segments } from "./api";
-import { type Resource, useLoaded } from "./resource";
+import { formatSize } from "./format";
+import { type Resource, useLoaded, useResource } from "./resource";
 import type { Config, CreateStorageVolumeRequest, Devices, StoragePool, StorageVolume } from "./types";
 
 export type PoolVolume = StorageVolume & { pool: string };
@@ -15,6 +16,15 @@ export const CONTENT_TYPES: [string, string][] = [
 /** Whether all members use the same storage. */
 export function isSharedDriver(driver = ""): boolean {
   return driver.startsWith("ceph");
+}
+
+/** Whether the pool can have root disks, block volumes and ISO images. */
+export function takesDisks(pool?: StoragePool): boolean {
+  return pool?.driver !== "cephfs";
+}
+
+export function usePools(): StoragePool[] {
+  return useResource<StoragePool[]>(apiUrl("/storage-pools", { recursion: 1 }), /^storage-pool-/).value ?? [];
 }
 
 /** Empty on a standalone server, and for a volume that all members share. */
@@ -82,7 +92,7 @@ export function volumeChoices(volumes: PoolVolume[]): [string, string][] {
   const details = new Map<string, Set<string>>();
   for (const volume of volumes) {
     const known = details.get(volumeId(volume)) ?? new Set();
-    details.set(volumeId(volume), known.add(memberOf(volume)).add(volume.config.size ?? ""));
+    details.set(volumeId(volume), known.add(memberOf(volume)).add(formatSize(volume.config.size ?? "")));
   }
   return [...details].map(([id, texts]) => {
     const text = [...texts].filter(Boolean).join(", ");

@@ -212,10 +212,10 @@ export function InstancesScreen(): JSX.Element {
     >
       <div class="toolbar">
         <Search label="Search instances" value={search} onChange={setSearch} />
-        <span class="muted">
-          {selected.length > 0 && `${selected.length} of `}
-          {plural(rows.length, "instance")}
-          {selected.length > 0 && " selected"}
+        <span class="muted count">
+          {selected.length > 0
+            ? `${selected.length.toLocaleString()} of ${rows.length.toLocaleString()} selected`
+            : plural(rows.length, "instance")}
         </span>
         <div class="actions">
           <ProtectButton targets={selected} />

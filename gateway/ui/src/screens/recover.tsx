@@ -12,10 +12,11 @@ import { apiUrl, change, segments } from "../data/api";
 import { isRunning, operations } from "../data/events";
 import { formatTime } from "../data/format";
 import { usePreview } from "../data/preview";
-import { type Resource, useResource } from "../data/resource";
+import { type Resource } from "../data/resource";
 import { isAdministrator, isClustered, members } from "../data/session";
 import { useStore } from "../data/store";
-import type { Input, RecoverBackupRequest, RecoveryPlan as Plan, StoragePool, StoredBackup } from "../data/types";
+import type { Input, RecoverBackupRequest, RecoveryPlan as Plan, StoredBackup } from "../data/types";
+import { takesDisks, usePools } from "../data/volumes";
 
 const ACTIONS: Record<string, string> = { create: "New", replace: "Replaced", keep: "Attached as it is" };
 
@@ -50,7 +51,7 @@ function Preview({ plan: { value, error } }: { plan: Resource<Plan> }): JSX.Elem
 
 function RecoverDialog({ target, backup }: { target: string; backup: Backup }): JSX.Element {
   const { key, kind, project } = backup;
-  const pools = useResource<StoragePool[]>(apiUrl("/storage-pools", { recursion: 1 })).value ?? [];
+  const pools = usePools().filter((pool) => kind === "volume" || takesDisks(pool));
   const memberNames = useStore(members).map(({ server_name }) => server_name);
   const [mode, setMode] = useState("copy");
   const [copy, setCopy] = useState(`${backup.name}-copy`);

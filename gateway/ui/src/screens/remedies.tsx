@@ -22,8 +22,8 @@ import { setState, start } from "./instance/power";
 import { ReplicasButton } from "./instance/protect";
 
 const FENCING =
-  "This applies to the whole cluster. A member that loses contact with the leader then stops its instances that have " +
-  "replicas or shared storage, so that another member can start them safely.";
+  "This applies to all instances with replicas or on shared storage. So that none runs twice, a member kills them " +
+  "when it has had no quorum, or no running daemon, for almost that long.";
 
 interface Subject {
   /** The words after the command's own. */
@@ -85,6 +85,9 @@ function failoverRemedy({ words: [assignment = ""] }: Subject): JSX.Element | fa
 
 const REMEDIES: Record<string, (subject: Subject) => JSX.Element | false | undefined> = {
   start: ({ instance }) => instance && act("Start", `${instance.name} was started.`, () => start(instance)),
+  stop: ({ instance }) =>
+    instance?.status === "Stopped" &&
+    act("Leave stopped", `${instance.name} stays stopped.`, () => setState(instance, "stop")),
   restart: ({ instance, words }) =>
     instance &&
     !words.includes("--force") && (

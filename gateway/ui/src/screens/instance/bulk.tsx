@@ -5,19 +5,17 @@ import { AskButton } from "../../components/dialog";
 import { notify } from "../../components/feedback";
 import { ALL_VOLUMES, OPTIONAL_NAME, volumesField } from "../../components/saved_states";
 import { TargetInput } from "../../components/schedules";
-import { apiUrl, change, get } from "../../data/api";
+import { change, get } from "../../data/api";
 import { MACHINE, plural } from "../../data/format";
 import { type InstanceName, instanceUrl } from "../../data/instances";
-import { useResource } from "../../data/resource";
 import { isClustered, members } from "../../data/session";
 import type {
   CreateInstanceBackupRequest,
   CreateInstanceSnapshotRequest,
   Instance,
   InstanceState,
-  StoragePool,
 } from "../../data/types";
-import { attachesVolumes } from "../../data/volumes";
+import { attachesVolumes, takesDisks, usePools } from "../../data/volumes";
 import { moveInstance } from "./move";
 import { describeTargets, forAll } from "./power";
 
@@ -61,7 +59,7 @@ async function moveAll(targets: Instance[], { target, pool, method }: Record<str
 }
 
 export function BulkActions({ targets }: { targets: Instance[] }): JSX.Element {
-  const pools = useResource<StoragePool[]>(apiUrl("/storage-pools", { recursion: 1 }), /^storage-pool-/).value ?? [];
+  const pools = usePools().filter(takesDisks);
   const online = members.value.filter(({ status }) => status === "Online").map(({ server_name }) => server_name);
   const running = targets.filter(({ status }) => status !== "Stopped");
   const containers = running.filter(({ type }) => type !== MACHINE);

@@ -12,11 +12,13 @@ import {
   ScheduleInput,
   type ScheduleKeys,
 } from "../../components/schedules";
+import { Writable } from "../../components/writable";
 import { change } from "../../data/api";
 import { MACHINE, formatDuration, formatTime } from "../../data/format";
 import { type InstanceName, instanceUrl } from "../../data/instances";
 import { useResource } from "../../data/resource";
 import { viewsServer } from "../../data/roles";
+import { isAdministrator } from "../../data/session";
 import type {
   Instance,
   InstanceReplica,
@@ -101,12 +103,14 @@ function TargetBackups({ instance, target }: Props & { target: string }): JSX.El
       }
     >
       {viewsServer() ? (
-        <StoredBackups
-          target={target}
-          contents={contents}
-          matches={({ key, set }) => own.has(key) || own.has(set)}
-          empty={["No backups under this name", "Each backup includes the attached volumes."]}
-        />
+        <Writable value={isAdministrator()}>
+          <StoredBackups
+            target={target}
+            contents={contents}
+            matches={({ key, set }) => own.has(key) || own.has(set)}
+            empty={["No backups under this name", "Each backup includes the attached volumes."]}
+          />
+        </Writable>
       ) : (
         <span class="muted">Only an administrator of the server can list and restore these backups.</span>
       )}

@@ -8,25 +8,22 @@ import { NAME_FIELD } from "../../components/collection";
 import { AskButton, Dialog, DialogButton, Field } from "../../components/dialog";
 import { describeDevice } from "../../components/key_form";
 import { NO_OR_YES } from "../../components/list_form";
-import { apiUrl, change, messageOf, undoCreations, update } from "../../data/api";
+import { change, messageOf, undoCreations, update } from "../../data/api";
 import { MACHINE, plural } from "../../data/format";
 import { instanceUrl } from "../../data/instances";
-import { type Resource, useResource } from "../../data/resource";
-import type {
-  Config,
-  CreateStorageVolumeRequest,
-  Instance,
-  StoragePool,
-  UpdateInstanceRequest,
-} from "../../data/types";
+import { type Resource } from "../../data/resource";
+import type { Config, CreateStorageVolumeRequest, Instance, UpdateInstanceRequest } from "../../data/types";
 import {
   CONTENT_TYPES,
   type PoolVolume,
   attachesVolume,
+  attachesVolumes,
   isAttachedBy,
   isSharedDriver,
   isUsableOn,
   memberOf,
+  takesDisks,
+  usePools,
   useVolumes,
   volumeChoices,
   volumeId,
@@ -44,7 +41,11 @@ interface Props {
   instance: Instance;
 }
 
-function attach(instance: Instance, volume: Pick<PoolVolume, "pool" | "name">, options: Config): Promise<unknown> {
+function attach(
+  instance: Instance,
+  volume: Pick<PoolVolume, "pool" | "name" | "content_type">,
+  options: Config,
+): Promise<unknown> {
   return update<Instance, UpdateInstanceRequest>(instanceUrl(instance), (stored) => {
     const stem = volume.name.replace(/[^\w-]+/g, "-").slice(0, DEVICE_NAME_MAX);
     let name = stem;
@@ -52,7 +53,11 @@ function attach(instance: Instance, volume: Pick<PoolVolume, "pool" | "name">, o
       name = `${stem}-${number}`;
     }
     const device = { type: "disk", pool: volume.pool, source: volume.name, ...options };
-    return { ...stored, devices: { ...stored.devices, [name]: device } };
+    // As at a launch: otherwise the first volume would tie the instance to its member.
+    const follows = !attachesVolumes(stored.expanded_devices) && !("volumes.follow" in stored.expanded_config);
+    const config: Config =
+      follows && volume.content_type !== "iso" ? { ...stored.config, "volumes.follow": "true" } : stored.config;
+    return { ...stored, config, devices: { ...stored.devices, [name]: device } };
   });
 }
 
@@ -72,9 +77,7 @@ function useCandidates(instance: Instance, types: string[]): [Resource<PoolVolum
   const devices = Object.values(instance.expanded_devices);
   return [
     { value: here?.filter((volume) => !devices.some((device) => isAttachedBy(volume, device))), error },
-    elsewhere > 0
-      ? `Other members have ${plural(elsewhere, "volume")}, which Storage can copy to ${instance.location}.`
-      : "",
+    elsewhere > 0 ? `Other members have ${plural(elsewhere, "volume")}, which you can copy here under Storage.` : "",
   ];
 }
 
@@ -106,7 +109,7 @@ function IsoDialog({ instance }: Props): JSX.Element {
 function VolumeDialog({ instance }: Props): JSX.Element {
   const isMachine = instance.type === MACHINE;
   const [volumes, hint] = useCandidates(instance, isMachine ? ["filesystem", "block"] : ["filesystem"]);
-  const pools = useResource<StoragePool[]>(apiUrl("/storage-pools", { recursion: 1 })).value ?? [];
+  const pools = usePools();
   const [form, setForm] = useState({
     id: NEW_VOLUME,
     name: "",
@@ -122,7 +125,9 @@ function VolumeDialog({ instance }: Props): JSX.Element {
   });
   const existing = volumes.value?.find((one) => volumeId(one) === form.id);
   const isNew = form.id === NEW_VOLUME;
-  const isMounted = (existing?.content_type ?? form.type) === "filesystem";
+  const newPool = pools.find(({ name }) => name === form.pool);
+  const newType = takesDisks(newPool) ? form.type : "filesystem";
+  const isMounted = (existing?.content_type ?? newType) === "filesystem";
   const submit = async (): Promise<unknown> => {
     const options = { ...(isMounted && { path: form.path }), ...(form.readonly === "true" && { readonly: "true" }) };
     if (existing) {
@@ -130,13 +135,13 @@ function VolumeDialog({ instance }: Props): JSX.Element {
     }
     const { project } = instance;
     const { name, pool, size } = form;
-    const location = isSharedDriver(pools.find((one) => one.name === pool)?.driver) ? "" : memberOf(instance);
+    const location = isSharedDriver(newPool?.driver) ? "" : memberOf(instance);
     await change<CreateStorageVolumeRequest>("POST", volumesUrl(pool, { project, target: location }), {
       name,
-      content_type: form.type,
+      content_type: newType,
       config: size ? { size } : {},
     });
-    return attach(instance, { pool, name }, options).catch(async (error: unknown) => {
+    return attach(instance, { pool, name, content_type: newType }, options).catch(async (error: unknown) => {
       throw new Error(`${messageOf(error)}; ${await undoCreations([volumeUrl({ pool, project, name, location })])}`);
     });
   };
@@ -160,7 +165,7 @@ function VolumeDialog({ instance }: Props): JSX.Element {
           <Field {...NAME_FIELD} {...bind("name")} />
           <Field label="Pool" choices={pools.map(({ name }) => name)} {...bind("pool")} />
           <Field label="Size" control={DiskSize} placeholder="Default" names={["size"]} {...bind("size")} />
-          {isMachine && <Field label="Type" choices={CONTENT_TYPES} {...bind("type")} />}
+          {isMachine && takesDisks(newPool) && <Field label="Type" choices={CONTENT_TYPES} {...bind("type")} />}
         </div>
       )}
       {isMounted && (

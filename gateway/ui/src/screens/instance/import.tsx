@@ -5,11 +5,10 @@ import { useState } from "preact/hooks";
 import { NAME_WORDS } from "../../components/collection";
 import { Dialog, Field, type FieldSpec, openDialog } from "../../components/dialog";
 import { apiUrl, change, createdInstance } from "../../data/api";
-import { useResource } from "../../data/resource";
 import { navigate } from "../../data/route";
 import { isClustered, members, useProject } from "../../data/session";
 import { useStore } from "../../data/store";
-import type { StoragePool } from "../../data/types";
+import { takesDisks, usePools } from "../../data/volumes";
 
 /** Empty options mean those in the backup. Shows the new instance. */
 export async function importInstance(
@@ -45,7 +44,7 @@ export function useMemberField(initial = ""): FieldSpec | undefined {
 
 function ImportDialog(): JSX.Element {
   const project = useProject();
-  const pools = useResource<StoragePool[]>(apiUrl("/storage-pools", { recursion: 1 })).value ?? [];
+  const pools = usePools().filter(takesDisks);
   const [file, setFile] = useState<File>();
   const [options, setOptions] = useState({ name: "", pool: "", target: "" });
   const memberField = useMemberField();

@@ -6,14 +6,15 @@ import { Notice } from "../../components/basics";
 import { Dialog, Field, openDialog } from "../../components/dialog";
 import { CancelButton, Progress } from "../../components/progress";
 import { useWritable } from "../../components/writable";
-import { apiUrl, change } from "../../data/api";
+import { change } from "../../data/api";
 import { isRunning, operations } from "../../data/events";
 import { MACHINE, command } from "../../data/format";
 import { instanceUrl, isMoveOf } from "../../data/instances";
 import { useResource } from "../../data/resource";
 import { isClustered, members } from "../../data/session";
 import { useStore } from "../../data/store";
-import type { Instance, InstanceState, RenameInstanceRequest, StoragePool } from "../../data/types";
+import type { Instance, InstanceState, RenameInstanceRequest } from "../../data/types";
+import { takesDisks, usePools } from "../../data/volumes";
 
 const METHODS: [string, string][] = [
   ["live", "Live: it keeps running"],
@@ -52,7 +53,7 @@ function MoveDialog({ instance }: { instance: Instance }): JSX.Element {
   const [target, setTarget] = useState(others[0] ?? "");
   const [pool, setPool] = useState("");
   const [method, setMethod] = useState("live");
-  const pools = useResource<StoragePool[]>(apiUrl("/storage-pools", { recursion: 1 }), /^storage-pool-/).value ?? [];
+  const pools = usePools().filter(takesDisks);
   const runs = status !== "Stopped";
   const isRunningMachine = runs && instance.type === MACHINE;
   const state = useResource<InstanceState>(isRunningMachine ? instanceUrl(instance, "/state") : "");

@@ -9,6 +9,7 @@ import { MACHINE, plural } from "../../data/format";
 import { type InstanceName, instanceUrl, isActive } from "../../data/instances";
 import { isTrue } from "../../data/keys";
 import type { Instance, UpdateInstanceStateRequest } from "../../data/types";
+import { guardPage } from "../../data/unsaved";
 
 const STOP_TIMEOUT_S = 60;
 const FAILURES_NAMED = 3;
@@ -52,12 +53,19 @@ export function describeTargets(list: Instance[]): string {
   return (list.length === 1 && list[0]?.name) || plural(list.length, "instance");
 }
 
+/** This page sends each instance's request, so closing it would leave the rest undone. */
+let unfinishedBatches = 0;
+guardPage(() => unfinishedBatches > 0);
+
 /** A failure does not stop the others. */
 export async function forAll(targets: Instance[], work: (instance: Instance) => Promise<unknown>): Promise<void> {
   const failures: string[] = [];
+  const batch = Number(targets.length > 1);
+  unfinishedBatches += batch;
   await forEachLimited(targets, async (instance) => {
     await work(instance).catch((error: unknown) => failures.push(`${instance.name}: ${messageOf(error)}`));
   });
+  unfinishedBatches -= batch;
   if (failures.length > 0) {
     const more = failures.length > FAILURES_NAMED ? `\nand ${failures.length - FAILURES_NAMED} more` : "";
     throw new Error(failures.slice(0, FAILURES_NAMED).join("\n") + more);

@@ -232,10 +232,10 @@ function ProtectDialog({ targets, onlyReplicas }: { targets: Instance[]; onlyRep
 /** The instances must be in one project. */
 export function ProtectButton({ targets }: { targets: Instance[] }): JSX.Element | null {
   const projects = [...new Set(targets.map(({ project }) => project))];
-  return projects.length > 0 && projects.every(operates) ? (
+  return useWritable() && projects.every(operates) ? (
     <button
       type="button"
-      disabled={projects.length > 1}
+      disabled={projects.length !== 1}
       title={projects.length > 1 ? "Select instances of one project." : undefined}
       onClick={() => openDialog(<ProtectDialog targets={targets} />)}
     >

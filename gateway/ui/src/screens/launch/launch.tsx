@@ -26,11 +26,10 @@ import type {
   Input,
   Network,
   Placement,
-  StoragePool,
   Profile,
 } from "../../data/types";
 import { useUnsaved } from "../../data/unsaved";
-import { useVolumes } from "../../data/volumes";
+import { takesDisks, usePools, useVolumes } from "../../data/volumes";
 import { BOOTS_FIRST } from "../instance/devices";
 import { create, optionWords, withOptions } from "./creation";
 import { NO_OPTIONS, OptionFields } from "./options";
@@ -134,7 +133,7 @@ export function LaunchScreen(): JSX.Element {
   const tables = useKeyTables();
   const images = useList<Image>(project, "/images", /^image-/);
   const allProfiles = useList<Profile>(project, "/profiles", /^profile-/) ?? [];
-  const pools = useList<StoragePool>(project, "/storage-pools", /^storage-pool-/) ?? [];
+  const pools = usePools().filter(takesDisks);
   const networks = useList<Network>(project, "/networks", /^network-/)?.filter(({ managed }) => managed) ?? [];
   const groups = useList<ClusterGroup>(project, isClustered() ? "/cluster/groups" : "") ?? [];
   const volumes = useVolumes(project).value ?? [];

@@ -140,7 +140,7 @@ export function SourceFields({ project, images, volumes, choice, onChange }: Pro
           ...imageChoices(images),
           [SERVER, "From an image server…"],
           [REGISTRY, "An application from an OCI registry…"],
-          [EMPTY, "None: an empty virtual machine, or one from an ISO image…"],
+          [EMPTY, "An ISO image, or an empty virtual machine…"],
         ]}
       />
       {image === SERVER && (

@@ -21,13 +21,13 @@ import { Protection } from "./protection";
 
 const PROBLEMS_POLL_MS = 10_000;
 
-function offlineProblem({ server_name: name, message }: Member): Problem {
+function offlineProblem({ server_name: name }: Member): Problem {
   return {
     check: "member",
     severity: "high",
     location: name,
     entity_url: apiUrl(segments`/cluster/members/${name}`),
-    description: `${name} is offline. ${message}`,
+    description: `${name} is offline.`,
     fix: "Check its host, daemon and network.",
   };
 }

@@ -16,6 +16,11 @@ function Details({ status }: { status: CephStatus }): JSX.Element {
       {member} ({address}) <Status text={state} />
     </div>
   ));
+  const servers = status.metadata_servers.map(({ member, state }) => (
+    <div key={member}>
+      {member} <Status text={state} />
+    </div>
+  ));
   return (
     <>
       {status.faults.map(({ cause, fix }) => (
@@ -29,6 +34,7 @@ function Details({ status }: { status: CephStatus }): JSX.Element {
           ["State", <Status text={status.state} />],
           ["Network", status.network || "That of the cluster"],
           ["Monitors", monitors],
+          ["Metadata servers of CephFS", servers.length > 0 && servers],
           ["Health checks", status.health_checks.join("; ")],
         ]}
       />

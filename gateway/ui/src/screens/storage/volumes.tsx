@@ -11,7 +11,8 @@ import { notify } from "../../components/feedback";
 import { LocalBackups, type OwnerUrl, Snapshots, nameOf } from "../../components/saved_states";
 import { SNAPSHOT_KEYS, ScheduleCard, backupKeys } from "../../components/schedules";
 import { Writable } from "../../components/writable";
-import { apiUrl, change } from "../../data/api";
+import { change } from "../../data/api";
+import { formatSize } from "../../data/format";
 import { useResource } from "../../data/resource";
 import { operates } from "../../data/roles";
 import { link, navigate } from "../../data/route";
@@ -30,6 +31,8 @@ import {
   copyVolume,
   isSharedDriver,
   memberOf,
+  takesDisks,
+  usePools,
   volumeUrl,
   volumesUrl,
 } from "../../data/volumes";
@@ -40,10 +43,6 @@ const UPLOADS: [string, string][] = [
   ["backup", "The backup of a volume"],
 ];
 
-function usePools(): StoragePool[] {
-  return useResource<StoragePool[]>(apiUrl("/storage-pools", { recursion: 1 }), /^storage-pool-/).value ?? [];
-}
-
 function memberField(automatic: string): FieldSpec {
   const names = members.value.map((member) => member.server_name);
   return {
@@ -52,10 +51,6 @@ function memberField(automatic: string): FieldSpec {
     names: [],
     choices: [["", automatic], ...names],
   };
-}
-
-function hasOnlyFiles(pool?: StoragePool): boolean {
-  return pool?.driver === "cephfs";
 }
 
 function isPerMember(pool?: StoragePool): boolean {
@@ -71,7 +66,7 @@ function upload(to: VolumeName, file: Blob, type: string): Promise<unknown> {
 }
 
 function UploadDialog({ pool, project }: { pool: StoragePool; project: string }): JSX.Element {
-  const types = UPLOADS.filter(([type]) => type === "backup" || !hasOnlyFiles(pool));
+  const types = UPLOADS.filter(([type]) => type === "backup" || takesDisks(pool));
   const [file, setFile] = useState<File>();
   const [form, setForm] = useState({ name: "", type: types[0]?.[0] ?? "", location: "" });
   const bind = (field: keyof typeof form) => ({
@@ -81,7 +76,7 @@ function UploadDialog({ pool, project }: { pool: StoragePool; project: string })
   const choose = (chosen?: File): void => {
     const [, stem = "", extension = ""] = /^(.*?)(\.tar(?:\.\w+)?|\.\w+)?$/s.exec(chosen?.name ?? "") ?? [];
     const type =
-      /^\.(tar|tgz)/i.test(extension) || hasOnlyFiles(pool) ? "backup" : /^\.iso$/i.test(extension) ? "iso" : "disk";
+      /^\.(tar|tgz)/i.test(extension) || !takesDisks(pool) ? "backup" : /^\.iso$/i.test(extension) ? "iso" : "disk";
     setFile(chosen);
     setForm({ ...form, type, name: form.name || stem.replace(/[^\w.-]+/g, "-") });
   };
@@ -143,7 +138,7 @@ export function Volumes({ pool }: { pool: string }): JSX.Element {
         fields={{
           name: NAME_FIELD,
           size: { label: "Size", control: DiskSize, placeholder: "The pool's default" },
-          ...(!hasOnlyFiles(own) && { content_type: { label: "Type", choices: CONTENT_TYPES } }),
+          ...(takesDisks(own) && { content_type: { label: "Type", choices: CONTENT_TYPES } }),
           ...(isPerMember(own) && { target: memberField("Automatic") }),
         }}
         submit={({ name, size, content_type, target }) =>
@@ -177,7 +172,7 @@ export function Volumes({ pool }: { pool: string }): JSX.Element {
           columns={[
             nameColumn<StorageVolume>((volume) => link("storage", pool, volume.name, volume.location, project)),
             ["Type", (volume) => volume.content_type],
-            ["Size", (volume) => volume.config.size ?? "no limit"],
+            ["Size", (volume) => formatSize(volume.config.size ?? "no limit")],
             isClustered() && ["Member", (volume) => volume.location || "all"],
             USED_BY,
           ]}
