@@ -33,7 +33,7 @@ await inBrowser(async (open) => {
     await covey("config", "set", "cluster.offline_threshold=11");
     await sees(page, `Offline: ${leader}`);
     await row(page, "stranded").getByText("Offline").waitFor();
-    await sees(page, "Instance stranded: It should run");
+    await sees(page, "Instance stranded: Its state is unknown");
     await screenshot(page, "member-offline");
 
     // Healing changes the member's status to Evacuated, but it is still down.

@@ -3,6 +3,7 @@ import assert from "node:assert/strict";
 import { Buffer } from "node:buffer";
 
 import {
+  acceptFailedRequests,
   act,
   api,
   button,
@@ -68,6 +69,7 @@ await inBrowser(async (open) => {
   await sees(page, '"data" must be [POOL/]VOLUME');
   await screenshot(page, "launch-options");
 
+  acceptFailedRequests(/\/instances\/web\?/); // a reload can overlap the deletion after the failed start
   await fill(page, { Volumes: "data:/www" });
   await button(page, "Launch").click();
   await sees(page, "nothing was kept");

@@ -58,7 +58,7 @@ function reveal(notice: RefObject<HTMLElement>): void {
   for (let group = notice.current?.closest("details"); group; group = group.parentElement?.closest("details")) {
     group.open = true;
   }
-  notice.current?.scrollIntoView({ block: "nearest" });
+  (notice.current?.closest("label") ?? notice.current)?.scrollIntoView({ block: "nearest" });
 }
 
 /** The notice has `scopeLabel` in place of the scope, because the server counts rows from 0. */
