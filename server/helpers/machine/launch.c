@@ -1,4 +1,5 @@
 /* Opens QEMU's descriptors, and starts QEMU in new namespaces. */
+#include "ceph_sockets.h"
 #include "description.h"
 #include "parts.h"
 #include "server/helpers/common/command.h"
@@ -114,6 +115,7 @@ static _Noreturn void become_qemu(const json_t *description, struct descriptors 
     for (size_t i = 0; i < json_array_size(arguments); i++) {
         argv[i] = json_string_value(json_array_get(arguments, i));
     }
+    ceph_sockets__intercept();
     sigset_t none;
     sigemptyset(&none);
     sigprocmask(SIG_SETMASK, &none, NULL);
@@ -137,6 +139,7 @@ int launch__qemu(struct supervisor *supervisor, int *output, struct error *err)
         return (int)err->code;
     }
     const uid_t user = FIRST_USER + (uid_t)getpid();
+    ceph_sockets__prepare();
     /* Not unshare() and fork(), after which all further children would be in QEMU's PID namespace. */
     const long flags = CLONE_NEWPID | CLONE_NEWNET | CLONE_NEWIPC | CLONE_NEWUTS | SIGCHLD;
     const pid_t pid = (pid_t)syscall(SYS_clone, flags, NULL, NULL, NULL, NULL);

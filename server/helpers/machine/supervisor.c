@@ -1,5 +1,6 @@
 /* The life of a supervisor: it detaches, registers with the watchdog, starts QEMU and the modules, and records how QEMU
  * has exited. SIGTERM kills QEMU, like a power cut. */
+#include "ceph_disks.h"
 #include "cgroups.h"
 #include "description.h"
 #include "guest.h"
@@ -20,17 +21,10 @@
 
 enum { OUTPUT_CHUNK_BYTES = 4096 };
 
-static const struct supervisor_module *const modules[] = {&monitor_module,
-                                                          &power_module,
-                                                          &disk_space_module,
-                                                          &console_module,
-                                                          &guest_module,
-                                                          &qemu_agent_module,
-                                                          &guest_freeze_module,
-                                                          &guest_clock_module,
-                                                          &config_share_module,
-                                                          &requests_module,
-                                                          NULL};
+static const struct supervisor_module *const modules[] = {
+    &monitor_module,     &power_module,        &disk_space_module, &ceph_disks_module,
+    &console_module,     &guest_module,        &qemu_agent_module, &guest_freeze_module,
+    &guest_clock_module, &config_share_module, &requests_module,   NULL};
 
 static struct {
     struct supervisor shared;
