@@ -1,6 +1,6 @@
 /* QEMU's AppArmor profile. QEMU's root directory limits the files that it can name, and those that it gets as
  * descriptors have arbitrary paths. The profile therefore forbids the rest: capabilities, other programs, mounts,
- * network sockets, and access to other processes. Profiles are named by their text, so all machines without
+ * raw sockets, and access to other processes. Profiles are named by their text, so all machines without
  * raw.apparmor share one, which is loaded once for each boot of the host. */
 #include "machine.h"
 #include "server/agent/devices/devices.h"
@@ -24,6 +24,8 @@ char *machine_apparmor__profile(const char *name, const char *extra)
                      "  network unix,\n"
                      "  network netlink raw,\n" /* libusb listens to udev */
                      "  network inet dgram,\n"  /* queries about interfaces */
+                     "  network inet stream,\n" /* only the supervisor's sockets for Ceph lead anywhere */
+                     "  network inet6 stream,\n"
                      "  signal (receive),\n"
                      "  signal (send) peer=%s,\n"
                      "  ptrace (readby, tracedby),\n"

@@ -1,6 +1,8 @@
 /* See drives.h. */
 #include "drives.h"
 
+#include "drive_rbd.h"
+#include "server/agent/storage/drivers/raw_images.h"
 #include "server/agent/storage/machine_volume.h"
 #include "server/agent/system/sysfs.h"
 #include "server/model/key_table.h"
@@ -138,16 +140,21 @@ static int add_node(const struct part_owner *owner, const json_t *common, const 
     return (int)err->code;
 }
 
-int drives__add_back_end(const struct part_owner *owner, const json_t *part, const char *node, int64_t size,
-                         struct error *err)
+/* Discarded and zeroed blocks become holes, so that the disk stays sparse. */
+static json_t *describe_node(const json_t *part, const char *node, bool direct)
+{
+    return json_pack("{s:s, s:b, s:s, s:s, s:{s:b, s:b}}", "node-name", node, "read-only",
+                     hardware__flag(part, "readonly"), "discard", "unmap", "detect-zeroes", "unmap", "cache", "direct",
+                     direct, "no-flush", str_eq(part_text(part, "cache"), "unsafe"));
+}
+
+/* Takes `fd`. */
+static int add_file(const struct part_owner *owner, const json_t *part, const char *node, int fd, int64_t size,
+                    struct error *err)
 {
     const bool readonly = hardware__flag(part, "readonly");
     struct stat st;
     int64_t set = 0;
-    int fd = -1;
-    if (drives__open(part, !readonly, &fd, err) != STATUS_OK) {
-        return (int)err->code;
-    }
     const bool is_device = fstat(fd, &st) == 0 && S_ISBLK(st.st_mode);
     const off_t file_size = lseek(fd, 0, SEEK_END);
     const bool direct = str_eq(part_text(part, "cache"), "none") && !hardware__flag(part, "cdrom") &&
@@ -155,10 +162,7 @@ int drives__add_back_end(const struct part_owner *owner, const json_t *part, con
     if (hardware__pass_file(owner, fd, &set, err) != STATUS_OK) {
         return (int)err->code;
     }
-    /* Discarded and zeroed blocks become holes, so that the disk stays sparse. */
-    json_t *common = json_pack("{s:s, s:b, s:s, s:s, s:{s:b, s:b}}", "node-name", node, "read-only", readonly,
-                               "discard", "unmap", "detect-zeroes", "unmap", "cache", "direct", direct, "no-flush",
-                               str_eq(part_text(part, "cache"), "unsafe"));
+    json_t *common = describe_node(part, node, direct);
     /* Only writers exclude each other from a file of the host. */
     json_t *file = json_pack("{s:s, s:o, s:s}", "driver", is_device ? "host_device" : "file", "filename",
                              json_sprintf("/dev/fdset/%lld", (long long)set), "locking",
@@ -168,6 +172,33 @@ int drives__add_back_end(const struct part_owner *owner, const json_t *part, con
     json_decref(common);
     json_decref(file);
     hardware__drop_file(owner, set);
+    return status;
+}
+
+bool drives__has_raw_image(const json_t *part)
+{
+    return json_object_get(part, "directory") != NULL && raw_image__exists(part_text(part, "directory"));
+}
+
+int drives__add_back_end(const struct part_owner *owner, const json_t *part, const char *node, int64_t size,
+                         struct error *err)
+{
+    int fd = -1;
+    if (drives__open(part, !hardware__flag(part, "readonly"), &fd, err) != STATUS_OK) {
+        return (int)err->code;
+    }
+    if (!drives__has_raw_image(part)) {
+        return add_file(owner, part, node, fd, size, err);
+    }
+    const int64_t visible = size < lseek(fd, 0, SEEK_END) ? size : 0;
+    json_t *common = describe_node(part, node, str_eq(part_text(part, "cache"), "none"));
+    bool added = false;
+    const int status = drive_rbd__add(owner, part_text(part, "directory"), common, visible, &added, err);
+    json_decref(common);
+    if (status == STATUS_OK && !added) {
+        return add_file(owner, part, node, fd, size, err);
+    }
+    close(fd);
     return status;
 }
 
@@ -214,13 +245,12 @@ int drives__remove_back_end(const struct part_owner *owner, const char *id, stru
     for (;; poll(NULL, 0, RELEASE_POLL_MS)) {
         struct error why = ERROR_INIT;
         bool present = false;
-        if (hardware__run(owner, "blockdev-del", json_pack("{s:s}", "node-name", id), &why) == STATUS_OK) {
-            return STATUS_OK;
-        }
-        if (has_back_end(owner, id, &present, err) != STATUS_OK) {
+        if (hardware__run(owner, "blockdev-del", json_pack("{s:s}", "node-name", id), &why) != STATUS_OK &&
+            has_back_end(owner, id, &present, err) != STATUS_OK) {
             return (int)err->code;
         }
         if (!present) {
+            drive_rbd__release(owner, id);
             return STATUS_OK;
         }
         if (time_mono_ms() >= until) {

@@ -10,6 +10,8 @@ enum { DRIVES_NODE_BYTES = 32 };
 
 /* The caller closes *fd. */
 int drives__open(const json_t *part, bool writable, int *fd, struct error *err);
+/* Whether the part's disk is a raw RBD image (drive_rbd.h). */
+bool drives__has_raw_image(const json_t *part);
 /* Opens the disk of a part as the block node with this name. A `size` above 0 hides the rest of a larger disk. */
 int drives__add_back_end(const struct part_owner *owner, const json_t *part, const char *node, int64_t size,
                          struct error *err);

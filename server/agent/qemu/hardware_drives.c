@@ -1,5 +1,6 @@
 /* The disks and CDs of a virtual machine: its root disk, block and ISO volumes, files and block devices of the host,
- * and generated CDs. All are raw. The daemon opens them, and QEMU receives only descriptors. */
+ * and generated CDs. All are raw. The daemon opens them, and QEMU receives only descriptors, except for
+ * raw RBD images. */
 #include "drive_buses.h"
 #include "drive_ids.h"
 #include "drive_sectors.h"
@@ -302,14 +303,14 @@ static bool is_limited(const json_t *part)
 }
 
 /* The supervisor pauses the guest before the pool is full, because QEMU cannot do that after a failed write. One that
- * version 0.2 has started lacks the command. */
+ * version 0.2 has started lacks the command. A full Ceph pool delays writes instead of failing them. */
 static int watch_space(const struct part_owner *owner, const json_t *part, bool begin, struct error *err)
 {
     char id[HARDWARE_ID_BYTES];
     struct error why = ERROR_INIT;
     int fd = -1;
     if (!str_eq(part_text(part, "bus"), "nvme") || hardware__flag(part, "readonly") ||
-        json_object_get(part, "directory") == NULL) {
+        json_object_get(part, "directory") == NULL || (begin && drives__has_raw_image(part))) {
         return STATUS_OK;
     }
     if (begin && drives__open(part, false, &fd, err) != STATUS_OK) {

@@ -1,6 +1,7 @@
 /* See mirrors.h. */
 #include "mirrors.h"
 
+#include "drive_rbd.h"
 #include "drives.h"
 #include "machine.h"
 #include "server/agent/storage/machine_volume.h"
@@ -312,8 +313,9 @@ static int close_unused(const struct part_owner *machine, struct error *err)
     }
     for (size_t i = 0; i < json_array_size(nodes); i++) {
         const char *name = part_text(json_array_get(nodes, i), "node-name");
-        if (str_prefix(name, COPY_PREFIX) || str_prefix(name, drive_part.name)) {
-            hardware__run(machine, "blockdev-del", json_pack("{s:s}", "node-name", name), ERROR_IGNORED);
+        if ((str_prefix(name, COPY_PREFIX) || str_prefix(name, drive_part.name)) &&
+            hardware__run(machine, "blockdev-del", json_pack("{s:s}", "node-name", name), ERROR_IGNORED) == STATUS_OK) {
+            drive_rbd__release(machine, name);
         }
     }
     json_decref(nodes);

@@ -1,15 +1,13 @@
 /* Saves volumes in a repository, and writes their record. See records.h. */
 #include "records.h"
 
-#include "server/agent/storage/drivers/drivers.h"
+#include "server/agent/storage/disk.h"
 #include "server/agent/system/host_context.h"
 #include <errno.h>
 #include <fcntl.h>
 #include <stdlib.h>
 #include <sys/stat.h>
 #include <unistd.h>
-
-enum { SECTOR_BYTES = 512 };
 
 static int watch_saving(void *ud, const struct restic_progress *progress, struct error *err)
 {
@@ -30,7 +28,8 @@ static json_t *describe_volumes(const json_t *volumes)
         struct stat st;
         if (has_disk && lstat(disk, &st) == 0) {
             json_object_set_new(volume, "disk_bytes", json_integer(st.st_size));
-            json_object_set_new(volume, "disk_used_bytes", json_integer(st.st_blocks * SECTOR_BYTES));
+            const int64_t used = disk__used(restic_text(volume, "volume"));
+            json_object_set_new(volume, "disk_used_bytes", json_integer(used >= 0 ? used : st.st_size));
         }
         json_object_del(volume, "volume");
         free(disk);

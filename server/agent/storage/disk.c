@@ -3,10 +3,12 @@
 
 #include "machine_volume.h"
 #include "proto/core/core.h"
+#include "server/helpers/machine/raw_image.h"
 #include <errno.h>
 #include <fcntl.h>
 #include <stdlib.h>
 #include <sys/stat.h>
+#include <sys/xattr.h>
 #include <unistd.h>
 
 enum { SECTOR_BYTES = 512 };
@@ -48,16 +50,25 @@ int64_t disk__size(const char *folder)
     return size;
 }
 
+int64_t disk__used(const char *folder)
+{
+    char *path = xasprintf("%s/" VOLUME_DISK, folder);
+    struct stat st;
+    const bool counted = lgetxattr(path, RAW_IMAGE_USAGE_ATTRIBUTE, NULL, 0) >= 0 || errno != EAGAIN;
+    const bool known = counted && lstat(path, &st) == 0 && S_ISREG(st.st_mode);
+    free(path);
+    return known ? (int64_t)st.st_blocks * SECTOR_BYTES : -1;
+}
+
 struct disk_usage disk__usage(const struct pool *pool, const char *path)
 {
     struct disk_usage usage = {-1, -1};
-    struct stat st;
     int fd = -1;
     if (pool->driver->volume_open_disk(pool, path, false, &fd, ERROR_IGNORED) != STATUS_OK) {
         return usage;
     }
     usage.total = lseek(fd, 0, SEEK_END);
-    usage.used = fstat(fd, &st) == 0 && S_ISREG(st.st_mode) ? (int64_t)st.st_blocks * SECTOR_BYTES : -1;
+    usage.used = disk__used(path);
     close(fd);
     return usage;
 }

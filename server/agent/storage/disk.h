@@ -8,6 +8,8 @@
 int disk__resize(const char *folder, int64_t bytes, struct error *err);
 /* Returns the apparent size of the image in a volume that is being created, or -1 if unknown. */
 int64_t disk__size(const char *folder);
+/* The same for the bytes that have data. May wait a second for Ceph. */
+int64_t disk__used(const char *folder);
 
 struct disk_usage {
     int64_t total, used; /* bytes, or -1 if unknown */

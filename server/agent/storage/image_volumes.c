@@ -3,6 +3,7 @@
  * whose removal the leader requests. */
 #include "image_volumes.h"
 
+#include "server/agent/storage/drivers/raw_images.h"
 #include "server/agent/system/host_context.h"
 #include "volumes.h"
 #include <dirent.h>
@@ -56,7 +57,11 @@ int image_volumes__get(const struct pool *pool, const char *fingerprint,
 int image_volumes__get_machine(const struct pool *pool, const char *fingerprint, const struct volume_content *content,
                                char **path, struct error *err)
 {
-    return get_volume((struct volume_plan){.pool = pool, .content = content, .machine = true}, fingerprint, path, err);
+    char *name = xasprintf("%s%s", fingerprint, raw_image__is_wanted(pool) ? RAW_IMAGE_UNPACKED_SUFFIX : "");
+    const int status =
+        get_volume((struct volume_plan){.pool = pool, .content = content, .machine = true}, name, path, err);
+    free(name);
+    return status;
 }
 
 void image_volumes__drop(struct host *host, const char *fingerprint)
@@ -69,10 +74,12 @@ void image_volumes__drop(struct host *host, const char *fingerprint)
             continue;
         struct error err = ERROR_INIT;
         char *folder = pool_dir__default(host, entry->d_name), *path = volume_path(folder, fingerprint);
-        if (volumes__drop(host, path, &err))
+        char *with_raw = xasprintf("%s" RAW_IMAGE_UNPACKED_SUFFIX, path);
+        if (volumes__drop(host, path, &err) || volumes__drop(host, with_raw, &err))
             log_warn("image.clean", "path=%s text=\"%s\"", path, err.text);
         free(folder);
         free(path);
+        free(with_raw);
     }
     if (dir)
         closedir(dir);

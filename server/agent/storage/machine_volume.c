@@ -3,6 +3,7 @@
 
 #include "disk.h"
 #include "partition_table.h"
+#include "server/agent/storage/drivers/raw_images.h"
 #include "server/model/file_flags.h"
 #include "server/model/instance_type.h"
 #include <errno.h>
@@ -151,7 +152,7 @@ int machine_volume__grow(const struct pool *pool, const char *volume, int64_t si
                          "The root disk has %lld bytes and cannot be made smaller: set its size to at least that",
                          (long long)current);
     }
-    if (grow_file_system(pool, volume, wanted, err) != STATUS_OK) {
+    if (!raw_image__exists(volume) && grow_file_system(pool, volume, wanted, err) != STATUS_OK) {
         return (int)err->code;
     }
     return wanted > current ? disk__resize(volume, wanted, err) : STATUS_OK;
@@ -163,7 +164,7 @@ int machine_volume__make_space(const struct pool *pool, const char *volume, int6
     if (read_size(volume, &disk_bytes, err) != STATUS_OK) {
         return (int)err->code;
     }
-    return grow_file_system(pool, volume, disk_bytes + bytes, err);
+    return grow_file_system(pool, volume, (raw_image__exists(volume) ? 0 : disk_bytes) + bytes, err);
 }
 
 int machine_volume__size_new(const struct pool *pool, const char *volume, int64_t size, struct error *err)

@@ -266,8 +266,9 @@ int volumes__create(struct host *host, const VolumeSpec *spec, struct error *err
 {
     if (spec->kind != COVEY__INTERNAL__V1__VOLUME_KIND__VOLUME_CUSTOM)
         return error_set(err, STATUS_INVALID_ARGUMENT, "Only custom volumes can be created empty");
-    return volumes__receive(host, spec,
-                            &(const struct volume_content){NULL, fill_empty, &(struct new_volume){host, spec}}, err);
+    return volumes__receive(
+        host, spec,
+        &(const struct volume_content){NULL, fill_empty, &(struct new_volume){host, spec}, .empty_disk = true}, err);
 }
 
 static int resize_volume(struct host *host, const struct opened_volume *volume, struct error *err)

@@ -8,6 +8,7 @@
 #include "machine_volume.h"
 #include "removal.h"
 #include "server/agent/storage/drivers/path_lock.h"
+#include "server/agent/storage/drivers/raw_images.h"
 #include "server/agent/system/files.h"
 #include "server/model/instance_type.h"
 #include <dirent.h>
@@ -50,6 +51,8 @@ static char *temporary_path(const char *path, const char *prefix)
 int volumes__set_limit(const struct pool *pool, const char *path, int64_t size, struct error *err)
 {
     struct error why = ERROR_INIT;
+    if (raw_image__exists(path)) /* its size is the limit */
+        return STATUS_OK;
     int status =
         pool->driver->volume_resize ? pool->driver->volume_resize(path, size, &why)
         : size ? error_set(&why, STATUS_UNIMPLEMENTED, "Storage driver \"%s\" cannot limit volumes", pool->driver->name)
@@ -65,7 +68,8 @@ int volumes__set_limit(const struct pool *pool, const char *path, int64_t size, 
 
 int volumes__limit(const struct pool *pool, const char *path, int64_t size, struct error *err)
 {
-    int64_t used = size && pool->driver->volume_resize ? pool->driver->volume_used(path) : 0;
+    int64_t used =
+        size && pool->driver->volume_resize && !raw_image__exists(path) ? pool->driver->volume_used(path) : 0;
     if (used > size)
         return error_set(err, STATUS_FAILED_PRECONDITION,
                          "The volume holds %lld bytes, more than a size of %lld allows", (long long)used,
@@ -137,8 +141,26 @@ static int create_for_machine(const struct volume_plan *plan, const char *folder
     return limit_new(plan, folder, err);
 }
 
+/* The file system never holds the disk's data, so its size does not depend on that of the disk. */
+static int create_with_raw_image(const struct volume_plan *plan, const char *folder, struct error *err)
+{
+    const struct volume_content *content = plan->content;
+    const struct pool *pool = plan->pool;
+    if (pool->driver->volume_make(pool, folder, machine_volume__capacity(pool, 0), err) != STATUS_OK ||
+        content->fill(content->ud, folder, err) != STATUS_OK ||
+        (content->disk_of != NULL ? raw_image__share(pool, folder, content->disk_of, err)
+                                  : raw_image__create(pool, folder, err)) != STATUS_OK) {
+        return (int)err->code;
+    }
+    return limit_new(plan, folder, err);
+}
+
 static int create_and_fill(const struct volume_plan *plan, const char *folder, struct error *err)
 {
+    if ((plan->machine || plan->block) && plan->content->empty_disk &&
+        (plan->content->disk_of != NULL || raw_image__is_wanted(plan->pool))) {
+        return create_with_raw_image(plan, folder, err);
+    }
     if (plan->machine) {
         return create_for_machine(plan, folder, err);
     }

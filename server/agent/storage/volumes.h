@@ -29,6 +29,9 @@ struct volume_content {
     const char *snapshot_of; /* optional: the new volume is the driver's read-only snapshot of this one */
     const char *delta_of; /* optional: the new volume is a delta of this one (deltas.h), and `fill` records changes */
     enum copy_scope delta_scope;
+    bool empty_disk; /* `fill` writes no data to the disk */
+    /* With `empty_disk`, optional: the disk is the raw image of the volume with this ID (drivers/raw_images.h). */
+    const char *disk_of;
 };
 
 struct volume_plan {

@@ -4,6 +4,7 @@
 #include "disk_stream.h"
 #include "received_owners.h"
 #include "server/agent/storage/disk.h"
+#include "server/agent/storage/drivers/raw_images.h"
 #include "server/agent/storage/inner.h"
 #include "server/agent/storage/volume_access.h"
 #include "server/agent/storage/volumes.h"
@@ -47,12 +48,23 @@ static int receive_files(struct host *host, const struct custom_transfer *how, c
     return how->own ? STATUS_OK : received_owners__shift(host, folder, sender, disk, err);
 }
 
+/* A raw image gets the data directly, so it needs no space in the volume's file system. */
+static int receive_disk(struct host *host, const struct custom_transfer *how, const char *folder,
+                        const struct rsync_lane *lane, struct error *err)
+{
+    struct pool pool;
+    const bool ready = pool__open(host, how->volume->pool, &pool, err) == STATUS_OK &&
+                       raw_image__create_early(&pool, folder, err) == STATUS_OK;
+    pool__close(&pool);
+    return ready ? disk_stream__receive(folder, how->extents, disk__size(folder), lane, err) : (int)err->code;
+}
+
 int custom__receive(struct host *host, const struct custom_transfer *how, const char *folder, const char *former,
                     const struct rsync_lane *lane, struct error *err)
 {
     struct id_ranges disk = {0};
     char *files = xasprintf("%s/rootfs", folder);
-    const bool empty = access(files, F_OK) < 0;
+    const bool empty = how->disk ? disk__size(folder) < 0 : access(files, F_OK) < 0; /* `rootfs` may be a mount */
     free(files);
     int status = !empty           ? STATUS_OK
                  : former != NULL ? volumes__copy_files(host, former, folder, NULL, true, err)
@@ -61,7 +73,7 @@ int custom__receive(struct host *host, const struct custom_transfer *how, const 
         return status;
     }
     if (how->disk) {
-        return disk_stream__receive(folder, how->extents, disk__size(folder), lane, err);
+        return receive_disk(host, how, folder, lane, err);
     }
     inner__prepare(host, how->volume->pool, folder, how->inner);
     if (id_ranges_of_volume(folder, host->map.size, &disk, err) != STATUS_OK) {

@@ -169,11 +169,11 @@ static void run_sender(struct host *host, void *arg)
 {
     struct sender *sender = arg;
     const SendRequest *request = sender->request;
-    const struct machine_sending sending = {request->move->spec, request->move->id, request->differences, note_progress,
-                                            sender};
+    const struct machine_sending sending = {
+        request->move->spec, request->move->id, request->differences, note_progress, sender, request->target};
     struct error err = ERROR_INIT;
     const int status = str_empty(request->target_address)
-                           ? machine_move__mirror(host, &sending, request->target, &err)
+                           ? machine_move__mirror(host, &sending, &err)
                            : machine_move__send(host, &sending, request->target_address, &err);
     if (status == STATUS_OK) {
         err = (struct error)ERROR_INIT;

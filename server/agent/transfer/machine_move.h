@@ -20,23 +20,24 @@ struct machine_sending {
     /* Called a few times a second. Returns false to cancel. */
     bool (*report)(void *ud, const struct machine_progress *progress);
     void *ud;
+    const InstanceSpec *target; /* with the new volumes */
 };
 
 /* On the source: returns the machine's hardware as text in `arena`. FAILED_PRECONDITION if it cannot move. */
 int machine_move__describe(struct host *host, const InstanceSpec *spec, struct arena *arena, const char **layout,
                            struct error *err);
 /* On the target: starts a QEMU that waits for the machine, which then has the status Frozen here. The volumes of `spec`
- * must exist. The root disk and all writable block volumes are overwritten, and must have the source's sizes. */
+ * must exist. The root disk and all writable block volumes must have the source's sizes, and are overwritten unless
+ * both sides share them. */
 int machine_move__receive(struct host *host, const InstanceSpec *spec, const char *move, const char *layout,
                           struct arena *arena, Covey__Internal__V1__StartInstanceResponse **out, struct error *err);
 /* On the source: sends disks and memory to the member at `address`. After a success both sides are paused, and the
  * target has loaded the state and flushed its disks. After a failure the source continues. */
 int machine_move__send(struct host *host, const struct machine_sending *sending, const char *address,
                        struct error *err);
-/* The same for a move to another pool of this member. `target` has the new root volume, prepared as for
+/* The same for a move to another pool of this member. The new root volume is prepared as for
  * machine_move__receive(). */
-int machine_move__mirror(struct host *host, const struct machine_sending *sending, const InstanceSpec *target,
-                         struct error *err);
+int machine_move__mirror(struct host *host, const struct machine_sending *sending, struct error *err);
 
 /* On either side: applies the decision. The current copy continues, unless a user had paused it, and the other one's
  * QEMU is killed. A transfer in progress is cancelled first. Does nothing if the machine is not part of this move here,

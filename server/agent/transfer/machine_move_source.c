@@ -4,6 +4,7 @@
 #include "disk_relay.h"
 #include "server/agent/registry/registry.h"
 #include "server/agent/runtime/unsettled_move.h"
+#include "server/agent/storage/drivers/raw_images.h"
 #include "server/agent/storage/volumes.h"
 #include "server/agent/system/step.h"
 #include "server/model/move_pace.h"
@@ -263,10 +264,45 @@ static int start_mirror(struct sender *sender, const json_t *disk, struct error 
     return disk_relay__start(relay, err);
 }
 
+/* Returns the ID of the volume that has the disk on the target, or NULL for the firmware's variables. */
+static const char *find_new_volume(const InstanceSpec *target, const json_t *disk)
+{
+    const char *device = part_text(disk, "device");
+    if (json_is_true(json_object_get(disk, "root"))) {
+        return !str_empty(device) ? target->volume : NULL;
+    }
+    for (size_t i = 0; i < target->n_volumes; i++) {
+        if (str_eq(target->volumes[i]->device, device) && target->volumes[i]->volume != NULL) {
+            return target->volumes[i]->volume->id;
+        }
+    }
+    return NULL;
+}
+
+/* QEMU flushes its disks before it sends the last of its state, and the target writes only after the decision. */
+static int omit_shared_disks(struct sender *sender, struct error *err)
+{
+    for (size_t i = json_array_size(sender->disks); i > 0; i--) {
+        const json_t *disk = json_array_get(sender->disks, i - 1);
+        const char *id = find_new_volume(sender->sending->target, disk);
+        bool shared = false;
+        if (id != NULL && raw_image__is_shared(part_text(disk, "directory"), id, &shared, err) != STATUS_OK) {
+            return (int)err->code;
+        }
+        if (shared) {
+            json_array_remove(sender->disks, i - 1);
+        }
+    }
+    return STATUS_OK;
+}
+
 static int copy_disks(struct sender *sender, struct error *err)
 {
     if (json_array_size(sender->disks) == 0) {
         return error_set(err, STATUS_INTERNAL, "The record of the instance's devices is missing");
+    }
+    if (omit_shared_disks(sender, err) != STATUS_OK) {
+        return (int)err->code;
     }
     for (size_t i = 0; i < json_array_size(sender->disks); i++) {
         if (start_mirror(sender, json_array_get(sender->disks, i), err) != STATUS_OK) {
@@ -501,9 +537,9 @@ int machine_move__send(struct host *host, const struct machine_sending *sending,
     return status;
 }
 
-int machine_move__mirror(struct host *host, const struct machine_sending *sending, const InstanceSpec *target,
-                         struct error *err)
+int machine_move__mirror(struct host *host, const struct machine_sending *sending, struct error *err)
 {
+    const InstanceSpec *target = sending->target;
     struct sender sender;
     char *directory = NULL;
     if (begin_sender(&sender, host, sending, NULL, err) != STATUS_OK) {

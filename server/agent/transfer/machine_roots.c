@@ -85,7 +85,7 @@ static int fill_root(struct machine_root *root, struct error *err)
         return instances__make(root->host, root->spec, &content, err);
     }
     if (str_empty(root->fingerprint)) {
-        const struct volume_content empty = {.fill = fill_empty, .ud = root};
+        const struct volume_content empty = {.fill = fill_empty, .ud = root, .empty_disk = true};
         return instances__make(root->host, root->spec, &empty, err);
     }
     if (images__paths(root->host, root->fingerprint, &root->image, &root->rootfs, err) != STATUS_OK) {

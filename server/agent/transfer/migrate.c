@@ -13,6 +13,7 @@
 #include "server/agent/instance/instance.h"
 #include "server/agent/registry/registry.h"
 #include "server/agent/storage/disk.h"
+#include "server/agent/storage/drivers/raw_images.h"
 #include "server/agent/storage/idmaps.h"
 #include "server/agent/storage/inner.h"
 #include "server/agent/storage/volume_access.h"
@@ -473,9 +474,14 @@ struct migration_receiver {
     Covey__Internal__V1__TakenMigration *taken;
 };
 
+/* rsync, with which version 0.1 sends a block volume, replaces files. It cannot update a raw image. */
 static int clone_folder(void *ud, const struct pool *pool, char **path, struct error *err)
 {
-    *path = xstrdup(((const struct migration_receiver *)ud)->folder);
+    const struct migration_receiver *in = ud;
+    if (in->session->offer.disk && raw_image__create_early(pool, in->folder, err) != STATUS_OK) {
+        return (int)err->code;
+    }
+    *path = xstrdup(in->folder);
     return STATUS_OK;
 }
 
@@ -614,7 +620,7 @@ static int receive_volumes(void *ud, const char *folder, struct error *err)
 static int clone_like(void *ud, const struct pool *pool, char **path, struct error *err)
 {
     const struct migration_receiver *in = ud;
-    *path = in->like != NULL ? xstrdup(in->like) : NULL;
+    *path = in->like != NULL && (in->session->offer.disk || !raw_image__exists(in->like)) ? xstrdup(in->like) : NULL;
     return STATUS_OK;
 }
 

@@ -12,6 +12,7 @@
 #include "server/agent/registry/registry.h"
 #include "server/agent/storage/deltas.h"
 #include "server/agent/storage/disk.h"
+#include "server/agent/storage/drivers/raw_images.h"
 #include "server/agent/storage/idmaps.h"
 #include "server/agent/storage/machine_volume.h"
 #include "server/agent/storage/volume_access.h"
@@ -183,9 +184,18 @@ static int make_target(const struct pass *pass, const struct volume_content *con
                                            : volumes__receive(pass->host, pass->request->target, content, err);
 }
 
+/* In a live move within a pool, the new volume shares a disk that is a raw image. */
 static int create_volume(struct pass *pass, struct error *err)
 {
-    const struct volume_content content = {NULL, fill_volume, pass, .is_volume = true, .measure = measure_source};
+    const VolumeSpec *source = pass->request->source;
+    struct volume_content content = {NULL, fill_volume, pass, .is_volume = true, .measure = measure_source};
+    bool shares = false;
+    content.empty_disk = pass->request->without_disk;
+    if (content.empty_disk && source->pool != NULL && str_eq(source->pool->name, pass->target.pool.spec->name) &&
+        raw_image__find(&pass->target.pool, source->kind, source->id, &shares, err) != STATUS_OK) {
+        return (int)err->code;
+    }
+    content.disk_of = shares ? source->id : NULL;
     pass->manifest = -1;
     return make_target(pass, &content, err);
 }
@@ -259,7 +269,7 @@ static int offer_base(void *ud, const struct pool *pool, char **path, struct err
 static int make_space(struct pass *pass, const char *folder, struct error *err)
 {
     int64_t bytes = 0;
-    if (!pass->request->target->machine || !pass->target.pool.driver->sized) {
+    if (!pass->request->target->machine || !pass->target.pool.driver->sized || raw_image__exists(folder)) {
         return STATUS_OK;
     }
     if (measure_source(pass, &bytes, err) != STATUS_OK) {

@@ -4,6 +4,7 @@
 
 #include "server/helpers/common/confine.h"
 #include "server/helpers/common/system_root.h"
+#include "server/model/machine_files.h"
 #include <errno.h>
 #include <fcntl.h>
 #include <grp.h>
@@ -55,19 +56,28 @@ static int attach(const struct restic_mount *what, struct error *err)
     return STATUS_OK;
 }
 
-/* What the host has mounted in a volume is not part of it, except a file system that is its `rootfs`. */
+/* Also recognizes a FUSE mount whose server has died, below which restic would read an empty disk. */
+static int attach_if_mounted(struct arena *arena, struct restic_mount part, const char *name, struct error *err)
+{
+    struct statx info;
+    part.source = arena_printf(arena, "%s/%s", part.source, name);
+    part.target = arena_printf(arena, "%s/%s", part.target, name);
+    const bool is_mounted =
+        statx(AT_FDCWD, part.source, AT_SYMLINK_NOFOLLOW | AT_STATX_DONT_SYNC, STATX_TYPE, &info) == 0 &&
+        (info.stx_attributes & STATX_ATTR_MOUNT_ROOT) != 0;
+    return is_mounted ? attach(&part, err) : STATUS_OK;
+}
+
+/* What the host has mounted in a volume is not part of it, except a file system that is its `rootfs`, and the file of a
+ * raw RBD image. That file cannot be idmapped, and checks no permissions. */
 static int attach_volume(struct arena *arena, const struct restic_mount *volume, struct error *err)
 {
-    struct restic_mount root = *volume;
-    struct statx info;
-    root.source = arena_printf(arena, "%s/rootfs", volume->source);
-    root.target = arena_printf(arena, "%s/rootfs", volume->target);
-    if (attach(volume, err) != STATUS_OK) {
+    struct restic_mount disk = *volume;
+    disk.users = -1;
+    if (attach(volume, err) != STATUS_OK || attach_if_mounted(arena, *volume, "rootfs", err) != STATUS_OK) {
         return (int)err->code;
     }
-    const bool is_mounted = statx(AT_FDCWD, root.source, AT_SYMLINK_NOFOLLOW, STATX_TYPE, &info) == 0 &&
-                            (info.stx_attributes & STATX_ATTR_MOUNT_ROOT) != 0;
-    return is_mounted ? attach(&root, err) : STATUS_OK;
+    return attach_if_mounted(arena, disk, "rootfs/" MACHINE_DISK_NAME, err);
 }
 
 static int write_file(const char *path, const char *text, struct error *err)

@@ -3,7 +3,8 @@
  * them, and the former copies are removed. A new leader copies again, because the instance may have run in between.
  *
  * In a pool that all members share nothing is copied: one member releases the volumes, and the other takes them.
- * A live move (move/live.h) copies there too, and both copies are paused during the switch.
+ * A live move (move/live.h) creates new volumes there too, which share the disks that are raw RBD images. Both
+ * machines are paused during the switch.
  * Thread: an operation's. */
 #include "server/services/instances/move/cargo.h"
 #include "server/services/instances/admission/nics.h"

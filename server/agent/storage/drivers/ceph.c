@@ -28,19 +28,10 @@ static bool is_stale(const struct host *host, const char *volume)
     return stale;
 }
 
-/* Returns the volume's key in the directory, such as `containers/ID`. */
-static const char *directory_key(const char *path)
-{
-    const char *at = strrchr(path, '/');
-    while (at > path && at[-1] != '/')
-        at--;
-    return at;
-}
-
 /* Whether the path is that of an unpacked image. */
 static bool is_unpacked(const char *path)
 {
-    return str_prefix(directory_key(path), volumes__folder(VOLUME_FOLDERS - 1));
+    return str_prefix(ceph__directory_key(path), volumes__folder(VOLUME_FOLDERS - 1));
 }
 
 /* ---- creation ---- */
@@ -57,16 +48,8 @@ static struct ceph_disk new_disk(const PoolSpec *spec)
 
 static int create_image(const struct pool *pool, const struct ceph_image *image, int64_t bytes, struct error *err)
 {
-    const char *features = pools__key(pool->spec, "ceph.rbd.features"),
-               *data = pools__key(pool->spec, "ceph.osd.data_pool_name");
     const int64_t objects = (own_mount__size(pool, bytes) + OBJECT_BYTES - 1) / OBJECT_BYTES;
-    char size[32];
-    snprintf(size, sizeof(size), "%lldM", (long long)objects * (OBJECT_BYTES >> 20));
-    features = features ? features : "layering";
-    if (data)
-        return RBD(image, NULL, err, "create", "--size", size, "--image-feature", features, "--data-pool", data,
-                   image->path);
-    return RBD(image, NULL, err, "create", "--size", size, "--image-feature", features, image->path);
+    return ceph__create_image(pool, image, objects * OBJECT_BYTES, err);
 }
 
 static int create_volume(const struct pool *pool, const char *path, int64_t bytes, struct error *err)
@@ -83,17 +66,17 @@ static int create_volume(const struct pool *pool, const char *path, int64_t byte
 }
 
 /* Finds the image to clone, and fills `disk` for the clone. The caller frees disk->mount, also after a failure. */
-static int prepare_clone(const struct pool *pool, const char *from, struct ceph_image *origin, struct ceph_disk *disk,
+static int prepare_clone(const struct pool *pool, const char *from, struct ceph_disk *origin, struct ceph_disk *disk,
                          struct error *err)
 {
     if (is_unpacked(from)) {
         *disk = new_disk(pool->spec);
-        *origin = ceph__unpacked(pool, from, disk->mount.type);
+        ceph__unpacked(pool, from, disk->mount.type, origin);
         return STATUS_OK;
     }
     if (ceph__read_mark(from, disk, err))
         return (int)err->code;
-    *origin = disk->image;
+    *origin = *disk;
     ceph__name_new(disk);
     return ceph__sync(from, err); /* later writes may or may not be in the clone, as after a power failure */
 }
@@ -102,7 +85,8 @@ static enum ceph_origin origin_kind(const char *path)
 {
     if (is_unpacked(path))
         return CEPH_ORIGIN_UNPACKED;
-    bool snapshot = str_prefix(directory_key(path), volumes__folder(COVEY__INTERNAL__V1__VOLUME_KIND__VOLUME_SNAPSHOT));
+    bool snapshot =
+        str_prefix(ceph__directory_key(path), volumes__folder(COVEY__INTERNAL__V1__VOLUME_KIND__VOLUME_SNAPSHOT));
     return snapshot ? CEPH_ORIGIN_SNAPSHOT : CEPH_ORIGIN_VOLUME;
 }
 
@@ -110,12 +94,15 @@ static int clone_into(const struct pool *pool, const char *from, const char *to,
                       struct error *err)
 {
     const bool unpacked = is_unpacked(from); /* its metadata exists only inside its file system */
-    struct ceph_image origin;
+    struct ceph_disk origin = {0};
     if (ceph__present(pool, err) || prepare_clone(pool, from, &origin, disk, err))
         return (int)err->code;
+    if (*origin.raw)
+        ceph__name_raw(disk);
     if (pool_dir__create_volume(to, err) || ceph__write_mark(pool->host, to, disk, err))
         return (int)err->code;
-    if (ceph__clone(pool, &origin, origin_kind(from), &disk->image, err) ||
+    if ((*origin.raw ? ceph__clone_with_raw(pool, from, &origin, origin_kind(from), disk, err)
+                     : ceph__clone(pool, &origin.image, origin_kind(from), &disk->image, err)) ||
         ceph__map(pool->host, &disk->image, true, &disk->mount.device, err) || own_mount__renew_uuid(&disk->mount, err))
         return (int)err->code;
     if (!unpacked && own_mount__copy_metadata(from, to, err))
@@ -148,13 +135,13 @@ static int publish_disk(const struct pool *pool, const char *volume, const char 
                         struct error *err)
 {
     if (is_unpacked(path)) {
-        const struct ceph_image unpacked = ceph__unpacked(pool, path, disk->mount.type);
         if (ceph__unmount(pool->host, volume, disk, err))
             return (int)err->code;
-        return ceph__publish(&disk->image, &unpacked, err);
+        return ceph__publish(pool, disk, path, err);
     }
-    char *entry = xasprintf("%s %s %s", disk->image.name, disk->mount.type, disk->mount.options);
-    const int status = ceph__directory_set(&disk->image, directory_key(path), entry, err);
+    char *entry = xasprintf("%s %s%s%s %s", disk->image.name, disk->mount.type, *disk->raw ? ":" : "", disk->raw,
+                            disk->mount.options);
+    const int status = ceph__directory_set(&disk->image, ceph__directory_key(path), entry, err);
     free(entry);
     return status;
 }
@@ -166,7 +153,8 @@ static int share_volume(const struct pool *pool, const char *volume, const char 
         return STATUS_OK;
     if (ceph__read_mark(volume, &disk, err))
         return (int)err->code;
-    const bool failed = ceph__save_metadata(volume, &disk, err) || publish_disk(pool, volume, path, &disk, err);
+    const bool failed = ceph__complete_raw(pool, volume, &disk, err) || ceph__save_metadata(volume, &disk, err) ||
+                        publish_disk(pool, volume, path, &disk, err);
     own_mount__free(&disk.mount);
     return failed ? (int)err->code : STATUS_OK;
 }
@@ -182,8 +170,8 @@ static int remove_entry(const char *volume, const char *path, struct error *err)
     json_t *entries = ceph__directory(&disk.image, err);
     int status = entries ? STATUS_OK : (int)err->code;
     char *gone = xasprintf(CEPH_GONE "%s", disk.owner);
-    if (!json_object_get(entries, gone) && str_eq(ceph__volume_of(entries, &disk.image), directory_key(path)))
-        status = ceph__directory_set(&disk.image, directory_key(path), NULL, err);
+    if (!json_object_get(entries, gone) && str_eq(ceph__volume_of(entries, &disk.image), ceph__directory_key(path)))
+        status = ceph__directory_set(&disk.image, ceph__directory_key(path), NULL, err);
     json_decref(entries);
     free(gone);
     own_mount__free(&disk.mount);
@@ -229,7 +217,7 @@ static int attach_disk(const struct pool *pool, struct ceph_disk *disk, const ch
     return status;
 }
 
-/* `entry` is the volume's value in the directory: "IMAGE TYPE OPTIONS". */
+/* `entry` is the volume's value in the directory: "IMAGE TYPE OPTIONS", or "IMAGE TYPE:RAW OPTIONS". */
 static int attach_entry(const struct pool *pool, const char *path, const char *entry, struct error *err)
 {
     struct ceph_disk disk = {.image = ceph__locate(pool->spec)};
@@ -240,7 +228,9 @@ static int attach_entry(const struct pool *pool, const char *path, const char *e
         return error_set(err, STATUS_DATA_LOSS, "The volume directory of OSD pool \"%s\" is damaged", disk.image.pool);
     }
     ceph__name(&disk.image, name);
-    disk.mount = (struct own_mount){NULL, xstrdup(type), xstrdup(options ? options : "")};
+    ceph__raw_in_entry(entry, disk.raw);
+    disk.mount =
+        (struct own_mount){NULL, xasprintf("%.*s", (int)strcspn(type, ":"), type), xstrdup(options ? options : "")};
     free(text);
     const int status = attach_disk(pool, &disk, path, err);
     own_mount__free(&disk.mount);
@@ -296,7 +286,7 @@ static int find_volume_locked(const struct pool *pool, const char *path, struct 
     json_t *entries = ceph__directory(&at, err);
     if (!entries)
         return (int)err->code;
-    const char *entry = json_string_value(json_object_get(entries, directory_key(path)));
+    const char *entry = json_string_value(json_object_get(entries, ceph__directory_key(path)));
     int status = access(path, F_OK) == 0 ? dir_remove_all(path, err) : STATUS_OK; /* left from before a reboot */
     if (!status && entry)
         status = attach_entry(pool, path, entry, err);
@@ -322,22 +312,38 @@ static int find_volume(const struct pool *pool, const char *path, struct error *
     return status;
 }
 
+/* The server of a raw image's file may have been killed. */
+static int repair_mount(const char *path, struct error *err)
+{
+    struct path_lock own;
+    struct ceph_disk disk;
+    if (!ceph__lacks_raw_file(path))
+        return STATUS_OK;
+    path_lock__take(&own, path);
+    const bool failed = ceph__lacks_raw_file(path) &&
+                        (ceph__read_raw_mark(path, &disk, err) ||
+                         ceph__evict_own_writers(NULL, &disk, CEPH_WRITER_FILE, err) || ceph__mount_raw(path, err));
+    path_lock__release(&own);
+    return failed ? own_mount__failed(path, err) : STATUS_OK;
+}
+
 /* Releases a volume that is not mounted. If the host rebooted while it was mounted, this member's lock still exists. */
 static int release_lock(const struct pool *pool, const char *path, struct error *err)
 {
-    struct ceph_image image = ceph__locate(pool->spec);
-    json_t *entries = ceph__directory(&image, err);
+    struct ceph_disk disk = {.image = ceph__locate(pool->spec)};
+    json_t *entries = ceph__directory(&disk.image, err);
     if (!entries)
         return (int)err->code;
-    const char *entry = json_string_value(json_object_get(entries, directory_key(path)));
+    const char *entry = json_string_value(json_object_get(entries, ceph__directory_key(path)));
     char *name = entry ? xasprintf("%.*s", (int)strcspn(entry, " "), entry) : NULL;
+    ceph__raw_in_entry(entry, disk.raw);
     json_decref(entries);
     if (!name)
-        return error_set(err, STATUS_NOT_FOUND, "OSD pool \"%s\" has no volume \"%s\"", image.pool,
-                         directory_key(path));
-    ceph__name(&image, name);
+        return error_set(err, STATUS_NOT_FOUND, "OSD pool \"%s\" has no volume \"%s\"", disk.image.pool,
+                         ceph__directory_key(path));
+    ceph__name(&disk.image, name);
     free(name);
-    if (ceph__unmap(pool->host, &image, NULL, "", err))
+    if (ceph__unlock(pool->host, &disk, NULL, err))
         return (int)err->code;
     return dir_remove_all(path, err);
 }
@@ -369,7 +375,7 @@ static int unmount_idle(const struct host *host, const char *path, struct ceph_d
 {
     if (is_stale(host, path) ? ceph__find_mounted_device(path, disk, err) : ceph__save_metadata(path, disk, err))
         return (int)err->code;
-    return own_mount__end(path, err);
+    return ceph__end_mount(path, err);
 }
 
 /* After a reboot, or a failure halfway, the image is still locked although it is not mounted. */
@@ -381,7 +387,7 @@ static int unlock_disk(const struct host *host, const char *path, struct ceph_di
     char *root = xasprintf("%s/rootfs", path);
     rmdir(root); /* a late user of the path must fail instead of getting an empty directory */
     free(root);
-    if (exists && ceph__unmap(host, &disk->image, disk->mount.device, disk->owner, err))
+    if (exists && ceph__unlock(host, disk, disk->mount.device, err))
         return (int)err->code;
     char *marker = xasprintf("%s/" VOLUME_UNLOCKED, path);
     const int status = file_write_atomic(marker, "", 0, 0600, err);
@@ -419,7 +425,8 @@ static int remove_disk(const struct host *host, const char *path, const struct c
     bool exists = ceph__is_mounted(path);
     if (!exists && ceph__exists(&disk->image, &exists, err))
         return (int)err->code;
-    if (exists && (ceph__unmount(host, path, disk, err) || remove_image(&disk->image, err)))
+    if ((exists && ceph__unmount(host, path, disk, err)) || ceph__remove_raw(disk, err) ||
+        (exists && remove_image(&disk->image, err)))
         return (int)err->code;
     return dir_remove_all(path, err); /* only a few small files are left */
 }
@@ -517,6 +524,8 @@ const struct storage_driver driver_ceph = {
     .tick = ceph__follow_old_locks,
     .volume_make = create_volume,
     .volume_clone = clone_volume,
+    .volume_prepare_disk = ceph__plan_raw,
+    .volume_mount = repair_mount,
     .volume_remove = remove_volume,
     .volume_resize = resize_volume,
     .volume_used = own_mount__used,

@@ -10,7 +10,9 @@
  *
  * An unpacked image belongs to no member: it has no directory entry, device or lock. Its name identifies it, and all
  * members clone it. The first member that needs it unpacks it under a random name and renames it when it is complete.
- * So only a complete image can be found, even if two members unpack it at once or one of them dies. */
+ * So only a complete image can be found, even if two members unpack it at once or one of them dies.
+ *
+ * The disk of a machine or a block volume may be a second, *raw* image (raw_images.h). */
 #ifndef COVEY_STORAGE_CEPH_H
 #define COVEY_STORAGE_CEPH_H
 
@@ -25,6 +27,9 @@
 #define CEPH_FORMER "zombie_" /* prefix of deleted images that are kept for their clones */
 /* The prefix of unpacked images. The first 40 digits of the fingerprint and the file system type follow. */
 #define CEPH_UNPACKED "covey-image-"
+#define CEPH_RAW "-raw" /* suffix of raw images */
+#define CEPH_RAW_HELPER "covey-rbd"
+#define CEPH_BLOCKLIST_S "2592000" /* longer than a host can have pending writes */
 
 enum { CEPH_NAME_BYTES = 64 };
 
@@ -38,6 +43,8 @@ struct ceph_disk {
     struct own_mount mount;      /* its device is NULL until it is known */
     char owner[CEPH_NAME_BYTES]; /* this member's lock name at mount time, or "" if unknown */
     bool recorded;               /* false if version 0.2 or older has mapped it, without recording the client */
+    char raw[CEPH_NAME_BYTES];   /* the name of its raw image, or "" */
+    bool wants_raw;              /* it is unfinished, and its disk is a file until then */
 };
 
 /* ---- ceph_image.c ---- */
@@ -53,8 +60,13 @@ json_t *ceph__query(const struct ceph_image *at, const char *program, struct err
 
 void ceph__name(struct ceph_image *image, const char *name); /* makes it name another image of the same pool */
 int ceph__exists(const struct ceph_image *image, bool *exists, struct error *err);
+/* The features of a new image or clone. */
+const char *ceph__features(const struct pool *pool, const struct ceph_image *image);
+int ceph__create_image(const struct pool *pool, const struct ceph_image *image, int64_t bytes, struct error *err);
 
 json_t *ceph__directory(const struct ceph_image *at, struct error *err); /* returns a new reference */
+/* Returns the key of the volume at `path`, such as `containers/ID`. */
+const char *ceph__directory_key(const char *path);
 /* A NULL value removes the entry. */
 int ceph__directory_set(const struct ceph_image *at, const char *key, const char *value, struct error *err);
 /* Returns the key of the entry that names the image, or NULL if the image is not a volume. */
@@ -83,6 +95,8 @@ int ceph__remove_image(const struct ceph_image *image, struct error *err);
 int ceph__flatten(const struct ceph_image *image, struct error *err);
 
 /* ---- ceph_fence.c; `holder` is a lock name ---- */
+/* Appends " ADDRESS" for each watcher on the host of the address `beside`, or with NULL for all. */
+int ceph__add_watchers(const struct ceph_image *image, const char *beside, struct buf *out, struct error *err);
 /* Before taking a lock: records that no client writes under it yet. */
 int ceph__announce_lock(const struct ceph_image *image, const char *holder, struct error *err);
 /* Records the client behind `device`, or with NULL that there is none. ABORTED if `holder` has no lock. */
@@ -107,6 +121,8 @@ int ceph__release_snapshot(const struct ceph_image *image, const char *name, str
 bool ceph__is_mounted(const char *path);
 /* Mounts `rootfs` in the volume's directory. `with_metadata` also restores the files beside it. */
 int ceph__mount(const char *volume, const struct ceph_disk *disk, bool with_metadata, struct error *err);
+/* ceph__unmap() for a volume, whose raw image may have had writers. */
+int ceph__unlock(const struct host *host, const struct ceph_disk *disk, const char *device, struct error *err);
 /* The device stays mapped if it is also mounted elsewhere, which happens when a volume is created twice concurrently.
  */
 int ceph__unmount(const struct host *host, const char *volume, const struct ceph_disk *disk, struct error *err);
@@ -119,16 +135,72 @@ int ceph__save_metadata(const char *volume, struct ceph_disk *disk, struct error
 /* Returns NOT_FOUND if the volume does not belong to this driver. The caller frees out->mount. */
 int ceph__read_mark(const char *volume, struct ceph_disk *out, struct error *err);
 int ceph__write_mark(const struct host *host, const char *volume, const struct ceph_disk *disk, struct error *err);
+/* The same for a marker that has been read, which keeps its owner. */
+int ceph__update_mark(const char *volume, const struct ceph_disk *disk, struct error *err);
 void ceph__name_new(struct ceph_disk *disk); /* gives the image a new random name */
 /* Renames the image immediately, and frees its data in the background. */
 int ceph__remove_later(const struct pool *pool, const struct ceph_image *image, struct error *err);
 
+/* ---- ceph_raw.c ---- */
+struct ceph_image ceph__raw_of(const struct ceph_disk *disk);
+bool ceph__is_raw(const struct ceph_image *image);
+void ceph__name_raw(struct ceph_disk *disk); /* after the volume's own image */
+/* Like ceph__read_mark(), without `mount`. NOT_FOUND also if the volume has no raw image. */
+int ceph__read_raw_mark(const char *volume, struct ceph_disk *out, struct error *err);
+/* Copies the name of the raw image from a volume's value in the directory, which may be NULL, or else "". */
+void ceph__raw_in_entry(const char *entry, char out[CEPH_NAME_BYTES]);
+/* The driver's volume_prepare_disk. Many programs create disks, so a new one is a file until the second call. */
+int ceph__plan_raw(const struct pool *pool, const char *volume, struct error *err);
+int ceph__complete_raw(const struct pool *pool, const char *volume, struct ceph_disk *disk, struct error *err);
+/* These keep an image that a volume still has. */
+int ceph__remove_raw(const struct ceph_disk *disk, struct error *err);
+int ceph__remove_abandoned_raw(const struct pool *pool, const struct ceph_image *raw, json_t *entries,
+                               struct error *err);
+
+/* ---- ceph_raw_file.c ---- */
+struct stat;
+/* Whether the volume is mounted and has a raw image, but that is not at VOLUME_DISK. The second function repairs that.
+ */
+bool ceph__lacks_raw_file(const char *volume);
+int ceph__mount_raw(const char *volume, struct error *err);
+/* own_mount__end() for this driver. FAILED_PRECONDITION while a machine has the raw image. */
+int ceph__end_mount(const char *volume, struct error *err);
+/* Moves the data of `file`, which has become the stand-in, into the new image. */
+int ceph__fill_raw(const struct host *host, const char *volume, int file, const struct stat *before, struct error *err);
+/* Fails if a write to the file was lost. */
+int ceph__flush_raw(const char *volume, struct error *err);
+/* ceph__clone() for both images of the volume. */
+int ceph__clone_with_raw(const struct pool *pool, const char *volume, const struct ceph_disk *from,
+                         enum ceph_origin kind, const struct ceph_disk *to, struct error *err);
+/* See raw_image__take(). */
+int ceph__lock_raw(const char *volume, int *lock, struct error *err);
+
+/* ---- ceph_writers.c ---- */
+#define CEPH_WRITER "writer." /* prefix of a record in the directory */
+#define CEPH_WRITER_MACHINE "machine"
+#define CEPH_WRITER_FILE "file"
+/* Selects records. NULL matches all. */
+struct writer_filter {
+    const char *raw, *volume, *other_than; /* names of images; the last is that of a volume too */
+    const char *holder, *kind;
+    bool is_fenced; /* otherwise a `holder` is this member, whose writers have exited */
+};
+char *ceph__writer_record(const struct ceph_disk *disk, const char *kind); /* the caller frees it */
+/* Blocklist the selected clients, and remove their records. `entries` is a result of ceph__directory(). */
+int ceph__evict_listed(const struct ceph_image *at, json_t *entries, const struct writer_filter *filter,
+                       struct error *err);
+int ceph__evict_writers(const struct ceph_image *at, const struct writer_filter *filter, struct error *err);
+/* The same for this member's clients of the volume. Does nothing if that has no raw image. `host` is
+ * needed only if `disk` has no owner. */
+int ceph__evict_own_writers(const struct host *host, const struct ceph_disk *disk, const char *kind, struct error *err);
+
 /* ---- ceph_unpacked.c; `path` is images/FINGERPRINT in the pool's directory ---- */
-struct ceph_image ceph__unpacked(const struct pool *pool, const char *path, const char *file_system);
+/* Sets `image` and `raw`. */
+void ceph__unpacked(const struct pool *pool, const char *path, const char *file_system, struct ceph_disk *out);
 int ceph__unpacked_exists(const struct pool *pool, const char *path, bool *exists, struct error *err);
 int ceph__unpacked_list(const struct pool *pool, json_t *ids, struct error *err);
-/* Renames the complete and unmapped image `made` to `as`. If another member was faster, removes it instead. */
-int ceph__publish(const struct ceph_image *made, const struct ceph_image *as, struct error *err);
+/* Renames the complete and unmapped images of `made`. If another member was faster, removes them instead. */
+int ceph__publish(const struct pool *pool, const struct ceph_disk *made, const char *path, struct error *err);
 int ceph__unpacked_remove(const struct pool *pool, const char *fingerprint, struct error *err); /* for all members */
 /* when the pool is deleted */
 int ceph__unpacked_remove_all(const struct ceph_image *at, struct error *err);

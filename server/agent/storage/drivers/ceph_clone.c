@@ -111,9 +111,8 @@ static int prepare_own_snapshot(const struct ceph_image *image, const char *snap
 
 static int clone_snapshot(const struct pool *pool, const char *snapshot, const struct ceph_image *to, struct error *err)
 {
-    const char *features = pools__key(pool->spec, "ceph.rbd.features");
+    const char *features = ceph__features(pool, to);
     const char *data = pools__key(pool->spec, "ceph.osd.data_pool_name");
-    features = features ? features : "layering";
     if (data)
         return RBD(to, NULL, err, "clone", "--image-feature", features, "--data-pool", data, snapshot, to->path);
     return RBD(to, NULL, err, "clone", "--image-feature", features, snapshot, to->path);

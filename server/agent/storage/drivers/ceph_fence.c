@@ -16,7 +16,6 @@
 
 #define RECORD "covey.client."
 #define PENDING "pending"
-#define BLOCKLIST_S "2592000" /* longer than a host can have pending writes */
 #define KERNEL_DEVICE "/dev/rbd"
 
 enum { SYSFS_BYTES_MAX = 1 << 16, RETRY_MS = 10 * 1000, REFUSALS_MAX = 64 };
@@ -55,8 +54,7 @@ static bool is_same_host(const char *a, const char *b)
     return strncmp(a, b, strcspn(a, "/") + 1) == 0;
 }
 
-/* Appends " ADDRESS" for each watcher on the host of the address `beside`, or with NULL for all. */
-static int add_watchers(const struct ceph_image *image, const char *beside, struct buf *out, struct error *err)
+int ceph__add_watchers(const struct ceph_image *image, const char *beside, struct buf *out, struct error *err)
 {
     json_t *state = QUERY(image, "rbd", err, "status", image->path);
     if (state == NULL) {
@@ -100,7 +98,7 @@ static int add_client(const struct ceph_image *image, const char *device, struct
         buf_free(&text);
         free(path);
     }
-    if (out->len == before && add_watchers(image, NULL, out, err) != STATUS_OK) {
+    if (out->len == before && ceph__add_watchers(image, NULL, out, err) != STATUS_OK) {
         return (int)err->code;
     }
     return out->len > before
@@ -148,7 +146,7 @@ int ceph__check_unfenced(const struct ceph_image *image, const char *holder, str
 static int find_clients(const struct ceph_image *image, const json_t *lock, struct buf *out, bool *known,
                         struct error *err)
 {
-    if (add_watchers(image, text_at(lock, "address"), out, err) != STATUS_OK) {
+    if (ceph__add_watchers(image, text_at(lock, "address"), out, err) != STATUS_OK) {
         return (int)err->code;
     }
     json_t *metadata = QUERY(image, "rbd", err, "image-meta", "list", image->path);
@@ -212,7 +210,7 @@ static int blocklist_clients(const struct ceph_image *image, const json_t *lock,
     for (char *rest = clients.data; rest != NULL && status == STATUS_OK;) {
         const char *address = strsep(&rest, " ");
         if (*address != '\0') {
-            status = CEPH(image, NULL, err, "osd", "blocklist", "add", address, BLOCKLIST_S);
+            status = CEPH(image, NULL, err, "osd", "blocklist", "add", address, CEPH_BLOCKLIST_S);
         }
     }
     buf_free(&clients);
@@ -229,8 +227,10 @@ int ceph__break_lock(const struct ceph_image *image, const json_t *lock, bool *b
     }
     const bool is_gone = !str_empty(entry_of(entries, CEPH_GONE, holder));
     const bool is_off = str_eq(entry_of(entries, CEPH_OFF, holder), "true");
+    const struct writer_filter writers = {.volume = image->name, .holder = holder, .is_fenced = true};
     json_decref(entries);
     if (is_gone && (blocklist_clients(image, lock, is_off, err) != STATUS_OK ||
+                    ceph__evict_writers(image, &writers, err) != STATUS_OK ||
                     RBD(image, NULL, err, "lock", "rm", "--rbd_blocklist_on_break_lock=false", image->path, holder,
                         text_at(lock, "locker")) != STATUS_OK)) {
         return (int)err->code;

@@ -64,7 +64,33 @@ int ceph__exists(const struct ceph_image *image, bool *exists, struct error *err
     return list ? STATUS_OK : (int)err->code;
 }
 
+/* With `exclusive-lock`, any command could blocklist a QEMU that has been silent for a moment. */
+const char *ceph__features(const struct pool *pool, const struct ceph_image *image)
+{
+    const char *features = ceph__is_raw(image) ? NULL : pools__key(pool->spec, "ceph.rbd.features");
+    return features ? features : "layering";
+}
+
+int ceph__create_image(const struct pool *pool, const struct ceph_image *image, int64_t bytes, struct error *err)
+{
+    const char *features = ceph__features(pool, image), *data = pools__key(pool->spec, "ceph.osd.data_pool_name");
+    char size[32];
+    snprintf(size, sizeof(size), "%lldB", (long long)bytes);
+    if (data)
+        return RBD(image, NULL, err, "create", "--size", size, "--image-feature", features, "--data-pool", data,
+                   image->path);
+    return RBD(image, NULL, err, "create", "--size", size, "--image-feature", features, image->path);
+}
+
 /* ---- the directory ---- */
+
+const char *ceph__directory_key(const char *path)
+{
+    const char *at = strrchr(path, '/');
+    while (at > path && at[-1] != '/')
+        at--;
+    return at;
+}
 
 json_t *ceph__directory(const struct ceph_image *at, struct error *err)
 {

@@ -7,11 +7,13 @@
 #include <string.h>
 #include <sys/stat.h>
 
+#define RAW_WANTED "wanted" /* in place of the name of a raw image */
+
 enum { MARK_BYTES_MAX = 4096 };
 
 int ceph__read_mark(const char *volume, struct ceph_disk *out, struct error *err)
 {
-    enum { CLUSTER, USER, POOL, IMAGE, TYPE, OPTIONS, OWNER, RECORDED, LINES };
+    enum { CLUSTER, USER, POOL, IMAGE, TYPE, OPTIONS, OWNER, RECORDED, RAW, LINES };
     char *path = xasprintf("%s/" CEPH_MARK, volume), *line[LINES] = {0};
     char *const names[] = {out->image.cluster, out->image.user, out->image.pool};
     struct buf text = {0};
@@ -28,6 +30,8 @@ int ceph__read_mark(const char *volume, struct ceph_disk *out, struct error *err
         ceph__name(&out->image, line[IMAGE]);
         snprintf(out->owner, sizeof(out->owner), "%s", line[OWNER] ? line[OWNER] : "");
         out->recorded = !str_empty(line[RECORDED]);
+        out->wants_raw = str_eq(line[RAW], RAW_WANTED);
+        snprintf(out->raw, sizeof(out->raw), "%s", line[RAW] && !out->wants_raw ? line[RAW] : "");
         out->mount = (struct own_mount){NULL, xstrdup(line[TYPE]), xstrdup(line[OPTIONS] ? line[OPTIONS] : "")};
     }
     buf_free(&text);
@@ -35,19 +39,25 @@ int ceph__read_mark(const char *volume, struct ceph_disk *out, struct error *err
     return status;
 }
 
-int ceph__write_mark(const struct host *host, const char *volume, const struct ceph_disk *disk, struct error *err)
+int ceph__update_mark(const char *volume, const struct ceph_disk *disk, struct error *err)
 {
     const struct ceph_image *image = &disk->image;
-    char owner[CEPH_NAME_BYTES];
-    if (ceph__host(host, owner, err))
-        return (int)err->code;
+    const char *raw = disk->wants_raw ? RAW_WANTED : disk->raw;
     char *path = xasprintf("%s/" CEPH_MARK, volume),
-         *text = xasprintf("%s\n%s\n%s\n%s\n%s\n%s\n%s\nrecorded\n", image->cluster, image->user, image->pool,
-                           image->name, disk->mount.type, disk->mount.options, owner);
+         *text = xasprintf("%s\n%s\n%s\n%s\n%s\n%s\n%s\nrecorded\n%s%s", image->cluster, image->user, image->pool,
+                           image->name, disk->mount.type, disk->mount.options, disk->owner, raw, *raw ? "\n" : "");
     int status = file_write_atomic(path, text, strlen(text), 0600, err);
     free(path);
     free(text);
     return status;
+}
+
+int ceph__write_mark(const struct host *host, const char *volume, const struct ceph_disk *disk, struct error *err)
+{
+    struct ceph_disk owned = *disk;
+    if (ceph__host(host, owned.owner, err))
+        return (int)err->code;
+    return ceph__update_mark(volume, &owned, err);
 }
 
 void ceph__name_new(struct ceph_disk *disk)

@@ -80,7 +80,9 @@ int ceph__mount(const char *volume, const struct ceph_disk *disk, bool with_meta
     int status = open_stage(disk, &stage, err);
     if (!status)
         status = bind_rootfs(stage, volume, with_metadata, err);
-    return close_stage(stage, status, err);
+    if (close_stage(stage, status, err))
+        return (int)err->code;
+    return ceph__mount_raw(volume, err);
 }
 
 /* Returns the device that is mounted in the volume's directory, or NULL. The caller frees it. */
@@ -96,12 +98,19 @@ static char *mounted_device(const char *volume)
     return device;
 }
 
+int ceph__unlock(const struct host *host, const struct ceph_disk *disk, const char *device, struct error *err)
+{
+    if (ceph__evict_own_writers(host, disk, NULL, err))
+        return (int)err->code;
+    return ceph__unmap(host, &disk->image, device, disk->owner, err);
+}
+
 int ceph__unmount(const struct host *host, const char *volume, const struct ceph_disk *disk, struct error *err)
 {
     char *device = mounted_device(volume);
-    int status = own_mount__end(volume, err);
+    int status = ceph__end_mount(volume, err);
     if (!status && (!device || !ceph__device_is_mounted(device)))
-        status = ceph__unmap(host, &disk->image, device, disk->owner, err);
+        status = ceph__unlock(host, disk, device, err);
     free(device);
     return status;
 }

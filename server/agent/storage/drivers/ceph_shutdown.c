@@ -15,7 +15,7 @@ static void leave_volume(const char *path)
     path_lock__take(&own, path);
     if (driver__holds_lock(path) && ceph__is_mounted(path) &&
         (ceph__read_mark(path, &disk, &err) != STATUS_OK || ceph__find_mounted_device(path, &disk, &err) != STATUS_OK ||
-         own_mount__end(path, &err) != STATUS_OK ||
+         ceph__end_mount(path, &err) != STATUS_OK ||
          ceph__unmap_device(&disk.image, disk.mount.device, &err) != STATUS_OK)) {
         log_warn("ceph.shutdown", "path=%s error=\"%s\"", path, err.text);
     }

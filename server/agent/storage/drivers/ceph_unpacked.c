@@ -2,26 +2,33 @@
  * blocks on the network. */
 #include "ceph.h"
 #include "layout.h"
+#include "raw_images.h"
 #include <stdlib.h>
 #include <string.h>
 
 enum { DIGITS = 40 }; /* of the fingerprint, because names have a length limit */
 
-struct ceph_image ceph__unpacked(const struct pool *pool, const char *path, const char *file_system)
+void ceph__unpacked(const struct pool *pool, const char *path, const char *file_system, struct ceph_disk *out)
 {
-    struct ceph_image image = ceph__locate(pool->spec);
+    const char *fingerprint = strrchr(path, '/') + 1;
+    const bool has_raw = strstr(fingerprint, RAW_IMAGE_UNPACKED_SUFFIX) != NULL;
     char name[CEPH_NAME_BYTES];
-    snprintf(name, sizeof(name), CEPH_UNPACKED "%.*s-%.8s", DIGITS, strrchr(path, '/') + 1, file_system);
-    ceph__name(&image, name);
-    return image;
+    snprintf(name, sizeof(name), CEPH_UNPACKED "%.*s-%s%.8s", DIGITS, fingerprint, has_raw ? "r" : "", file_system);
+    out->image = ceph__locate(pool->spec);
+    ceph__name(&out->image, name);
+    *out->raw = '\0';
+    if (has_raw)
+        snprintf(out->raw, sizeof(out->raw), CEPH_UNPACKED "%.*s" CEPH_RAW, DIGITS, fingerprint);
 }
 
 int ceph__unpacked_exists(const struct pool *pool, const char *path, bool *exists, struct error *err)
 {
-    const struct ceph_image image = ceph__unpacked(pool, path, ceph__file_system(pool->spec));
-    if (ceph__present(pool, err))
+    struct ceph_disk disk;
+    ceph__unpacked(pool, path, ceph__file_system(pool->spec), &disk);
+    const struct ceph_image raw = ceph__raw_of(&disk);
+    if (ceph__present(pool, err) || ceph__exists(&disk.image, exists, err))
         return (int)err->code;
-    return ceph__exists(&image, exists, err);
+    return *exists && *disk.raw ? ceph__exists(&raw, exists, err) : STATUS_OK;
 }
 
 int ceph__unpacked_list(const struct pool *pool, json_t *ids, struct error *err)
@@ -34,14 +41,15 @@ int ceph__unpacked_list(const struct pool *pool, json_t *ids, struct error *err)
     json_array_foreach(list, i, one)
     {
         const char *name = json_string_value(one);
-        if (name && str_prefix(name, CEPH_UNPACKED) && strlen(name) > strlen(CEPH_UNPACKED) + DIGITS)
+        if (name && str_prefix(name, CEPH_UNPACKED) && strlen(name) > strlen(CEPH_UNPACKED) + DIGITS &&
+            !str_eq(name + strlen(CEPH_UNPACKED) + DIGITS, CEPH_RAW))
             json_array_append_new(ids, json_stringn(name + strlen(CEPH_UNPACKED), DIGITS));
     }
     json_decref(list);
     return STATUS_OK;
 }
 
-int ceph__publish(const struct ceph_image *made, const struct ceph_image *as, struct error *err)
+static int publish_image(const struct ceph_image *made, const struct ceph_image *as, struct error *err)
 {
     struct error why = ERROR_INIT;
     bool there = false;
@@ -56,6 +64,19 @@ int ceph__publish(const struct ceph_image *made, const struct ceph_image *as, st
     if (ceph__remove_image(made, &why))
         log_warn("ceph.unpacked", "image=%s text=\"%s\"", made->path, why.text);
     return STATUS_OK;
+}
+
+/* Every member converts an image to the same disk, so the two images may come from different members. */
+int ceph__publish(const struct pool *pool, const struct ceph_disk *made, const char *path, struct error *err)
+{
+    struct ceph_disk as;
+    ceph__unpacked(pool, path, made->mount.type, &as);
+    if (str_empty(as.raw) != str_empty(made->raw))
+        return error_set(err, STATUS_UNAVAILABLE, "This member's support for raw RBD images has changed: try again");
+    const struct ceph_image raw = ceph__raw_of(made), raw_as = ceph__raw_of(&as);
+    if (*as.raw && publish_image(&raw, &raw_as, err))
+        return (int)err->code;
+    return publish_image(&made->image, &as.image, err);
 }
 
 /* Visits the images whose names have this prefix, until a visit fails. */
@@ -82,9 +103,10 @@ int ceph__unpacked_remove(const struct pool *pool, const char *fingerprint, stru
     if (ceph__present(pool, err))
         return (int)err->code;
     char *path = xasprintf("%s/%s", volumes__folder(VOLUME_FOLDERS - 1), fingerprint);
-    const struct ceph_image any = ceph__unpacked(pool, path, ""); /* the pool's file system type may have changed */
+    struct ceph_disk any;
+    ceph__unpacked(pool, path, "", &any); /* the pool's file system type may have changed */
     free(path);
-    return for_each_image(&any, any.name, ceph__remove_later, pool, err);
+    return for_each_image(&any.image, any.image.name, ceph__remove_later, pool, err);
 }
 
 static int remove_now(const struct pool *pool, const struct ceph_image *image, struct error *err)
@@ -113,6 +135,7 @@ static int remove_if_abandoned(const struct pool *pool, const struct ceph_image 
     return ceph__remove_later(pool, image, err);
 }
 
+/* The list is sorted, so a raw image follows the image of the volume that it was created for. */
 int ceph__remove_abandoned(const struct pool *pool, struct error *err)
 {
     const struct ceph_image at = ceph__locate(pool->spec);
@@ -124,7 +147,9 @@ int ceph__remove_abandoned(const struct pool *pool, struct error *err)
         struct error why = ERROR_INIT;
         ceph__name(&image, json_string_value(one));
         if (entries && str_prefix(image.name, CEPH_MADE) && !str_prefix(image.name, CEPH_UNPACKED) &&
-            !ceph__volume_of(entries, &image) && remove_if_abandoned(pool, &image, &why))
+            !ceph__volume_of(entries, &image) &&
+            (ceph__is_raw(&image) ? ceph__remove_abandoned_raw(pool, &image, entries, &why)
+                                  : remove_if_abandoned(pool, &image, &why)))
             log_warn("ceph.left", "image=%s text=\"%s\"", image.path, why.text);
     }
     const int status = entries ? STATUS_OK : (int)err->code;
