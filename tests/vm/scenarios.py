@@ -218,6 +218,31 @@ def ceph_live_move():
     with_rbd_fuse("env", "COVEY_TEST_HOST=real", sys.executable, scenarios, "machine_moves_live_on_ceph")
 
 
+def machines_beside_ceph(file, name):
+    scenarios = os.path.join(ROOT, "tests", "cluster", "machines", file)
+    with_rbd_fuse("env", "COVEY_TEST_HOST=real", sys.executable, scenarios, name)
+
+
+@scenario(HOUR)
+def ceph_raw_disks():
+    machines_beside_ceph("ceph_disks.py", "machine_disks_on_ceph")
+
+
+@scenario(HOUR)
+def ceph_raw_guests():
+    machines_beside_ceph("ceph_guests.py", "machine_runs_on_ceph")
+
+
+@scenario(HOUR)
+def ceph_raw_without_librbd():
+    machines_beside_ceph("ceph_guests.py", "machine_on_ceph_without_librbd")
+
+
+@scenario(HOUR)
+def ceph_raw_fencing():
+    machines_beside_ceph("ceph_guests.py", "machine_on_ceph_is_fenced")
+
+
 @scenario(2 * HOUR)
 def stock_debian():
     run(script("stock-debian"))
