@@ -3,6 +3,7 @@
 #include "attach_peers.h"
 
 #include "reported.h"
+#include "server/agent/ceph/daemons.h"
 #include "server/agent/runtimes.h"
 #include "server/core/base/keys.h"
 #include "server/core/base/phase.h"
@@ -307,6 +308,7 @@ void attach_machine_support(uint64_t member, struct machine_support *out)
 {
     if (member == daemon_id(attach.daemon)) {
         runtimes_virtualization()->find_support(out);
+        out->reserved_bytes = ceph_daemons_memory();
         return;
     }
     pthread_mutex_lock(&attach.lock);

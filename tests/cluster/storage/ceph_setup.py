@@ -122,7 +122,8 @@ def launch_instance(lab):
 
 
 def memory_is_reserved(lab):
-    lab[1].covey("config", "set", "vm.emulation=true")
+    for host in lab:  # the leader learns its own figure in another way
+        host.covey("config", "set", "vm.emulation=true")
     total = lab[1].rest.get("/1.0/resources")["memory"]["total"]
     launch = ("launch", "--empty", "--vm", "machine", "--dry-run", "-c")
     wait_until(lambda: lab[1].covey(*launch, f"limits.memory={total - (8 << 30)}B", check=False).returncode == 0, 60,
