@@ -162,25 +162,25 @@ int volumes__root_limit(struct host *host, const InstanceSpec *spec, struct erro
     return status;
 }
 
-/* Whether the root is in a shared pool, and this member has released it or never had it. */
-static bool root_is_elsewhere(const struct pool *pool, const InstanceSpec *spec)
+/* A question about the state never takes the root of a shared pool, which a move may be releasing for its target. */
+static int find_measured_root(const struct pool *pool, const InstanceSpec *spec, char **path)
 {
-    char *id = instances__id(spec), *path = xasprintf("%s/containers/%s", pool->folder, id);
-    const bool elsewhere = pool->driver->volume_release != NULL && access(path, F_OK) != 0;
+    if (pool->driver->volume_release == NULL) {
+        return find_root_path(pool, spec, VOLUME_DIRECTORY, path, ERROR_IGNORED);
+    }
+    char *id = instances__id(spec);
+    *path = xasprintf("%s/containers/%s", pool->folder, id);
     free(id);
-    free(path);
-    return elsewhere;
+    return access(*path, F_OK) == 0 ? STATUS_OK : STATUS_NOT_FOUND;
 }
 
-/* A question about the state must not take a root back that a move has just released for its target. */
 int64_t volumes__root_used(struct host *host, const InstanceSpec *spec)
 {
     struct pool pool;
     char *path = NULL;
     int status = pool__open(host, spec->pool, &pool, ERROR_IGNORED);
     if (status == STATUS_OK) {
-        status = root_is_elsewhere(&pool, spec) ? STATUS_NOT_FOUND
-                                                : find_root_path(&pool, spec, VOLUME_DIRECTORY, &path, ERROR_IGNORED);
+        status = find_measured_root(&pool, spec, &path);
     }
     int64_t used = -1;
     if (status == STATUS_OK && instance_type_is_machine(spec->type)) {
