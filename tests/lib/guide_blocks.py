@@ -27,6 +27,7 @@ TOKEN = re.compile(r"^[A-Za-z0-9+/=]{60,}$", re.MULTILINE)
 # PAGE, or PAGE#HEADING for the blocks directly below that heading.
 SCENARIOS = {
     "cluster/application_manual": ["applications.md"],
+    "cluster/ceph_gets_cephfs": ["cephfs.md"],
     "cluster/released_archives_open_offline": ["restoring.md#Recover archives without a cluster"],
     "cluster/ovn_guide": ["ovn.md"],
     "cluster/service_stays_available": ["service.md"],

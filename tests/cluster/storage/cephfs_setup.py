@@ -1,9 +1,7 @@
 """CephFS on the Ceph that covey sets up."""
-import pathlib
-import re
-
 from ceph_hosts import SECONDS, CephHosts, change, debian13_packages, doctor, obstacles, status, wait_for_state
-from harness import ROOT, main, program, test, wait_until
+from guide_blocks import blocks, follows_guide, take
+from harness import main, program, test, wait_until
 from host_cluster import run_inside
 
 
@@ -27,8 +25,8 @@ def missing_package_is_named(lab):
 
 def manual_is_followed(lab):
     lab.import_image("bb")
-    for block in re.findall(r"^```\n(.*?)^```", pathlib.Path(ROOT, "docs/guide/cephfs.md").read_text(), re.M | re.S):
-        lab[1].run(["sh", "-ec", block.replace("covey ", f"{program('covey')} ")], seconds=SECONDS)
+    for block in lab.blocks:
+        lab[1].run(["sh", "-ec", block.text.replace("covey ", f"{program('covey')} ")], seconds=SECONDS)
     lab.asked, lab.lines = lab[1], []
     append_and_read(lab, "web1", "web2")
     wait_for_state(lab[1], "Healthy")
@@ -80,7 +78,8 @@ def shutdown_unmounts(lab):
     assert "ceph-fuse" not in lab[1].run(["cat", "/proc/self/mounts"]).stdout
 
 
-def add_cephfs(lab, *steps):
+def add_cephfs(lab, commands, *steps):
+    lab.blocks = commands
     lab.form_with_ceph(storage={})
     lab[1].covey("profile", "set", "default", "boot.host_shutdown_timeout=1")
     lab[1].covey("storage", "set", "ceph", "volume.size=200MiB")
@@ -88,15 +87,17 @@ def add_cephfs(lab, *steps):
 
 
 @test(2400)
+@follows_guide
 def ceph_gets_cephfs():
     with CephHosts(3) as lab:
-        add_cephfs(lab, stopped_server_is_started_again, active_server_loses_power, new_host_takes_over_a_server)
+        add_cephfs(lab, take("cephfs.md"), stopped_server_is_started_again, active_server_loses_power,
+                   new_host_takes_over_a_server)
 
 
 @test(1200, real_network=True)
 def ceph_18_gets_cephfs():
     with CephHosts(3, packages=debian13_packages()) as lab:
-        add_cephfs(lab)
+        add_cephfs(lab, blocks("cephfs.md"))
 
 
 if __name__ == "__main__":
