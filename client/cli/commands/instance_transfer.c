@@ -5,6 +5,7 @@
 #include "client/cli/core/call.h"
 #include "client/cli/core/remote.h"
 
+#include <stdlib.h>
 #include <string.h>
 
 /* Fills the fields that the creation request does not set from the source instance. */
@@ -51,6 +52,21 @@ static int start_receiving(struct cli *cli, const struct transfer_side *side, js
     return cli_call(cli, side->client, "Instances/CreateInstance", request, operation, err);
 }
 
+/* Sets the request's type to that of the instance `name`. A snapshot has no type, and takes that of its instance. */
+static int inherit_type(struct cli *cli, struct covey_client *from, const char *name, json_t *request,
+                        struct error *err)
+{
+    json_t *instance = NULL;
+    char *parent = xasprintf("%.*s", (int)strcspn(name, "/"), name);
+    const int status = noun_get_named(cli, &noun_instances, from, parent, &instance, NULL, err);
+    if (status == STATUS_OK) {
+        json_object_set(request, "type", json_object_get(instance, "type"));
+    }
+    json_decref(instance);
+    free(parent);
+    return status;
+}
+
 int transfer_instance(struct cli *cli, struct covey_client *from, const char *name, struct covey_client *to,
                       json_t *request, json_t **received, struct error *err)
 {
@@ -63,6 +79,9 @@ int transfer_instance(struct cli *cli, struct covey_client *from, const char *na
     }
     inherit_settings(instance, request);
     json_decref(instance);
+    if (inherit_type(cli, from, name, request, err) != STATUS_OK) {
+        return (int)err->code;
+    }
     return transfer_run(cli, &(struct transfer_side){from, start_sending, name},
                         &(struct transfer_side){to, start_receiving, request}, received, err);
 }

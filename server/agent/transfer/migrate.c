@@ -642,11 +642,26 @@ static int create_from_former(void *ud, const char *path, struct error *err)
     return create_target(in, err);
 }
 
+/* Refuses a request for another type of instance than the sender offers, because that copy would lack the data. LXD
+ * may offer a machine in its driver's format, so an offer without a disk proves a container only if covey sent it. */
+static int check_offered_type(const struct migration_receiver *in, struct error *err)
+{
+    const struct migration_offer *offer = &in->session->offer;
+    if (in->request->volume != NULL || offer->disk == receives_machine(in) || (!offer->disk && !offer->links)) {
+        return STATUS_OK;
+    }
+    return error_set(err, STATUS_INVALID_ARGUMENT, "type: the source is a %s, and a copy must have the same type",
+                     offer->disk ? "virtual machine" : "container");
+}
+
 /* Tells the other server which snapshots are wanted, then receives them. */
 static int negotiate_and_receive(struct migration_receiver *in, struct error *err)
 {
     const Covey__Internal__V1__TakeMigrationRequest *request = in->request;
     struct migration_stream *control = in->session->streams[CONTROL];
+    if (check_offered_type(in, err) != STATUS_OK) {
+        return (int)err->code;
+    }
     /* Compression is slower than most networks: it is declined unless the sender does not negotiate. */
     in->session->offer.compress = in->session->offer.compress && in->session->offer.fixed;
     if (receives_machine(in)) {

@@ -319,6 +319,30 @@ def check_bad_backups(member):
     assert member.rest.get("/1.0/instances/larger")["devices"]["root"]["size"] == f"{8 * MIB}B"
 
 
+def check_own_client(here, there):
+    """`covey` copies and moves a machine as a machine. A client that names another type is refused."""
+    here.covey("remote", "add", "there", there.core_address, "--accept-certificate", "--password", PASSWORD)
+    history = create_history(here, "v2")
+    here.covey("copy", "v2", "there:whole")
+    check_copy(there, "whole", history)
+    here.covey("copy", "v2/s0", "there:first")
+    check_copy(there, "first", {None: history["s0"]})
+    here.covey("init", "--empty", "c2")
+    for name, wrong in (("v2", "container"), ("c2", "virtual-machine")):
+        offer = here.rest.request("POST", f"/1.0/instances/{name}", {"migration": True}).metadata
+        source = {
+            "type": "migration",
+            "mode": "pull",
+            "operation": f"https://{here.core_address}/1.0/operations/{offer['id']}",
+            "secrets": offer["metadata"],
+            "certificate": here.rest.get("/1.0")["environment"]["certificate"],
+        }
+        request = json.dumps({"name": "wrong", "type": wrong, "source": source})
+        fails(there, "type: the source is", "query", "--wait", "-X", "POST", "-d", request, "/1.0/instances")
+    here.covey("move", "v2", "there:moved", "--instance-only")
+    check_copy(there, "moved", {None: history[None]})
+
+
 def check_tpm_of_container(member):
     member.covey("init", "--empty", "keys", stdin="")
     state = root_of(member, "keys").parent / disks.TPM
@@ -354,6 +378,7 @@ def machine_disks_between_servers():
     check_copy(there, "pull", history)
     result = here.lxc("copy", "here:v1", "there:small", "-d", "root,size=1GiB", check=False)
     assert result.returncode == 1 and "more than the size" in result.stderr, result
+    check_own_client(here, there)
     check_volumes(here, there)
     check_bad_backups(here)
     check_tpm_of_container(here)
