@@ -1,5 +1,5 @@
 /* The ability to move a running guest to another host or pool. server/agent/transfer/machine_move.h has the steps, and
- * docs/design/live-migration.md the design. A disk is a JSON object of `list_disks`. Any thread; the operations block.
+ * docs/design/live-moves.md the design. A disk is a JSON object of `list_disks`. Any thread; the operations block.
  */
 #ifndef COVEY_SERVER_AGENT_RUNTIME_LIVE_MOVE_H
 #define COVEY_SERVER_AGENT_RUNTIME_LIVE_MOVE_H

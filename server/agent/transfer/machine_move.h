@@ -1,6 +1,6 @@
 /* Moves a running virtual machine to another member or pool. `move` is the ID of one attempt. Both sides end up paused,
  * and neither continues until machine_move__settle() brings the leader's decision; that also holds across restarts of
- * the daemon and the host. docs/design/live-migration.md has the design. Any thread; the functions block. */
+ * the daemon and the host. docs/design/live-moves.md has the design. Any thread; the functions block. */
 #ifndef COVEY_SERVER_AGENT_TRANSFER_MACHINE_MOVE_H
 #define COVEY_SERVER_AGENT_TRANSFER_MACHINE_MOVE_H
 
