@@ -17,7 +17,7 @@
 
 enum {
     PREFERRED_IO_BYTES = 1 << 20,
-    USAGE_WAIT_S = 1,       /* for a new count; the previous one is reported meanwhile */
+    USAGE_WAIT_S = 1,       /* for a count; the previous one is reported meanwhile */
     USAGE_AGE_MS = 5000,    /* a count is used so long, */
     USAGE_AGE_FACTOR = 100, /* or so many times as long as it took */
 };
@@ -71,6 +71,7 @@ static void *count_usage(void *unused)
     return NULL;
 }
 
+/* A list of many machines must not wait for each. Only a first count, or one after a write here, is awaited. */
 static bool update_usage(void)
 {
     pthread_t thread;
@@ -82,7 +83,7 @@ static bool update_usage(void)
         pthread_create(&thread, NULL, count_usage, NULL) == 0) {
         pthread_detach(thread);
         usage.is_counting = true;
-        while (usage.is_counting && pthread_cond_timedwait(&usage.counted, &usage.lock, &until) == 0) {
+        while (usage.valid_until_ms == 0 && pthread_cond_timedwait(&usage.counted, &usage.lock, &until) == 0) {
         }
     }
     const bool known = usage.bytes >= 0;

@@ -140,11 +140,14 @@ static Covey__Internal__V1__LiveMove side_of(const struct live_move *live, Spec 
     return move;
 }
 
+/* With the pool, the member would also measure the disk, which on Ceph takes a request for each of its objects. */
 static bool agent_answers(uint64_t member, const Spec *spec, struct arena *arena)
 {
     Covey__V1__InstanceState *state = NULL;
-    return agent_get_instance_state(to_agent(member, arena, INSTANCE_STATE_WAIT_MS), spec, &state, ERROR_IGNORED) ==
-               STATUS_OK &&
+    Spec without_pool = *spec;
+    without_pool.pool = NULL;
+    return agent_get_instance_state(to_agent(member, arena, INSTANCE_STATE_WAIT_MS), &without_pool, &state,
+                                    ERROR_IGNORED) == STATUS_OK &&
            state->status_code == CODE_RUNNING && state->processes > 0;
 }
 
