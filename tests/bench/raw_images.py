@@ -8,6 +8,7 @@ import os
 import socket
 import subprocess
 import sys
+import time
 from typing import Any, Callable
 
 HERE = os.path.dirname(os.path.abspath(__file__))
@@ -22,12 +23,13 @@ from loads import FAILURES, begin_test, end_test  # noqa: E402
 MIB = 1 << 20
 GROWTH_MAX = 1.1  # of the traffic; the guest's memory changes too
 OPERATIONS_RATIO_MAX = 1.1
-WRITES = 300
+WRITES = 200
 LARGE_GIB, DATA_MIB = 64, 256
 RESULT = "result: "
-# Each write is followed by a flush. The first round allocates the objects.
-WRITE_LOOP = ("i=0; while [ $i -lt {count} ]; do dd if=/bin/busybox of=/dev/sdb bs=4096 count=1 seek=$((i * 7)) "
-              "oflag=direct conv=fsync 2>/dev/null || exit; i=$((i + 1)); done")
+FIND_DISK = "d=/dev/$(grep -lx 65536 /sys/block/sd*/size | cut -d/ -f4)"  # by its 32 MiB
+# Each write is followed by a flush.
+WRITE_LOOP = ("i=0; while [ $i -lt {count} ] && dd if=/bin/busybox of=$d bs=4096 count=1 seek=$((i * 7)) "
+              "oflag=direct conv=fsync 2>/dev/null; do i=$((i + 1)); done")
 
 
 def loopback_bytes() -> int:
@@ -40,10 +42,13 @@ def osd_operations() -> int:
 
 
 def operations_per_write(run: Callable[[str], Any]) -> float:
-    run(WRITE_LOOP.format(count=1))
+    """The first round allocates the objects."""
+    run(f"{FIND_DISK}; {WRITE_LOOP.format(count=WRITES)}")
     before = osd_operations()
-    run(WRITE_LOOP.format(count=WRITES))
-    return (osd_operations() - before) / WRITES
+    run(f"{FIND_DISK}; {WRITE_LOOP.format(count=WRITES)}")
+    operations = osd_operations() - before
+    assert operations >= WRITES, f"{WRITES} writes caused only {operations} operations"
+    return operations / WRITES
 
 
 def plain_operations() -> float:
@@ -62,7 +67,9 @@ def plain_operations() -> float:
         console = ours.makefile("r", encoding="utf-8", errors="replace")
 
         def run(script: str) -> None:
-            ours.sendall(f"{script}; echo fini''shed\n".encode())
+            for character in f"{script}; echo fini''shed\n":  # the guest's serial port drops a burst
+                ours.sendall(character.encode())
+                time.sleep(0.005)
             next(line for line in console if "finished" in line)
         try:
             next(line for line in console if machines.BOOTED in line)
@@ -79,7 +86,6 @@ def move_bytes(cluster: harness.Cluster) -> int:
     asked.rest.post(f"/1.0/instances/v1?target={target.name}", {"migration": True}, timeout=SECONDS)
     traffic = loopback_bytes() - before
     harness.wait_until(lambda: not sql(asked, "SELECT id FROM volume_copies"), SECONDS, "the move's end", every=1)
-    machines.wait_for_agent(asked, "v1")
     return traffic
 
 
@@ -93,12 +99,13 @@ def measure() -> dict[str, float]:
     asked.covey("start", "v1", seconds=SECONDS)
     machines.wait_for_agent(asked, "v1")
     figures = {"covey": operations_per_write(lambda script: machines.shell(asked, "v1", script, seconds=SECONDS))}
+    disk = machines.shell(asked, "v1", f"{FIND_DISK}; basename $d")
     figures["small"] = move_bytes(cluster)
     asked.covey("config", "device", "set", "v1", "root", f"size={LARGE_GIB}GiB", seconds=SECONDS)
     asked.covey("storage", "volume", "set", POOL, "data", f"size={LARGE_GIB}GiB", seconds=SECONDS)
-    machines.shell(asked, "v1", "echo 1 >/sys/block/sdb/device/rescan; dd if=/dev/urandom of=/run/block bs=1M count=1; "
-                                f"for i in $(seq {DATA_MIB}); do dd if=/run/block of=/dev/sdb bs=1M seek=$i "
-                                "oflag=direct 2>/dev/null || exit; done; rm /run/block", seconds=SECONDS)
+    machines.shell(asked, "v1", f"echo 1 >/sys/block/{disk}/device/rescan; for i in $(seq {DATA_MIB}); do "
+                                f"dd if=/bin/busybox of=/dev/{disk} bs=1M seek=$i count=1 conv=sync oflag=direct "
+                                "2>/dev/null || exit; done", seconds=SECONDS)
     figures["large"] = move_bytes(cluster)
     asked.covey("stop", "v1", "--force", seconds=SECONDS)
     return figures | {"plain": plain_operations()}

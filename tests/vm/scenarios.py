@@ -11,6 +11,7 @@ import sys
 import tempfile
 
 import harness
+import prepare
 from harness import ROOT, main, test
 
 HERE = os.path.dirname(os.path.abspath(__file__))
@@ -241,6 +242,18 @@ def ceph_raw_without_librbd():
 @scenario(HOUR)
 def ceph_raw_fencing():
     machines_beside_ceph("ceph_guests.py", "machine_on_ceph_is_fenced")
+
+
+@scenario(HOUR)
+def ceph_raw_kernel():
+    beside_ceph(USER_MODE, script("ceph-raw-kernel"))
+
+
+@scenario(2 * HOUR)
+def ceph_raw_upgrade():
+    earlier = prepare.installed(prepare.version(os.environ.get("COVEY_EARLIER_PREFIX", "1b0d9a5")))
+    with_rbd_fuse("env", "COVEY_TEST_HOST=real", f"COVEY_EARLIER_PREFIX={earlier}", sys.executable,
+                  os.path.join(ROOT, "tests", "upgrade", "machines_on_ceph.py"))
 
 
 @scenario(2 * HOUR)

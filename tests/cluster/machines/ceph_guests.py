@@ -4,6 +4,8 @@ import contextlib
 import ctypes
 import json
 import os
+import pathlib
+import re
 import signal
 import socket
 import subprocess
@@ -22,6 +24,7 @@ from moving import sent_bytes
 MIB = 1 << 20
 BESIDE_DISKS_BYTES_MAX = 2 * MIB  # of a live move, without the memory
 PIDFD_GETFD = 438
+REFUSED = re.compile(r"rbd request failed: cmd 1 .* -108 ")  # a write of a blocklisted client
 
 
 def covey(member, *arguments, **options):
@@ -277,11 +280,14 @@ def write_block(text):
 
 
 def freeze_host(member):
-    """Stops the daemon, the watchdog and QEMU at once, so that none can kill another."""
+    """Stops the daemon, the watchdog and QEMU at once, so that none can kill another. rbd-fuse is killed, because it
+    would hang once it is blocklisted, where the kernel's client returns errors."""
     for _ in range(2):
         for pid in leftovers.processes(member.dir):
             with contextlib.suppress(ProcessLookupError):
                 os.kill(pid, signal.SIGSTOP)
+    for pid in member.run(["pgrep", "--full", f"^rbd-fuse .*/{member.dir.replace('/', '_')}/"]).stdout.split():
+        os.kill(int(pid), signal.SIGKILL)
 
 
 def check_old_write_is_refused(cluster, asked, frozen, addresses):
@@ -298,7 +304,8 @@ def check_old_write_is_refused(cluster, asked, frozen, addresses):
         supervisor = int(file.read().rpartition(")")[2].split()[1])
     for pid in (supervisor, qemu):
         os.kill(pid, signal.SIGCONT)
-    wait_until(lambda: ask_supervisor(frozen, command="status")["write_error"], SECONDS, "the old write", every=1)
+    logs = list(pathlib.Path(frozen.dir, "logs").glob("*/qemu.log"))
+    wait_until(lambda: any(REFUSED.search(log.read_text()) for log in logs), SECONDS, "the old write", every=1)
     assert machines.shell(asked, "v1", "dd if=/root/block bs=4096 iflag=direct 2>/dev/null | sort -u") == "new"
     leftovers.power_off(frozen)
     frozen.start()
