@@ -227,6 +227,9 @@ class CephHost(HostMember):
         os.mkdir(self.dir, 0o711)
         self.create_files()
         self.boot()
+        self.shell("nft", "flush", "ruleset")
+        for name in self.interfaces() - {"lo", "eth0"}:
+            self.run(["ip", "link", "delete", name], check=False)  # a veth goes with its peer
         self.start()
 
     def power_off(self):
