@@ -10,7 +10,7 @@
 #include <string.h>
 #include <unistd.h>
 
-#define BOOTSTRAP CEPH_DATA "/covey-bootstrap" /* exists until the first monitor and manager run */
+#define BOOTSTRAP CEPH_DATA "/covey-bootstrap" /* exists until the first monitor answers */
 #define JOINING CEPH_DATA "/covey-joining"
 
 static const char first_map[] = BOOTSTRAP "/monmap";
@@ -156,8 +156,8 @@ int ceph_bootstrap(const struct ceph_self *self, const char *network, struct are
         return (int)err->code;
     }
     crash_point("ceph:bootstrapping");
-    if (start_manager(name, arena, err) != STATUS_OK || wait_for_manager(name, err) != STATUS_OK ||
-        dir_remove_all(BOOTSTRAP, err) != STATUS_OK) {
+    /* The manager loads its modules while the other hosts begin. Those wait for theirs, which can replace it. */
+    if (start_manager(name, arena, err) != STATUS_OK || dir_remove_all(BOOTSTRAP, err) != STATUS_OK) {
         return (int)err->code;
     }
     return file_sync_parent(BOOTSTRAP, err);
@@ -202,15 +202,15 @@ static int wait_for_quorum(const char *name, struct error *err)
 
 int ceph_monitor_start(struct arena *arena, struct error *err)
 {
-    struct ceph_state state;
+    struct ceph_state state = {0};
     const char *name = ceph_config_get("host", arena);
+    const bool has_store = access(ceph__daemon_directory("mon", name, arena), F_OK) == 0;
     /* The manager comes first, so that a host with a monitor needs nothing more. */
     if (start_manager(name, arena, err) != STATUS_OK ||
-        ceph_state_read_daemons(CEPH_COMMAND_MS, arena, &state, err) != STATUS_OK) {
+        (has_store && ceph_state_read_daemons(CEPH_COMMAND_MS, arena, &state, err) != STATUS_OK)) {
         return (int)err->code;
     }
-    const bool exists = ceph_state_find_monitor(&state, ceph_host_member(name)) != NULL &&
-                        access(ceph__daemon_directory("mon", name, arena), F_OK) == 0;
+    const bool exists = has_store && ceph_state_find_monitor(&state, ceph_host_member(name)) != NULL;
     if ((!exists && create_monitor(name, arena, err) != STATUS_OK) ||
         ceph__daemon_start("mon", name, arena, err) != STATUS_OK || wait_for_quorum(name, err) != STATUS_OK) {
         return (int)err->code;
