@@ -161,6 +161,15 @@ static void pass_connections(struct failover_address *address, int64_t now_ms)
     address->passes_until_ms = subnet_contains(&address->link.end.own, &address->advertiser) ? now_ms + PASS_MS : 0;
 }
 
+/* A holder whose daemon was down when this member started has sent no advert. Any address with its MAC address will do
+ * as the next hop, except one that this member may take over. */
+static void pass_connections_to_answerer(struct failover_address *address, int64_t now_ms)
+{
+    const bool found =
+        failover_link_find_neighbor(&address->link, address->answerer, host_is_failover_address, &address->predecessor);
+    address->passes_until_ms = found ? now_ms + PASS_MS : 0;
+}
+
 static void hear_advert(struct failover_address *address, const struct neighbor_advert *advert, int64_t now_ms)
 {
     const struct failover_peer *peer = NULL;
@@ -261,7 +270,8 @@ static void claim_addresses(int64_t now_ms)
         struct failover_address *address = &failover.addresses[i];
         prepared[i] = election_wants_claim(&address->election, now_ms);
         if (prepared[i] && election_has_predecessor(&address->election, now_ms)) {
-            pass_connections(address, now_ms);
+            (election_knows_predecessor(&address->election) ? pass_connections : pass_connections_to_answerer)(address,
+                                                                                                               now_ms);
         } else if (!address->election.holds || now_ms >= address->passes_until_ms) {
             address->passes_until_ms = 0;
         }

@@ -114,7 +114,8 @@ static unsigned step_standby(struct election *election, int64_t now_ms)
         /* The holder's rules are getting out of date. A host that answers after the fence is not a member. */
         actions |= ELECTION_FENCE;
         election->fences++;
-        election->fence_ms = election->holder != 0 ? now_ms : 0;
+        election->fence_ms = now_ms;
+        election->fenced_holder = election->holder;
         election->holder = 0;
         election->advert_heard_ms = now_ms;
         election->hurries = true;
@@ -169,6 +170,11 @@ bool election_wants_claim(const struct election *election, int64_t now_ms)
 bool election_has_predecessor(const struct election *election, int64_t now_ms)
 {
     return election->preempts || (election->fence_ms != 0 && now_ms - election->fence_ms < FENCE_MS);
+}
+
+bool election_knows_predecessor(const struct election *election)
+{
+    return election->preempts || election->fenced_holder != 0;
 }
 
 void election_claim(struct election *election, int64_t now_ms)

@@ -39,6 +39,7 @@ struct election {
     bool preempts;       /* the planned claim takes the address from a holder that answers */
     unsigned fences;     /* sent since the last advert or silence */
     int64_t claim_ms, advert_heard_ms, outranks_since_ms, fence_ms;
+    uint64_t fenced_holder; /* `holder` at `fence_ms` */
 
     /* A holder's. */
     enum election_priority advertised;
@@ -68,6 +69,8 @@ int64_t election_next_ms(const struct election *election);
 bool election_wants_claim(const struct election *election, int64_t now_ms);
 /* Whether the host that this member takes the address from is running, and may have open connections. */
 bool election_has_predecessor(const struct election *election, int64_t now_ms);
+/* Whether that host has advertised. Otherwise only its kernel has answered since this member has started. */
+bool election_knows_predecessor(const struct election *election);
 void election_claim(struct election *election, int64_t now_ms);
 
 /* Whether a standby gets answers. */

@@ -113,10 +113,13 @@ static void add_handover(struct buf *out, int family)
         char predecessor[SUBNET_TEXT_MAX];
         if (is_active(address, family) && address->passes_until_ms != 0) {
             subnet_text(&address->predecessor, false, predecessor);
-            buf_printf(out,
-                       "    iifname \"%s\" %s %s tcp flags & (syn | ack) != syn ct state new,invalid dup to %s drop\n",
+            buf_printf(out, "    iifname \"%s\" %s %s tcp flags & (syn | ack) != syn ct state new,invalid dup to %s",
                        address->link.name, family == AF_INET ? "ip ttl > 1 ip daddr" : "ip6 hoplimit > 1 ip6 daddr",
                        address->text, predecessor);
+            if (!subnet_contains(&address->link.end.own, &address->predecessor)) { /* it may be link-local */
+                buf_printf(out, " device \"%s\"", address->link.name);
+            }
+            buf_puts(out, " drop\n");
         }
     }
     buf_puts(out, "  }\n");

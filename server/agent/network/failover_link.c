@@ -101,6 +101,57 @@ bool failover_link_is_own_hwaddr(const struct ifaddrs *interfaces, const uint8_t
     return false;
 }
 
+/* ---- neighbors ---- */
+
+static bool read_neighbor(const struct nlmsghdr *message, const struct neighbor_link *link,
+                          const uint8_t hwaddr[MAC_BYTES], struct subnet *out)
+{
+    const struct ndmsg *header = NLMSG_DATA(message);
+    if (message->nlmsg_type != RTM_NEWNEIGH || header->ndm_ifindex != link->index) {
+        return false;
+    }
+    const struct netlink_attributes list = netlink__attributes(message, sizeof *header);
+    const struct nlattr *found = netlink__find(list, NDA_LLADDR), *address = netlink__find(list, NDA_DST);
+    const size_t bytes = bytes_of(&link->own);
+    if (found == NULL || address == NULL || netlink__bytes(found) != MAC_BYTES || netlink__bytes(address) != bytes ||
+        memcmp(netlink__data(found), hwaddr, MAC_BYTES) != 0) {
+        return false;
+    }
+    *out = (struct subnet){.family = link->own.family, .prefix = (unsigned)(8 * bytes)};
+    memcpy(out->address, netlink__data(address), bytes);
+    return true;
+}
+
+bool failover_link_find_neighbor(const struct failover_link *link, const uint8_t hwaddr[MAC_BYTES],
+                                 bool (*is_excluded)(const char *address), struct subnet *out)
+{
+    const struct ndmsg header = {.ndm_family = (uint8_t)link->end.own.family};
+    struct buf request = {0}, answers = {0};
+    bool found = false;
+    int fd = -1;
+    netlink__end_message(&request, netlink__begin_message(&request, RTM_GETNEIGH, NLM_F_DUMP, &header, sizeof header));
+    if (netlink__open(NETLINK_ROUTE, 0, &fd, ERROR_IGNORED) == STATUS_OK) {
+        netlink__query(fd, &request, &answers, ERROR_IGNORED); /* A part of the table is better than none. */
+        close(fd);
+    }
+    for (const struct nlmsghdr *message = netlink__next_message(&answers, NULL); message != NULL;
+         message = netlink__next_message(&answers, message)) {
+        struct subnet address;
+        char text[SUBNET_TEXT_MAX];
+        if (!read_neighbor(message, &link->end, hwaddr, &address)) {
+            continue;
+        }
+        subnet_text(&address, false, text);
+        if (!is_excluded(text) && (!found || subnet_contains(&link->end.own, &address))) {
+            *out = address;
+            found = true;
+        }
+    }
+    buf_free(&request);
+    buf_free(&answers);
+    return found;
+}
+
 /* ---- addresses ---- */
 
 int failover_link_set_address(int index, const struct subnet *address, bool present, struct error *err)

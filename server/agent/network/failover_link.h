@@ -21,6 +21,11 @@ struct failover_link {
 void failover_link_find(const struct ifaddrs *interfaces, const struct subnet *address, struct failover_link *out);
 bool failover_link_is_own_hwaddr(const struct ifaddrs *interfaces, const uint8_t hwaddr[MAC_BYTES]);
 
+/* Finds an address of the link's family that the kernel's neighbor table maps to `hwaddr`, preferably in the link's
+ * subnet. Skips those for which `is_excluded` is true. Returns whether there is one. */
+bool failover_link_find_neighbor(const struct failover_link *link, const uint8_t hwaddr[MAC_BYTES],
+                                 bool (*is_excluded)(const char *address), struct subnet *out);
+
 /* Adds or deletes the address, which the host never chooses as a source. Repeating a call succeeds. */
 int failover_link_set_address(int index, const struct subnet *address, bool present, struct error *err);
 /* Asks the link who has the address, for up to a second. */

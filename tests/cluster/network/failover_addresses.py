@@ -152,11 +152,13 @@ def check_shutdown(cluster, holder):
         cluster.wait_online(SECONDS)
 
 
-def check_dead_daemon(cluster, holder):
+def check_dead_daemon(cluster, holder, restarts_standby=False):
     """Its kernel serves until it counts as offline, and is silenced then. The standby has only just started."""
     connections = [connect(cluster.outside, address) for address in ADDRESSES]
     with uninterrupted(cluster.outside, *ADDRESSES):
         holder.kill()
+        if restarts_standby:
+            other(cluster, holder).kill().start()
         wait_until_held_by(cluster, other(cluster, holder))
         for connection in connections:
             with connection:
@@ -215,6 +217,15 @@ def failover_addresses():
     check_restart(cluster, holder)
     check_power_loss_without_quorum(cluster, check_partition(cluster, holder))
     check_removal(cluster)
+
+
+@test(200)
+def failover_address_after_a_start_without_adverts():
+    """The successor has never heard the holder's daemon."""
+    cluster, web = set_up()
+    publish(cluster[1], IPV4, web.ipv4)
+    publish(cluster[1], IPV6, web.ipv6)
+    check_dead_daemon(cluster, check_evacuation(cluster), restarts_standby=True)
 
 
 main()

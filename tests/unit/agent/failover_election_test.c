@@ -208,6 +208,19 @@ static void test_daemon_dies_after_a_standby_has_started(void **state)
         run(2);
     }
     assert_true(election_has_predecessor(standby, now_ms));
+    assert_true(election_knows_predecessor(standby));
+}
+
+static void test_standby_starts_after_the_daemon_has_died(void **state)
+{
+    struct election *standby = &members[0].election;
+    form(2)->no_daemon = true;
+    election_start(standby, false, now_ms);
+    for (const int64_t end_ms = now_ms + 2L * OFFLINE_MS; standby->claim_ms == 0 && now_ms < end_ms;) {
+        run(2);
+    }
+    assert_true(election_has_predecessor(standby, now_ms));
+    assert_false(election_knows_predecessor(standby));
 }
 
 static void test_queries_cause_few_adverts(void **state)
@@ -273,6 +286,7 @@ int main(void)
                                        cmocka_unit_test(test_dead_daemon),
                                        cmocka_unit_test(test_foreign_host),
                                        cmocka_unit_test(test_daemon_dies_after_a_standby_has_started),
+                                       cmocka_unit_test(test_standby_starts_after_the_daemon_has_died),
                                        cmocka_unit_test(test_queries_cause_few_adverts),
                                        cmocka_unit_test(test_frames)};
     return cmocka_run_group_tests(tests, NULL, NULL);
