@@ -36,11 +36,11 @@ struct output {
     bool running;
     atomic_bool *broken; /* of the session: a stream ended before its data did */
     int write_error; /* errno of our own side */
+    const struct console_hooks *hooks; /* or NULL */
 };
 
 struct session {
-    int (*attached)(void *ud, struct error *err); /* see cli_console() */
-    void *attached_ud;
+    const struct console_hooks *hooks; /* or NULL */
     struct cli *cli;
     struct covey_client *client;
     bool interactive;
@@ -130,6 +130,8 @@ static void *copy_output(void *ud)
     const uint8_t *data;
     size_t len;
     while (!client_attach_read(out->stream, &data, &len, &e)) { /* how it ended is told by the operation */
+        if (out->hooks && out->hooks->filter)
+            out->hooks->filter(out->hooks->ud, &data, &len);
         while (len && !out->write_error) {
             ssize_t done = write(out->fd, data, len);
             if (done < 0 && errno == EAGAIN) {
@@ -224,7 +226,7 @@ static int attach(struct session *session, const json_t *operation, struct error
     if (!status)
         status = client_attach(session->client, session->id, json_text(secrets, "0"), &session->in, err);
     if (session->interactive) {
-        session->outputs[0] = (struct output){.stream = session->in, .control = session->control, .fd = STDOUT_FILENO};
+        session->outputs[0] = (struct output){.stream = session->in, .control = session->control, .fd = STDOUT_FILENO, .hooks = session->hooks};
         return status;
     }
     static const char *const names[] = {"1", "2"};
@@ -317,12 +319,13 @@ static int run_session(struct session *session, const json_t *operation, struct 
     int status = attach(session, operation, err);
     if (!status) {
         pthread_t waiter;
-        const bool waiting = session->attached && wait_until_attached(session, &waiter);
+        const bool waiting = session->hooks && wait_until_attached(session, &waiter);
         go_raw(session);
         signals_handle(on_signal, session);
-        status = start_threads(session, err);
-        if (!status && session->attached)
-            status = session->attached(session->attached_ud, err);
+        if (session->hooks)
+            status = session->hooks->attached(session->hooks->ud, err);
+        if (!status)
+            status = start_threads(session, err);
         if (!status)
             status = client_wait_session(session->client, session->id, &session->broken, &final, err);
         int stopped = stop_threads(session, status != STATUS_OK, err);
@@ -405,11 +408,11 @@ static int print_console(struct cli *cli, struct covey_client *client, const cha
     return status;
 }
 
-int cli_console(struct cli *cli, struct covey_client *client, const char *name, int (*attached)(void *ud, struct error *err), void *ud, struct error *err)
+int cli_console(struct cli *cli, struct covey_client *client, const char *name, const struct console_hooks *hooks, struct error *err)
 {
     if (str_eq(cli_flag(cli, "console"), "vga"))
-        return attached ? error_set(err, STATUS_INVALID_ARGUMENT, "--console=vga can't be used while stopping an instance") : cli_screen(cli, client, name, err);
-    struct session session = {.cli = cli, .client = client, .interactive = true, .console = true, .attached = attached, .attached_ud = ud};
+        return hooks ? error_set(err, STATUS_INVALID_ARGUMENT, "--console=vga can't be used while stopping an instance") : cli_screen(cli, client, name, err);
+    struct session session = {.cli = cli, .client = client, .interactive = true, .console = true, .hooks = hooks};
     json_t *operation;
     struct winsize size = {0};
     if (ioctl(STDIN_FILENO, TIOCGWINSZ, &size) < 0)
@@ -444,7 +447,7 @@ int run_console(struct cli *cli, struct error *err)
     else if (!status && str_eq(type, "vga"))
         status = cli_screen(cli, client, name, err);
     else if (!status)
-        status = cli_console(cli, client, name, NULL, NULL, err);
+        status = cli_console(cli, client, name, NULL, err);
     free(name);
     return status;
 }

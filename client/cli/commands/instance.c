@@ -100,7 +100,7 @@ static int stop_with_console(struct cli *cli, struct covey_client *client, const
         return error_set(err, STATUS_INVALID_ARGUMENT, "--console can't be used while forcing instance shutdown");
     struct watched_stop stop = {cli, client, json_pack("{s:s,s:s,s:I,s:b}", "name", name, "action", "stop", "timeout", (json_int_t)timeout,
                                                        "stateful", cli_switch(cli, "stateful"))};
-    int status = cli_console(cli, client, name, request_stop, &stop, err);
+    int status = cli_console(cli, client, name, &(struct console_hooks){.attached = request_stop, .ud = &stop}, err);
     if (!status)
         status = cli_wait(cli, client, stop.operation, NULL, err);
     json_decref(stop.operation);
@@ -130,7 +130,7 @@ static int change_one(struct cli *cli, const char *arg, const char *action, int6
         status = watch_stop ? stop_with_console(cli, client, name, timeout, err)
                             : change_and_wait(cli, client, name, action, timeout, cli_switch(cli, "force"), stateful, err);
     if (!status && !watch_stop && cli_switch(cli, "console"))
-        status = cli_console(cli, client, name, NULL, NULL, err);
+        status = cli_console(cli, client, name, NULL, err);
     free(name);
     return status;
 }

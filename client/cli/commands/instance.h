@@ -12,10 +12,16 @@ int cli_change_and_wait(struct cli *cli, struct covey_client *client, const char
 int cli_stop_and_keep(struct cli *cli, struct covey_client *client, const json_t *instance, struct error *err);
 /* Deletes the instance or snapshot that `arg` names. With `force`, a running instance is stopped first. */
 int cli_delete_instance(struct cli *cli, const char *arg, bool force, struct error *err);
-/* Attaches to the console until the user detaches or the instance stops. `attached`, unless it is NULL, is called once
- * the console is connected. */
-int cli_console(struct cli *cli, struct covey_client *client, const char *name,
-                int (*attached)(void *ud, struct error *err), void *ud, struct error *err);
+struct console_hooks {
+    /* Called once the console is connected, before any of its output is printed. */
+    int (*attached)(void *ud, struct error *err);
+    /* May replace a piece of output with data that stays valid until the next call. On another thread; may be NULL. */
+    void (*filter)(void *ud, const uint8_t **data, size_t *len);
+    void *ud;
+};
+/* Attaches to the console until the user detaches or the instance stops. `hooks` may be NULL. */
+int cli_console(struct cli *cli, struct covey_client *client, const char *name, const struct console_hooks *hooks,
+                struct error *err);
 /* Copies an instance or snapshot according to the command's flags. If `name` is "", the server generates one. */
 int copy_instance(struct cli *cli, struct covey_client *from, const char *source, struct covey_client *to,
                   const char *name, struct error *err);

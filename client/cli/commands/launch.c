@@ -1,6 +1,7 @@
 /* See launch.h. */
 #include "client/cli/commands/launch.h"
 
+#include "client/cli/commands/console_overlap.h"
 #include "client/cli/commands/instance.h"
 #include "client/cli/commands/logs.h"
 #include "client/cli/commands/variables.h"
@@ -15,7 +16,7 @@
 #include <stdlib.h>
 #include <string.h>
 
-enum { EXIT_REPORT_MS_MAX = 3000, POLL_MS = 100 };
+enum { EXIT_REPORT_MS_MAX = 3000, POLL_MS = 100, LOG_READS_MAX = 3, HELD_BYTES_MAX = 1 << 20 };
 
 void launch_init(struct launch *launch, struct cli *cli, struct covey_client *client)
 {
@@ -383,15 +384,22 @@ void launch_undo(struct launch *launch, const char *name, struct error *err)
 struct attachment {
     const struct launch *launch;
     const char *name;
-    size_t printed; /* of the log */
+    size_t printed;  /* of the log */
+    struct buf held; /* the beginning of the console's stream */
+    bool caught_up;  /* the stream has passed the printed part of the log */
 };
+
+static int read_log(const struct attachment *in, struct buf *out, struct error *err)
+{
+    return cli_read_file(in->launch->cli, in->launch->client, "Instances/GetInstanceConsoleLog",
+                         json_pack("{s:s, s:s}", "name", in->name, "tail", "all"), out, err);
+}
 
 static int print_missed_output(void *ud, struct error *err)
 {
     struct attachment *in = ud;
     struct buf text = {0};
-    const int status = cli_read_file(in->launch->cli, in->launch->client, "Instances/GetInstanceConsoleLog",
-                                     json_pack("{s:s, s:s}", "name", in->name, "tail", "all"), &text, err);
+    const int status = read_log(in, &text, err);
     if (text.len > in->printed) {
         terminal_write_raw(stdout, text.data + in->printed, text.len - in->printed);
         terminal_flush();
@@ -399,6 +407,36 @@ static int print_missed_output(void *ud, struct error *err)
     }
     buf_free(&text);
     return status;
+}
+
+/* Output reaches the log just after the stream. Returns 0 if it never does, as on a full disk. */
+static size_t count_repeated(const struct attachment *in)
+{
+    size_t repeated = 0;
+    for (int reads = 1;; reads++) {
+        struct buf log = {0};
+        const bool found = read_log(in, &log, ERROR_IGNORED) == STATUS_OK &&
+                           console_overlap_find(&log, in->printed, &in->held, &repeated);
+        buf_free(&log);
+        if (found || reads == LOG_READS_MAX) {
+            return repeated;
+        }
+        poll(NULL, 0, POLL_MS);
+    }
+}
+
+static void skip_printed_output(void *ud, const uint8_t **data, size_t *len)
+{
+    struct attachment *in = ud;
+    if (in->caught_up || in->printed == 0 || *len == 0) {
+        return;
+    }
+    buf_add(&in->held, *data, *len);
+    const size_t repeated = count_repeated(in);
+    const bool has_news = repeated + strspn(in->held.data + repeated, "\r") < in->held.len;
+    in->caught_up = has_news || in->held.len > HELD_BYTES_MAX;
+    *data = (const uint8_t *)in->held.data + repeated;
+    *len = in->caught_up ? in->held.len - repeated : 0;
 }
 
 /* Waits briefly for the report of an exit if `expected`. */
@@ -419,7 +457,9 @@ static bool has_exited(const struct launch *launch, const char *name, bool expec
 static int attach_to_application(const struct launch *launch, const char *name, struct error *err)
 {
     struct attachment in = {.launch = launch, .name = name};
-    const int status = cli_console(launch->cli, launch->client, name, print_missed_output, &in, err);
+    const struct console_hooks hooks = {.attached = print_missed_output, .filter = skip_printed_output, .ud = &in};
+    const int status = cli_console(launch->cli, launch->client, name, &hooks, err);
+    buf_free(&in.held);
     if (status == STATUS_OK || !has_exited(launch, name, true)) {
         return status;
     }
@@ -457,7 +497,7 @@ static int start_and_watch(const struct launch *launch, const char *name, const 
         return logs_wait_until_healthy(cli, launch->client, name, err);
     }
     return is_application(instance) ? attach_to_application(launch, name, err)
-                                    : cli_console(cli, launch->client, name, NULL, NULL, err);
+                                    : cli_console(cli, launch->client, name, NULL, err);
 }
 
 /* An ephemeral instance is persistent as long as its log is needed, because the log would be deleted with it. */

@@ -83,7 +83,7 @@ def launch_console_misses_no_line():
     with subprocess.Popen([program("covey"), "launch", "app", "a", "--console", *command(script)], text=True,
                           stdin=subprocess.PIPE, stdout=subprocess.PIPE, env=member.environment()) as console:
         shown = console.stdout.read()
-    assert not [number for number in range(1000, 1301) if str(number) not in shown], shown
+    assert [int(word) for word in shown.split() if word.isdigit()] == list(range(1000, 1301)), shown
 
 
 main()
