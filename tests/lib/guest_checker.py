@@ -71,8 +71,9 @@ def acknowledged(console_log):
 
 
 def verify_console_log(member, name):
-    """The log lacks no announcement between its first and its last."""
-    numbers = [int(number) for number in re.findall(r"ack (\d+)\.", machines.console_log(member, name))]
+    """The log lacks no announcement between the first and the last of this boot."""
+    this_boot = machines.console_log(member, name).rpartition(machines.BOOTED)[2]
+    numbers = [int(number) for number in re.findall(r"ack (\d+)\.", this_boot)]
     gaps = [pair for pair in itertools.pairwise(numbers) if pair[1] != pair[0] + 1]
     assert numbers and not gaps, gaps
 

@@ -3,6 +3,7 @@
 
 #include "server/agent/instance/logs.h"
 #include "server/agent/registry/registry.h"
+#include "server/agent/runtime/unsettled_move.h"
 #include <errno.h>
 #include <fcntl.h>
 #include <stdlib.h>
@@ -79,11 +80,11 @@ int moved_console__prepare(const char *directory, struct error *err)
     return status;
 }
 
-int moved_console__complete(const char *directory, const struct buf *output, struct error *err)
+int moved_console__update(const char *directory, const struct buf *output, bool last, struct error *err)
 {
     char *incomplete = xasprintf("%s/" INCOMPLETE, directory);
     int status = write_tail(incomplete, 0, output, err);
-    if (status == STATUS_OK) {
+    if (status == STATUS_OK && last) {
         status = remove_file(incomplete, err);
     }
     free(incomplete);
@@ -124,6 +125,15 @@ static int fetch_output(struct rpc_channel *channel, InstanceSpec *source, struc
     return STATUS_OK;
 }
 
+/* Before the decision, the source's supervisor may not have written the guest's last output yet. */
+static bool is_settled(const struct host *host, const InstanceSpec *spec)
+{
+    char *key = instances__key(spec->project, spec->name);
+    const bool settled = unsettled_move__admit(host, key, NULL, ERROR_IGNORED) == STATUS_OK;
+    free(key);
+    return settled;
+}
+
 int moved_console__pull(struct host *host, const Covey__Internal__V1__PullInstanceRequest *request, struct error *err)
 {
     if (instances__check_spec(request->spec, err) != STATUS_OK ||
@@ -135,13 +145,14 @@ int moved_console__pull(struct host *host, const Covey__Internal__V1__PullInstan
     if (channel == NULL) {
         return error_set(err, STATUS_UNAVAILABLE, "Cluster member at %s cannot be reached", request->address);
     }
+    const bool last = is_settled(host, request->spec);
     char *directory = logs__folder(host, request->spec);
     struct buf output = {0};
     struct arena arena;
     arena_init(&arena);
     int status = fetch_output(channel, request->source, &output, &arena, err);
     if (status == STATUS_OK) {
-        status = moved_console__complete(directory, &output, err);
+        status = moved_console__update(directory, &output, last, err);
     }
     arena_clear(&arena);
     buf_free(&output);

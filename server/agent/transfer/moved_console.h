@@ -7,13 +7,14 @@
 
 /* Before the supervisor starts: joins the two files that were copied into the log directory. It can be repeated. */
 int moved_console__prepare(const char *directory, struct error *err);
-/* Replaces their content with the source's whole output, unless the log was rotated or cleared since. Does nothing the
- * second time. */
-int moved_console__complete(const char *directory, const struct buf *output, struct error *err);
+/* Replaces their content with the source's whole output, unless the log was rotated or cleared since. Does nothing
+ * after a call with `last`. */
+int moved_console__update(const char *directory, const struct buf *output, bool last, struct error *err);
 
 /* Prepares the log directory of a valid specification. A move must not fail for a log, so this only logs a failure. */
 void moved_console__expect(struct host *host, const InstanceSpec *spec);
-/* Fetches the output of the request's source, and completes the log of its machine. */
+/* Fetches the output of the request's source, and updates the log of its machine. The first call after the move's
+ * decision completes the log. */
 int moved_console__pull(struct host *host, const Covey__Internal__V1__PullInstanceRequest *request, struct error *err);
 
 #endif

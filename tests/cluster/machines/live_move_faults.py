@@ -98,6 +98,7 @@ class Case:
             assert self.expected_member() in (None, machine.member()), machine.member().name
             if not self.loses_memory():
                 machine.expect(machine.member())
+                guest_checker.verify_console_log(self.leader, machine.name)
         if self.loses_memory():
             self.check_disk_after_crash(acknowledged)
 

@@ -25,10 +25,15 @@ static void expect(const char *name, const char *text)
     buf_free(&content);
 }
 
-static void complete(const char *text)
+static void update(const char *text, bool last)
 {
     const struct buf output = {.data = (char *)text, .len = strlen(text)};
-    assert_int_equal(moved_console__complete(directory, &output, ERROR_IGNORED), STATUS_OK);
+    assert_int_equal(moved_console__update(directory, &output, last, ERROR_IGNORED), STATUS_OK);
+}
+
+static void complete(const char *text)
+{
+    update(text, true);
 }
 
 /* Leaves the directory as it is when the guest has continued on the target. */
@@ -53,6 +58,8 @@ static void test_completion(void **state)
 {
     assert_int_equal(moved_console__prepare(directory, ERROR_IGNORED), STATUS_OK);
     expect("console.log.1", "rotated copied ");
+    update("rotated copied paused ", false);
+    expect("console.log.1", "rotated copied paused ");
     complete("copied late ");
     complete("repeated");
     expect("console.log.1", "copied late ");

@@ -19,6 +19,7 @@ enum {
     AWAIT_MS = 3600000, /* huge pages are allocated at the start, which takes about a second for each GiB */
     RESUME_MS = 60000,  /* after the switch, the operation waits so long for a target that is online */
     RESUME_RETRY_MS = 200,
+    CONSOLE_MS = 500, /* the guest is paused meanwhile */
     AGENT_MS = 10000, /* for the guest's agent to answer on the target */
     AGENT_RETRY_MS = 50,
     MIB_SHIFT = 20,
@@ -202,6 +203,22 @@ static int send_machine(const struct live_move *live, struct error *err)
     return status;
 }
 
+/* The source's log is removed with its volume, also if a member fails right after the switch. So the target gets the
+ * log before that. A move must not fail for a log. */
+static void copy_console_log(const struct live_move *live)
+{
+    const struct transfer *root = live->root;
+    Covey__Internal__V1__PullInstanceRequest request = COVEY__INTERNAL__V1__PULL_INSTANCE_REQUEST__INIT;
+    struct error err = ERROR_INIT;
+    request.spec = root->instance;
+    request.source = root->moved;
+    request.address = (char *)root->from_address;
+    if (live_move_agent_pull_console_log(to_agent(root->member, op_arena(root->op), CONSOLE_MS), &request, NULL,
+                                         &err) != STATUS_OK) {
+        log_info("instance.logs", "instance=%s error=\"%s\"", root->moved->name, err.text);
+    }
+}
+
 /* Describing the machine puts its generated CDs into its root volume, whose files travel first. */
 static int store_cds(const struct live_move *live, struct error *err)
 {
@@ -223,6 +240,9 @@ int live_copy(struct live_move *live, const struct instance *there, struct error
     crash_point("live:prepared");
     if ((leaves && start_target(live, there, err) != STATUS_OK) || send_machine(live, err) != STATUS_OK) {
         return (int)err->code;
+    }
+    if (leaves) {
+        copy_console_log(live);
     }
     crash_point("live:sent");
     return STATUS_OK;
