@@ -7,14 +7,16 @@
 #include "server/model/balancer_rules.h"
 #include "server/model/named_targets.h"
 #include "server/model/port_lists.h"
+#include "withdrawals.h"
 
 struct listener {
     const struct logical_network *network;
     struct subnet address;
     const json_t *config;
-    json_t *backends; /* name -> backend */
-    json_t *vips;     /* protocol -> {VIP: targets} */
-    json_t *targets;  /* the addresses of all targets, as keys */
+    json_t *backends;     /* name -> backend */
+    json_t *vips;         /* protocol -> {VIP: targets} */
+    json_t *targets;      /* the addresses of all targets, as keys */
+    struct buf withdrawn; /* the value of OVN_OPTION_WITHDRAWN */
 };
 
 static const char *field(const json_t *object, const char *name)
@@ -55,8 +57,11 @@ static int read_target(struct listener *listener, const json_t *source, struct t
     }
     *out = (struct target){.host = host_text(listener->network, &address), .ports = field(source, "target_port")};
     out->walk = port_walk_begin(out->ports);
-    out->rank = json_integer_value(
-        json_object_get(listener->network->withdrawn, ovn_address_text(listener->network, &address)));
+    const char *text = ovn_address_text(listener->network, &address);
+    out->rank = json_integer_value(json_object_get(listener->network->withdrawn, text));
+    if (out->rank != OVN_BACKEND_IN_USE && json_object_get(listener->targets, out->host) == NULL) {
+        buf_printf(&listener->withdrawn, "%s%s=%d", listener->withdrawn.len > 0 ? "," : "", text, (int)out->rank);
+    }
     json_object_set_new(listener->targets, out->host, json_true());
     return STATUS_OK;
 }
@@ -192,6 +197,9 @@ static void want_row(const struct listener *listener, struct ovn_rows *rows, con
     if (!str_eq(protocol, "tcp")) { /* A UDP flow that keeps sending would never leave a former target. */
         ovsdb_map_add(options, "ct_flush", "true");
     }
+    if (listener->withdrawn.len > 0) {
+        ovsdb_map_add(options, OVN_OPTION_WITHDRAWN, listener->withdrawn.data);
+    }
     ovn_rows_add(rows, OVN_BALANCER, key,
                  json_pack("{s:s,s:o,s:o,s:o,s:o}", "name",
                            arena_printf(network->arena, "%s-lb-%s", network->prefix, key), "protocol",
@@ -258,6 +266,7 @@ int ovn_want_balancers(const struct logical_network *network, struct ovn_rows *r
         json_decref(listener.backends);
         json_decref(listener.vips);
         json_decref(listener.targets);
+        buf_free(&listener.withdrawn);
         json_decref(content);
         if (status != STATUS_OK) {
             return error_prefix(err, "%s \"%s\"", stored->is_balancer ? "Load balancer" : "Forward", stored->address);

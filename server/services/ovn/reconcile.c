@@ -169,6 +169,9 @@ static int find_difference(struct attempt *attempt, json_t **out, struct error *
     }
     struct ovn_rows wanted;
     ovn_rows_init(&wanted);
+    if (attempt->scope->nic_count == 0 && attempt->network.id != 0) {
+        ovn_withdrawals_inherit(attempt->network.id, attempt->stored.tables[OVN_BALANCER]);
+    }
     json_t *withdrawn = ovn_withdrawn_addresses(attempt->network.id);
     attempt->network.withdrawn = withdrawn;
     const int status = attempt->too_narrow ? STATUS_OK : build_rows(attempt, &wanted, err);

@@ -6,14 +6,23 @@
 #include "server/core/base/daemon.h"
 #include "server/lib/ovsdb/ovsdb_values.h"
 
-enum { HOSTS_MS = 5000 }; /* a chassis that is down never catches up */
+#include <stdlib.h>
+#include <string.h>
+
+enum {
+    HOSTS_MS = 5000, /* a chassis that is down never catches up */
+    ID_BYTES = 24,
+};
 
 static struct {
     pthread_mutex_t lock; /* protects the rest */
     struct ovn_withdrawal *items;
     size_t count;
     uint64_t term, serial;
+    json_t *inherited; /* the IDs of the networks whose rows were read in this term, as keys */
 } table = {.lock = PTHREAD_MUTEX_INITIALIZER};
+
+static void (*on_inherited)(void);
 
 static void lock_table(void)
 {
@@ -22,6 +31,7 @@ static void lock_table(void)
     if (term != table.term) {
         table.term = term;
         table.count = 0;
+        json_object_clear(table.inherited);
     }
 }
 
@@ -35,6 +45,12 @@ static struct ovn_withdrawal *find_entry(int64_t network, const char *address)
     return NULL;
 }
 
+static struct ovn_withdrawal *add_entry(void)
+{
+    table.items = xrealloc(table.items, (table.count + 1) * sizeof *table.items);
+    return &table.items[table.count++];
+}
+
 bool ovn_withdrawal_set(const struct ovn_withdrawal *entry)
 {
     lock_table();
@@ -45,8 +61,7 @@ bool ovn_withdrawal_set(const struct ovn_withdrawal *entry)
     }
     const bool changed = entry->state != (stored != NULL ? stored->state : OVN_BACKEND_IN_USE);
     if (stored == NULL) {
-        table.items = xrealloc(table.items, (table.count + 1) * sizeof *table.items);
-        stored = &table.items[table.count++];
+        stored = add_entry();
     }
     *stored = *entry;
     stored->serial = ++table.serial;
@@ -91,6 +106,53 @@ json_t *ovn_withdrawn_addresses(int64_t network)
     }
     pthread_mutex_unlock(&table.lock);
     return states;
+}
+
+/* The entries of this term are newer, and stay. */
+static void inherit_option(int64_t network, const char *option)
+{
+    char *copy = xstrdup(option), *rest = NULL;
+    for (char *state = strtok_r(copy, ",", &rest); state != NULL; state = strtok_r(NULL, ",", &rest)) {
+        const char *address = strsep(&state, "=");
+        int64_t number = 0;
+        if (state != NULL && parse_i64(state, OVN_BACKEND_DRAINING, OVN_BACKEND_AWAITED, &number) == 0 &&
+            strlen(address) < SUBNET_TEXT_MAX && find_entry(network, address) == NULL) {
+            struct ovn_withdrawal *entry = add_entry();
+            *entry = (struct ovn_withdrawal){
+                .network = network, .state = (enum ovn_backend_state)number, .serial = ++table.serial};
+            snprintf(entry->address, sizeof entry->address, "%s", address);
+        }
+    }
+    free(copy);
+}
+
+void ovn_withdrawals_inherit(int64_t network, json_t *balancers)
+{
+    char key[ID_BYTES];
+    const char *uuid = NULL;
+    json_t *row = NULL;
+    snprintf(key, sizeof key, "%lld", (long long)network);
+    lock_table();
+    const size_t before = table.count;
+    table.inherited = table.inherited != NULL ? table.inherited : json_object();
+    if (json_object_get(table.inherited, key) == NULL) {
+        json_object_set_new(table.inherited, key, json_true());
+        json_object_foreach(balancers, uuid, row)
+        {
+            const char *option = ovsdb_map_get(json_object_get(row, "options"), OVN_OPTION_WITHDRAWN);
+            inherit_option(network, option != NULL ? option : "");
+        }
+    }
+    const bool added = table.count > before;
+    pthread_mutex_unlock(&table.lock);
+    if (added && on_inherited != NULL) {
+        on_inherited();
+    }
+}
+
+void ovn_withdrawals_watch(void (*inherited)(void))
+{
+    on_inherited = inherited;
 }
 
 static int await_number(struct ovsdb *db, struct error *err)

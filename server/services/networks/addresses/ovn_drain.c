@@ -16,9 +16,10 @@
 #include <unistd.h>
 
 enum {
-    POLL_MS = 200,     /* between two looks at an instance's sockets */
-    IDLE_MS = 1000,    /* between two looks at withdrawn backends that do not run */
-    LISTEN_MS = 60000, /* then a running backend is used in any case: it may pass its ports on without a socket */
+    POLL_MS = 200,        /* between two looks at an instance's sockets */
+    IDLE_MS = 1000,       /* between two looks at withdrawn backends that do not run */
+    LISTEN_MS = 60000,    /* then a running backend is used in any case: it may pass its ports on without a socket */
+    INHERITED_MS = 30000, /* for which a former leader's draining lasts, unless a stop renews or ends it */
     CODE_RUNNING = 103,
 };
 
@@ -82,6 +83,7 @@ struct owner {
     const struct ovn_withdrawal *entry;
     struct arena *arena;
     uint64_t member; /* 0 if the instance has been deleted, or has lost the address */
+    int64_t instance;
     const char *project, *name;
 };
 
@@ -90,14 +92,17 @@ static int read_owner(struct sql *sql, void *ud, struct error *err)
     struct owner *owner = ud;
     struct sql_stmt *row =
         sql_query(sql,
-                  "SELECT i.node_id, p.name, i.name FROM instances AS i JOIN projects AS p ON p.id = i.project_id"
+                  "SELECT i.node_id, p.name, i.name, i.id FROM instances AS i JOIN projects AS p ON p.id = i.project_id"
                   " CROSS JOIN networks_addresses AS a ON a.instance_id = i.id"
-                  " WHERE i.id = ?1 AND +a.network_id = ?2 AND ?3 IN (a.ipv6, " SQL_NIC_IPV4 ")",
+                  " WHERE i.id = coalesce(nullif(?1, 0), (SELECT a.instance_id FROM networks_addresses AS a"
+                  " WHERE a.network_id = ?2 AND ?3 IN (a.ipv6, " SQL_NIC_IPV4 ")))"
+                  " AND +a.network_id = ?2 AND ?3 IN (a.ipv6, " SQL_NIC_IPV4 ")",
                   "iis", owner->entry->instance, owner->entry->network, owner->entry->address);
     if (sql_next(row)) {
         owner->member = (uint64_t)sql_int(row, 0);
         owner->project = arena_strdup(owner->arena, sql_text(row, 1));
         owner->name = arena_strdup(owner->arena, sql_text(row, 2));
+        owner->instance = sql_int(row, 3);
     }
     return sql_done(row, err);
 }
@@ -111,9 +116,12 @@ static int64_t watch_backend(struct ovn_withdrawal entry, struct arena *arena)
         daemon_read(the_daemon, DB_LOCAL, read_owner, &owner, NULL, ERROR_IGNORED) != STATUS_OK) {
         return IDLE_MS;
     }
-    if (owner.member != 0 &&
-        (entry.state == OVN_BACKEND_DRAINING ||
-         instance_status(the_daemon, owner.member, owner.project, owner.name, NULL) != CODE_RUNNING)) {
+    if (owner.member != 0 && entry.instance == 0) {
+        entry.instance = owner.instance;
+        entry.until_ms = time_mono_ms() + (entry.state == OVN_BACKEND_DRAINING ? INHERITED_MS : LISTEN_MS);
+    } else if (owner.member != 0 &&
+               (entry.state == OVN_BACKEND_DRAINING ||
+                instance_status(the_daemon, owner.member, owner.project, owner.name, NULL) != CODE_RUNNING)) {
         entry.state = OVN_BACKEND_AWAITED;
         entry.until_ms = time_mono_ms() + LISTEN_MS;
     } else if (owner.member == 0 || expired || listens(&entry, arena)) {
@@ -138,6 +146,12 @@ static int64_t watch_backends(void *ud)
     }
     arena_clear(&arena);
     return count > 0 ? pause_ms : BACKGROUND_DONE;
+}
+
+static void request_watching(void)
+{
+    static struct background_task watcher = {.name = "ovn-backends", .run = watch_backends};
+    background_task_request(&watcher);
 }
 
 /* ---- on the leader: one step ---- */
@@ -188,7 +202,6 @@ static void find_wait(const struct backend_uses *uses, int64_t *wait_ms)
 
 static int take_step(const DrainRequest *request, int64_t *wait_ms, struct arena *arena, struct error *err)
 {
-    static struct background_task watcher = {.name = "ovn-backends", .run = watch_backends};
     struct backend_uses *all = arena_alloc(arena, (request->n_instances + 1) * sizeof *all);
     bool changed = false;
     for (size_t i = 0; i < request->n_instances; i++) {
@@ -201,7 +214,7 @@ static int take_step(const DrainRequest *request, int64_t *wait_ms, struct arena
     for (size_t i = 0; i < request->n_instances; i++) {
         changed = withdraw(&all[i], request->hold_ms) || changed;
     }
-    background_task_request(&watcher);
+    request_watching();
     if (changed && request->patient) {
         await_ovn(all, request->n_instances);
     }
@@ -223,6 +236,7 @@ void ovn_drain_bind(void)
 {
     static const struct rpc_binding bindings[] = {RPC_METHOD(Internal_OvnBackends, DrainInstances, drain_instances)};
     rpc_bind("covey.internal.v1.OvnBackends", bindings, sizeof bindings / sizeof *bindings, NULL);
+    ovn_withdrawals_watch(request_watching);
 }
 
 /* ---- on any member ---- */
