@@ -1,7 +1,8 @@
 # covey_host: the agent and the libraries that it uses; linked into coveyd.
 file(GLOB_RECURSE host_sources CONFIGURE_DEPENDS ${CMAKE_CURRENT_LIST_DIR}/*.c
   ${PROJECT_SOURCE_DIR}/server/lib/migration/*.c ${PROJECT_SOURCE_DIR}/server/lib/ovsdb/*.c)
-add_library(covey_host STATIC ${host_sources} ${PROJECT_SOURCE_DIR}/server/helpers/common/own_groups.c)
+add_library(covey_host STATIC ${host_sources} ${PROJECT_SOURCE_DIR}/server/helpers/common/own_groups.c
+  ${PROJECT_SOURCE_DIR}/server/helpers/common/socket_states.c)
 target_link_libraries(covey_host PUBLIC covey_model covey_rpc covey_core PkgConfig::JANSSON PkgConfig::BTRFSUTIL PkgConfig::SSL
   ${WSLAY_LIBRARY})
 

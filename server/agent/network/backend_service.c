@@ -1,11 +1,13 @@
 /* The handlers of covey.internal.v1.BackendAgent. They run on worker threads and block on tools. */
 #include "backend_probes.h"
-#include "backend_sockets.h"
 #include "backends.h"
 #include "conntrack.h"
 #include "covey/internal/v1/backends.rpc.h"
 #include "overlay.h"
+#include "server/agent/registry/registry.h"
 #include "server/agent/registry/statuses.h"
+#include "server/agent/runtime/abilities.h"
+#include "server/helpers/common/socket_states.h"
 
 #include <stdlib.h>
 #include <string.h>
@@ -124,24 +126,42 @@ static int list_backends(struct rpc_call *call, const Covey__Internal__V1__ListB
     return STATUS_OK;
 }
 
+/* A machine whose guest cannot tell gets the whole time to drain and to start. */
+static int read_sockets(struct host *host, const InstanceStatus *instance, const struct socket_query *query,
+                        struct socket_states *out, struct error *err)
+{
+    if (instance->init_pid > 0) {
+        return socket_states_read(instance->init_pid, query, out, err);
+    }
+    char *key = instances__key(instance->project, instance->name);
+    const struct runtime_virtualization *machines = instances__runtime(host, key)->virtualization;
+    if (machines == NULL || machines->read_sockets(host, key, query, out, ERROR_IGNORED) != STATUS_OK) {
+        *out = (struct socket_states){.has_connections = true};
+    }
+    free(key);
+    return STATUS_OK;
+}
+
 static int inspect_backend(struct rpc_call *call, const Covey__Internal__V1__InspectBackendRequest *request,
                            Covey__Internal__V1__InspectBackendResponse **response, struct error *err, void *ud)
 {
+    const struct socket_query query = {.address = request->address,
+                                       .tcp = {request->tcp_ports, request->n_tcp_ports},
+                                       .udp = {request->udp_ports, request->n_udp_ports}};
     InstanceStatus **all = NULL;
     size_t count = 0;
     *response = arena_alloc(rpc_arena(call), sizeof **response);
     covey__internal__v1__inspect_backend_response__init(*response);
     host_instances(ud, rpc_arena(call), &all, &count);
     for (size_t i = 0; i < count && request->instance != NULL; i++) {
-        if (!str_eq(all[i]->name, request->instance->name) || !str_eq(all[i]->project, request->instance->project)) {
-            continue;
-        }
-        if (all[i]->init_pid > 0) {
-            return backend_sockets_inspect(all[i]->init_pid, request, *response, err);
-        }
-        if (all[i]->pid > 0) { /* The sockets of a virtual machine are hidden, so it gets the whole time to drain. */
-            (*response)->has_connections = true;
-            return STATUS_OK;
+        if (str_eq(all[i]->name, request->instance->name) && str_eq(all[i]->project, request->instance->project) &&
+            (all[i]->init_pid > 0 || all[i]->pid > 0)) {
+            struct socket_states found = {0};
+            const int status = read_sockets(ud, all[i], &query, &found, err);
+            (*response)->listens = found.listens;
+            (*response)->refuses = found.refuses;
+            (*response)->has_connections = found.has_connections;
+            return status;
         }
     }
     return error_set(err, STATUS_NOT_FOUND, "The instance has no network namespace on this host");

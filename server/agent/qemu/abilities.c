@@ -3,6 +3,7 @@
 
 #include "capability.h"
 #include "cpu_model.h"
+#include "guest.h"
 #include "guest_check.h"
 #include "machine_state.h"
 #include "mobility.h"
@@ -13,6 +14,7 @@ const struct runtime_virtualization qemu__virtualization = {
     .describe_host = machine_cpu__describe_host,
     .hide_cpu_flags = machine_cpu_hide_flags,
     .check_guests = host_check_guests,
+    .read_sockets = guest_agent__read_sockets,
 };
 
 const struct runtime_saving qemu__saving = {

@@ -4,6 +4,7 @@
 #define COVEY_SERVER_AGENT_QEMU_GUEST_H
 
 #include "qemu.h"
+#include "server/helpers/common/socket_states.h"
 
 /* ---- guest.c ---- */
 /* Copies the agent and its installer into the empty directory of the share `config`. */
@@ -19,5 +20,8 @@ int guest_agent__set_socket(struct host *host, const char *key, int64_t init_pid
 int guest_agent__state(struct host *host, const char *key, json_t **out, struct error *err);
 void guest_agent__metrics(struct host *host, const InstanceStatus *instance, const struct mounts *mounts,
                           struct arena *arena, struct metrics *out);
+/* An operation of struct runtime_virtualization. Fails without an agent. */
+int guest_agent__read_sockets(struct host *host, const char *key, const struct socket_query *query,
+                              struct socket_states *out, struct error *err);
 
 #endif

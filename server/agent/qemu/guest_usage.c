@@ -1,4 +1,4 @@
-/* The state and the metrics of a machine, from its agent if it has one. See guest.h. */
+/* The state, the sockets and the metrics of a machine, from its agent if it has one. See guest.h. */
 #include "guest.h"
 
 #include "guest_nics.h"
@@ -32,6 +32,30 @@ int guest_agent__state(struct host *host, const char *key, json_t **out, struct 
         json_object_set_new(*out, "network", guest_nics__describe(host, key));
     }
     return STATUS_OK;
+}
+
+/* ---- sockets ---- */
+
+static json_t *list_ports(struct port_array ports)
+{
+    json_t *list = json_array();
+    for (size_t i = 0; i < ports.count; i++) {
+        json_array_append_new(list, json_integer(ports.items[i]));
+    }
+    return list;
+}
+
+int guest_agent__read_sockets(struct host *host, const char *key, const struct socket_query *query,
+                              struct socket_states *out, struct error *err)
+{
+    json_t *answer = NULL;
+    json_t *request = json_pack("{s:s, s:{s:s, s:o, s:o}}", "command", GUEST_COMMAND_SOCKETS, "query", "address",
+                                query->address, "tcp", list_ports(query->tcp), "udp", list_ports(query->udp));
+    const int status = qemu__call(host, key, request, -1, GUEST_SOCKETS_MS_MAX, &answer, err);
+    *out = (struct socket_states){.listens = json_is_true(json_object_get(answer, "listens")),
+                                  .has_connections = !json_is_true(json_object_get(answer, "idle"))};
+    json_decref(answer);
+    return status;
 }
 
 /* ---- metrics ---- */

@@ -8,6 +8,8 @@
 
 struct machine_model;
 struct machine_support;
+struct socket_query;
+struct socket_states;
 
 /* ---- the guest has its own kernel, and gets its devices as virtual hardware ---- */
 
@@ -20,6 +22,9 @@ struct runtime_virtualization {
     void (*hide_cpu_flags)(const char *flags);
     /* Updates the conditions about running guests. Never waits for a guest. One thread at a time. */
     void (*check_guests)(struct host *host);
+    /* Asks the guest about its sockets, for a few seconds at most. Never sets `refuses`. */
+    int (*read_sockets)(struct host *host, const char *key, const struct socket_query *query, struct socket_states *out,
+                        struct error *err);
 };
 
 /* ---- the state of a running guest can be saved in its root volume, and a start can continue from there ---- */

@@ -44,7 +44,7 @@ struct agent_call {
 /* A service fills `answer` or the error. */
 typedef int agent_service(const struct agent_call *call, json_t *answer, struct error *err);
 agent_service command__serve, file_access__serve, measure__state, measure__metrics, setup__serve;
-agent_service freeze__serve, freeze__serve_thaw, clock__serve;
+agent_service freeze__serve, freeze__serve_thaw, clock__serve, sockets__serve;
 
 /* Runs a program of the guest, and fails with its error output. */
 int setup__run(const char *const *argv, struct error *err);

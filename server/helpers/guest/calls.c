@@ -23,6 +23,7 @@ static const struct agent_service_entry {
     {SERVICE_FILE, file_access__serve, FILE_STREAM_COUNT, true},
     {SERVICE_STATE, measure__state, 1, false},
     {SERVICE_METRICS, measure__metrics, 1, false},
+    {SERVICE_SOCKETS, sockets__serve, 1, false},
     {SERVICE_SETUP, setup__serve, 1, false},
     {SERVICE_FREEZE, freeze__serve, 1, false},
     {SERVICE_THAW, freeze__serve_thaw, 1, false},

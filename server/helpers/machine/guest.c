@@ -106,6 +106,7 @@ static const struct supervisor_command commands[] = {{GUEST_COMMAND_CALL, handle
                                                      {GUEST_COMMAND_MOUNT, guest_setup__handle_mount},
                                                      {GUEST_COMMAND_SOCKET, guest_setup__handle_socket},
                                                      {GUEST_COMMAND_STATE, guest_usage__handle_state},
+                                                     {GUEST_COMMAND_SOCKETS, guest_usage__handle_sockets},
                                                      {GUEST_COMMAND_METRICS, guest_usage__handle_metrics},
                                                      {NULL, NULL}};
 

@@ -46,11 +46,12 @@ bool guest_setup__shows_socket(void);
 void guest_setup__handle_mount(struct request *request);
 void guest_setup__handle_socket(struct request *request);
 
-/* guest_usage.c: state and metrics. */
+/* guest_usage.c: state, sockets and metrics. */
 void guest_usage__init(struct supervisor *supervisor);
 /* After the agent has become ready, or has gone. */
 void guest_usage__follow_agent(bool ready);
 void guest_usage__handle_state(struct request *request);
+void guest_usage__handle_sockets(struct request *request);
 void guest_usage__handle_metrics(struct request *request);
 
 /* guest_freeze.c: freezes the guest's file systems through either agent. */

@@ -18,6 +18,8 @@
 #define GUEST_COMMAND_STATE "agent-state"
 /* Answers at once with the last result of SERVICE_METRICS, or fails. */
 #define GUEST_COMMAND_METRICS "agent-metrics"
+/* Passes "query" to SERVICE_SOCKETS, and answers like it. */
+#define GUEST_COMMAND_SOCKETS "agent-sockets"
 /* Prepares a copy of the disks. The request has a stream socket, the lease. With "freeze", the guest freezes its file
  * systems, and the answer has "frozen", or else the "reason". The supervisor sends a byte on the lease if the freeze
  * ends early. The daemon sends one to release the guest, and the supervisor closes the lease when that has thawed. If
@@ -28,6 +30,7 @@ enum {
     GUEST_GREETING_MS_MAX = 15 * 1000, /* until an agent that works has noticed a request */
     GUEST_FREEZE_MS_MAX = 60 * 1000,   /* from then until the file systems are frozen */
     GUEST_STATE_MS_MAX = 10 * 1000,
+    GUEST_SOCKETS_MS_MAX = 3 * 1000, /* the leader waits five seconds for the member's answer */
     GUEST_CHANGE_MS_MAX = 45 * 1000, /* longer than the agent waits for a share's device */
 };
 

@@ -1,5 +1,5 @@
-/* The guest's own view of its state and its metrics. The state is requested when a client wants it. The metrics are
- * sampled, because a scrape must not wait for any guest. */
+/* The guest's own view of its state, sockets and metrics. The first two are requested when a client wants them.
+ * The metrics are sampled, because a scrape must not wait for any guest. */
 #include "guest.h"
 #include "parts.h"
 #include <stdlib.h>
@@ -143,6 +143,41 @@ void guest_usage__handle_state(struct request *request)
     }
     if (usage.overdue) {
         fail_all(GUEST_SILENT);
+    }
+}
+
+/* ---- sockets ---- */
+
+static void on_sockets(void *ud, const json_t *answer, const struct error *err)
+{
+    if (answer == NULL) {
+        request_fail(ud, err);
+        return;
+    }
+    request_answer(ud, json_pack("{s:b, s:b}", "listens", json_is_true(json_object_get(answer, "listens")), "idle",
+                                 json_is_true(json_object_get(answer, "idle"))));
+}
+
+static void cancel_sockets(struct request *request)
+{
+    struct guest_call *call = request->ud;
+    guest_call__cancel(&call);
+}
+
+void guest_usage__handle_sockets(struct request *request)
+{
+    struct error err = ERROR_INIT;
+    json_t *query = json_object_get(request->in.body, "query");
+    request->ud = NULL;
+    if (!json_is_object(query)) {
+        error_set(&err, STATUS_INVALID_ARGUMENT, "query: must be an object");
+    } else if (guest__check_ready(&err) == STATUS_OK) {
+        request->ud = guest_call__start(SERVICE_SOCKETS, json_incref(query), ANSWER_MS_MAX, on_sockets, request, &err);
+    }
+    if (request->ud == NULL) {
+        request_fail(request, &err);
+    } else {
+        request->cancelled = cancel_sockets;
     }
 }
 

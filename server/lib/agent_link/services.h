@@ -27,6 +27,10 @@ enum { FILE_STREAM_CONTROL, FILE_STREAM_DATA, FILE_STREAM_ASIDE, FILE_STREAM_COU
  *   processes   (no label); their number */
 #define SERVICE_METRICS "metrics"
 
+/* The request has an "address", and lists of "tcp" and "udp" ports. The answer has "listens" if the guest receives on
+ * all of them, and "idle" if it is certain that none of the TCP ports has a connection. */
+#define SERVICE_SOCKETS "sockets"
+
 /* Prepares the guest. The request may have
  *   templates   files to write: "path", "data" in base64, and "create_only"
  *   nics        interfaces to configure: "hwaddr", "name" and "mtu"

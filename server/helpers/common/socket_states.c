@@ -1,21 +1,22 @@
-/* See backend_sockets.h. The files of /proc/PID/net need no thread to enter the namespace. */
-#include "backend_sockets.h"
+/* See socket_states.h. The files of /proc/PID/net need no thread to enter the namespace. */
+#include "socket_states.h"
 
-#include "server/model/acl_rules.h"
-#include "server/model/port_lists.h"
-
+#include <arpa/inet.h>
 #include <errno.h>
 #include <linux/if_addr.h>
 #include <netinet/in.h>
 #include <netinet/tcp.h>
+#include <stdio.h>
 #include <stdlib.h>
+#include <string.h>
 
-enum { LINE_BYTES = 256, HEX_BYTES = 33 };
+enum { LINE_BYTES = 256, HEX_BYTES = 33, PORT_COUNT = UINT16_MAX + 1 };
 enum { PORT_RECEIVES = 1, PORT_CONNECTED = 2 };
 
 struct inspection {
     int64_t pid;
-    struct subnet address;
+    int family;
+    struct in6_addr address; /* an IPv4 address is in its first word */
     bool has_address;
     uint8_t *ports; /* the flags of each port, in the protocol that is being read */
 };
@@ -56,9 +57,9 @@ static bool split_line(char *line, const char *separators, char **fields, size_t
 static void visit_route(struct inspection *in, char *line)
 {
     char *fields[2];
-    struct subnet leaf;
-    if (split_line(line, " \n", fields, 2) && str_eq(fields[0], "|--") && address_parse(fields[1], &leaf) == 0 &&
-        subnet_contains(&in->address, &leaf)) {
+    struct in_addr leaf;
+    if (split_line(line, " \n", fields, 2) && str_eq(fields[0], "|--") && inet_pton(AF_INET, fields[1], &leaf) == 1 &&
+        leaf.s_addr == in->address.s6_addr32[0]) {
         in->has_address = true;
     }
 }
@@ -68,8 +69,8 @@ static void visit_ipv6_address(struct inspection *in, char *line)
     enum { ADDRESS, FLAGS = 4, FIELD_COUNT };
     char *fields[FIELD_COUNT];
     char wanted[HEX_BYTES];
-    for (size_t i = 0; i < sizeof in->address.address; i++) {
-        snprintf(wanted + 2 * i, 3, "%02x", in->address.address[i]);
+    for (size_t i = 0; i < sizeof in->address; i++) {
+        snprintf(wanted + 2 * i, 3, "%02x", in->address.s6_addr[i]);
     }
     if (split_line(line, " \n", fields, FIELD_COUNT) && str_eq(fields[ADDRESS], wanted) &&
         (strtoul(fields[FLAGS], NULL, 16) & IFA_F_TENTATIVE) == 0) {
@@ -80,7 +81,7 @@ static void visit_ipv6_address(struct inspection *in, char *line)
 /* ---- sockets ---- */
 
 /* The kernel prints each 32-bit word of an address as a number. An IPv6 socket on "::" also receives IPv4. */
-static bool receives_at(const char *hex, const struct subnet *address)
+static bool receives_at(const char *hex, const struct inspection *in)
 {
     const size_t words = strlen(hex) / 8;
     struct in6_addr bound = {0};
@@ -90,11 +91,11 @@ static bool receives_at(const char *hex, const struct subnet *address)
         bound.s6_addr32[i] = (uint32_t)strtoul(word, NULL, 16);
     }
     const bool any = IN6_IS_ADDR_UNSPECIFIED(&bound);
-    if (address->family == AF_INET6) {
-        return words == 4 && (any || memcmp(&bound, address->address, sizeof bound) == 0);
+    if (in->family == AF_INET6) {
+        return words == 4 && (any || memcmp(&bound, &in->address, sizeof bound) == 0);
     }
     return any || ((words == 1 || IN6_IS_ADDR_V4MAPPED(&bound)) &&
-                   memcmp(&bound.s6_addr32[words == 1 ? 0 : 3], address->address, 4) == 0);
+                   bound.s6_addr32[words == 1 ? 0 : 3] == in->address.s6_addr32[0]);
 }
 
 /* A UDP socket without a peer has the state TCP_CLOSE. */
@@ -102,12 +103,11 @@ static void visit_socket(struct inspection *in, char *line)
 {
     enum { ADDRESS = 1, PORT, STATE = 5, FIELD_COUNT };
     char *fields[FIELD_COUNT];
-    if (!split_line(line, " :", fields, FIELD_COUNT) || str_eq(fields[0], "sl") ||
-        !receives_at(fields[ADDRESS], &in->address)) {
+    if (!split_line(line, " :", fields, FIELD_COUNT) || str_eq(fields[0], "sl") || !receives_at(fields[ADDRESS], in)) {
         return;
     }
     const unsigned long state = strtoul(fields[STATE], NULL, 16);
-    uint8_t *flags = &in->ports[strtoul(fields[PORT], NULL, 16) & PORT_MAX];
+    uint8_t *flags = &in->ports[strtoul(fields[PORT], NULL, 16) % PORT_COUNT];
     if (state == TCP_LISTEN || state == TCP_CLOSE) {
         *flags |= PORT_RECEIVES;
     } else if (state != TCP_FIN_WAIT2 && state != TCP_TIME_WAIT) { /* In those, the client has all data. */
@@ -115,40 +115,39 @@ static void visit_socket(struct inspection *in, char *line)
     }
 }
 
-/* Sets *all to the flags that every listed port has, and *any to those that one has. */
-static int read_ports(struct inspection *in, bool udp, const uint32_t *ports, size_t count, unsigned *all,
-                      unsigned *any, struct error *err)
+struct port_flags {
+    unsigned all, any; /* those that every listed port has, and those that one has */
+};
+
+static int read_ports(struct inspection *in, bool udp, struct port_array ports, struct port_flags *out,
+                      struct error *err)
 {
-    memset(in->ports, 0, PORT_COUNT_MAX);
-    if (count > 0 && (read_lines(in, udp ? "udp" : "tcp", visit_socket, err) != STATUS_OK ||
-                      read_lines(in, udp ? "udp6" : "tcp6", visit_socket, err) != STATUS_OK)) {
+    memset(in->ports, 0, PORT_COUNT);
+    if (ports.count > 0 && (read_lines(in, udp ? "udp" : "tcp", visit_socket, err) != STATUS_OK ||
+                            read_lines(in, udp ? "udp6" : "tcp6", visit_socket, err) != STATUS_OK)) {
         return (int)err->code;
     }
-    *all = PORT_RECEIVES | PORT_CONNECTED;
-    *any = 0;
-    for (size_t i = 0; i < count; i++) {
-        *all &= in->ports[ports[i] & PORT_MAX];
-        *any |= in->ports[ports[i] & PORT_MAX];
+    *out = (struct port_flags){.all = PORT_RECEIVES | PORT_CONNECTED};
+    for (size_t i = 0; i < ports.count; i++) {
+        out->all &= in->ports[ports.items[i] % PORT_COUNT];
+        out->any |= in->ports[ports.items[i] % PORT_COUNT];
     }
     return STATUS_OK;
 }
 
-int backend_sockets_inspect(int64_t pid, const Covey__Internal__V1__InspectBackendRequest *request,
-                            Covey__Internal__V1__InspectBackendResponse *out, struct error *err)
+int socket_states_read(int64_t pid, const struct socket_query *query, struct socket_states *out, struct error *err)
 {
-    struct inspection in = {.pid = pid};
-    struct {
-        unsigned all, any;
-    } tcp = {0}, udp = {0};
-    if (packet_address_parse(request->address, &in.address) != 0) {
-        return error_set(err, STATUS_INVALID_ARGUMENT, "Invalid address \"%.64s\"", request->address);
+    const bool ipv4 = strchr(query->address, ':') == NULL;
+    struct inspection in = {.pid = pid, .family = ipv4 ? AF_INET : AF_INET6};
+    struct port_flags tcp = {0}, udp = {0};
+    if (inet_pton(in.family, query->address, &in.address) != 1) {
+        return error_set(err, STATUS_INVALID_ARGUMENT, "Invalid address \"%.64s\"", query->address);
     }
-    const bool ipv4 = in.address.family == AF_INET;
-    in.ports = xmalloc(PORT_COUNT_MAX);
+    in.ports = xmalloc(PORT_COUNT);
     const bool read =
         read_lines(&in, ipv4 ? "fib_trie" : "if_inet6", ipv4 ? visit_route : visit_ipv6_address, err) == STATUS_OK &&
-        read_ports(&in, false, request->tcp_ports, request->n_tcp_ports, &tcp.all, &tcp.any, err) == STATUS_OK &&
-        read_ports(&in, true, request->udp_ports, request->n_udp_ports, &udp.all, &udp.any, err) == STATUS_OK;
+        read_ports(&in, false, query->tcp, &tcp, err) == STATUS_OK &&
+        read_ports(&in, true, query->udp, &udp, err) == STATUS_OK;
     free(in.ports);
     out->listens = in.has_address && (tcp.all & udp.all & PORT_RECEIVES) != 0;
     out->refuses = !in.has_address || ((tcp.any | udp.any) & PORT_RECEIVES) == 0;

@@ -1,5 +1,5 @@
 /* Reading whether a backend listens and has connections, with sockets of this process on the loopback interface. */
-#include "server/agent/network/backend_sockets.h"
+#include "server/helpers/common/socket_states.h"
 
 #include <arpa/inet.h>
 #include <setjmp.h>
@@ -8,18 +8,11 @@
 
 #include <cmocka.h>
 
-typedef Covey__Internal__V1__InspectBackendResponse Inspection;
-
-static Inspection inspect(const char *address, uint32_t tcp_port, uint32_t udp_port)
+static struct socket_states inspect(const char *address, uint32_t tcp_port, uint32_t udp_port)
 {
-    Covey__Internal__V1__InspectBackendRequest request = COVEY__INTERNAL__V1__INSPECT_BACKEND_REQUEST__INIT;
-    Inspection found = COVEY__INTERNAL__V1__INSPECT_BACKEND_RESPONSE__INIT;
-    request.address = (char *)address;
-    request.tcp_ports = &tcp_port;
-    request.n_tcp_ports = tcp_port != 0;
-    request.udp_ports = &udp_port;
-    request.n_udp_ports = udp_port != 0;
-    assert_int_equal(backend_sockets_inspect(getpid(), &request, &found, ERROR_IGNORED), STATUS_OK);
+    const struct socket_query query = {address, {&tcp_port, tcp_port != 0}, {&udp_port, udp_port != 0}};
+    struct socket_states found = {0};
+    assert_int_equal(socket_states_read(getpid(), &query, &found, ERROR_IGNORED), STATUS_OK);
     return found;
 }
 
