@@ -5,6 +5,7 @@
 #include "covey/internal/v1/volume_visit.call.h"
 #include "covey/internal/v1/volume_visit.rpc.h"
 #include "covey/v1/volume_file.rpc.h"
+#include "remote.h"
 #include "server/agent/storage/volume_visits.h"
 #include "server/agent/system/limits.h"
 #include "server/cluster/agents.h"
@@ -67,9 +68,10 @@ static int read_accessible(struct sql *sql, void *ud, struct error *err)
     return volume_spec(sql, in->volume, in->arena, &in->spec, err);
 }
 
-static bool is_locked(int64_t row)
+static bool is_locked(const struct volume *volume)
 {
-    return busy_is(BUSY_VOLUME_CONTENT, row) || busy_with(BUSY_VOLUME_PLACE, row, "move");
+    return busy_is(BUSY_VOLUME_CONTENT, volume->id) || busy_with(BUSY_VOLUME_PLACE, volume->id, "move") ||
+           (volume->concurrent && remote_volume_is_claimed(volume->id, volume->member));
 }
 
 /* An operation may end between the read and the test of the lock, so the row is read again after that test. */
@@ -88,7 +90,7 @@ static int locate_volume(struct rpc_call *call, const Covey__Internal__V1__Locat
         return (int)err->code;
     }
     const int64_t row = in.volume->id;
-    const bool locked = is_locked(row);
+    const bool locked = is_locked(in.volume);
     if (!locked && daemon_read(the_daemon, DB_LINEARIZABLE, read_accessible, &in, NULL, err) != STATUS_OK) {
         return (int)err->code;
     }

@@ -131,18 +131,18 @@ struct sharing {
     struct arena *arena;
     int64_t id;
     uint64_t member;
+    struct volume *volume;
     bool sole; /* no instance on another member runs with the volume, or is starting */
 };
 
 static int read_sharing(struct sql *sql, void *ud, struct error *err)
 {
     struct sharing *in = ud;
-    struct volume *volume = NULL;
     struct volume_user *users = NULL;
     size_t count = 0;
     int64_t active = 0;
-    if (volume_load(sql, in->id, in->arena, &volume, err) != STATUS_OK ||
-        volume_users(sql, volume, in->arena, &users, &count, err) != STATUS_OK) {
+    if (volume_load(sql, in->id, in->arena, &in->volume, err) != STATUS_OK ||
+        volume_users(sql, in->volume, in->arena, &users, &count, err) != STATUS_OK) {
         return (int)err->code;
     }
     for (size_t i = 0; i < count && active == 0; i++) {
@@ -157,13 +157,25 @@ static int read_sharing(struct sql *sql, void *ud, struct error *err)
     return STATUS_OK;
 }
 
-/* The sole user's member may change the owners of the files, so instances on other members wait until it is done. */
+#define SOLE_ACTION "attach %" PRIu64
+
+bool remote_volume_is_claimed(int64_t id, uint64_t holder)
+{
+    char *own = xasprintf(SOLE_ACTION, holder);
+    const bool claimed = busy_is(BUSY_VOLUME_PLACE, id) && !busy_with(BUSY_VOLUME_PLACE, id, "attach") &&
+                         !busy_with(BUSY_VOLUME_PLACE, id, own);
+    free(own);
+    return claimed;
+}
+
+/* The sole user's member may change the owners of the files, so instances on other members wait until it is done. That
+ * member can exclude only its own visits. */
 static int lock_concurrent(struct sharing *in, struct error *err)
 {
     if (daemon_read(the_daemon, DB_LINEARIZABLE, read_sharing, in, NULL, err) != STATUS_OK) {
         return (int)err->code;
     }
-    const char *action = in->sole ? arena_printf(in->arena, "attach %" PRIu64, in->member) : "attach";
+    const char *action = in->sole ? arena_printf(in->arena, SOLE_ACTION, in->member) : "attach";
     struct error why = ERROR_INIT;
     for (unsigned tries = 1; busy_enter(BUSY_VOLUME_PLACE, in->id, action, action, &why) != STATUS_OK; tries++) {
         if (tries == SHARE_TRIES || !daemon_leads(the_daemon)) {
@@ -174,6 +186,9 @@ static int lock_concurrent(struct sharing *in, struct error *err)
     if (in->sole && daemon_read(the_daemon, DB_LINEARIZABLE, read_sharing, in, NULL, err) != STATUS_OK) {
         busy_leave(BUSY_VOLUME_PLACE, in->id);
         return (int)err->code;
+    }
+    if (in->sole && in->volume->member != in->member) {
+        in->sole = volume_files_end_visits(in->volume, ERROR_IGNORED) == STATUS_OK; /* most starts change no owner */
     }
     return STATUS_OK;
 }

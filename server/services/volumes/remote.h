@@ -17,6 +17,9 @@ struct remote_volumes {
 int remote_volumes_come(Covey__Internal__V1__DeviceVolume *const *list, size_t count, uint64_t member,
                         struct arena *arena, struct remote_volumes *out, struct error *err);
 void remote_volumes_leave(const struct remote_volumes *volumes);
+/* Whether an instance that may change the owners of a concurrent volume's files is attaching the volume, on another
+ * member than `holder`. Does not block. */
+bool remote_volume_is_claimed(int64_t id, uint64_t holder);
 /* Keeps the volume on this member until remote_volume_unpin(), so that a request there cannot take it back from the
  * next one. ABORTED if it has already left. */
 int remote_volume_pin(int64_t id, uint64_t member, struct error *err);

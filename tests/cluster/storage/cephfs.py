@@ -5,6 +5,7 @@ import json
 import os
 import pathlib
 import signal
+import socket
 import subprocess
 
 import background
@@ -97,7 +98,7 @@ def pool_is_created(cluster):
     cluster.import_image()
     is_refused(first, "has only custom volumes", "init", "busybox", "c1", "--storage", "shared")
     is_refused(first, 'content type "filesystem"', "storage", "volume", "create", "shared", "disk", "--type", "block")
-    first.rest.post(VOLUMES, {"name": "data", "config": {"size": "16MiB"}})
+    first.rest.post(f"{VOLUMES}?target=node1", {"name": "data", "config": {"size": "16MiB"}})
     refused(409, "already exists", cluster[2].rest.post, VOLUMES, {"name": "data"})
     assert first.rest.get(f"{VOLUMES}/data")["location"] == ""
     covey(first, "launch", "busybox", "reader", "--target", cluster[2].name, "-c", "boot.host_shutdown_timeout=1")
@@ -169,6 +170,16 @@ def copies_and_backups_are_complete(cluster):
     wait_for_stored(first, 1, 0)
 
 
+def open_session(member):
+    stream = socket.socket(socket.AF_UNIX)
+    stream.settimeout(60)
+    stream.connect(f"{member.dir}/unix.socket")
+    stream.sendall(f"GET {VOLUMES}/data/sftp HTTP/1.1\r\nHost: x\r\nConnection: Upgrade\r\n"
+                   "Upgrade: sftp\r\n\r\n".encode())
+    assert stream.recv(4096).startswith(b"HTTP/1.1 101 ")
+    return stream
+
+
 def owners_change_only_for_a_sole_user(cluster):
     first = cluster[1]
     wanted = run(first, "a", SUMS)
@@ -177,7 +188,9 @@ def owners_change_only_for_a_sole_user(cluster):
     is_refused(first, "an instance on another cluster member is using it", "start", "b")
     assert run(first, "a", SUMS) == wanted
     covey(first, "stop", "--force", "a")
-    covey(first, "start", "b")
+    with open_session(first) as session:  # the volume was created on this member
+        covey(first, "start", "b")
+        assert session.recv(1) == b"", "a session could still create files with the former owners"
     assert run(first, "b", SUMS) == wanted
     is_refused(first, "an instance on another cluster member is using it", "start", "a")
     covey(first, "stop", "--force", "b")
@@ -206,6 +219,8 @@ def crashes_leave_nothing(cluster):
                          check=False)
     third.start()
     cluster.wait_online()
+    wait_until(lambda: not any(one.rest.get("/1.0/operations").get("running") for one in cluster), SECONDS,
+               "the end of the resumed restore", every=1)
     assert "./file" in content(first, "other")
     covey(first, "storage", "volume", "delete", "shared", "other")
     wait_for_stored(first, 1, 0)

@@ -21,6 +21,7 @@
 
 #define WORK_MARK VOLUME_MARKS "work" /* in a stub: the name of its link in work/ */
 #define SNAPSHOTS "/.snap/"
+#define SNAPSHOT_LIMIT "; copies and backups need one too, so delete a snapshot or raise Ceph's mds_max_snaps_per_dir"
 #define PERMISSIONS "; the Ceph user needs the permissions rwps, and the pool's path must not be inside a subvolume"
 
 /* ---- stubs and links ---- */
@@ -187,7 +188,7 @@ static int create_snapshot(struct cephfs *fs, const char *volume, const char *st
     }
     if (mkdir(resolve(fs, target), 0700) != 0) {
         return error_set(err, STATUS_FAILED_PRECONDITION, "Failed to create the snapshot: %s%s", strerrordesc_np(errno),
-                         errno == EMLINK ? "; see Ceph's setting mds_max_snaps_per_dir" : PERMISSIONS);
+                         errno == EMLINK ? SNAPSHOT_LIMIT : PERMISSIONS);
     }
     return bind_stub(fs, target, stub, err);
 }
