@@ -1,5 +1,5 @@
-/* Prepares for a freeze whose process is killed. A record tells the next agent to thaw. That agent's loader may wait for
- * a frozen file system, however, so the kernel is also made to accept the key SysRq-J, with which the host thaws all. */
+/* Prepares for a freeze whose process is killed. A record tells the next agent to thaw. That agent's loader may wait
+ * for a frozen file system, however, so the kernel is also made to accept the key SysRq-J, which thaws them all. */
 #include "agent.h"
 #include <errno.h>
 #include <fcntl.h>
