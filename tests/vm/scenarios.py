@@ -201,6 +201,11 @@ def cephfs_cluster():
 
 
 @scenario(HOUR)
+def cephfs_single_server():
+    run(script("with-ceph"), script("with-cephfs"), *CEPHFS, "cephfs_is_shared_on_a_single_server")
+
+
+@scenario(HOUR)
 def cephfs_kernel():
     run(script("run"), "--prepare", machine=USER_MODE)
     run(script("with-ceph"), script("with-cephfs"), script("run"), script("ceph-client"), "env",

@@ -11,7 +11,9 @@ import subprocess
 import background
 import crashes
 import leftovers
+import machines
 from harness import Cluster, Skip, execute, main, refused, test, wait_until
+from restic_program import use_restic
 
 SECONDS = 300
 VOLUMES = "/1.0/storage-pools/shared/volumes/custom"
@@ -273,15 +275,62 @@ def volumes_outlive_their_member(cluster):
 
 def pool_is_deleted(cluster):
     first = cluster[1]
-    covey(first, "delete", "--force", "a", "b", "reader")
+    covey(first, "delete", "--force", *(one["name"] for one in first.rest.get("/1.0/instances?recursion=1")))
     covey(first, "storage", "volume", "delete", "shared", "data")
     covey(first, "storage", "delete", "shared")
     assert not any(map(mounts_of, cluster))
 
 
-def run_steps(members, steps):
+def restricted_project_keeps_its_quota(member):
+    covey(member, "project", "create", "shop", "-c", "restricted=true", "-c", "limits.disk=64MiB")
+    create = ("storage", "volume", "create", "shared", "--project", "shop")
+    covey(member, *create, "data", "size=48MiB")
+    is_refused(member, "limits.disk", *create, "more", "size=48MiB")
+    covey(member, "storage", "volume", "rename", "shared", "data", "renamed", "--project", "shop")
+    covey(member, "storage", "volume", "delete", "shared", "renamed", "--project", "shop")
+
+
+def targets_bring_the_files_back(member):
+    run(member, "a", "cd /data; head -c 300000 /dev/urandom >random; ln random hard; chown 12:34 hard")
+    covey(member, "storage", "volume", "snapshot", "shared", "data", "s0")
+    at_s0 = run(member, "a", SUMS)
+    for name in ("archive", "restic"):
+        directory = pathlib.Path(member.test.dir, name)
+        directory.mkdir()
+        member.covey("backup", "target", "add", name, str(directory), f"format={name}", stdin="")
+        run(member, "a", f"echo {name} >/data/{name}")
+        wanted = run(member, "a", SUMS)
+        covey(member, "backup", "create", name, "a")
+        run(member, "a", "echo later >/data/later")
+        covey(member, "backup", "recover", name, "shared/data", name)
+        assert content(member, name) == wanted
+        covey(member, "storage", "volume", "restore", "shared", name, "s0")
+        assert content(member, name) == at_s0
+        covey(member, "stop", "--force", "a")
+        covey(member, "backup", "recover", name, "a", "--in-place")
+        member.covey("start", "a", check=False)  # the recovery may have started it
+        assert run(member, "a", SUMS) == wanted
+
+
+def machine_shares_files_with_a_container(cluster):
+    member = cluster[1]
+    machines.prepare(cluster)
+    machines.init(member, "v1")
+    covey(member, "storage", "volume", "attach", "shared", "data", "v1", "/data")
+    covey(member, "start", "v1")
+    machines.wait_for_agent(member, "v1")
+    assert machines.shell(member, "v1", "echo from-v1 >/data/v1; sync /data/v1; cat /data/restic") == "restic"
+    assert run(member, "a", "cat /data/v1") == "from-v1\n"
+    covey(member, "delete", "--force", "v1")
+
+
+def need_ceph():
     if not os.path.exists("/etc/ceph/ceph.conf"):
         raise Skip("there is no Ceph cluster")
+
+
+def run_steps(members, steps):
+    need_ceph()
     background.speed_up()
     cluster = Cluster(members, config=background.SHORT_OFFLINE if members > 2 else None)
     if members > 2:
@@ -298,6 +347,30 @@ def run_steps(members, steps):
 def cephfs_is_shared_through_faults():
     run_steps(3, (instances_move_alone, crashes_leave_nothing, dead_client_is_replaced,
                   hanging_server_blocks_nothing_else, volumes_outlive_their_member))
+
+
+@test(1800)
+def cephfs_is_shared_on_a_single_server():
+    need_ceph()
+    machines.need_machines()
+    use_restic()
+    cluster = Cluster(1, formed=False)
+    member = cluster[1]
+    covey(member, "storage", "create", "default", "dir")
+    covey(member, "profile", "device", "add", "default", "root", "disk", "path=/", "pool=default")
+    create_pool(cluster, "shared", {"cephfs.path": "files/single"})
+    cluster.import_image()
+    restricted_project_keeps_its_quota(member)
+    covey(member, "storage", "volume", "create", "shared", "data")
+    covey(member, "launch", "busybox", "reader", "-c", "boot.host_shutdown_timeout=1")
+    covey(member, "init", "busybox", "a", "-c", "boot.host_shutdown_timeout=1")
+    covey(member, "storage", "volume", "attach", "shared", "data", "a", "/data")
+    covey(member, "start", "a")
+    targets_bring_the_files_back(member)
+    machine_shares_files_with_a_container(cluster)
+    for name in ("archive", "restic"):
+        covey(member, "storage", "volume", "delete", "shared", name)
+    pool_is_deleted(cluster)
 
 
 @test(3600)
