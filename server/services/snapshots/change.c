@@ -84,7 +84,7 @@ int snapshot_run_rename(const struct snapshot_owner *owner, struct op *op, struc
     return STATUS_OK;
 }
 
-/* A snapshot that is kept longer must not lose its companions. */
+/* A companion expires with the last snapshot that it belongs to. */
 static int update_companions(struct sql *sql, const struct snapshot_change *change, struct error *err)
 {
     struct snapshot_companions companions;
@@ -93,7 +93,12 @@ static int update_companions(struct sql *sql, const struct snapshot_change *chan
     }
     for (size_t i = 0; i < companions.count; i++) {
         struct snapshot_target *one = &companions.items[i];
-        one->row.expires_ns = change->expires_ns;
+        struct companion_sharers sharers;
+        if (companions.find_sharers(sql, &change->target, one, &sharers, err) != STATUS_OK) {
+            return (int)err->code;
+        }
+        one->row.expires_ns =
+            sharers.exist ? snapshot_later_expiry(change->expires_ns, sharers.expires_ns) : change->expires_ns;
         if (snapshot_row_store(sql, companions.owner->table, &one->row, "", err) != STATUS_OK) {
             return (int)err->code;
         }
@@ -167,6 +172,23 @@ static int read_deletion(struct sql *sql, void *ud, struct error *err)
     return accept_gone(in, &lookup, err);
 }
 
+/* A companion stays for as long as another snapshot needs it. */
+static int drop_companion(struct sql *sql, const struct change_run *in, const struct snapshot_target *one,
+                          struct error *err)
+{
+    const struct snapshot_selection selection = {.id = one->row.id, .operation = ""};
+    struct companion_sharers sharers;
+    int64_t count = 0;
+    if (in->companions.find_sharers(sql, &in->target, one, &sharers, err) != STATUS_OK ||
+        (!sharers.exist && snapshot_rows_drop(sql, in->companions.owner->table, selection, &count, err) != STATUS_OK)) {
+        return (int)err->code;
+    }
+    if (count > 0) {
+        in->companions.owner->emit(one, "deleted", op_requestor(in->op), NULL);
+    }
+    return STATUS_OK;
+}
+
 static int write_removed(struct sql *sql, void *ud, struct buf *result, struct error *err)
 {
     const struct change_run *in = ud;
@@ -184,13 +206,8 @@ static int write_removed(struct sql *sql, void *ud, struct buf *result, struct e
     }
     owner->emit(&in->target, "deleted", op_requestor(in->op), NULL);
     for (size_t i = 0; i < in->companions.count; i++) {
-        const struct snapshot_target *one = &in->companions.items[i];
-        const struct snapshot_selection companion = {.id = one->row.id, .operation = ""};
-        if (snapshot_rows_drop(sql, in->companions.owner->table, companion, &count, err) != STATUS_OK) {
+        if (drop_companion(sql, in, &in->companions.items[i], err) != STATUS_OK) {
             return (int)err->code;
-        }
-        if (count > 0) {
-            in->companions.owner->emit(one, "deleted", op_requestor(in->op), NULL);
         }
     }
     return STATUS_OK;

@@ -1,6 +1,14 @@
 /* See companions.h. create.c inserts their rows. */
 #include "companions.h"
 
+int64_t snapshot_later_expiry(int64_t first_ns, int64_t second_ns)
+{
+    if (first_ns <= 0 || second_ns <= 0) {
+        return 0;
+    }
+    return first_ns > second_ns ? first_ns : second_ns;
+}
+
 int snapshot_companions_find(const struct snapshot_owner *owner, struct sql *sql, const struct snapshot_target *target,
                              const char *operation, struct snapshot_companions *out, struct error *err)
 {

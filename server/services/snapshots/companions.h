@@ -1,10 +1,17 @@
 /* The companions of a snapshot: snapshots of other objects that were taken at the same instant, as those of an
  * instance's custom volumes. Otherwise they are ordinary snapshots. They get the same creation time and expiry, and are
- * deleted or restored together only on request. On the leader. */
+ * deleted or restored together only on request. A copy of a snapshot has the same companions as its original. On the
+ * leader. */
 #ifndef COVEY_SERVER_SNAPSHOTS_COMPANIONS_H
 #define COVEY_SERVER_SNAPSHOTS_COMPANIONS_H
 
 #include "snapshots.h"
+
+/* The other snapshots that a companion belongs to. */
+struct companion_sharers {
+    bool exist;
+    int64_t expires_ns; /* of the last one; 0: never */
+};
 
 struct snapshot_companions {
     const struct snapshot_owner *owner;
@@ -12,7 +19,13 @@ struct snapshot_companions {
     size_t count;
     bool were_taken;     /* the snapshot was requested with companions, even if there were none */
     const char *missing; /* the name of an object whose companion is gone, or NULL */
+    /* Inside a transaction: looks for snapshots other than `of`. Set if there are items. */
+    int (*find_sharers)(struct sql *sql, const struct snapshot_target *of, const struct snapshot_target *companion,
+                        struct companion_sharers *out, struct error *err);
 };
+
+/* The later of two expiry times. */
+int64_t snapshot_later_expiry(int64_t first_ns, int64_t second_ns);
 
 /* Inside a transaction: calls the owner's hook, if it has one. */
 int snapshot_companions_find(const struct snapshot_owner *owner, struct sql *sql, const struct snapshot_target *target,

@@ -187,6 +187,68 @@ static int add_companion(struct sql *sql, const struct snapshot_target *target, 
     return snapshot_target_load(out->owner, sql, (struct snapshot_selection){.id = id}, &out->items[out->count++], err);
 }
 
+/* An instance on a member without such a volume counts too, because it can move back to the volume. */
+static int attaches_volume(struct sql *sql, const struct instance *instance, struct device_settings *device,
+                           const struct volume *volume, struct arena *arena, bool *attaches, struct error *err)
+{
+    const struct device_set one = {.items = device, .count = 1};
+    struct volume *found = NULL;
+    size_t count = 0;
+    if (volumes_attached(sql, instance->project_id, instance->member, &one, arena, &found, &count, err) != STATUS_OK ||
+        (count == 0 &&
+         volumes_attached(sql, instance->project_id, volume->member, &one, arena, &found, &count, err) != STATUS_OK)) {
+        return (int)err->code;
+    }
+    *attaches = count > 0 && found->id == volume->id;
+    return STATUS_OK;
+}
+
+/* Adds the instance snapshot `id` to *out if it includes the volume. */
+static int add_sharer(struct sql *sql, int64_t id, const struct volume *volume, struct arena *arena,
+                      struct companion_sharers *out, struct error *err)
+{
+    struct snapshot *snapshot = NULL;
+    struct instance *instance = NULL;
+    struct spec was = {0};
+    size_t count = 0;
+    if (snapshots_load(sql, &(struct snapshot_filter){.id = id}, arena, &snapshot, &count, err) != STATUS_OK ||
+        instance_load_id(sql, snapshot->instance_id, arena, &instance, err) != STATUS_OK) {
+        return (int)err->code;
+    }
+    json_t *devices = read_included_devices(snapshot, &was, arena);
+    bool includes = false;
+    int status = STATUS_OK;
+    for (size_t i = 0; i < was.devices.count && status == STATUS_OK && !includes; i++) {
+        if (json_object_get(devices, was.devices.items[i].name) != NULL) {
+            status = attaches_volume(sql, instance, &was.devices.items[i], volume, arena, &includes, err);
+        }
+    }
+    json_decref(devices);
+    if (includes) {
+        out->expires_ns =
+            out->exist ? snapshot_later_expiry(out->expires_ns, snapshot->expires_ns) : snapshot->expires_ns;
+        out->exist = true;
+    }
+    return status;
+}
+
+/* Copies and imports of a snapshot keep its creation time. Those that are still being copied count too. */
+static int find_sharers(struct sql *sql, const struct snapshot_target *of, const struct snapshot_target *companion,
+                        struct companion_sharers *out, struct error *err)
+{
+    *out = (struct companion_sharers){0};
+    struct sql_stmt *s = sql_query(
+        sql, "SELECT id FROM instances_snapshots WHERE creation_date = ?1 AND NOT (instance_id = ?2 AND name = ?3)",
+        "iis", companion->row.created_ns, of->object.id, of->row.name);
+    while (sql_next(s)) {
+        if (add_sharer(sql, sql_int(s, 0), companion->object.record, of->arena, out, err) != STATUS_OK) {
+            sql_done(s, ERROR_IGNORED);
+            return (int)err->code;
+        }
+    }
+    return sql_done(s, err);
+}
+
 /* The recorded devices follow the renames of volumes. */
 int attached_volumes_find(struct sql *sql, const struct snapshot_target *target, const char *operation,
                           struct snapshot_companions *out, struct error *err)
@@ -196,7 +258,7 @@ int attached_volumes_find(struct sql *sql, const struct snapshot_target *target,
     struct snapshot *snapshot = NULL;
     struct spec was = {0};
     size_t count = 0;
-    *out = (struct snapshot_companions){.owner = &volume_snapshot_owner};
+    *out = (struct snapshot_companions){.owner = &volume_snapshot_owner, .find_sharers = find_sharers};
     int status = snapshots_load(sql, &filter, target->arena, &snapshot, &count, err);
     if (status != STATUS_OK || count == 0) {
         return status;
