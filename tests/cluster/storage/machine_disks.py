@@ -123,7 +123,8 @@ def check_quota(member):
     member.covey("init", "--empty", "--vm", "large", *project, stdin="")
     fails(member, "cannot be made smaller", "copy", "large", "small", "-d", "root,size=10MiB", *project)
     member.covey("init", "--empty", "--vm", "small", "-d", "root,size=10MiB", *project, stdin="")
-    member.covey("copy", "large", "small", "--refresh", *project, check=False)
+    fails(member, "limits.disk", "copy", "large", "small", "--refresh", *project)
+    os.truncate(f"{member.dir}/storage-pools/default/containers/counted_small/rootfs/root.img", 60 * MIB)
     fails(member, "its root device needs at least that size", "start", "small", *project)
     fails(member, "cannot be made smaller", "profile", "device", "set", "default", "root", "size=10MiB", *project)
     assert member.covey("profile", "device", "get", "default", "root", "size", *project).stdout.strip() == "60MiB"

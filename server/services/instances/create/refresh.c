@@ -1,6 +1,7 @@
 /* Refreshes an instance from another one, in this cluster or on another server. Its member builds a new root volume
  * beside the present one, so that only differences travel, and fetches the missing snapshots. One transaction switches
- * the instance over. The configuration stays: a client that wants the source's stores it afterwards.
+ * the instance over. The configuration stays: a client that wants the source's stores it afterwards. Only the size of a
+ * machine's root device follows a disk that has grown.
  * Thread: an operation's. */
 #include "refresh.h"
 #include "server/cluster/agents.h"
@@ -13,6 +14,7 @@
 #include "server/model/machine_hardware.h"
 #include "server/services/instances/machines/saved_state.h"
 #include "server/services/instances/move/root_transfer.h"
+#include "server/services/instances/run/disk_size.h"
 #include "server/services/transfer/migration.h"
 #include "source_table.h"
 #include <string.h>
@@ -28,6 +30,7 @@ struct refresh {
     struct snapshot *present;
     size_t present_count;
     struct copy_source from; /* in this cluster */
+    int64_t disk_bytes;      /* of a machine's new disk, if its root device is smaller; or 0 */
 };
 
 static int read_target(struct sql *sql, void *ud, struct error *err)
@@ -52,7 +55,9 @@ static int read_target(struct sql *sql, void *ud, struct error *err)
 static int write_begin(struct sql *sql, void *ud, struct buf *result, struct error *err)
 {
     const struct refresh *in = ud;
-    if (root_transfer_begin(sql, &in->transfer, in->now, err) != STATUS_OK ||
+    if ((in->disk_bytes > 0 &&
+         disk_size_follow(sql, in->now->id, in->disk_bytes, false, in->arena, err) != STATUS_OK) ||
+        root_transfer_begin(sql, &in->transfer, in->now, err) != STATUS_OK ||
         config_put(sql, in->now->id, MACHINE_GENERATION_KEY, NULL, err) != STATUS_OK) {
         return (int)err->code;
     }
@@ -74,7 +79,8 @@ static int write_switch(struct sql *sql, void *ud, struct buf *result, struct er
     }
     if (copy_add(sql, instance_owner(now), VOLUME_ROOT, now->member, in->spec->volume, "", err) != STATUS_OK ||
         root_transfer_store(sql, &in->transfer, now->id, err) != STATUS_OK ||
-        saved_state_forget(sql, now, err) != STATUS_OK) {
+        saved_state_forget(sql, now, err) != STATUS_OK ||
+        (in->disk_bytes > 0 && disk_size_follow(sql, now->id, in->disk_bytes, true, in->arena, err) != STATUS_OK)) {
         return (int)err->code;
     }
     return in->from.instance != NULL ? copy_source_volume_settings(sql, &in->from, now->id, err) : STATUS_OK;
@@ -109,6 +115,9 @@ static int transfer_and_switch(struct refresh *in, struct error *err)
         return (int)err->code;
     }
     crash_point("refresh:copied");
+    /* Another server does not announce the size of its disk. */
+    const int64_t received_bytes = disk_size_if_larger(in->now, transfer->member, transfer->volume.target, in->arena);
+    in->disk_bytes = received_bytes > 0 ? received_bytes : in->disk_bytes;
     if (agent_forget_instance(to_agent_as_leader(in->now->member, in->arena, 0), in->spec, NULL, err) !=
         STATUS_OK) { /* its runtime state for the former root */
         return (int)err->code;
@@ -138,6 +147,7 @@ static int refresh_from_cluster(struct refresh *in, struct error *err)
     for (size_t i = 0; i < in->from.other_count; i++) {
         transfer_add_snapshot(&in->transfer, root_transfer_snapshot(&in->from.others[i], in->from.spec, in->arena));
     }
+    in->disk_bytes = disk_size_if_larger(in->now, in->transfer.from, in->transfer.volume.source, in->arena);
     const int status = transfer_and_switch(in, err);
     instance_leave(in->from.instance->id);
     return status;

@@ -5,24 +5,65 @@
 #include "server/cluster/agents.h"
 #include "server/core/base/quota.h"
 #include "server/model/machine_files.h"
+#include "server/model/size_text.h"
+#include "server/services/instances/admission/admission.h"
 #include "server/services/instances/read/snapshots.h"
 
-int disk_size_check(const struct instance *instance, uint64_t member, const Covey__Internal__V1__VolumeSpec *volume,
-                    struct arena *arena, struct error *err)
+static const char *configured_size(const struct instance *instance)
 {
     const struct device_settings *root = root_device(&instance->expanded.devices);
-    const char *text = root != NULL ? settings_get(&root->options, "size") : NULL;
+    return root != NULL ? settings_get(&root->options, "size") : NULL;
+}
+
+int64_t disk_size_if_larger(const struct instance *instance, uint64_t member,
+                            const Covey__Internal__V1__VolumeSpec *volume, struct arena *arena)
+{
+    const char *text = configured_size(instance);
     Covey__Internal__V1__VolumeUsage *disk = NULL;
     int64_t size = 0;
     if (instance->type != INSTANCE_TYPE_MACHINE || text == NULL || size_parse(text, &size) != 0 || size == 0 ||
         agent_get_volume_usage(to_agent(member, arena, 0), volume, &disk, ERROR_IGNORED) != STATUS_OK ||
         disk->total - MACHINE_DISK_SLACK_BYTES <= size) {
+        return 0;
+    }
+    return disk->total;
+}
+
+int disk_size_follow(struct sql *sql, int64_t id, int64_t bytes, bool stores, struct arena *arena, struct error *err)
+{
+    struct instance *now = NULL;
+    if (instance_load_id(sql, id, arena, &now, err) != STATUS_OK) {
+        return (int)err->code;
+    }
+    const struct device_settings *root = root_device(&now->expanded.devices);
+    if (root == NULL) {
+        return instance_no_root(err);
+    }
+    struct instance next = *now;
+    next.own = (struct spec){0};
+    spec_overlay(&next.own, &now->own, arena);
+    struct settings *options = &devices_add(&next.own.devices, root->name, arena)->options;
+    settings_overlay(options, &root->options, arena);
+    settings_set(options, "size", size_text(bytes, arena), arena);
+    const struct admission admission = {.change = "instance update", .now = now, .next = &next};
+    if (admission_check(sql, &admission, arena, err) != STATUS_OK) {
+        return error_prefix(err, "The root disk would grow to %s", size_text(bytes, arena));
+    }
+    next.own.config = now->own.config;
+    return stores ? spec_replace(sql, "instance", id, &now->own, &next.own, err) : STATUS_OK;
+}
+
+int disk_size_check(const struct instance *instance, uint64_t member, const Covey__Internal__V1__VolumeSpec *volume,
+                    struct arena *arena, struct error *err)
+{
+    const int64_t bytes = disk_size_if_larger(instance, member, volume, arena);
+    if (bytes == 0) {
         return STATUS_OK;
     }
     return error_set(err, STATUS_FAILED_PRECONDITION,
                      "The machine's disk has %lld bytes and cannot be made smaller: its root device needs at least "
                      "that size, but has %.64s",
-                     (long long)disk->total, text);
+                     (long long)bytes, configured_size(instance));
 }
 
 struct limit_lookup {

@@ -1,12 +1,18 @@
 /* A machine's disk cannot shrink, so it can be larger than the `size` of its root device says: in a copy, or
- * after a refresh or a restore. Projects count only that size. Both checks accept containers, and disks that cannot be
- * measured, whose use reports the reason. On the leader; they block. */
+ * after a restore. Projects count only that size. The checks accept containers, and disks that cannot be measured,
+ * whose use reports the reason. On the leader; all but disk_size_follow() block. */
 #ifndef COVEY_SERVER_SERVICES_INSTANCES_RUN_DISK_SIZE_H
 #define COVEY_SERVER_SERVICES_INSTANCES_RUN_DISK_SIZE_H
 
 #include "server/services/instances/instance.h"
 
-/* Fails if the disk in `volume`, on `member`, is larger than the instance's root device. */
+/* Returns the size of the disk in `volume`, on `member`, if it is larger than the instance's root device, or 0. */
+int64_t disk_size_if_larger(const struct instance *instance, uint64_t member,
+                            const Covey__Internal__V1__VolumeSpec *volume, struct arena *arena);
+/* Inside a transaction: admits `bytes` as the size of the instance's root device, and stores it if `stores`. A device
+ * from a profile is overridden. */
+int disk_size_follow(struct sql *sql, int64_t id, int64_t bytes, bool stores, struct arena *arena, struct error *err);
+/* Fails if disk_size_if_larger() returns a size. */
 int disk_size_check(const struct instance *instance, uint64_t member, const Covey__Internal__V1__VolumeSpec *volume,
                     struct arena *arena, struct error *err);
 /* The same for the instance's own disk, if its project has limits.disk. An automatic start is never refused. */
