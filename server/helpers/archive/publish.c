@@ -25,6 +25,18 @@ struct publish {
     int disk;    /* of a machine, in the format qcow2; -1 for a container */
 };
 
+/* The requirements of a machine are added to its properties. Any other property replaces them all. */
+static bool keeps_properties(const json_t *in)
+{
+    json_t *properties = json_object_get(in, "properties");
+    for (void *one = json_object_iter(properties); one != NULL; one = json_object_iter_next(properties, one)) {
+        if (!str_prefix(json_object_iter_key(one), "requirements.")) {
+            return false;
+        }
+    }
+    return json_object_get(in, "scratch") != NULL;
+}
+
 /* Returns the instance's metadata with the request's changes. */
 static int build_metadata(const json_t *in, json_t **out, struct error *err)
 {
@@ -40,7 +52,10 @@ static int build_metadata(const json_t *in, json_t **out, struct error *err)
     if (helper__number(*out, "creation_date", 0) <= 0) {
         json_object_set_new(*out, "creation_date", json_integer(time_unix_ns() / 1000000000));
     }
-    if (json_object_size(properties) > 0) {
+    json_t *present = json_object_get(*out, "properties");
+    if (json_is_object(present) && keeps_properties(in)) {
+        json_object_update(present, (json_t *)(uintptr_t)properties);
+    } else if (json_object_size(properties) > 0) {
         json_object_set(*out, "properties", (json_t *)(uintptr_t)properties);
     }
     if (expires > 0) {

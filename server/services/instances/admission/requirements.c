@@ -79,6 +79,25 @@ static int fulfill(const char *name, const char *text, struct instance *next, st
         err, "to ignore it, remove the property from the image, or add -c " REQUIREMENTS_PREFIX "%.64s=", name);
 }
 
+struct settings image_requirements_of_machine(const struct settings *config, struct arena *arena)
+{
+    struct settings properties = {0};
+    for (size_t i = 0; i < sizeof rules / sizeof *rules; i++) {
+        const struct rule *rule = &rules[i];
+        const char *value = settings_get(config, arena_printf(arena, REQUIREMENTS_PREFIX "%s", rule->name));
+        if (rule->key != NULL) {
+            const bool is_on = config_flag(config, rule->key, !rule->value) != 0;
+            if (is_on == rule->value || value != NULL) {
+                value = is_on ? "true" : "false";
+            }
+        }
+        if (rule->type == INSTANCE_TYPE_MACHINE) {
+            settings_set(&properties, arena_printf(arena, "requirements.%s", rule->name), value, arena);
+        }
+    }
+    return properties;
+}
+
 int image_requirements_fulfill(struct sql *sql, struct instance *next, struct arena *arena, struct error *err)
 {
     struct settings required = {0};

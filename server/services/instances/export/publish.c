@@ -6,6 +6,8 @@
 #include "server/cluster/members.h"
 #include "server/services/images/images.h"
 #include "server/services/images/routes.h"
+#include "server/services/instances/admission/requirements.h"
+#include "server/services/instances/machines/new_hardware.h"
 #include <string.h>
 
 struct publishing {
@@ -55,6 +57,56 @@ static int read_source(struct sql *sql, void *ud, struct error *err)
     return instance_agent_spec(sql, in->from.instance, in->arena, &in->spec, err);
 }
 
+/* The properties from which a new machine gets the hardware that this one needs. */
+static struct settings needed_properties(const struct publishing *in)
+{
+    const struct copy_source *from = &in->from;
+    struct settings config = from->instance->expanded.config, properties = {0};
+    if (from->instance->type != INSTANCE_TYPE_MACHINE) {
+        return properties;
+    }
+    if (from->snapshot != NULL) {
+        const Covey__V1__InstanceSnapshot *was = from->snapshot->was;
+        config = (struct settings){0};
+        settings_from_map(&config, was->expanded_config, was->n_expanded_config, in->arena);
+    }
+    /* With "os", the properties replace those in the machine's metadata, so those of its image come along. */
+    for (size_t i = 0; machine_runs_windows(&config) && i < config.count; i++) {
+        const struct setting *one = &config.items[i];
+        if (str_eq(one->key, "image.os") || (in->request->n_properties == 0 && str_prefix(one->key, "image."))) {
+            settings_set(&properties, one->key + strlen("image."), one->value, in->arena);
+        }
+    }
+    const struct settings required = image_requirements_of_machine(&config, in->arena);
+    settings_overlay(&properties, &required, in->arena);
+    return properties;
+}
+
+static void add_property(Covey__Internal__V1__PublishImageRequest *publish, const char *key, const char *value,
+                         struct arena *arena)
+{
+    Covey__Internal__V1__PublishImageRequest__PropertiesEntry *entry = arena_alloc(arena, sizeof *entry);
+    covey__internal__v1__publish_image_request__properties_entry__init(entry);
+    entry->key = (char *)key;
+    entry->value = (char *)value;
+    publish->properties[publish->n_properties++] = entry;
+}
+
+/* Those of the request win, also if they are empty. */
+static void set_properties(const struct publishing *in, Covey__Internal__V1__PublishImageRequest *publish)
+{
+    const Covey__V1__CreateImageRequest *request = in->request;
+    struct settings needed = needed_properties(in);
+    publish->properties = arena_alloc(in->arena, (request->n_properties + needed.count + 1) * sizeof(void *));
+    for (size_t i = 0; i < request->n_properties; i++) {
+        add_property(publish, request->properties[i]->key, request->properties[i]->value, in->arena);
+        settings_set(&needed, request->properties[i]->key, NULL, in->arena);
+    }
+    for (size_t i = 0; i < needed.count; i++) {
+        add_property(publish, needed.items[i].key, needed.items[i].value, in->arena);
+    }
+}
+
 static int pack_on_member(struct op *op, const struct publishing *in, const Covey__Internal__V1__ImageFacts **facts,
                           struct error *err)
 {
@@ -70,14 +122,7 @@ static int pack_on_member(struct op *op, const struct publishing *in, const Cove
     publish.architecture = (char *)(uintptr_t)architecture_name((int)from->instance->architecture);
     publish.expires_at =
         request->expires_at != NULL && request->expires_at->seconds > 0 ? request->expires_at->seconds : 0;
-    publish.properties = arena_alloc(in->arena, (request->n_properties + 1) * sizeof(void *));
-    for (size_t i = 0; i < request->n_properties; i++) {
-        Covey__Internal__V1__PublishImageRequest__PropertiesEntry *entry = arena_alloc(in->arena, sizeof *entry);
-        covey__internal__v1__publish_image_request__properties_entry__init(entry);
-        entry->key = request->properties[i]->key;
-        entry->value = request->properties[i]->value;
-        publish.properties[publish.n_properties++] = entry;
-    }
+    set_properties(in, &publish);
     return image_produce(op, from->instance->member, agent_publish_image_stream(&publish), "Image pack", 0, facts, err);
 }
 

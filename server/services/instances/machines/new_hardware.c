@@ -59,14 +59,19 @@ static void prepare_windows(struct spec *own, const struct spec *expanded, struc
     }
 }
 
+bool machine_runs_windows(const struct settings *config)
+{
+    const char *system = settings_get(config, "image.os");
+    return system != NULL && strncasecmp(system, WINDOWS, strlen(WINDOWS)) == 0;
+}
+
 void machine_complete_hardware(struct spec *own, const struct spec *expanded, const struct settings *original,
                                struct arena *arena)
 {
-    const char *system = settings_get(&expanded->config, "image.os");
     add_missing(own, expanded, MACHINE_DRIVE_IDS_KEY, choose_drive_ids(original), arena);
     if (original != NULL) {
         settings_set(&own->config, MACHINE_GENERATION_KEY, NULL, arena);
-    } else if (system != NULL && strncasecmp(system, WINDOWS, strlen(WINDOWS)) == 0) {
+    } else if (machine_runs_windows(&expanded->config)) {
         prepare_windows(own, expanded, arena);
     }
 }

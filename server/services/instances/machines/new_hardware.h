@@ -4,6 +4,8 @@
 
 #include "server/core/base/settings.h"
 
+/* Whether the expanded configuration asks for the hardware of Windows. Pure. */
+bool machine_runs_windows(const struct settings *config);
 /* Adds keys and devices to `own`, and replaces none of `expanded`. `original` is the configuration of the machine whose
  * disk the new one gets, with its volatile keys, or NULL. Pure. */
 void machine_complete_hardware(struct spec *own, const struct spec *expanded, const struct settings *original,
