@@ -180,7 +180,7 @@ static int plan_snapshot_copy(struct sql *sql, struct volume_task *task, struct 
     }
     volume->source = volume_snapshot_spec(snapshot, volume->source, task->arena);
     volume->target->unmapped = volume->source->unmapped;
-    return STATUS_OK;
+    return volume_task_follow_size(sql, task, &snapshot->config, err);
 }
 
 static int plan_copy(struct sql *sql, struct volume_task *task, struct error *err)
@@ -188,6 +188,9 @@ static int plan_copy(struct sql *sql, struct volume_task *task, struct error *er
     const struct volume_snapshot_filter all = {.volume = task->source->id, .operation = ""};
     if (task->request->snapshot != 0) {
         return plan_snapshot_copy(sql, task, err);
+    }
+    if (volume_task_follow_size(sql, task, &task->source->config, err) != STATUS_OK) {
+        return (int)err->code;
     }
     if (task->request->volume_only) {
         return STATUS_OK;

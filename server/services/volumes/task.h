@@ -66,6 +66,9 @@ int volume_switch_content(struct sql *sql, const struct volume *volume, const st
 /* Admits the new or refreshed volume that the request describes. The caller fills in the rest of `admission`. */
 int volume_task_admit(struct sql *sql, const Covey__Internal__V1__VolumeTask *request, const char *content,
                       struct volume_admission admission, struct arena *arena, struct error *err);
+/* For `plan`: a refreshed disk grows to the size in its source's configuration, if the project allows that. */
+int volume_task_follow_size(struct sql *sql, struct volume_task *task, const struct settings *source,
+                            struct error *err);
 /* The `store` step that inserts or refreshes the volume, with its snapshots. */
 int volume_task_store(struct sql *sql, struct volume_task *task, struct error *err);
 /* Emits a lifecycle event for the volume `row`, and makes it the task's result. */

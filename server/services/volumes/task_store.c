@@ -30,6 +30,29 @@ static void set_disk_size(const struct volume_task *task, struct settings *confi
     }
 }
 
+/* Sets *config to that of `former` with the size of its new disk. */
+static int admit_disk_size(struct sql *sql, const struct volume_task *task, const struct volume *former,
+                           struct settings *config, struct error *err)
+{
+    struct volume next = *former;
+    next.config = (struct settings){0};
+    settings_overlay(&next.config, &former->config, task->arena);
+    set_disk_size(task, &next.config);
+    *config = next.config;
+    return volume_admit(sql, &(struct volume_admission){.next = &next, .current = former}, err);
+}
+
+int volume_task_follow_size(struct sql *sql, struct volume_task *task, const struct settings *source, struct error *err)
+{
+    Covey__Internal__V1__VolumeSpec *disk = task->transfer.volume.target;
+    struct settings unused;
+    if (task->refreshed == NULL || !disk->block || volume_size(source) <= disk->size) {
+        return STATUS_OK;
+    }
+    task->disk_bytes = disk->size = volume_size(source);
+    return admit_disk_size(sql, task, task->refreshed, &unused, err);
+}
+
 static int insert_volume(struct sql *sql, const struct volume_task *task, int64_t *row, struct error *err)
 {
     const Request *request = task->request;
@@ -73,16 +96,11 @@ static int refresh_volume(struct sql *sql, const struct volume_task *task, struc
     if (status != STATUS_OK || task->disk_bytes == 0) {
         return status;
     }
-    struct volume next = *former;
-    next.config = (struct settings){0};
-    for (size_t i = 0; i < former->config.count; i++) {
-        settings_set(&next.config, former->config.items[i].key, former->config.items[i].value, task->arena);
-    }
-    set_disk_size(task, &next.config);
-    if (volume_admit(sql, &(struct volume_admission){.next = &next, .current = former}, err) != STATUS_OK) {
+    struct settings config;
+    if (admit_disk_size(sql, task, former, &config, err) != STATUS_OK) {
         return (int)err->code;
     }
-    return volume_store_config(sql, former->id, &next.config, err);
+    return volume_store_config(sql, former->id, &config, err);
 }
 
 int volume_task_store(struct sql *sql, struct volume_task *task, struct error *err)
