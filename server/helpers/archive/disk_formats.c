@@ -306,7 +306,14 @@ static const char *check_vdi(const struct file_range *range, const uint8_t *head
 
 static const char *check_raw(const struct file_range *range, const uint8_t *header, uint64_t *bytes)
 {
+    static const char vhd_footer[] = "conectix";
+    char last[sizeof vhd_footer - 1];
     struct partition_table table;
+    if (range->length > DISK_SECTOR_BYTES &&
+        file_range__read(range, (uint64_t)range->length - DISK_SECTOR_BYTES, last, sizeof last) &&
+        memcmp(last, vhd_footer, sizeof last) == 0) {
+        return "is a fixed VHD disk; convert it first with \"qemu-img convert -f vpc -O qcow2\"";
+    }
     partitions__read(range, &table);
     *bytes = (uint64_t)range->length;
     return table.end_sector <= count_units(*bytes, DISK_SECTOR_BYTES) ? NULL

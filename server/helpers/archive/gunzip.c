@@ -76,7 +76,7 @@ static size_t next_block(struct gunzip *in)
     while (!in->ended && !in->why && in->stream.avail_out == sizeof(in->out)) {
         const bool more = refill_input(in);
         if (!more && in->within && !in->why)
-            in->why = "it is truncated";
+            in->why = "the gzip stream is truncated";
         if (!more || (!in->within && *in->stream.next_in != 0x1f)) {
             in->ended = true;
             break;

@@ -235,7 +235,8 @@ static int describe_upload(const ProtobufCMessage *request, struct arena *arena,
     *err = as_backup;
     return !may_be_disk ? (int)err->code
            : is_volume  ? error_hint(err, "for a raw disk without a partition table, add --type=disk")
-                        : error_hint(err, "the file is no OVA or disk either");
+                        : error_hint(err, "the file is no OVA or disk either; import a raw disk without a partition "
+                                           "table with \"covey storage volume import --type=disk\"");
 }
 
 /* The upload is complete: asks the leader to create the instance or volume. */

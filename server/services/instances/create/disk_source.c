@@ -4,6 +4,7 @@
 #include "disk_source.h"
 
 #include "create.h"
+#include "proto/core/hint.h"
 #include "server/model/device_options.h"
 #include "server/model/size_text.h"
 #include "server/services/instances/admission/admission.h"
@@ -82,7 +83,11 @@ static int add_drives(struct sql *sql, const struct drives *in, struct volume **
         if (compose_volume(sql, in, i, volume, err) != STATUS_OK) {
             return (int)err->code;
         }
-        if (volume_name_free(sql, volume, err) != STATUS_OK || volume_admit(sql, &admission, err) != STATUS_OK ||
+        const int status = volume_name_free(sql, volume, err);
+        if (status == STATUS_ALREADY_EXISTS) {
+            error_hint(err, "delete or rename that volume, or give the machine another name");
+        }
+        if (status != STATUS_OK || volume_admit(sql, &admission, err) != STATUS_OK ||
             volume_insert(sql, volume, 0, err) != STATUS_OK) {
             return error_prefix(err, "Volume \"%s\"", volume->name);
         }
