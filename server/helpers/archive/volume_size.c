@@ -1,12 +1,16 @@
 /* Estimates the disk space that a volume needs when it is restored. */
 #include "backup_format.h"
+#include "server/model/machine_files.h"
+#include "server/model/raw_image_usage.h"
 #include <fts.h>
 #include <sys/stat.h>
+#include <sys/xattr.h>
 
 /* Files that cannot be read are left out, because they may have been deleted meanwhile. */
 static int add_up_blocks(void *ud, json_t *out, struct error *err)
 {
     char *const roots[] = {".", NULL};
+    (void)lgetxattr("rootfs/" MACHINE_DISK_NAME, RAW_IMAGE_USAGE_ATTRIBUTE, NULL, 0); /* counts a raw RBD image */
     FTS *tree = fts_open(roots, FTS_PHYSICAL | FTS_NOCHDIR, NULL);
     if (tree == NULL) {
         return error_set(err, STATUS_INTERNAL, "Failed to measure the volume");

@@ -6,6 +6,7 @@
 #include <errno.h>
 #include <fcntl.h>
 #include <stdlib.h>
+#include <string.h>
 #include <sys/mount.h>
 #include <unistd.h>
 
@@ -24,6 +25,18 @@ int raw_image_open_stand_in(const char *volume)
     free(rootfs);
     errno = reason;
     return fd;
+}
+
+/* The prefix is rbd_data.ID, or with a data pool rbd_data.POOL.ID. */
+bool raw_image_owns_objects(const char *id, const char *prefix)
+{
+    static const char start[] = "rbd_data.";
+    if (*id == '\0' || id[strspn(id, "0123456789abcdef")] != '\0' || !str_prefix(prefix, start)) {
+        return false;
+    }
+    const char *rest = prefix + strlen(start);
+    const size_t digits = strspn(rest, "0123456789");
+    return str_eq(rest, id) || (digits > 0 && rest[digits] == '.' && str_eq(rest + digits + 1, id));
 }
 
 static struct flock lock_of(off_t byte)

@@ -8,11 +8,11 @@
 #include <stdbool.h>
 #include <sys/types.h>
 
-/* Reading this attribute of the mounted file brings its st_blocks up to date. EAGAIN means that they are unknown. */
-#define RAW_IMAGE_USAGE_ATTRIBUTE "user.covey.usage"
-
 /* Opens the stand-in of the volume in this directory for reading and writing, or returns -1 with errno. */
 int raw_image_open_stand_in(const char *volume);
+
+/* Whether the prefix of an image's data objects is the one that Ceph gives to the image with this ID. */
+bool raw_image_owns_objects(const char *id, const char *prefix);
 
 /* The lock of the machine that has the image open. It lasts until the last copy of the descriptor is closed. */
 bool raw_image_lock_for_machine(int stand_in);

@@ -2,6 +2,7 @@
 #include "rbd_client.h"
 
 #include "proto/core/core.h"
+#include "raw_image.h"
 #include <errno.h>
 #include <pthread.h>
 #include <rbd/librbd.h>
@@ -11,6 +12,7 @@
 #include <syslog.h>
 
 enum {
+    NAME_BYTES = 128,
     GRANULE_BYTES = 64 << 10,    /* smaller holes count as data */
     WINDOW_BYTES_MIN = 16 << 20, /* of one search for data */
     WINDOW_BYTES_MAX = 1 << 30,
@@ -111,6 +113,23 @@ static int use_directory(struct client *client, int (*use)(struct client *client
     return result;
 }
 
+/* Takes the result of opening the image. QEMU can write its header, and this client may use all objects. */
+static int check_objects(int result, rbd_image_t *image)
+{
+    char id[NAME_BYTES], prefix[NAME_BYTES];
+    if (result < 0) {
+        *image = NULL;
+        return result;
+    }
+    if (rbd_get_id(*image, id, sizeof id) < 0 || rbd_get_block_name_prefix(*image, prefix, sizeof prefix) < 0 ||
+        !raw_image_owns_objects(id, prefix)) {
+        rbd_close(*image);
+        *image = NULL;
+        return -EUCLEAN;
+    }
+    return 0;
+}
+
 static int open_image(struct client *client, bool writes)
 {
     const char *name = client->settings->image;
@@ -119,10 +138,12 @@ static int open_image(struct client *client, bool writes)
         return result;
     }
     if (!writes) {
-        return client->reader != NULL ? 0 : rbd_open_read_only(client->pool, name, &client->reader, NULL);
+        return client->reader != NULL
+                   ? 0
+                   : check_objects(rbd_open_read_only(client->pool, name, &client->reader, NULL), &client->reader);
     }
     result = use_directory(client, store_record);
-    return result < 0 ? result : rbd_open(client->pool, name, &client->writer, NULL);
+    return result < 0 ? result : check_objects(rbd_open(client->pool, name, &client->writer, NULL), &client->writer);
 }
 
 /* ---- users ---- */

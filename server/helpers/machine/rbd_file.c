@@ -5,6 +5,7 @@
 
 #include "proto/core/core.h"
 #include "raw_image.h"
+#include "server/model/raw_image_usage.h"
 #include <errno.h>
 #include <fuse_lowlevel.h>
 #include <pthread.h>
@@ -118,7 +119,7 @@ static void on_getattr(fuse_req_t request, fuse_ino_t inode, struct fuse_file_in
         clock_gettime(CLOCK_REALTIME, &st.st_ctim);
     }
     pthread_mutex_lock(&usage.lock);
-    st.st_blocks = MAX(usage.bytes, 0) / S_BLKSIZE;
+    st.st_blocks = (usage.bytes >= 0 ? usage.bytes : st.st_size) / S_BLKSIZE; /* estimates must not be too low */
     pthread_mutex_unlock(&usage.lock);
     st.st_blksize = PREFERRED_IO_BYTES;
     fuse_reply_attr(request, &st, 0);

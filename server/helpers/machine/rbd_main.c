@@ -59,6 +59,19 @@ static int start_server(const json_t *in, const char *path, int device, int stan
     return STATUS_OK;
 }
 
+static int open_device(int *device, struct error *err)
+{
+    *device = open("/dev/fuse", O_RDWR | O_CLOEXEC);
+    return *device >= 0 ? STATUS_OK : error_errno(err, errno, "Failed to open /dev/fuse");
+}
+
+/* That the program runs shows that it has its libraries. */
+static int probe(const json_t *in, json_t *out, struct error *err)
+{
+    int device = -1;
+    return open_device(&device, err);
+}
+
 /* Input: "volume" (its directory), and the fields of struct client_settings. The mount of a server that has died stays
  * below the new one, so that the stand-in is never visible. The exit releases the descriptors. */
 static int mount_file(const json_t *in, json_t *out, struct error *err)
@@ -67,9 +80,9 @@ static int mount_file(const json_t *in, json_t *out, struct error *err)
     if (stand_in < 0) {
         return error_errno(err, errno, "Failed to open the disk's file");
     }
-    const int device = open("/dev/fuse", O_RDWR | O_CLOEXEC);
-    if (device < 0) {
-        return error_errno(err, errno, "Failed to open /dev/fuse, which the disks of a Ceph pool need");
+    int device = -1;
+    if (open_device(&device, err) != STATUS_OK) {
+        return (int)err->code;
     }
     char *path = xasprintf("%s/rootfs/" MACHINE_DISK_NAME, helper__text(in, "volume"));
     char *options = xasprintf("fd=%d,rootmode=%o,user_id=0,group_id=0,allow_other", device, S_IFREG);
@@ -84,7 +97,7 @@ static int mount_file(const json_t *in, json_t *out, struct error *err)
 
 int main(int argc, char **argv)
 {
-    static const struct helper_entry commands[] = {{"mount", mount_file, false}};
+    static const struct helper_entry commands[] = {{"mount", mount_file, false}, {"probe", probe, false}};
     helper__prepare("covey-rbd");
     /* A second argument only identifies the server in a list of processes. */
     return helper__main("covey-rbd", argc == 3 ? 2 : argc, argv, commands, sizeof commands / sizeof *commands);

@@ -168,6 +168,21 @@ def check_killed_server(member, state):
     covey(member, "delete", "local")
 
 
+def check_forged_header(member):
+    """QEMU's user can write the header. covey's own clients must not follow it to the objects of another image."""
+    create(member, "forged")
+    own, other = (query("rbd", "info", f"{POOL}/{raw_image(member, name)}") for name in ("forged", "v1"))
+
+    def set_prefix(prefix):
+        member.run(["rados", "-p", POOL, "setomapval", f"rbd_header.{own['id']}", "object_prefix"],
+                   stdin=chr(len(prefix)) + "\0\0\0" + prefix)
+    set_prefix(other["block_name_prefix"])
+    assert "foreign objects" in covey(member, "start", "forged", check=False).stderr
+    assert member.run(["head", "-c1", str(root_of(member, "forged") / "root.img")], check=False).returncode != 0
+    set_prefix(own["block_name_prefix"])
+    covey(member, "delete", "forged")
+
+
 def check_recovery(member, state):
     for table in ("instances_snapshots", "instances"):
         sql(member, f"DELETE FROM {table}")
@@ -190,6 +205,7 @@ def machine_disks_on_ceph():
     check_other_server(cluster, first, state)
     check_block_volume(member)
     check_killed_server(member, state)
+    check_forged_header(member)
     check_recovery(member, state)
     covey(member, "delete", "v1")
     ceph_machines.delete_pool(member)

@@ -6,6 +6,7 @@ import json
 import os
 import pathlib
 import re
+import shutil
 import signal
 import socket
 import subprocess
@@ -133,6 +134,19 @@ def check_live_move(machine):
     assert len(writers(image) - source) == 1
 
 
+def check_leftover_directory(machine):
+    """A crash can leave a second marker of the volume. Its removal must not evict the running machine."""
+    member = machine.member()
+    volume = disks.root_of(member, "v1").resolve().parent
+    leftover = volume.with_name(".tmp-leftover")
+    leftover.mkdir()
+    shutil.copy(volume / "instance.image", leftover)
+    member.restart()
+    wait_until(lambda: "is still mounted" in member.log_tail(), SECONDS, "the attempt to remove it", every=1)
+    machine.cluster.wait_online()
+    machine.expect(member)
+
+
 def check_cancelled_move(machine):
     """The removal of the target's volumes must spare the shared images, and the source's client."""
     leader, source = machine.cluster.leader(), machine.member()
@@ -168,7 +182,9 @@ def check_stateful_snapshot(machine):
 
 def check_times(machine):
     """Saved state and incremental copies recognize a disk by its times, although QEMU bypasses the file."""
-    asked, disk = machine.asked(), disks.volume_disk(machine.member(), "data", POOL)
+    asked = machine.asked()
+    (volume,), = sql(asked, "SELECT volume FROM storage_volumes WHERE name = 'data'")
+    disk = pathlib.Path(machine.member().dir, "storage-pools", POOL, "custom", volume, "rootfs", "root.img")
     assert disk.stat().st_ctime_ns != disk.stat().st_ctime_ns
     before = disk.stat().st_mtime_ns
     covey(asked, "storage", "volume", "snapshot", POOL, "data", "running")
@@ -231,6 +247,7 @@ def machine_runs_on_ceph():
     machine = attach_volume(cluster)
     check_growth_and_discard(machine)
     take_snapshot(cluster[1])
+    check_leftover_directory(machine)
     check_live_move(machine)
     check_cancelled_move(machine)
     check_other_pool(machine)

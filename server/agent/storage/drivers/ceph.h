@@ -86,6 +86,8 @@ bool ceph__device_is_mounted(const char *device);
  * name at mapping time, or "" for the current one. Returns FAILED_PRECONDITION while the device is mounted. */
 int ceph__unmap(const struct host *host, const struct ceph_image *image, const char *device, const char *owner,
                 struct error *err);
+/* ceph__unmap() for a volume, whose raw image may have had writers. */
+int ceph__unlock(const struct host *host, const struct ceph_disk *disk, const char *device, struct error *err);
 /* Only unmaps the device. */
 int ceph__unmap_device(const struct ceph_image *image, const char *device, struct error *err);
 /* An image that has clones is kept until the last of them is removed. */
@@ -106,7 +108,7 @@ int ceph__check_unfenced(const struct ceph_image *image, const char *holder, str
 /* Breaks the lock if its holder has been fenced, and sets *broken. Fails if its client may still write. */
 int ceph__break_lock(const struct ceph_image *image, const json_t *lock, bool *broken, struct error *err);
 /* The driver's tick: in the background, records the clients of the images that an older version has locked here, and
- * ends the conditions about locks that could not be broken. */
+ * ends the conditions about locks that could not be broken. After a start, it also calls ceph__check_helper(). */
 void ceph__follow_old_locks(struct host *host);
 
 /* ---- ceph_clone.c ---- */
@@ -121,8 +123,6 @@ int ceph__release_snapshot(const struct ceph_image *image, const char *name, str
 bool ceph__is_mounted(const char *path);
 /* Mounts `rootfs` in the volume's directory. `with_metadata` also restores the files beside it. */
 int ceph__mount(const char *volume, const struct ceph_disk *disk, bool with_metadata, struct error *err);
-/* ceph__unmap() for a volume, whose raw image may have had writers. */
-int ceph__unlock(const struct host *host, const struct ceph_disk *disk, const char *device, struct error *err);
 /* The device stays mapped if it is also mounted elsewhere, which happens when a volume is created twice concurrently.
  */
 int ceph__unmount(const struct host *host, const char *volume, const struct ceph_disk *disk, struct error *err);
@@ -157,8 +157,14 @@ int ceph__remove_raw(const struct ceph_disk *disk, struct error *err);
 int ceph__remove_abandoned_raw(const struct pool *pool, const struct ceph_image *raw, json_t *entries,
                                struct error *err);
 
+/* ---- ceph_raw_access.c ---- */
+/* QEMU can write its image's header. Fails if `info`, from `rbd info`, names the objects of another image. */
+int ceph__check_objects(const struct ceph_image *raw, const json_t *info, struct error *err);
+
 /* ---- ceph_raw_file.c ---- */
 struct stat;
+/* Whether this member can mount raw images. Otherwise, this sets a health condition. */
+bool ceph__check_helper(void);
 /* Whether the volume is mounted and has a raw image, but that is not at VOLUME_DISK. The second function repairs that.
  */
 bool ceph__lacks_raw_file(const char *volume);

@@ -13,6 +13,7 @@
 #include <dirent.h>
 #include <stdlib.h>
 #include <string.h>
+#include <unistd.h>
 
 #define RECORD "covey.client."
 #define PENDING "pending"
@@ -30,7 +31,7 @@ static struct {
     pthread_mutex_t lock;                  /* protects all fields */
     struct refusal refusals[REFUSALS_MAX]; /* one for each pool and holder; any further ones are only errors */
     size_t refusal_count;
-    bool all_recorded;
+    bool all_recorded, lacks_helper;
     int64_t next_pass_ms; /* INT64_MAX during a pass */
 } old = {.lock = PTHREAD_MUTEX_INITIALIZER};
 
@@ -319,9 +320,18 @@ static bool is_still_refused(const struct refusal *refusal)
     return refused;
 }
 
-/* Only this thread removes refusals, and sets `all_recorded`. */
+static bool has_used_ceph(const struct host *host)
+{
+    char *path = xasprintf("%s/disks/ceph-host", host->state_dir);
+    const bool exists = access(path, F_OK) == 0;
+    free(path);
+    return exists;
+}
+
+/* Only this thread removes refusals, and sets the two flags. */
 static void run_pass(struct host *host, void *unused)
 {
+    const bool lacks_helper = has_used_ceph(host) && !ceph__check_helper();
     const bool all_recorded = old.all_recorded || record_pools(host);
     pthread_mutex_lock(&old.lock);
     for (size_t i = old.refusal_count; i > 0 && !host->stopping; i--) {
@@ -335,6 +345,7 @@ static void run_pass(struct host *host, void *unused)
         }
     }
     old.all_recorded = all_recorded;
+    old.lacks_helper = lacks_helper;
     old.next_pass_ms = time_mono_ms() + RETRY_MS;
     pthread_mutex_unlock(&old.lock);
 }
@@ -345,7 +356,7 @@ void ceph__follow_old_locks(struct host *host)
     if (old.next_pass_ms == 0 && old.refusal_count == 0) { /* resolves the warnings of the previous daemon */
         conditions_replace(WARNING_CEPH, false, NULL, 0);
     }
-    if ((!old.all_recorded || old.refusal_count > 0) && time_mono_ms() >= old.next_pass_ms &&
+    if ((!old.all_recorded || old.lacks_helper || old.refusal_count > 0) && time_mono_ms() >= old.next_pass_ms &&
         host__thread(host, run_pass, NULL, ERROR_IGNORED) == STATUS_OK) { /* else the next tick tries again */
         old.next_pass_ms = INT64_MAX;
     }

@@ -305,8 +305,7 @@ int ceph__unmap_device(const struct ceph_image *image, const char *device, struc
     return RBD(image, NULL, err, "device", "unmap", "--device-type", device_type(), device);
 }
 
-int ceph__unmap(const struct host *host, const struct ceph_image *image, const char *device, const char *owner,
-                struct error *err)
+static int unmap_unless_mounted(const struct ceph_image *image, const char *device, struct error *err)
 {
     char *found = NULL;
     int status = device ? STATUS_OK : find_device(image, &found, err);
@@ -317,9 +316,27 @@ int ceph__unmap(const struct host *host, const struct ceph_image *image, const c
     if (!status && device)
         status = ceph__unmap_device(image, device, err);
     free(found);
-    if (status)
-        return status;
+    return status;
+}
+
+int ceph__unmap(const struct host *host, const struct ceph_image *image, const char *device, const char *owner,
+                struct error *err)
+{
+    if (unmap_unless_mounted(image, device, err))
+        return (int)err->code;
     return unlock_image(host, image, owner, err);
+}
+
+/* A leftover directory may name the image of a volume that is mounted elsewhere, and whose machine is running. */
+int ceph__unlock(const struct host *host, const struct ceph_disk *disk, const char *device, struct error *err)
+{
+    struct path_lock own;
+    path_lock__take(&own, disk->image.path);
+    const bool failed = unmap_unless_mounted(&disk->image, device, err) ||
+                        ceph__evict_own_writers(host, disk, NULL, err) ||
+                        unlock_image(host, &disk->image, disk->owner, err);
+    path_lock__release(&own);
+    return failed ? (int)err->code : STATUS_OK;
 }
 
 /* ---- removal ---- */
@@ -379,7 +396,7 @@ int ceph__remove_image(const struct ceph_image *image, struct error *err)
         json_t *info = QUERY(&next, "rbd", err, "info", next.path), *parent = json_object_get(info, "parent");
         bool used = false;
         more = false;
-        status = !info ? (int)err->code
+        status = !info || (ceph__is_raw(&next) && ceph__check_objects(&next, info, err)) ? (int)err->code
                  : json_integer_value(json_object_get(info, "snapshot_count")) == 0
                      ? STATUS_OK
                      : remove_snapshots(&next, &used, err);

@@ -98,13 +98,6 @@ static char *mounted_device(const char *volume)
     return device;
 }
 
-int ceph__unlock(const struct host *host, const struct ceph_disk *disk, const char *device, struct error *err)
-{
-    if (ceph__evict_own_writers(host, disk, NULL, err))
-        return (int)err->code;
-    return ceph__unmap(host, &disk->image, device, disk->owner, err);
-}
-
 int ceph__unmount(const struct host *host, const char *volume, const struct ceph_disk *disk, struct error *err)
 {
     char *device = mounted_device(volume);

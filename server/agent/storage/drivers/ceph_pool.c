@@ -165,6 +165,7 @@ int ceph__create(const struct pool *pool, struct pool_answer answer[POOL_ANSWER_
         return (int)err->code;
     if (register_member(pool, &at, id, err) || dir_make(pool->folder, 0711, err))
         return (int)err->code;
+    ceph__check_helper(); /* containers do not need it */
     answer[0] = (struct pool_answer){"source", xstrdup(at.pool)};
     answer[1] = (struct pool_answer){"volatile.pool.pristine", xstrdup(created ? "true" : "false")};
     return STATUS_OK;

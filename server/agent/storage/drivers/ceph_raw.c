@@ -2,7 +2,6 @@
  * it, and the lock of that volume covers it. Any thread; blocks on the network. */
 #include "ceph.h"
 #include "layout.h"
-#include "proto/core/program.h"
 #include "raw_images.h"
 #include <stdlib.h>
 #include <string.h>
@@ -139,14 +138,11 @@ static bool may_create_users(const struct ceph_image *at)
 static const char *find_obstacle(const struct pool *pool)
 {
     const struct ceph_image at = ceph__locate(pool->spec);
-    char *helper = program_find(CEPH_RAW_HELPER, ERROR_IGNORED);
-    const bool has_helper = helper != NULL;
-    free(helper);
     if (pools__key(pool->spec, KEY_RAW) == NULL) {
         return "not all members have been upgraded";
     }
-    if (!has_helper || access("/dev/fuse", R_OK | W_OK) < 0) {
-        return "the program " CEPH_RAW_HELPER " or /dev/fuse is missing";
+    if (!ceph__check_helper()) {
+        return "the program " CEPH_RAW_HELPER " does not run";
     }
     if (!raw_image__has_qemu_module()) {
         return "the package qemu-block-extra is missing";

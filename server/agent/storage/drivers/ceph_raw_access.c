@@ -2,6 +2,7 @@
  * its own, with the image's name. Any thread; blocks on the network. */
 #include "ceph.h"
 #include "raw_images.h"
+#include "server/helpers/machine/raw_image.h"
 #include <glob.h>
 #include <stdlib.h>
 #include <string.h>
@@ -32,13 +33,21 @@ bool raw_image__has_qemu_module(void)
 
 /* ---- the user ---- */
 
+int ceph__check_objects(const struct ceph_image *raw, const json_t *info, struct error *err)
+{
+    return raw_image_owns_objects(text_at(info, "id"), text_at(info, "block_name_prefix"))
+               ? STATUS_OK
+               : error_set(err, STATUS_DATA_LOSS, "The header of image %s, or of an ancestor, names foreign objects",
+                           raw->path);
+}
+
 static int allow_image(const struct ceph_image *raw, const json_t *info, const char *access, struct buf *caps,
                        struct error *err)
 {
     const char *id = text_at(info, "id"), *prefix = text_at(info, "block_name_prefix");
     const char *data_pool = *text_at(info, "data_pool") != '\0' ? text_at(info, "data_pool") : raw->pool;
-    if (*id == '\0' || *prefix == '\0') {
-        return error_set(err, STATUS_INTERNAL, "Ceph does not report the objects of image %s", raw->path);
+    if (ceph__check_objects(raw, info, err) != STATUS_OK) {
+        return (int)err->code;
     }
     buf_printf(caps, ", allow %s pool=\"%s\" object_prefix rbd_header.%s, allow %s pool=\"%s\" object_prefix %s.",
                access, raw->pool, id, access, data_pool, prefix);
@@ -65,27 +74,10 @@ static int allow_with_ancestors(const struct ceph_image *raw, json_t *info, stru
     return status;
 }
 
-/* Ceph refuses to return the key with other permissions than it has, as after an administrator's `rbd flatten`. */
-static int fetch_key(const struct ceph_image *raw, const char *caps, struct arena *arena, const char **key,
-                     struct error *err)
-{
-    static const char monitor_caps[] = "profile simple-rados-client"; /* `profile rbd` could blocklist others */
-    const char *entity = arena_printf(arena, "client.%s", raw->name);
-    struct buf out = {0};
-    int status = CEPH(raw, &out, ERROR_IGNORED, "auth", "get-or-create-key", entity, "mon", monitor_caps, "osd", caps);
-    if (status != STATUS_OK &&
-        (status = CEPH(raw, NULL, err, "auth", "caps", entity, "mon", monitor_caps, "osd", caps)) == STATUS_OK) {
-        buf_free(&out);
-        status = CEPH(raw, &out, err, "auth", "get-key", entity);
-    }
-    *key = out.data != NULL ? arena_strndup(arena, out.data, strcspn(out.data, "\n")) : "";
-    buf_free(&out);
-    return status == STATUS_OK ? STATUS_OK : error_prefix(err, "Failed to create the Ceph user %s", entity);
-}
-
-static int create_user(const struct ceph_image *raw, json_t *info, struct arena *arena, const char **key,
+static int create_user(const struct ceph_image *raw, const char *entity, json_t *info, struct buf *key,
                        struct error *err)
 {
+    static const char monitor_caps[] = "profile simple-rados-client"; /* `profile rbd` could blocklist others */
     struct buf caps = {0};
     buf_printf(&caps,
                "allow rx pool=\"%1$s\" object_prefix rbd_id.%2$s, "
@@ -94,10 +86,26 @@ static int create_user(const struct ceph_image *raw, json_t *info, struct arena 
                raw->pool, raw->name);
     int status = allow_with_ancestors(raw, info, &caps, err);
     if (status == STATUS_OK) {
-        status = fetch_key(raw, caps.data, arena, key, err);
+        status = CEPH(raw, key, err, "auth", "get-or-create-key", entity, "mon", monitor_caps, "osd", caps.data);
     }
     buf_free(&caps);
     return status;
+}
+
+/* The permissions never change after the first use, because QEMU may since have altered the image's header. */
+static int fetch_key(const struct ceph_image *raw, json_t *info, struct arena *arena, const char **key,
+                     struct error *err)
+{
+    const char *entity = arena_printf(arena, "client.%s", raw->name);
+    struct buf out = {0};
+    int status = CEPH(raw, &out, ERROR_IGNORED, "auth", "get-key", entity);
+    if (status != STATUS_OK) {
+        buf_free(&out);
+        status = create_user(raw, entity, info, &out, err);
+    }
+    *key = out.data != NULL ? arena_strndup(arena, out.data, strcspn(out.data, "\n")) : "";
+    buf_free(&out);
+    return status == STATUS_OK ? STATUS_OK : error_prefix(err, "Failed to create the Ceph user %s", entity);
 }
 
 /* ---- addresses ---- */
@@ -180,8 +188,9 @@ int raw_image__grant(const char *volume, struct arena *arena, struct raw_image_a
     *out = (struct raw_image_access){.pool = arena_strdup(arena, raw.pool), .image = arena_strdup(arena, raw.name)};
     out->user = out->image;
     json_t *info = QUERY(&raw, "rbd", err, "info", raw.path);
-    const bool granted = info != NULL && follow_size(volume, &raw, info, arena, err) == STATUS_OK &&
-                         create_user(&raw, info, arena, &out->key, err) == STATUS_OK &&
+    const bool granted = info != NULL && ceph__check_objects(&raw, info, err) == STATUS_OK &&
+                         follow_size(volume, &raw, info, arena, err) == STATUS_OK &&
+                         fetch_key(&raw, info, arena, &out->key, err) == STATUS_OK &&
                          find_monitors(&raw, arena, out, err) == STATUS_OK &&
                          find_osd_ports(&raw, out, err) == STATUS_OK;
     json_decref(info);

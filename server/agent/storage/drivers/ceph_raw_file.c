@@ -1,6 +1,7 @@
 /* The file through which programs use a raw image; see server/helpers/machine/raw_image.h. Any thread; blocks. */
 #include "ceph.h"
 #include "proto/core/program.h"
+#include "server/agent/system/conditions.h"
 #include "server/agent/system/helper.h"
 #include "server/agent/system/host_context.h"
 #include "server/agent/system/step.h"
@@ -11,6 +12,7 @@
 #include <linux/fs.h>
 #include <poll.h>
 #include <signal.h>
+#include <stdatomic.h>
 #include <stdlib.h>
 #include <string.h>
 #include <sys/ioctl.h>
@@ -34,24 +36,52 @@ static bool keeps_waiting(int64_t since_ms)
 
 /* ---- mounting ---- */
 
-static int run_server(const char *volume, const struct ceph_disk *disk, struct error *err)
+/* Takes `in`. `image` may be NULL. */
+static int run_helper(const char *command, const char *image, json_t *in, struct error *err)
 {
     static const char *const env[] = {HOST_TOOLS_ENV, "LC_ALL=C", NULL};
     char *helper = program_find(CEPH_RAW_HELPER, err);
     if (helper == NULL) {
+        json_decref(in);
         return (int)err->code;
     }
+    const char *const argv[] = {helper, command, image, NULL};
+    const int status =
+        host__program(CEPH_RAW_HELPER, argv, env, in, (struct process_limit){.timeout_ms = MOUNT_MS_MAX}, NULL, err);
+    free(helper);
+    return status;
+}
+
+/* Only a success is remembered. */
+bool ceph__check_helper(void)
+{
+    static atomic_bool works;
+    struct error why = ERROR_INIT;
+    if (atomic_load(&works)) {
+        return true;
+    }
+    const bool runs = run_helper("probe", NULL, json_object(), &why) == STATUS_OK;
+    char *cause = xasprintf("The member cannot use the disks of virtual machines on Ceph: %s", why.text);
+    const struct condition condition = {.kind = WARNING_CEPH,
+                                        .part = CEPH_RAW_HELPER,
+                                        .cause = cause,
+                                        .fix = "Install the packages ceph-common and fuse3 on this member, and give "
+                                               "it the device /dev/fuse."};
+    (runs ? condition_clear : condition_set)(&condition);
+    free(cause);
+    atomic_store(&works, runs);
+    return runs;
+}
+
+static int run_server(const char *volume, const struct ceph_disk *disk, struct error *err)
+{
     char *record = ceph__writer_record(disk, CEPH_WRITER_FILE);
     json_t *in =
         json_pack("{s:s, s:s, s:s, s:s, s:s, s:s, s:s++, s:s, s:s+}", "volume", volume, "cluster", disk->image.cluster,
                   "user", disk->image.user, "pool", disk->image.pool, "image", disk->raw, "directory", CEPH_DIRECTORY,
                   "record_prefix", CEPH_WRITER, disk->raw, ".", "record", record, "fence", CEPH_GONE, disk->owner);
-    const char *const argv[] = {helper, "mount", disk->raw, NULL};
-    const int status =
-        host__program(CEPH_RAW_HELPER, argv, env, in, (struct process_limit){.timeout_ms = MOUNT_MS_MAX}, NULL, err);
     free(record);
-    free(helper);
-    return status;
+    return run_helper("mount", disk->raw, in, err);
 }
 
 /* The mount of a server that has died does not answer. */
