@@ -249,9 +249,8 @@ def main(driver, image=None):
         check = (Check if image else CheckWithoutGuest)(driver)
         check.create(image)
         check.snapshot()
-        if driver != "ceph":  # rbd-fuse cannot discard, and the test host's root may be forbidden to grow an ext4
-            check.grow()
-            check.discard()
+        check.grow()
+        check.discard()
         check.expect_sparse(check.first)
         check.move_live()
         check.move_cold()
