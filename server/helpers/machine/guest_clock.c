@@ -4,6 +4,8 @@
 
 enum {
     CLOCK_MS_MAX = 30 * 1000,
+    SLOW_ANSWER_MS = 250, /* the clock may be behind by the whole time of a call */
+    REPEATS_MAX = 10,
     /* qemu-guest-agent also sets the hardware clock, which takes seconds. Shorter pauses add up until then. */
     QEMU_LAG_NS_MIN = 250 * 1000 * 1000,
 };
@@ -12,14 +14,34 @@ static struct {
     bool has_run;
     bool agent_due, qemu_agent_due;
     struct guest_call *call;
+    int64_t called_ms;
+    int repeats; /* of that call, since the machine continued */
     struct qemu_agent_call *qemu_call;
     int64_t asked_ns; /* the host's time when qemu-guest-agent was asked for the guest's */
 } lag;
 
+static void set_by_agent(void);
+
 static void on_set(void *ud, const json_t *answer, const struct error *err)
 {
+    const bool slow = time_mono_ms() - lag.called_ms > SLOW_ANSWER_MS;
     lag.call = NULL;
     lag.agent_due = answer == NULL && !guest_setup__is_done(); /* the agent of version 0.2 refuses the call */
+    if (slow && (answer != NULL || err->code == STATUS_DEADLINE_EXCEEDED) && lag.repeats < REPEATS_MAX) {
+        lag.repeats++;
+        lag.agent_due = true;
+        set_by_agent();
+    }
+}
+
+static void set_by_agent(void)
+{
+    if (lag.agent_due && guest__check_ready(ERROR_IGNORED) == STATUS_OK) {
+        guest_call__cancel(&lag.call);
+        lag.called_ms = time_mono_ms();
+        lag.call = guest_call__start(SERVICE_CLOCK, json_pack("{s:I}", "time_ns", (json_int_t)time_unix_ns()),
+                                     CLOCK_MS_MAX, on_set, NULL, ERROR_IGNORED);
+    }
 }
 
 static json_t *describe_time(void)
@@ -51,11 +73,7 @@ static void on_qemu_time(void *ud, const json_t *answer, const struct error *err
 void guest_clock__follow_agents(void)
 {
     static const struct qemu_agent_command get = {"guest-get-time", note_question, CLOCK_MS_MAX, on_qemu_time};
-    if (lag.agent_due && guest__check_ready(ERROR_IGNORED) == STATUS_OK) {
-        guest_call__cancel(&lag.call);
-        lag.call = guest_call__start(SERVICE_CLOCK, json_pack("{s:I}", "time_ns", (json_int_t)time_unix_ns()),
-                                     CLOCK_MS_MAX, on_set, NULL, ERROR_IGNORED);
-    }
+    set_by_agent();
     if (lag.qemu_agent_due && qemu_agent__is_present() && supervisor_guest_runs() &&
         !guest_freeze__occupies_qemu_agent()) {
         qemu_agent__cancel(&lag.qemu_call);
@@ -71,6 +89,7 @@ static void on_event(struct supervisor *supervisor, const char *name, const json
     } else if (str_eq(name, "RESUME")) {
         lag.agent_due = lag.qemu_agent_due = lag.has_run || json_object_get(supervisor->description, "arrival") != NULL;
         lag.has_run = true;
+        lag.repeats = 0;
         guest_clock__follow_agents();
     }
 }

@@ -86,6 +86,17 @@ def check_clock_after_pause(member, read_guest_time):
     wait_for_clock(read_guest_time)
 
 
+def check_clock_with_slow_agent(member):
+    """The first message with the host's time is outdated when the agent reads it."""
+    serial = SerialShell(member, "v1")
+    serial.run("killall -STOP lxd-agent")
+    member.covey("pause", "v1")
+    time.sleep(PAUSE_SECONDS)  # the lag to be made up
+    member.covey("start", "v1")
+    serial.run(f"sleep {PAUSE_SECONDS}; killall -CONT lxd-agent")
+    wait_for_clock(lambda: serial.run("date +%s"))
+
+
 def check_hooks_and_stacked_file_systems(member):
     """Freezing the root first, as its later bind mounts suggest, would block the flush of the loop device for ever."""
     member.covey("file", "push", make_ext4("loop.img", "4M"), "v1/root/loop.img")
@@ -141,7 +152,7 @@ def machine_freezes_for_snapshots():
     attach_data_disk(member)
     check_hooks_and_stacked_file_systems(member)
     check_failing_hook_and_key(member)
-    check_clock_after_pause(member, lambda: shell(member, "v1", "date +%s"))
+    check_clock_with_slow_agent(member)
 
     # The guest writes while its disk is copied, and the snapshot shows the end of that.
     with snapshot_waiting_at(member, "quiesce:copying", "late") as operation:
