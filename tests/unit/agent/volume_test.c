@@ -600,10 +600,11 @@ static void test_image_of_all(void **state)
                        pool->name, one->volume, second->volume));
 
     const struct pool at = {.host = w.host, .spec = pool};
-    struct ceph_image unpacked = ceph__unpacked(&at, path, "ext4"), late = unpacked;
-    ceph__name(&late, "covey-late"); /* another member was faster */
-    shell(arena_printf(&w.arena, "rbd create --size 1M %s", late.path));
-    OK(ceph__publish(&late, &unpacked, &w.err));
+    struct ceph_disk late = {.mount.type = "ext4"};
+    ceph__unpacked(&at, path, "ext4", &late);
+    ceph__name(&late.image, "covey-late"); /* another member was faster */
+    shell(arena_printf(&w.arena, "rbd create --size 1M %s", late.image.path));
+    OK(ceph__publish(&at, &late, path, &w.err));
     has_images(pool, info.fingerprint, 1, 2);
 
     Pool *told = pool_of(driver);
