@@ -38,7 +38,8 @@ def ceph_is_added_to_a_cluster(lab):
     wait_for_state(lab[1], "Healthy")
     lab[1].covey("storage", "set", "ceph", "volume.size=64MiB")
     lab.import_image()
-    lab[1].covey("init", "busybox", "c1", "--storage", "ceph", "--target", "node1", seconds=SECONDS)
+    lab[1].covey("init", "busybox", "c1", "--storage", "ceph", "--target", "node1", "-c",
+                 "boot.host_shutdown_timeout=1", seconds=SECONDS)
 
 
 def machine_joins(lab):
@@ -88,6 +89,13 @@ def kernel_is_fenced(lab):
     set_link(lab, "up")
     wait_for_key(lab, "user.rejected")
     assert stored_markers(lab[1], images, (OLD, NEW)) == {NEW}, "a write of the old host has landed"
+
+
+def instance_returns_to_the_kernel(lab):
+    wait_until(lambda: lab[1].covey("cluster", "restore", "kernel", "--force", check=False,
+                                    seconds=SECONDS).returncode == 0, SECONDS, "the restore", every=10)
+    assert lab[1].rest.get("/1.0/instances/c1")["location"] == "kernel"
+    assert run_inside(lab[1], "c1", "md5sum -c /sum; head -n 1 /root/marker; sync") == f"/data: OK\n{NEW}\n"
     lab[1].covey("config", "set", "user.finished=true")
     assert lab.machine.wait(SECONDS) == 0
 
@@ -97,7 +105,7 @@ def ceph_set_up_with_the_kernel_client():
     subprocess.run([f"{HERE}/run", "--prepare"], env=os.environ | {"COVEY_VM_UML": "1"}, check=True)
     with CephHosts(3) as lab:
         lab.run_steps([ceph_is_added_to_a_cluster, machine_joins, kernel_maps_a_volume, writes_continue_without_a_host,
-                       kernel_is_fenced])
+                       kernel_is_fenced, instance_returns_to_the_kernel])
 
 
 main()
