@@ -164,6 +164,7 @@ def typed_names() -> None:
     for old, new in ((name, "plain"), ("plain", name)):  # Unlike a move, a rename is possible while c1 runs.
         path = f"{volume.rpartition('/')[0]}/{urllib.parse.quote(old)}{query}"
         assert member.rest.request("POST", path, {"name": new}).json["type"] == "sync"
+    wait_for_background(member)  # a new leader describes the snapshots only after ten seconds
     member.kill()
     member.start()
     assert covey("list -c ns -f csv") == "c1,RUNNING\n" and covey("exec c1 hostname") == "c1\n"

@@ -89,7 +89,8 @@ def network_questions(member):
 
 def driver_question(member):
     """It is asked where the host has more than one storage driver."""
-    drivers = ", ".join(one["Name"] for one in member.rest.get("/1.0")["environment"]["storage_supported_drivers"])
+    drivers = ", ".join(one["Name"] for one in member.rest.get("/1.0")["environment"]["storage_supported_drivers"]
+                        if one["Name"] != "cephfs")  # it cannot hold instances
     return ((f"Name of the storage backend to use ({drivers}) [default=dir]: ", ""),) if "," in drivers else ()
 
 
