@@ -18,7 +18,8 @@ void preseed_add_pool(json_t *preseed, const char *name, const char *driver, jso
                         json_pack("{s:s,s:s,s:s}", "type", "disk", "path", "/", "pool", name));
 }
 
-/* Returns the server's drivers, such as "btrfs, dir". *remote selects remote or local drivers; NULL selects all. */
+/* Returns the server's drivers, such as "btrfs, dir". *remote selects remote or local drivers; NULL selects all that
+ * can hold instances. */
 char *driver_list(const json_t *server, const bool *remote)
 {
     struct buf list = {0};
@@ -27,7 +28,8 @@ char *driver_list(const json_t *server, const bool *remote)
     json_array_foreach(json_object_get(json_object_get(server, "environment"), "storage_supported_drivers"), index,
                        driver)
     {
-        if (!remote || json_is_true(json_object_get(driver, "Remote")) == *remote)
+        if (remote ? json_is_true(json_object_get(driver, "Remote")) == *remote
+                   : strcmp(json_text(driver, "Name"), "cephfs") != 0)
             buf_printf(&list, "%s%s", list.len ? ", " : "", json_text(driver, "Name"));
     }
     if (!list.len && (!remote || !*remote))

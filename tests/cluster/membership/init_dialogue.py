@@ -87,10 +87,10 @@ def network_questions(member):
     return ((BRIDGE, "no"), (INTERFACE, "")) if bridges else ((INTERFACE, ""),)
 
 
-def driver_question(member):
-    """It is asked where the host has more than one storage driver."""
+def driver_question(member, local=False):
+    """It is asked where the host has more than one storage driver. cephfs cannot hold instances."""
     drivers = ", ".join(one["Name"] for one in member.rest.get("/1.0")["environment"]["storage_supported_drivers"]
-                        if one["Name"] != "cephfs")  # it cannot hold instances
+                        if one["Name"] != "cephfs" and not (local and one["Remote"]))
     return ((f"Name of the storage backend to use ({drivers}) [default=dir]: ", ""),) if "," in drivers else ()
 
 
@@ -134,7 +134,7 @@ def form(member, *more):
     terminal.expect("Invalid input, try again.")
     terminal.answer((JOINING, ""), (NAME, member.name), ("Setup password authentication on the cluster? (yes/no) [default=no]: ", "yes"),
                     ("Trust password for new clients: ", PASSWORD), ("Again: ", PASSWORD),
-                    ("Do you want to configure a new local storage pool? (yes/no) [default=yes]: ", ""), *driver_question(member),
+                    ("Do you want to configure a new local storage pool? (yes/no) [default=yes]: ", ""), *driver_question(member, local=True),
                     ("Do you want to configure a new remote storage pool? (yes/no) [default=no]: ", ""), (MAAS, ""), (INTERFACE, "yes"),
                     ("Name of the existing bridge or host interface: ", "no-such-if"))
     terminal.expect("The requested interface doesn't exist. Please choose another one.")
