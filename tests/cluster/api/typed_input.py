@@ -4,8 +4,7 @@ import json
 import pathlib
 import urllib.parse
 
-from background import wait_for_background
-from harness import Cluster, Member, client_certificate, main, needs_covey, program, refused, test
+from harness import Cluster, Member, client_certificate, main, needs_covey, program, refused, test, wait_until
 
 SPELLINGS = {
     "/1.0": [("cluster.offline_threshold", "1min 30s", "90"), ("core.shutdown_timeout", "1h", "60"),
@@ -164,12 +163,13 @@ def typed_names() -> None:
     for old, new in ((name, "plain"), ("plain", name)):  # Unlike a move, a rename is possible while c1 runs.
         path = f"{volume.rpartition('/')[0]}/{urllib.parse.quote(old)}{query}"
         assert member.rest.request("POST", path, {"name": new}).json["type"] == "sync"
-    wait_for_background(member)  # a new leader describes the snapshots only after ten seconds
+    covey("config set c1 user.mark=described")  # Descriptions follow changes by a second or two.
+    description = next(pathlib.Path(member.dir, "storage-pools", pool, "containers").glob("*_c1/backup.yaml"))
+    wait_until(lambda: "described" in description.read_text(), 60, "the description with the snapshot")
     member.kill()
     member.start()
     assert covey("list -c ns -f csv") == "c1,RUNNING\n" and covey("exec c1 hostname") == "c1\n"
     covey("stop c1 --force")
-    wait_for_background(member)
     member.admin("sql", "global", "DELETE FROM instances")
     member.admin("recover", stdin=("no\n" if Cluster.single else "") + "yes\nyes\n")  # "no" to further pools
     assert covey("list -c nS -f csv") == "c1,1\n"
