@@ -47,8 +47,8 @@ int ceph_metadata_server_start(struct arena *arena, struct error *err);
 
 /* ---- osd.c ---- */
 
-/* Creates an OSD on the disk unless it has one of this host, and waits until the OSD is up. */
-int ceph_osd_start(const Covey__V1__CephNewDisk *disk, struct arena *arena, struct error *err);
+/* Creates an OSD on the disk unless it has one of this host, and starts the OSD. Does not wait until it is up. */
+int ceph_osd_start(const Covey__V1__CephNewDisk *disk, struct arena *arena, int32_t *started, struct error *err);
 /* Retires this host's OSDs that Ceph no longer has. They would restart without end, and reserve memory. */
 int ceph_osd_retire_removed(struct arena *arena, struct error *err);
 

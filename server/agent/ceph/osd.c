@@ -10,7 +10,7 @@
 #include <sys/stat.h>
 #include <unistd.h>
 
-enum { UP_MS = 300 * 1000, POLL_MS = 1000, MKFS_MS = 600 * 1000, FSID_BYTES_MAX = 64 };
+enum { MKFS_MS = 600 * 1000, FSID_BYTES_MAX = 64 };
 
 static const char *marker_of(const char *uuid, struct arena *arena)
 {
@@ -79,22 +79,7 @@ static const char *create_on_open_disk(int fd, const char *stable_path, struct a
     return id;
 }
 
-static int wait_until_up(const char *id, struct error *err)
-{
-    for (const int64_t end_ms = time_mono_ms() + UP_MS; time_mono_ms() < end_ms;) {
-        usleep(POLL_MS * 1000);
-        json_t *info = CEPH_QUERY(CEPH_QUERY_MS, ERROR_IGNORED, "osd", "info", id);
-        const bool up = json_integer_value(json_object_get(info, "up")) != 0;
-        json_decref(info);
-        if (up) {
-            return STATUS_OK;
-        }
-    }
-    return error_set(err, STATUS_DEADLINE_EXCEEDED,
-                     "osd.%s has not started; check TCP ports 6800 to 7568, and \"journalctl -u ceph-osd@%s\"", id, id);
-}
-
-int ceph_osd_start(const Covey__V1__CephNewDisk *disk, struct arena *arena, struct error *err)
+int ceph_osd_start(const Covey__V1__CephNewDisk *disk, struct arena *arena, int32_t *started, struct error *err)
 {
     struct ceph_state state;
     const CephDiskFacts *facts = ceph_disk_inspect(disk->path, arena);
@@ -121,7 +106,12 @@ int ceph_osd_start(const Covey__V1__CephNewDisk *disk, struct arena *arena, stru
     if (id == NULL || ceph__daemon_start("osd", id, arena, err) != STATUS_OK) {
         return (int)err->code;
     }
-    return wait_until_up(id, err);
+    int64_t number = 0;
+    if (parse_i64(id, 0, INT32_MAX, &number) != 0) {
+        return error_set(err, STATUS_INTERNAL, "Ceph has given the OSD the number \"%s\"", id);
+    }
+    *started = (int32_t)number;
+    return STATUS_OK;
 }
 
 int ceph_osd_retire_removed(struct arena *arena, struct error *err)

@@ -1,4 +1,4 @@
-/* The operation that changes Ceph: it adds monitors, OSDs and the pool, and then removes OSDs and a host. Each step
+/* The operation that changes Ceph: it adds OSDs, monitors and the pool, and then removes OSDs and a host. Each step
  * reads Ceph's state and does what is missing, so a new leader starts from the beginning. */
 #include "internal.h"
 
@@ -7,12 +7,14 @@
 #include "server/cluster/agents.h"
 #include "server/cluster/members.h"
 #include <inttypes.h>
+#include <stdlib.h>
 
 #define TIB (1024.0 * 1024 * 1024 * 1024) /* the unit of CRUSH weights */
 
 enum {
     CALL_MS = 30 * 60 * 1000,
     ABSENCE_MS = 120 * 1000, /* a member may restart its daemon meanwhile */
+    OSD_UP_MS = 300 * 1000,
     PAUSE_MS = 1000,
     DRAIN_POLL_MS_MAX = 16 * 1000,
     GROUP_GROWTH = 4, /* splitting groups moves data, so a smaller shortfall is accepted */
@@ -25,6 +27,7 @@ struct change {
     struct ceph_hosts hosts;
     struct ceph_state state;
     uint64_t term;
+    int32_t *started; /* the OSDs of task->add */
 };
 
 static void report(const struct change *change, const char *text)
@@ -208,11 +211,16 @@ static int start_osds(struct round *round, const struct ceph_host *host, struct 
 {
     const CephTask *task = round->change->task;
     for (size_t i = 0; i < task->n_add; i++) {
-        if (task->add[i]->member == host->id && (pause_change(round->change, 0, err) != STATUS_OK ||
-                                                 ceph_agent_start_osd(to_member(round->change, host->id, arena),
-                                                                      task->add[i]->disk, NULL, err) != STATUS_OK)) {
+        Covey__Internal__V1__CephStartedOsd *osd = NULL;
+        if (task->add[i]->member != host->id) {
+            continue;
+        }
+        if (pause_change(round->change, 0, err) != STATUS_OK ||
+            ceph_agent_start_osd(to_member(round->change, host->id, arena), task->add[i]->disk, &osd, err) !=
+                STATUS_OK) {
             return (int)err->code;
         }
+        round->change->started[i] = osd->id;
     }
     return STATUS_OK;
 }
@@ -228,11 +236,40 @@ static int add_osds(struct change *change, struct error *err)
         return STATUS_OK;
     }
     report(change, "Starting Ceph's OSDs");
-    if (run_round((struct round){.change = change, .work = start_osds}, err) != STATUS_OK) {
-        return (int)err->code;
+    return run_round((struct round){.change = change, .work = start_osds}, err);
+}
+
+static bool is_up(const struct ceph_state *state, int32_t id)
+{
+    bool up = false;
+    for (size_t i = 0; i < state->osd_count; i++) {
+        up = up || (state->osds[i].id == id && state->osds[i].up);
+    }
+    return up;
+}
+
+/* The OSDs have had the time of the monitors' elections to start. */
+static int await_osds(struct change *change, struct error *err)
+{
+    const int64_t end_ms = time_mono_ms() + OSD_UP_MS;
+    size_t next = 0;
+    for (int64_t pause_ms = 0; next < change->task->n_add; pause_ms = PAUSE_MS) {
+        if (pause_change(change, pause_ms, err) != STATUS_OK || refresh(change, false, err) != STATUS_OK) {
+            return (int)err->code;
+        }
+        while (next < change->task->n_add && is_up(&change->state, change->started[next])) {
+            next++;
+        }
+        if (next < change->task->n_add && time_mono_ms() >= end_ms) {
+            const struct ceph_host *host = ceph_hosts_find(&change->hosts, change->task->add[next]->member);
+            return error_set(
+                err, STATUS_FAILED_PRECONDITION,
+                "%.64s: osd.%d has not started; check TCP ports 6800 to 7568, and \"journalctl -u ceph-osd@%d\"",
+                host != NULL ? host->name : "A former member", change->started[next], change->started[next]);
+        }
     }
     crash_point("ceph:osds");
-    return refresh(change, false, err);
+    return STATUS_OK;
 }
 
 static int provide_pool(struct change *change, struct error *err)
@@ -441,9 +478,9 @@ static int remove_host(struct change *change, struct error *err)
 
 static int run_change(struct op *op, struct error *err)
 {
-    static int (*const steps[])(struct change * change,
-                                struct error * err) = {bootstrap,    spread_configuration, add_monitors, add_osds,
-                                                       provide_pool, provide_cephfs,       remove_osds,  remove_host};
+    static int (*const steps[])(struct change * change, struct error * err) = {
+        bootstrap,    spread_configuration, add_osds,    add_monitors, await_osds,
+        provide_pool, provide_cephfs,       remove_osds, remove_host};
     struct change change = {.op = op, .term = daemon_leading_term(the_daemon)};
     change.task = (const CephTask *)op_request(op, &covey__internal__v1__ceph_task__descriptor, err);
     if (change.task == NULL) {
@@ -451,10 +488,12 @@ static int run_change(struct op *op, struct error *err)
     }
     int status = STATUS_OK;
     arena_init(&change.arena);
+    change.started = xcalloc(change.task->n_add + 1, sizeof *change.started);
     for (size_t i = 0; i < sizeof steps / sizeof *steps && status == STATUS_OK; i++) {
         status = steps[i](&change, err);
     }
     arena_clear(&change.arena);
+    free(change.started);
     return status;
 }
 
