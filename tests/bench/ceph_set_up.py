@@ -1,8 +1,8 @@
 """The part `ceph` of tests/bench/run: forming a cluster with Ceph beside a script, and a failover on that Ceph.
 
 The script runs only the Ceph commands that covey runs, on the same kind of hosts. It adds the monitors first, as Ceph's
-manual does, whereas covey adds them while the OSDs boot. covey's time also includes forming its own cluster, with a local
-pool and a network."""
+manual does, whereas covey adds them while the OSDs boot. covey's time also includes forming its own cluster, with a
+local pool and a network."""
 import argparse
 import concurrent.futures
 import statistics

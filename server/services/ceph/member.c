@@ -179,13 +179,14 @@ static int start_metadata_server(struct rpc_call *call, const Covey__V1__Empty *
                                           : (int)err->code;
 }
 
-static int start_osd(struct rpc_call *call, const Covey__V1__CephNewDisk *request, Covey__Internal__V1__CephStartedOsd **response,
-                     struct error *err, void *ud)
+static int start_osd(struct rpc_call *call, const Covey__V1__CephNewDisk *request,
+                     Covey__Internal__V1__CephStartedOsd **response, struct error *err, void *ud)
 {
     struct arena *arena = rpc_arena(call);
     *response = arena_alloc(arena, sizeof **response);
     covey__internal__v1__ceph_started_osd__init(*response);
-    return begin_change(err) == STATUS_OK ? end_change(ceph_osd_start(request, arena, &(*response)->id, err)) : (int)err->code;
+    return begin_change(err) == STATUS_OK ? end_change(ceph_osd_start(request, arena, &(*response)->id, err))
+                                          : (int)err->code;
 }
 
 static int retire(struct rpc_call *call, const Covey__Internal__V1__CephRetirement *request,
