@@ -89,6 +89,11 @@ def check_machines(peer, member):
     history[None] = change_original(peer_root(peer, "small"))
     peer.client("copy", "small", "covey:copied", "--refresh", "--mode", "relay")
     check_copy(member, "copied", history)
+    peer.client("config", "device", "set", "small", "root", "size=48MiB")
+    history[None] = change_original(peer_root(peer, "small"))
+    peer.client("copy", "small", "covey:copied", "--refresh", "--mode", "push")
+    check_copy(member, "copied", history)
+    assert member.rest.get("/1.0/instances/copied")["devices"]["root"]["size"] == "48MiB"
     peer.client("export", "small", backup, "--compression", "none")
     member.covey("import", backup, "imported")
     check_copy(member, "imported", history)

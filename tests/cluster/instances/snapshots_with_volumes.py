@@ -1,9 +1,11 @@
 """Snapshots of a container that include its own custom volumes (LXD's disk volumes mode "all-exclusive")."""
 import datetime
 import json
+import os
 
-from background import speed_up
+from background import speed_up, wait_for_background
 from crashes import allow_crashes, crash_during
+from exact_copies import sql
 from harness import Cluster, main, needs_covey, refused, test, wait_until
 from replicated import fails, shell
 
@@ -87,6 +89,29 @@ def check_interrupted_creation(member):
     assert len(volume_snapshots(member, "own")) == 2
 
 
+def check_failed_resumption(member):
+    """The first run restores the volume, and the second fails before it has restored anything."""
+    member.covey("snapshot", "c1", "mixed", ALL)
+    write(member, "later")
+    (hidden,), = sql(member, "SELECT volume FROM storage_volumes_snapshots ORDER BY id DESC LIMIT 1")
+    path = f"{member.dir}/storage-pools/default/snapshots/{hidden}"
+    crash_during(member, "restore:done", member.rest.put, C1,
+                 {"restore": "mixed", "restore_disk_volumes_mode": "all-exclusive"})
+    os.rename(path, f"{member.dir}/hidden")
+    member.start()
+    failed, = wait_until(lambda: [one for one in member.rest.get("/1.0/operations?recursion=1").get("failure", [])
+                                  if one["description"] == "Restoring snapshot"], 60, "the failure of the restore")
+    assert "repeat the restore" in failed["err"], failed
+    member.restart()
+    wait_for_background(member)
+    assert member.rest.get(C1)["status"] == "Stopped"
+    os.rename(f"{member.dir}/hidden", path)
+    for command in (("restore", "c1", "mixed", ALL), ("delete", "c1/mixed", ALL), ("start", "c1")):
+        member.covey(*command)
+    assert read(member) == ["before", "before", "later"]
+    write(member, "after")
+
+
 @test(300)
 def snapshots_with_volumes():
     needs_covey("LXD 5.0 has no such snapshots")
@@ -109,6 +134,7 @@ def snapshots_with_volumes():
     check_refusals(member)
     check_deletion_and_expiry(member)
     check_interrupted_creation(member)
+    check_failed_resumption(member)
 
     # The snapshots belong together after renames, and schedules can include volumes.
     member.covey("stop", "c1", "--force")

@@ -1,12 +1,14 @@
 """What copies, refreshes and images of stopped machines keep, and what they leave to their originals."""
+import concurrent.futures
 import os
 import subprocess
 
 import disks
 import foreign
 import machines
+from crashes import allow_crashes, waiting_at
 from disks import MIB
-from harness import PASSWORD, Cluster, main, test
+from harness import PASSWORD, Cluster, main, test, wait_until
 
 ALL = "--disk-volumes=all-exclusive"
 VOLUMES = "/1.0/storage-pools/default/volumes/custom"
@@ -56,6 +58,26 @@ def check_shared_snapshots(member):
     assert not expiry_years()
 
 
+def check_incomplete_snapshots(member, other):
+    """A restore with volumes restores all of them, or changes nothing."""
+    def check_refused(server):
+        files = (disks.root_of(server, "i") / "root.img", disks.volume_disk(server, "id"))
+        contents = [disks.scribble(file) for file in files]
+        fails(server, 'volume "id" has no snapshot that belongs to "w"', f"restore i w {ALL}")
+        assert [disks.digest(file) for file in files] == contents
+
+    for command in ("init i --empty --vm -d root,size=8MiB", "storage volume create default id --type=block size=4MiB",
+                    "config device add i data disk pool=default source=id", f"snapshot i w {ALL}",
+                    "storage volume copy default/id other:default/id", "copy i other:i"):
+        covey(member, command)
+    check_refused(other)
+    member.rest.put(f"{VOLUMES}/id/snapshots/snap0", {"expires_at": "2020-01-01T00:00:00Z"})
+    wait_until(lambda: not member.rest.get(f"{VOLUMES}/id/snapshots"), 60, "the expiry")
+    covey(member, "storage volume snapshot default id snap0")
+    check_refused(member)
+    covey(member, "restore i w")
+
+
 def check_grown_machine(member, other):
     def state(server, name, project="default"):
         device = server.rest.get(f"/1.0/instances/{name}?project={project}")["expanded_devices"]["root"]
@@ -75,6 +97,17 @@ def check_grown_machine(member, other):
         covey(server, "copy g2 g3")
         fails(member, "limits.disk", f"copy g {remote}g2 --refresh --target-project small")
         assert state(server, "g2", "small") == before
+
+    # A pushing client stores the original's configuration as soon as the sender has finished.
+    member.lxc("remote", "add", "other", other.core_address, "--accept-certificate", "--password", PASSWORD)
+    covey(member, "config device set g root size=48MiB")
+    after = ("48MiB", 48 * MIB, disks.scribble(disks.root_of(member, "g") / "root.img"))
+    with concurrent.futures.ThreadPoolExecutor(1) as threads:
+        with waiting_at(other, "refresh:copied", lambda: threads.submit(
+                member.lxc, "copy", "g", "other:g2", "--refresh", "--mode", "push")) as client:
+            assert not concurrent.futures.wait([client], 2).done, client.result()
+        client.result()
+    assert state(other, "g2") == after
 
 
 def check_grown_volume(member):
@@ -129,10 +162,11 @@ def check_import_advice(member):
 @test(300)
 def machine_copies():
     cluster = Cluster(1)
-    member, other = cluster[1], cluster.add().bootstrap()
+    member, other = cluster[1], allow_crashes(cluster.add(start=False)).start().bootstrap()
     machines.allow_emulation(member, other)
     covey(member, f"remote add other {other.core_address} --accept-certificate --password {PASSWORD}")
     check_shared_snapshots(member)
+    check_incomplete_snapshots(member, other)
     for server in (member, other):
         covey(server, "project create small -c limits.disk=14MiB")
         covey(server, "profile device add default root disk path=/ pool=default size=8MiB --project small")

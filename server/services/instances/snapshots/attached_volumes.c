@@ -249,6 +249,26 @@ static int find_sharers(struct sql *sql, const struct snapshot_target *of, const
     return sql_done(s, err);
 }
 
+/* A snapshot from another server has no expanded devices, so nothing identifies the snapshots of its volumes. Returns
+ * the name of such a volume, or else that of its device, or NULL. */
+static const char *find_unrecorded(const struct snapshot *snapshot, json_t *included, const struct device_set *expanded,
+                                   struct arena *arena)
+{
+    struct device_set own = {0};
+    const char *name = NULL;
+    json_t *id = NULL;
+    json_object_foreach(included, name, id)
+    {
+        if (devices_find(expanded, name) == NULL) {
+            devices_from_map(&own, snapshot->was->devices, snapshot->was->n_devices, arena);
+            const struct device_settings *device = devices_find(&own, name);
+            const char *volume = device != NULL ? volume_of_device(device, arena) : NULL;
+            return volume != NULL ? volume : arena_strdup(arena, name);
+        }
+    }
+    return NULL;
+}
+
 /* The recorded devices follow the renames of volumes. */
 int attached_volumes_find(struct sql *sql, const struct snapshot_target *target, const char *operation,
                           struct snapshot_companions *out, struct error *err)
@@ -265,6 +285,7 @@ int attached_volumes_find(struct sql *sql, const struct snapshot_target *target,
     }
     json_t *devices = read_included_devices(snapshot, &was, target->arena);
     out->were_taken = json_is_object(devices);
+    out->missing = find_unrecorded(snapshot, devices, &was.devices, target->arena);
     for (size_t i = 0; i < was.devices.count && status == STATUS_OK; i++) {
         if (json_object_get(devices, was.devices.items[i].name) != NULL) {
             status = add_companion(sql, target, &was.devices.items[i], snapshot, operation, out, err);
@@ -288,9 +309,10 @@ int attached_volumes_find_restorable(struct sql *sql, const struct snapshot_targ
                          target->row.name);
     }
     if (out->missing != NULL) {
-        return error_set(err, STATUS_FAILED_PRECONDITION,
-                         "Storage volume \"%s\" has no snapshot that belongs to \"%s\" on this member any more",
-                         out->missing, target->row.name);
+        error_set(err, STATUS_FAILED_PRECONDITION,
+                  "Storage volume \"%s\" has no snapshot that belongs to \"%s\" on this member any more", out->missing,
+                  target->row.name);
+        return error_hint(err, "restore the root disk without --disk-volumes, and each volume separately");
     }
     for (size_t i = 0; i < out->count; i++) {
         const struct volume *volume = out->items[i].object.record;

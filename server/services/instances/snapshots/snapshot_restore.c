@@ -12,6 +12,7 @@
 #include "server/services/instances/move/destination.h"
 #include "server/services/instances/read/snapshots.h"
 #include "server/services/instances/run/lifecycle.h"
+#include "server/services/instances/run/power.h"
 
 #include "server/cluster/members.h"
 #include "server/core/base/project.h"
@@ -133,7 +134,7 @@ struct restoring {
     bool ran; /* when the request arrived; a later run may find the instance stopped */
     bool stateful, with_volumes;
     struct snapshot_companions volumes;
-    bool is_mixed; /* a failure has left some volumes restored */
+    bool is_mixed; /* some volumes may be restored while the root is not */
     struct snapshot_target target;
     struct instance *instance; /* these two are from the target's record */
     Covey__Internal__V1__InstanceSpec *spec;
@@ -265,10 +266,13 @@ static int restore_volumes(struct restoring *in, struct error *err)
 {
     for (size_t i = 0; i < in->volumes.count; i++) {
         const struct snapshot_target *one = &in->volumes.items[i];
-        if (snapshot_restore_content(in->volumes.owner, one, err) != STATUS_OK) {
+        const int status = snapshot_restore_content(in->volumes.owner, one, err);
+        /* A member that did not answer may have restored the volume. */
+        in->is_mixed = in->is_mixed || status == STATUS_OK || status == STATUS_UNAVAILABLE ||
+                       status == STATUS_DEADLINE_EXCEEDED || status == STATUS_UNKNOWN;
+        if (status != STATUS_OK) {
             return error_prefix(err, "Storage volume \"%s\"", one->object.name);
         }
-        in->is_mixed = true;
     }
     const int status = restore_root(in, err);
     in->is_mixed = in->is_mixed && status != STATUS_OK;
@@ -297,11 +301,8 @@ static int restore_locked(struct restoring *in, struct error *err)
     const bool stopped = check_locked(in, &locked, err) == STATUS_OK && stop_instance(in, err) == STATUS_OK;
     const int status = stopped ? restore_volumes(in, err) : (int)err->code;
     attached_volumes_release(&locked);
-    if (!stopped) {
+    if (!stopped || in->is_mixed) {
         return status;
-    }
-    if (in->is_mixed) {
-        return error_prefix(err, "Only some volumes were restored, so the instance stays stopped; repeat the restore");
     }
     if (status == STATUS_OK && in->stateful) {
         return start_from_state(in, err);
@@ -325,6 +326,27 @@ static int restore_locked(struct restoring *in, struct error *err)
     return status;
 }
 
+static int write_stopped(struct sql *sql, void *ud, struct buf *result, struct error *err)
+{
+    const struct restoring *in = ud;
+    struct power_change change = {.instance = in->instance_id, .event = POWER_STOP};
+    if (power_apply(sql, &change, err) != STATUS_OK) {
+        return (int)err->code;
+    }
+    change.event = POWER_STOP_DONE;
+    return power_apply(sql, &change, err);
+}
+
+/* Recording a stop cancels an automatic start that waits for the instance, and prevents later ones. */
+static int fail_mixed(struct restoring *in, struct error *err)
+{
+    struct error why = ERROR_INIT;
+    if (!err->not_leader && op_write(in->op, "mixed", write_stopped, in, NULL, &why) != STATUS_OK) {
+        log_warn("instance.restore", "instance=%" PRId64 " error=\"%s\"", in->instance_id, why.text);
+    }
+    return error_prefix(err, "The volumes may be only partly restored; repeat the restore before a start");
+}
+
 static int restore_run(struct op *op, struct error *err)
 {
     const Covey__V1__StringList *args =
@@ -341,10 +363,14 @@ static int restore_run(struct op *op, struct error *err)
     in.ran = strcmp(args->values[ARG_RAN], "1") == 0;
     in.stateful = strcmp(args->values[ARG_RAN], RUNS_FROM_STATE) == 0;
     in.with_volumes = args->n_values == ARG_COUNT;
+    in.is_mixed = in.with_volumes && op_taken_up(op);
     if (instance_enter(in.instance_id, "restore", false, err) != STATUS_OK) {
         return err->code;
     }
     int status = restore_locked(&in, err);
+    if (status != STATUS_OK && in.is_mixed) {
+        status = fail_mixed(&in, err);
+    }
     instance_leave(in.instance_id);
     if (status == STATUS_OK) {
         instance_event("instance-restored", in.instance, op_requestor(op),
