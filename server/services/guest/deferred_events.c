@@ -45,6 +45,24 @@ static void add_differences(json_t *record, const struct spec *listed, const str
     }
 }
 
+static json_t *new_record(void)
+{
+    return json_pack("{s:{}, s:{}}", "config", "devices");
+}
+
+/* Takes the record. */
+static const char *record_text(json_t *record, struct arena *arena)
+{
+    char *dumped = json_dumps(record, JSON_COMPACT);
+    if (dumped == NULL) {
+        core_oom();
+    }
+    const char *text = arena_strdup(arena, dumped);
+    free(dumped);
+    json_decref(record);
+    return text;
+}
+
 int deferred_events_store(struct sql *sql, int64_t profile, const struct spec *former, struct error *err)
 {
     struct arena arena;
@@ -52,14 +70,11 @@ int deferred_events_store(struct sql *sql, int64_t profile, const struct spec *f
     arena_init(&arena);
     int status = spec_load(sql, "profile", profile, &now, &arena, err);
     if (status == STATUS_OK) {
-        json_t *record = json_pack("{s:{}, s:{}}", "config", "devices");
+        json_t *record = new_record();
         add_differences(record, former, former, &now);
         add_differences(record, &now, former, &now);
-        char *text = json_dumps(record, JSON_COMPACT);
-        json_decref(record);
-        status =
-            sql_exec(sql, err, "INSERT INTO guest_changes (profile_id, former) VALUES (?1, ?2)", "is", profile, text);
-        free(text);
+        status = sql_exec(sql, err, "INSERT INTO guest_changes (profile_id, former) VALUES (?1, ?2)", "is", profile,
+                          record_text(record, &arena));
     }
     arena_clear(&arena);
     return status;
@@ -86,10 +101,10 @@ static void undo_change(struct spec *spec, const char *text, struct arena *arena
 struct batch {
     struct arena arena;
     int64_t id, last_instance; /* of the oldest record; id is 0 if there is none */
+    const char *record;
     struct instance *before, *after;
     size_t count;
-    size_t oversized; /* the index of an instance whose events exceed a write; otherwise `count` */
-    int64_t emitted;  /* the ID of such an instance, if the caller has emitted its events */
+    bool has_emitted;
 };
 
 static int by_id(const void *a, const void *b)
@@ -103,14 +118,13 @@ static int load_oldest(struct sql *sql, struct batch *batch, struct error *err)
     struct arena *arena = &batch->arena;
     struct spec former = {0};
     struct instance_filter now = {0};
-    const char *text = "";
     struct sql_stmt *row =
         sql_query(sql, "SELECT id, last_instance_id, profile_id, former FROM guest_changes ORDER BY id LIMIT 1", "");
     if (sql_next(row)) {
         batch->id = sql_int(row, 0);
         batch->last_instance = sql_int(row, 1);
         now.profile = sql_int(row, 2);
-        text = arena_strdup(arena, sql_text(row, 3));
+        batch->record = arena_strdup(arena, sql_text(row, 3));
     }
     const int status = sql_done(row, err);
     if (status != STATUS_OK || batch->id == 0) {
@@ -119,7 +133,7 @@ static int load_oldest(struct sql *sql, struct batch *batch, struct error *err)
     if (spec_load(sql, "profile", now.profile, &former, arena, err) != STATUS_OK) {
         return (int)err->code;
     }
-    undo_change(&former, text, arena);
+    undo_change(&former, batch->record, arena);
     const struct instance_filter then = {.profile = now.profile, .profile_as = &former};
     if (instances_load(sql, &then, true, arena, &batch->before, &batch->count, err) != STATUS_OK ||
         instances_load(sql, &now, true, arena, &batch->after, &batch->count, err) != STATUS_OK) {
@@ -129,7 +143,6 @@ static int load_oldest(struct sql *sql, struct batch *batch, struct error *err)
         qsort(batch->before, batch->count, sizeof *batch->before, by_id);
         qsort(batch->after, batch->count, sizeof *batch->after, by_id);
     }
-    batch->oversized = batch->count;
     return STATUS_OK;
 }
 
@@ -139,6 +152,54 @@ static void emit_for(const struct batch *batch, size_t index)
     const struct spec *before = &batch->before[index].expanded;
     guest_emit_keys(after->project, after->name, &before->config, &after->expanded.config);
     guest_emit_devices(after->project, after->name, &before->devices, &after->expanded.devices);
+}
+
+/* The key or the device of this name alone, borrowed from `spec`. */
+static struct spec part_of(const struct spec *spec, bool is_device, const char *name, struct arena *arena)
+{
+    struct spec part = {0};
+    if (is_device) {
+        part.devices.items = devices_find(&spec->devices, name);
+        part.devices.count = part.devices.items != NULL;
+    } else {
+        const struct setting one = {name, settings_get(&spec->config, name)};
+        part.config = (struct settings){arena_memdup(arena, &one, sizeof one), one.value != NULL};
+    }
+    return part;
+}
+
+/* The events of one guest exceed a write. The record keeps the keys and devices whose events fit, at least one, and a
+ * new record gets the others. Sets *split unless there are no others. */
+static int split_record(struct sql *sql, struct batch *batch, size_t index, bool *split, struct error *err)
+{
+    static const char *const sections[] = {"config", "devices"};
+    json_t *record = json_loads(batch->record, 0, NULL), *kept = new_record(), *rest = new_record(), *value = NULL;
+    const char *name = NULL;
+    size_t bytes = 0;
+    for (size_t i = 0; i < sizeof sections / sizeof *sections; i++) {
+        json_object_foreach(json_object_get(record, sections[i]), name, value)
+        {
+            const struct spec before = part_of(&batch->before[index].expanded, i == 1, name, &batch->arena),
+                              after = part_of(&batch->after[index].expanded, i == 1, name, &batch->arena);
+            const size_t own = guest_events_bytes(&before, &after);
+            *split = *split || (bytes > 0 && own > 0 && bytes + own > GUEST_WRITE_BYTES_MAX);
+            bytes += own;
+            json_object_set(json_object_get(*split ? rest : kept, sections[i]), name, value);
+        }
+    }
+    json_decref(record);
+    const char *kept_text = record_text(kept, &batch->arena), *rest_text = record_text(rest, &batch->arena);
+    if (!*split) {
+        return STATUS_OK;
+    }
+    if (sql_exec(sql, err, "UPDATE guest_changes SET former = ?2 WHERE id = ?1", "is", batch->id, kept_text) !=
+        STATUS_OK) {
+        return (int)err->code;
+    }
+    return sql_exec(sql, err,
+                    "INSERT INTO guest_changes (profile_id, former, last_instance_id)"
+                    " SELECT profile_id, ?2, last_instance_id FROM guest_changes WHERE id = ?1",
+                    "is", batch->id, rest_text);
 }
 
 static int write_batch(struct sql *sql, void *ud, struct buf *result, struct error *err)
@@ -151,7 +212,7 @@ static int write_batch(struct sql *sql, void *ud, struct buf *result, struct err
     for (size_t i = 0; i < batch->count; i++) {
         const struct instance *after = &batch->after[i];
         struct power power;
-        if (after->id <= batch->last_instance || after->id == batch->emitted) {
+        if (after->id <= batch->last_instance) {
             continue;
         }
         if (power_read(sql, after->id, &batch->arena, &power, err) != STATUS_OK) {
@@ -161,13 +222,18 @@ static int write_batch(struct sql *sql, void *ud, struct buf *result, struct err
             continue;
         }
         const size_t own = guest_events_bytes(&batch->before[i].expanded, &after->expanded);
-        bytes += own;
-        if (bytes > GUEST_WRITE_BYTES_MAX) {
-            batch->oversized = own > GUEST_WRITE_BYTES_MAX ? i : batch->count;
+        if (bytes > 0 && bytes + own > GUEST_WRITE_BYTES_MAX) {
             return sql_exec(sql, err, "UPDATE guest_changes SET last_instance_id = ?2 WHERE id = ?1", "ii", batch->id,
                             after->id - 1);
         }
+        bool split = false;
+        const int status = own > GUEST_WRITE_BYTES_MAX ? split_record(sql, batch, i, &split, err) : STATUS_OK;
+        if (status != STATUS_OK || split) {
+            return status;
+        }
+        bytes += own;
         emit_for(batch, i);
+        batch->has_emitted = true;
     }
     return sql_exec(sql, err, "DELETE FROM guest_changes WHERE id = ?1", "i", batch->id);
 }
@@ -182,22 +248,19 @@ static int count_records(struct sql *sql, void *ud, struct error *err)
     return sql_get_int(sql, ud, err, "SELECT count(*) FROM guest_changes", "");
 }
 
-/* Events that no write can hold are emitted before the write that passes their instance. They may then arrive twice. */
 static int emit_locked(struct error *err)
 {
-    int64_t records = 0, emitted = 0;
+    int64_t records = 0;
     int status = daemon_read(the_daemon, DB_LOCAL, count_records, &records, NULL, err);
     for (bool more = records > 0; more && status == STATUS_OK;) {
-        struct batch batch = {.emitted = emitted};
+        struct batch batch = {0};
         arena_init(&batch.arena);
         status = daemon_write(the_daemon, NULL, write_batch, &batch, NULL, NULL, NULL, err);
         more = batch.id != 0;
-        emitted = 0;
-        if (status == STATUS_OK && batch.oversized < batch.count) {
-            emit_for(&batch, batch.oversized);
-            emitted = batch.after[batch.oversized].id;
-        }
         arena_clear(&batch.arena);
+        if (batch.has_emitted) {
+            crash_point("guest-events:emitted");
+        }
     }
     return status;
 }

@@ -57,7 +57,7 @@ static struct settings changed_user_keys(const struct settings *config, const st
     for (size_t i = 0; i < config->count; i++) {
         const struct setting *one = &config->items[i];
         if (str_prefix(one->key, "user.") && !str_eq(one->value, settings_get(other, one->key))) {
-            *bytes += EVENT_OVERHEAD_BYTES + strlen(one->key) + strlen(one->value);
+            *bytes += EVENT_OVERHEAD_BYTES + guest_text_bytes(one->key) + guest_text_bytes(one->value);
             changed.items = arena_grow(arena, changed.items, changed.count, sizeof *one);
             changed.items[changed.count++] = *one;
         }
@@ -71,7 +71,7 @@ static size_t device_bytes(const struct device_set *devices)
     for (size_t i = 0; i < devices->count; i++) {
         const struct settings *options = &devices->items[i].options;
         for (size_t k = 0; k < options->count; k++) {
-            bytes += strlen(options->items[k].key) + strlen(options->items[k].value) + sizeof "\"\":\"\"";
+            bytes += strlen(options->items[k].key) + guest_text_bytes(options->items[k].value) + sizeof "\"\":";
         }
     }
     return bytes;

@@ -3,6 +3,8 @@ import concurrent.futures
 import os
 import subprocess
 
+from crashes import allow_crashes, waiting_at
+from exact_copies import sql
 from guests import Guest, events, stop
 from harness import Cluster, main, needs_covey, test, wait_until
 from planted import planted_tree
@@ -150,6 +152,38 @@ def late_commits():
         results = {check.__name__: pool.submit(check, server) for check, server in zip(checks, servers)}
     failures = {name: result.exception() for name, result in results.items() if result.exception()}
     assert not failures, failures
+
+
+@test(180)
+def large_guest_events_arrive_once():
+    """The events of one guest need several writes, and the leader dies between two of them."""
+    needs_covey("holds a thread of coveyd")
+    cluster = Cluster(0, formed=False)
+    for _ in range(3):
+        allow_crashes(cluster.add(start=False)).start()
+    cluster.form()
+    cluster.import_image()
+    wait_until(lambda: cluster.role_counts()[0] == 3, 60, "three voters")
+    leader, member = cluster.leader(), cluster.followers()[0]
+    path, keys = "/1.0/profiles/default", [f"user.k{number:02}" for number in range(20)]
+    leader.rest.patch(path, {"config": dict.fromkeys(keys, "a" * 60_000)})
+    guest = Guest(member, "c1")
+    listener, value = guest.listen(seconds=60), '"' * 60_000  # JSON doubles its size
+    try:
+        with concurrent.futures.ThreadPoolExecutor() as threads:
+            received = threads.submit(events, listener, len(keys) + 1)
+            change = {"config": dict.fromkeys(keys, value), "devices": {"d": LATE_DEVICE}}
+            with waiting_at(leader, "guest-events:emitted", lambda: threads.submit(leader.rest.patch, path, change)):
+                guest.set(user_first="yes")
+                leader.kill()
+            found = received.result() + events(listener, 1)
+        wait_until(lambda: not sql(member, "SELECT id FROM guest_changes"), 60, "the end of the events")
+        guest.set(user_last="yes")
+        assert events(listener, 1)[0][1]["key"] == "user.last"
+    finally:
+        stop(listener)
+    assert [event.get("key", "device") for _, event in found if event.get("key") != "user.first"] == keys + ["device"]
+    assert all(event["value"] == value for _, event in found if event.get("key") in keys)
 
 
 if __name__ == "__main__":

@@ -84,6 +84,15 @@ void guest_emit_devices(const char *project, const char *instance, const struct 
     }
 }
 
+size_t guest_text_bytes(const char *text)
+{
+    struct buf quoted = {0};
+    buf_json_string(&quoted, text);
+    const size_t bytes = quoted.len;
+    buf_free(&quoted);
+    return bytes;
+}
+
 /* Counts what `listed` has and `other` lacks or has differently. */
 static size_t count_differences(const struct spec *listed, const struct spec *other)
 {
@@ -92,7 +101,7 @@ static size_t count_differences(const struct spec *listed, const struct spec *ot
     for (size_t i = 0; i < listed->config.count; i++) {
         const struct setting *one = &listed->config.items[i];
         if (str_prefix(one->key, "user.") && !str_eq(one->value, settings_get(&other->config, one->key))) {
-            bytes += OVERHEAD_BYTES + strlen(one->key) + strlen(one->value);
+            bytes += OVERHEAD_BYTES + guest_text_bytes(one->key) + guest_text_bytes(one->value);
         }
     }
     for (size_t i = 0; i < listed->devices.count; i++) {
@@ -100,7 +109,7 @@ static size_t count_differences(const struct spec *listed, const struct spec *ot
         const struct device_settings *twin = devices_find(&other->devices, listed->devices.items[i].name);
         const bool differs = twin == NULL || !settings_same(options, &twin->options);
         for (size_t k = 0; k < options->count && differs; k++) {
-            bytes += OVERHEAD_BYTES + strlen(options->items[k].key) + strlen(options->items[k].value);
+            bytes += OVERHEAD_BYTES + strlen(options->items[k].key) + guest_text_bytes(options->items[k].value);
         }
     }
     return bytes;

@@ -13,6 +13,8 @@ void guest_emit_keys(const char *project, const char *instance, const struct set
 void guest_emit_devices(const char *project, const char *instance, const struct device_set *before,
                         const struct device_set *after);
 
+/* The size of a text in an event, where JSON escapes it. */
+size_t guest_text_bytes(const char *text);
 /* Estimates the size of both kinds of events for one guest. */
 size_t guest_events_bytes(const struct spec *before, const struct spec *after);
 
