@@ -49,6 +49,17 @@ void stream_cache__list(const struct pool *pool, const char *volume, bool disk, 
     transfers__unlock(pool->host);
 }
 
+void stream_cache__list_sent(const struct pool *pool, const char *volume, json_t *names)
+{
+    transfers__lock(pool->host);
+    for (const struct cached_stream *one = pool->host->transfers->kept; one != NULL; one = one->next) {
+        if (one->sent && !one->pass && is_in_pool(one, pool) && str_eq(one->volume, volume)) {
+            json_array_append_new(names, json_string(one->name));
+        }
+    }
+    transfers__unlock(pool->host);
+}
+
 struct cached_stream *stream_cache__acquire(const struct pool *pool, const char *name, bool sent)
 {
     transfers__lock(pool->host);

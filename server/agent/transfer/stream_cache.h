@@ -25,6 +25,8 @@ void stream_cache__supersede(struct host *host, struct cached_stream *stream);
 /* Appends the names of the streams that the pool has received to the JSON array: those for `volume`, or all.
  * Disks and other volumes are kept apart, because a stream's files inherit copy-on-write from its base. */
 void stream_cache__list(const struct pool *pool, const char *volume, bool disk, json_t *names);
+/* The same for the streams that the pool has sent from `volume`, except passes. */
+void stream_cache__list_sent(const struct pool *pool, const char *volume, json_t *names);
 /* Returns the pool's sent or received stream of this name, or NULL. It does not expire before its release. */
 struct cached_stream *stream_cache__acquire(const struct pool *pool, const char *name, bool sent);
 void stream_cache__release(struct host *host, struct cached_stream *stream); /* accepts NULL */

@@ -5,6 +5,7 @@
  * The request:  form        the driver; with UPDATE_FORM if the target has a similar volume
  *               have        names of earlier streams, newest first
  *               after       those of them that have the preceding snapshot or an earlier copy of the same volume
+ *               sent        names of streams that the target has sent from its similar volume, in a move from there
  *               keep        keep this stream as a base
  *               difference  refuse if there is no base
  *               adopts      without a base, send the files that differ (changes.h); the result becomes a base
@@ -13,6 +14,7 @@
  *               pass        of a move: do not freeze the instance, and cache the stream until the next one
  * The answer:   name        of this stream
  *               base        of the earlier stream, if this one is a difference
+ *               returned    that stream is one of `sent`
  *               own         that stream is of the same volume
  *               identity    of the snapshot, if files follow instead of a stream */
 #include "streams.h"
@@ -85,7 +87,8 @@ static bool chains_snapshots(const struct pool *pool, bool disk)
 struct base {
     char *name; /* NULL if there is none */
     char *path;
-    char *origin; /* on the source */
+    char *origin;  /* on the source */
+    bool returned; /* the present target has sent it */
     struct cached_stream *cached;
     struct volume_reading owner;
 };
@@ -215,6 +218,28 @@ static bool choose_base(const struct stream_source *in, enum base_choice choice,
     return false;
 }
 
+/* The stream that has brought the volume from the target is a base for the way back. btrfs names a received base by its
+ * original, which the target has. Only a clone of that base qualifies, so not a volume that was restored since. */
+static bool choose_returned(const struct stream_source *in, struct base *out)
+{
+    const json_t *names = json_object_get(in->asked, "sent");
+    for (size_t i = 0; i < json_array_size(names) && in->pool->driver->stream_adopt != NULL; i++) {
+        const char *name = json_string_value(json_array_get(names, i));
+        if (is_stream_name(name) && acquire_cached(in->pool, name, false, out)) {
+            free(out->path);
+            out->path = xasprintf("%s/%s", out->cached->path, name);
+            out->origin = xstrdup(out->path);
+            out->returned = true;
+            if (in->pool->driver->stream_related(&(struct stream_copy){out->origin, out->path},
+                                                 &(struct stream_copy){in->origin, in->still})) {
+                return true;
+            }
+        }
+        release_base(in->pool->host, out);
+    }
+    return false;
+}
+
 static int send_files(const struct stream_source *in, struct rpc_call *call, struct error *err)
 {
     struct change_source source = {.host = in->pool->host, .scope = COPY_MIRROR_ALL, .last = true, .call = call};
@@ -238,8 +263,8 @@ static int send_stream(const struct stream_source *in, const struct base *base, 
         return error_set(err, STATUS_NOT_FOUND, "The members have no common base");
     }
     Frame answer = COVEY__INTERNAL__V1__VOLUME_FRAME__INIT;
-    json_t *about = json_pack("{s:s, s:s*, s:b, s:s*}", "name", strrchr(in->still, '/') + 1, "base", base->name, "own",
-                              (int)own, "identity", identity);
+    json_t *about = json_pack("{s:s, s:s*, s:b, s:b, s:s*}", "name", strrchr(in->still, '/') + 1, "base", base->name,
+                              "returned", (int)base->returned, "own", (int)own, "identity", identity);
     free(identity);
     answer.about = json_dumps(about, JSON_COMPACT);
     json_decref(about);
@@ -263,8 +288,8 @@ static int serve_stream(struct stream_source *in, struct sync_talk *talk, struct
     if (status == STATUS_OK) {
         struct base base = {0};
         const bool own = choose_base(in, SAME_VOLUME, &base);
-        if (!own && !choose_base(in, PRECEDING_SNAPSHOT, &base)) {
-            choose_base(in, ANY_RELATED, &base);
+        if (!own && !choose_base(in, PRECEDING_SNAPSHOT, &base) && !choose_base(in, ANY_RELATED, &base)) {
+            choose_returned(in, &base);
         }
         status = send_stream(in, &base, own, talk, err);
         if (status == STATUS_OK && own) {
@@ -378,8 +403,12 @@ static json_t *ask_for_update(const struct pool *pool, const struct stream_pull 
     if (json_array_size(passes) == 0 && !whole && !adopts) {
         return NULL;
     }
-    return json_pack("{s:s+, s:O, s:O, s:b, s:b}", "form", pool->driver->name, UPDATE_FORM, "have", passes, "after",
-                     passes, "difference", (int)!whole, "adopts", (int)adopts);
+    json_t *sent = json_array();
+    if (adopts && pull->pass && !pull->compare) {
+        stream_cache__list_sent(pool, pull->like_path, sent);
+    }
+    return json_pack("{s:s+, s:O, s:O, s:o, s:b, s:b}", "form", pool->driver->name, UPDATE_FORM, "have", passes,
+                     "after", passes, "sent", sent, "difference", (int)!whole, "adopts", (int)adopts);
 }
 
 /* A whole btrfs stream would create a disk with copy-on-write, which cannot be turned off afterwards. */
@@ -455,8 +484,9 @@ static int read_answer(struct stream_target *in, struct error *err)
     if (base == NULL) {
         return STATUS_OK;
     }
+    const bool returned = json_is_true(json_object_get(in->answer, "returned"));
     const bool found = (in->pull->like == NULL || in->pull->pass || in->pull->disk) &&
-                       acquire_cached(&in->pool, base, false, &in->base);
+                       acquire_cached(&in->pool, base, returned, &in->base);
     if (!found && (in->pull->like == NULL || !acquire_base_of(&in->pool, in->pull->like, &in->base) ||
                    !str_eq(in->base.name, base))) {
         return error_set(err, STATUS_NOT_FOUND, "The base of the stream was removed meanwhile");

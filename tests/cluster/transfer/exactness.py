@@ -259,6 +259,32 @@ def move_replaces_an_altered_snapshot():
 
 
 @test(300)
+def move_back_is_a_stream():
+    """On btrfs, the stream that has brought a volume is the base for its way back, so no files are compared."""
+    first, second = cluster = start_cluster("btrfs")
+    subject = Subject(cluster, "own")
+    early = subject.snapshot("early")
+    subject.replicate()
+    subject.replicate()  # after the automatic first update
+
+    def comparisons():
+        return sum(member.log_tail(10_000).count(" changes.sent ") for member in cluster)
+
+    def check_move(target):
+        wanted = subject.change()
+        subject.move(target)
+        subject.check(wanted)
+
+    before = comparisons()
+    for target in (second, first, second):
+        check_move(target)
+        assert comparisons() == before, target.name
+    subject.check_restored(early, "early")  # these volumes do not descend from the last streams
+    subject.move(first)
+    subject.check(early)
+
+
+@test(300)
 def update_repairs_a_replica():
     """Wrong contents as version 0.2 left them, with an interruption; then missing files, and the wrong pool."""
     first, second = cluster = start_cluster("btrfs")
