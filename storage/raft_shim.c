@@ -81,24 +81,23 @@ static void send_message(struct raft_shim *shim, const struct raft_message *mess
     raft_wire_out_clear(&out);
 }
 
-/* N29: if the second of two voters stored its demotion and the leader lost it in a crash, the leader would need the vote
- * of a member that has a longer log and never campaigns. That member gets the entry only after the leader has stored it. */
+static bool is_voter(const struct raft_configuration *configuration, raft_id id)
+{
+    for (unsigned i = 0; i < configuration->n; i++) {
+        if (configuration->servers[i].id == id) {
+            return configuration->servers[i].role == RAFT_VOTER;
+        }
+    }
+    return false;
+}
+
+/* N29: a voter that has stored its demotion never campaigns, and refuses candidates with shorter logs. If the leader were lost before the others had
+ * that entry, they could lack a majority. The member gets the entry only once it is committed, for which its answer does not count. */
 static bool is_early_demotion(const struct raft *raft, const struct raft_message *message)
 {
-    const struct raft_configuration *before = &raft->configuration_committed, *after = &raft->configuration;
     raft_index change = raft->configuration_uncommitted_index;
-    unsigned voters = 0;
-    bool voted = false;
-    if (change <= raft->last_stored || message->append_entries.prev_log_index + message->append_entries.n_entries < change) {
-        return false;
-    }
-    for (unsigned i = 0; i < after->n; i++) {
-        voters += after->servers[i].role == RAFT_VOTER;
-    }
-    for (unsigned i = 0; i < before->n; i++) {
-        voted = voted || (before->servers[i].id == message->server_id && before->servers[i].role == RAFT_VOTER);
-    }
-    return voters == 1 && voted;
+    return change > raft->commit_index && message->append_entries.prev_log_index + message->append_entries.n_entries >= change &&
+           is_voter(&raft->configuration_committed, message->server_id) && !is_voter(&raft->configuration, message->server_id);
 }
 
 /* Rule 5: parts of at most RAFT_MESSAGE_BYTES_MAX. N1: the receiver books a configuration change under the index of the message's first new entry, so

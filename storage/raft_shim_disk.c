@@ -278,6 +278,9 @@ int shim__load(struct raft_io *io, raft_term *term, raft_id *voted_for, struct r
         }
     }
     if (rv == 0) {
+        /* N25: the mark has the first term, or shows that the log has been past every recovery. The term on disk can be
+         * later than that of any entry, and would keep the member from voting for its own promotion. */
+        shim->first_term = shim->mark != NULL ? shim->mark->end.term : 0;
         term_stored(shim, *term);
         shim__stored(shim, end);
         raft_sizes_cut_back(&shim->sizes, *start_index);

@@ -29,6 +29,7 @@ static const char *const counter_names[COUNTERS] = {
     [COUNT_DEMOTIONS] = "voters demoted",
     [COUNT_REMOVALS] = "members removed",
     [COUNT_TRANSFERS] = "leadership transfers",
+    [COUNT_LOST_LEADERS] = "leaders lost during a change",
 };
 
 struct options {

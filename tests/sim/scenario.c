@@ -12,6 +12,8 @@ enum {
     CHANGE_MS_MAX = 600, /* between two membership changes */
     DOWN_MS_MAX = 3000,
     RECOVERY_MS_MAX = 2 * RAFT_INSTALL_QUIET_MS + 5000,
+    LOSS_ATTEMPTS = 200,
+    LOSS_DELAY_MS_MAX = 300, /* from the last change to the loss of its leader */
     RECOVERY_POLL_MS = 100,
     RECOVERY_ENTRIES = 20, /* must be committed after the last fault */
 };
@@ -21,6 +23,7 @@ static struct {
     unsigned fault_ms_max; /* between two faults */
     unsigned voters_min;
     uint64_t command;
+    const struct member *lost; /* does not restart */
 } scenario;
 
 static struct member *member_pick(void)
@@ -132,7 +135,7 @@ static void change_next(struct member *unused, void *arg)
 static void restart(struct member *unused, void *arg)
 {
     struct member *member = arg;
-    if (member->node == NULL) {
+    if (member->node == NULL && member != scenario.lost) {
         member_start(member);
     }
 }
@@ -229,6 +232,59 @@ static void faults_end(void)
     }
 }
 
+/* Whether three or more voters with whole logs remain, so that the cluster must survive the loss of any one member. */
+static bool tolerates_a_loss(void)
+{
+    for (unsigned slot = 1; slot <= sim.member_count; slot++) {
+        const struct member *member = &sim.members[slot];
+        if (member->node == NULL || member->node->shim.owed.index != 0) {
+            return false;
+        }
+    }
+    return scenario.voters_min >= 3 && roles_voters(committed_roles()) >= 3;
+}
+
+/* Begins a last change, which often reaches only the member that it concerns. Returns its leader, or NULL. */
+static struct member *last_change_begin(void)
+{
+    struct member *leader = leader_pick(), *target = member_pick();
+    if (leader == NULL || target == leader || is_changing(leader->node) || !tolerates_a_loss()) {
+        return NULL;
+    }
+    if (sim_chance(50)) {
+        partition(0);
+        for (unsigned slot = 1; slot <= sim.member_count; slot++) {
+            sim.blocked[leader->id % SLOTS][slot] = &sim.members[slot] != target;
+        }
+    }
+    change_choose(leader, target);
+    return leader;
+}
+
+/* The leader dies during a change, and returns only after the others have elected a new one. */
+static void leader_lose(void)
+{
+    struct member *lost = NULL;
+    for (unsigned i = 0; i < LOSS_ATTEMPTS && scenario.voters_min >= 3 && (lost = last_change_begin()) == NULL; i++) {
+        events_run(RECOVERY_POLL_MS);
+    }
+    if (lost == NULL) {
+        return;
+    }
+    scenario.faulty = false;
+    events_run(sim_random(LOSS_DELAY_MS_MAX));
+    sim.counters[COUNT_LOST_LEADERS]++;
+    scenario.lost = lost;
+    member_crash(lost);
+    faults_end();
+    for (uint64_t deadline_ms = sim.now_ms + RECOVERY_MS_MAX; leader_pick() == NULL; events_run(RECOVERY_POLL_MS)) {
+        if (sim.now_ms >= deadline_ms) {
+            check_fail(lost, "no leader replaces this one", committed_index());
+        }
+    }
+    scenario.lost = NULL;
+}
+
 /* Returns a voter or stand-by that has not applied this entry, or NULL. */
 static const struct member *member_behind(uint64_t index)
 {
@@ -240,45 +296,6 @@ static const struct member *member_behind(uint64_t index)
         }
     }
     return NULL;
-}
-
-/* The limit of N25: a candidate needs the vote of a member that has not received its promotion, and that member
- * has restarted in a later term than that of its last entry. With two voters, only a recovery ends this. */
-static bool promotion_is_stranded(void)
-{
-    for (unsigned slot = 1; slot <= sim.member_count; slot++) {
-        const struct raft_node *candidate = sim.members[slot].node;
-        uint64_t roles = roles_encode(&candidate->raft.configuration);
-        if (candidate->raft.state != RAFT_CANDIDATE || roles_voters(roles) != 2) {
-            continue;
-        }
-        for (unsigned other = 1; other <= sim.member_count; other++) {
-            const struct raft_node *node = sim.members[other].node;
-            if (roles_get(roles, node->config.id) == RAFT_VOTER &&
-                roles_get(roles_encode(&node->raft.configuration), node->config.id) != RAFT_VOTER &&
-                node->status.last_index < candidate->raft.configuration_uncommitted_index &&
-                node->status.last_term < node->shim.first_term) {
-                return true;
-            }
-        }
-    }
-    return false;
-}
-
-/* The limit of N29: a voter has stored its uncommitted demotion and does not campaign, while another voter abstains
- * because its log is damaged. */
-static bool demotion_is_stranded(void)
-{
-    bool demoted = false, damaged = false;
-    for (unsigned slot = 1; slot <= sim.member_count; slot++) {
-        const struct member *member = &sim.members[slot];
-        if (roles_get(committed_roles(), member->id) == RAFT_VOTER) {
-            damaged = damaged || member->node->shim.owed.index != 0;
-            demoted = demoted || (member->node->raft.configuration_uncommitted_index > committed_index() &&
-                                  roles_get(log_last_roles(&member->disk.stored), member->id) != RAFT_VOTER);
-        }
-    }
-    return demoted && damaged;
 }
 
 static void recovery_wait(void)
@@ -294,15 +311,9 @@ static void recovery_wait(void)
         if (problem == NULL) {
             return;
         }
-        if (sim.now_ms < deadline_ms) {
-            continue;
-        }
-        const char *limit = promotion_is_stranded() ? "N25" : demotion_is_stranded() ? "N29" : NULL;
-        if (leader != NULL || limit == NULL) {
+        if (sim.now_ms >= deadline_ms) {
             check_fail(behind, problem, index);
         }
-        printf("seed %" PRIu64 " ends without a leader, at the known limit of %s\n", sim.seed, limit);
-        return;
     }
 }
 
@@ -329,6 +340,7 @@ void scenario_run(unsigned seconds)
     event_add(0, NULL, change_next, NULL);
     event_add(0, NULL, fault_next, NULL);
     events_run((uint64_t)seconds * 1000);
+    leader_lose();
     faults_end();
     recovery_wait();
 }

@@ -26,6 +26,7 @@ enum counter {
     COUNT_DEMOTIONS,
     COUNT_REMOVALS,
     COUNT_TRANSFERS,
+    COUNT_LOST_LEADERS,
     COUNTERS,
 };
 

@@ -148,6 +148,8 @@ static void frames_clear(void)
     f.frame_count = 0;
 }
 
+static struct raft_mark *next_mark; /* for the next up() only */
+
 /* Member 1 with these voters (bits), its log in term `term` with `entries` commands. */
 static void up(unsigned voters, unsigned standbys, raft_term term, unsigned entries)
 {
@@ -170,6 +172,8 @@ static void up(unsigned voters, unsigned standbys, raft_term term, unsigned entr
                             .snapshot_put = io_snapshot_put, .snapshot_get = io_snapshot_get, .time = io_time, .random = io_random};
     f.fsm = (struct raft_fsm){.version = 1, .apply = fsm_apply, .snapshot = fsm_snapshot, .restore = fsm_restore};
     raft_shim_attach(&f.shim, &f.raft, &f.io, &f.loop, &hooks, 1 << 20, 10);
+    f.shim.mark = next_mark;
+    next_mark = NULL;
     assert_int_equal(raft_init(&f.raft, &f.io, &f.fsm, 1, "member-1"), 0);
     raft_shim_configure(&f.shim);
     assert_int_equal(raft_start(&f.raft), 0);
@@ -454,6 +458,22 @@ static void test_n25_no_vote_before_catching_up(void **state)
     assert_int_equal(receive_entries(2, 6, 1, 1, 0, "", 8), STATUS_OK);
     tick(RAFT_ELECTION_TIMEOUT_MS);
     assert_false(grants(VOTE, 3, 7, 9, 1));
+    down();
+}
+
+/* A stand-by whose log ends in term 1 restarts in term 5. */
+static void test_n25_mark_decides_after_a_restart(void **state)
+{
+    struct raft_mark whole = {.fd = -1, .end = {1, 1}}, replaying = {.fd = -1, .end = {5, 0}};
+    next_mark = &whole;
+    up(1 << 2, 1 << 1, 5, 0);
+    assert_true(grants(VOTE, 2, 7, 9, 1));
+    down();
+
+    next_mark = &replaying;
+    up(1 << 2, 1 << 1, 5, 0);
+    assert_false(grants(VOTE, 2, 7, 9, 1));
+    assert_false(grants(VOTE, 2, 8, 9, 5));
     down();
 }
 
@@ -1071,6 +1091,7 @@ int main(void)
         cmocka_unit_test(test_n23_no_truncation_while_a_snapshot_is_stored), cmocka_unit_test(test_n24_compacted_entries_are_confirmed),
         cmocka_unit_test(test_n25_member_votes_before_its_promotion_arrives), cmocka_unit_test(test_n25_rules_of_voting_apply),
         cmocka_unit_test(test_n25_no_vote_before_catching_up), cmocka_unit_test(test_n25_no_vote_outside_the_configuration),
+        cmocka_unit_test(test_n25_mark_decides_after_a_restart),
         cmocka_unit_test(test_n26_replayed_configuration_elects_nobody),
         cmocka_unit_test(test_r4_second_leader_is_dropped),
         cmocka_unit_test(test_r5_lengths), cmocka_unit_test(test_g7_term_is_written_once),
