@@ -124,7 +124,6 @@ static int check_cluster(struct error *err)
         check_certificates(&findings, true);
         replace_kinds(&findings, true, kinds);
     }
-    check_ceph(&arena);
     pthread_mutex_unlock(&cluster_lock);
     arena_clear(&arena);
     return status;
@@ -166,19 +165,30 @@ static int run_round(bool leads, bool asked, bool probe, struct error *err)
 
 int checks_run(bool leads, struct error *err)
 {
+    const int64_t begun_ms = time_mono_ms();
+    if (leads) {
+        check_ceph_request();
+    }
     conditions_publish(); /* restores the warnings of current conditions that were deleted */
     host_check_devices(the_daemon->host);
     if (leads && (instances_check_power(err) != STATUS_OK || replicas_check(err) != STATUS_OK)) {
         return (int)err->code;
     }
-    return run_round(leads, true, true, err);
+    if (run_round(leads, true, true, err) != STATUS_OK) {
+        return (int)err->code;
+    }
+    return leads ? check_ceph_await(begun_ms, err) : STATUS_OK;
 }
 
 static void *rounds_main(void *ud)
 {
     for (unsigned round = 1; background_pause(ROUND_MS); round++) {
         struct error err = ERROR_INIT;
-        if (run_round(daemon_leads(the_daemon), false, round % PROBE_ROUNDS == 0, &err) != STATUS_OK) {
+        const bool leads = daemon_leads(the_daemon);
+        if (leads) {
+            check_ceph_request();
+        }
+        if (run_round(leads, false, round % PROBE_ROUNDS == 0, &err) != STATUS_OK) {
             log_info("health.checks", "error=\"%s\"", err.text);
         }
         if (conditions_exist()) {

@@ -46,8 +46,10 @@ int check_by_probes(struct findings *findings, struct error *err);
 int probes_list_outages(struct arena *arena, struct readiness_finding **out, size_t *count, struct error *err);
 /* schedule_checks.c: on the leader; may write. */
 int resolve_ended_schedules(struct arena *arena, struct error *err);
-/* ceph_checks.c: on the leader; replaces the conditions itself, and blocks while it asks Ceph. */
-void check_ceph(struct arena *arena);
+/* ceph_checks.c: on the leader. The first starts a check that replaces the conditions itself, and never blocks. The
+ * second gives that check some seconds from `requested_ms`, and fails if this leader then has no verdict at all. */
+void check_ceph_request(void);
+int check_ceph_await(int64_t requested_ms, struct error *err);
 
 /* ---- problems.c: the list of current conditions ---- */
 
