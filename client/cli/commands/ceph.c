@@ -15,6 +15,18 @@ static char *size_of(const json_t *object, const char *key)
     return cli_bytes((double)json_integer_value(json_object_get(object, key)));
 }
 
+/* For a command whose only argument is a remote. Without its colon, the command would act on the default remote. */
+static int resolve_remote(struct cli *cli, struct covey_client **client, struct error *err)
+{
+    char *name = NULL;
+    int status = cli_resolve(cli, cli->argc > 0 ? cli->argv[0] : NULL, client, &name, err);
+    if (status == STATUS_OK && !str_empty(name)) {
+        status = error_set(err, STATUS_INVALID_ARGUMENT, "The argument must be a remote, such as \"%.64s:\"", name);
+    }
+    free(name);
+    return status;
+}
+
 /* ---- the status ---- */
 
 static void print_summary(const json_t *status)
@@ -53,7 +65,7 @@ int run_ceph_status(struct cli *cli, struct error *err)
     struct table table;
     json_t *status = NULL, *osd = NULL;
     size_t i = 0;
-    if (cli_list_begin(cli, &client, err) != STATUS_OK ||
+    if (cli_check_format(cli, err) != STATUS_OK || resolve_remote(cli, &client, err) != STATUS_OK ||
         client_call_options(client, "Ceph/GetCephStatus", NULL, &status, NULL, &patient, err) != STATUS_OK) {
         return (int)err->code;
     }
@@ -239,7 +251,7 @@ int run_ceph_add(struct cli *cli, struct error *err)
 int run_ceph_add_cephfs(struct cli *cli, struct error *err)
 {
     struct covey_client *client = NULL;
-    if (cli_resolve(cli, cli->argc > 0 ? cli->argv[0] : NULL, &client, NULL, err) != STATUS_OK) {
+    if (resolve_remote(cli, &client, err) != STATUS_OK) {
         return (int)err->code;
     }
     return run_change(cli, client, json_pack("{s:b}", "cephfs", true), err);
@@ -260,6 +272,12 @@ static char *find_member_of(struct covey_client *client, const char *name, struc
     }
     if (member == NULL) {
         error_set(err, STATUS_NOT_FOUND, "\"covey ceph status\" lists no OSD \"%.64s\"", name);
+    } else if (*member == '\0') {
+        error_set(err, STATUS_FAILED_PRECONDITION,
+                  "%s has never started, so its host is unknown; use \"covey ceph remove\" and \"covey ceph add\"",
+                  name);
+        free(member);
+        member = NULL;
     }
     json_decref(status);
     return member;

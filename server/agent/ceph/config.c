@@ -137,19 +137,24 @@ size_t ceph_config_list_addresses(struct arena *arena, char ***out)
     return count;
 }
 
+static bool is_loopback(const char *address)
+{
+    return str_prefix(address, "127.") || str_eq(address, "::1");
+}
+
 const char *ceph_address_in(const char *network, char *const *addresses, size_t count)
 {
     struct subnet subnet, address;
     for (size_t i = 0; i < count; i++) {
         if (subnet_parse(network, &subnet) == 0 && address_parse(addresses[i], &address) == 0 &&
-            subnet_contains(&subnet, &address)) {
+            subnet_contains(&subnet, &address) && !is_loopback(addresses[i])) {
             return addresses[i];
         }
     }
     return NULL;
 }
 
-static const char *resolve_member_address(const char *address, struct arena *arena)
+const char *ceph_resolve_member_address(const char *address, struct arena *arena)
 {
     struct addrinfo *found = NULL;
     const char *host = address + (*address == '[');
@@ -168,7 +173,7 @@ const char *ceph_config_choose_address(const struct ceph_self *self, const char 
     char **own = NULL;
     const size_t count = ceph_config_list_addresses(arena, &own);
     const char *address =
-        str_empty(network) ? resolve_member_address(self->address, arena) : ceph_address_in(network, own, count);
+        str_empty(network) ? ceph_resolve_member_address(self->address, arena) : ceph_address_in(network, own, count);
     if (address == NULL) {
         error_set(err, STATUS_FAILED_PRECONDITION, "This host has no address for Ceph in %s",
                   str_empty(network) ? self->address : network);

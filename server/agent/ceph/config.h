@@ -28,8 +28,10 @@ bool ceph_config_has_ceph(void);
 
 /* Lists this host's IP addresses. */
 size_t ceph_config_list_addresses(struct arena *arena, char ***out);
-/* Returns the first of the addresses that is in the subnet, or NULL. Pure. */
+/* Returns the first of the addresses that is in the subnet and no loopback address, or NULL. Pure. */
 const char *ceph_address_in(const char *network, char *const *addresses, size_t count);
+/* Returns the IP address of a member's cluster address, or NULL. */
+const char *ceph_resolve_member_address(const char *address, struct arena *arena);
 /* Returns this host's address for Ceph, with brackets if it is IPv6, or NULL with an error. `network` may be "". */
 const char *ceph_config_choose_address(const struct ceph_self *self, const char *network, struct arena *arena,
                                        struct error *err);

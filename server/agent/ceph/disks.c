@@ -120,6 +120,10 @@ CephDiskFacts *ceph_disk_inspect(const char *path, struct arena *arena)
     struct error why = ERROR_INIT;
     struct stat info;
     CephDiskFacts *facts = new_facts(path, arena);
+    if (path[0] == '/' && access(path, F_OK) != 0) {
+        facts->problem = "does not exist";
+        return facts;
+    }
     if (path[0] != '/' || stat(path, &info) != 0 || !S_ISBLK(info.st_mode)) {
         facts->problem = "is not the absolute path of a block device";
         return facts;

@@ -26,8 +26,9 @@ size_t ceph_list_conditions(int64_t timeout_ms, struct arena *arena, struct cond
 
 /* ---- on any member ---- */
 
-/* Whether volumes can be read and written now. */
-bool ceph_is_serving(void);
+/* The volumes that can be read and written. Each value includes those before it. */
+enum ceph_service { CEPH_SERVES_NOTHING, CEPH_SERVES_RBD, CEPH_SERVES_CEPHFS };
+enum ceph_service ceph_current_service(void);
 /* Before a shutdown of the host: waits some minutes for a recovery in progress, unless `is_interrupted`, and keeps Ceph
  * from copying the host's data elsewhere until the next start. */
 void ceph_prepare_shutdown(bool (*is_interrupted)(void));

@@ -15,6 +15,7 @@ enum {
     CALL_MS = 30 * 60 * 1000,
     ABSENCE_MS = 120 * 1000, /* a member may restart its daemon meanwhile */
     OSD_UP_MS = 300 * 1000,
+    OSD_POLL_SHARE = 10, /* a pause takes a tenth of the wait so far */
     PAUSE_MS = 1000,
     DRAIN_POLL_MS_MAX = 16 * 1000,
     GROUP_GROWTH = 4, /* splitting groups moves data, so a smaller shortfall is accepted */
@@ -111,6 +112,7 @@ struct round {
     struct change *change;
     int (*work)(struct round *round, const struct ceph_host *host, struct arena *arena, struct error *err);
     const CephAccess *access;
+    const char *osd_uuid;
     struct error *results;
 };
 
@@ -138,16 +140,21 @@ static int run_round(struct round round, struct error *err)
 }
 
 /* A member that misses an update of the monitors catches up at its next start. */
-static int configure_member(struct round *round, const struct ceph_host *host, struct arena *arena, struct error *err)
+static int configure_if_online(struct round *round, const struct ceph_host *host, struct arena *arena,
+                               struct error *err)
 {
     struct error why = ERROR_INIT;
-    if (round->change->task->create_pool || gets_disk(round->change, host->id)) {
-        return ceph_agent_configure(to_member(round->change, host->id, arena), round->access, NULL, err);
-    }
     if (host->online && ceph_agent_configure(to_agent(host->id, arena, 0), round->access, NULL, &why) != STATUS_OK) {
         log_warn("ceph.configure", "member=%s error=\"%s\"", host->name, why.text);
     }
     return STATUS_OK;
+}
+
+static int configure_member(struct round *round, const struct ceph_host *host, struct arena *arena, struct error *err)
+{
+    return round->change->task->create_pool || gets_disk(round->change, host->id)
+               ? ceph_agent_configure(to_member(round->change, host->id, arena), round->access, NULL, err)
+               : configure_if_online(round, host, arena, err);
 }
 
 static int spread_configuration(struct change *change, struct error *err)
@@ -199,10 +206,12 @@ static int add_monitors(struct change *change, struct error *err)
         ceph_choose_monitors(&change->hosts, &change->state, gains, change->task->leaving_member, chosen);
     for (size_t i = 0; i < count; i++) {
         report(change, arena_printf(&change->arena, "Starting Ceph's monitor on %s", chosen[i]->name));
-        if (ceph_agent_start_monitor(to_member(change, chosen[i]->id, &change->arena), &empty, NULL, err) !=
-            STATUS_OK) {
+        if (pause_change(change, 0, err) != STATUS_OK ||
+            ceph_agent_start_monitor(to_member(change, chosen[i]->id, &change->arena), &empty, NULL, err) !=
+                STATUS_OK) {
             return (int)err->code;
         }
+        crash_point("ceph:monitor");
     }
     return count > 0 ? spread_configuration(change, err) : STATUS_OK;
 }
@@ -236,39 +245,75 @@ static int add_osds(struct change *change, struct error *err)
         return STATUS_OK;
     }
     report(change, "Starting Ceph's OSDs");
-    return run_round((struct round){.change = change, .work = start_osds}, err);
-}
-
-static bool is_up(const struct ceph_state *state, int32_t id)
-{
-    bool up = false;
-    for (size_t i = 0; i < state->osd_count; i++) {
-        up = up || (state->osds[i].id == id && state->osds[i].up);
+    if (run_round((struct round){.change = change, .work = start_osds}, err) != STATUS_OK) {
+        return (int)err->code;
     }
-    return up;
+    crash_point("ceph:booting");
+    return STATUS_OK;
 }
 
-/* The OSDs have had the time of the monitors' elections to start. */
+/* Returns the OSD on this disk of the task if it is up, and otherwise NULL. */
+static const struct ceph_osd *running_osd(const struct change *change, size_t index)
+{
+    for (size_t i = 0; i < change->state.osd_count; i++) {
+        if (change->state.osds[i].id == change->started[index] && change->state.osds[i].up) {
+            return &change->state.osds[i];
+        }
+    }
+    return NULL;
+}
+
+/* The OSDs have had the time of the monitors' elections to start. All must be up at once, because a removal may count
+ * on them. */
 static int await_osds(struct change *change, struct error *err)
 {
-    const int64_t end_ms = time_mono_ms() + OSD_UP_MS;
-    size_t next = 0;
-    for (int64_t pause_ms = 0; next < change->task->n_add; pause_ms = PAUSE_MS) {
+    const int64_t begun_ms = time_mono_ms();
+    for (int64_t pause_ms = 0; change->task->n_add > 0; pause_ms = 1 + (time_mono_ms() - begun_ms) / OSD_POLL_SHARE) {
         if (pause_change(change, pause_ms, err) != STATUS_OK || refresh(change, false, err) != STATUS_OK) {
             return (int)err->code;
         }
-        while (next < change->task->n_add && is_up(&change->state, change->started[next])) {
-            next++;
+        size_t late = 0;
+        while (late < change->task->n_add && running_osd(change, late) != NULL) {
+            late++;
         }
-        if (next < change->task->n_add && time_mono_ms() >= end_ms) {
-            const struct ceph_host *host = ceph_hosts_find(&change->hosts, change->task->add[next]->member);
-            return error_set(
-                err, STATUS_FAILED_PRECONDITION,
-                "%.64s: osd.%d has not started; check TCP ports 6800 to 7568, and \"journalctl -u ceph-osd@%d\"",
-                host != NULL ? host->name : "A former member", change->started[next], change->started[next]);
+        if (late == change->task->n_add) {
+            break;
         }
+        const struct ceph_host *host = ceph_hosts_find(&change->hosts, change->task->add[late]->member);
+        const char *name = host != NULL ? host->name : "A former member";
+        const int id = change->started[late];
+        if (time_mono_ms() - begun_ms >= OSD_UP_MS) {
+            return error_set(err, STATUS_FAILED_PRECONDITION,
+                             "%.64s: osd.%d has not started; see \"journalctl -u ceph-osd@%d\" there", name, id, id);
+        }
+        report(change, arena_printf(&change->arena, "%s: waiting until osd.%d has started", name, id));
     }
     crash_point("ceph:osds");
+    return STATUS_OK;
+}
+
+/* A weight of 0 moves the data once. Marking the OSD out would move it again when the OSD is deleted. */
+static int set_weight(struct change *change, const struct ceph_osd *osd, bool drain, struct error *err)
+{
+    if (str_empty(osd->host) || osd->weighted != drain) {
+        return STATUS_OK;
+    }
+    return CEPH_COMMAND(err, "osd", "crush", "reweight", arena_printf(&change->arena, "osd.%d", osd->id),
+                        arena_printf(&change->arena, "%.5f", drain ? 0 : (double)osd->size / TIB));
+}
+
+/* A disk that was an OSD before this change, and so has no identity, may be left from a removal that has failed. */
+static int resume_osds(struct change *change, struct error *err)
+{
+    for (size_t i = 0; i < change->task->n_add; i++) {
+        const struct ceph_osd *osd = running_osd(change, i);
+        covey_assert(osd != NULL);
+        if (str_empty(change->task->add[i]->disk->identity) &&
+            (set_weight(change, osd, false, err) != STATUS_OK ||
+             (!osd->in && CEPH_COMMAND(err, "osd", "in", arena_printf(&change->arena, "%d", osd->id)) != STATUS_OK))) {
+            return (int)err->code;
+        }
+    }
     return STATUS_OK;
 }
 
@@ -339,14 +384,11 @@ static const struct ceph_osd *leaving_osd(const struct change *change, size_t in
     return ceph_state_find_osd(&change->state, change->task->remove[index]->uuid);
 }
 
-/* A weight of 0 moves the data once. Marking the OSD out would move it again when the OSD is deleted. */
-static int set_weights(struct change *change, bool drain, struct error *err)
+static int set_leaving_weights(struct change *change, bool drain, struct error *err)
 {
     for (size_t i = 0; i < change->task->n_remove; i++) {
         const struct ceph_osd *osd = leaving_osd(change, i);
-        if (osd != NULL && !str_empty(osd->host) && osd->weighted == drain &&
-            CEPH_COMMAND(err, "osd", "crush", "reweight", arena_printf(&change->arena, "osd.%d", osd->id),
-                         arena_printf(&change->arena, "%.5f", drain ? 0 : (double)osd->size / TIB)) != STATUS_OK) {
+        if (osd != NULL && set_weight(change, osd, drain, err) != STATUS_OK) {
             return (int)err->code;
         }
     }
@@ -385,20 +427,15 @@ static bool may_destroy(struct change *change)
            (words == first_osd || tool__run_for(argv, NULL, NULL, CEPH_QUERY_MS, ERROR_IGNORED) == STATUS_OK);
 }
 
-/* Copying terabytes has no useful time limit. A cancellation gives the OSDs their data back. */
+/* Copying terabytes has no useful time limit. */
 static int drain(struct change *change, struct error *err)
 {
-    if (set_weights(change, true, err) != STATUS_OK) {
+    if (set_leaving_weights(change, true, err) != STATUS_OK) {
         return (int)err->code;
     }
     for (int64_t pause_ms = PAUSE_MS; refresh(change, true, ERROR_IGNORED) != STATUS_OK || !may_destroy(change);) {
-        const int status = pause_change(change, pause_ms, err);
-        if (status == STATUS_CANCELLED &&
-            ceph_state_read_daemons(CEPH_COMMAND_MS, &change->arena, &change->state, ERROR_IGNORED) == STATUS_OK) {
-            (void)set_weights(change, false, ERROR_IGNORED); /* the status shows an OSD that keeps draining */
-        }
-        if (status != STATUS_OK) {
-            return status;
+        if (pause_change(change, pause_ms, err) != STATUS_OK) {
+            return (int)err->code;
         }
         pause_ms = pause_ms < DRAIN_POLL_MS_MAX ? pause_ms + PAUSE_MS : pause_ms;
     }
@@ -411,6 +448,20 @@ static int retire(struct change *change, uint64_t member, const char *osd_uuid, 
     request.osd_uuid = osd_uuid != NULL ? (char *)osd_uuid : "";
     request.all = osd_uuid == NULL;
     return ceph_agent_retire(to_member(change, member, &change->arena), &request, NULL, err);
+}
+
+/* For an OSD that has never started, whose host Ceph does not know. A member that misses this catches up at its next
+ * start. */
+static int retire_if_present(struct round *round, const struct ceph_host *host, struct arena *arena, struct error *err)
+{
+    Covey__Internal__V1__CephRetirement request = COVEY__INTERNAL__V1__CEPH_RETIREMENT__INIT;
+    struct error why = ERROR_INIT;
+    request.osd_uuid = (char *)round->osd_uuid;
+    if (host->online && attach_member_ready(host->id) &&
+        ceph_agent_retire(to_agent_as_leader(host->id, arena, CEPH_COMMAND_MS), &request, NULL, &why) != STATUS_OK) {
+        log_warn("ceph.retire", "member=%s error=\"%s\"", host->name, why.text);
+    }
+    return STATUS_OK;
 }
 
 static int remove_osds(struct change *change, struct error *err)
@@ -426,7 +477,9 @@ static int remove_osds(struct change *change, struct error *err)
         const char *id = arena_printf(&change->arena, "%d", osd->id);
         /* A host that has just died still counts as online, and must not be waited for. */
         const bool reachable = osd->up || (is_online(change, osd->member) && attach_member_ready(osd->member));
+        const struct round everywhere = {.change = change, .work = retire_if_present, .osd_uuid = osd->uuid};
         if ((reachable && retire(change, osd->member, osd->uuid, err) != STATUS_OK) ||
+            (str_empty(osd->host) && run_round(everywhere, err) != STATUS_OK) ||
             CEPH_COMMAND(err, "osd", "down", id) != STATUS_OK ||
             CEPH_COMMAND(err, "osd", "purge", id, "--yes-i-really-mean-it") != STATUS_OK) {
             return (int)err->code;
@@ -476,11 +529,31 @@ static int remove_host(struct change *change, struct error *err)
     return is_online(change, member) && attach_member_ready(member) ? retire(change, member, NULL, err) : STATUS_OK;
 }
 
+/* After a failure in any step, because a former leader may have come further. The members must learn of the monitors
+ * that were added, and a cancellation gives the OSDs their data back. */
+static void clean_up(struct change *change, bool cancelled)
+{
+    CephAccess access;
+    const bool ends_drain = cancelled && change->task->n_remove > 0;
+    if (!ceph_is_managed() || ceph_state_read_daemons(ends_drain ? CEPH_COMMAND_MS : CEPH_QUERY_MS, &change->arena,
+                                                      &change->state, ERROR_IGNORED) != STATUS_OK) {
+        return;
+    }
+    if (ends_drain) {
+        (void)set_leaving_weights(change, false, ERROR_IGNORED); /* the status shows an OSD that keeps draining */
+    }
+    change->hosts = ceph__list_members(&change->arena);
+    if (ceph__current_access(&change->state, &change->arena, &access, ERROR_IGNORED) == STATUS_OK) {
+        const struct round round = {.change = change, .work = configure_if_online, .access = &access};
+        (void)run_round(round, ERROR_IGNORED); /* it logs its failures */
+    }
+}
+
 static int run_change(struct op *op, struct error *err)
 {
     static int (*const steps[])(struct change * change, struct error * err) = {
-        bootstrap,    spread_configuration, add_osds,    add_monitors, await_osds,
-        provide_pool, provide_cephfs,       remove_osds, remove_host};
+        bootstrap,   spread_configuration, add_osds,       add_monitors, await_osds,
+        resume_osds, provide_pool,         provide_cephfs, remove_osds,  remove_host};
     struct change change = {.op = op, .term = daemon_leading_term(the_daemon)};
     change.task = (const CephTask *)op_request(op, &covey__internal__v1__ceph_task__descriptor, err);
     if (change.task == NULL) {
@@ -491,6 +564,9 @@ static int run_change(struct op *op, struct error *err)
     change.started = xcalloc(change.task->n_add + 1, sizeof *change.started);
     for (size_t i = 0; i < sizeof steps / sizeof *steps && status == STATUS_OK; i++) {
         status = steps[i](&change, err);
+    }
+    if (status != STATUS_OK && !err->not_leader) {
+        clean_up(&change, status == STATUS_CANCELLED);
     }
     arena_clear(&change.arena);
     free(change.started);

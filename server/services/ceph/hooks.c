@@ -15,20 +15,11 @@ enum {
     RETRY_MS = 10 * 1000,
 };
 
-static bool has_daemons(const struct ceph_state *state, uint64_t member)
-{
-    bool found = ceph_state_find_monitor(state, member) != NULL;
-    for (size_t i = 0; i < state->osd_count; i++) {
-        found = found || state->osds[i].member == member;
-    }
-    return found;
-}
-
 /* Returns why the member's host must not stop now, or NULL. Ceph also knows which copies are outdated. */
 static const char *find_stop_objection(const struct ceph_state *state, uint64_t member, struct arena *arena)
 {
     const char **argv = (const char **)arena_alloc(arena, (state->osd_count + 4) * sizeof *argv);
-    const char *outage = has_daemons(state, member) ? ceph_outage_without(state, &member, 1, arena) : NULL;
+    const char *outage = ceph_has_daemons(state, member) ? ceph_outage_without(state, &member, 1, arena) : NULL;
     size_t words = 0;
     argv[words++] = "ceph";
     argv[words++] = "osd";
@@ -132,7 +123,7 @@ int ceph__check_member_removal(struct daemon *daemon, uint64_t member, bool forc
     }
     arena_init(&arena);
     const bool answered = ceph_state_read_daemons(CEPH_QUERY_MS, &arena, &state, ERROR_IGNORED) == STATUS_OK;
-    const bool needed = has_daemons(&state, member);
+    const bool needed = ceph_has_daemons(&state, member);
     arena_clear(&arena);
     if (!answered) {
         return error_set(err, STATUS_FAILED_PRECONDITION, "Ceph does not answer, so it may still need this member");
@@ -145,15 +136,16 @@ int ceph__check_member_removal(struct daemon *daemon, uint64_t member, bool forc
 /* ---- on any member ---- */
 
 /* Without a manager the groups are unknown, and a request to a volume waits until its own group serves. */
-bool ceph_is_serving(void)
+enum ceph_service ceph_current_service(void)
 {
     struct arena arena;
-    struct ceph_state state;
+    struct ceph_state state = {0};
     arena_init(&arena);
     const bool serving = !ceph_is_managed() || (ceph_state_read(&arena, &state, ERROR_IGNORED) == STATUS_OK &&
                                                 ceph_state_stalled_groups(&state, NULL) == 0);
+    const bool lacks_cephfs = ceph_state_cephfs_is_stalled(&state);
     arena_clear(&arena);
-    return serving;
+    return !serving ? CEPH_SERVES_NOTHING : lacks_cephfs ? CEPH_SERVES_RBD : CEPH_SERVES_CEPHFS;
 }
 
 /* Waiting is useless while another host is down, as in a shutdown of the whole cluster. */

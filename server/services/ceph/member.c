@@ -4,6 +4,7 @@
 #include "covey/internal/v1/ceph.rpc.h"
 #include "server/agent/ceph/daemons.h"
 #include "server/agent/ceph/disks.h"
+#include "server/agent/ceph/ports.h"
 #include "server/agent/storage/drivers/ceph_health.h"
 #include "server/cluster/join.h"
 #include "server/cluster/members.h"
@@ -113,6 +114,7 @@ static int inspect(struct rpc_call *call, const Covey__Internal__V1__CephInspect
     facts->metadata_server_problem = (char *)ceph_metadata_server_problem();
     facts->memory_bytes = sysinfo(&system) == 0 ? (int64_t)system.totalram * system.mem_unit : 0;
     facts->n_addresses = ceph_config_list_addresses(arena, &facts->addresses);
+    facts->blocked_port = str_empty(request->peer) ? 0 : ceph_find_blocked_port(request->peer);
     facts->n_spare = request->find_spare ? ceph_disk_list_spare(arena, &facts->spare) : 0;
     facts->disks = (CephDiskFacts **)arena_alloc(arena, (request->n_paths + facts->n_spare + 1) * sizeof(void *));
     for (size_t i = 0; i < request->n_paths + facts->n_spare; i++) {

@@ -10,8 +10,6 @@
 #define GIB (1024.0 * 1024 * 1024)
 #define FULL_RATIO 0.85 /* Ceph's nearfull ratio */
 
-enum { GROUPS_PER_OSD = 100, GROUPS_MIN = 32 };
-
 /* One host after the change. */
 struct outlook {
     size_t osds, new_osds;
@@ -67,22 +65,23 @@ static bool sets_up(const struct ceph_planning *in)
     return in->change->n_add > 0 && (!in->exists || !in->pool_created);
 }
 
-bool ceph_plan_concerns(const struct ceph_planning *in, const struct ceph_host *host)
+static bool gets_disk(const struct ceph_planning *in, const struct ceph_host *host)
 {
     bool named = false;
     for (size_t i = 0; i < in->change->n_add; i++) {
         named = named || str_eq(in->change->add[i]->member, host->name);
     }
-    return named || sets_up(in) || in->change->cephfs || (host->id == 0 && in->exists);
+    return named;
 }
 
-int64_t ceph_groups_for(size_t osd_count)
+bool ceph_plan_concerns(const struct ceph_planning *in, const struct ceph_host *host)
 {
-    int64_t groups = GROUPS_MIN;
-    while (2 * groups * CEPH_COPIES <= (int64_t)osd_count * GROUPS_PER_OSD) {
-        groups *= 2;
-    }
-    return groups;
+    return gets_disk(in, host) || sets_up(in) || in->change->cephfs || (host->id == 0 && in->exists);
+}
+
+bool ceph_plan_introduces(const struct ceph_planning *in, const struct ceph_host *host)
+{
+    return gets_disk(in, host) && !ceph_has_daemons(in->state, host->id);
 }
 
 /* ---- hosts ---- */
@@ -105,6 +104,24 @@ static void check_network(struct draft *draft)
     }
 }
 
+/* A subnet that every host has for itself, such as that of a bridge, does not connect them. */
+static void check_address(struct draft *draft, const struct ceph_host *host)
+{
+    const char *own = ceph_address_in(draft->network, host->facts->addresses, host->facts->n_addresses);
+    if (own == NULL) {
+        add_problem(draft, "%s: it has no address in Ceph's network %s", host->name, draft->network);
+        return;
+    }
+    for (const struct ceph_host *other = draft->in->hosts.list; other < host; other++) {
+        if (other->facts != NULL &&
+            str_eq(own, ceph_address_in(draft->network, other->facts->addresses, other->facts->n_addresses))) {
+            add_problem(draft, "%s: its address in Ceph's network, %s, is also that of %s", host->name, own,
+                        other->name);
+            return;
+        }
+    }
+}
+
 static void check_client(struct draft *draft, const struct ceph_host *host)
 {
     const CephHostFacts *facts = host->facts;
@@ -122,9 +139,9 @@ static void check_client(struct draft *draft, const struct ceph_host *host)
     if (!str_empty(facts->client_problem)) {
         add_problem(draft, "%s: %s", host->name, facts->client_problem);
     }
-    if (!str_empty(draft->network) && ceph_address_in(draft->network, facts->addresses, facts->n_addresses) == NULL) {
-        add_problem(draft, "%s: it has no address in Ceph's network %s", host->name, draft->network);
-    } else if (str_empty(draft->network) && (host->address[0] == '[') != (first->address[0] == '[')) {
+    if (!str_empty(draft->network)) {
+        check_address(draft, host);
+    } else if ((host->address[0] == '[') != (first->address[0] == '[')) {
         add_problem(draft, "%s: Ceph needs one address family, but %s and %s differ; give Ceph a network", host->name,
                     host->address, first->address);
     }
@@ -135,6 +152,11 @@ static void check_daemon_host(struct draft *draft, const struct ceph_host *host,
     const int64_t needed = (int64_t)outlook->osds * CEPH_OSD_MEMORY_BYTES + CEPH_BASE_MEMORY_BYTES;
     if (!str_empty(host->facts->daemon_problem)) {
         add_problem(draft, "%s: %s", host->name, host->facts->daemon_problem);
+    }
+    if (host->blocked_port != 0) {
+        add_problem(draft,
+                    "%s: its TCP port %d cannot be reached; open 3300, 6789 and 6800 to 7568 between the members",
+                    host->name, host->blocked_port);
     }
     if (outlook->new_osds > 0 && host->facts->memory_bytes < needed) {
         add_problem(draft, "%s: it has %.1f GiB of memory, but Ceph needs %.0f GiB with %zu disk%s", host->name,
@@ -224,6 +246,11 @@ static void record_disk(struct ceph_planning *in, const struct ceph_host *host, 
     in->task->add[in->task->n_add++] = work;
 }
 
+static bool takes_data(const struct ceph_osd *osd)
+{
+    return osd->up && osd->in && osd->weighted;
+}
+
 static void plan_disk(struct draft *draft, const Covey__V1__CephNewDisk *wish)
 {
     struct ceph_planning *in = draft->in;
@@ -255,10 +282,12 @@ static void plan_disk(struct draft *draft, const Covey__V1__CephNewDisk *wish)
         return;
     }
     record_disk(in, host, disk, osd);
-    if (osd == NULL) {
-        draft->outlooks[index].osds++;
-        draft->outlooks[index].new_osds++;
-        draft->outlooks[index].capacity += disk->size;
+    struct outlook *outlook = &draft->outlooks[index];
+    outlook->osds += osd == NULL || osd->member == 0;
+    outlook->new_osds += osd == NULL;
+    outlook->capacity += osd == NULL || !takes_data(osd) ? disk->size : 0;
+    if (osd != NULL && osd->member != 0 && (!osd->in || !osd->weighted)) {
+        add_step(draft, "Store data on osd.%d again.", osd->id);
     }
 }
 
@@ -286,6 +315,8 @@ static void mark_removals(struct draft *draft)
     const struct ceph_state *state = in->state;
     if (!str_empty(in->change->remove_host) && (in->task->leaving_member = find_leaving_member(in)) == 0) {
         add_problem(draft, "Neither the cluster nor Ceph has a host \"%.64s\"", in->change->remove_host);
+    } else if (in->task->leaving_member != 0 && !ceph_has_daemons(state, in->task->leaving_member)) {
+        add_step(draft, "Ceph has no daemons on %s; delete any that are left there.", in->change->remove_host);
     }
     for (size_t i = 0; i < state->osd_count; i++) {
         draft->removed[i] = in->task->leaving_member != 0 && state->osds[i].member == in->task->leaving_member;
@@ -340,7 +371,7 @@ static void plan_osd_removals(struct draft *draft)
     for (size_t i = 0; i < in->state->osd_count; i++) {
         const struct ceph_osd *osd = &in->state->osds[i];
         const struct ceph_host *host = ceph_hosts_find(&in->hosts, osd->member);
-        const char *name = host != NULL ? host->name : str_empty(osd->host) ? "no host" : osd->host;
+        const char *name = host != NULL ? host->name : osd->host;
         if (!draft->removed[i]) {
             continue;
         }
@@ -349,10 +380,14 @@ static void plan_osd_removals(struct draft *draft)
                         osd->id, name);
         }
         drains = drains || osd->up;
-        add_step(draft,
-                 osd->up ? "Copy the data of osd.%d on %s to the other disks, and then remove it."
-                         : "Remove osd.%d on %s, which is down. Its copy of the data is given up.",
-                 osd->id, name);
+        if (str_empty(osd->host)) {
+            add_step(draft, "Remove osd.%d, which has never started.", osd->id);
+        } else {
+            add_step(draft,
+                     osd->up ? "Copy the data of osd.%d on %s to the other disks, and then remove it."
+                             : "Remove osd.%d on %s, which is down. Its copy of the data is given up.",
+                     osd->id, name);
+        }
         Covey__Internal__V1__CephTaskOsd *work = arena_alloc(in->arena, sizeof *work);
         covey__internal__v1__ceph_task_osd__init(work);
         work->uuid = (char *)osd->uuid;
@@ -370,46 +405,12 @@ static void plan_osd_removals(struct draft *draft)
                     "%zu placement groups have too few working copies, and an OSD that is down may hold their newest "
                     "data; bring it back, or add a disk and let Ceph recover",
                     stalled);
-    } else if (drains) {
+    } else if (drains && in->task->n_add == in->change->n_add) { /* a refused disk has its own problem */
         check_capacity(draft);
     }
 }
 
 /* ---- monitors ---- */
-
-static bool has_osds(const struct ceph_state *state, uint64_t member)
-{
-    bool found = false;
-    for (size_t i = 0; i < state->osd_count; i++) {
-        found = found || (member != 0 && state->osds[i].member == member);
-    }
-    return found;
-}
-
-size_t ceph_choose_monitors(const struct ceph_hosts *hosts, const struct ceph_state *state, const bool *gains,
-                            uint64_t leaving, const struct ceph_host *out[CEPH_MONITORS])
-{
-    const size_t staying = state->monitor_count - (ceph_state_find_monitor(state, leaving) != NULL);
-    size_t count = 0;
-    for (size_t i = 0; i < hosts->count && staying + count < CEPH_MONITORS; i++) {
-        const struct ceph_host *host = &hosts->list[i];
-        if (host->online && (leaving == 0 || host->id != leaving) && ceph_state_find_monitor(state, host->id) == NULL &&
-            (gains[i] || has_osds(state, host->id))) {
-            out[count++] = host;
-        }
-    }
-    return count;
-}
-
-bool ceph_quorum_survives_removal(const struct ceph_state *state, uint64_t leaving, size_t added)
-{
-    size_t staying = added, answering = added;
-    for (size_t i = 0; i < state->monitor_count; i++) {
-        staying += state->monitors[i].member != leaving;
-        answering += state->monitors[i].member != leaving && state->monitors[i].in_quorum;
-    }
-    return 2 * answering > staying;
-}
 
 static void plan_monitors(struct draft *draft)
 {
@@ -450,7 +451,7 @@ static void count_existing_osds(struct draft *draft)
         if (host != NULL && !draft->removed[i]) {
             struct outlook *outlook = &draft->outlooks[host - in->hosts.list];
             outlook->osds++;
-            outlook->capacity += osd->up && osd->in && osd->weighted ? osd->size : 0;
+            outlook->capacity += takes_data(osd) ? osd->size : 0;
         }
     }
 }

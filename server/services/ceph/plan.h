@@ -15,6 +15,7 @@ struct ceph_host {
     bool online;
     const CephHostFacts *facts; /* NULL if it was not asked, or has failed to answer */
     const char *failure;        /* why it has failed to answer, or NULL */
+    int blocked_port;           /* one of Ceph's that another member cannot reach on it, or 0 */
 };
 
 struct ceph_hosts {
@@ -42,8 +43,13 @@ struct ceph_planning {
 
 /* Whether the change needs the facts of this host. */
 bool ceph_plan_concerns(const struct ceph_planning *planning, const struct ceph_host *host);
+/* Whether the change gives this host its first daemons. */
+bool ceph_plan_introduces(const struct ceph_planning *planning, const struct ceph_host *host);
 /* Sets `plan` and `task`. The task may be run only if the plan has no problems. */
 void ceph_plan(struct ceph_planning *in);
+
+/* ---- layout.c ---- */
+
 /* Lists the hosts that get a monitor, so that three remain without the `leaving` member. `gains` is parallel to the
  * hosts, and marks those that are about to get a disk. */
 size_t ceph_choose_monitors(const struct ceph_hosts *hosts, const struct ceph_state *state, const bool *gains,
@@ -56,12 +62,14 @@ bool ceph_quorum_survives_removal(const struct ceph_state *state, uint64_t leavi
 /* ---- verdicts.c ---- */
 
 const struct ceph_host *ceph_hosts_find(const struct ceph_hosts *hosts, uint64_t member); /* NULL for 0 */
+bool ceph_has_daemons(const struct ceph_state *state, uint64_t member);
 struct ceph_fault {
     const char *part, *cause, *fix;
 };
 /* Lists the daemons that are down or missing. */
 size_t ceph_list_faults(const struct ceph_state *state, const struct ceph_hosts *hosts, struct arena *arena,
                         struct ceph_fault **out);
+/* The list of faults has one spare element. */
 Covey__V1__CephStatus *ceph_describe(const struct ceph_state *state, const struct ceph_hosts *hosts,
                                      struct arena *arena);
 /* Returns why Ceph would stop serving without these members, or NULL. */

@@ -5,6 +5,7 @@
 #include "covey/internal/v1/ceph.call.h"
 #include "covey/internal/v1/ceph.rpc.h"
 #include "covey/v1/ceph.rpc.h"
+#include "server/agent/ceph/ports.h"
 #include "server/cluster/agents.h"
 #include "server/cluster/members.h"
 #include "server/cluster/noun.h"
@@ -20,6 +21,7 @@ struct records {
     const char *operation; /* of the change in progress, or "" */
     const char *pool_driver, *cephfs_driver;
     bool pool_created;
+    int64_t usable_pools; /* with the driver ceph or cephfs */
 };
 
 static int find_operation(struct sql *sql, const char *except, struct arena *arena, const char **out, struct error *err)
@@ -43,7 +45,11 @@ static int read_records(struct sql *sql, void *ud, struct error *err)
     }
     s = sql_query(sql, "SELECT driver FROM storage_pools WHERE name = ?1", "s", CEPH_FS);
     out->cephfs_driver = sql_next(s) ? arena_strdup(out->arena, sql_text(s, 0)) : NULL;
-    if (sql_done(s, err) != STATUS_OK) {
+    if (sql_done(s, err) != STATUS_OK ||
+        sql_get_int(
+            sql, &out->usable_pools, err,
+            "SELECT count(*) FROM storage_pools WHERE driver IN ('ceph', 'cephfs') AND state = " SQL_PHASED_CREATED,
+            "") != STATUS_OK) {
         return (int)err->code;
     }
     return find_operation(sql, "", out->arena, &out->operation, err);
@@ -70,6 +76,11 @@ static int get_status(struct rpc_call *call, const Covey__V1__GetCephStatusReque
         status->n_faults = managed; /* an empty state has exactly one */
         status->faults[0]->cause = arena_printf(arena, "%s.", why.text);
         status->faults[0]->fix = "Start the hosts and the units ceph-mon@ until most of the monitors run.";
+    } else if (records.usable_pools == 0 && str_empty(records.operation)) {
+        Covey__V1__CephFault *fault = status->faults[status->n_faults++] = arena_alloc(arena, sizeof *fault);
+        covey__v1__ceph_fault__init(fault);
+        fault->cause = "Ceph has no storage pool.";
+        fault->fix = "Repeat \"covey ceph add\" to complete the set-up.";
     }
     return STATUS_OK;
 }
@@ -112,6 +123,40 @@ static void inspect_member(void *ud, size_t index, struct arena *scratch)
     pthread_mutex_unlock(&all->lock);
 }
 
+/* A host's firewall treats the host's own connections differently, so another member tries the leader's ports. */
+static int find_own_blocked_port(const struct ceph_hosts *hosts, const char *address, struct arena *arena)
+{
+    Covey__Internal__V1__CephInspection request = COVEY__INTERNAL__V1__CEPH_INSPECTION__INIT;
+    CephHostFacts *facts = NULL;
+    request.peer = (char *)address;
+    for (size_t i = 0; i < hosts->count; i++) {
+        const struct ceph_host *other = &hosts->list[i];
+        if (other->id != 0 && other->id != daemon_id(the_daemon) && other->online &&
+            ceph_agent_inspect(to_agent(other->id, arena, INSPECTION_MS), &request, &facts, ERROR_IGNORED) ==
+                STATUS_OK) {
+            return facts->blocked_port;
+        }
+    }
+    return 0;
+}
+
+static void try_ports(void *ud, size_t index, struct arena *arena)
+{
+    const struct ceph_planning *in = ud;
+    struct ceph_host *host = &in->hosts.list[index];
+    const char *network = in->exists ? in->network : in->change->network;
+    if (host->facts == NULL || !ceph_plan_introduces(in, host)) {
+        return;
+    }
+    const char *address = str_empty(network)
+                              ? ceph_resolve_member_address(host->address, arena)
+                              : ceph_address_in(network, host->facts->addresses, host->facts->n_addresses);
+    if (address != NULL) {
+        host->blocked_port = host->id == daemon_id(the_daemon) ? find_own_blocked_port(&in->hosts, address, arena)
+                                                               : ceph_find_blocked_port(address);
+    }
+}
+
 /* After every change of the OSDs, groups pause for some seconds. That is no reason to refuse a removal. */
 static int read_settled_state(const CephChange *change, struct arena *arena, struct ceph_state *state,
                               struct error *err)
@@ -152,6 +197,7 @@ static int make_plan(struct ceph_planning *in, struct error *err)
     in->cephfs_driver = records.cephfs_driver;
     in->pool_created = records.pool_created;
     members_each(in->hosts.count, inspect_member, &inspections);
+    members_each(in->hosts.count, try_ports, in);
     ceph_plan(in);
     in->plan->operation = (char *)records.operation;
     return STATUS_OK;

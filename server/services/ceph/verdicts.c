@@ -11,6 +11,15 @@ const struct ceph_host *ceph_hosts_find(const struct ceph_hosts *hosts, uint64_t
     return NULL;
 }
 
+bool ceph_has_daemons(const struct ceph_state *state, uint64_t member)
+{
+    bool found = ceph_state_find_monitor(state, member) != NULL;
+    for (size_t i = 0; i < state->osd_count && member != 0; i++) {
+        found = found || state->osds[i].member == member;
+    }
+    return found;
+}
+
 /* The member's name, or else Ceph's name for the host. */
 static const char *name_of(const struct ceph_hosts *hosts, const char *ceph_name)
 {
@@ -119,12 +128,16 @@ size_t ceph_list_faults(const struct ceph_state *state, const struct ceph_hosts 
                                    name));
         }
     }
-    if (with_disks < CEPH_COPIES || state->monitor_count < CEPH_MONITORS) {
+    if (with_disks < CEPH_COPIES) {
         add_fault(&faults, "hosts",
-                  arena_printf(
-                      arena, "Ceph has disks on %s%zu hosts and %zu monitors, so it cannot survive the loss of a host.",
-                      with_disks < CEPH_COPIES ? "" : "at least ", with_disks, state->monitor_count),
+                  arena_printf(arena, "Ceph has disks on %zu host%s, so it cannot survive the loss of a host.",
+                               with_disks, with_disks == 1 ? "" : "s"),
                   "Run \"covey ceph add MEMBER=DISK\" until three members have a disk.");
+    } else if (state->monitor_count < CEPH_MONITORS) {
+        add_fault(&faults, "hosts",
+                  arena_printf(arena, "Ceph has %zu monitor%s, so it cannot survive the loss of a host.",
+                               state->monitor_count, state->monitor_count == 1 ? "" : "s"),
+                  "Run \"covey ceph add MEMBER=DISK\" with one of Ceph's disks, which starts the missing monitors.");
     }
     *out = faults.list;
     return faults.count;

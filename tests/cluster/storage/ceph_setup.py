@@ -377,6 +377,9 @@ def ceph_commands_without_ceph():
     assert "no Ceph" in change(member, "status") and status(member)["state"] == "Absent"
     is_refused(member, "is not a member and a disk", "ceph", "add", "/dev/null")
     is_refused(member, "is not the absolute path of a block device", "ceph", "add", f"{member.name}=/dev/null")
+    is_refused(member, "must be a remote", "ceph", "add-cephfs", "other", "--yes")
+    is_refused(member, "must be a remote", "ceph", "status", "other")
+    is_refused(member, "/dev/missing does not exist", "ceph", "add", f"{member.name}=/dev/missing")
     is_refused(member, "must be a subnet", "ceph", "add", f"{member.name}=/dev/null", "--network", "10.0.0.1")
     is_refused(member, "has set up no Ceph", "ceph", "remove", "osd.0", "--yes")
     refused(400, "at least three hosts", member.rest.post, "/1.0/cluster/ceph",

@@ -140,6 +140,28 @@ static void set_up_checks_hosts(void **state)
     expect("node4: it is offline");
 }
 
+static void the_network_must_connect_the_hosts(void **state)
+{
+    char *addresses[HOSTS][2];
+    f.osds = 0;
+    f.change.n_add = 3;
+    for (int i = 0; i < HOSTS; i++) {
+        addresses[i][0] = "127.0.0.1";
+        addresses[i][1] = arena_printf(&f.arena, "192.0.2.%d", i + 1);
+        f.facts[i].addresses = addresses[i];
+        f.facts[i].n_addresses = 2;
+    }
+    f.change.network = "0.0.0.0/0";
+    expect(NULL);
+    addresses[2][1] = addresses[0][1];
+    expect("node3: its address in Ceph's network, 192.0.2.1, is also that of node1");
+    addresses[2][1] = "::1";
+    expect("node3: it has no address");
+    f.change.network = "";
+    f.hosts[1].blocked_port = 6800;
+    expect("node2: its TCP port 6800 cannot be reached");
+}
+
 static void data_is_erased_only_beyond_doubt(void **state)
 {
     f.change.n_add = 1;
@@ -189,6 +211,19 @@ static void removals_keep_the_data(void **state)
     expect("No manager");
     f.change.remove[0] = "osd.9";
     expect("no OSD");
+}
+
+static void replacements_can_be_repeated(void **state)
+{
+    f.osds = 5;
+    f.change.remove = (char *[]){"osd.0"};
+    f.change.n_remove = f.change.n_add = 1;
+    f.gib[3] = 0;
+    f.disks[0].osd_uuid = "uuid4"; /* the first attempt has created this OSD, which is down */
+    f.down[4] = true;
+    expect(NULL);
+    f.disks[0].problem = "does not exist";
+    expect("node1: /dev/sdb does not exist");
 }
 
 static void hosts_hand_over_their_monitor(void **state)
@@ -246,8 +281,10 @@ int main(void)
 {
     const struct CMUnitTest tests[] = {
         cmocka_unit_test_setup_teardown(set_up_checks_hosts, set_up, tear_down),
+        cmocka_unit_test_setup_teardown(the_network_must_connect_the_hosts, set_up, tear_down),
         cmocka_unit_test_setup_teardown(data_is_erased_only_beyond_doubt, set_up, tear_down),
         cmocka_unit_test_setup_teardown(removals_keep_the_data, set_up, tear_down),
+        cmocka_unit_test_setup_teardown(replacements_can_be_repeated, set_up, tear_down),
         cmocka_unit_test_setup_teardown(hosts_hand_over_their_monitor, set_up, tear_down),
         cmocka_unit_test_setup_teardown(losses_are_counted, set_up, tear_down),
         cmocka_unit_test_setup_teardown(names_and_groups, set_up, tear_down),

@@ -299,10 +299,10 @@ static void *autostart_main(void *ud)
     }
     atomic_store(&awaited_until_ms, time_mono_ms() + AWAITED_STARTS_MS);
     struct ceph_gate gate = {.arena = &arena};
-    const size_t postponed = start_in_order(daemon, list, count, &gate);
+    size_t postponed = start_in_order(daemon, list, count, &gate);
     atomic_store(&awaited_until_ms, 0);
-    if (postponed > 0 && ceph_gate_wait(&gate)) {
-        start_in_order(daemon, list, postponed, &gate);
+    while (postponed > 0 && ceph_gate_wait(&gate)) {
+        postponed = start_in_order(daemon, list, postponed, &gate);
     }
     arena_clear(&arena);
     return NULL;
