@@ -54,11 +54,44 @@ def active_server_loses_power(lab):
     append_and_read(lab, survivor, survivor)
     host.power_on()
     wait_for_state(lab.asked, "Healthy")
+    wait_for_instances(lab)
+
+
+def wait_for_instances(lab):
     for name in ("web1", "web2"):
         wait_until(lambda: lab.asked.rest.get(f"/1.0/instances/{name}/state")["status"] == "Running", SECONDS, name,
                    every=2)
     append_and_read(lab, "web2", "web1")
     append_and_read(lab, "web1", "web2")
+
+
+def all_hosts_lose_power(lab):
+    """The file system returns later than the rest of Ceph."""
+    lab[1].covey("init", "bb", "web3", "--target", "node3", seconds=SECONDS)
+    lab[1].covey("storage", "volume", "attach", "cephfs", "uploads", "web3", "/srv/uploads", seconds=SECONDS)
+    lab[1].run(["ceph", "fs", "fail", "cephfs"])
+    for host in lab:
+        host.power_off()
+    with open(lab[1].logfile, encoding="utf-8") as log:
+        log.read()
+        for host in lab:
+            host.power_on()
+        wait_until(lambda: "waiting for Ceph" in log.read(), 120, "web1 to wait", every=1)
+    wait_until(lambda: [one["state"] for one in status(lab[1])["osds"]] == ["Online"] * 3, SECONDS, "the OSDs", every=5)
+    lab[1].run(["rados", "--pool", "cephfs-data", "ls"], seconds=SECONDS)
+
+
+def mount_waits_for_a_server(lab):
+    """Both clients refuse to mount while no metadata server is active."""
+    operation = lab[3].rest.put("/1.0/instances/web3/state", {"action": "start"}, wait=False)["id"]
+    lab[3].rest.request("GET", f"/1.0/operations/{operation}/wait?timeout=8")
+    lab[1].run(["ceph", "fs", "set", "cephfs", "joinable", "true"])
+    result = lab[3].rest.get(f"/1.0/operations/{operation}/wait?timeout=200", timeout=SECONDS)
+    assert result["status"] == "Success", result
+    wait_for_instances(lab)
+    append_and_read(lab, "web3", "web1")
+    lab[1].covey("delete", "web3", "--force", seconds=SECONDS)
+    wait_for_state(lab[1], "Healthy")
 
 
 def new_host_takes_over_a_server(lab):
@@ -91,7 +124,7 @@ def add_cephfs(lab, commands, *steps):
 def ceph_gets_cephfs():
     with CephHosts(3) as lab:
         add_cephfs(lab, take("cephfs.md"), stopped_server_is_started_again, active_server_loses_power,
-                   new_host_takes_over_a_server)
+                   all_hosts_lose_power, mount_waits_for_a_server, new_host_takes_over_a_server)
 
 
 @test(1200, real_network=True)

@@ -68,6 +68,9 @@ struct cephfs_state {
 };
 /* Finds a file system in the output of "ceph fs dump". */
 struct cephfs_state cephfs__parse_state(const struct buf *text, const char *name);
+/* After a failed mount: waits for an active metadata server, because both clients refuse to mount during a takeover.
+ * Replaces the error if that wait fails. */
+bool cephfs__may_mount_again(const struct cephfs *fs, struct error *err);
 
 int cephfs__create(const struct pool *pool, struct pool_answer answer[POOL_ANSWER_KEYS], struct error *err);
 int cephfs__remove(const struct pool *pool, struct error *err);

@@ -276,8 +276,12 @@ static int mount_path(struct cephfs *fs, const char *path, struct error *err)
         dir_make(fs->mount, 0700, err) != STATUS_OK) {
         return (int)err->code;
     }
-    if ((has_kernel_client(true) ? mount_with_kernel : mount_with_fuse)(fs, path, err) != STATUS_OK) {
-        const struct error why = *err; /* no caller may take this for a missing volume, or repeat it without end */
+    int (*const mount_once)(struct cephfs *, const char *, struct error *) =
+        has_kernel_client(true) ? mount_with_kernel : mount_with_fuse;
+    struct error why = ERROR_INIT;
+    if (mount_once(fs, path, &why) != STATUS_OK &&
+        (!cephfs__may_mount_again(fs, &why) || mount_once(fs, path, &why) != STATUS_OK)) {
+        /* No caller may take this for a missing volume, or repeat it without end. */
         return error_set(err, STATUS_FAILED_PRECONDITION, "Failed to mount CephFS \"%s%s\": %.700s", fs->name,
                          path[1] != '\0' ? path : "", why.text);
     }

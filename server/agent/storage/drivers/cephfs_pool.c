@@ -83,13 +83,8 @@ static int create_file_system(const struct pool *pool, struct cephfs *fs, struct
     return STATUS_OK;
 }
 
-static int provide_file_system(const struct pool *pool, struct cephfs *fs, struct error *err)
+static int await_server(const struct cephfs *fs, struct cephfs_state state, struct error *err)
 {
-    struct cephfs_state state = {0};
-    if (inspect_file_system(fs, &state, err) != STATUS_OK ||
-        (!state.exists && create_file_system(pool, fs, err) != STATUS_OK)) {
-        return (int)err->code;
-    }
     for (const int64_t begun_ms = time_mono_ms(); !state.active;) {
         if (time_mono_ms() - begun_ms > (state.has_server ? ACTIVE_MS : NO_SERVER_MS)) {
             return error_set(err, STATUS_FAILED_PRECONDITION, "CephFS \"%s\" has no active metadata server", fs->name);
@@ -100,6 +95,23 @@ static int provide_file_system(const struct pool *pool, struct cephfs *fs, struc
         }
     }
     return STATUS_OK;
+}
+
+bool cephfs__may_mount_again(const struct cephfs *fs, struct error *err)
+{
+    struct cephfs_state state = {0};
+    return inspect_file_system(fs, &state, ERROR_IGNORED) == STATUS_OK && state.exists &&
+           await_server(fs, state, err) == STATUS_OK;
+}
+
+static int provide_file_system(const struct pool *pool, struct cephfs *fs, struct error *err)
+{
+    struct cephfs_state state = {0};
+    if (inspect_file_system(fs, &state, err) != STATUS_OK ||
+        (!state.exists && create_file_system(pool, fs, err) != STATUS_OK)) {
+        return (int)err->code;
+    }
+    return await_server(fs, state, err);
 }
 
 /* ---- the pool's directory in it ---- */
