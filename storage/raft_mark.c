@@ -1,4 +1,5 @@
-/* The mark of a Raft log: see raft_mark.h. The file holds term, index and their check value, 24 bytes in one sector. */
+/* The mark of a Raft log: see raft_mark.h. The file holds term, index and their check value, and then the first
+ * term and its check value, in one sector. Versions up to 0.2 use only the first three numbers. */
 #include "raft_mark.h"
 
 #include <dirent.h>
@@ -24,20 +25,22 @@ bool raft_end_is_replay_mark(struct raft_end end)
 
 static bool mark_write(const struct raft_mark *mark)
 {
-    uint64_t out[3] = {htole64(mark->end.term), htole64(mark->end.index),
-                       htole64(mark->end.term ^ ~mark->end.index ^ CHECK)};
+    uint64_t out[5] = {htole64(mark->end.term), htole64(mark->end.index),
+                       htole64(mark->end.term ^ ~mark->end.index ^ CHECK), htole64(mark->first_term),
+                       htole64(mark->first_term ^ CHECK)};
     return pwrite(mark->fd, out, sizeof out, 0) == (ssize_t)sizeof out;
 }
 
 int raft_mark_open(struct raft_mark *mark, const char *dir, struct error *err)
 {
-    uint64_t in[3];
+    uint64_t in[5] = {0};
     char *path = xasprintf("%s/stored", dir);
     *mark = (struct raft_mark){.dir = dir, .fd = open(path, O_RDWR | O_CREAT | O_CLOEXEC, 0600)};
     ssize_t got = mark->fd >= 0 ? pread(mark->fd, in, sizeof in, 0) : -1;
     int status = got >= 0 ? STATUS_OK : error_errno(err, errno, "%s", path);
-    if (got == (ssize_t)sizeof in && (le64toh(in[0]) ^ ~le64toh(in[1]) ^ CHECK) == le64toh(in[2])) {
+    if (got >= (ssize_t)(3 * sizeof *in) && (le64toh(in[0]) ^ ~le64toh(in[1]) ^ CHECK) == le64toh(in[2])) {
         mark->end = (struct raft_end){le64toh(in[0]), le64toh(in[1])};
+        mark->first_term = (le64toh(in[3]) ^ CHECK) == le64toh(in[4]) ? le64toh(in[3]) : 0;
     } else if (got > 0) {
         log_warn("raft.mark", "path=\"%s\" error=\"the file is corrupt and is reset\"", path);
     }

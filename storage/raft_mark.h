@@ -23,6 +23,7 @@ struct raft_mark {
     const char *dir; /* borrowed */
     int fd;
     struct raft_end end; /* zero if unknown */
+    uint64_t first_term; /* N25: no earlier than the first term that this log has known; 0 if unknown */
     bool dirty;
     uint64_t flushed_ms;
 };
@@ -34,7 +35,7 @@ void raft_mark_close(struct raft_mark *mark);
 void raft_mark_raise(struct raft_mark *mark, struct raft_end end);
 /* Durably records that the log is about to be truncated to `end`. Exits the process if the write fails. */
 void raft_mark_lower(struct raft_mark *mark, struct raft_end end);
-/* Durably sets the mark. Returns false and sets errno if the write fails. */
+/* Durably sets the mark, and stores `first_term`. Returns false and sets errno if the write fails. */
 bool raft_mark_set(struct raft_mark *mark, struct raft_end end);
 /* Removes the replay mark, if there is one, from the directory of a stopped node. */
 int raft_mark_end_replay(const char *dir, struct error *err);

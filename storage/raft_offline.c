@@ -420,6 +420,26 @@ static int sync_dir(const char *path, struct error *err)
     return rc;
 }
 
+/* N16, N26: the new entry would make an incomplete log look complete, and voters with such logs could elect each other. */
+static int check_complete(const char *dir, uint64_t id, const struct look *look, const struct raft_node_server *servers, size_t count, struct error *err)
+{
+    struct raft_mark mark;
+    bool votes = false, others_vote = false;
+    for (size_t i = 0; i < count; i++) {
+        votes = votes || (servers[i].role == RAFT_NODE_VOTER && servers[i].id == id);
+        others_vote = others_vote || (servers[i].role == RAFT_NODE_VOTER && servers[i].id != id);
+    }
+    if (raft_mark_open(&mark, dir, err) != STATUS_OK) {
+        return (int)err->code;
+    }
+    raft_mark_close(&mark);
+    if (votes && others_vote && raft_end_before((struct raft_end){look->last_term, look->last_index}, mark.end)) {
+        return error_set(err, STATUS_FAILED_PRECONDITION,
+                         "This member's database log is incomplete, so it cannot be a voter: give it the role spare, in the edit on every member");
+    }
+    return STATUS_OK;
+}
+
 int raft_node_reconfigure(const char *dir, uint64_t id, const struct raft_node_server *servers, size_t count, struct error *err)
 {
     char *copy = xasprintf("%s.edit", dir);
@@ -433,6 +453,7 @@ int raft_node_reconfigure(const char *dir, uint64_t id, const struct raft_node_s
     if (rc == STATUS_OK && look.last_index == 0) {
         rc = error_set(err, STATUS_FAILED_PRECONDITION, "raft directory %s: has no log", dir);
     }
+    rc = rc == STATUS_OK ? check_complete(copy, id, &look, servers, count, err) : rc;
     struct reconfigure in = {servers, count, (look.term / EDIT_TERM_STEP + 1) * EDIT_TERM_STEP};
     rc = rc == STATUS_OK ? offline_run(copy, id, reconfigure_fn, &in, err) : rc;
     rc = rc == STATUS_OK ? set_entry_term(copy, look.last_index + 1, in.term, err) : rc;

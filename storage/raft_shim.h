@@ -42,7 +42,7 @@ struct raft_shim {
     bool closing;         /* stop(): nothing goes in or out any more */
     raft_term disk_term;  /* G7 */
     bool disk_term_known;
-    raft_term first_term;    /* N25: of the mark at the start; without one, the first term that is on disk */
+    raft_term first_term;    /* N25: as the mark records it; else the term at the start or, if that was 0, the first one learned since */
     uint64_t leader_heard_ms; /* N25: when the last AppendEntries of a current leader arrived */
     raft_index heard_commit; /* see raft_node_status */
     bool alone, foreign;     /* raft_node_config.alone; a log was refused for it */

@@ -111,8 +111,17 @@ static void term_stored(struct raft_shim *shim, raft_term term)
 {
     shim->disk_term = term;
     shim->disk_term_known = true;
-    if (shim->first_term == 0) { /* N25 */
-        shim->first_term = term;
+    if (shim->first_term != 0 || term == 0) {
+        return;
+    }
+    /* N25: at a later start, the term on disk can be later than that of any entry, and would keep the member from
+     * voting although a candidate has its promotion. Only that vote depends on this write. */
+    shim->first_term = term;
+    if (shim->mark != NULL) {
+        shim->mark->first_term = term;
+        if (!raft_mark_set(shim->mark, shim->mark->end)) {
+            log_warn("raft.mark", "error=\"%s\"", strerror(errno));
+        }
     }
 }
 
@@ -278,9 +287,7 @@ int shim__load(struct raft_io *io, raft_term *term, raft_id *voted_for, struct r
         }
     }
     if (rv == 0) {
-        /* N25: the mark has the first term, or shows that the log has been past every recovery. The term on disk can be
-         * later than that of any entry, and would keep the member from voting for its own promotion. */
-        shim->first_term = shim->mark != NULL ? shim->mark->end.term : 0;
+        shim->first_term = shim->mark != NULL && *term != 0 ? shim->mark->first_term : 0;
         term_stored(shim, *term);
         shim__stored(shim, end);
         raft_sizes_cut_back(&shim->sizes, *start_index);

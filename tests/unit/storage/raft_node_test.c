@@ -1,5 +1,6 @@
 /* One Raft participant alone: first configuration, proposals, restart, snapshots, recovery. */
 #include "proto/core/log.h"
+#include "storage/raft_mark.h"
 #include "storage/raft_node.h"
 #include <dirent.h>
 #include <pthread.h>
@@ -418,6 +419,18 @@ static void test_reconfigure(void **state)
     assert_int_equal(raft_node_reconfigure(*state, 7, servers, 3, &err), STATUS_FAILED_PRECONDITION);
     assert_int_equal(raft_node_bootstrap(*state, 7, &err), STATUS_OK);
     assert_int_equal(raft_node_examine(*state, &before, &err), STATUS_OK);
+    struct raft_mark mark;
+    const struct raft_end marks[] = {{5, 0}, {1, 9}, {0, 0}}; /* a replay; lost entries; a whole log */
+    for (size_t i = 0; i < 3; i++) {
+        assert_int_equal(raft_mark_open(&mark, *state, &err), STATUS_OK);
+        assert_int_equal(mark.first_term, i);
+        mark.first_term++;
+        assert_true(raft_mark_set(&mark, marks[i]));
+        raft_mark_close(&mark);
+        if (marks[i].term != 0) {
+            assert_int_equal(raft_node_reconfigure(*state, 7, servers, 3, &err), STATUS_FAILED_PRECONDITION);
+        }
+    }
     assert_int_equal(raft_node_reconfigure(*state, 7, servers, 3, &err), STATUS_OK);
     assert_int_equal(raft_node_examine(*state, &after, &err), STATUS_OK);
     assert_int_equal(after.last_index, before.last_index + 1);

@@ -5,6 +5,7 @@
 #include <stdio.h>
 #include <stdlib.h>
 #include <string.h>
+#include <sys/mman.h>
 #include <sys/wait.h>
 #include <unistd.h>
 #include <cmocka.h>
@@ -464,17 +465,28 @@ static void test_n25_no_vote_before_catching_up(void **state)
 /* A stand-by whose log ends in term 1 restarts in term 5. */
 static void test_n25_mark_decides_after_a_restart(void **state)
 {
-    struct raft_mark whole = {.fd = -1, .end = {1, 1}}, replaying = {.fd = -1, .end = {5, 0}};
+    const int fd = memfd_create("stored", MFD_CLOEXEC);
+    struct raft_mark whole = {.fd = fd, .end = {1, 1}, .first_term = 1}, replaying = {.fd = fd, .end = {5, 0}};
     next_mark = &whole;
     up(1 << 2, 1 << 1, 5, 0);
     assert_true(grants(VOTE, 2, 7, 9, 1));
     down();
+
+    /* The mark was lost during a replay. The next start, of this version or an earlier one, records the log's end. */
+    struct raft_mark unknown[] = {{.fd = fd}, {.fd = fd, .end = {1, 1}}};
+    for (unsigned start = 0; start < 4; start++) {
+        next_mark = &unknown[start / 2];
+        up(1 << 2, 1 << 1, 5, 0);
+        assert_false(grants(VOTE, 2, 7, 9, 1));
+        down();
+    }
 
     next_mark = &replaying;
     up(1 << 2, 1 << 1, 5, 0);
     assert_false(grants(VOTE, 2, 7, 9, 1));
     assert_false(grants(VOTE, 2, 8, 9, 5));
     down();
+    close(fd);
 }
 
 static void test_n25_no_vote_outside_the_configuration(void **state)
