@@ -94,14 +94,22 @@ int64_t volumes__root_device_size(const InstanceSpec *spec)
     return size > 0 ? size : 0;
 }
 
+/* Only the cluster assigns an ID other than the instance's UUID, and never twice. Such a volume may bear another mark,
+ * as after its recovery from a backup. */
+static bool is_own_root(const char *path, const InstanceSpec *spec)
+{
+    return (!str_empty(spec->volume) && !str_eq(spec->volume, spec->uuid)) ||
+           volumes__owner(path, spec->uuid) == OWNER_SAME;
+}
+
 int volumes__root_make(struct host *host, const InstanceSpec *spec, const struct volume_content *content,
                        struct error *err)
 {
     struct pool pool;
     char *path = NULL;
     int status = open_root(host, spec, VOLUME_TARGET, &pool, &path, err);
-    if (!status && access(path, F_OK) == 0) { /* from an earlier attempt, or another instance's */
-        status = volumes__owner(path, spec->uuid) == OWNER_SAME
+    if (!status && access(path, F_OK) == 0) { /* from an earlier attempt or another member, or another instance's */
+        status = is_own_root(path, spec)
                      ? STATUS_OK
                      : error_set(err, STATUS_ALREADY_EXISTS,
                                  "A volume of instance \"%s\" already exists on this member", spec->name);

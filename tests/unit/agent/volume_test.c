@@ -532,8 +532,10 @@ static void test_failed_creation(void **state)
     Spec *one = instance_in(pool, "c1"), *other = instance_in(pool, "c2"), *fresh = instance_in(pool, "c3");
     OK(create(one, w.image));
     write_text(root_of(one), "note", "kept");
-    other->volume = one->volume;
+    other->volume = other->uuid = one->volume;
     FAILS(STATUS_ALREADY_EXISTS, "A volume of instance", create(other, w.image));
+    one->uuid = instance_in(pool, "c1")->uuid; /* a recovery fills a root for an instance with another UUID */
+    OK(create(one, w.image));
     has_text(root_of(one), "note", "kept");
     shell(arena_printf(&w.arena, "cd %s; mv logs logs.aside; touch logs", w.dir));
     assert_int_not_equal(create(one, w.image), STATUS_OK);
