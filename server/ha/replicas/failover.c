@@ -78,6 +78,10 @@ static int take_shared(struct transfer *transfer, struct held *held, struct erro
         *err = (struct error)ERROR_INIT;
         return shared_keep(held->id, err);
     }
+    /* A takeover that began during the move has removed the mark, as it does for an instance that was left there. */
+    if (held->instance->member != transfer->member) {
+        held_mark_home(held, ERROR_IGNORED); /* without it, a restore only leaves the instance where it is */
+    }
     return relocation_status(result, err);
 }
 
