@@ -119,7 +119,8 @@ int ceph__sync(const char *volume, struct error *err)
     return status;
 }
 
-/* Writes `next` and syncs it before it replaces `rest`, so that a crash leaves one of the two complete. */
+/* Writes `next` and syncs it before it replaces `rest`, so that a crash leaves one of the two complete. For the same
+ * reason, `rest` loses its name before its files. */
 static int replace_metadata(const char *stage, const char *volume, const char *rest, const char *next,
                             struct error *err)
 {
@@ -127,9 +128,16 @@ static int replace_metadata(const char *stage, const char *volume, const char *r
         return (int)err->code;
     if (ensure_directory(stage, "rest.next", 0700, err) || own_mount__copy_metadata(volume, next, err))
         return (int)err->code;
-    if (ceph__sync(volume, err) || dir_remove_all(rest, err))
-        return (int)err->code;
-    return rename(next, rest) < 0 ? error_errno(err, errno, "Failed to create %s", rest) : STATUS_OK;
+    char *former = xasprintf("%s.former", rest);
+    int status = ceph__sync(volume, err) || dir_remove_all(former, err) ? (int)err->code : STATUS_OK;
+    if (!status && ((rename(rest, former) < 0 && errno != ENOENT) || rename(next, rest) < 0))
+        status = error_errno(err, errno, "Failed to create %s", rest);
+    if (!status)
+        status = dir_remove_all(former, err);
+    free(former);
+    if (status)
+        return status;
+    return ceph__sync(volume, err); /* after a failover, an older ID map would not match the files */
 }
 
 int ceph__find_mounted_device(const char *volume, struct ceph_disk *disk, struct error *err)
