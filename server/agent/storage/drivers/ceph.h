@@ -165,6 +165,7 @@ int ceph__check_objects(const struct ceph_image *raw, const json_t *info, struct
 struct stat;
 /* Whether this member can mount raw images. Otherwise, this sets a health condition. */
 bool ceph__check_helper(void);
+bool ceph__helper_has_failed(void); /* in the last check; does not block */
 /* Whether the volume is mounted and has a raw image, but that is not at VOLUME_DISK. The second function repairs that.
  */
 bool ceph__lacks_raw_file(const char *volume);

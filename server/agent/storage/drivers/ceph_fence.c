@@ -31,7 +31,7 @@ static struct {
     pthread_mutex_t lock;                  /* protects all fields */
     struct refusal refusals[REFUSALS_MAX]; /* one for each pool and holder; any further ones are only errors */
     size_t refusal_count;
-    bool all_recorded, lacks_helper;
+    bool all_recorded;
     int64_t next_pass_ms; /* INT64_MAX during a pass */
 } old = {.lock = PTHREAD_MUTEX_INITIALIZER};
 
@@ -328,10 +328,12 @@ static bool has_used_ceph(const struct host *host)
     return exists;
 }
 
-/* Only this thread removes refusals, and sets the two flags. */
+/* Only this thread removes refusals, and sets `all_recorded`. */
 static void run_pass(struct host *host, void *unused)
 {
-    const bool lacks_helper = has_used_ceph(host) && !ceph__check_helper();
+    if (has_used_ceph(host)) {
+        ceph__check_helper();
+    }
     const bool all_recorded = old.all_recorded || record_pools(host);
     pthread_mutex_lock(&old.lock);
     for (size_t i = old.refusal_count; i > 0 && !host->stopping; i--) {
@@ -345,7 +347,6 @@ static void run_pass(struct host *host, void *unused)
         }
     }
     old.all_recorded = all_recorded;
-    old.lacks_helper = lacks_helper;
     old.next_pass_ms = time_mono_ms() + RETRY_MS;
     pthread_mutex_unlock(&old.lock);
 }
@@ -356,7 +357,8 @@ void ceph__follow_old_locks(struct host *host)
     if (old.next_pass_ms == 0 && old.refusal_count == 0) { /* resolves the warnings of the previous daemon */
         conditions_replace(WARNING_CEPH, false, NULL, 0);
     }
-    if ((!old.all_recorded || old.lacks_helper || old.refusal_count > 0) && time_mono_ms() >= old.next_pass_ms &&
+    if ((!old.all_recorded || ceph__helper_has_failed() || old.refusal_count > 0) &&
+        time_mono_ms() >= old.next_pass_ms &&
         host__thread(host, run_pass, NULL, ERROR_IGNORED) == STATUS_OK) { /* else the next tick tries again */
         old.next_pass_ms = INT64_MAX;
     }

@@ -28,6 +28,8 @@ enum {
     DUPLICATE_BYTES_MAX = 1 << 30, /* of a disk that is being moved into its image */
 };
 
+static _Atomic enum { HELPER_UNTRIED, HELPER_RUNS, HELPER_FAILS } helper_state;
+
 static bool keeps_waiting(int64_t since_ms)
 {
     poll(NULL, 0, RELEASE_POLL_MS);
@@ -52,12 +54,16 @@ static int run_helper(const char *command, const char *image, json_t *in, struct
     return status;
 }
 
-/* Only a success is remembered. */
+bool ceph__helper_has_failed(void)
+{
+    return atomic_load(&helper_state) == HELPER_FAILS;
+}
+
+/* Only a success is final. */
 bool ceph__check_helper(void)
 {
-    static atomic_bool works;
     struct error why = ERROR_INIT;
-    if (atomic_load(&works)) {
+    if (atomic_load(&helper_state) == HELPER_RUNS) {
         return true;
     }
     const bool runs = run_helper("probe", NULL, json_object(), &why) == STATUS_OK;
@@ -69,7 +75,7 @@ bool ceph__check_helper(void)
                                                "it the device /dev/fuse."};
     (runs ? condition_clear : condition_set)(&condition);
     free(cause);
-    atomic_store(&works, runs);
+    atomic_store(&helper_state, runs ? HELPER_RUNS : HELPER_FAILS);
     return runs;
 }
 
