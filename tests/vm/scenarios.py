@@ -212,6 +212,13 @@ def cephfs_kernel():
         f"PYTHONPATH={ROOT}/tests/lib", *CEPHFS, "cephfs_is_shared", machine=USER_MODE)
 
 
+@scenario(2 * HOUR)
+def ceph_data_walk():
+    """A seed that is a multiple of 10 has a machine, and a quarter of the steps."""
+    for seed, steps in ((1, 40), (10, 60)):
+        run(os.path.join(ROOT, "tests", "soak", "walk"), "--ceph", f"--seed={seed}", f"--steps={steps}")
+
+
 @scenario(HOUR)
 def ceph_fencing():
     run(script("run"), "--prepare", machine=USER_MODE)

@@ -46,7 +46,9 @@ def wait_for_agent(walk, instance):
 
 def create(walk, instance, image=None):
     """Instances in the btrfs pool have their root disk from the profile."""
-    line = f"init {image or instance.kind} {instance} --target {instance.member}" + " -s dir" * (instance.pool == "dir")
+    line = f"init {image or instance.kind} {instance} --target {instance.member}"
+    if instance.pool != "btrfs":
+        line += f" -s {instance.pool}"
     if instance.kind == guests.MACHINE:
         line += " --vm -d root,size=160MiB" + "".join(f" -c {key}={value}" for key, value
                                                       in (machines.SMALL | machines.BIOS).items())
@@ -114,7 +116,7 @@ def arriving(walk, copy):
     and gives the volume up afterwards, because a shared volume would keep its instances from moving."""
     stand_in = None
     if volume := walk.model.volume(copy.attached):
-        copy.member = volume.member
+        copy.member = volume.location or copy.member
     elif copy.attached:
         pool, name = copy.attached
         stand_in = create_volume(walk, Volume(name, copy.member, pool, block=copy.kind == guests.MACHINE))
@@ -128,7 +130,8 @@ def arriving(walk, copy):
 def examine_volume(walk, volume):
     """Lets a guest read a volume that is not attached."""
     kind = guests.MACHINE if volume.block else guests.APPLICATION
-    reader = create(walk, Instance(walk.new_name("i"), volume.member, "btrfs", kind=kind))
+    member = volume.location or walk.dice.choice(walk.members)
+    reader = create(walk, Instance(walk.new_name("i"), member, "btrfs", kind=kind))
     attach(walk, reader, volume)
     start(walk, reader)
     delete(walk, reader)

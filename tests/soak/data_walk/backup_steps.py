@@ -16,7 +16,7 @@ def backup_file():
 def import_backup(walk, saved, stored=None, **place):
     """Creates an instance or a volume from backup_file(), or from `stored`, which is a target and a key."""
     if isinstance(saved, Volume):
-        copy = saved.copy(**volume_steps.anywhere(walk) | place)
+        copy = saved.copy(**volume_steps.anywhere(walk, saved.block) | place)
         command = (f"backup import {stored} --storage {copy.pool}" if stored
                    else f"storage volume import {copy.pool} {backup_file()}")
         walk.covey(f"{command} {copy.name} --target {copy.member}")

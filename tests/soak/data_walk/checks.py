@@ -9,7 +9,6 @@ from harness import RestError
 from overlay_cluster import NAME
 
 from . import guests
-from .hosts import POOLS
 from .session import ADDRESS
 
 SECONDS = 90
@@ -28,8 +27,8 @@ def eventually(walk, what, complaints):
         if not found:
             return
         elapsed = time.monotonic() - began
-        assert elapsed < (MACHINE_SECONDS if guests.MACHINE in walk.kinds else SECONDS), f"{what}: {found}"
-        time.sleep(min(0.04 + elapsed / 4, 1))
+        assert elapsed < (MACHINE_SECONDS if walk.is_slow else SECONDS), f"{what}: {found}"
+        time.sleep(min(0.04 + elapsed / 4, 4 if walk.on_ceph else 1))
 
 
 def differences(found, expected):
@@ -60,14 +59,14 @@ def wrong_records(walk, model):
                                             attached_volume(one))
     for one in model.instances:
         expected[one.member, one.name] = (one.project, one.pool, "Running" if one.running else "Stopped", one.attached)
-    for pool in POOLS:
+    for pool in sorted(set(walk.hosts.file_pools)):
         found |= {(one["location"], pool, one["name"]): "a volume" for one in
                   walk.rest.get(f"/1.0/storage-pools/{pool}/volumes/custom?recursion=1") if "/" not in one["name"]}
-    expected |= {(one.member, *one.key): "a volume" for one in model.volumes}
+    expected |= {(one.location, *one.key): "a volume" for one in model.volumes}
     if wrong := differences(*({key: value for key, value in records.items() if key[0] not in walk.away}
                               for records in (found, expected))):
         return wrong
-    lists = [(disk, kind) for disk in model.instances + model.volumes if disk.member not in walk.away
+    lists = [(disk, kind) for disk in model.instances + model.volumes if disk.location not in walk.away
              for kind in ("snapshots", "backups")]
     return differences({(disk.name, kind): list_names(walk, disk, kind) for disk, kind in lists},
                        {(disk.name, kind): sorted(getattr(disk, kind)) for disk, kind in lists})
@@ -143,11 +142,9 @@ def check_pools_work(walk):
 
 def check_everything_is_freed(walk):
     def left():
-        directories = [path for member in walk.hosts for pool in POOLS
-                       for path in member.pool_directory(pool).iterdir() if path.is_dir()]
-        volumes = [str(path) for parent in directories for path in parent.iterdir()]
-        return volumes + [os.path.join(parent, name) for member in walk.hosts for kind in ("backups", "images")
-                          for parent, _, names in os.walk(f"{member.dir}/{kind}") for name in names]
+        files = [os.path.join(parent, name) for member in walk.hosts for kind in ("backups", "images")
+                 for parent, _, names in os.walk(f"{member.dir}/{kind}") for name in names]
+        return walk.hosts.stored() + files
     eventually(walk, "left after everything was deleted", left)
     eventually(walk, "temporary projects", lambda: "rehearsal" in str(walk.rest.get("/1.0/projects")))
     eventually(walk, "the doctor's report after everything was deleted", lambda: problems(walk))

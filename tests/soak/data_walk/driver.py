@@ -17,7 +17,8 @@ def finish(walk):
     walk.note("final checks")
     for instance in model.instances:
         actions.start(walk, instance)
-        instance_steps.verify_replicas(walk, instance)
+        if not walk.on_ceph:
+            instance_steps.verify_replicas(walk, instance)
     for volume in volume_steps.unused_volumes(walk):
         actions.examine_volume(walk, volume)
     for disk in model.instances + model.volumes:
@@ -30,9 +31,9 @@ def finish(walk):
     checks.check_everything_is_freed(walk)
 
 
-def run(seed, steps, weights=None, then=()):
+def run(seed, steps, weights=None, then=(), on_ceph=False):
     """Takes random steps and then those named in `then`. Returns the names of all."""
-    walk = Walk(seed, seed % MACHINE_SEEDS == 0, weights or {})
+    walk = Walk(seed, seed % MACHINE_SEEDS == 0, weights or {}, on_ceph)
     remaining = list(then)
     try:
         while len(walk.taken) < steps or remaining:

@@ -9,7 +9,7 @@ from published import plug
 from . import actions, checks
 from .backup_steps import check_saved_copies
 from .model import Model
-from .session import THRESHOLD_SECONDS, step
+from .session import require, step
 
 
 def member_status(walk, name):
@@ -27,7 +27,7 @@ def wait_for_members(walk):
 def without_healing(walk):
     walk.covey("config unset cluster.healing_threshold")
     yield
-    walk.covey(f"config set cluster.healing_threshold={THRESHOLD_SECONDS}")
+    walk.covey(f"config set cluster.healing_threshold={walk.threshold}")
 
 
 def work_meanwhile(walk, instances):
@@ -132,7 +132,7 @@ class Outage:
         assume(matching[0])
 
     def adopt(self, locations, lossless=False):
-        """Each instance either runs from a replica, or is down and named by the doctor."""
+        """Each instance either runs from a replica or from Ceph, or is down and named by the doctor."""
         walk = self.walk
         checks.eventually(walk, "the failover", lambda: checks.differences(self.locations(), locations))
         checks.wait_for_operations(walk)
@@ -142,11 +142,12 @@ class Outage:
                 if instance.running:
                     checks.check_doctor_names(walk, instance.name, "instance-down")
                 continue
-            taken = math.inf if lossless else self.replicas[instance.name, member]
-            self.expect_lost_copy(instance)
+            taken = math.inf if lossless or instance.shared else self.replicas[instance.name, member]
+            if not instance.shared:
+                self.expect_lost_copy(instance)
+                for disk in walk.model.disks(instance):
+                    self.adopt_snapshots(disk, taken)
             walk.model.place(instance, member)
-            for disk in walk.model.disks(instance):
-                self.adopt_snapshots(disk, taken)
             if not instance.running:
                 walk.covey(f"start {instance}")
                 instance.running = True
@@ -202,8 +203,9 @@ def lose_power(walk, instance):
     outage.finish()
 
 
-@step(0.3)
+@step(0.3, ceph=False)
 def partition(walk, instance):
+    """A blocklisted rbd-fuse would hang, where the kernel's client returns errors."""
     outage = fail(walk, instance, lambda _: None)
     plug(walk.hosts, outage.host, True)
     outage.finish()
@@ -218,6 +220,8 @@ def shut_down_host(walk, host, force=False):
 @step(0.4)
 def shut_down(walk, instance):
     """A host stays off for longer than the healing threshold. Its instances continue elsewhere, and lose nothing."""
+    require(not walk.on_ceph or all(disk.shared for one in walk.model.on(instance.member)
+                                    for disk in walk.model.disks(one)))
     wait_for_lease(walk, instance.member)
     actions.write(walk, instance)
     outage = Outage(walk, instance.member)
@@ -229,7 +233,7 @@ def shut_down(walk, instance):
     outage.finish()
 
 
-@step(0.3)
+@step(0.3, ceph=False)
 def promote_replica(walk, instance):
     walk.take("update_replicas", instance)
     actions.write(walk, instance)

@@ -48,7 +48,7 @@ def interrupt(walk, instance, fault):
     """The write before lets the files show whether an interrupted restore has happened."""
     actions.write(walk, instance)
     victim = walk.hosts.named(walk.dice.choice([instance.member, *walk.members]))
-    delay = walk.dice.uniform(0, 4 if instance.kind == guests.MACHINE else 0.6) * walk.dice.random()
+    delay = walk.dice.uniform(0, 4 if instance.kind == guests.MACHINE or walk.on_ceph else 0.6) * walk.dice.random()
 
     def strike():
         time.sleep(delay)
@@ -90,6 +90,7 @@ def restart_all_hosts(walk, instance):
 @step(1)
 def fill_pool(walk, instance):
     """An instance that cannot start again meanwhile must be in the doctor's report."""
+    require(not instance.shared)
     actions.write(walk, instance)
     member, pool = walk.dice.choice([(instance.member, instance.pool),
                                      (walk.dice.choice(walk.members), walk.dice.choice(POOLS))])
@@ -109,7 +110,7 @@ def fill_pool(walk, instance):
 @step(2)
 def fill_pool_of_machine(walk, instance):
     """The guest sees no error: the machine pauses, and continues when there is space."""
-    require(instance.kind == guests.MACHINE and instance.running)
+    require(instance.kind == guests.MACHINE and instance.running and not instance.shared)
     actions.wait_for_agent(walk, instance)
     script = ("fstrim /; yes | dd of=/run/large bs=1M count=4 iflag=fullblock; cp /run/large /large; sync /large; "
               "dd if=/large bs=1M iflag=direct | cmp - /run/large; rm /large /run/large; sync")

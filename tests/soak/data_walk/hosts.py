@@ -91,6 +91,9 @@ class Host(HostMember):
 
 class Hosts(OverlayCluster):
     member_class = Host
+    # A pool that is listed several times is chosen more often.
+    root_pools = POOLS  # for instances and block volumes
+    file_pools = POOLS  # for other volumes
 
     def named(self, name):
         return next(member for member in self if member.name == name)
@@ -105,10 +108,19 @@ class Hosts(OverlayCluster):
                                   {"name": pool, "driver": pool, "config": config})
             self[1].rest.post("/1.0/storage-pools", {"name": pool, "driver": pool})
 
+    def stored(self):
+        """All volumes and images that the pools have."""
+        directories = [path for member in self for pool in POOLS
+                       for path in member.pool_directory(pool).iterdir() if path.is_dir()]
+        return [str(path) for parent in directories for path in parent.iterdir()]
+
+    def kill_processes(self, member):
+        leftovers.kill_all(member.dir)
+
     def power_off(self, member, clean=False):
         """Unless it is `clean`, the pools lose whatever was only in the page cache."""
         plug(self, member, False)
-        leftovers.kill_all(member.dir)
+        self.kill_processes(member)
         member.kill()
         for image in () if clean else member.disks.values():
             wait_until(lambda: capture_disk(image), SECONDS, f"a copy of {image}")

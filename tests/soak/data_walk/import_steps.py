@@ -25,7 +25,8 @@ def import_data_disk(walk, _):
     token, raw = walk.new_name("t"), foreign.path_of("data.raw")
     raw.write_bytes(layer(directory("data"), entry("data/imported", token)))
     os.truncate(raw, 8 << 20)
-    volume = Volume(files={"data/imported": guests.File(token.encode())}, block=True, **volume_steps.anywhere(walk))
+    volume = Volume(files={"data/imported": guests.File(token.encode())}, block=True,
+                    **volume_steps.anywhere(walk, block=True))
     disk = converted(raw, walk.dice.choice(sorted(foreign.FORMATS)))
     walk.covey(f"storage volume import {volume.pool} {disk} {volume.name} --type=disk --target {volume.member}")
     walk.model.volumes.append(volume)

@@ -1,6 +1,5 @@
 """Steps that change or copy an instance."""
 from . import actions, checks, guests
-from .hosts import POOLS
 from .model import Instance, Snapshot
 from .session import PROJECTS, require, step
 
@@ -8,8 +7,8 @@ WITH_VOLUMES = "--disk-volumes=all-exclusive"
 
 
 def anywhere(walk):
-    return {"name": walk.new_name("i"), "member": walk.dice.choice(walk.members), "pool": walk.dice.choice(POOLS),
-            "project": walk.dice.choice(PROJECTS)}
+    return {"name": walk.new_name("i"), "member": walk.dice.choice(walk.members),
+            "pool": walk.dice.choice(walk.hosts.root_pools), "project": walk.dice.choice(PROJECTS)}
 
 
 def copy_command(source, copy):
@@ -103,7 +102,8 @@ def move(walk, instance):
 
 @step(4, atomic=True)
 def move_to_pool(walk, instance):
-    relocate(walk, instance, walk.dice.choice([instance.member, *walk.members]), walk.another(POOLS, instance.pool))
+    relocate(walk, instance, walk.dice.choice([instance.member, *walk.members]),
+             walk.another(walk.hosts.root_pools, instance.pool))
 
 
 @step(1.5)
@@ -152,7 +152,7 @@ def find_companion(walk, instance, name):
     """Returns the volume if it still has the snapshot that was taken with this one, on the instance's member."""
     saved = instance.snapshots[name]
     volume = walk.model.volume(saved.attached)
-    return volume if volume and volume.member == instance.member and saved.companion in volume.snapshots else None
+    return volume if volume and volume.is_on(instance.member) and saved.companion in volume.snapshots else None
 
 
 @step(12, degraded=True)
@@ -197,7 +197,7 @@ def restore(walk, instance):
     saved = instance.snapshots[name]
     if saved.attached not in (None, instance.attached):
         volume = walk.model.volume(saved.attached)
-        require(volume and volume.member == instance.member and not walk.model.users(volume))
+        require(volume and volume.is_on(instance.member) and not walk.model.users(volume))
     walk.covey(f"restore {instance} {name}")
     instance.store(saved.files)
     instance.attached = saved.attached
@@ -267,12 +267,12 @@ def rebuild(walk, instance):
     instance.store({})
 
 
-@step(6, atomic=True)
+@step(6, atomic=True, ceph=False)
 def update_replicas(walk, instance):
     walk.covey(f"replica update {instance}")
 
 
-@step(6)
+@step(6, ceph=False)
 def move_live_to_replica(walk, instance):
     """The disks differ from the replica, and from the last snapshot, which may be the newer of the two."""
     require(instance.kind == guests.MACHINE and not instance.backups)
@@ -285,7 +285,7 @@ def move_live_to_replica(walk, instance):
     assert source in (one["location"] for one in walk.rest.get(instance.url("/replicas")))
 
 
-@step(3)
+@step(3, ceph=False)
 def verify_replicas(walk, instance):
     update_replicas(walk, instance)
     listed = walk.rest.get(instance.url("/replicas"))

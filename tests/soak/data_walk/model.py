@@ -2,6 +2,8 @@
 import dataclasses
 import time
 
+CEPH, CEPHFS = "ceph", "cephfs"  # the shared pools
+
 
 @dataclasses.dataclass
 class Snapshot:
@@ -21,6 +23,10 @@ class Disk:
     snapshots: dict = dataclasses.field(default_factory=dict)
     backups: dict = dataclasses.field(default_factory=dict)  # on the server; by name, each a result of copy()
     history: list = dataclasses.field(default_factory=list)  # former files, and when they were replaced
+
+    @property
+    def shared(self):
+        return self.pool in (CEPH, CEPHFS)
 
     def store(self, files):
         self.history.append((self.files, time.time()))
@@ -43,8 +49,16 @@ class Volume(Disk):
     def key(self):
         return self.pool, self.name
 
+    @property
+    def location(self):
+        """A shared volume belongs to no member, so its `member` has no meaning."""
+        return "" if self.shared else self.member
+
+    def is_on(self, member):
+        return self.location in ("", member)
+
     def url(self, path=""):
-        return f"/1.0/storage-pools/{self.pool}/volumes/custom/{self.name}{path}?target={self.member}"
+        return f"/1.0/storage-pools/{self.pool}/volumes/custom/{self.name}{path}?target={self.location}"
 
     def __str__(self):
         return f"{self.pool} {self.name}"
@@ -57,6 +71,10 @@ class Instance(Disk):
     running: bool = False
     attached: tuple | None = None  # the key of its volume
     port: int = 0  # on the published address, once it has run
+
+    @property
+    def location(self):
+        return self.member
 
     def copy(self, **changes):
         return super().copy(**({"running": False, "port": 0} | changes))

@@ -14,6 +14,7 @@ from restic_program import use_restic
 from s3_server import S3Server
 
 from . import guests
+from .ceph import CephHosts
 from .hosts import Hosts
 from .model import Model
 
@@ -21,6 +22,7 @@ PROJECTS = ("default", "second")
 TARGETS = {"archives": "archive", "incremental": "restic"}  # with their formats
 ADDRESS = f"{NETWORK}.50"
 THRESHOLD_SECONDS = 12
+CEPH_THRESHOLD_SECONDS = 30  # Ceph's commands keep the host busy
 COMMAND_SECONDS = 400
 STEPS = {}
 
@@ -31,15 +33,17 @@ class Step:
     weight: float
     atomic: bool
     degraded: bool
+    ceph: bool | None
 
 
-def step(weight, atomic=False, degraded=False):
+def step(weight, atomic=False, degraded=False, ceph=None):
     """Registers function(walk, instance), which runs commands and applies their effects to the model.
 
     atomic: on a running instance it runs one command, which a fault may interrupt. The result must be all or nothing.
-    degraded: it also runs while a member is down or evacuated."""
+    degraded: it also runs while a member is down or evacuated.
+    ceph: it runs only in walks on Ceph (True), or only in the others (False)."""
     def add(function):
-        STEPS[function.__name__] = Step(function, weight, atomic, degraded)
+        STEPS[function.__name__] = Step(function, weight, atomic, degraded, ceph)
         return function
     return add
 
@@ -55,16 +59,19 @@ def require(condition):
 
 
 class Walk:
-    def __init__(self, seed, with_machine, weights):
+    def __init__(self, seed, with_machine, weights, on_ceph=False):
         self.dice, self.numbers, self.model = random.Random(seed), itertools.count(1), Model()
+        self.steps = {name: one for name, one in STEPS.items() if one.ceph in (None, on_ceph)}
         self.weights = {name: one.weight for name, one in STEPS.items()} | weights
         self.kinds = [guests.CONTAINER, guests.APPLICATION] + [guests.MACHINE] * with_machine
+        self.on_ceph, self.is_slow = on_ceph, on_ceph or with_machine
+        self.threshold = CEPH_THRESHOLD_SECONDS if on_ceph else THRESHOLD_SECONDS
         self.away = set()  # the names of members that take no requests and no instances
         self.failures = None  # while this is a list, it collects failed commands, which then raise nothing
         self.taken = []  # the names of the steps so far
         background.speed_up()
         use_restic()
-        self.hosts = Hosts(3, config={"cluster.offline_threshold": str(THRESHOLD_SECONDS)})
+        self.hosts = (CephHosts if on_ceph else Hosts)(3, config={"cluster.offline_threshold": str(self.threshold)})
         self.client, self.environment = program("covey"), {one.name: one.environment() for one in self.hosts}
         self.hosts.create_pools(3072 if with_machine else 512)
         if with_machine:
@@ -80,10 +87,11 @@ class Walk:
                 f"profile device add default eth0 nic network={NAME} name=eth0",
                 "profile device set default root pool=btrfs",
                 "storage delete default",
-                "profile set default volumes.follow=true replica.members=2 replica.schedule=@yearly",
+                "profile set default volumes.follow=true"
+                + " replica.members=2 replica.schedule=@yearly" * (not on_ceph),
                 "project create second -c features.images=false -c features.profiles=false "
                 "-c features.storage.volumes=false",
-                f"config set cluster.healing_threshold={THRESHOLD_SECONDS} backups.compression_algorithm=lz4 "
+                f"config set cluster.healing_threshold={self.threshold} backups.compression_algorithm=lz4 "
                 f"cluster.evacuation_parallelism={self.dice.choice([1, 4])}"):
             self.covey(line)
 
@@ -105,6 +113,9 @@ class Walk:
 
     def another(self, choices, current):
         return self.dice.choice([one for one in choices if one != current])
+
+    def volume_pools(self, block):
+        return self.hosts.root_pools if block else self.hosts.file_pools
 
     def attempt(self, line, *arguments, stdin="", member=None):
         """Runs a command on some member. `line` is split at spaces, and `arguments` are not."""
@@ -137,7 +148,7 @@ class Walk:
         self.note(f"step {len(self.taken) + 1}: {name}")
         self.taken.append(name)
         try:
-            STEPS[name].function(self, instance)
+            require(self.steps.get(name)).function(self, instance)
         except NotApplicable:
             self.taken.pop()
             return False
@@ -145,7 +156,7 @@ class Walk:
 
     def take_any(self, instances, having="weight"):
         """Takes a random step that has this property, on one of the instances."""
-        names = [name for name, one in STEPS.items() if getattr(one, having)]
+        names = [name for name, one in self.steps.items() if getattr(one, having)]
         for _ in range(1000):
             chosen, = self.dice.choices(names, [self.weights[name] for name in names])
             if self.take(chosen, self.dice.choice(instances)):

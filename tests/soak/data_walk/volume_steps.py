@@ -1,17 +1,17 @@
 """Steps that change or copy a custom volume."""
 from . import actions, checks, guests
-from .hosts import POOLS
 from .instance_steps import any_snapshot
-from .model import Snapshot, Volume
+from .model import CEPH, CEPHFS, Instance, Snapshot, Volume
 from .session import require, step
 
 
-def anywhere(walk):
-    return {"name": walk.new_name("v"), "member": walk.dice.choice(walk.members), "pool": walk.dice.choice(POOLS)}
+def anywhere(walk, block):
+    return {"name": walk.new_name("v"), "member": walk.dice.choice(walk.members),
+            "pool": walk.dice.choice(walk.volume_pools(block))}
 
 
 def unused_volumes(walk):
-    return [one for one in walk.model.volumes if not walk.model.users(one) and one.member in walk.members]
+    return [one for one in walk.model.volumes if not walk.model.users(one) and one.location not in walk.away]
 
 
 def choose_volume(walk, instance):
@@ -19,8 +19,9 @@ def choose_volume(walk, instance):
 
 
 def transfer_arguments(source, destination, snapshot=""):
-    return (f"{source.pool}/{source.name}{snapshot and '/'}{snapshot} {destination.pool}/{destination.name} "
-            f"--target {source.member} --destination-target {destination.member}")
+    return (f"{source.pool}/{source.name}{snapshot and '/'}{snapshot} {destination.pool}/{destination.name}"
+            + f" --target {source.member}" * (not source.shared)
+            + f" --destination-target {destination.member}" * (not destination.shared))
 
 
 @step(7, degraded=True)
@@ -29,8 +30,8 @@ def attach_volume(walk, instance):
     block = instance.kind == guests.MACHINE
     unused = [one for one in unused_volumes(walk) if one.block == block]
     volume = walk.dice.choice(unused) if unused else actions.create_volume(
-        walk, Volume(walk.new_name("v"), instance.member, walk.dice.choice(POOLS), block=block))
-    if volume.member != instance.member:
+        walk, Volume(walk.new_name("v"), instance.member, walk.dice.choice(walk.volume_pools(block)), block=block))
+    if not volume.is_on(instance.member):
         walk.covey(f"storage volume move {transfer_arguments(volume, volume.copy(member=instance.member))}")
         volume.member = instance.member
     actions.attach(walk, instance, volume)
@@ -40,6 +41,22 @@ def attach_volume(walk, instance):
 def detach_volume(walk, instance):
     require(instance.attached)
     actions.detach(walk, instance)
+
+
+@step(6, ceph=True)
+def share_volume(walk, instance):
+    """A guest on another member writes to the volume that the instance is using. Both need the same UID/GID map."""
+    volume = walk.model.volume(instance.attached)
+    require(volume and volume.pool == CEPHFS)
+    require(walk.rest.get(instance.url())["config"].get("security.idmap.isolated") != "true")
+    actions.start(walk, instance)
+    other = actions.create(walk, Instance(walk.new_name("i"), walk.another(walk.members, instance.member), "btrfs",
+                                          kind=guests.APPLICATION))
+    actions.attach(walk, other, volume)
+    for writer in (other, instance):
+        actions.write(walk, writer)
+        checks.check_all(walk)
+    actions.delete(walk, other)
 
 
 @step(1.5, degraded=True)
@@ -59,16 +76,19 @@ def rename_volume(walk, instance):
 @step(2, degraded=True)
 def move_volume_to_pool(walk, instance):
     volume = choose_volume(walk, instance)
-    pool = walk.another(POOLS, volume.pool)
+    pool, member = walk.another(walk.volume_pools(volume.block), volume.pool), volume.location or instance.member
     with actions.stopped(walk, *walk.model.users(volume)):
-        walk.covey(f"storage volume move {transfer_arguments(volume, volume.copy(pool=pool))}")
+        walk.covey(f"storage volume move {transfer_arguments(volume, volume.copy(pool=pool, member=member))}")
         walk.model.rename_volume(volume, pool, volume.name)
+        volume.member = member
     checks.check_volumes_of_snapshots(walk)
 
 
 @step(1, degraded=True)
 def grow_volume(walk, instance):
+    """Not every host may grow a mounted file system."""
     volume = choose_volume(walk, instance)
+    require(volume.block or volume.pool != CEPH)
     size = walk.rest.get(volume.url())["config"].get("size", "32MiB")
     mib = int(size.removesuffix("MiB")) if size.endswith("MiB") else int(size.removesuffix("B")) >> 20
     walk.covey(f"storage volume set {volume} size={mib + 1}MiB")
@@ -100,7 +120,7 @@ def restore_volume(walk, instance):
 
 
 def create_copy(walk, volume, snapshot=""):
-    twin = volume.copy(**anywhere(walk))
+    twin = volume.copy(**anywhere(walk, volume.block))
     if snapshot:
         twin.files, twin.snapshots = volume.snapshots[snapshot].files, {}
     walk.covey(f"storage volume copy {transfer_arguments(volume, twin, snapshot)}")
