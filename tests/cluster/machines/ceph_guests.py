@@ -10,6 +10,7 @@ import shutil
 import signal
 import socket
 import subprocess
+import sys
 
 import ceph_machines
 import disks
@@ -18,6 +19,7 @@ import leftovers
 import machines
 from ceph_machines import POOL, SECONDS, blocklist, query, raw_image, watchers, writers
 from crashes import allow_crashes, waiting_at
+from guest_firmware import store_in_tpm, write_variable
 from harness import Cluster, main, test, wait_until
 from live_moves import Traveller, never_twice, qemu_pid, sql
 from moving import sent_bytes
@@ -26,14 +28,23 @@ MIB = 1 << 20
 BESIDE_DISKS_BYTES_MAX = 2 * MIB  # of a live move, without the memory
 PIDFD_GETFD = 438
 REFUSED = re.compile(r"rbd request failed: cmd 1 .* -108 ")  # a write of a blocklisted client
+# Calls a method of Ceph's class rbd. The arguments are a user, its keyring, a pool, an image's ID and the method.
+CALL_METHOD = """import rados, sys
+user, keyring, pool, image, method = sys.argv[1:]
+with rados.Rados(user, conffile="", conf={"keyring": keyring}) as ceph, ceph.open_ioctx(pool) as objects:
+    objects.execute(f"rbd_header.{image}", "rbd", method, b"")"""
+MEASUREMENT = "cat /sys/class/tpm/tpm0/pcr-sha256/0"
 
 
 def covey(member, *arguments, **options):
     return member.covey(*arguments, stdin="", seconds=SECONDS, **options)
 
 
-def launch(cluster, member):
-    machines.init(cluster[1], "v1", "--target", member.name, "--storage", POOL, "-d", "root,size=512MiB")
+def launch(cluster, member, uefi_and_tpm=False):
+    machines.init(cluster[1], "v1", "--target", member.name, "--storage", POOL, "-d", "root,size=512MiB",
+                  config=machines.UEFI if uefi_and_tpm else None)
+    if uefi_and_tpm:
+        covey(cluster[1], "config", "device", "add", "v1", "chip", "tpm")
     covey(cluster[1], "start", "v1")
     machines.wait_for_agent(cluster[1], "v1")
 
@@ -47,9 +58,10 @@ def ask_supervisor(member, **request):
 
 
 def drivers(member):
-    """Of QEMU's writable disks."""
+    """Of QEMU's writable disks, without the firmware's variables."""
     nodes = ask_supervisor(member, command="qmp", execute="query-block")["result"]
-    return sorted(one["inserted"]["drv"] for one in nodes if "inserted" in one and not one["inserted"]["ro"])
+    return sorted(one["inserted"]["drv"] for one in nodes
+                  if "inserted" in one and not one["inserted"]["ro"] and "flash" not in one.get("qdev", ""))
 
 
 def wait_for_settlement(member):
@@ -87,6 +99,16 @@ def check_network_is_closed(pid):
             assert taken.getpeername() != service.getsockname()
 
 
+def check_parent_is_read_only(member, image, keyring):
+    """All machines of an image share it. A method of a class needs no `w` to write."""
+    def call(image_id, method):
+        return member.run([sys.executable, "-c", CALL_METHOD, image, keyring, POOL, image_id, method], check=False)
+    info = query("rbd", "info", f"{POOL}/{image}")
+    assert call(info["id"], "set_access_timestamp").returncode == 0
+    assert call(info["parent"]["id"], "get_access_timestamp").returncode == 0
+    assert "PermissionError" in call(info["parent"]["id"], "set_access_timestamp").stderr
+
+
 def check_confinement(member):
     pid, image = qemu_pid(member, "v1"), raw_image(member, "v1")
     assert drivers(member) == ["rbd"]
@@ -103,6 +125,7 @@ def check_confinement(member):
     assert allowed("rbd", "image-meta", "list", f"{POOL}/{image}")
     assert not allowed("rbd", "image-meta", "list", f"{POOL}/covey-volumes") and not allowed("rbd", "ls", POOL)
     assert not allowed("ceph", "osd", "blocklist", "add", "192.0.2.99:0/1")
+    check_parent_is_read_only(member, image, keyring)
     check_network_is_closed(pid)
 
 
@@ -121,10 +144,24 @@ def check_growth_and_discard(machine):
     wait_until(lambda: used() <= 8 * MIB, SECONDS, "the discarded space", every=2)
 
 
+def store_in_firmware(machine, index):
+    write_variable(machine, f"Variable{index}")
+    store_in_tpm(machine, index, f"secret {index}".encode())
+
+
+def expect_firmware(machine, count):
+    """The files on the machine's member have all that was stored."""
+    root = disks.root_of(machine.member(), "v1")
+    for index in range(count):
+        assert f"Variable{index}".encode("utf-16-le") in (root / "qemu.nvram").read_bytes(), index
+        assert f"secret {index}".encode() in (root / disks.TPM).read_bytes(), index
+
+
 def check_live_move(machine):
     asked, target = machine.asked(), machine.other()
     image, before = raw_image(asked, "v1"), sent_bytes(machine.cluster)
-    source = writers(image)
+    source, measurement = writers(image), machines.shell(asked, "v1", MEASUREMENT)
+    store_in_firmware(machine, 0)
     with never_twice(machine.cluster, "v1"):
         machine.move(target)
         machine.expect(target)
@@ -132,6 +169,9 @@ def check_live_move(machine):
     assert raw_image(asked, "v1") == image and drivers(target) == ["rbd", "rbd"]
     wait_until(lambda: source <= blocklist(), SECONDS, "the eviction of the source", every=2)
     assert len(writers(image) - source) == 1
+    assert machines.shell(asked, "v1", MEASUREMENT) == measurement and measurement.strip("0")
+    store_in_firmware(machine, 1)
+    expect_firmware(machine, 2)
 
 
 def check_leftover_directory(machine):
@@ -170,6 +210,8 @@ def check_saved_state(machine):
     covey(asked, "move", "v1", "--target", machine.other().name)
     covey(asked, "start", "v1")
     machine.expect(machine.member())
+    store_in_firmware(machine, 2)
+    expect_firmware(machine, 3)
 
 
 def check_stateful_snapshot(machine):
@@ -222,7 +264,7 @@ def begin_life_cycle():
     ceph_machines.need_ceph()
     cluster = CrashingCluster(2)
     ceph_machines.create_pool(cluster)
-    launch(cluster, cluster[2])
+    launch(cluster, cluster[2], uefi_and_tpm=True)
     return cluster
 
 

@@ -8,6 +8,9 @@
 #include <string.h>
 
 #define SHARED_SNAPSHOT "covey-base"
+/* A clone of format 2 does not keep its snapshot from being unprotected, which removals rely on. Its ID would also be
+ * in its parent's header, which the QEMU of every other clone can read. */
+#define FORMAT "--rbd_default_clone_format=1"
 
 enum {
     ANCESTORS_MAX = 16,
@@ -114,8 +117,9 @@ static int clone_snapshot(const struct pool *pool, const char *snapshot, const s
     const char *features = ceph__features(pool, to);
     const char *data = pools__key(pool->spec, "ceph.osd.data_pool_name");
     if (data)
-        return RBD(to, NULL, err, "clone", "--image-feature", features, "--data-pool", data, snapshot, to->path);
-    return RBD(to, NULL, err, "clone", "--image-feature", features, snapshot, to->path);
+        return RBD(to, NULL, err, "clone", FORMAT, "--image-feature", features, "--data-pool", data, snapshot,
+                   to->path);
+    return RBD(to, NULL, err, "clone", FORMAT, "--image-feature", features, snapshot, to->path);
 }
 
 int ceph__clone(const struct pool *pool, const struct ceph_image *from, enum ceph_origin kind,

@@ -8,6 +8,8 @@
 #include <string.h>
 #include <sys/stat.h>
 
+#define READ_ONLY "r class-read" /* `rx` would include the methods that write */
+
 enum {
     ANCESTORS_MAX = 64,    /* more than ceph_clone.c leaves */
     OSD_PORT_FIRST = 6800, /* Ceph's default for ms_bind_port_min, */
@@ -66,7 +68,7 @@ static int allow_with_ancestors(const struct ceph_image *raw, json_t *info, stru
         if (count == ANCESTORS_MAX) {
             error_set(err, STATUS_FAILED_PRECONDITION, "Image %s has more than %d ancestors", raw->path, count);
         }
-        status = parent != NULL ? allow_image(raw, parent, "rx", caps, err) : (int)err->code;
+        status = parent != NULL ? allow_image(raw, parent, READ_ONLY, caps, err) : (int)err->code;
         json_decref(info);
         info = parent;
     }
@@ -80,7 +82,7 @@ static int create_user(const struct ceph_image *raw, const char *entity, json_t 
     static const char monitor_caps[] = "profile simple-rados-client"; /* `profile rbd` could blocklist others */
     struct buf caps = {0};
     buf_printf(&caps,
-               "allow rx pool=\"%1$s\" object_prefix rbd_id.%2$s, "
+               "allow " READ_ONLY " pool=\"%1$s\" object_prefix rbd_id.%2$s, "
                "allow class rbd dir_get_name pool=\"%1$s\" object_prefix rbd_directory, "
                "allow class rbd metadata_list pool=\"%1$s\" object_prefix rbd_info",
                raw->pool, raw->name);
