@@ -93,7 +93,8 @@ static bool send_head(const struct queue *queue, const struct progress *progress
     return alert_send(&queue->destination, &subject, failure);
 }
 
-/* The message's age counts too, so that a new leader does not end the condition only to find it again. */
+/* The message's age counts too, so that a new leader does not end the condition only to find it again. So does a
+ * long Retry-After, during which no further attempt would find it. */
 static void record_failure(const struct queue *queue, struct progress *progress, const struct send_failure *failure,
                            int64_t began_ms)
 {
@@ -108,6 +109,7 @@ static void record_failure(const struct queue *queue, struct progress *progress,
     snprintf(progress->reason, sizeof progress->reason, "%s", failure->reason);
     progress->attempt_ms = now_ms + alert_retry_ms(progress->failures, failure);
     progress->is_failing = now_ms - progress->failing_since_ms >= limit_ms ||
+                           failure->retry_after_s * 1000 >= limit_ms ||
                            (created != NULL && time_unix_ns() / 1000000 - (created->seconds + 1) * 1000 >= limit_ms);
 }
 

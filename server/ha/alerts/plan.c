@@ -128,6 +128,9 @@ static bool is_effect(struct planner *planner, const struct warning_identity *ef
     case WARNING_POOL_UNAVAILABLE:
     case WARNING_OVN_STALLED:
         return effect->member == absence->identity->member;
+    case WARNING_OVERLAY: /* its peers probe a member until it counts as offline */
+        return !effect->current &&
+               llabs(effect->changed_ns - absence->identity->changed_ns) / NS_PER_MS < ALERT_HOLD_MS;
     case WARNING_QUORUM:
     case WARNING_REPLICAS_MISSING:
     case WARNING_REPLICAS_IMPOSSIBLE:

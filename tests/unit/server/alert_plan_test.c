@@ -196,6 +196,21 @@ static void dead_host_is_one_message(void **state)
     expect_one(MINUTE, ALERT_BEGAN, 1);
 }
 
+static void dead_host_is_no_fault_of_the_overlay(void **state)
+{
+    world.input.awaits_member = true;
+    set(0, WARNING_OVERLAY, true);
+    set(1, WARNING_OVERLAY, true); /* between two other members */
+    assert_int_equal(pass(10), 0);
+    set(2, WARNING_OFFLINE_MEMBER, true);
+    assert_int_equal(pass(2), 0);
+    set(0, WARNING_OVERLAY, false);
+    world.input.awaits_member = false;
+    expect_one(10 * MINUTE, ALERT_BEGAN, 2);
+    set(3, WARNING_OVERLAY, false);
+    expect_one(MINUTE, ALERT_PASSED, 1);
+}
+
 static void each_event_is_sent(void **state)
 {
     for (int i = 0; i < 3; i++) {
@@ -271,6 +286,7 @@ int main(void)
         TEST(flapping_does_not_flood),
         TEST(constant_news_delay_a_message_for_two_minutes),
         TEST(dead_host_is_one_message),
+        TEST(dead_host_is_no_fault_of_the_overlay),
         TEST(each_event_is_sent),
         TEST(deleted_warning_ends_unless_it_returns),
         TEST(clock_that_was_set_back_delays_nothing),
