@@ -186,6 +186,33 @@ bool schedule_at_start(const char *schedule)
     return wanted;
 }
 
+static bool has_a_date(const char *cron)
+{
+    static const int longest[] = {0, 31, 29, 31, 30, 31, 30, 31, 31, 30, 31, 30, 31};
+    uint64_t sets[FIELDS] = {0};
+    bool any_day[2];
+    if (read_cron(cron, sets, any_day, ERROR_IGNORED) != STATUS_OK) {
+        return false;
+    }
+    bool found = !any_day[0] && !any_day[1]; /* then the day of the week suffices */
+    for (int month = fields[MONTH].first; month <= fields[MONTH].last; month++) {
+        const uint64_t days = (UINT64_C(2) << longest[month]) - 1;
+        found = found || ((sets[MONTH] >> month & 1) != 0 && (sets[DAY] & days) != 0);
+    }
+    return found;
+}
+
+bool schedule_never_due(const char *schedule)
+{
+    char part[TEXT_BYTES_MAX + 1];
+    bool never = schedule_check(schedule, ERROR_IGNORED) == STATUS_OK;
+    for (const char *at = schedule; never && next_part(&at, part);) {
+        const int name = name_index(part);
+        never = name >= 0 ? names[name].schedule == NULL : !has_a_date(part);
+    }
+    return never;
+}
+
 static bool is_due(const char *cron, const struct tm *now)
 {
     uint64_t sets[FIELDS] = {0};

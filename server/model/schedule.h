@@ -16,6 +16,8 @@ struct zone; /* timezone.h */
  * a fixed time of day that daylight saving time skips is due right after the jump, and one that occurs twice is due
  * only the first time. */
 bool schedule_due_in(const struct zone *zone, const char *schedule, int64_t unix_minute, uint64_t who);
+/* Whether the schedule is valid, but is due in no minute of any year, such as "@never" or "0 0 31 2 *". */
+bool schedule_never_due(const char *schedule);
 /* Whether the schedule contains @startup. */
 bool schedule_at_start(const char *schedule);
 

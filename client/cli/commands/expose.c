@@ -77,6 +77,13 @@ static int read_flags(struct exposure *in, struct error *err)
         if (read_port(values[i], &in->ports[i], &in->arena, err) != STATUS_OK) {
             return (int)err->code;
         }
+        const struct exposed_port *port = &in->ports[i];
+        for (const struct exposed_port *earlier = in->ports; earlier < port; earlier++) {
+            if (str_eq(earlier->listen, port->listen) && str_eq(earlier->protocol, port->protocol)) {
+                return error_set(err, STATUS_INVALID_ARGUMENT, "--port names %s/%s twice", port->listen,
+                                 port->protocol);
+            }
+        }
     }
     return STATUS_OK;
 }
@@ -147,7 +154,14 @@ static int choose_network(struct exposure *in, struct error *err)
         return (int)err->code;
     }
     in->is_overlay = !str_eq(json_text(network, "type"), "ovn"); /* the server refuses any other network */
+    const bool is_bridge = str_eq(json_text(network, "type"), "bridge") &&
+                           !str_eq(json_text(json_object_get(network, "config"), "bridge.mode"), "overlay");
     json_decref(network);
+    if (is_bridge) {
+        error_set(err, STATUS_FAILED_PRECONDITION,
+                  "The network %s is a bridge, but load balancers need an overlay or OVN", in->network);
+        return error_hint(err, "publish the port with \"%s network forward\"", in->cli->program);
+    }
     return STATUS_OK;
 }
 

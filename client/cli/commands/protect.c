@@ -194,7 +194,7 @@ static int read_number(const struct cli *cli, const char *id, bool is_duration, 
         return STATUS_OK;
     }
     return error_set(err, STATUS_INVALID_ARGUMENT, "--%s must be %s, not \"%.64s\"", flag_find(id)->name,
-                     is_duration ? "a duration such as 30s or 2min" : "a positive number", text);
+                     is_duration ? "a duration such as 30s or 2min" : "a number from 1 to 2147483647", text);
 }
 
 int run_protect(struct cli *cli, struct error *err)

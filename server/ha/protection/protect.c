@@ -256,8 +256,10 @@ static int choose_backups(struct sql *sql, struct protection_plan *plan, struct 
     }
     const struct backup_plan keys = backup_plan_of_instance(&step->next);
     ADD_TEXT(step->shown, effects, arena,
-             "It is backed up to %s %s%s. Retention keeps at least the newest %" PRId64 ".%s", keys.target,
-             protection__schedule_text(keys.schedule, arena), with_volumes(volumes, count, arena), keys.keep.last,
+             "It is backed up to %s %s%s. Retention keeps at least the newest %" PRId64
+             ", and deletes older scheduled backups.%s",
+             keys.target, protection__schedule_text(keys.schedule, arena), with_volumes(volumes, count, arena),
+             keys.keep.last,
              needs_freeze && config_flag(&step->next.expanded.config, "backups.freeze", false) != 0
                  ? " Each backup freezes it while its files are copied."
                  : "");

@@ -120,10 +120,12 @@ static Covey__V1__LossCost *judge_total_loss(const struct report *in)
         return cost;
     }
     if (backup->created_ns == 0) {
+        const bool has_target = !str_empty(backup_plan_of_instance(in->now.instance).target);
         cost = new_cost("lost", arena);
-        cost->summary = arena_printf(arena, "%s, because no target has a backup of it. %s",
+        cost->summary = arena_printf(arena, "%s, because no target has a backup of it.%s %s",
                                      in->pool_outlives_hosts ? "Only its shared pool would have its data"
                                                              : "All its data would be lost",
+                                     has_target ? " Backups from before its creation or restore do not count." : "",
                                      describe_backup_schedule(in));
         return cost;
     }

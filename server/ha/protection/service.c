@@ -18,7 +18,8 @@ static int check_schedule(const char *field, const char *value, struct arena *ar
     return str_empty(value) ||
                    protection__has_schedule(spelling_normalize(&instance_keys, "backups.schedule", value, arena))
                ? STATUS_OK
-               : error_set(err, STATUS_INVALID_ARGUMENT, "%s: @never would protect nothing", field);
+               : error_set(err, STATUS_INVALID_ARGUMENT, "%s: \"%.64s\" is never due, so it would protect nothing",
+                           field, value);
 }
 
 static int check_options(const Covey__V1__ProtectInstancesRequest *request, struct arena *arena, struct error *err)

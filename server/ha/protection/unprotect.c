@@ -4,6 +4,7 @@
 #include "server/ha/replicas/replicas.h"
 #include "server/services/backups/backups.h"
 #include "server/services/instances/policy/protection_record.h"
+#include <inttypes.h>
 
 static bool sends_backups(const struct backup_plan *keys)
 {
@@ -27,6 +28,12 @@ static void describe_step(struct protection_plan *plan, const struct protection_
     } else if (sends_backups(&now)) {
         ADD_TEXT(step->shown, warnings, plan->arena, "It is no longer backed up to %s. The existing backups stay.",
                  now.target);
+    }
+    if (protection__has_schedule(next.schedule) && next.keep.last < now.keep.last) {
+        ADD_TEXT(step->shown, warnings, plan->arena,
+                 "Retention keeps the newest %" PRId64 " instead of %" PRId64
+                 ", so the next scheduled backup can delete older ones.",
+                 next.keep.last, now.keep.last);
     }
 }
 

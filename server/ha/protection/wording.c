@@ -1,16 +1,16 @@
 /* The phrases that plans and reports share. */
 #include "protection.h"
 
+#include "server/model/schedule.h"
 #include <inttypes.h>
 #include <stdarg.h>
 #include <stdio.h>
-#include <strings.h>
 
 enum { MINUTE_S = 60, HOUR_S = 60 * MINUTE_S, DAY_S = 24 * HOUR_S };
 
 bool protection__has_schedule(const char *schedule)
 {
-    return !str_empty(schedule) && strcasecmp(schedule, "@never") != 0;
+    return !str_empty(schedule) && !schedule_never_due(schedule);
 }
 
 const char *protection__schedule_text(const char *schedule, struct arena *arena)

@@ -143,8 +143,10 @@ def check_refusals(member: Member) -> None:
     for text, words in (('cannot follow because instance "d" attaches it too', "e c"), ("not found", "e none"),
                         ("ephemeral", "brief"), ("Only 2 of the 3 wanted", "e --replicas 3"),
                         ("would protect nothing", "e --backup-schedule never"), ("no minute", "e --backup-schedule 61"),
+                        ("1 to 2147483647", "e --backup-keep 9999999999"),
                         ('"typo"', "e --backup-target typo"), ("nothing to set up", "e --no-backups --no-failover")):
         fails(member, text, "protect", "--yes", *words.split())
+    fails(member, "is never due", "protect", "--yes", "e", "--replica-schedule", "0 0 31 2 *")
     plan = member.rest.post("/1.0/protection", {"instances": ["e"], "dry_run": True})
     member.covey("config", "set", "e", "replica.members=1")
     refused(412, "no longer the same", member.rest.post, "/1.0/protection", {"instances": ["e"], "plan_id": plan["id"]})
@@ -237,6 +239,16 @@ def protection_on_one_server() -> None:
     member.covey("delete", "b")
     member.covey("init", "--empty", "b", "-c", "backups.target=off", "-c", "backups.schedule=@daily")
     assert outcomes(member, "b") == (None, "lost")  # its namesake's backup does not count
+    assert "from before its creation or restore do not count" in report(member, "b")["total_loss"]["summary"]
+    protect(member, "b", "--backup-keep", "30")
+    assert "Warning: Retention keeps the newest 3 instead of 30" in protect(member, "b", verb="unprotect")
+    member.covey("config", "set", "b", "backups.schedule=0 0 30 2 *")
+    assert "No backups to a target are scheduled" in report(member, "b")["total_loss"]["summary"]
+    assert "backups.schedule=@daily" in protect(member, "b")
+
+    member.covey("network", "create", "plain", "ipv4.address=none", "ipv6.address=none")
+    member.covey("network", "attach", "plain", "b")
+    fails(member, "covey network forward", "expose", "b", "--address", ADDRESS, "--port", "80")
     add_target(member, "second")
     member.covey("init", "--empty", "c")
     fails(member, "there are 2, such as off and second", "protect", "c")
@@ -260,6 +272,7 @@ def check_expose(cluster: OverlayCluster) -> None:
     member = cluster[3]
     expose = ("expose", "--address", ADDRESS, "--port")
     fails(member, "PORT[:INSTANCE_PORT]", *expose, "80:0", "app")
+    fails(member, "80/tcp twice", *expose, "80:8080", "--port", "80:9090", "app", "--force")
     said = member.covey(*expose, f"{PORT}:8080", "app")
     assert "app (online)" in said.stdout and "fails over between 3 members" in said.stdout and not said.stderr, said
     assert answers(cluster.outside, ADDRESS, 5)

@@ -59,6 +59,19 @@ static void at_start(void **state)
     assert_false(schedule_at_start("@daily, 10 5,6 * * *") || schedule_at_start(""));
 }
 
+static void never_due(void **state)
+{
+    static const char *const never[] = {"@NEVER", "@never, @startup", "0 0 30 2 *", "0 0 31 apr,jun ?"};
+    static const char *const others[] = {"0 0 29 2 *",         "0 0 31 2 mon", "0 0 31 2-3 *",
+                                         "0 0 31 2 *, @daily", "* * * * *",    "61"};
+    for (size_t i = 0; i < sizeof never / sizeof *never; i++) {
+        assert_true(schedule_never_due(never[i]));
+    }
+    for (size_t i = 0; i < sizeof others / sizeof *others; i++) {
+        assert_false(schedule_never_due(others[i]));
+    }
+}
+
 static void refused(void **state)
 {
     static const char *const cases[] = {
@@ -73,6 +86,7 @@ static void refused(void **state)
 
 int main(void)
 {
-    const struct CMUnitTest tests[] = {cmocka_unit_test(due), cmocka_unit_test(at_start), cmocka_unit_test(refused)};
+    const struct CMUnitTest tests[] = {cmocka_unit_test(due), cmocka_unit_test(at_start), cmocka_unit_test(never_due),
+                                       cmocka_unit_test(refused)};
     return cmocka_run_group_tests(tests, NULL, NULL);
 }
