@@ -5,11 +5,11 @@
 #include "client/cli/core/call.h"
 #include "client/cli/core/output.h"
 #include "client/cli/core/questions.h"
+#include "proto/core/hint.h"
+#include "server/model/alert_rules.h"
 
 #include <stdlib.h>
 #include <string.h>
-
-#define PREFIX "alerts.receiver."
 
 const struct noun noun_alert_receivers = {"Alerts",         "AlertReceiver",        "name",
                                           "Alert receiver", "name of the receiver", .named_first = true};
@@ -66,10 +66,25 @@ static int edit_end(struct cli *cli, struct edit *edit, int status, const char *
 
 static const char *full_key(struct edit *edit, const char *key)
 {
-    return arena_printf(&edit->arena, PREFIX "%s.%s", edit->name, key);
+    return arena_printf(&edit->arena, RECEIVER_PREFIX "%s.%s", edit->name, key);
 }
 
-/* The errors quote no word, which might be a secret without its key. */
+/* The server's error for an unknown key would quote the value, which may be a secret. */
+static int check_key(struct edit *edit, const char *key, struct error *err)
+{
+    const char *keys = "";
+    for (enum receiver_field field = 0; field < RECEIVER_FIELDS; field++) {
+        if (str_eq(key, receiver_field_name(field))) {
+            return STATUS_OK;
+        }
+        keys = field != RECEIVER_TYPE
+                   ? arena_printf(&edit->arena, "%s%s%s", keys, *keys != '\0' ? " " : "", receiver_field_name(field))
+                   : keys;
+    }
+    return error_choice(err, keys, "Unknown key \"%.32s\"", key);
+}
+
+/* The errors quote no value, and no word that might be a secret without its key. */
 static int add_pairs(struct edit *edit, char **words, int count, struct error *err)
 {
     for (int i = 0; i < count; i++) {
@@ -77,7 +92,8 @@ static int add_pairs(struct edit *edit, char **words, int count, struct error *e
         if (length == 0 || words[i][length] != '=') {
             return error_set(err, STATUS_INVALID_ARGUMENT, "Settings must have the form KEY=VALUE, such as url=URL");
         }
-        if (cli_pair(edit->config, full_key(edit, words[i]), err) != STATUS_OK) {
+        if (check_key(edit, arena_strndup(&edit->arena, words[i], length), err) != STATUS_OK ||
+            cli_pair(edit->config, full_key(edit, words[i]), err) != STATUS_OK) {
             return (int)err->code;
         }
     }
@@ -104,9 +120,14 @@ static int read_new_keys(struct cli *cli, struct edit *edit, struct error *err)
     if (type[strspn(type, "abcdefghijklmnopqrstuvwxyz")] != '\0' || *type == '\0') {
         return error_set(err, STATUS_INVALID_ARGUMENT, "The type must be email, slack, ntfy, webhook or heartbeat");
     }
+    if (add_pairs(edit, cli->argv + 2, cli->argc - 2, err) != STATUS_OK) {
+        return (int)err->code;
+    }
+    if (json_object_get(edit->config, full_key(edit, "type")) != NULL) {
+        return error_set(err, STATUS_INVALID_ARGUMENT, "The type is the second argument, so omit the key \"type\"");
+    }
     json_object_set_new(edit->config, full_key(edit, "type"), json_string(type));
-    if (add_pairs(edit, cli->argv + 2, cli->argc - 2, err) != STATUS_OK ||
-        (!str_eq(type, "email") && ask_for_secret(cli, edit, "url", "URL: ", err) != STATUS_OK)) {
+    if (!str_eq(type, "email") && ask_for_secret(cli, edit, "url", "URL: ", err) != STATUS_OK) {
         return (int)err->code;
     }
     return *json_text(edit->config, full_key(edit, "username")) != '\0'
@@ -132,6 +153,10 @@ int run_alert_set(struct cli *cli, struct error *err)
     int status = edit_begin(cli, true, &edit, err);
     if (status == STATUS_OK) {
         status = add_pairs(&edit, cli->argv + 1, cli->argc - 1, err);
+    }
+    if (status == STATUS_OK && str_eq(json_string_value(json_object_get(edit.config, full_key(&edit, "type"))), "")) {
+        error_set(err, STATUS_INVALID_ARGUMENT, "A receiver needs a type");
+        status = error_hint(err, "delete it with \"%s alert remove\"", cli->program);
     }
     return edit_end(cli, &edit, status, "changed", err);
 }

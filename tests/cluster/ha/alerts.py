@@ -146,11 +146,14 @@ def check_bad_input(member, web):
             ("must not have a login", ["slack", f"url=http://me:{SECRET}@127.0.0.1/"]),
             ("printable ASCII", ["ntfy", f"url={web.url}", f"token={TOKEN}\r\nX: y"]),
             ("KEY=VALUE", ["slack", f"{web.url}/{SECRET}?a=b"]),
+            ('Unknown key "pass"; use url, server', [*mail, "username=me", f"pass={TOKEN}"]),
+            ('omit the key "type"', ["webhook", f"url={web.url}", "type=slack"]),
             ("must be email, slack", ["pager", f"url={web.url}"])):
         assert_no_secret(fails(member, text, "alert", "add", "new", *words))
     fails(member, "name must have", "alert", "add", "a b", *mail)
     fails(member, "already exists", "alert", "add", "hook", *mail)
     fails(member, "needs alerts.receiver.hook.url", "config", "unset", "alerts.receiver.hook.url")
+    fails(member, "alert remove", "alert", "set", "hook", "type=", "url=", "token=")
     fails(member, "not found", "alert", "test", "new")
     assert member.rest.get("/1.0")["config"] == before
 
