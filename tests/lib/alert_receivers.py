@@ -107,6 +107,7 @@ class WebReceiver:
         self.requests: list[Request] = []
         self.accepted: list[Request] = []
         self.respond: Callable[[Request], int] = lambda request: 200
+        self.retry_after = RETRY_AFTER_SECONDS  # with the status 429
         receiver = self
 
         class Handler(http.server.BaseHTTPRequestHandler):
@@ -122,7 +123,7 @@ class WebReceiver:
                 self.send_header("Content-Length", str(len(page)))
                 self.send_header("Location", "/elsewhere")
                 if status == 429:
-                    self.send_header("Retry-After", str(RETRY_AFTER_SECONDS))
+                    self.send_header("Retry-After", str(receiver.retry_after))
                 self.end_headers()
                 self.wfile.write(page)
 

@@ -206,6 +206,11 @@ def cephfs_single_server():
 
 
 @scenario(HOUR)
+def cephfs_web_ui():
+    run(script("with-ceph"), script("with-cephfs"), *CEPHFS, "cephfs_pool_is_created_in_the_browser")
+
+
+@scenario(HOUR)
 def cephfs_kernel():
     run(script("run"), "--prepare", machine=USER_MODE)
     run(script("with-ceph"), script("with-cephfs"), script("run"), script("ceph-client"), "env",

@@ -17,6 +17,7 @@ import {
   screenshot,
   sees,
   shownText,
+  submitMailReceiver,
 } from "./support.js";
 
 await inBrowser(async (open) => {
@@ -26,17 +27,7 @@ await inBrowser(async (open) => {
   acceptFailedRequests(/\/1\.0$|\/test$/);
   await follow(page, "Alerts");
   await sees(page, "No receivers");
-  await button(page, "Add receiver").click();
-  await dialog.getByText("More options").click();
-  await fillDialog(page, {
-    Name: "ops",
-    Recipients: "ops",
-    "Sender's address": keys.from,
-    "SMTP server": keys.server,
-    "User name": keys.username,
-    Password: keys.password,
-    "Private certificate authority": keys.ca_cert,
-  });
+  await submitMailReceiver(page, { ...keys, to: "ops" });
   await sees(dialog.locator(".field-error"), "must be e-mail addresses");
   await screenshot(page, "alert-receiver");
   await fillDialog(page, { Recipients: keys.to });

@@ -7,6 +7,7 @@ import {
   act,
   api,
   button,
+  closeDialog,
   covey,
   expectingFailedRequests,
   field,
@@ -21,7 +22,6 @@ import {
   sees,
 } from "./support.js";
 
-const closeDialog = (page) => button(page.locator("dialog"), "Close").click();
 const storedKey = async () => (await covey("config", "get", "backups.target.nas.encryption_key")).trim();
 
 async function addTarget(page, directory) {

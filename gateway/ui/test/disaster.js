@@ -20,6 +20,7 @@ import {
   screenshot,
   sees,
   showInstance,
+  submitMailReceiver,
   tab,
   until,
 } from "./support.js";
@@ -27,19 +28,7 @@ import {
 const FILE = "/var/lib/postgresql/data/pg_hba.conf";
 
 async function addReceiver(page) {
-  const keys = await host("mail_keys");
-  await follow(page, "Alerts");
-  await button(page, "Add receiver").click();
-  await page.getByText("More options").click();
-  await fillDialog(page, {
-    Name: "ops",
-    Recipients: keys.to,
-    "Sender's address": keys.from,
-    "SMTP server": keys.server,
-    "User name": keys.username,
-    Password: keys.password,
-    "Private certificate authority": keys.ca_cert,
-  });
+  await submitMailReceiver(page, await host("mail_keys"));
   await closed(page);
 }
 

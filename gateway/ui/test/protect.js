@@ -2,23 +2,23 @@
 import assert from "node:assert/strict";
 
 import {
+  WINDOW,
   acceptFailedRequests,
   api,
   button,
+  closeDialog,
   closed,
-  covey,
   field,
   fill,
   fillDialog,
   follow,
   inBrowser,
+  inside,
   loginLink,
   row,
   screenshot,
   sees,
 } from "./support.js";
-
-const inside = (script) => covey("exec", "db", "--", "sh", "-c", script);
 
 async function protection(page) {
   const dialog = page.locator("dialog");
@@ -36,7 +36,7 @@ async function protection(page) {
   await sees(field(dialog, "db"), "It would fail over after about 60 s");
   await sees(field(dialog, "web"), "Its backup in offsite");
   await screenshot(page, "protect-result");
-  await button(dialog, "Close").click();
+  await closeDialog(page);
   const { config } = await api("/instances/db");
   assert.deepEqual([config["replica.members"], config["backups.keep"]], ["1", "24"]);
   assert.deepEqual((await api("/instances/db/replicas"))[0].volumes, ["default/data"]);
@@ -49,33 +49,33 @@ async function protection(page) {
   await screenshot(page, "protect-undo");
   await fillDialog(page);
   await sees(dialog, "It would stay down");
-  await button(dialog, "Close").click();
+  await closeDialog(page);
   assert.deepEqual(await api("/instances/db/replicas"), []);
 }
 
 async function files(page) {
   const dialog = page.locator("dialog");
-  await inside(String.raw`printf 'one\ntwo\r\n\nthree\r\n\r\nfour\rfive\n' >/notes`);
+  await inside("db", String.raw`printf 'one\ntwo\r\n\nthree\r\n\r\nfour\rfive\n' >/notes`);
   await follow(page, "Files");
   await button(row(page, "notes"), "Open").click();
   await fillDialog(page, { Contents: "first\ntwo\n\nthree\n\nfour\nfive\nsix\n" });
   await closed(page);
-  assert.equal(await inside("cat /notes | tr '\\r' R"), "first\ntwoR\n\nthreeR\nR\nfourRfive\nsix\n");
+  assert.equal(await inside("db", "cat /notes | tr '\\r' R"), "first\ntwoR\n\nthreeR\nR\nfourRfive\nsix\n");
 
   await button(row(page, "notes"), "Open").click();
   await field(dialog, "Contents").fill("mine\n");
   for (const theirs of ["theirs", "theirs again"]) {
-    await inside(`echo ${theirs} >/notes`);
+    await inside("db", `echo ${theirs} >/notes`);
     await fillDialog(page);
     await dialog.locator("button.danger:enabled").waitFor();
     await sees(dialog, "changed while it was open");
     assert.equal(await dialog.locator("textarea[readonly]").inputValue(), `${theirs}\n`);
-    assert.equal(await inside("cat /notes"), `${theirs}\n`);
+    assert.equal(await inside("db", "cat /notes"), `${theirs}\n`);
   }
   await screenshot(page, "file-conflict");
   await button(dialog, "Overwrite").click();
   await closed(page);
-  assert.equal(await inside("cat /notes"), "mine\n");
+  assert.equal(await inside("db", "cat /notes"), "mine\n");
 }
 
 async function configuration(page) {
@@ -85,6 +85,8 @@ async function configuration(page) {
   await yaml.fill(`${valid}unfinished: [\n`);
   await button(page, "Back to the last valid text").waitFor();
   assert(await field(page, "Description").isDisabled());
+  const notice = await page.locator(".yaml").getByRole("alert").boundingBox();
+  assert(notice.y > 0.8 * WINDOW.height, "the error covers the text");
   await screenshot(page, "configuration-invalid");
   await button(page, "Back to the last valid text").click();
   await field(page, "Description").fill("edited");

@@ -54,5 +54,5 @@ await inBrowser(async (open) => {
   assert.equal((await api("/instances/third")).location, "node2");
 
   await follow(page, "Overview");
-  await row(page, "Backup in a bucket").getByText(/ ago$/).waitFor(); // the rehearsal
+  await row(page, "Backup in a target").getByText(/ ago$/).waitFor(); // the rehearsal
 });

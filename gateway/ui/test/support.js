@@ -30,6 +30,8 @@ export async function host(...call) {
 }
 
 export const covey = (...words) => host("covey", "node1", ...words);
+/** Runs a shell script in an instance, and returns its output. */
+export const inside = (name, script) => covey("exec", name, "--", "sh", "-c", script);
 export const api = (path) => host("get", "node1", `/1.0${path}`);
 
 export async function loginLink(member) {
@@ -108,6 +110,7 @@ export const follow = (page, name) => page.getByRole("link", { name, exact: true
 export const tab = (page, name) => follow(page.getByRole("navigation", { name: "Sections" }), name);
 export const card = (page, name) => page.getByRole("region", { name, exact: true });
 export const closed = (page) => page.locator("dialog").waitFor({ state: "detached" });
+export const closeDialog = (page) => button(page.locator("dialog"), "Close").click();
 export const hasStatus = (page, status) => page.locator(".page-header").getByText(status, { exact: true }).waitFor();
 /** All text on the page, with the values and placeholders of its controls. */
 export const shownText = (page) =>
@@ -149,6 +152,22 @@ export async function act(page, scope, name, values = {}) {
   await button(scope, name).click();
   await fillDialog(page, values);
   await closed(page);
+}
+
+/** Submits the form for the e-mail receiver "ops", with the keys of a server of alert_receivers.py. */
+export async function submitMailReceiver(page, keys) {
+  await follow(page, "Alerts");
+  await button(page, "Add receiver").click();
+  await page.getByText("More options").click();
+  await fillDialog(page, {
+    Name: "ops",
+    Recipients: keys.to,
+    "Sender's address": keys.from,
+    "SMTP server": keys.server,
+    "User name": keys.username,
+    Password: keys.password,
+    "Private certificate authority": keys.ca_cert,
+  });
 }
 
 /** Runs `test` with a function that opens a URL in a new browser profile. */

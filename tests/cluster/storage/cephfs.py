@@ -12,6 +12,7 @@ import background
 import crashes
 import leftovers
 import machines
+from browser import run_script
 from harness import Cluster, Skip, execute, main, refused, test, wait_until
 from restic_program import use_restic
 
@@ -371,6 +372,23 @@ def cephfs_is_shared_on_a_single_server():
     for name in ("archive", "restic"):
         covey(member, "storage", "volume", "delete", "shared", name)
     pool_is_deleted(cluster)
+
+
+@test(600)
+def cephfs_pool_is_created_in_the_browser():
+    need_ceph()
+    cluster = Cluster(2)
+    cluster.import_image()
+    create_pool(cluster, "owner", {"cephfs.path": "files/tenant/owner"})  # as admin, who can create the path
+    covey(cluster[1], "storage", "delete", "owner")
+    run_script(cluster, "cephfs.js")
+    for name, member in zip("ab", cluster):
+        launch(member, name, member)
+    run(cluster[1], "a", "echo shared >/data/file")
+    assert run(cluster[2], "b", "cat /data/file") == "shared\n"
+    covey(cluster[1], "delete", "--force", "a", "b")
+    covey(cluster[1], "storage", "volume", "delete", "shared", "data")
+    covey(cluster[1], "storage", "delete", "shared")
 
 
 @test(3600)

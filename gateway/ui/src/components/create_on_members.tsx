@@ -56,6 +56,7 @@ function CreateDialog({ kind, path, choice, variants }: Props): JSX.Element {
   const targets = isClustered() && !variant.direct ? members.value.map((member) => member.server_name) : [];
   const groups = keyGroups(tables, variant.entity);
   const localKeys = groups.flatMap(([, keys]) => keys).filter((key) => isLocal(key.name));
+  const varied = localKeys.filter((key) => key.name in variant.keys || key.name in config);
 
   const create = async (): Promise<void> => {
     const all = Object.entries({ ...config, ...variant.config });
@@ -105,12 +106,10 @@ function CreateDialog({ kind, path, choice, variants }: Props): JSX.Element {
         <details>
           <summary>Values that differ between members</summary>
           <div class="key-form">
-            {targets.map((target) => (
+            {(varied.length > 0 ? targets : []).map((target) => (
               <fieldset key={target}>
                 <legend>Member {target}</legend>
-                {localKeys
-                  .filter((key) => key.name in variant.keys || key.name in config)
-                  .map((key) => override(target, key.name))}
+                {varied.map((key) => override(target, key.name))}
               </fieldset>
             ))}
             <small>An empty field means the common value. To vary another key, give it a common value below.</small>

@@ -125,9 +125,9 @@ export const SNAPSHOT_KEYS: ScheduleKeys = {
 export function retentionKeys(prefix: string, usual: string): ScheduleKeys {
   return {
     [prefix]: { label: "Number of backups to keep", digits: true, placeholder: usual },
-    [`${prefix}.daily`]: { label: "Additional daily backups", digits: true, placeholder: "0" },
-    [`${prefix}.weekly`]: { label: "Additional weekly backups", digits: true, placeholder: "0" },
-    [`${prefix}.monthly`]: { label: "Additional monthly backups", digits: true, placeholder: "0" },
+    [`${prefix}.daily`]: { label: "Daily backups to keep", digits: true, placeholder: "0" },
+    [`${prefix}.weekly`]: { label: "Weekly backups to keep", digits: true, placeholder: "0" },
+    [`${prefix}.monthly`]: { label: "Monthly backups to keep", digits: true, placeholder: "0" },
   };
 }
 

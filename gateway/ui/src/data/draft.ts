@@ -109,7 +109,8 @@ export function withText(draft: Draft, text: string): Draft {
   try {
     return { ...draft, text, document: parseDocument(text, draft), error: "" };
   } catch (error) {
-    return { ...draft, text, error: messageOf(error) };
+    // The parser's excerpt would make the notice cover the text that it quotes.
+    return { ...draft, text, error: messageOf(error).replace(/:\n.*/s, "") };
   }
 }
 

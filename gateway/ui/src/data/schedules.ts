@@ -54,13 +54,14 @@ export function describeInterval(minutes: string): string {
   return minutes === "1" ? "Every minute" : `Every ${minutes} minutes`;
 }
 
+/** The times beside it are those of the browser. */
 export function describeSchedule(cron: string): string {
   const { kind, minutes, time, weekday } = parseSchedule(cron);
   const texts: Record<string, string> = {
     ...ALIASES,
     minutes: describeInterval(minutes),
-    daily: `Daily at ${time}`,
-    weekly: `${WEEKDAYS[Number(weekday)]}s at ${time}`,
+    daily: `Daily at ${time}, cluster time`,
+    weekly: `${WEEKDAYS[Number(weekday)]}s at ${time}, cluster time`,
   };
   return texts[kind] ?? cron;
 }

@@ -10,9 +10,19 @@ import { useWritable } from "../components/writable";
 import { apiUrl, change, get, segments } from "../data/api";
 import { instanceKey, instances } from "../data/instances";
 import { link, parseApiUrl } from "../data/route";
-import { isDown, members } from "../data/session";
+import { isClustered, isDown, members } from "../data/session";
 import { useStore } from "../data/store";
-import type { Instance, Problem, RehearseBackupRequest, ServerInfo, UpdateServerRequest, Warning } from "../data/types";
+import type {
+  CreateVolumeBackupRequest,
+  Instance,
+  Problem,
+  RehearseBackupRequest,
+  ServerInfo,
+  StorageVolume,
+  UpdateServerRequest,
+  Warning,
+} from "../data/types";
+import { type VolumeName, volumeUrl } from "../data/volumes";
 import { sendTest } from "./alerts";
 import { backUpDatabase } from "./backups";
 import { MaintenanceButton } from "./cluster/maintenance";
@@ -33,6 +43,12 @@ interface Subject {
   instance?: Instance;
 }
 
+function instanceAt(url: string): Instance | undefined {
+  const { path, project } = parseApiUrl(url);
+  const [kind, name = ""] = path;
+  return kind === "instances" ? instances.value.value?.get(instanceKey({ project, name })) : undefined;
+}
+
 function act(label: string, done: string, run: () => Promise<unknown>): JSX.Element {
   return <Action run={() => run().then(() => notify(done))}>{label}</Action>;
 }
@@ -50,7 +66,23 @@ async function backUpDatabaseToItsTarget(): Promise<unknown> {
   return backUpDatabase(config?.["backups.database.target"] as string);
 }
 
+/** A volume without a target is backed up to that of its instance. */
+async function backUpVolume(volume: VolumeName): Promise<unknown> {
+  const { config, used_by: users } = await get<StorageVolume>(volumeUrl(volume));
+  const configs = [config, ...users.map((url) => instanceAt(url)?.expanded_config)];
+  const name = configs.map((one) => one?.["backups.target"]).find(Boolean);
+  if (!name) {
+    throw new Error(`The volume ${volume.name} has no backup target`);
+  }
+  return change<CreateVolumeBackupRequest>("POST", volumeUrl(volume, "/backups"), { target: { name } });
+}
+
 function backUpRemedy({ url, instance }: Subject): JSX.Element | undefined {
+  const { path, project } = parseApiUrl(url);
+  const [kind, pool = "", , , name] = path;
+  if (kind === "storage-pools" && name) {
+    return act("Back up now", `${name} was backed up.`, () => backUpVolume({ pool, project, name, location: "" }));
+  }
   const target = instance?.expanded_config["backups.target"];
   if (instance && target) {
     return act("Back up now", `${instance.name} was backed up.`, () => backUp(instance, target));
@@ -83,18 +115,29 @@ function failoverRemedy({ words: [assignment = ""] }: Subject): JSX.Element | fa
   );
 }
 
+function startRemedy({ instance }: Subject): JSX.Element | undefined {
+  return instance && act("Start", `${instance.name} was started.`, () => start(instance));
+}
+
+function restartRemedy(subject: Subject): JSX.Element | undefined {
+  const { instance, words } = subject;
+  if (!instance || words.includes("--force")) {
+    return undefined;
+  }
+  if (instance.status === "Stopped") {
+    return startRemedy(subject);
+  }
+  return <AskButton label="Restart" title={`Restart ${instance.name}?`} submit={() => setState(instance, "restart")} />;
+}
+
 const REMEDIES: Record<string, (subject: Subject) => JSX.Element | false | undefined> = {
-  start: ({ instance }) => instance && act("Start", `${instance.name} was started.`, () => start(instance)),
+  start: startRemedy,
   stop: ({ instance }) =>
     instance?.status === "Stopped" &&
     act("Leave stopped", `${instance.name} stays stopped.`, () => setState(instance, "stop")),
-  restart: ({ instance, words }) =>
-    instance &&
-    !words.includes("--force") && (
-      <AskButton label="Restart" title={`Restart ${instance.name}?`} submit={() => setState(instance, "restart")} />
-    ),
+  restart: restartRemedy,
   console: ({ instance }) => instance && visit("Show the log", "instances", instance.project, instance.name, "logs"),
-  protect: ({ instance }) => instance && <ReplicasButton instance={instance} />,
+  protect: ({ instance }) => instance && isClustered() && <ReplicasButton instance={instance} />,
   "replica update": ({ instance }) =>
     instance &&
     act("Update replicas", `The replicas of ${instance.name} were updated.`, () => updateReplicas(instance)),
@@ -114,13 +157,9 @@ const REMEDIES: Record<string, (subject: Subject) => JSX.Element | false | undef
 
 export function Remedies({ condition }: { condition: Problem | Warning }): JSX.Element | null {
   const { fix = "", entity_url: url } = condition;
-  const {
-    path: [kind, name = ""],
-    project,
-  } = parseApiUrl(url);
-  const all = useStore(instances).value;
-  const instance = kind === "instances" ? all?.get(instanceKey({ project, name })) : undefined;
+  useStore(instances);
   useStore(members);
+  const instance = instanceAt(url);
   const buttons = Object.entries(REMEDIES).map(([command, remedy]) => {
     const rest = new RegExp(`"covey ${command}((?: [^"]*)?)"`).exec(fix)?.[1];
     return rest !== undefined && remedy({ words: rest.split(" ").slice(1), url, instance });

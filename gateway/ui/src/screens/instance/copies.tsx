@@ -13,9 +13,9 @@ import {
   type ScheduleKeys,
 } from "../../components/schedules";
 import { Writable } from "../../components/writable";
-import { change } from "../../data/api";
+import { change, get } from "../../data/api";
 import { MACHINE, formatDuration, formatTime } from "../../data/format";
-import { type InstanceName, instanceUrl } from "../../data/instances";
+import { instanceUrl } from "../../data/instances";
 import { useResource } from "../../data/resource";
 import { viewsServer } from "../../data/roles";
 import { isAdministrator } from "../../data/session";
@@ -136,8 +136,17 @@ export function BackupsTab({ instance }: Props): JSX.Element {
   );
 }
 
-export function updateReplicas(instance: InstanceName): Promise<unknown> {
-  return change("POST", instanceUrl(instance, "/replicas"));
+/** The operation succeeds when it has done what is possible, even if that is nothing. */
+export async function updateReplicas(instance: Instance): Promise<void> {
+  const url = instanceUrl(instance, "/replicas");
+  const readTimes = async (): Promise<string[]> => (await get<InstanceReplica[]>(url)).map(({ taken_at }) => taken_at);
+  const before = await readTimes();
+  await change("POST", url);
+  const updated = (await readTimes()).filter((time) => !before.includes(time)).length;
+  const wanted = Number(instance.expanded_config["replica.members"] ?? 0);
+  if (updated < wanted) {
+    throw new Error(`Only ${updated} of ${wanted} replicas of ${instance.name} were updated. Its warning says why.`);
+  }
 }
 
 export function ReplicasTab({ instance }: Props): JSX.Element {

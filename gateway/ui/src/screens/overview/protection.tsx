@@ -16,7 +16,7 @@ const ROWS_FIRST = 10;
 const METRIC = /^covey_(?:(volume|database)_)?(replica|backup|copy|rehearsal)_age_seconds\{(.*)\} (\S+)$/gm;
 const COPIES: Record<string, string> = {
   replica: "Replica",
-  bucket: "Backup in a bucket",
+  bucket: "Backup in a target",
   backup: "Backup on a member",
 };
 
@@ -109,7 +109,7 @@ function Ages({ ages }: { ages: Age[] }): JSX.Element {
   return (
     <>
       {uncovered > 0 && ages.length > 0 && (
-        <span>Without a replica or a backup in a bucket: {plural(uncovered, "instance")}.</span>
+        <span>Without a replica or a backup in a target: {plural(uncovered, "instance")}.</span>
       )}
       <Table
         rows={ages.slice(0, limit)}

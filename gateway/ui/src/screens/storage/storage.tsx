@@ -28,7 +28,11 @@ const DRIVER_KEYS: Record<string, Variant["keys"]> = {
     "ceph.osd.pool_name": { label: "OSD pool", hint: "Empty means the name of this pool." },
   },
   cephfs: {
-    "cephfs.path": { label: "File system", hint: "Its name, or NAME/PATH of an empty directory in it." },
+    "cephfs.path": {
+      label: "File system",
+      hint: "Its name, or NAME/PATH of an empty directory in it.",
+      names: ["cephfs.path", "no file system"],
+    },
     "cephfs.cluster_name": { label: "Ceph cluster", placeholder: "ceph" },
     "cephfs.user.name": { label: "Ceph user", placeholder: "admin" },
   },
