@@ -64,8 +64,9 @@ def bird_is_removed(cluster):
     member = cluster[2]
     member.covey("config", "set", "core.bgp_asn=64512", f"core.bgp_address={member.host}",
                  f"core.bgp_routerid={member.host}")
+    wait_until(lambda: os.path.exists(f"{member.dir}/bgp/bird.ctl"), SECONDS, "the start of BIRD")
     with hidden(member, shutil.which("bird")):
-        member.covey("config", "set", "core.bgp_asn=64513", check=False)
+        member.covey("config", "set", "core.bgp_routerid=192.0.2.1")  # BIRD must validate its new configuration
         yield Finding("bgp", "bird2", member=member)
     yield
     member.covey("config", "set", "core.bgp_asn=", "core.bgp_address=", "core.bgp_routerid=")
