@@ -102,6 +102,7 @@ DIFFERENCES = {
     "Live moves and saved state": (OTHER_RESULT, []),
     "Ready state": (OTHER_RESULT, []),
     "Volume refresh": (OTHER_RESULT, []),
+    "Restore with volumes": (OTHER_RESULT, []),
     "DNS through ACLs": (OTHER_RESULT, []),
     "Duplicate addresses": (OTHER_RESULT, []),
     "Compression programs": (OTHER_RESULT, []),
