@@ -145,9 +145,9 @@ class Outage:
             taken = math.inf if lossless or instance.shared else self.replicas[instance.name, member]
             if not instance.shared:
                 self.expect_lost_copy(instance)
-                for disk in walk.model.disks(instance):
-                    self.adopt_snapshots(disk, taken)
             walk.model.place(instance, member)
+            for disk in () if instance.shared else walk.model.disks(instance):
+                self.adopt_snapshots(disk, taken)
             if not instance.running:
                 walk.covey(f"start {instance}")
                 instance.running = True
