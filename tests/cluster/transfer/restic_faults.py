@@ -1,4 +1,5 @@
 """Damage, kills, outages and missing parts cost no restic backup unnoticed, and the schedules go on."""
+import json
 import os
 import pathlib
 import subprocess
@@ -8,10 +9,10 @@ import time
 from background import speed_up, wait_for_background
 from clock import Clock
 from harness import Cluster, RestError, main, refused, test, wait_until
-from restic_program import use_restic
+from restic_program import RESTIC, use_restic
 from restic_targets import (SECONDS, TARGET, back_up, configure, directory_config, files_in, pull, query, repository,
                             restore, stored_bytes)
-from s3_server import S3Server
+from s3_server import ENCRYPTION_KEY, S3Server
 
 MIB = 1 << 20
 VOLUMES = "/1.0/storage-pools/default/volumes/custom"
@@ -175,6 +176,36 @@ def restic_with_missing_parts():
     check_lost_parts(member)
     check_lost_records(member, key)
     check_missing_program(member, clock)
+
+
+def restic(*arguments, stdin=b""):
+    output = subprocess.check_output([RESTIC, "--json", "--quiet", "--no-cache", "--repo", repository(), *arguments],
+                                     input=stdin, env={"RESTIC_PASSWORD": ENCRYPTION_KEY})
+    return json.loads(output.splitlines()[-1])
+
+
+def add_attempt(key, year):
+    """Returns the ID of a new snapshot, like that of an attempt which has not stored the backup's record."""
+    return restic("backup", "--stdin", "--tag", key, "--time", f"{year}-01-01 00:00:00", stdin=b"other")["snapshot_id"]
+
+
+@test(300)
+def restic_prunes_superseded_attempts():
+    """A later attempt may still store its record, and a damaged record does not say which attempt counts."""
+    cluster, _, _ = start_cluster(1)
+    member = cluster[1]
+    data = fill(member, "v", 1000)
+    key, damaged = back_up(member, f"{VOLUMES}/v"), back_up(member, f"{VOLUMES}/v")
+    kept = {one["id"] for one in restic("snapshots")} | {add_attempt(key, 2200), add_attempt(damaged, 2000)}
+    add_attempt(key, 2000)
+    record = repository().parents[2] / damaged
+    content = record.read_bytes()
+    record.write_bytes(content[:-1])
+    member.rest.post(f"{TARGET}/prune", {}, timeout=SECONDS)
+    assert {one["id"] for one in restic("snapshots")} == kept
+    record.write_bytes(content)
+    assert pull(member, key, "data") == pull(member, damaged, "data") == data
+    assert member.rest.post(f"{TARGET}/verify", {}, timeout=SECONDS)["metadata"]["damaged"] == []
 
 
 def free_bytes(directory):
