@@ -154,7 +154,8 @@ int run_alert_set(struct cli *cli, struct error *err)
     if (status == STATUS_OK) {
         status = add_pairs(&edit, cli->argv + 1, cli->argc - 1, err);
     }
-    if (status == STATUS_OK && str_eq(json_string_value(json_object_get(edit.config, full_key(&edit, "type"))), "")) {
+    const json_t *type = status == STATUS_OK ? json_object_get(edit.config, full_key(&edit, "type")) : NULL;
+    if (type != NULL && json_string_length(type) == 0) {
         error_set(err, STATUS_INVALID_ARGUMENT, "A receiver needs a type");
         status = error_hint(err, "delete it with \"%s alert remove\"", cli->program);
     }

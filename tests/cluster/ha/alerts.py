@@ -229,6 +229,9 @@ def alerts_wait_for_a_failing_receiver():
     assert sum("Instance c1: first" in one.text for one in mail.mails) == 1
     member.covey("alert", "remove", "ops")
     assert member.rest.get("/1.0/alert-receivers") == ["/1.0/alert-receivers/hook"]
+    member.covey("alert", "set", "hook", "severity=high", "token=-", stdin="\ufeffnew\r\n")
+    assert receiver(member, "hook")["severity"] == "high"
+    assert member.covey("config", "get", "alerts.receiver.hook.token").stdout == "new\n"
 
 
 @test(400)
