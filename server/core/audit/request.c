@@ -153,14 +153,20 @@ static void add_upload(struct buf *detail, const ProtobufCMessage *request, stru
     }
 }
 
+static void add_names(struct buf *detail, const ProtobufCMessage *request, const char *field, const char *label)
+{
+    size_t count = 0;
+    const void *const *names = repeated_field(request, field, PROTOBUF_C_TYPE_STRING, &count);
+    for (size_t i = 0; i < count && detail->len <= AUDIT_TEXT_BYTES_MAX; i++) {
+        add_pair(detail, label, names[i]);
+    }
+}
+
 /* The groups and permissions that a request assigns. */
 static void add_grants(struct buf *detail, const ProtobufCMessage *request)
 {
     size_t count = 0;
-    const void *const *groups = repeated_field(request, "groups", PROTOBUF_C_TYPE_STRING, &count);
-    for (size_t i = 0; i < count && detail->len <= AUDIT_TEXT_BYTES_MAX; i++) {
-        add_pair(detail, "group", groups[i]);
-    }
+    add_names(detail, request, "groups", "group");
     const void *const *permissions = repeated_field(request, "permissions", PROTOBUF_C_TYPE_MESSAGE, &count);
     for (size_t i = 0; i < count && detail->len <= AUDIT_TEXT_BYTES_MAX; i++) {
         add_pair(detail, codec_get_string(permissions[i], "entitlement"), codec_get_string(permissions[i], "url"));
@@ -193,6 +199,7 @@ static void add_detail(struct buf *out, const struct method *method, const Proto
             add_pair(&detail, other, public_text(request, other));
         }
     }
+    add_names(&detail, request, "instances", "instance");
     add_upload(&detail, request, arena);
     add_origin(&detail, method, request);
     add_grants(&detail, request);

@@ -252,6 +252,9 @@ def protection_on_one_server() -> None:
     add_target(member, "second")
     member.covey("init", "--empty", "c")
     fails(member, "there are 2, such as off and second", "protect", "c")
+    protect(member, "b", "c", verb="unprotect")
+    wait_until(lambda: "/1.0/protection/undo,instance=b instance=c," in member.covey("audit", "-f", "csv").stdout,
+               SECONDS, "an audit record that names the instances")
 
 
 def form_at_a_terminal(cluster: OverlayCluster) -> None:
