@@ -154,8 +154,9 @@ static int choose_network(struct exposure *in, struct error *err)
         return (int)err->code;
     }
     in->is_overlay = !str_eq(json_text(network, "type"), "ovn"); /* the server refuses any other network */
-    const bool is_bridge = str_eq(json_text(network, "type"), "bridge") &&
-                           !str_eq(json_text(json_object_get(network, "config"), "bridge.mode"), "overlay");
+    const json_t *config = json_object_get(network, "config");   /* hidden from restricted clients */
+    const bool is_bridge = str_eq(json_text(network, "type"), "bridge") && json_object_size(config) > 0 &&
+                           !str_eq(json_text(config, "bridge.mode"), "overlay");
     json_decref(network);
     if (is_bridge) {
         error_set(err, STATUS_FAILED_PRECONDITION,

@@ -308,8 +308,15 @@ int launch_create_volumes(struct launch *launch, json_t *request, struct error *
     }
     json_object_foreach(launch->missing, name, disk)
     {
-        if (create_volume(launch, disk, member, err) != STATUS_OK) {
-            return (int)err->code;
+        int status = create_volume(launch, disk, member, err);
+        if (status == STATUS_PERMISSION_DENIED && *member != '\0' && json_array_size(launch->created) == 0 &&
+            cli_flag(launch->cli, "target") == NULL) {
+            *err = (struct error)ERROR_INIT; /* a restricted project may forbid naming a member */
+            member = "";
+            status = create_volume(launch, disk, member, err);
+        }
+        if (status != STATUS_OK) {
+            return status;
         }
         json_object_set(json_object_get(request, "devices"), name, disk);
         signals_set_farewell(arena_printf(

@@ -257,6 +257,25 @@ def protection_on_one_server() -> None:
                SECONDS, "an audit record that names the instances")
 
 
+@test(300)
+def tenant_launches_and_exposes() -> None:
+    """A restricted project may neither name a member nor read the keys of a shared network."""
+    cluster = OverlayCluster(2)
+    member = cluster[1]
+    for one in cluster:
+        member.covey("network", "create", "shared", "--target", one.name, stdin="")
+    member.covey("network", "create", "shared", "bridge.mode=overlay", stdin="")
+    member.covey("project", "create", "team", "-c", "restricted=true", stdin="")
+    token = member.covey("config", "trust", "add", "--name=alice", "--restricted", "--projects=team").stdout.split()[-1]
+    member.covey("remote", "add", "work", member.core_address, "--token", token)
+    create = ("init", "--empty", "--project=team", "--storage=default", "--network=shared")
+    member.covey(*create, "work:t", "--volume=a:/a", "--volume=a:/again", "--volume=b:/b")
+    fails(member, "nothing was kept", *create, "work:u", "--volume=c:/c", "--env=EMPTY=")  # needs an OCI image
+    volumes = member.rest.get("/1.0/storage-pools/default/volumes/custom?project=team&recursion=1")
+    assert sorted(one["name"] for one in volumes) == ["a", "b"], volumes
+    fails(member, "not authorized", "expose", "work:t", "--project=team", "--address", ADDRESS, "--port", "80")
+
+
 def form_at_a_terminal(cluster: OverlayCluster) -> None:
     first = Form(cluster[1], "--expect", "3", terminal=True)
     others = [Form(member, "--join", "--address", cluster[1].host).type(first.passphrase())
