@@ -110,8 +110,10 @@ static int read_cron(const char *text, uint64_t sets[FIELDS], bool *any_day, str
         at += strspn(at, " ");
         size_t len = strcspn(at, " ");
         if (len == 0 || len > TEXT_BYTES_MAX || !read_field(at, len, i, &sets[i])) {
-            return error_set(err, STATUS_INVALID_ARGUMENT, "Schedule \"%.100s\": no %s in \"%.*s\"", text,
-                             fields[i].what, (int)(len < 40 ? len : 40), at);
+            return error_set(err, STATUS_INVALID_ARGUMENT,
+                             "Schedule \"%.100s\": no %s in \"%.*s\"; use a name such as @daily, or five cron fields "
+                             "such as \"*/5 * * * *\"",
+                             text, fields[i].what, (int)(len < 40 ? len : 40), at);
         }
         if (i == DAY || i == WEEKDAY) {
             any_day[i == WEEKDAY] = *at == '*' || *at == '?';

@@ -18,12 +18,13 @@ static int pool_place(struct cli *cli, const char *driver, json_t *config, struc
         return error_set(err, STATUS_INVALID_ARGUMENT, "None of --storage-pool, --storage-create-device or --storage-create-loop may be used with the 'dir' backend");
     if (device && loop)
         return error_set(err, STATUS_INVALID_ARGUMENT, "Only one of --storage-create-device or --storage-create-loop can be specified");
-    if (loop && parse_i64(loop, 1, INT32_MAX, &size))
+    const bool has_unit = loop && strchr(loop, 'B'); /* the server validates such a size */
+    if (loop && !has_unit && parse_i64(loop, 1, INT32_MAX, &size))
         return error_set(err, STATUS_INVALID_ARGUMENT, "--storage-create-loop: \"%s\" is not a number of GiB", loop);
     if (device || pool)
         json_object_set_new(config, "source", json_string(device ? device : pool));
     if (loop)
-        json_object_set_new(config, "size", json_sprintf("%sGiB", loop));
+        json_object_set_new(config, "size", json_sprintf("%s%s", loop, has_unit ? "" : "GiB"));
     return STATUS_OK;
 }
 

@@ -4,6 +4,7 @@
 #include "client/cli/core/output.h"
 #include "client/cli/core/questions.h"
 #include "client/cli/core/terminal.h"
+#include "client/cli/core/unknown_keys.h"
 #include "noun.h"
 
 #include <stdlib.h>
@@ -36,6 +37,17 @@ int run_metadata_show(struct cli *cli, struct error *err)
     return status;
 }
 
+static int edit_metadata(struct cli *cli, const json_t *metadata, char **etag, json_t **changed, struct error *err)
+{
+    if (record_edit(cli, NULL, metadata, etag, changed, err) != STATUS_OK) {
+        return (int)err->code;
+    }
+    json_t *response = json_pack("{s:O}", "metadata", *changed);
+    unknown_keys_warn("Instances/GetInstanceMetadata", response);
+    json_decref(response);
+    return STATUS_OK;
+}
+
 int run_metadata_edit(struct cli *cli, struct error *err)
 {
     struct covey_client *client = NULL;
@@ -43,7 +55,7 @@ int run_metadata_edit(struct cli *cli, struct error *err)
     char *etag = NULL;
     json_t *metadata = NULL, *changed = NULL;
     const bool done = get_metadata(cli, &client, &name, &metadata, &etag, err) == STATUS_OK &&
-                      record_edit(cli, NULL, metadata, &etag, &changed, err) == STATUS_OK &&
+                      edit_metadata(cli, metadata, &etag, &changed, err) == STATUS_OK &&
                       cli_call(cli, client, "Instances/UpdateInstanceMetadata",
                                json_pack("{s:s, s:O, s:s*}", "name", name, "metadata", changed, "if_match", etag), NULL,
                                err) == STATUS_OK;

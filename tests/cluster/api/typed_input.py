@@ -46,6 +46,7 @@ def typed_spellings() -> None:
     assert member.rest.get("/1.0/instances/c1")["devices"]["root"]["size"] == "2500MB"
     assert "is empty" in member.covey("config", "set", "backups.target.a.encryption_key=-", stdin="",
                                       check=False).stderr
+    assert "five cron fields" in member.covey("config", "set", "c1", "snapshots.schedule=5min", check=False).stderr
     member.covey("audit", "--since", "1H", "--until", "1min")
     member.covey("admin", "waitready", "--timeout", "1min")
 
@@ -90,6 +91,14 @@ def typed_sizes_without_unit() -> None:
 
 
 @test(120)
+def typed_size_of_the_first_pool() -> None:
+    needs_covey("other spellings")
+    member = Cluster(1, formed=False)[1]
+    member.admin("init", "--auto", "--storage-backend=btrfs", "--storage-create-loop=1.5 GiB")
+    assert member.covey("storage", "get", "default", "size").stdout == "1536MiB\n"
+
+
+@test(120)
 def typed_files() -> None:
     """Certificates and passwords in files with a byte order mark and CRLF."""
     needs_covey("these files")
@@ -124,6 +133,8 @@ def typed_documents() -> None:
         "g": permissions, "g1": [], "g2": []}
     member.covey("create", "--empty", "c1", "--spread", "web")
     assert member.covey("list", "-c", "placement.spread,placement.spread.among", "-f", "csv").stdout == "member,web\n"
+    result = member.covey("config", "metadata", "edit", "c1", stdin="templates: {/a: {wen: [start], template: a}}")
+    assert 'wen" is ignored; did you mean "when"?' in result.stderr, result
     assert member.covey("network", "acl", "list", "-f", "csv").stdout == "a,=1,0\n"
     assert member.covey("network", "acl", "list", "-f", "csv-safe").stdout == '"a","\'=1","0"\n'
 

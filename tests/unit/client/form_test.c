@@ -86,7 +86,7 @@ static void preseed_ignores_how_it_was_typed(void **state)
 {
     static const char *const spellings[] = {
         "timeout: 5\nhosts:\n- {name: '101', disk: /dev/sdb, wipe: true}\n",
-        "\xef\xbb\xbftimeout: 5\r\nhosts:\r\n- name: '101'\r\n  disk: /dev/sdb\r\n  wipe: true\r\n",
+        "\xef\xbb\xbftimeout: 5s\r\nhosts:\r\n- name: '101'\r\n  disk: /dev/sdb\r\n  wipe: true\r\n",
         "---\ntimeout: '5'\nnetwork:\n  # name: net0\nconfig:\nhosts:\n- {name: 101, address: '', disk: /dev/sdb, "
         "wipe: Yes}",
         "{\"timeout\": 5, \"hosts\": [{\"name\": \"101\", \"disk\": \"/dev/sdb\", \"wipe\": \"True\"}]}",

@@ -13,7 +13,7 @@
 
 /* ---- fields and their types ---- */
 
-enum field_type { FIELD_STRING, FIELD_BOOLEAN, FIELD_INTEGER, FIELD_STRING_MAP, FIELD_LIST, FIELD_MAP };
+enum field_type { FIELD_STRING, FIELD_BOOLEAN, FIELD_SECONDS, FIELD_STRING_MAP, FIELD_LIST, FIELD_MAP };
 
 struct field {
     const char *name;
@@ -21,7 +21,7 @@ struct field {
 };
 
 static const struct field top_fields[] = {
-    {"passphrase", FIELD_STRING}, {"timeout", FIELD_INTEGER}, {"hosts", FIELD_LIST}, {"config", FIELD_STRING_MAP},
+    {"passphrase", FIELD_STRING}, {"timeout", FIELD_SECONDS}, {"hosts", FIELD_LIST}, {"config", FIELD_STRING_MAP},
     {"storage", FIELD_MAP},       {"network", FIELD_MAP},     {"ceph", FIELD_MAP},   {NULL, FIELD_STRING},
 };
 static const struct field host_fields[] = {
@@ -73,10 +73,10 @@ static json_t *to_boolean(json_t *value)
     return json_is_boolean(value) ? value : NULL;
 }
 
-static json_t *to_integer(json_t *value)
+static json_t *to_seconds(json_t *value)
 {
     int64_t number;
-    if (json_is_string(value) && parse_i64(json_string_value(value), INT64_MIN, INT64_MAX, &number) == 0)
+    if (json_is_string(value) && spelling_seconds(json_string_value(value), INT64_MIN, INT64_MAX, &number) == 0)
         return json_integer(number);
     return json_is_integer(value) ? json_incref(value) : NULL;
 }
@@ -97,7 +97,7 @@ static const struct {
 } types[] = {
     [FIELD_STRING] = {to_string, "a string"},
     [FIELD_BOOLEAN] = {to_boolean, "true or false"},
-    [FIELD_INTEGER] = {to_integer, "a whole number"},
+    [FIELD_SECONDS] = {to_seconds, "a duration such as 90s or 5min"},
     [FIELD_STRING_MAP] = {to_string_map, "a map of strings"},
     [FIELD_LIST] = {to_list, "a list"},
     [FIELD_MAP] = {to_map, "a map"},
