@@ -24,6 +24,10 @@ static void describe_machine(const struct ova *ova, json_t *out)
         json_array_append_new(nics, json_pack("{s:s, s:s, s:b}", "address", nic->address, "network", nic->network,
                                               "virtio", nic->virtio));
     }
+    if (machine->tpm && !machine->windows) { /* Windows gets a new one */
+        json_array_append_new(notes, json_string("The TPM was left out, because an OVA lacks its keys; if the guest "
+                                                 "needs one, add a device of the type tpm"));
+    }
     if (machine->unattached > 0) {
         json_array_append_new(notes, json_sprintf("Disks of the OVA that its machine does not use were left out: %zu",
                                                   machine->unattached));

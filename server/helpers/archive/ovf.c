@@ -24,6 +24,7 @@ struct reading {
     const xmlNode *envelope, *system, *hardware;
     const char *configuration; /* the default deployment option, or "" */
     const xmlNode *used[OVF_DRIVES_MAX];
+    const char *drive_ids[OVF_DRIVES_MAX];
     const char *nic_ids[OVF_NICS_MAX];
     struct ovf_machine *out;
 };
@@ -281,16 +282,22 @@ static int read_drive(struct reading *in, const xmlNode *item, bool cd, struct e
         return error_set(err, STATUS_INVALID_ARGUMENT, "The OVF descriptor attaches \"%s\", but does not describe it",
                          ovf__printable(resource, in->arena));
     }
+    /* VMware's appliances describe one blank disk for each size, and every item that names it is another drive. */
+    const bool is_blank = !is_file && *attribute(node, "fileRef") == '\0';
+    const char *drive_id = field(in, item, "InstanceID");
+    bool is_repeated = false;
     for (size_t i = 0; i < out->drive_count; i++) {
-        if (in->used[i] == node) {
+        if (in->used[i] == node && (!is_blank || str_eq(in->drive_ids[i], drive_id))) {
             return STATUS_OK;
         }
+        is_repeated |= in->used[i] == node;
     }
     if (out->drive_count == OVF_DRIVES_MAX) {
         return error_set(err, STATUS_INVALID_ARGUMENT, "The OVA's machine has more than %d drives", OVF_DRIVES_MAX);
     }
     in->used[out->drive_count] = node;
-    out->unattached -= !is_file;
+    in->drive_ids[out->drive_count] = drive_id;
+    out->unattached -= !is_file && !is_repeated;
     struct ovf_drive *drive = &out->drives[out->drive_count++];
     *drive = (struct ovf_drive){.bus = cd ? "sata" : choose_bus(in, item, node), .cd = cd};
     return is_file ? read_file_reference(in, id, drive, err) : read_disk(in, node, drive, err);
@@ -382,6 +389,7 @@ static int read_item(struct reading *in, const xmlNode *item, struct error *err)
         in->out->memory_bytes = parse_bytes(quantity, field(in, item, "AllocationUnits"), MIB);
         return in->out->memory_bytes > 0 ? STATUS_OK : refuse_quantity(in, "amount of memory", item, err);
     }
+    in->out->tpm |= same(field(in, item, "ResourceSubType"), "vmware.vtpm"); /* its type varies */
     const bool cd = type == RESOURCE_CD || type == RESOURCE_DVD;
     if (cd || type == RESOURCE_DISK || type == RESOURCE_LOGICAL_DISK) {
         return read_drive(in, item, cd, err);

@@ -24,7 +24,7 @@ struct ovf_machine {
     const char *name;
     int64_t cpus, memory_bytes; /* 0 if unknown */
     enum ovf_firmware { OVF_UNSTATED, OVF_BIOS, OVF_UEFI } firmware;
-    bool secure_boot, windows;
+    bool secure_boot, windows, tpm;
     struct ovf_drive drives[OVF_DRIVES_MAX];
     size_t drive_count;
     size_t unattached; /* disks that the machine does not use */

@@ -4,6 +4,7 @@
 
 #include "proto/core/size.h"
 #include "server/model/machine_hardware.h"
+#include "server/model/project_name.h"
 #include "server/model/size_text.h"
 #include "server/model/type_rules.h"
 #include <string.h>
@@ -114,8 +115,9 @@ static const char *note_nic(const Machine *machine, size_t index, const struct i
     if (device == NULL) {
         return arena_printf(arena,
                             "The NIC of the network \"%s\" is not connected; add it with: covey config device add %s "
-                            "%s nic network=NETWORK%s",
-                            nic->network, instance->name, name, nic->virtio ? "" : " model=e1000e");
+                            "%s nic network=NETWORK%s%s",
+                            nic->network, instance->name, name, nic->virtio ? "" : " model=e1000e",
+                            project_option(instance->project, arena));
     }
     const char *fixed = settings_get(&device->options, "hwaddr");
     const char *address =
