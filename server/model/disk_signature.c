@@ -17,6 +17,7 @@ static const struct disk_signature signatures[] = {
     {DISK_FILE_COMPRESSED, "compressed with bzip2", MAGIC(4, "1AY&SY")},
     {DISK_FILE_COMPRESSED, "compressed with xz", MAGIC(0, "\3757zXZ\0")},
     {DISK_FILE_COMPRESSED, "compressed with zstd", MAGIC(0, "\x28\xb5\x2f\xfd")},
+    {DISK_FILE_COMPRESSED, "compressed with pzstd", MAGIC(0, "\x50\x2a\x4d\x18\4\0\0\0")},
     {DISK_FILE_COMPRESSED, "compressed with lz4", MAGIC(0, "\x04\x22\x4d\x18")},
     {DISK_FILE_REFUSED, "a VMDK descriptor, which refers to other files", MAGIC(0, "# Disk DescriptorFile"),
      .advice = "import the file whose name ends with -flat.vmdk, or " CONVERT},

@@ -8,6 +8,7 @@
 
 #define TYPE_ESP "\x28\x73\x2a\xc1\x1f\xf8\xd2\x11\xba\x4b\x00\xa0\xc9\x3e\xc9\x3b"
 #define TYPE_BIOS_BOOT "Hah!IdontNeedEFI"
+#define TYPE_FREEBSD_BOOT "\x9d\x6b\xbd\x83\x41\x7f\xdc\x11\xbe\x0b\x00\x15\x60\xb8\x4f\x0f"
 #define TYPE_MICROSOFT_RESERVED "\x16\xe3\xc9\xe3\x5c\x0b\xb8\x4d\x81\x7d\xf9\x2d\xf0\x02\x15\xae"
 
 enum { U32 = 4, U64 = 8, ID_BYTES = 16 };
@@ -76,8 +77,9 @@ static void read_gpt(const struct gpt *gpt, bool has_code, struct partition_tabl
         memcpy(one.id, entry + ENTRY_ID, ID_BYTES);
         note_partition(out, one, memcmp(entry, TYPE_ESP, ID_BYTES) == 0);
         out->windows |= memcmp(entry, TYPE_MICROSOFT_RESERVED, ID_BYTES) == 0;
-        out->bios |= has_code &&
-                     (memcmp(entry, TYPE_BIOS_BOOT, ID_BYTES) == 0 || (entry[ENTRY_FLAGS] & FLAG_LEGACY_BOOTABLE) != 0);
+        const bool has_loader =
+            memcmp(entry, TYPE_BIOS_BOOT, ID_BYTES) == 0 || memcmp(entry, TYPE_FREEBSD_BOOT, ID_BYTES) == 0;
+        out->bios |= has_code && (has_loader || (entry[ENTRY_FLAGS] & FLAG_LEGACY_BOOTABLE) != 0);
     }
 }
 
