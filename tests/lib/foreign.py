@@ -17,6 +17,7 @@ FORMATS = {"raw": "-O raw", "qcow2": "-O qcow2", "compressed": "-O qcow2 -c", "o
 UEFI_TABLE = "label: gpt\nsize=2MiB, type=uefi\nsize=8MiB, type=linux\n"
 BIOS_TABLE = "label: dos\nsize=10MiB, type=83, bootable\n"
 HYBRID_TABLE = "label: gpt\nsize=1MiB, type=21686148-6449-6E6F-744E-656564454649\nsize=2MiB, type=uefi\n"
+FREEBSD_TABLE = "label: gpt\nsize=1MiB, type=83BD6B9D-7F41-11DC-BE0B-001560B84F0F\n"
 WINDOWS_TABLE = UEFI_TABLE + "size=1MiB, type=E3C9E316-0B5C-4DB8-817D-F92DF00215AE\n"
 DISK_BYTES = 16 * disks.MIB
 
@@ -33,7 +34,7 @@ def raw_disk(name, table=None):
     disks.scribble(path)
     if table:
         subprocess.run(["sfdisk", "--quiet", path], input=table, text=True, check=True)
-    if table in (BIOS_TABLE, HYBRID_TABLE):
+    if table in (BIOS_TABLE, HYBRID_TABLE, FREEBSD_TABLE):
         with open(path, "r+b") as disk:
             disk.write(b"\xeb\xfe")
     return path

@@ -214,6 +214,55 @@ def import_ova():
     assert "model" not in one["expanded_devices"]["eth0"]
 
 
+@test(120)
+def import_repeated_blank_disks():
+    """VMware's appliances describe one blank disk for each size, and attach it several times."""
+    member = start(1)[1]
+    more = "".join(foreign.item(17, number, HostResource=f"ovf:/disk/{disk}", Parent=3)
+                   for number, disk in ((20, "disk1"), (21, "disk1"), (21, "disk1"), (22, "disk0")))
+    files = {"a.ovf": descriptor(["root", 8], more=more), "root": raw_disk("root", foreign.BIOS_TABLE).read_bytes()}
+    assert "left out" not in covey(member, "import", ova("repeated", files), "v1").stdout
+    assert sorted(record(member, "v1")["devices"]) == ["disk1", "disk2", "disk3", "root"]
+    assert disks.volume_disk(member, "v1-disk3").stat().st_size == 8 * disks.MIB
+
+
+@test(120)
+def import_names_omitted_devices():
+    """The suggested command changes the imported machine, not its namesake in the default project."""
+    member = start(1)[1]
+    covey(member, "project", "create", "team", "-c", "features.profiles=false")
+    text = descriptor([8], nics=MACS[:1], more=foreign.item(1, 20, ResourceSubType="vmware.vtpm"))
+    path = ova("devices", {"a.ovf": text})
+    covey(member, "import", path, "v1")
+    said = covey(member, "import", path, "v1", "--project", "team").stdout
+    covey(member, *re.search("add it with: covey (.*)", said)[1].replace("network=NETWORK", "nictype=p2p").split())
+    assert "eth0" in record(member, "v1?project=team")["devices"] and "eth0" not in record(member, "v1")["devices"]
+    assert "TPM was left out" in said, said
+    windows = text.replace("debian12_64Guest", "windows11_64Guest").replace(
+        "</VirtualHardwareSection>", '<vmw:Config vmw:key="firmware" vmw:value="efi"/></VirtualHardwareSection>')
+    assert "TPM" not in covey(member, "import", ova("windows", {"a.ovf": windows}), "v2").stdout
+    assert "tpm" in record(member, "v2")["devices"]
+
+
+@test(120)
+def import_freebsd_disk():
+    member = start(1)[1]
+    said = covey(member, "import", raw_disk("disk", foreign.FREEBSD_TABLE), "v1").stdout
+    assert "a BIOS" in said and "guess" not in said, said
+
+
+@test(120)
+def import_pzstd_disk():
+    """pzstd begins with a skippable frame."""
+    member = start(1)[1]
+    raw = raw_disk("disk", foreign.BIOS_TABLE)
+    run("pzstd", raw, "-o", path_of("disk.zst"))
+    covey(member, "storage", "volume", "import", "default", path_of("disk.zst"), "data", "--type=disk")
+    assert_same(disks.volume_disk(member, "data"), raw)
+    covey(member, "import", path_of("disk.zst"), "v1")
+    assert_same(root_disk(member, "v1"), raw)
+
+
 def referring_disks(raw):
     """Returns disks that need other files of the host, and the reason for the refusal of each."""
     def create(name, *arguments):
