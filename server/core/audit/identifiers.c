@@ -42,6 +42,17 @@ static enum field_use find_use(const struct method *method, const char *field, c
     return use;
 }
 
+static bool has_values(const struct method *method)
+{
+    for (unsigned i = 0; i < method->input->n_fields; i++) {
+        const struct field_info *info = &registry_message(method->input)->fields[i];
+        if (info->secret || info->is_map) {
+            return true;
+        }
+    }
+    return false;
+}
+
 struct audit_identifiers audit__find_identifiers(const struct method *method,
                                                  bool (*is_recorded)(const struct method *), struct arena *arena)
 {
@@ -66,5 +77,7 @@ struct audit_identifiers audit__find_identifiers(const struct method *method,
             found.others[found.other_count++] = field;
         }
     }
+    found.whole_body = method->write && strchr(method->rules[0].path, '{') == NULL && found.created == NULL &&
+                       found.other_count == 0 && !has_values(method);
     return found;
 }

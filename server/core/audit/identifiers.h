@@ -8,6 +8,7 @@ struct audit_identifiers {
     const char *created; /* the field that names a new object below the method's path, or NULL */
     const char **others; /* further identifying fields, which are not in that path */
     size_t other_count;
+    bool whole_body; /* nothing else identifies the objects, and the request has neither secrets nor configuration */
 };
 
 /* A text field identifies an object if a recorded method of the same service has it in its URL: in the path, or as a

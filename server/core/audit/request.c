@@ -173,6 +173,22 @@ static void add_grants(struct buf *detail, const ProtobufCMessage *request)
     }
 }
 
+/* The texts of a field: its own, or those of a list's elements. */
+static void add_texts(struct buf *detail, const ProtobufCMessage *request, const char *field)
+{
+    size_t count = 0;
+    add_pair(detail, field, public_text(request, field));
+    add_names(detail, request, field, field);
+    const void *const *elements = repeated_field(request, field, PROTOBUF_C_TYPE_MESSAGE, &count);
+    for (size_t i = 0; i < count && detail->len <= AUDIT_TEXT_BYTES_MAX; i++) {
+        const ProtobufCMessage *element = elements[i];
+        for (unsigned j = 0; j < element->descriptor->n_fields; j++) {
+            const char *name = element->descriptor->fields[j].name;
+            add_pair(detail, name, public_text(element, name));
+        }
+    }
+}
+
 /* Arguments often hold passwords, so only the program's name is kept. */
 static void add_detail(struct buf *out, const struct method *method, const ProtobufCMessage *request,
                        struct arena *arena)
@@ -199,7 +215,12 @@ static void add_detail(struct buf *out, const struct method *method, const Proto
             add_pair(&detail, other, public_text(request, other));
         }
     }
-    add_names(&detail, request, "instances", "instance");
+    for (unsigned i = 0; identifiers[method->index].whole_body && i < request->descriptor->n_fields; i++) {
+        const char *other = request->descriptor->fields[i].name;
+        if (!words_contain(actions, other) && !str_eq(other, "project")) {
+            add_texts(&detail, request, other);
+        }
+    }
     add_upload(&detail, request, arena);
     add_origin(&detail, method, request);
     add_grants(&detail, request);

@@ -223,4 +223,13 @@ def audit_is_bounded_and_reports_gaps():
         subprocess.run(["umount", directory], check=True)
 
 
+@test(120)
+def audit_names_objects_of_a_body():
+    member = Cluster(1)[1]
+    change = {"add": [{"member": "node7", "path": "/dev/missing"}], "remove": ["osd.1"], "remove_host": "node8"}
+    assert member.rest.request("POST", "/1.0/cluster/ceph", change).code >= 400
+    expected = "/1.0/cluster/ceph,member=node7 path=/dev/missing remove=osd.1 remove_host=node8,"
+    wait_until(lambda: expected in member.covey("audit", "-f", "csv").stdout, 30, "the record of the change")
+
+
 main()

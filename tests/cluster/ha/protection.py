@@ -253,7 +253,7 @@ def protection_on_one_server() -> None:
     member.covey("init", "--empty", "c")
     fails(member, "there are 2, such as off and second", "protect", "c")
     protect(member, "b", "c", verb="unprotect")
-    wait_until(lambda: "/1.0/protection/undo,instance=b instance=c," in member.covey("audit", "-f", "csv").stdout,
+    wait_until(lambda: "/1.0/protection/undo,instances=b instances=c" in member.covey("audit", "-f", "csv").stdout,
                SECONDS, "an audit record that names the instances")
 
 
