@@ -46,7 +46,9 @@ StorageVolume *volume_show(const struct volume *volume, const struct volume_user
     out->created_at = timestamp_make(volume->created_ns, arena);
     out->used_by = arena_alloc(arena, (user_count + 1) * sizeof(void *));
     for (size_t i = 0; i < user_count; i++) {
-        out->used_by[out->n_used_by++] = (char *)users[i].url;
+        if (i == 0 || !str_eq(users[i].url, users[i - 1].url)) { /* one user may have several devices */
+            out->used_by[out->n_used_by++] = (char *)users[i].url;
+        }
     }
     out->etag = etag_make(arena, &out->base, ETAG_FIELDS);
     return out;
