@@ -21,6 +21,7 @@ SPELLINGS = {
         ("healthcheck.interval", "2min", "120s"), ("healthcheck.interval", "2m", "2m"),
         ("boot.host_shutdown_timeout", "2min", "120"), ("user.note", "2 GB\n", "2 GB\n"),
         ("placement.together", "5 min", None)],
+    "/1.0/projects/default": [("images.auto_update_interval", "1d", "24")],
     "/1.0/storage-pools/default/volumes/custom/v": [("size", "0.5 GiB", "512MiB"), ("size", "32", None)],
 }
 
@@ -31,6 +32,28 @@ def server() -> Member:
     member.covey("storage", "create", "default", "dir")
     member.covey("profile", "device", "add", "default", "root", "disk", "path=/", "pool=default")
     return member
+
+
+@test(120)
+def typed_backup_names_are_exported() -> None:
+    member = server()
+    member.covey("init", "--empty", "c1")
+    member.covey("storage", "volume", "create", "default", "v")
+    for owner in ("/1.0/instances/c1", "/1.0/storage-pools/default/volumes/custom/v"):
+        member.rest.post(f"{owner}/backups", {"name": 'a;b"c\\d'})
+        reply = member.rest.request("GET", f"{owner}/backups/a%3Bb%22c%5Cd/export")
+        assert reply.code == 200 and reply.body.startswith(b"\x1f\x8b"), reply.body
+        assert reply.headers["Content-Disposition"].endswith("-a_b_c_d.tar.gz"), reply.headers
+
+
+@test(120)
+def volume_lists_each_user_once() -> None:
+    member = server()
+    member.covey("init", "--empty", "c1")
+    member.covey("storage", "volume", "create", "default", "v")
+    for name in "ab":
+        member.covey("config", "device", "add", "c1", name, "disk", "pool=default", "source=v", f"path=/{name}")
+    assert member.rest.get("/1.0/storage-pools/default/volumes/custom/v")["used_by"] == ["/1.0/instances/c1"]
 
 
 @test(120)
