@@ -50,12 +50,14 @@ static char *read_text(const char *path, struct arena *arena, struct error *err)
 
 const char *ceph_config_owner(struct arena *arena)
 {
-    const char *text = read_text(CEPH_CONFIG, arena, ERROR_IGNORED);
-    if (text == NULL || !str_prefix(text, OWNER_PREFIX)) {
-        return "";
+    char *rest = read_text(CEPH_CONFIG, arena, ERROR_IGNORED);
+    for (const char *line = strsep(&rest, "\n"); line != NULL; line = strsep(&rest, "\n")) {
+        if (str_prefix(line, OWNER_PREFIX)) {
+            line += strlen(OWNER_PREFIX);
+            return arena_strndup(arena, line, strcspn(line, " \r"));
+        }
     }
-    text += strlen(OWNER_PREFIX);
-    return arena_strndup(arena, text, strcspn(text, " \r\n"));
+    return "";
 }
 
 /* Returns the position of the value if the line sets this key, and otherwise NULL. */

@@ -1,4 +1,4 @@
-/* This host's files in /etc/ceph. The first line of ceph.conf names the covey cluster that owns it, and covey changes
+/* This host's files in /etc/ceph. A comment line in ceph.conf names the covey cluster that owns it, and covey changes
  * no other Ceph. Texts live in the given arena. Any thread; the caller serializes changes. */
 #ifndef COVEY_SERVER_AGENT_CEPH_CONFIG_H
 #define COVEY_SERVER_AGENT_CEPH_CONFIG_H

@@ -89,6 +89,15 @@ def next_leader_adds_the_monitors(lab):
     assert configured_monitors(lab) == [3, 3, 3]
 
 
+def configuration_is_edited(lab):
+    files = [host.path("/etc/ceph/ceph.conf") for host in lab]
+    for file in files:
+        file.write_text("# A local note\n" + file.read_text())
+    assert status(lab[1])["state"] != "Absent"
+    change(lab[1], "add", "node3=/dev/sdb", "--yes")
+    assert all(file.read_text().startswith("# A local note\n") for file in files)
+
+
 def osd_never_starts(lab):
     host = lab[3]
     (old,) = osds(lab[1], host)
@@ -137,7 +146,8 @@ def ceph_changes_meet_faults():
             host.plug()
         lab.form()
         lab.run_steps([unusable_networks_are_refused, cancelled_set_up_is_abandoned, next_leader_adds_the_monitors,
-                       osd_never_starts, early_cancellation_ends_a_drain, drained_disk_is_used_again])
+                       configuration_is_edited, osd_never_starts, early_cancellation_ends_a_drain,
+                       drained_disk_is_used_again])
 
 
 main()
