@@ -37,6 +37,8 @@ bool ceph_bootstrap_is_unfinished(void);
 int ceph_configure(const struct ceph_self *self, const CephAccess *access, struct arena *arena, struct error *err);
 /* Starts a manager and a monitor, and waits until the monitor is in the quorum. */
 int ceph_monitor_start(struct arena *arena, struct error *err);
+/* Starts this host's manager if it has one that is stopped. */
+int ceph__resume_manager(struct arena *arena, struct error *err);
 
 /* ---- metadata_server.c ---- */
 
@@ -47,7 +49,8 @@ int ceph_metadata_server_start(struct arena *arena, struct error *err);
 
 /* ---- osd.c ---- */
 
-/* Creates an OSD on the disk unless it has one of this host, and starts the OSD. Does not wait until it is up. */
+/* Creates an OSD on the disk unless it has one of this host, and starts the OSD. Does not wait until it is up.
+ * With an existing OSD, it also starts a stopped manager, because Ceph's report does not list the managers. */
 int ceph_osd_start(const Covey__V1__CephNewDisk *disk, struct arena *arena, int32_t *started, struct error *err);
 /* Retires this host's OSDs that Ceph no longer has. They would restart without end, and reserve memory. */
 int ceph_osd_retire_removed(struct arena *arena, struct error *err);

@@ -85,6 +85,15 @@ static int start_manager(const char *name, struct arena *arena, struct error *er
     return ceph__daemon_start("mgr", name, arena, err);
 }
 
+int ceph__resume_manager(struct arena *arena, struct error *err)
+{
+    const char *name = ceph_config_get("host", arena);
+    if (access(ceph__daemon_directory("mgr", name, arena), F_OK) != 0) {
+        return STATUS_OK;
+    }
+    return ceph__daemon_start("mgr", name, arena, err);
+}
+
 /* ---- the first monitor ---- */
 
 static int prepare_cluster(const struct ceph_self *self, const char *network, struct arena *arena, struct error *err)

@@ -55,6 +55,15 @@ static int read_records(struct sql *sql, void *ud, struct error *err)
     return find_operation(sql, "", out->arena, &out->operation, err);
 }
 
+/* Uses the spare element of the list. */
+static void add_last_fault(Covey__V1__CephStatus *status, const char *cause, const char *fix, struct arena *arena)
+{
+    Covey__V1__CephFault *fault = status->faults[status->n_faults++] = arena_alloc(arena, sizeof *fault);
+    covey__v1__ceph_fault__init(fault);
+    fault->cause = (char *)cause;
+    fault->fix = (char *)fix;
+}
+
 static int get_status(struct rpc_call *call, const Covey__V1__GetCephStatusRequest *request,
                       Covey__V1__CephStatus **response, struct error *err, void *ud)
 {
@@ -77,10 +86,12 @@ static int get_status(struct rpc_call *call, const Covey__V1__GetCephStatusReque
         status->faults[0]->cause = arena_printf(arena, "%s.", why.text);
         status->faults[0]->fix = "Start the hosts and the units ceph-mon@ until most of the monitors run.";
     } else if (records.usable_pools == 0 && str_empty(records.operation)) {
-        Covey__V1__CephFault *fault = status->faults[status->n_faults++] = arena_alloc(arena, sizeof *fault);
-        covey__v1__ceph_fault__init(fault);
-        fault->cause = "Ceph has no storage pool.";
-        fault->fix = "Repeat \"covey ceph add\" to complete the set-up.";
+        add_last_fault(status, "Ceph has no storage pool.", "Repeat \"covey ceph add\" to complete the set-up.", arena);
+    } else if (!state.groups_known && str_empty(records.operation)) {
+        add_last_fault(status, "No manager of Ceph reports the state of the data.",
+                       "If this lasts, see \"journalctl -u 'ceph-mgr@*'\" on a host with a monitor; \"covey ceph add\" "
+                       "with one of that host's disks starts its manager again.",
+                       arena);
     }
     return STATUS_OK;
 }

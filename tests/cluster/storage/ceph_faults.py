@@ -139,6 +139,15 @@ def drained_disk_is_used_again(lab):
     wait_for_state(lab[1], "Healthy")
 
 
+def stopped_manager_is_started_again(lab):
+    for host in lab:
+        host.systemctl("stop", "ceph-mgr@*")
+    wait_for_state(lab[1], "Unknown")
+    assert "journalctl -u 'ceph-mgr@*'" in change(lab[1], "status")
+    change(lab[1], "add", "node3=/dev/sdb", "--yes")
+    wait_for_state(lab[1], "Healthy")
+
+
 @test(1800)
 def ceph_changes_meet_faults():
     with CephHosts(3) as lab:
@@ -147,7 +156,7 @@ def ceph_changes_meet_faults():
         lab.form()
         lab.run_steps([unusable_networks_are_refused, cancelled_set_up_is_abandoned, next_leader_adds_the_monitors,
                        configuration_is_edited, osd_never_starts, early_cancellation_ends_a_drain,
-                       drained_disk_is_used_again])
+                       drained_disk_is_used_again, stopped_manager_is_started_again])
 
 
 main()
