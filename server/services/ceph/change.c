@@ -488,14 +488,28 @@ static int remove_osds(struct change *change, struct error *err)
     return STATUS_OK;
 }
 
-/* Removes what Ceph has under the host's names. */
+/* Those of the manager and the metadata server. A missing key is no error for Ceph. */
+static int revoke_keys(struct change *change, const char *host, struct error *err)
+{
+    if (CEPH_COMMAND(err, "auth", "rm", arena_printf(&change->arena, "mgr.%s", host)) != STATUS_OK) {
+        return (int)err->code;
+    }
+    if (!change->state.has_cephfs) {
+        return STATUS_OK;
+    }
+    return CEPH_COMMAND(err, "auth", "rm", arena_printf(&change->arena, "mds." CEPH_METADATA_SERVER "%s", host));
+}
+
+/* Removes what Ceph has under the host's names. Its keys can outlast its monitor, which the administrator may have
+ * removed, or a new monitor with the same address may have replaced. */
 static int forget_host(struct change *change, struct error *err)
 {
     const uint64_t member = change->task->leaving_member;
     const struct ceph_monitor *monitor = ceph_state_find_monitor(&change->state, member);
     for (size_t i = 0; i < change->state.bucket_count; i++) {
-        if (ceph_host_member(change->state.buckets[i]) == member &&
-            CEPH_COMMAND(err, "osd", "crush", "rm", change->state.buckets[i]) != STATUS_OK) {
+        const char *bucket = change->state.buckets[i];
+        if (ceph_host_member(bucket) == member && ((monitor == NULL && revoke_keys(change, bucket, err) != STATUS_OK) ||
+                                                   CEPH_COMMAND(err, "osd", "crush", "rm", bucket) != STATUS_OK)) {
             return (int)err->code;
         }
     }
@@ -506,10 +520,7 @@ static int forget_host(struct change *change, struct error *err)
         return error_set(err, STATUS_FAILED_PRECONDITION,
                          "The monitor %s stays, because the others would have no quorum", monitor->name);
     }
-    if (CEPH_COMMAND(err, "auth", "rm", arena_printf(&change->arena, "mgr.%s", monitor->name)) != STATUS_OK ||
-        (change->state.has_cephfs &&
-         CEPH_COMMAND(err, "auth", "rm",
-                      arena_printf(&change->arena, "mds." CEPH_METADATA_SERVER "%s", monitor->name)) != STATUS_OK)) {
+    if (revoke_keys(change, monitor->name, err) != STATUS_OK) {
         return (int)err->code;
     }
     return CEPH_COMMAND(err, "mon", "rm", monitor->name);

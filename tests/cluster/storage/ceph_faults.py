@@ -148,6 +148,21 @@ def stopped_manager_is_started_again(lab):
     wait_for_state(lab[1], "Healthy")
 
 
+def rebuilt_host_joins_before_its_removal(lab):
+    """Its new monitor has the address of the former one, and so replaces that in Ceph's map."""
+    host = lab[2]
+    host.power_off()
+    wait_until(lambda: "Offline" in states(lab[1]).values(), SECONDS, "its OSD to be down", every=4)
+    lab[1].covey("cluster", "remove", "node2", "--force", "--yes", seconds=SECONDS)
+    host.reinstall()
+    host.join(lab[1])
+    change(lab[1], "add", f"node2={host.plug().id}", "--yes")
+    change(lab[1], "remove-host", "node2-m2", "--yes")
+    wait_for_state(lab[1], "Healthy")
+    users = [one["entity"] for one in lab[1].ceph("auth", "ls")["auth_dump"]]
+    assert "mgr.node2-m2" not in users, users
+
+
 @test(1800)
 def ceph_changes_meet_faults():
     with CephHosts(3) as lab:
@@ -156,7 +171,8 @@ def ceph_changes_meet_faults():
         lab.form()
         lab.run_steps([unusable_networks_are_refused, cancelled_set_up_is_abandoned, next_leader_adds_the_monitors,
                        configuration_is_edited, osd_never_starts, early_cancellation_ends_a_drain,
-                       drained_disk_is_used_again, stopped_manager_is_started_again])
+                       drained_disk_is_used_again, stopped_manager_is_started_again,
+                       rebuilt_host_joins_before_its_removal])
 
 
 main()
