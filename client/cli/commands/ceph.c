@@ -110,7 +110,10 @@ json_t *ceph_request_plan(struct cli *cli, struct covey_client *client, const ch
             json_text(plan, "operation"));
     fflush(stdout);
     /* The next plan shows what that change has left to do. */
-    (void)client_wait(client, json_text(plan, "operation"), 0, NULL, NULL, NULL, ERROR_IGNORED);
+    if (client_wait(client, json_text(plan, "operation"), 0, NULL, NULL, NULL, ERROR_IGNORED) == STATUS_OK) {
+        cli_say(cli, "That change has succeeded.\n");
+        fflush(stdout);
+    }
     json_decref(plan);
     return client_call_options(client, method, json_incref(request), &plan, NULL, &patient, err) == STATUS_OK ? plan
                                                                                                               : NULL;
