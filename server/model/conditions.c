@@ -31,7 +31,8 @@ static const struct condition_kind kinds[WARNING_KIND_END] = {
     [WARNING_POOL_UNAVAILABLE] =
         {.check = "pool-unavailable",
          .name = "Storage pool unavailable",
-         .fix = "Attach and mount the source that \"covey storage show {name} --target {member}\" names.",
+         .fix = "Attach and mount the source that \"covey storage show {name} --target {member}\" names. "
+                "For a pool on Ceph, check Ceph's state and the files in /etc/ceph on {member}.",
          .severity = WARNING_HIGH,
          .periodic = true},
     [WARNING_ADDRESS_UNAVAILABLE] = {.check = "address",
