@@ -102,19 +102,19 @@ static int open_log(int folder, const char *name, int flags, int *out, int64_t *
     return STATUS_OK;
 }
 
-/* Returns -1, without an error if the container was never started. */
-static int open_folder(struct host *host, const InstanceSpec *spec, struct error *err)
+/* *out is -1 after an error, and if the instance was never started. */
+static int open_folder(struct host *host, const InstanceSpec *spec, int *out, struct error *err)
 {
+    *out = -1;
     if (instances__check_spec(spec, err) != STATUS_OK) {
-        return -1;
+        return (int)err->code;
     }
     char *path = logs__folder(host, spec);
-    int folder = open(path, O_PATH | O_DIRECTORY | O_CLOEXEC);
-    if (folder < 0 && errno != ENOENT) {
-        error_errno(err, errno, "Failed to open the log directory");
-    }
+    *out = open(path, O_PATH | O_DIRECTORY | O_CLOEXEC);
+    const int status =
+        *out < 0 && errno != ENOENT ? error_errno(err, errno, "Failed to open the log directory") : STATUS_OK;
     free(path);
-    return folder;
+    return status;
 }
 
 /* Sets *whole to false if a rotation may have come in between. */
@@ -137,13 +137,13 @@ static int open_files(int folder, struct host_console_log *out, bool *whole, str
 int host_console_open(struct host *host, const InstanceSpec *spec, struct host_console_log *out, struct error *err)
 {
     *out = (struct host_console_log){.fds = {-1, -1}, .indexes = {-1, -1}};
-    int folder = open_folder(host, spec, err);
+    int folder = -1;
+    int status = open_folder(host, spec, &folder, err);
     if (folder < 0) {
-        return (int)err->code;
+        return status;
     }
     const int64_t until_ms = time_mono_ms() + ROTATION_MS_MAX;
     bool whole = false;
-    int status;
     while ((status = open_files(folder, out, &whole, err)) == STATUS_OK && !whole && time_mono_ms() < until_ms) {
         host_console_close(out);
         poll(NULL, 0, 1);
@@ -168,14 +168,15 @@ void host_console_close(struct host_console_log *log)
 
 int host_console_clear(struct host *host, const InstanceSpec *spec, struct error *err)
 {
-    int folder = open_folder(host, spec, err), file = -1;
+    int folder = -1, file = -1;
     int64_t size = 0;
+    int status = open_folder(host, spec, &folder, err);
     if (folder < 0) {
-        return (int)err->code;
+        return status;
     }
-    int status = unlinkat(folder, "console.log.1", 0) < 0 && errno != ENOENT
-                     ? error_errno(err, errno, "Failed to remove the rotated console log")
-                     : open_log(folder, "console.log", O_WRONLY, &file, &size, err);
+    status = unlinkat(folder, "console.log.1", 0) < 0 && errno != ENOENT
+                 ? error_errno(err, errno, "Failed to remove the rotated console log")
+                 : open_log(folder, "console.log", O_WRONLY, &file, &size, err);
     if (status == STATUS_OK && file >= 0 && ftruncate(file, 0) < 0) { /* liblxc appends to it */
         status = error_errno(err, errno, "Failed to empty the console log");
     }
