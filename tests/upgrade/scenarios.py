@@ -13,6 +13,7 @@ from frozen_guests import freeze_problems, take_snapshot
 from harness import Cluster, Member, Skip, execute, main, refused, test, wait_until
 
 EARLIER, CURRENT = os.environ["COVEY_EARLIER_PREFIX"], os.environ["COVEY_PREFIX"]
+BEFORE_0_2 = not os.path.exists(f"{EARLIER}/libexec/covey/covey-machine")
 LEASES = {"cluster.offline_threshold": "10", "cluster.healing_threshold": "10"}
 SECONDS = 60
 
@@ -219,7 +220,8 @@ def new_keys_wait_for_the_last_member():
     cluster.wait_online()
     cluster[2].restart()  # hands the leadership to the upgraded member
     cluster.wait_online()
-    for key in ("volumes.follow", "backups.target"):  # node2 would start no container that has them
+    keys = ["security.protection.state", *(("volumes.follow", "backups.target") if BEFORE_0_2 else ())]
+    for key in keys:  # node2 would start no container that has them
         refused(400, f"Cannot set {key} yet", cluster[1].rest.patch, "/1.0/profiles/default", {"config": {key: "true"}})
 
 
@@ -392,7 +394,7 @@ def check_earlier_guest_is_copied(member, name, reason):
 @test(1800)
 def earlier_machines_keep_their_hardware():
     """One machine runs through the upgrade from version 0.2, and the other one is saved."""
-    if not os.path.exists(f"{EARLIER}/libexec/covey/covey-machine"):
+    if BEFORE_0_2:
         raise Skip("the earlier version has no virtual machines")
     first, second = cluster = Hosts(2)
     machines.prepare(cluster)
@@ -441,6 +443,10 @@ def new_features_wait_for_the_last_member():
     cluster[2].restart()  # hands the leadership to the upgraded member
     cluster.wait_online()
     rest, none = cluster[1].rest, {"type": "none"}
+    rest.post("/1.0/instances?target=node2", {"name": "c", "source": none})
+    refused((400, 501, 503), "upgrade", rest.post, "/1.0/protection", {"instances": ["c"]})
+    if not BEFORE_0_2:
+        return
     for method, path, body in (
             ("POST", "/1.0/instances", {"name": "v", "type": "virtual-machine", "source": none}),
             ("POST", "/1.0/instances", {"name": "a", "source": {"type": "image", "protocol": "oci", "alias": "a",
@@ -450,7 +456,6 @@ def new_features_wait_for_the_last_member():
             ("PATCH", "/1.0", {"config": {"acme.domain": "covey.test", "acme.ca_url": "https://127.0.0.1:1",
                                           "acme.agree_tos": "true", "acme.email": "a@covey.test"}})):
         refused((400, 501, 503), "upgrade", getattr(rest, method.lower()), path, body)
-    rest.post("/1.0/instances?target=node2", {"name": "c", "source": none})
     assert rest.get("/1.0/instances/c/history")["unread"] == []
     assert [one["location"] for one in rest.get("/1.0/audit")["unread"]] == ["node2"]
 
