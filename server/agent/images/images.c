@@ -41,7 +41,7 @@ static const struct {
 } compressions[] = {
     {".tar.gz", 0, 2, "\x1f\x8b"},       {".tar.bz2", 0, 2, "BZ"},     {".tar.xz", 0, 5, "\xfd" "7zXZ"}, {".tar.lzma", 0, 3, "\x5d\x00\x00"},
     {".tar.zst", 0, 4, "\x28\xb5\x2f\xfd"}, {".tar", 257, 5, "ustar"}, {".squashfs", 0, 4, "hsqs"},
-    {".tar.lz4", 0, 4, "\x04\x22\x4d\x18"}, {".qcow2", 0, 4, "QFI\xfb"},
+    {".tar.lz4", 0, 4, "\x04\x22\x4d\x18"}, {".tar.zst", 0, 4, "\x50\x2a\x4d\x18" /* pzstd */}, {".qcow2", 0, 4, "QFI\xfb"},
 };
 
 const char *archive_extension(int fd)

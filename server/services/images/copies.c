@@ -84,7 +84,7 @@ static size_t candidates(const struct holders *holders, uint64_t *out)
     return n;
 }
 
-/* Until min(cluster.images_minimal_replica, usable members) have it (spec/api.md 8.7). A member that dies during its copy is replaced by another one; any
+/* Until min(cluster.images_minimal_replica, usable members) have it (spec/api.md 8.7). A member that does not answer is replaced by another one; any
  * other failure is an error, and a copy that was not completed is not recorded. */
 int image_replicate(const char *fingerprint, struct error *err)
 {
@@ -103,8 +103,10 @@ int image_replicate(const char *fingerprint, struct error *err)
         if (status == STATUS_OK) {
             status = record_holder(fingerprint, targets[i], err);
             have += status == STATUS_OK;
-        } else if (!member_online(the_daemon, targets[i])) {
+        } else if (!err->not_leader && !image_member_answers(targets[i])) {
             log_warn("image.copy", "fingerprint=%.12s member=%" PRIu64 " error=\"%s\"", fingerprint, targets[i], err->text);
+            images_defer_copies();
+            *err = (struct error)ERROR_INIT;
             status = STATUS_OK;
         } else {
             error_prefix(err, "Failed to copy image to another member");

@@ -21,6 +21,12 @@ int image_file_remove(const char *fingerprint, uint64_t member, struct error *er
 /* Has the member fetch the file from one of the addresses. Without addresses, only checks that it has the file. */
 int image_file_fetch(const char *fingerprint, uint64_t member, char **addresses, size_t count, struct error *err);
 
+/* watch.c; on the leader */
+/* False for a member that has died, even before it counts as offline. */
+bool image_member_answers(uint64_t member);
+/* Requests a synchronization for the time when every online member answers. */
+void images_defer_copies(void);
+
 /* keep.c */
 Internal_Images_RegisterImage image_record;
 void image_keep_register(void); /* registers the operation kinds */

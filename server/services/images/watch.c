@@ -1,12 +1,26 @@
 /* The leader's periodic jobs for image files: copying them to more members, and removing unknown ones. */
-#include "images.h"
+#include "holders.h"
 
 #include "server/cluster/members.h"
 #include "server/core/base/keys.h"
 #include "server/core/scheduler/scheduler.h"
 #include "unpacked.h"
 
+#include <stdatomic.h>
+
 enum { INTERVAL_MS = IMAGES_SYNC_INTERVAL_S * 1000 };
+
+static atomic_bool copies_deferred;
+
+void images_defer_copies(void)
+{
+    atomic_store(&copies_deferred, true);
+}
+
+bool image_member_answers(uint64_t member)
+{
+    return member == daemon_id(the_daemon) || (member_online(the_daemon, member) && attach_member_ready(member));
+}
 
 static void remove_unknown(void)
 {
@@ -34,26 +48,33 @@ static void synchronize(void)
     }
 }
 
-static size_t count_online_members(void)
+/* Sets *all_answer to false if one of them has died or is restarting. */
+static size_t count_online_members(bool *all_answer)
 {
     const struct view *view = view_get();
     size_t count = 0;
     for (size_t i = 0; i < view->message->n_members; i++) {
         const Covey__Internal__V1__ViewMember *member = view->message->members[i];
-        count += member->state != MEMBER_PENDING && member_online(the_daemon, member->id);
+        if (member->state != MEMBER_PENDING && member_online(the_daemon, member->id)) {
+            count++;
+            *all_answer = *all_answer && image_member_answers(member->id);
+        }
     }
     view_unref(view);
     return count;
 }
 
-/* Copies are due when a member has joined or come back, when their required number has changed, and every hour. */
+/* Copies are due when a member has joined or come back, when their required number has changed, and every hour.
+ * Deferred copies are due once the member that missed them answers again or is offline. */
 static bool are_copies_due(int64_t elapsed_ms)
 {
     static size_t known_members;
     static int64_t known_copies;
-    const size_t members = daemon_clustered(the_daemon) ? count_online_members() : 0;
+    bool all_answer = true;
+    const size_t members = daemon_clustered(the_daemon) ? count_online_members(&all_answer) : 0;
+    const bool deferred = all_answer && atomic_exchange(&copies_deferred, false);
     const int64_t copies = config_int("cluster.images_minimal_replica");
-    const bool due = members > known_members || copies != known_copies || elapsed_ms >= INTERVAL_MS;
+    const bool due = deferred || members > known_members || copies != known_copies || elapsed_ms >= INTERVAL_MS;
     known_members = members;
     known_copies = copies;
     return due && members >= 2;
