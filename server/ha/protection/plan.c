@@ -1,5 +1,5 @@
 /* The frame of a plan: loads its steps, lets protect.c or unprotect.c change their keys, and admits and stores the
- * result. A record of former values has the form "backups.schedule=@hourly;backups.target=". */
+ * result. */
 #include "protection.h"
 
 #include "server/model/storage_keys.h"

@@ -134,6 +134,29 @@ def check_undo_restores_values(member: Member) -> None:
     member.covey("delete", "a", "b")
 
 
+def check_undo_on_copies(member: Member) -> None:
+    member.covey("init", "--empty", "a", "-c", "backups.schedule=@never")
+    before, archive = keys(member, "a"), f"{harness.CURRENT.dir}/a.tar.gz"
+    protect(member, "a")
+    member.covey("snapshot", "a", "s")
+    member.covey("export", "a", archive)
+    member.covey("copy", "a", "own")
+    member.covey("copy", "a/s", "of-snapshot")
+    member.lxc("copy", "a", "stock")
+    for name in ("a", "own", "of-snapshot", "stock"):
+        assert keys(member, name)["replica.members"] == "2" and healing(member) == HEALING, name
+        protect(member, name, verb="unprotect")
+        assert keys(member, name) == before, keys(member, name)
+    assert not healing(member)
+
+    member.covey("config", "set", "cluster.healing_threshold=90")  # not the setting that the archive knows
+    member.covey("import", archive, "imported")
+    protect(member, "imported", verb="unprotect")
+    assert keys(member, "imported") == before and healing(member) == {"cluster.healing_threshold": "90"}
+    member.covey("config", "unset", "cluster.healing_threshold")
+    member.covey("delete", "a", "own", "of-snapshot", "stock", "imported")
+
+
 def check_refusals(member: Member) -> None:
     member.covey("storage", "volume", "create", "default", "both", "--target", member.name)
     for name in ("c", "d"):
@@ -197,7 +220,7 @@ def protection_follows_its_rules() -> None:
         allow_crashes(cluster.add(start=False)).start()
     cluster.form()
     add_target(cluster[1])
-    for check in (check_undo_restores_values, check_refusals, check_restricted_project):
+    for check in (check_undo_restores_values, check_undo_on_copies, check_refusals, check_restricted_project):
         check(cluster[1])
     check_leader_change(cluster)
 

@@ -6,6 +6,7 @@
 #include "server/core/base/project.h"
 #include "server/model/machine_hardware.h"
 #include "server/services/instances/move/root_transfer.h"
+#include "server/services/instances/policy/protection_record.h"
 #include "server/services/instances/run/disk_size.h"
 #include "server/services/snapshots/references.h"
 #include <string.h>
@@ -141,6 +142,7 @@ static int resolve_copy(struct sql *sql, struct creation *creation, struct error
         creation->profile_count = was->n_profiles;
     }
     creation->base_image = copy_source_settings(&source, &creation->own, arena);
+    creation->protection = settings_get(&source.config, PROTECTION_RECORD_KEY);
     creation->architecture = architecture_name((int)from->instance->architecture);
     creation->snapshot_count = from->other_count;
     creation->inherited = from->instance->project_id == creation->project_id ? &from->instance->expanded : NULL;

@@ -31,6 +31,7 @@ struct creation {
     enum instance_type type;
     const char *architecture; /* empty: that of the member */
     const char *base_image;
+    const char *protection; /* the record that belongs to the original's keys (protection_record.h), or NULL */
     char **profiles;      /* names; ignored if the source sets `profile_ids` */
     int64_t *profile_ids; /* the request's own list overrides both */
     size_t profile_count;

@@ -10,6 +10,7 @@
 #include "server/services/instances/admission/nics.h"
 #include "server/services/instances/guest/guest_changes.h"
 #include "server/services/instances/machines/new_hardware.h"
+#include "server/services/instances/policy/protection_record.h"
 #include "server/services/instances/run/lifecycle.h"
 #include "server/services/networks/addresses/proxy_ports.h"
 #include "server/services/placement/candidates.h"
@@ -253,6 +254,9 @@ static int compose_settings(struct sql *sql, struct creation *work, struct error
     settings_set(config, "volatile.last_state.power", "STOPPED", work->arena);
     settings_set(config, TEMPLATE_TRIGGER, source->trigger, work->arena);
     settings_set(config, "volatile.cluster.group", work->place.group, work->arena); /* evacuations stay inside it */
+    if (work->protection != NULL && strlen(work->protection) <= SETTING_VALUE_MAX) {
+        settings_set(config, PROTECTION_RECORD_KEY, work->protection, work->arena);
+    }
     if (source->keep_volatile != NULL) {
         source->keep_volatile(sql, work);
     }

@@ -1,7 +1,14 @@
-/* The key in which server/ha/protection records the values that it has replaced. Updates and restores keep it. */
+/* The key in which server/ha/protection records the values that it has replaced, in the form
+ * "backups.schedule=@hourly;cluster.healing_threshold=". The record follows the keys that it describes: updates,
+ * restores and copies keep it. Pure. */
 #ifndef COVEY_SERVER_SERVICES_INSTANCES_POLICY_PROTECTION_RECORD_H
 #define COVEY_SERVER_SERVICES_INSTANCES_POLICY_PROTECTION_RECORD_H
 
+#include "proto/core/core.h"
+
 #define PROTECTION_RECORD_KEY "volatile.protection"
+
+/* Returns the record without the former values of the cluster's keys, or NULL if nothing is left. Accepts NULL. */
+const char *protection_record_without_cluster(const char *record, struct arena *arena);
 
 #endif
