@@ -57,7 +57,7 @@ int covey_token_encode(const char *operation, char **token, struct covey_error *
 static json_t *decode(const char *text, const char **problem)
 {
     size_t len;
-    uint8_t *bytes = base64_decode(text, &len);
+    uint8_t *bytes = base64_decode(str_skip_bom(text), &len);
     *problem = "illegal base64 data";
     if (!bytes || !len) {
         free(bytes);

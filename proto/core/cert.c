@@ -77,7 +77,7 @@ char *pem_tidy(const char *pem)
 {
     struct buf out = {0};
     bool inside = false;
-    pem += str_prefix(pem, "\xef\xbb\xbf") ? 3 : 0; /* Go finds no block behind a byte order mark */
+    pem = str_skip_bom(pem); /* Go finds no block behind a byte order mark */
     while (*pem != '\0') {
         size_t line = strcspn(pem, "\r\n"), from = strspn(pem, " \t"), to = line, ending = strspn(pem + line, "\r") + (pem[line + strspn(pem + line, "\r")] == '\n');
         while (to > from && (pem[to - 1] == ' ' || pem[to - 1] == '\t'))

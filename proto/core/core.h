@@ -85,6 +85,7 @@ bool str_plain(const char *s);                               /* without control 
 bool str_empty(const char *s);                               /* NULL or "" */
 bool str_eq(const char *a, const char *b);                   /* NULL counts as "" */
 bool str_prefix(const char *s, const char *prefix);
+const char *str_skip_bom(const char *s); /* after the UTF-8 byte order mark with which some editors begin a file */
 /* 0, or -1 unless the whole text is one decimal number within [min, max]. */
 int parse_i64(const char *text, int64_t min, int64_t max, int64_t *out);
 /* "true/false/yes/no/1/0/on/off" in any case; -1 otherwise, else 0 with *out. */

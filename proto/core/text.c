@@ -237,6 +237,7 @@ void buf_json_string(struct buf *buf, const char *s)
 bool str_empty(const char *s) { return !s || !*s; }
 bool str_eq(const char *a, const char *b) { return strcmp(a ? a : "", b ? b : "") == 0; }
 bool str_prefix(const char *s, const char *prefix) { return strncmp(s, prefix, strlen(prefix)) == 0; }
+const char *str_skip_bom(const char *s) { return str_prefix(s, "\xef\xbb\xbf") ? s + 3 : s; }
 
 int parse_i64(const char *text, int64_t min, int64_t max, int64_t *out)
 {

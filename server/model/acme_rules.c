@@ -31,7 +31,7 @@ char **acme_split(const char *list, const char *separators, struct arena *arena)
 
 char **acme_environment(const char *value, struct arena *arena)
 {
-    char **lines = acme_split(str_prefix(value, "\xef\xbb\xbf") ? value + 3 : value, "\r\n", arena);
+    char **lines = acme_split(str_skip_bom(value), "\r\n", arena);
     size_t count = 0;
     for (size_t i = 0; lines[i] != NULL; i++) {
         char *line = lines[i] + strspn(lines[i], " \t"), *end = line + strlen(line);

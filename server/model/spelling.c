@@ -10,7 +10,6 @@
 #include <string.h>
 
 #define DIGITS "0123456789"
-#define BYTE_ORDER_MARK "\xef\xbb\xbf"
 
 enum { DIGITS_MAX = 9, USABLE_BYTES_MIN = 1000000, DAY_S = 86400 };
 
@@ -194,7 +193,7 @@ static const char *spell_duration(const struct config_key *key, const char *text
 
 const char *spelling_trim(const char *text, struct arena *arena)
 {
-    text += str_prefix(text, BYTE_ORDER_MARK) ? strlen(BYTE_ORDER_MARK) : 0;
+    text = str_skip_bom(text);
     size_t length = strlen(text);
     while (length > 0 && strchr(" \t\r\n", text[length - 1]) != NULL) {
         length--;
@@ -216,8 +215,8 @@ static bool is_valid(const struct key_table *table, const char *name, const char
 
 const char *spelling_normalize(const struct key_table *table, const char *name, const char *value, struct arena *arena)
 {
-    if (table == &server_keys && !str_prefix(name, "user.") && str_prefix(value, BYTE_ORDER_MARK "-----BEGIN ")) {
-        return value + strlen(BYTE_ORDER_MARK); /* only some parsers of PEM skip it */
+    if (table == &server_keys && !str_prefix(name, "user.") && str_prefix(str_skip_bom(value), "-----BEGIN ")) {
+        return str_skip_bom(value); /* only some parsers of PEM skip it */
     }
     const char *trimmed = spelling_trim(value, arena);
     const bool is_schedule = strstr(name, ".schedule") != NULL || strstr(name, "_schedule") != NULL;

@@ -28,7 +28,6 @@ struct source {
 /* Returns the keys in the form of encryption_key. Commas or white space may separate them in the file. */
 static int read_keys(const char *path, struct arena *arena, const char **out, struct error *err)
 {
-    static const char byte_order_mark[] = "\xef\xbb\xbf";
     struct buf text = {0};
     if (file_read(str_eq(path, "-") ? "/dev/stdin" : path, KEY_FILE_BYTES_MAX, &text, err) != STATUS_OK) {
         buf_free(&text);
@@ -37,7 +36,7 @@ static int read_keys(const char *path, struct arena *arena, const char **out, st
     char *words = arena_strdup(arena, text.len > 0 ? text.data : ""), *keys = arena_alloc(arena, text.len + 1);
     char *rest = NULL, *end = keys;
     buf_free(&text);
-    words += str_prefix(words, byte_order_mark) ? strlen(byte_order_mark) : 0;
+    words += str_skip_bom(words) - words;
     for (const char *word = strtok_r(words, ", \t\r\n", &rest); word != NULL;
          word = strtok_r(NULL, ", \t\r\n", &rest)) {
         if (end > keys) {

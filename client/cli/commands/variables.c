@@ -6,8 +6,6 @@
 #include <stdlib.h>
 #include <string.h>
 
-#define BYTE_ORDER_MARK "\xef\xbb\xbf"
-
 enum { FILE_BYTES_MAX = 1 << 20 };
 
 int variables_add(json_t *variables, const char *text, struct error *err)
@@ -92,7 +90,7 @@ static int add_next_entry(json_t *variables, struct lines *lines, struct error *
     if (take_line(lines, &line, err) != STATUS_OK) {
         return (int)err->code;
     }
-    line += str_prefix(line, BYTE_ORDER_MARK) ? strlen(BYTE_ORDER_MARK) : 0; /* files may have been concatenated */
+    line += str_skip_bom(line) - line; /* files may have been concatenated */
     line += strspn(line, " \t");
     if (*line == '\0' || *line == '#') {
         return STATUS_OK;

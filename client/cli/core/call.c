@@ -317,8 +317,7 @@ int cli_read_given(struct cli *cli, json_t **given, struct error *err)
 /* A password may end with a space, but an editor's byte order mark and final newline are no part of it. */
 static void keep_one_line(struct buf *value)
 {
-    static const char mark[] = "\xef\xbb\xbf";
-    const size_t start = str_prefix(value->data, mark) ? strlen(mark) : 0, length = strcspn(value->data + start, "\r\n");
+    const size_t start = (size_t)(str_skip_bom(value->data) - value->data), length = strcspn(value->data + start, "\r\n");
     const char *rest = value->data + start + length;
     if (length > 0 && rest[strspn(rest, "\r\n")] == '\0') {
         memmove(value->data, value->data + start, length);

@@ -142,7 +142,7 @@ bool token_decode(const char *text, struct token_text *out)
 {
     size_t len = 0;
     memset(out, 0, sizeof *out);
-    uint8_t *bytes = !str_empty(text) ? base64_decode(text, &len) : NULL;
+    uint8_t *bytes = !str_empty(text) ? base64_decode(str_skip_bom(text), &len) : NULL;
     json_t *object = bytes != NULL ? json_loadb((const char *)bytes, len, 0, NULL) : NULL;
     const json_t *addresses = json_object_get(object, "addresses");
     bool join = json_is_string(json_object_get(object, "server_name")), client = json_is_string(json_object_get(object, "client_name"));

@@ -123,7 +123,7 @@ def typed_size_of_the_first_pool() -> None:
 
 @test(120)
 def typed_files() -> None:
-    """Certificates and passwords in files with a byte order mark and CRLF."""
+    """Certificates, passwords and tokens in files with a byte order mark and CRLF."""
     needs_covey("these files")
     member = Cluster(1)[1]
     base = client_certificate("cluster")
@@ -136,6 +136,9 @@ def typed_files() -> None:
         assert pem.startswith("-----BEGIN"), pem  # as Go's clients demand
     member.covey("config", "set", "core.trust_password=-", stdin="\ufefftwo words \r\n")
     member.lxc("remote", "add", "cloud", member.core_address, "--accept-certificate", "--password", "two words ")
+    token = member.covey("config", "trust", "add", "--name", "alice", "--quiet").stdout.split()[-1]
+    member.covey("remote", "add", "own", member.core_address, "--token", f"\ufeff{token}\r")  # from $(cat FILE)
+    member.covey("list", "own:")
 
 
 @test(120)

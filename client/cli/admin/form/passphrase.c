@@ -50,8 +50,7 @@ static bool looks_generated(const char *text, size_t length)
 
 char *passphrase_normalize(const char *text, struct arena *arena, struct error *err)
 {
-    static const char byte_order_mark[] = "\xef\xbb\xbf"; /* some editors start a file with it */
-    text += str_prefix(text, byte_order_mark) ? strlen(byte_order_mark) : 0;
+    text = str_skip_bom(text);
     char *out = arena_alloc(arena, strlen(text) + 1);
     size_t length = 0;
     for (const char *at = text; *at; at++) {
