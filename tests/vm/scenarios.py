@@ -86,6 +86,11 @@ def ci_limits():
     in_machine(USER_MODE, script("limits"))
 
 
+@scenario(HOUR)
+def huge_pages_and_priorities():
+    run("env", "COVEY_VM_HARDWARE=-cpu qemu64,+pdpe1gb -m 6G", script("run"), script("priorities"))
+
+
 @scenario(1200)
 def ci_lvm_suite():
     driver_suite(in_machine, USER_MODE, "lvm")

@@ -201,6 +201,12 @@ def check_memory(member):
     run_inside(member, "c", fill, good=False)
     member.covey("config", "set", "c", "limits.memory.enforce=soft")
     run_inside(member, "c", fill)
+    with open(f"/proc/{pid_of(member, 'c')}/cgroup", encoding="utf-8") as file:
+        groups = re.findall(r":memory:(.*)", file.read())  # only cgroup v1 has a swap priority
+    for group in groups:
+        member.covey("config", "set", "c", "limits.memory.swap=true", "limits.memory.swap.priority=3")
+        with open(f"/sys/fs/cgroup/memory{group}/memory.swappiness", encoding="ascii") as file:
+            assert file.read() == "67\n"
 
 
 def check_unmapped_volumes(member):
