@@ -4,10 +4,12 @@ A boot costs about 6 s of CPU time with BIOS, 9 s with UEFI and 15 s with Secure
 scenario asks for other firmware. In the guest, these files change what the next boot does: /etc/no-agent, /etc/no-dhcp
 and an executable /etc/rc.local. /etc/ignore-power-button applies at once.
 """
+import contextlib
 import functools
 import os
 import shutil
 import subprocess
+import tempfile
 
 from harness import ROOT, Skip, needs_covey, wait_until
 
@@ -44,6 +46,19 @@ def allow_emulation(*members):
     need_machines()
     for member in members:
         member.rest.patch("/1.0", {"config": {"vm.emulation": "true"}})
+
+
+@contextlib.contextmanager
+def without_spice():
+    """Hides QEMU's modules for SPICE, which Debian 13 has in a separate package, from the test host."""
+    modules = "/usr/lib/x86_64-linux-gnu/qemu"
+    with tempfile.TemporaryDirectory() as others:
+        shutil.copytree(modules, others, ignore=shutil.ignore_patterns("*spice*", "*qxl*"), dirs_exist_ok=True)
+        subprocess.run(["mount", "--bind", others, modules], check=True)
+        try:
+            yield
+        finally:
+            subprocess.run(["umount", "--lazy", modules], check=True)
 
 
 def import_image(member, alias="machine", kernel="cloud"):

@@ -5,6 +5,7 @@ scenario can check both; `request` returns the raw reply for tests that look at 
 """
 import base64
 import contextlib
+import ctypes
 import hashlib
 import http.client
 import json
@@ -60,6 +61,18 @@ class _UnixConnection(http.client.HTTPConnection):
         self.sock.connect(self.path)
 
 
+class _TlsSocket(ssl.SSLSocket):
+    """After a failed write, Python 3.13 leaves an error in OpenSSL's queue of the thread, and reports it for the next
+    socket that has to wait."""
+
+    def send(self, *arguments):
+        try:
+            return super().send(*arguments)
+        except OSError:
+            ctypes.CDLL("libcrypto.so.3").ERR_clear_error()
+            raise
+
+
 class _TlsConnection(http.client.HTTPConnection):
     """Pins the certificate by its fingerprint, as the stock clients do; no name is verified."""
 
@@ -96,6 +109,7 @@ class Client:
         self.context = None
         if address:
             self.context = ssl.SSLContext(ssl.PROTOCOL_TLS_CLIENT)
+            self.context.sslsocket_class = _TlsSocket
             self.context.check_hostname = False
             self.context.verify_mode = ssl.CERT_NONE
             if cert:

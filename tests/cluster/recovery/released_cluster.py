@@ -3,6 +3,7 @@ import os
 import pathlib
 import subprocess
 
+import boot_media
 import harness
 import leftovers
 import machines
@@ -104,6 +105,12 @@ def released_saved_state_continues():
     """The guest writes a greeting when it boots, and then only dots."""
     machines.need_machines()
     member = StoredCluster()[1]
+    with machines.without_spice():
+        result = member.covey("start", "vm", check=False)
+        assert result.returncode == 1 and "module ui-spice-core" in result.stderr, result
+        boot_media.init_empty(member, "new")
+        member.covey("start", "new")
+        member.covey("delete", "--force", "new")
     member.covey("start", "vm")
     machines.wait_for_console(member, "vm", "." * 8, seconds=SECONDS)
     assert "booted" not in machines.console_log(member, "vm")
