@@ -32,16 +32,18 @@ static bool length_is_readable(struct MHD_Connection *connection)
  * of the body. So it is told that there can be no answer, which ends the connection, and ours goes out before: a few bytes, for which there is room. */
 static enum MHD_Result answer_and_end(struct MHD_Connection *connection, unsigned http)
 {
-    const union MHD_ConnectionInfo *tls = MHD_get_connection_info(connection, MHD_CONNECTION_INFO_GNUTLS_SESSION);
-    const union MHD_ConnectionInfo *plain = MHD_get_connection_info(connection, MHD_CONNECTION_INFO_CONNECTION_FD);
+    /* libmicrohttpd 1.0 returns all information in one place, which the next query overwrites. */
+    const union MHD_ConnectionInfo *info = MHD_get_connection_info(connection, MHD_CONNECTION_INFO_GNUTLS_SESSION);
+    gnutls_session_t session = info != NULL ? info->tls_session : NULL;
+    const int fd = MHD_get_connection_info(connection, MHD_CONNECTION_INFO_CONNECTION_FD)->connect_fd;
     const char *reason = MHD_get_reason_phrase_for(http);
     struct buf body = {0}, whole = {0};
     answer_error_text(&body, (int)http, reason);
     buf_printf(&whole, "HTTP/1.1 %u %s\r\nConnection: close\r\nContent-Type: application/json\r\nContent-Length: %zu\r\n\r\n%s", http, reason, body.len, body.data);
-    if (tls != NULL && tls->tls_session != NULL)
-        (void)gnutls_record_send(tls->tls_session, whole.data, whole.len);
-    else if (plain != NULL)
-        (void)send(plain->connect_fd, whole.data, whole.len, MSG_NOSIGNAL | MSG_DONTWAIT);
+    if (session != NULL)
+        (void)gnutls_record_send(session, whole.data, whole.len);
+    else
+        (void)send(fd, whole.data, whole.len, MSG_NOSIGNAL | MSG_DONTWAIT);
     buf_free(&body);
     buf_free(&whole);
     return MHD_NO;

@@ -35,7 +35,8 @@ LOG_TAIL_LINES = 20
 PORT = 8443
 PASSWORD = "covey-test-password"
 SANITIZER = re.compile(r"ERROR: (Address|Leak|Memory)Sanitizer|WARNING: ThreadSanitizer|runtime error: |\bpanic\b|"
-                       r"Assertion .* failed")
+                       r"Assertion .* failed|"
+                       r"gateway\.ended pid=\d+ status=(4|6|7|8|11|132|134|135|136|139)$")  # the signals of crashes
 
 
 class Skip(Exception):

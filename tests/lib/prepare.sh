@@ -70,7 +70,7 @@ build_stage() {
   { git rev-parse HEAD 2>/dev/null || echo unknown; } >"$tree/stage/.complete" # deploy/quickstart uses this tree too
 }
 
-# Installs the programs in build/debian13/stage, for tests/lib/on-debian13. The build is not optimized, and has no web UI.
+# build_on_debian13 [TARGET…]: like build_stage, for tests/lib/on-debian13. The build is not optimized, and has no web UI.
 build_on_debian13() {
   local inside=tests/lib/on-debian13 tree=$PWD/build/debian13
   [ -z "${COVEY_SKIP_BUILD:-}" ] || return 0
@@ -78,7 +78,7 @@ build_on_debian13() {
   use_ccache
   quiet "installing Debian 13" $inside --install
   quiet configure $inside cmake -B "$tree" -G Ninja -DCMAKE_BUILD_TYPE=None -DCMAKE_INSTALL_PREFIX=/usr -DCOVEY_UI=OFF
-  quiet build $inside cmake --build "$tree" --target all test_rpc_tls
+  quiet build $inside cmake --build "$tree" --target all "$@"
   rm -rf "$tree/stage"
   quiet install $inside cmake --install "$tree" --prefix "$tree/stage"
 }
