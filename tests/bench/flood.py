@@ -2,8 +2,8 @@
 sends one request at a time. The run fails if that tenant's p99 latency exceeds five times its value on the idle
 cluster, or if a request of either tenant fails.
 
-Two comparisons show where the latency comes from: clients that do not compete with the members for the cores, and
-cores that are busy without a flood."""
+Three comparisons show where the latency comes from: clients that do not compete with the members for the cores,
+cores that are busy without a flood, and a second cluster that shares only the cores with the flooded one."""
 import concurrent.futures
 import contextlib
 import functools
@@ -39,9 +39,9 @@ CLIENTS = {  # the launchers of the flood's generator and of the quiet tenant's
 }
 
 
-def tenant(cluster, name):
+def tenant(cluster, name, certificate):
     cluster[1].rest.post("/1.0/projects", {"name": name})
-    return trusted_client(cluster, name, restricted=True, projects=[name])
+    return trusted_client(cluster, certificate, restricted=True, projects=[name])
 
 
 def errors_of(what, result):
@@ -82,8 +82,19 @@ def busy_cores():
             loop.wait()
 
 
-def during_flood(cluster, flood, quiet_probe, phase, failures):
-    """Calls both functions at once. Returns the probe's latencies, and rows that show who used the cores."""
+class SecondCluster(harness.Cluster):
+    def member(self, index, host, core_host):
+        return super().member(index + self.size, host, core_host)
+
+
+def add_quiet_tenant(cluster, certificate):
+    """Returns the follower that the tenant asks, and its certificate."""
+    three_voters(cluster)
+    return cluster.followers()[0], tenant(cluster, "quiet", certificate)
+
+
+def during_flood(cluster, flood, quiet_probe, other_probe, phase, failures):
+    """Calls both probes during the flood. Returns the first one's latencies, and rows that show who used the cores."""
     pids = [pid for member in cluster for pid in family(member)]
     with concurrent.futures.ThreadPoolExecutor(1) as pool:
         running = pool.submit(flood)
@@ -91,6 +102,7 @@ def during_flood(cluster, flood, quiet_probe, phase, failures):
         used, started = cpu_of(pids), time.monotonic()
         latencies = quiet_probe(phase, failures)
         members = (cpu_of(pids) - used) / (time.monotonic() - started)
+        others = other_probe(phase, failures)
         if running.done():
             failures.append(f"{phase} ended before the measurement did")
     result = running.result()
@@ -98,7 +110,8 @@ def during_flood(cluster, flood, quiet_probe, phase, failures):
     return latencies, {
         f"{phase}: its own rate": (result and result["per_second"], "/s", True),
         f"{phase}: CPU of its generator": (result and result["cpu_us"] * result["per_second"] / 1e6, "cores", False),
-        f"{phase}: CPU of the members": (members, "cores", False)}
+        f"{phase}: CPU of the members": (members, "cores", False),
+        **{f"{phase}: p99 of a {name} in the second cluster": (value, "ms", False) for name, value in others.items()}}
 
 
 def measure(kind, options):
@@ -108,16 +121,16 @@ def measure(kind, options):
     begin_test(kind, "flood")
     try:
         cluster = harness.Cluster(3)
-        three_voters(cluster)
-        noisy, quiet = tenant(cluster, "noisy"), tenant(cluster, "quiet")
+        entry, quiet = add_quiet_tenant(cluster, "quiet")
+        other_entry, other = add_quiet_tenant(SecondCluster(3), "other")
+        noisy = tenant(cluster, "noisy", "noisy")
         cluster[1].rest.post("/1.0/profiles?project=noisy", {"name": "unused"})
         records.fill(cluster[1], RECORDS, project="noisy")
-        leader = cluster.leader()
-        entry = next(member for member in cluster if member is not leader)
         failures = FAILURES if kind == "covey" else []  # another version is only compared
-        seconds, rows = RAMP_SECONDS + len(PROBES) * options.seconds + 1, {}
+        seconds, rows = RAMP_SECONDS + 2 * len(PROBES) * options.seconds + 1, {}
         for clients, (flood_launcher, probe_launcher) in CLIENTS.items():
             quiet_probe = functools.partial(probe, entry, quiet, options.seconds, probe_launcher)
+            other_probe = functools.partial(probe, other_entry, other, options.seconds, probe_launcher)
             idle = quiet_probe(f"{clients}, idle cluster", failures)
             rows |= {f"{clients}, idle cluster: p99 of a {name}": (value, "ms", False) for name, value in idle.items()}
             with busy_cores():
@@ -127,7 +140,7 @@ def measure(kind, options):
                 phase = f"{clients}, flood of {what}"
                 flood = functools.partial(generator, cluster, noisy, seconds, OUTSTANDING, *request,
                                           launcher=flood_launcher)
-                latencies, shares = during_flood(cluster, flood, quiet_probe, phase, failures)
+                latencies, shares = during_flood(cluster, flood, quiet_probe, other_probe, phase, failures)
                 rows |= shares | ratio_rows(phase, latencies, idle)
                 for name, value in latencies.items():
                     if value and idle[name] and value > RATIO_MAX * idle[name]:
