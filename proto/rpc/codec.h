@@ -25,7 +25,13 @@ ProtobufCMessage *codec_unpack_answer(const ProtobufCMessageDescriptor *descript
 
 /* Appends the message as JSON text. */
 void codec_to_json(const ProtobufCMessage *message, struct buf *out);
-/* The same without the outer braces' fields being restricted; `field` is a dotted path below message ("" = whole). Unknown path: "null". */
+/* Appends an object with only those top-level members whose JSON names `wants` accepts. For messages that are objects of their fields. */
+struct codec_selection {
+    bool (*wants)(const char *name, const void *ud);
+    const void *ud;
+};
+void codec_selection_to_json(const ProtobufCMessage *message, const struct codec_selection *only, struct buf *out);
+/* Appends the JSON of one field; `field` is a dotted path below message ("" = whole). Unknown path: "null". */
 void codec_field_to_json(const ProtobufCMessage *message, const char *field, struct buf *out);
 
 /* Reads a JSON object (not stolen) into a new message in `arena`. Keys in another letter case are taken, as Go programs do. Errors name the field: `invalid value for "config.x": expected string`. */

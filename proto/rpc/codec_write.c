@@ -343,7 +343,8 @@ static bool is_written(const ProtobufCMessage *message, const struct field_info 
     return !info->omit_empty || !is_empty(message, field);
 }
 
-static void write_members(const struct message_info *info, const ProtobufCMessage *message, bool first, struct buf *out, int depth)
+static void write_members(const struct message_info *info, const ProtobufCMessage *message, const struct codec_selection *only, bool first,
+                          struct buf *out, int depth)
 {
     covey_assert(depth < WRITE_DEPTH_MAX);
     for (unsigned i = 0; i < info->descriptor->n_fields; i++) {
@@ -353,10 +354,12 @@ static void write_members(const struct message_info *info, const ProtobufCMessag
         if (field->message && field->message->json_flatten && field->field->label != PROTOBUF_C_LABEL_REPEATED) {
             size_t before = out->len;
             if (field_is_set(message, field->field))
-                write_members(field->message, *(ProtobufCMessage *const *)field_at(message, field->field), first, out, depth + 1);
+                write_members(field->message, *(ProtobufCMessage *const *)field_at(message, field->field), only, first, out, depth + 1);
             first = first && out->len == before;
             continue;
         }
+        if (only && !only->wants(field->json_name, only->ud))
+            continue;
         size_t len = strlen(field->json_name); /* names are plain identifiers: nothing to escape */
         char *at = buf_grow(out, len + 3 + !first);
         if (!first)
@@ -410,9 +413,18 @@ static void write_message(const struct message_info *info, const ProtobufCMessag
         write_field(message, &info->fields[0], out, depth);
     } else {
         PUT(out, "{");
-        write_members(info, message, true, out, depth);
+        write_members(info, message, NULL, true, out, depth);
         PUT(out, "}");
     }
 }
 
 void codec_to_json(const ProtobufCMessage *message, struct buf *out) { write_message(registry_message(message->descriptor), message, out, 0); }
+
+void codec_selection_to_json(const ProtobufCMessage *message, const struct codec_selection *only, struct buf *out)
+{
+    const struct message_info *info = registry_message(message->descriptor);
+    covey_assert(info->kind == MESSAGE_PLAIN && !info->json_list);
+    PUT(out, "{");
+    write_members(info, message, only, true, out, 0);
+    PUT(out, "}");
+}

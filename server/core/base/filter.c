@@ -222,10 +222,23 @@ const char *filter_required_word(const struct filter *filter, const char *field)
     return NULL;
 }
 
+static bool reads_member(const char *name, const void *ud)
+{
+    const struct filter *filter = ud;
+    const size_t length = strlen(name);
+    for (size_t i = 0; i < filter->count; i++) {
+        const char *path = filter->clauses[i].field;
+        if (strncmp(path, name, length) == 0 && (path[length] == '\0' || path[length] == '.')) {
+            return true;
+        }
+    }
+    return false;
+}
+
 bool filter_match_message(const struct filter *filter, const ProtobufCMessage *message)
 {
     struct buf json = {0};
-    codec_to_json(message, &json);
+    codec_selection_to_json(message, &(struct codec_selection){reads_member, filter}, &json);
     json_t *object = json_loads(json.data, 0, NULL);
     bool match = filter_match(filter, object);
     json_decref(object);

@@ -1,5 +1,6 @@
 /* The filter grammar of spec/api.md 1.7. */
 #include "server/core/base/daemon.h"
+#include "covey/v1/instance.pb-c.h"
 #include "covey/v1/profile.pb-c.h"
 #include "proto/rpc/registry.h"
 #include "server/core/base/filter.h"
@@ -121,13 +122,32 @@ static void lists_keep_what_matches(void **state)
     assert_ptr_equal(list[1], &c);
 }
 
+/* Only the fields that a filter names are converted. */
+static void messages_match_like_their_json(void **state)
+{
+    static const char *const texts[] = {"description eq \"two words\"", "config.image.os eq busybox and name eq c1", "ephemeral eq false",
+                                        "name eq x or devices.eth0.network eq br0 and status_code eq 103", "not config.absent eq x",
+                                        "names eq \"\" and nam eq \"\" and name.x eq \"\""};
+    struct arena arena;
+    arena_init(&arena);
+    const ProtobufCMessage *instance = codec_from_json(&covey__v1__instance__descriptor, object, &arena, ERROR_IGNORED);
+    for (size_t i = 0; i < sizeof texts / sizeof *texts; i++) {
+        struct filter *filter = NULL;
+        assert_int_equal(filter_parse(texts[i], &filter, ERROR_IGNORED), STATUS_OK);
+        assert_true(filter_match(filter, object));
+        assert_true(filter_match_message(filter, instance));
+        filter_free(filter);
+    }
+    arena_clear(&arena);
+}
+
 int main(void)
 {
     registry_init();
     object = json_loads("{\"name\":\"c1\",\"status_code\":103,\"ephemeral\":false,\"description\":\"two words\",\"config\":{\"image.os\":\"BusyBox\",\"long\":\"aaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaa\"},"
                         "\"devices\":{\"eth0\":{\"network\":\"br0\"}}}", 0, NULL);
     const struct CMUnitTest tests[] = {cmocka_unit_test(clauses), cmocka_unit_test(refused), cmocka_unit_test(expensive), cmocka_unit_test(verdicts_agree_with_matches), cmocka_unit_test(required_words),
-                                       cmocka_unit_test(lists_keep_what_matches)};
+                                       cmocka_unit_test(lists_keep_what_matches), cmocka_unit_test(messages_match_like_their_json)};
     int failed = cmocka_run_group_tests(tests, NULL, NULL);
     json_decref(object);
     return failed;
