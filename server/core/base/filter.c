@@ -10,6 +10,7 @@
 
 /* Expressions come from users: what they may cost is limited. An expression or a match beyond it counts as none. */
 enum { REGEX_BYTES_MAX = 1024, REGEX_STEPS_MAX = 20000, REGEX_HEAP_KIB_MAX = 1024 };
+enum { KEY_BYTES_MAX = 255 }; /* of a key inside a path; without a limit, the cost of a path would grow with its square */
 
 struct clause {
     bool or_before, not, ne;
@@ -141,19 +142,15 @@ int filter_parse(const char *text, struct filter **out, struct error *err)
     return STATUS_OK;
 }
 
-/* A dotted path; where an object has the whole rest as one key, that counts (maps). */
+/* A dotted path. Keys of maps may contain dots themselves. */
 static const json_t *lookup(const json_t *object, const char *path)
 {
-    const json_t *whole = json_object_get(object, path);
-    const char *dot = strchr(path, '.');
-    if (whole != NULL || dot == NULL) {
-        return whole;
+    const json_t *found = json_object_get(object, path);
+    for (const char *dot = strchr(path, '.'); dot != NULL && dot - path <= KEY_BYTES_MAX && found == NULL; dot = strchr(dot + 1, '.')) {
+        const json_t *inner = json_object_getn(object, path, (size_t)(dot - path));
+        found = json_is_object(inner) ? lookup(inner, dot + 1) : NULL;
     }
-    char *head = xstrdup(path);
-    head[dot - path] = '\0';
-    const json_t *inner = json_object_get(object, head);
-    free(head);
-    return inner != NULL ? lookup(inner, dot + 1) : NULL;
+    return found;
 }
 
 static bool clause_holds(const struct clause *clause, bool equal)
@@ -222,9 +219,8 @@ const char *filter_required_word(const struct filter *filter, const char *field)
     return NULL;
 }
 
-static bool reads_member(const char *name, const void *ud)
+bool filter_reads(const struct filter *filter, const char *name)
 {
-    const struct filter *filter = ud;
     const size_t length = strlen(name);
     for (size_t i = 0; i < filter->count; i++) {
         const char *path = filter->clauses[i].field;
@@ -233,6 +229,11 @@ static bool reads_member(const char *name, const void *ud)
         }
     }
     return false;
+}
+
+static bool reads_member(const char *name, const void *ud)
+{
+    return filter_reads(ud, name);
 }
 
 bool filter_match_message(const struct filter *filter, const ProtobufCMessage *message)

@@ -10,7 +10,9 @@ struct filter;
 /* INVALID_ARGUMENT `Invalid filter: <reason>`. The caller frees with filter_free (NULL is fine). */
 int filter_parse(const char *text, struct filter **out, struct error *err);
 bool filter_match(const struct filter *filter, const json_t *object);
-/* The same over the JSON of a message. */
+/* Whether a clause names this top-level field, or something in it. */
+bool filter_reads(const struct filter *filter, const char *name);
+/* Like filter_match(), over the JSON of a message. */
 bool filter_match_message(const struct filter *filter, const ProtobufCMessage *message);
 /* Decides from some top-level text fields of an object, if the others cannot change the result. */
 struct filter_field {

@@ -447,8 +447,8 @@ static void pack_list(struct listing *in)
     }
 }
 
-/* A filter sees the objects of recursion 1. */
-static bool matches_filter(struct listing *in, const struct listed *one)
+/* A filter sees the objects of recursion 1, or with `full` those of recursion 2. */
+static bool matches_filter(struct listing *in, const struct listed *one, bool full)
 {
     const struct instance_summary *summary = &one->summary;
     if (match_summary(in->filter, summary->project, summary->name, summary->location) == FILTER_MATCHES) {
@@ -456,16 +456,16 @@ static bool matches_filter(struct listing *in, const struct listed *one)
     }
     struct arena arena;
     arena_init(&arena);
-    const bool matches = filter_match_message(in->filter, &show_listed(in, one, false, &arena)->base);
+    const bool matches = filter_match_message(in->filter, &show_listed(in, one, full, &arena)->base);
     arena_clear(&arena);
     return matches;
 }
 
-static void apply_filter(struct listing *in)
+static void apply_filter(struct listing *in, bool full)
 {
     size_t kept = 0;
     for (size_t i = 0; i < in->count; i++) {
-        if (matches_filter(in, in->items[i])) {
+        if (matches_filter(in, in->items[i], full)) {
             in->items[kept++] = in->items[i];
         }
     }
@@ -506,8 +506,13 @@ static int make_list(struct rpc_call *call, const Covey__V1__ListInstancesReques
     if (in->settings) {
         add_status(in);
     }
-    apply_filter(in);
-    if (in->full) {
+    /* States cost a question to each member, so only the matches get them unless the filter needs them. */
+    const bool filters_states = in->full && in->filter != NULL && filter_reads(in->filter, "state");
+    if (filters_states) {
+        add_states(in);
+    }
+    apply_filter(in, filters_states);
+    if (in->full && !filters_states) {
         add_states(in);
     }
     if (request->recursion != 0) {

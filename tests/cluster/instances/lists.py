@@ -64,6 +64,8 @@ def check_filters(member, listed):
         expected = list(filter(wanted, listed))
         assert member.rest.get(query + "&recursion=2") == expected, text
         assert len(member.rest.get(query)) == len(expected), text
+    stopped = [one for one in listed if one["state"]["status"] == "Stopped"]
+    assert stopped and member.rest.get(ALL + "&recursion=2&filter=state.status+eq+stopped") == stopped
     assert member.rest.get("/1.0/instances?project=shop&filter=name+eq+wEb") == ["/1.0/instances/web?project=shop"]
     refused(400, "Invalid filter", member.rest.get, "/1.0/instances?filter=name")
     refused(404, "Project not found", member.rest.get, "/1.0/instances?filter=name&project=none")

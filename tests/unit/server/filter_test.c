@@ -36,6 +36,7 @@ static void clauses(void **state)
     assert_true(matches("not name eq c2"));
     assert_true(matches("config.image.os eq busybox"));
     assert_true(matches("devices.eth0.network eq br0"));
+    assert_true(matches("devices.eth0.7.ipv4.address eq auto"));
     assert_true(matches("description eq \"two words\""));
     assert_true(matches("status_code eq 103"));
     assert_true(matches("ephemeral eq false"));
@@ -145,7 +146,7 @@ int main(void)
 {
     registry_init();
     object = json_loads("{\"name\":\"c1\",\"status_code\":103,\"ephemeral\":false,\"description\":\"two words\",\"config\":{\"image.os\":\"BusyBox\",\"long\":\"aaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaa\"},"
-                        "\"devices\":{\"eth0\":{\"network\":\"br0\"}}}", 0, NULL);
+                        "\"devices\":{\"eth0\":{\"network\":\"br0\"},\"eth0.7\":{\"ipv4.address\":\"auto\"}}}", 0, NULL);
     const struct CMUnitTest tests[] = {cmocka_unit_test(clauses), cmocka_unit_test(refused), cmocka_unit_test(expensive), cmocka_unit_test(verdicts_agree_with_matches), cmocka_unit_test(required_words),
                                        cmocka_unit_test(lists_keep_what_matches), cmocka_unit_test(messages_match_like_their_json)};
     int failed = cmocka_run_group_tests(tests, NULL, NULL);
