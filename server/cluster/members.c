@@ -14,6 +14,11 @@
 
 enum { AGENT_RECONNECT_MS = 2000, AGENT_RETRY_MS = 100, PENDING_POLL_MS = 10 };
 
+bool member_connected(uint64_t id)
+{
+    return id == daemon_id(the_daemon) || (member_online(the_daemon, id) && attach_member_ready(id));
+}
+
 int member_call(struct daemon *daemon, uint64_t member, const char *service, const char *method,
                 const ProtobufCMessage *request, ProtobufCMessage **response, struct arena *arena,
                 struct rpc_options options, struct error *err)

@@ -18,6 +18,8 @@ int view_propagated(struct rpc_call *call, void *work, const struct db_written *
 
 /* Whether the leader has heard from the member within the offline threshold (on the leader; elsewhere: as the view says). */
 bool member_online(struct daemon *daemon, uint64_t id);
+/* On the leader: false for a member that has died or is stopping, even before it counts as offline. */
+bool member_connected(uint64_t id);
 /* For what every member must take part in: UNAVAILABLE `peer node ADDR is down` for the first one that is offline (spec/cluster.md 6.3). */
 int members_all_up(struct error *err);
 /* Sets UNAVAILABLE for a change that needs this member. */

@@ -103,7 +103,7 @@ int image_replicate(const char *fingerprint, struct error *err)
         if (status == STATUS_OK) {
             status = record_holder(fingerprint, targets[i], err);
             have += status == STATUS_OK;
-        } else if (!err->not_leader && !image_member_answers(targets[i])) {
+        } else if (!err->not_leader && !member_connected(targets[i])) {
             log_warn("image.copy", "fingerprint=%.12s member=%" PRIu64 " error=\"%s\"", fingerprint, targets[i], err->text);
             images_defer_copies();
             *err = (struct error)ERROR_INIT;

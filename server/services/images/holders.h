@@ -22,8 +22,6 @@ int image_file_remove(const char *fingerprint, uint64_t member, struct error *er
 int image_file_fetch(const char *fingerprint, uint64_t member, char **addresses, size_t count, struct error *err);
 
 /* watch.c; on the leader */
-/* False for a member that has died, even before it counts as offline. */
-bool image_member_answers(uint64_t member);
 /* Requests a synchronization for the time when every online member answers. */
 void images_defer_copies(void);
 

@@ -17,11 +17,6 @@ void images_defer_copies(void)
     atomic_store(&copies_deferred, true);
 }
 
-bool image_member_answers(uint64_t member)
-{
-    return member == daemon_id(the_daemon) || (member_online(the_daemon, member) && attach_member_ready(member));
-}
-
 static void remove_unknown(void)
 {
     images_remove_unknown(the_daemon);
@@ -57,7 +52,7 @@ static size_t count_online_members(bool *all_answer)
         const Covey__Internal__V1__ViewMember *member = view->message->members[i];
         if (member->state != MEMBER_PENDING && member_online(the_daemon, member->id)) {
             count++;
-            *all_answer = *all_answer && image_member_answers(member->id);
+            *all_answer = *all_answer && member_connected(member->id);
         }
     }
     view_unref(view);
