@@ -77,6 +77,9 @@ int timetable_send(const struct timetable *timetable, const struct timetable_ent
     /* NOT_FOUND: an earlier leader has done the work, or the object is gone. UNKNOWN: the operation may exist. */
     if (status != STATUS_OK && status != STATUS_NOT_FOUND && status != STATUS_UNKNOWN && !err->not_leader) {
         schedule_refusal_store(entry->request, err->text);
+        if (timetable->refused != NULL && status != STATUS_FAILED_PRECONDITION && status != STATUS_UNAVAILABLE) {
+            timetable->refused(entry, err);
+        }
     }
     return status;
 }

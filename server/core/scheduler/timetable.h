@@ -41,6 +41,8 @@ struct timetable {
     /* Optional; with it, due objects wait in the queue of run_queue.h. Inside a transaction: completes the entry, which
      * has its object and minute, when its turn has come. The request stays NULL if the schedule is gone. */
     int (*describe)(struct sql *sql, struct arena *arena, struct timetable_entry *entry, struct error *err);
+    /* Optional: is told of a refusal, unless the object is only busy or its member is unreachable. */
+    void (*refused)(const struct timetable_entry *entry, const struct error *why);
 
     /* The state between rounds, zero at first. */
     int64_t last_minute;

@@ -2,6 +2,7 @@
  * recovery would use now. Schedules are only mentioned. */
 #include "protection.h"
 
+#include "server/core/base/restrictions.h"
 #include "server/ha/forecast/single.h"
 #include "server/ha/replicas/replicas.h"
 #include "server/services/backups/ages.h"
@@ -24,6 +25,7 @@ struct report {
     struct replica_assessment replicas;
     int64_t member_count;
     bool pool_outlives_hosts; /* its pool is shared, and not on the members' own disks */
+    bool forbids_backups;     /* its project does */
 
     struct usable_backup backup;
     const char *target;   /* of that backup */
@@ -43,6 +45,8 @@ static int read_report(struct sql *sql, void *ud, struct error *err)
     bool on_members = false;
     if (protection__load(sql, in->request->project, in->request->instance, in->arena, &in->now, err) != STATUS_OK ||
         protection__count_members(sql, &in->member_count, err) != STATUS_OK ||
+        project_blocks(sql, in->now.instance->project_id, "restricted.backups", &in->forbids_backups, err) !=
+            STATUS_OK ||
         (in->now.shared && ceph_holds_pool(sql, in->now.instance->pool_id, &on_members, err) != STATUS_OK)) {
         return (int)err->code;
     }
@@ -103,6 +107,9 @@ static const char *describe_backup_schedule(const struct report *in)
     if (!protection__has_schedule(keys.schedule) || str_empty(keys.target)) {
         return "No backups to a target are scheduled.";
     }
+    if (in->forbids_backups) {
+        return "Its scheduled backups fail, because its project lacks restricted.backups=allow.";
+    }
     if (config_restore_unconfirmed()) {
         return "Its backups are paused until \"covey backup confirm\".";
     }
@@ -120,7 +127,8 @@ static Covey__V1__LossCost *judge_total_loss(const struct report *in)
         return cost;
     }
     if (backup->created_ns == 0) {
-        const bool has_target = !str_empty(backup_plan_of_instance(in->now.instance).target);
+        const char **names = NULL;
+        const bool has_target = bucket_target_names(arena, &names) > 0;
         cost = new_cost("lost", arena);
         cost->summary = arena_printf(arena, "%s, because no target has a backup of it.%s %s",
                                      in->pool_outlives_hosts ? "Only its shared pool would have its data"

@@ -79,6 +79,11 @@ static int count_dependents(struct sql *sql, const struct protection_plan *plan,
     return status;
 }
 
+static bool is_healing(const struct settings *config)
+{
+    return key_integer(&server_keys, HEALING_THRESHOLD_KEY, settings_get(config, HEALING_THRESHOLD_KEY)) > 0;
+}
+
 static int revert_cluster(struct sql *sql, struct protection_plan *plan, const struct settings *former,
                           struct error *err)
 {
@@ -97,8 +102,7 @@ static int revert_cluster(struct sql *sql, struct protection_plan *plan, const s
         return STATUS_OK;
     }
     protection__revert(plan, cluster, former);
-    const char *threshold = settings_get(&cluster->next.own.config, HEALING_THRESHOLD_KEY);
-    if (key_integer(&server_keys, HEALING_THRESHOLD_KEY, threshold) > 0) {
+    if (is_healing(&cluster->next.own.config) || !is_healing(&cluster->before)) {
         ADD_TEXT(cluster->shown, effects, plan->arena, "Automatic failover gets its former settings.");
     } else {
         ADD_TEXT(cluster->shown, warnings, plan->arena,
@@ -110,11 +114,17 @@ static int revert_cluster(struct sql *sql, struct protection_plan *plan, const s
 int protection__choose_undo(struct sql *sql, struct protection_plan *plan, struct error *err)
 {
     struct settings former = {0};
+    bool had_failover = false;
     for (size_t i = 0; i < plan->step_count; i++) {
         protection__inherit(&former, &plan->steps[i].record, plan->arena);
+        had_failover = had_failover || settings_get(&plan->steps[i].record, REPLICA_MEMBERS) != NULL;
         if (revert_step(sql, plan, &plan->steps[i], err) != STATUS_OK) {
             return (int)err->code;
         }
+    }
+    if (former.count == 0 && had_failover && is_healing(&plan->cluster.before)) {
+        ADD_TEXT(plan->cluster.shown, effects, plan->arena,
+                 "Automatic failover and fencing stay on until an administrator unsets " HEALING_THRESHOLD_KEY ".");
     }
     return former.count > 0 ? revert_cluster(sql, plan, &former, err) : STATUS_OK;
 }

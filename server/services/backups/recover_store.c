@@ -4,6 +4,7 @@
 #include "server/core/base/timestamp.h"
 #include "server/model/sql_values.h"
 #include "server/services/instances/guest/guest_changes.h"
+#include "server/services/instances/policy/protection_record.h"
 #include "server/services/instances/snapshots/snapshot_restore.h"
 #include "server/services/volumes/admission.h"
 #include "server/services/volumes/handlers.h"
@@ -190,6 +191,7 @@ static Covey__V1__InstanceSnapshot earlier_settings(const struct recovery *recov
     Covey__V1__InstanceSnapshot out = COVEY__V1__INSTANCE_SNAPSHOT__INIT;
     struct settings config = {0};
     settings_overlay(&config, &old->own.config, arena);
+    settings_set(&config, PROTECTION_RECORD_KEY, settings_get(&old->from.was, PROTECTION_RECORD_KEY), arena);
     for (size_t i = 0; i < now->own.config.count; i++) {
         const struct setting *one = &now->own.config.items[i];
         if (str_prefix(one->key, "volatile.") && !str_eq(one->key, TEMPLATE_TRIGGER)) {

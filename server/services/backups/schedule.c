@@ -225,20 +225,32 @@ static int list_volumes(struct sql *sql, struct timetable_round *round, struct e
     return status;
 }
 
+/* No operation exists that could report the cause. */
+static void report_refusal(const struct timetable_entry *entry, const struct error *why)
+{
+    const char *target = codec_get_string(entry->request, "upload.name");
+    const bool of_volume = entry->request->descriptor == &covey__v1__create_volume_backup_request__descriptor;
+    if (!str_empty(target)) {
+        backup_watch_failure(target, of_volume ? STORED_VOLUME : STORED_INSTANCE, entry->object, why);
+    }
+}
+
 struct timetable backup_instance_timetable = {.event = "backups.schedule",
                                               .noun = "instance",
                                               .key_prefix = "backup",
                                               .service = "covey.v1.Backups",
                                               .method = "CreateInstanceBackup",
                                               .list = list_instances,
-                                              .describe = describe_instance};
+                                              .describe = describe_instance,
+                                              .refused = report_refusal};
 struct timetable backup_volume_timetable = {.event = "backups.schedule",
                                             .noun = "volume",
                                             .key_prefix = "backup volume",
                                             .service = "covey.v1.Backups",
                                             .method = "CreateVolumeBackup",
                                             .list = list_volumes,
-                                            .describe = describe_volume};
+                                            .describe = describe_volume,
+                                            .refused = report_refusal};
 
 void backups_scheduled(void)
 {

@@ -40,6 +40,7 @@ struct work {
 
 void instance_keep_volatile(const struct settings *old, struct settings *next, struct arena *arena)
 {
+    settings_set(next, PROTECTION_RECORD_KEY, protection_record_without_cluster(settings_get(next, PROTECTION_RECORD_KEY), arena), arena);
     for (size_t i = 0; i < old->count; i++) {
         const char *key = old->items[i].key;
         bool ids = str_prefix(key, "volatile.idmap.") || strcmp(key, "volatile.last_state.idmap") == 0;

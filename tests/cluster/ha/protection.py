@@ -143,18 +143,20 @@ def check_undo_on_copies(member: Member) -> None:
     member.covey("copy", "a", "own")
     member.covey("copy", "a/s", "of-snapshot")
     member.lxc("copy", "a", "stock")
-    for name in ("a", "own", "of-snapshot", "stock"):
+    for name in ("a", "of-snapshot", "own", "stock"):
         assert keys(member, name)["replica.members"] == "2" and healing(member) == HEALING, name
         protect(member, name, verb="unprotect")
         assert keys(member, name) == before, keys(member, name)
     assert not healing(member)
 
-    member.covey("config", "set", "cluster.healing_threshold=90")  # not the setting that the archive knows
-    member.covey("import", archive, "imported")
-    protect(member, "imported", verb="unprotect")
-    assert keys(member, "imported") == before and healing(member) == {"cluster.healing_threshold": "90"}
+    member.covey("config", "set", "cluster.healing_threshold=90")  # newer than the snapshot and the backups
+    for name, *command in (("imported", "import", archive, "imported"), ("late", "copy", "a/s", "late"),
+                           ("a", "restore", "a", "s"), ("a", "backup", "recover", "off", "a", "--in-place")):
+        member.covey(*command)
+        assert "fencing stay on" in protect(member, name, verb="unprotect"), command
+        assert keys(member, name) == before and healing(member) == {"cluster.healing_threshold": "90"}, command
     member.covey("config", "unset", "cluster.healing_threshold")
-    member.covey("delete", "a", "own", "of-snapshot", "stock", "imported")
+    member.covey("delete", "a", "own", "of-snapshot", "stock", "imported", "late")
 
 
 def check_refusals(member: Member) -> None:
@@ -195,6 +197,11 @@ def check_restricted_project(member: Member) -> None:
     found = viewer.get("/1.0/instances/t/protection?project=team")
     assert "Automatic failover is off" in found["host_loss"]["summary"] and not healing(member), found
     assert found["total_loss"]["outcome"] == "manual", found
+    member.covey("project", "unset", "team", "restricted.backups")
+    member.covey("config", "set", "t", "--project=team", "backups.schedule=* * * * *")
+    assert "lacks restricted.backups=allow" in member.covey("info", "t", "--project=team").stdout
+    wait_until(lambda: "allow for backup creation" in member.covey("admin", "doctor", check=False).stdout, 2 * SECONDS,
+               "the refusal of a scheduled backup", every=1)
     tenant.post("/1.0/protection/undo?project=team", {"instances": ["t"]}, timeout=SECONDS)
     assert not any(key.startswith(("backups", "replica", "volatile.protection"))
                    for key in tenant.get("/1.0/instances/t?project=team")["config"])

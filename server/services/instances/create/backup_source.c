@@ -60,7 +60,6 @@ static int place_root_disk(struct sql *sql, struct creation *creation, struct er
     struct spec expanded = {0};
     creation->snapshot_count = from->count;
     creation->created_ns = from->created_ns;
-    /* The backup may come from another cluster, whose former settings an undo must not apply here. */
     creation->protection =
         protection_record_without_cluster(settings_get(&from->was, PROTECTION_RECORD_KEY), creation->arena);
     if (instance_expand(sql, creation->profile_ids, creation->profile_count, &creation->own, &expanded, creation->arena,

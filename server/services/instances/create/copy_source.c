@@ -142,7 +142,8 @@ static int resolve_copy(struct sql *sql, struct creation *creation, struct error
         creation->profile_count = was->n_profiles;
     }
     creation->base_image = copy_source_settings(&source, &creation->own, arena);
-    creation->protection = settings_get(&source.config, PROTECTION_RECORD_KEY);
+    const char *record = settings_get(&source.config, PROTECTION_RECORD_KEY);
+    creation->protection = from->snapshot != NULL ? protection_record_without_cluster(record, arena) : record;
     creation->architecture = architecture_name((int)from->instance->architecture);
     creation->snapshot_count = from->other_count;
     creation->inherited = from->instance->project_id == creation->project_id ? &from->instance->expanded : NULL;

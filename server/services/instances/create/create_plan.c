@@ -254,6 +254,7 @@ static int compose_settings(struct sql *sql, struct creation *work, struct error
     settings_set(config, "volatile.last_state.power", "STOPPED", work->arena);
     settings_set(config, TEMPLATE_TRIGGER, source->trigger, work->arena);
     settings_set(config, "volatile.cluster.group", work->place.group, work->arena); /* evacuations stay inside it */
+    /* Only a forged backup has a longer record, which would make the instance impossible to edit. */
     if (work->protection != NULL && strlen(work->protection) <= SETTING_VALUE_MAX) {
         settings_set(config, PROTECTION_RECORD_KEY, work->protection, work->arena);
     }

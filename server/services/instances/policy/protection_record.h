@@ -8,7 +8,8 @@
 
 #define PROTECTION_RECORD_KEY "volatile.protection"
 
-/* Returns the record without the former values of the cluster's keys, or NULL if nothing is left. Accepts NULL. */
+/* For a record from a snapshot or a backup, since which the cluster's keys may have changed, or which may come from
+ * another cluster. Returns it without the former values of those keys, or NULL if nothing is left. Accepts NULL. */
 const char *protection_record_without_cluster(const char *record, struct arena *arena);
 
 #endif
