@@ -134,6 +134,19 @@ int forming_begin(struct error *err)
     return atomic_exchange(&forming, true) ? error_set(err, STATUS_FAILED_PRECONDITION, "This server is already forming or joining a cluster") : STATUS_OK;
 }
 
+int forming_begin_within(int64_t wait_ms, struct error *err)
+{
+    enum { PAUSE_MS = 50 };
+    const int64_t end_ms = time_mono_ms() + wait_ms;
+    while (time_mono_ms() < end_ms) {
+        if (forming_begin(ERROR_IGNORED) == STATUS_OK) {
+            return STATUS_OK;
+        }
+        usleep(PAUSE_MS * 1000);
+    }
+    return forming_begin(err);
+}
+
 void forming_end(void)
 {
     atomic_store(&forming, false);

@@ -190,8 +190,10 @@ void join_register(void);
 void join_watch_agent(unsigned (*calls_in_progress)(void));
 /* FAILED_PRECONDITION while this server joins a cluster: no container may start then. */
 int join_check_start(struct daemon *daemon, struct error *err);
-/* From standalone to a cluster (bootstrap, join, an interrupted join) goes one at a time; refuses when one is under way. Thread: any. */
+/* Excludes everything else that opens or replaces the database: the daemon's start, a bootstrap, a join, a rescue and a
+ * change of epoch. Refuses when one is under way. Thread: any. */
 int forming_begin(struct error *err);
+int forming_begin_within(int64_t wait_ms, struct error *err); /* blocks instead, for at most that time */
 void forming_end(void);
 int bootstrap_start(struct rpc_call *call, const char *name, Covey__V1__Operation **operation, struct error *err);
 void bootstrap_register(void);

@@ -406,16 +406,6 @@ static int join_steps(struct daemon *daemon, struct join *join, const Covey__V1_
 
 /* ---- the operation ---- */
 
-static int wait_forming(struct error *err)
-{
-    int64_t end = time_mono_ms() + JOIN_FORMING_WAIT_MS;
-    int status;
-    while ((status = forming_begin(err)) != STATUS_OK && time_mono_ms() < end) {
-        usleep(JOIN_PAUSE_MS * 1000);
-    }
-    return status;
-}
-
 static void add_token_addresses(struct join *join, const char *password)
 {
     struct token_text token = {0};
@@ -447,7 +437,7 @@ static int join_run(struct op *op, struct error *err)
     join__add_address(&join, request->cluster_address);
     add_token_addresses(&join, password);
     int status = cert_fingerprint(request->cluster_certificate, join.fingerprint, err);
-    status = status == STATUS_OK ? wait_forming(err) : status; /* two requests at once would exchange the database under each other */
+    status = status == STATUS_OK ? forming_begin_within(JOIN_FORMING_WAIT_MS, err) : status; /* two requests at once would exchange the database under each other */
     if (status == STATUS_OK) {
         status = daemon_clustered(daemon) ? error_set(err, STATUS_INVALID_ARGUMENT, "This server is already clustered")
                                           : join_steps(daemon, &join, request, password, err);

@@ -230,6 +230,10 @@ static int start(struct daemon *daemon, const struct options *options, struct er
     status = host_start(&host, &daemon->host, err);
     status = status == STATUS_OK ? leave_finish(daemon, err) : status;
     if (status == STATUS_OK) {
+        /* Requests arrive before the database is open. A rescue must not open it a second time meanwhile. */
+        status = forming_begin(err);
+    }
+    if (status == STATUS_OK) {
         bind_services(daemon);
         rpc_set_policy(&policy);
         view_on_change(rpc_recheck_open_calls);
@@ -243,8 +247,10 @@ static int start(struct daemon *daemon, const struct options *options, struct er
         status = gateway_start(daemon, err);
     }
     status = status == STATUS_OK ? epoch_check_start(daemon, err) : status;
+    crash_point("start:checked");
     status = status == STATUS_OK ? open_database(daemon, err) : status;
     if (status == STATUS_OK) {
+        forming_end();
         attach_start(daemon);
         upgrade_start(daemon);
         status = join_resume(daemon, err);

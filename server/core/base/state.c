@@ -333,6 +333,9 @@ static void on_full(void *ud)
 
 int state_open_database(struct daemon *daemon, struct error *err)
 {
+    lock();
+    covey_assert(state.db == NULL); /* two Raft instances would write one log */
+    unlock();
     if (daemon_clustered(daemon) && state_transport() == NULL && state_start_transport(daemon, err) != STATUS_OK) {
         return err->code;
     }

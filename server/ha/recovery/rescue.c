@@ -79,7 +79,8 @@ int rescue_promote(struct daemon *daemon, const Covey__Internal__V1__PromoteRequ
     if (epoch != request->epoch || request->new_epoch <= epoch) {
         return error_set(err, STATUS_FAILED_PRECONDITION, "this member is in epoch %" PRIu64, epoch);
     }
-    if (forming_begin(err) != STATUS_OK) {
+    log_info("rescue.chosen", "id=%s", request->hold_id);
+    if (forming_begin_within(2 * EPOCH_WAIT_MS, err) != STATUS_OK) { /* this daemon may still be starting */
         return err->code;
     }
     struct arena arena;

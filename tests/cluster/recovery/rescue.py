@@ -1,8 +1,10 @@
 """`cluster rescue`: after a majority is lost, one command on any survivor brings up the newest copy that can be reached."""
+import concurrent.futures
 import json
 import subprocess
 import time
 
+from crashes import allow_crashes, waiting_at
 from harness import Cluster, main, needs_covey, program, test, wait_until
 
 CONFIG = {"cluster.offline_threshold": "11", "cluster.max_voters": "5"}
@@ -135,6 +137,23 @@ def rescue_killed_half_way():
     write(behind, "after", 2)
     states = {json.dumps(member.rest.get("/1.0/profiles?recursion=1"), sort_keys=True) for member in (ahead, behind)}
     assert len(states) == 1
+
+
+@test(180)
+def rescue_promotes_a_starting_member():
+    """The chosen member answers already, but has not opened its database yet."""
+    cluster = five_voters()
+    ahead, behind, acknowledged = lose_three(cluster)
+    allow_crashes(ahead.kill())
+    with concurrent.futures.ThreadPoolExecutor(1) as pool:
+        with waiting_at(ahead, "start:checked", lambda: ahead.start(wait=False)):
+            command = pool.submit(rescue, behind, "-q")
+            wait_until(lambda: command.done() or "rescue.chosen" in ahead.log_tail(), 60, "the request to promote")
+        command.result()
+    for member in (ahead, behind):
+        assert acknowledged <= names(member.wait_ready()), member.name
+    acknowledged |= write(behind, "after", 2)
+    assert acknowledged <= names(ahead.restart())
 
 
 main()
