@@ -11,6 +11,8 @@
 #define HYPERV_FLAGS                                                                                                   \
     "hv-relaxed=on,hv-vapic=on,hv-spinlocks=0x1fff,hv-vpindex=on,hv-runtime=on,hv-time=on,hv-synic=on,hv-stimer=on,"   \
     "hv-stimer-direct=on,hv-tlbflush=on,hv-ipi=on"
+/* The emulator of Debian 12 offers this flag, and that of Debian 13 does not. No CPU has it and no guest uses it. */
+#define WITHDRAWN_FLAGS "pcommit"
 
 enum { MISSING_FLAGS_SHOWN = 8 };
 
@@ -121,7 +123,8 @@ const char *machine_cpu_option(const char *cpu, struct machine_cpu_extras extras
             buf_printf(&option, ",%.*s=off", (int)word.length, word.text);
         }
     } else {
-        buf_printf(&option, "base,model-id=Virtual CPU%s", cpu + strcspn(cpu, ","));
+        const char *used = machine_list_without(cpu, WITHDRAWN_FLAGS, arena);
+        buf_printf(&option, "base,model-id=Virtual CPU%s", used + strcspn(used, ","));
     }
     buf_puts(&option, extras.hyperv && !str_prefix(cpu, "tcg") ? "," HYPERV_FLAGS : "");
     return finish(&option, arena);
@@ -211,5 +214,5 @@ const char *machine_model_misfit(struct machine_model host, const char *cpu, con
         return arena_printf(arena, "its CPU has %ld address bits, but the machine uses %ld",
                             machine_cpu_address_bits(host.cpu), machine_cpu_address_bits(cpu));
     }
-    return describe_missing_flags(host.cpu, cpu, arena);
+    return describe_missing_flags(host.cpu, machine_list_without(cpu, WITHDRAWN_FLAGS, arena), arena);
 }
