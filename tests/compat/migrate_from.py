@@ -270,7 +270,18 @@ def check_refusals(source, member):
     declined = member.admin("migrate-from", "old", *flags, stdin="no\n", check=False)
     assert "not confirmed" in declined.stderr and 'cannot be restored as they are: "old"' in declined.stdout, declined
     assert contents(member) == before
+    check_empty_backup(source, member)
     return flags
+
+
+def check_empty_backup(source, member):
+    """LXD gives a container without an image no root directory."""
+    path = f"{harness.CURRENT.dir}/empty.tar.gz"
+    source.client("export", "dangling", path, "--instance-only")
+    member.covey("import", path, "hollow")
+    member.covey("copy", "hollow", "hollow2")
+    member.covey("export", "hollow", path)
+    member.covey("delete", "hollow", "hollow2")
 
 
 def check_original_runs(source, name):

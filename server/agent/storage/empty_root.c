@@ -4,6 +4,7 @@
 #include "proto/core/core.h"
 #include <errno.h>
 #include <fcntl.h>
+#include <stdlib.h>
 #include <sys/stat.h>
 #include <unistd.h>
 
@@ -47,4 +48,19 @@ int empty_root__create(const char *folder, const struct id_ranges *ids, mode_t m
     }
     close(volume);
     return status;
+}
+
+static bool lacks(const char *folder, const char *name)
+{
+    struct stat unused;
+    char *path = xasprintf("%s/%s", folder, name);
+    const bool is_missing = lstat(path, &unused) < 0 && errno == ENOENT;
+    free(path);
+    return is_missing;
+}
+
+int empty_root__complete(const char *folder, const struct id_ranges *ids, struct error *err)
+{
+    return lacks(folder, "rootfs") && lacks(folder, "metadata.yaml") ? empty_root__create(folder, ids, 0755, err)
+                                                                     : STATUS_OK;
 }

@@ -9,5 +9,8 @@
 /* Creates the directory `rootfs` with `mode` in the unfinished volume `folder`, gives both to the root user of `ids`,
  * and writes both to disk. */
 int empty_root__create(const char *folder, const struct id_ranges *ids, mode_t mode, struct error *err);
+/* For the received files of a container. LXD and Incus give one without an image no `rootfs`, which here would mean
+ * that the volume has lost its files. Creates that directory if `folder` has neither it nor an image's metadata. */
+int empty_root__complete(const char *folder, const struct id_ranges *ids, struct error *err);
 
 #endif

@@ -10,6 +10,7 @@
 #include "server/agent/instance/instance.h"
 #include "server/agent/restic/records.h"
 #include "server/agent/storage/disk.h"
+#include "server/agent/storage/empty_root.h"
 #include "server/agent/storage/idmaps.h"
 #include "server/agent/storage/volume_access.h"
 #include "server/agent/storage/volume_ids.h"
@@ -205,6 +206,9 @@ static int unpack_volume(const struct unpacking *in, const char *folder, const s
         return (int)err->code;
     }
     if (host__helper(in->host, "restore", request, HELPER_TRANSFER_MS_MAX, NULL, err) != STATUS_OK) {
+        return (int)err->code;
+    }
+    if (*inside == '\0' && empty_root__complete(folder, ids, err) != STATUS_OK) {
         return (int)err->code;
     }
     return in->machine ? machine_import__finish(in->host, folder, err) : idmap__record(in->host, folder, ids, err);

@@ -14,6 +14,7 @@
 #include "server/agent/registry/registry.h"
 #include "server/agent/storage/disk.h"
 #include "server/agent/storage/drivers/raw_images.h"
+#include "server/agent/storage/empty_root.h"
 #include "server/agent/storage/idmaps.h"
 #include "server/agent/storage/inner.h"
 #include "server/agent/storage/volume_access.h"
@@ -588,7 +589,8 @@ static int receive_one(struct migration_receiver *in, const char *former, const 
                                   .links = links};
     inner__prepare(in->host, in->request->spec->pool, in->folder, inner);
     if (run_rsync(in->host, in->session, job, err) != STATUS_OK ||
-        inner__finish(in->host, in->request->spec->pool, in->folder, inner, err) != STATUS_OK) {
+        inner__finish(in->host, in->request->spec->pool, in->folder, inner, err) != STATUS_OK ||
+        empty_root__complete(in->folder, &in->ids, err) != STATUS_OK) {
         return (int)err->code;
     }
     return record_ids(in, snapshot, err);
