@@ -48,6 +48,12 @@ await inBrowser(async (open) => {
   ]);
   await screenshot(page, "volumes");
 
+  // A new row above must not give the focused button to another volume.
+  await button(row(page, "setup"), "Delete").focus();
+  await covey("storage", "volume", "create", "default", "archive", "--target", "node1");
+  await row(page, "archive").waitFor();
+  assert.equal(await row(page, "setup").locator("button:focus").textContent(), "Delete");
+
   await follow(page, "Instances");
   await follow(page, "Launch");
   await fill(page, { Name: "v1", Image: "empty", "ISO image": "default/setup" });

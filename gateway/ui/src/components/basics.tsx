@@ -151,11 +151,44 @@ interface TableProps<T> {
   empty: [title: string, hint: string];
 }
 
+const IDENTITY_FIELDS = [
+  "id",
+  "uuid",
+  "key",
+  "fingerprint",
+  "project",
+  "pool",
+  "name",
+  "server_name",
+  "member",
+  "location",
+  "listen_address",
+];
+
+function identityOf(row: unknown): unknown {
+  if (Array.isArray(row)) {
+    return row[0];
+  }
+  return row instanceof Object ? IDENTITY_FIELDS.map((name) => (row as Record<string, unknown>)[name]) : row;
+}
+
+/** With these keys, a button that has the focus or is being pressed stays with its object when the list changes. */
+function rowKeys(rows: unknown[]): string[] {
+  const counts = new Map<string, number>();
+  return rows.map((row) => {
+    const identity = JSON.stringify(identityOf(row));
+    const count = (counts.get(identity) ?? 0) + 1;
+    counts.set(identity, count);
+    return `${identity} ${count}`;
+  });
+}
+
 export function Table<T>({ rows, columns, actions, empty }: TableProps<T>): JSX.Element {
   if (rows.length === 0) {
     return <Empty title={empty[0]}>{empty[1]}</Empty>;
   }
   const shown = columns.filter((column) => column !== false);
+  const keys = rowKeys(rows);
   return (
     <div class="table" tabIndex={0}>
       <table>
@@ -172,8 +205,8 @@ export function Table<T>({ rows, columns, actions, empty }: TableProps<T>): JSX.
           </tr>
         </thead>
         <tbody>
-          {rows.map((row) => (
-            <tr>
+          {rows.map((row, index) => (
+            <tr key={keys[index]}>
               {shown.map(([title, cell]) => (
                 <td key={title}>{cell(row)}</td>
               ))}
