@@ -177,7 +177,7 @@ static void s_client_input(const char *input, struct buf *out)
     char *host = xasprintf("%.*s", (int)strcspn(address, "/"), address);
     struct process_result result = {0};
     struct error err = ERROR_INIT;
-    OK(process_run((const char *const[]){"openssl", "s_client", "-connect", host, "-showcerts", *input != '\0' ? "-ign_eof" : NULL,
+    OK(process_run((const char *const[]){"openssl", "s_client", "-connect", host, "-showcerts", "-nameopt", "oneline", *input != '\0' ? "-ign_eof" : NULL,
                     "-cert", path_of("client.crt"), "-key", path_of("client.key"), NULL},
                    (const char *const[]){"PATH=/usr/bin:/bin", NULL}, input, 1 << 20, 20000, &result, &err));
     *out = result.out;
@@ -264,7 +264,7 @@ static void closing_keeps_the_connection(void **state)
                    "Sec-WebSocket-Key: dGhlIHNhbXBsZSBub25jZQ==\r\n\r\n\x88\x82\x01\x02\x03\x04\x02\xea", &out);
     atomic_store(&holds_up, false);
     buf_free(&out);
-    assert_int_equal(atomic_load(&held_up), 1);
+    assert_int_equal(atomic_load(&held_up), MHD_VERSION < 0x01000000); /* 1.0 marks and resumes in one step */
     assert_int_equal(atomic_load(&freed), 0);
 }
 

@@ -39,7 +39,7 @@ static void test_content(void **state)
     struct stat st;
     assert_int_equal(stat(key_path, &st), 0);
     assert_int_equal(st.st_mode & 0777, 0600);
-    const char *argv[] = {"openssl", "x509", "-noout", "-text", "-in", cert_path, NULL};
+    const char *argv[] = {"openssl", "x509", "-noout", "-text", "-nameopt", "oneline", "-in", cert_path, NULL};
     struct process_result out;
     assert_int_equal(process_run(argv, NULL, NULL, 65536, 20000, &out, &err), STATUS_OK);
     const char *wanted[] = {"P-384", "CN = node1", "DNS:node1, IP Address:127.0.0.1, IP Address:0:0:0:0:0:0:0:1", "CA:FALSE",
