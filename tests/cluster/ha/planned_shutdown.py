@@ -47,11 +47,16 @@ def shutdown_cut_short_by_a_power_loss():
     home.process.send_signal(signal.SIGPWR)
     wait_until(lambda: os.path.exists(f"/proc/{pid}/root/stopping"), SECONDS, "the evacuation to stop the instance")
     leftovers.power_off(home)
-    wait_until(lambda: first.members()[home.name]["status"] == "Offline", SECONDS, "an offline member", every=1)
+    wait_until(lambda: problems(first, "member"), SECONDS, "a silent member", every=1)
     wait_until(lambda: problems(first, "failover-suspended") and not first.rest.get("/1.0/operations").get("running"),
                SECONDS, "the condition, and the end of the evacuation", every=1)
     assert "suspended" in forecast(first, home)["db"]["reason"] and locations(first) == {"db": home.name}
-    first.covey("replica", "promote", "db", "--force", seconds=2 * SECONDS)
+
+    def promote():
+        result = first.covey("replica", "promote", "db", "--force", seconds=2 * SECONDS, check=False)
+        assert result.returncode == 0 or "is not offline yet" in result.stderr, result
+        return result.returncode == 0
+    wait_until(promote, SECONDS, "the promotion", every=1)
     assert data(first) == "sent"
 
 
