@@ -43,10 +43,12 @@ echo 1 >/proc/sys/net/ipv6/conf/all/disable_ipv6
 while :; do sleep 1000 & wait $!; done
 """
 # A web server names itself, and passes orders on. The database stores them, and answers with the number of its starts.
+# If it stops after the header of that answer, wget succeeds without output.
 SCRIPTS = {
     "shop-web": {"serve": "exec httpd -f -p 8080 -h /www",
                  "page": "hostname",
-                 "order": f'timeout 8 wget -qO- "http://db/cgi-bin/order?$QUERY_STRING" || echo {UNAVAILABLE}'},
+                 "order": 'timeout 8 wget -qO- "http://db/cgi-bin/order?$QUERY_STRING" | grep . || '
+                          f"echo {UNAVAILABLE}"},
     "shop-db": {"serve": "echo >>/data/starts; exec httpd -f -h /www",
                 "order": 'echo "$QUERY_STRING" >>/data/orders && wc -l </data/starts'}}
 
