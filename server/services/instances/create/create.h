@@ -32,8 +32,8 @@ struct creation {
     const char *architecture; /* empty: that of the member */
     const char *base_image;
     const char *protection; /* the record that belongs to the original's keys (protection_record.h), or NULL */
-    char **profiles;      /* names; ignored if the source sets `profile_ids` */
-    int64_t *profile_ids; /* the request's own list overrides both */
+    char **profiles;        /* names; ignored if the source sets `profile_ids` */
+    int64_t *profile_ids;   /* the request's own list overrides both */
     size_t profile_count;
     size_t snapshot_count;
     const struct spec *inherited; /* see struct admission */
