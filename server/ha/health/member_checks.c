@@ -162,6 +162,8 @@ bool check_quorum(size_t voters, size_t answering, struct condition *out, struct
     if (2 * answering <= voters) {
         out->cause = arena_printf(arena, "There is no quorum: %zu of %zu voters answer.", answering, voters);
         out->fix = "Bring the other voters back. If they are lost, run \"covey admin cluster rescue\".";
+    } else if (voters == 1) {
+        out->cause = "The quorum has no reserve: the loss of the only voter would stop the cluster.";
     } else if (2 * (answering - 1) <= voters) {
         out->cause = arena_printf(
             arena,

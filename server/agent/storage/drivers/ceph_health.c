@@ -15,6 +15,7 @@ static const struct {
     {"PG_DEGRADED", "some data has too few copies"},
     {"PG_DAMAGED", "some data is damaged"},
     {"OBJECT_UNFOUND", "some data is missing"},
+    {"OSD_HOST_DOWN", "all OSDs of a host are down"},
     {"OSD_*DOWN", "OSDs are down"},
     {"MON_DOWN", "monitors are down"},
     {"MGR_DOWN", "no manager reports the state of the data"},

@@ -124,8 +124,11 @@ static void show_progress(const struct live_move *live, const char *text)
 static void show_figures(const struct live_move *live, const Covey__Internal__V1__SendMachineResponse *sent)
 {
     struct buf text = {0};
-    buf_printf(&text, "Copying the %s, %" PRId64 " of %" PRId64 " MiB left", sent->memory ? "memory" : "disks",
-               sent->remaining_bytes >> MIB_SHIFT, sent->total_bytes >> MIB_SHIFT);
+    buf_printf(&text, "Copying the %s", sent->memory ? "memory" : "disks");
+    if (sent->total_bytes >> MIB_SHIFT > 0) {
+        buf_printf(&text, ", %" PRId64 " of %" PRId64 " MiB left", sent->remaining_bytes >> MIB_SHIFT,
+                   sent->total_bytes >> MIB_SHIFT);
+    }
     if (sent->throttle_percent > 0) {
         buf_printf(&text, ", guest slowed down by %" PRId64 " %%", sent->throttle_percent);
     }
