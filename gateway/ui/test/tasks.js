@@ -70,7 +70,7 @@ async function attachVolumes(page) {
   await button(page, "Attach volume").click();
   await sees(page.locator("dialog"), "Other members have 1 volume");
   const offered = await field(page, "Volume").getByRole("option").allInnerTexts();
-  assert.deepEqual(offered, ["A new volume", "default/data (node2, 2GiB)", "default/logs (node2)"]);
+  assert.deepEqual(offered, ["A new volume", "default/data (node2, 2 GiB)", "default/logs (node2)"]);
   await fillDialog(page, { Volume: "default/data", "Path in the instance": "/data" });
   await closed(page);
   assert.equal(await inside("db", "cat /data/file"), "volume-monday");

@@ -87,7 +87,7 @@ export function Dialog(props: DialogProps): JSX.Element {
       onCancel={leave}
       onClose={() => own.current === opened && current.set(undefined)}
     >
-      <form onSubmit={(event) => void send(event)}>
+      <form onSubmit={(event) => void send(event)} onInput={() => setError("")}>
         <h2>{title}</h2>
         <div class="dialog-body">{withErrors(children)}</div>
         {generalError && <Notice>{generalError}</Notice>}

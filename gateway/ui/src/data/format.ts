@@ -1,16 +1,17 @@
 /** Values as text for people. */
 
 const UNITS = ["B", "KiB", "MiB", "GiB", "TiB", "PiB"];
+const ROUNDING = 1024 / 1023.5; // a value that would be shown as 1024 gets the next unit
 
 export function formatBytes(bytes: number): string {
-  const power = Math.min(UNITS.length - 1, Math.floor(Math.log2(Math.max(1, bytes)) / 10));
+  const power = Math.min(UNITS.length - 1, Math.floor(Math.log2(Math.max(1, bytes * ROUNDING)) / 10));
   const value = bytes / 1024 ** power;
   return `${value.toFixed(power > 0 && value < 10 ? 1 : 0)} ${UNITS[power]}`;
 }
 
 /** For the value of a key, which may be a bare number of bytes. */
 export function formatSize(size: string): string {
-  return /^\d+$/.test(size) ? formatBytes(Number(size)) : size;
+  return /^\d+$/.test(size) ? formatBytes(Number(size)) : size.replace(/^([\d.]+)(?=[A-Za-z])/, "$1 ");
 }
 
 export function formatPercent(percent: number): string {
@@ -22,6 +23,11 @@ const timeFormat = new Intl.DateTimeFormat(undefined, { dateStyle: "medium", tim
 /** The API writes "never" as null or as the year 1. */
 export function formatTime(text: string | null | undefined): string {
   return text && Date.parse(text) > 0 ? timeFormat.format(new Date(text)) : "never";
+}
+
+/** For the server's messages, whose times are in UTC. */
+export function withLocalTimes(text: string): string {
+  return text.replace(/(?<=\s)\d{4}-\d\d-\d\dT\d\d:\d\d:\d\dZ/g, (time) => formatTime(time));
 }
 
 export function formatDuration(seconds: number): string {

@@ -4,7 +4,7 @@ import type { JSX } from "preact";
 import { Card, Notice, Page, ResourceTable, Status } from "../components/basics";
 import { Action } from "../components/feedback";
 import { apiUrl, change, segments } from "../data/api";
-import { formatSource, formatTime } from "../data/format";
+import { formatSource, formatTime, withLocalTimes } from "../data/format";
 import { type Resource, useResource } from "../data/resource";
 import { viewsServer } from "../data/roles";
 import { link, linkToObject } from "../data/route";
@@ -53,14 +53,14 @@ export function WarningsBanner(): JSX.Element | null {
         {urgent.slice(0, BANNER_WARNINGS_MAX).map(({ uuid, location, description, last_message, fix }) => (
           <div key={uuid}>
             {location && <strong>{location}: </strong>}
-            {description || last_message}
+            {withLocalTimes(description || last_message)}
             <small>
               <Fix text={fix} />
             </small>
           </div>
         ))}
       </div>
-      <a href={link("warnings")}>{urgent.length === 1 ? "Show the warning" : `Show all ${urgent.length} warnings`}</a>
+      <a href={link("warnings")}>{urgent.length === 1 ? "Show the warning" : `Show the ${urgent.length} warnings`}</a>
     </Notice>
   );
 }
@@ -83,7 +83,7 @@ export function WarningsScreen(): JSX.Element {
                 <div class="conditions">
                   <strong>{warning.type}</strong>
                   <div>
-                    {warning.last_message}
+                    {withLocalTimes(warning.last_message)}
                     <small>
                       <Fix text={warning.fix} />
                     </small>

@@ -34,7 +34,7 @@ function Result({ forecast }: { forecast: FailureForecast }): JSX.Element {
           ["Project", (row) => row.project],
           ["Member", (row) => (row.target ? `${row.location} → ${row.target}` : row.location)],
           ["Outcome", (row) => <Status text={row.fails_over ? "Fails over" : "Stays down"} />],
-          ["Data lost", (row) => (row.fails_over ? loss(row.data_loss_seconds) : "–")],
+          ["Lost in the failover", (row) => (row.fails_over ? loss(row.data_loss_seconds) : "–")],
           ["Reason", (row) => row.reason],
         ]}
       />

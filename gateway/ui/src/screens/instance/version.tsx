@@ -15,7 +15,7 @@ export const DISCARD_FIELD: FieldSpec = {
   names: ["--discard-data"],
   choices: [
     ["", "Refuse if there is any"],
-    ["discard", "Delete it"],
+    ["discard", "Delete it (--discard-data)"],
   ],
 };
 

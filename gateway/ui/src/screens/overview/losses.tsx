@@ -22,12 +22,12 @@ function Loss({ name, forecast }: { name: string; forecast?: Forecast | string }
   const moved = forecast.instances.filter((instance) => instance.fails_over);
   const down = forecast.instances.length - moved.length;
   const lost = moved.reduce((most, instance) => Math.max(most, instance.data_loss_seconds), 0);
+  const loss = lost > 0 ? ` and lose up to ${formatDuration(lost)} of data` : "";
   const parts = [
     !forecast.quorum && "The cluster loses its quorum",
     forecast.ceph_outage && "Ceph stops serving",
     down > 0 && `${plural(down, "instance")} would stay down`,
-    moved.length > 0 && `${plural(moved.length, "instance")} would fail over`,
-    lost > 0 && `up to ${formatDuration(lost)} of data would be lost`,
+    moved.length > 0 && `${plural(moved.length, "instance")} would fail over${loss}`,
   ].filter(Boolean);
   const tone = !forecast.quorum || forecast.ceph_outage ? "bad" : down > 0 ? "warn" : "good";
   return (
