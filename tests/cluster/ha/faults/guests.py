@@ -54,8 +54,9 @@ def check_nvme_drive(member, source):
     member.covey("config", "device", "add", "v1", "fast", "disk", "pool=tight", "source=fast", "io.bus=nvme")
     wait_until(lambda: machines.shell(member, "v1", "ls /dev/nvme0n1; true"), 60, "the drive")
     space = os.statvfs(f"/proc/{member.process.pid}/root{source}")
-    member.rest.post("/1.0/instances/v1/exec", {"command": ["sh", "-c", (
-        "sleep 2; dd if=/run/data of=/dev/nvme0n1 bs=1M conv=fsync && touch /run/written")]}, wait=False)
+    # The command must have started before the pause, because a paused machine refuses it.
+    write = "sleep 2; dd if=/run/data of=/dev/nvme0n1 bs=1M conv=fsync && touch /run/written"
+    machines.shell(member, "v1", f"({write}) </dev/null >/dev/null 2>&1 &")
     in_mounts_of(member, "mount", "-o", f"remount,nr_blocks={space.f_blocks - space.f_bfree + 64}", source)
     yield Finding("machine-paused", "v1", "almost full", member=member, url="/1.0/instances/v1")
     in_mounts_of(member, "mount", "-o", "remount,size=1G", source)
