@@ -31,6 +31,7 @@ LINT_SECONDS = 3600  # linters run at the lowest priority
 OUTPUT_HEAD_LINES = 40
 OUTPUT_TAIL_LINES = 80
 SLOWEST_SHOWN = 10
+CAUSE_CHARACTERS = 400
 SKIPPED = 77  # exit status of a scenario
 TIME_FACTOR = {"asan": 4, "tsan": 8, "arm64": 8, "coverage": 2, "timers": 6}  # of time limits, by build or world
 OWN_BUILDS = ("debian13", "asan", "tsan")
@@ -187,12 +188,22 @@ class PassedTests:
             file.write(f"{self.build} {test.name}\n")
 
 
+def describe_exception(output):
+    """The places and the message of a scenario's first traceback, in one short line each."""
+    found = re.search(r"Traceback \(most recent call last\):\n((?: .*\n)+)(.*)", output)
+    if not found:
+        return []
+    places = re.findall(r'^  File ".*/(.*)", line (\d+)', found.group(1), re.MULTILINE)
+    return [" > ".join(map(":".join, places)), found.group(2)[:CAUSE_CHARACTERS]]
+
+
 class Report:
     def __init__(self, strict):
         self.allowed_skips = read_patterns("allowed-skips") if strict else ["*"]
         self.passed = 0
         self.skipped = 0
         self.failed = []
+        self.causes = []
         self.times = []
         self.group_seconds = collections.Counter()
         self.passed_earlier = 0
@@ -209,6 +220,7 @@ class Report:
         self.failed.append(result.test.name)
         limit = "" if result.code is not None else f" (time limit of {result.test.seconds:.0f} s)"
         print(f"FAIL {result.test.name} {result.seconds:.1f}{limit}")
+        self.causes += [f"{result.test.name}: {line}" for line in describe_exception(result.output)]
         lines = result.output.splitlines()
         if len(lines) > OUTPUT_HEAD_LINES + OUTPUT_TAIL_LINES:
             lines = lines[:OUTPUT_HEAD_LINES] + ["…"] + lines[-OUTPUT_TAIL_LINES:]
@@ -249,6 +261,8 @@ class Report:
             print(f"not repeated: {self.passed_earlier} tests that passed earlier")
         if self.failed:
             print("failed:", *self.failed)
+        for line in self.causes:
+            print(f"cause: {line}")
         skipped = f", {self.skipped} skipped" if self.skipped else ""
         print(f"{self.passed} passed, {len(self.failed)} failed{skipped}")
         return 0 if self.passed + self.passed_earlier and not self.failed else 1
