@@ -59,8 +59,12 @@ static bool lacks(const char *folder, const char *name)
     return is_missing;
 }
 
+bool empty_root__is_missing(const char *folder)
+{
+    return lacks(folder, "rootfs") && lacks(folder, "metadata.yaml");
+}
+
 int empty_root__complete(const char *folder, const struct id_ranges *ids, struct error *err)
 {
-    return lacks(folder, "rootfs") && lacks(folder, "metadata.yaml") ? empty_root__create(folder, ids, 0755, err)
-                                                                     : STATUS_OK;
+    return empty_root__is_missing(folder) ? empty_root__create(folder, ids, 0755, err) : STATUS_OK;
 }

@@ -9,8 +9,10 @@
 /* Creates the directory `rootfs` with `mode` in the unfinished volume `folder`, gives both to the root user of `ids`,
  * and writes both to disk. */
 int empty_root__create(const char *folder, const struct id_ranges *ids, mode_t mode, struct error *err);
-/* For the received files of a container. LXD and Incus give one without an image no `rootfs`, which here would mean
- * that the volume has lost its files. Creates that directory if `folder` has neither it nor an image's metadata. */
+/* Whether `folder` has neither `rootfs` nor an image's metadata, like a container without an image in LXD and Incus. */
+bool empty_root__is_missing(const char *folder);
+/* For the received files of a container. Creates `rootfs` in that case, because the volume would otherwise count as
+ * having lost its files. */
 int empty_root__complete(const char *folder, const struct id_ranges *ids, struct error *err);
 
 #endif

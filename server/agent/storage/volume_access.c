@@ -118,6 +118,10 @@ int volume__check_exists(const struct opened_volume *volume, struct error *err)
 
 int volume__check_files(const struct opened_volume *volume, struct error *err)
 {
+    /* Version 0.2 stored an empty container from LXD as it came. */
+    if (volume->spec->may_be_empty && empty_root__is_missing(volume->path)) {
+        return STATUS_OK;
+    }
     char *root = xasprintf("%s/rootfs", volume->path);
     const int status = access(root, F_OK) != 0 && errno == ENOENT
                            ? error_set(err, STATUS_DATA_LOSS, "The volume has lost its files: %s is missing", root)

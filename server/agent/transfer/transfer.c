@@ -550,6 +550,7 @@ static Covey__Internal__V1__VolumeSpec root_of(const InstanceSpec *spec)
     out.instance = spec->name;
     out.uuid = spec->uuid;
     out.machine = instance_type_is_machine(spec->type);
+    out.may_be_empty = spec->may_be_empty;
     return out;
 }
 

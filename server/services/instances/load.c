@@ -111,6 +111,8 @@ int instance_agent_spec(struct sql *sql, const struct instance *instance, struct
     spec->type = (char *)instance_type_name(instance->type);
     spec->ephemeral = instance->ephemeral;
     spec->asks_again = true;
+    spec->may_be_empty = instance->type == INSTANCE_TYPE_CONTAINER && instance->used_ns <= 0 &&
+                         str_empty(settings_get(&instance->own.config, "volatile.base_image"));
     spec->generation = instance->power.generation;
     spec->architecture = (char *)architecture_name((int)instance->architecture);
     spec->volume = (char *)(instance->volume == NULL ? "" : *instance->volume != '\0' ? instance->volume : spec->uuid);

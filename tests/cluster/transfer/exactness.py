@@ -373,4 +373,29 @@ def log_does_not_fail_a_move():
     assert first.covey("list", "-f", "csv", "-c", "sL").stdout == "RUNNING,node2\n"
 
 
+@test(120)
+def empty_container_without_a_root_directory():
+    """Version 0.2 stored an empty container from LXD like this."""
+    first, _ = start_cluster("dir")
+    first.covey("init", "--empty", "hollow", "--target", "node1", stdin="")
+    first.covey("snapshot", "hollow", "early")
+    roots = glob.glob(f"{first.dir}/storage-pools/default/*/*/rootfs")
+    roots = {os.path.realpath(root) for root in roots if not os.listdir(root)}
+    assert len(roots) == 2, roots
+    for root in roots:
+        os.rmdir(root)
+    archive = f"{first.dir}.tar.gz"
+    first.covey("snapshot", "hollow", "late")
+    first.covey("export", "hollow", archive)
+    first.covey("import", archive, "imported")
+    first.covey("copy", "hollow", "near", "--target", "node1")
+    first.covey("copy", "hollow", "far", "--target", "node2")
+    first.covey("move", "hollow", "--target", "node2")
+    first.covey("move", "hollow", "--storage", "own")
+    first.covey("config", "set", "hollow", "replica.members=1")
+    first.covey("replica", "update", "hollow")
+    first.covey("restore", "hollow", "early")
+    assert first.covey("list", "-f", "csv", "-c", "nS").stdout == "far,2\nhollow,2\nimported,2\nnear,2\n"
+
+
 main()

@@ -170,6 +170,7 @@ Covey__Internal__V1__VolumeSpec *snapshot_volume(const char *volume, const Covey
     out->kind = COVEY__INTERNAL__V1__VOLUME_KIND__VOLUME_SNAPSHOT;
     out->id = (char *)volume;
     out->machine = instance_type_is_machine(spec->type);
+    out->may_be_empty = spec->may_be_empty;
     return out;
 }
 
