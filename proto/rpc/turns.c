@@ -3,12 +3,13 @@
 
 #include <stdio.h>
 #include <stdlib.h>
+#include <sys/param.h>
 #include <uthash.h>
 
 enum { TURNS_MAX = TURNS_PER_QUEUE * RPC_CQ_THREADS_MAX, SWEEP_MS = 50, KEY_BYTES = FINGERPRINT_SIZE + 1 };
 
 struct turn {
-    const struct rpc_call *call; /* only compared; NULL after a cancellation */
+    const struct rpc_call *call; /* only compared; NULL after a cancellation and during a rest */
     int64_t until_ms;            /* the turn is free from then on */
 };
 
@@ -22,14 +23,24 @@ struct client {
     char key[KEY_BYTES];
     struct turn turns[TURNS_MAX];
     struct call_list waiting;
+    int64_t busy_since_ms;
+    int64_t waited_ms; /* when one of its calls last had to wait */
     UT_hash_handle hh;
 };
+
+struct last_call {
+    char username[FINGERPRINT_SIZE];
+    int64_t began_ms;
+};
+
+static _Atomic(int64_t) unrestricted_call_ms; /* when the last one began */
 
 static struct {
     pthread_mutex_t lock; /* protects the rest; taken before a call's lock */
     struct client *clients;
     size_t waiting; /* calls of all clients */
     bool sweep_scheduled;
+    struct last_call latest, latest_of_another; /* of restricted clients */
 } table = {.lock = PTHREAD_MUTEX_INITIALIZER};
 
 static void list_append(struct call_list *list, struct rpc_call *call)
@@ -69,6 +80,7 @@ static struct client *client_get(const struct rpc_call *call)
     if (client == NULL) {
         client = xcalloc(1, sizeof *client);
         snprintf(client->key, sizeof client->key, "%s", key);
+        client->busy_since_ms = time_mono_ms();
         HASH_ADD_STR(table.clients, key, client);
     }
     return client;
@@ -113,6 +125,45 @@ static void take_ready(struct client *client, struct call_list *ready)
     }
 }
 
+static void note_restricted_call(const struct rpc_call *call)
+{
+    if (!str_eq(table.latest.username, call->caller.username)) {
+        table.latest_of_another = table.latest;
+        snprintf(table.latest.username, sizeof table.latest.username, "%s", call->caller.username);
+    }
+    table.latest.began_ms = time_mono_ms();
+}
+
+static bool floods_beside_others(const struct client *client, const struct rpc_call *call, int64_t now)
+{
+    const bool is_latest = str_eq(table.latest.username, call->caller.username);
+    const int64_t other_ms =
+        MAX((is_latest ? &table.latest_of_another : &table.latest)->began_ms, atomic_load(&unrestricted_call_ms));
+    const bool waits = client->waiting.count > 0 || now - client->waited_ms < FLOOD_MS;
+    return waits && now - client->busy_since_ms >= FLOOD_MS && now - other_ms < FLOOD_MS;
+}
+
+static void pass_on_free_turns(void);
+
+static void end_rest(struct task *task)
+{
+    free(task);
+    pass_on_free_turns();
+}
+
+static void turn_end(const struct client *client, struct turn *turn, const struct rpc_call *call)
+{
+    const int64_t now = time_mono_ms(), took_ms = now - (turn->until_ms - TURN_MS_MAX);
+    const int64_t rest_ms = MIN(REST_FACTOR * took_ms, turn->until_ms - now);
+    *turn = (struct turn){0};
+    if (rest_ms > 0 && floods_beside_others(client, call, now)) {
+        struct task *task = xmalloc(sizeof *task);
+        *task = (struct task){.run = end_rest};
+        turn->until_ms = now + rest_ms;
+        pool_submit_later(rpc__pool_agent, task, rest_ms);
+    }
+}
+
 static void on_call_done(struct rpc_call *call, void *ud);
 
 static void run_call(struct task *task)
@@ -142,8 +193,10 @@ static void on_call_done(struct rpc_call *call, void *ud)
     pthread_mutex_lock(&table.lock);
     struct client *client = client_get(call);
     for (size_t i = 0; i < TURNS_MAX; i++) {
-        if (client->turns[i].call == call) {
-            client->turns[i] = (struct turn){NULL, cancelled ? client->turns[i].until_ms : 0};
+        if (client->turns[i].call == call && cancelled) {
+            client->turns[i].call = NULL;
+        } else if (client->turns[i].call == call) {
+            turn_end(client, &client->turns[i], call);
         }
     }
     take_ready(client, &ready);
@@ -164,12 +217,18 @@ static void sweep_schedule(void)
     }
 }
 
-/* Passes on the turns that have expired. */
 static void sweep(struct task *task)
+{
+    pthread_mutex_lock(&table.lock);
+    table.sweep_scheduled = false;
+    pthread_mutex_unlock(&table.lock);
+    pass_on_free_turns();
+}
+
+static void pass_on_free_turns(void)
 {
     struct call_list ready = {0};
     pthread_mutex_lock(&table.lock);
-    table.sweep_scheduled = false;
     for (struct client *client = table.clients, *next = NULL; client != NULL; client = next) {
         next = client->hh.next;
         take_ready(client, &ready);
@@ -184,10 +243,14 @@ static void sweep(struct task *task)
 
 bool turns__take(struct rpc_call *call)
 {
+    if (!call->caller.restricted && str_prefix(call->method->service, "covey.v1.")) {
+        atomic_store_explicit(&unrestricted_call_ms, time_mono_ms(), memory_order_relaxed);
+    }
     if (!needs_turn(call)) {
         return true;
     }
     pthread_mutex_lock(&table.lock);
+    note_restricted_call(call);
     struct client *client = client_get(call);
     bool given = client->waiting.count == 0 && turn_give(client, call);
     pthread_mutex_unlock(&table.lock);
@@ -206,6 +269,7 @@ void turns__wait(struct rpc_call *call)
     bool full = client->waiting.count >= TURNS_WAITING_MAX || table.waiting >= TURNS_ALL_WAITING_MAX;
     if (!full) {
         list_append(&client->waiting, call);
+        client->waited_ms = time_mono_ms();
         table.waiting++;
         take_ready(client, &ready); /* a turn may have become free since turns__take() */
         sweep_schedule();

@@ -34,6 +34,7 @@ static int reset(void **state)
     atomic_store(&failed, 0);
     atomic_store(&w.kept_count, 0);
     atomic_store(&w.keep, 0);
+    atomic_store(&w.create_ms, 0);
     return 0;
 }
 
@@ -69,6 +70,26 @@ static void ended_calls_pass_their_turn_on(void **state)
     for (int seen = 0; seen < CALLS; seen += CALLS / 4) {
         WAIT_FOR(atomic_load(&succeeded) >= seen + CALLS / 4);
     }
+    rpc_channel_unref(client);
+}
+
+/* The calls that remain after FLOOD_MS are each followed by a rest. A slow host only adds to the time. */
+static void flood_rests_while_others_are_served(void **state)
+{
+    enum { CALL_MS = 20, RESTS = 25, ROUNDS = FLOOD_MS / CALL_MS + RESTS + 1 };
+    struct error err = ERROR_INIT;
+    struct rpc_channel *client = world_tls(&w.client_id);
+    const int calls = ROUNDS * TURNS_PER_QUEUE * (int)rpc__queue_count();
+    const int64_t began_ms = time_mono_ms();
+    atomic_store(&w.create_ms, CALL_MS);
+    for (int i = 0; i < calls; i++) {
+        rpc_unary_free(start_create(client));
+    }
+    for (int seen = 0; seen < calls; seen = atomic_load(&succeeded)) {
+        OK(get(w.to_local, "x", NULL, NULL, &err));
+        WAIT_FOR(atomic_load(&succeeded) > seen);
+    }
+    assert_true(time_mono_ms() - began_ms >= FLOOD_MS + RESTS * REST_FACTOR * CALL_MS);
     rpc_channel_unref(client);
 }
 
@@ -118,6 +139,7 @@ int main(void)
     const struct CMUnitTest tests[] = {
         cmocka_unit_test_setup(slow_calls_take_turns, reset),
         cmocka_unit_test_setup(ended_calls_pass_their_turn_on, reset),
+        cmocka_unit_test_setup(flood_rests_while_others_are_served, reset),
         cmocka_unit_test_setup(nested_calls_take_no_turn, reset),
         cmocka_unit_test_setup(cancelled_calls_leave_the_queue, reset),
     };

@@ -56,6 +56,7 @@ static struct {
     atomic_llong sent; /* messages that Watch could send */
     char first_id[37], routed[64]; /* what a stream named when it was routed */
     struct rpc_call *_Atomic kept[KEPT_MAX]; /* CreateProfile, for the test to answer */
+    atomic_int create_ms;                    /* the duration of any other CreateProfile */
     atomic_int keep, kept_count;
     struct error err;
 } w;
@@ -138,6 +139,8 @@ static int create_profile(struct rpc_call *call, const ProtobufCMessage *request
         w.kept[atomic_fetch_add(&w.kept_count, 1)] = call;
         return RPC_LATER;
     }
+    if (atomic_load(&w.create_ms) > 0)
+        usleep(1000 * (useconds_t)atomic_load(&w.create_ms));
     if (atomic_fetch_add(&w.creates, 1) == 0)
         snprintf(w.first_id, sizeof(w.first_id), "%s", rpc_request_id(call));
     if (atomic_fetch_sub(&w.not_leader_left, 1) > 0)
