@@ -7,5 +7,11 @@ declare module "@spice-project/spice-html5" {
 }
 
 declare module "@spice-project/spice-html5/src/spiceconn.js" {
-  export const SpiceConn: { prototype: { send_ticket: (this: unknown, ticket: number[]) => void } };
+  interface Channel {
+    parent?: Channel;
+    onerror: (error: unknown) => void; // only the main channel has it
+    send_ticket: (this: Channel, ticket: number[]) => void;
+    report_error: (this: Channel, error: unknown) => void;
+  }
+  export const SpiceConn: { prototype: Channel };
 }

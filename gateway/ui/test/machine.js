@@ -104,11 +104,28 @@ async function liveMoveFromList(page) {
   await seesGreen(page);
 }
 
+/** The channels of a screen share one URL. This closes the second one while it connects. */
+function breakSecondChannel() {
+  const [Real, urls] = [globalThis.WebSocket, new Set()];
+  globalThis.WebSocket = class extends Real {
+    constructor(url, protocols) {
+      super(url, protocols);
+      if (urls.has(url)) {
+        globalThis.WebSocket = Real;
+        queueMicrotask(() => this.close());
+      }
+      urls.add(url);
+    }
+  };
+}
+
 await inBrowser(async (open) => {
   const page = await open(await loginLink("node1"));
   await follow(page, "Instances");
   await follow(page, "v1");
+  await page.evaluate(breakSecondChannel);
   await follow(page, "Screen");
+  await button(page, "Reconnect").click();
   const canvas = await seesGreen(page);
   await screenshot(page, "machine-screen");
   await canvas.click();

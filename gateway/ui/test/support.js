@@ -183,7 +183,7 @@ export async function inBrowser(test) {
     const page = await context.newPage();
     pages.push(page);
     page.setDefaultTimeout(TIMEOUT_MS);
-    page.on("pageerror", (error) => problems.push(error.stack));
+    page.on("pageerror", (error) => problems.push(error.stack || String(error)));
     page.on("dialog", (dialog) => problems.push(`a script opened a dialog: ${dialog.message()}`));
     page.on("console", (message) => {
       const source = message.location().url;

@@ -19,6 +19,11 @@ SpiceConn.prototype.send_ticket = function (ticket): void {
   sendTicket.call(this, [...new Array<number>(TICKET_BYTES - ticket.length).fill(0), ...ticket]);
 };
 
+// The library throws the errors of all channels but the main one, also if they were closed while connecting.
+SpiceConn.prototype.report_error = function (error): void {
+  (this.parent ?? this).onerror(error);
+};
+
 async function whyEnded(operation: Operation): Promise<string> {
   const response = await request(apiUrl(segments`/operations/${operation.id}/wait`, { timeout: "5" }));
   const answer = (await response.json()) as { metadata?: Operation };
