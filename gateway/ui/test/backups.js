@@ -46,7 +46,7 @@ async function editTarget(page, key) {
   await fill(page, { "Bandwidth limit": "50", "Verification schedule": "@daily" });
   await screenshot(page, "backup-target-edit");
   await fillDialog(page);
-  await sees(page.getByRole("region", { name: "nas" }), "50MiB");
+  await sees(page.getByRole("region", { name: "nas" }), "50 MiB/s");
   await button(page, "Test").click();
   await sees(page.locator("dialog"), "OK");
   await screenshot(page, "backup-target-test");

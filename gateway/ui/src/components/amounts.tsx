@@ -2,6 +2,7 @@
 import type { JSX } from "preact";
 import { useState } from "preact/hooks";
 
+import { formatSize } from "../data/format";
 import type { ControlProps } from "./dialog";
 
 const AMOUNT = /^\s*(\d+(?:\.\d*)?|\.\d+)\s*([a-z%]*)\s*$/i;
@@ -37,7 +38,7 @@ function AmountInput(props: ControlProps & { units: Record<string, string>; usua
         {...attributes}
         inputMode="decimal"
         autocomplete="off"
-        placeholder={placeholder}
+        placeholder={placeholder && AMOUNT.test(placeholder) ? `Default: ${formatSize(placeholder)}` : placeholder}
         value={typed?.value === value ? typed.text : number}
         onInput={(event) => type(event.currentTarget.value)}
         onBlur={() => setTyped(undefined)}

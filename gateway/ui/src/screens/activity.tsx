@@ -98,10 +98,12 @@ function Entry({ entry: { event, timestamp, project, location } }: { entry: Time
   return (
     <li>
       <time>{formatTime(timestamp)}</time>
-      <span>
-        <strong>{event.action}</strong> {formatSource(event.source)}
-      </span>
-      <span class="muted">{details.filter(Boolean).join(" ")}</span>
+      <div>
+        <span>
+          <strong>{event.action}</strong> {formatSource(event.source)}
+        </span>
+        <span class="muted">{details.filter(Boolean).join(" ")}</span>
+      </div>
     </li>
   );
 }

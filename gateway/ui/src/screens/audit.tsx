@@ -13,7 +13,7 @@ const PAGE_RECORDS = 200;
 type Filter = Pick<ListAuditRecordsRequest, "project" | "user" | "since" | "until">;
 
 function describe({ count, detail, keys }: AuditRecord): string {
-  return [count > 0 && `${count}:`, detail, keys.length > 0 && `keys: ${keys.join(", ")}`].filter(Boolean).join(" ");
+  return [count > 0 && `${count}:`, detail, keys.length > 0 && `keys: ${keys.join(" ")}`].filter(Boolean).join(" ");
 }
 
 function FilterForm({ apply }: { apply: (filter: Filter) => void }): JSX.Element {

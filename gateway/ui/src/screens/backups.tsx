@@ -7,7 +7,7 @@ import { DeleteButton } from "../components/dialog";
 import { Action } from "../components/feedback";
 import { ConsistencyTag } from "../components/saved_states";
 import { apiUrl, change, segments } from "../data/api";
-import { formatBytes, formatTime, plural } from "../data/format";
+import { formatBytes, formatSize, formatTime, plural } from "../data/format";
 import { type Resource, useResource } from "../data/resource";
 import type { BackupRepository, BackupTarget, CreateDatabaseBackupRequest, StoredBackup } from "../data/types";
 import { FilesButton, VerifyButton } from "./backup_contents";
@@ -112,12 +112,12 @@ function Target({ target }: { target: BackupTarget }): JSX.Element {
   const { stored, repositories, damaged } = contents;
   const hasRestic = stored.value?.some(({ format }) => format === "restic");
   const [filter, setFilter] = useState("");
-  const bandwidth = target.config.bandwidth_limit?.replace(/(\/s)?$/, "/s for each transfer");
+  const limit = target.config.bandwidth_limit?.replace(/\/s$/, "");
   const facts: [string, string][] = [
     ["Location", target.location],
     ["Format", target.format === "restic" ? "Incremental (restic)" : "Complete archives"],
     ["Encrypted", target.encrypted ? "Yes" : "No"],
-    ["Bandwidth limit", bandwidth ?? "None"],
+    ["Bandwidth limit", limit ? `${formatSize(limit)}/s for each transfer` : "None"],
   ];
   if (repositories.value) {
     facts.push(["Last verified", lastVerified(repositories.value)]);

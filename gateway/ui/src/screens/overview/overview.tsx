@@ -102,7 +102,7 @@ function InstanceCount(): JSX.Element {
   const unknown = (all?.size ?? 0) - reachable.length;
   return (
     <Figure title="Instances" href={link("instances")} value={all ? `${running} of ${all.size}` : "–"}>
-      {unknown > 0 ? `running; ${unknown} on offline members` : "running"}
+      {unknown > 0 ? `running; ${unknown} on ${unknown === 1 ? "an offline member" : "offline members"}` : "running"}
     </Figure>
   );
 }
