@@ -12,8 +12,9 @@ DELAY_WRITEBACK = "echo 100000 >/proc/sys/vm/dirty_expire_centisecs; mount -o re
 
 
 def debugfs(image: pathlib.Path, command: str, offset: int = ROOT_OFFSET) -> str:
-    """It does not replay the journal, so it sees only what was flushed completely."""
-    return subprocess.run(["debugfs", "-R", command, f"{image}?offset={offset}"], capture_output=True, text=True,
+    """It does not replay the journal, so it sees only what was flushed completely. -c skips the allocation bitmaps,
+    whose checksums can be wrong until then."""
+    return subprocess.run(["debugfs", "-c", "-R", command, f"{image}?offset={offset}"], capture_output=True, text=True,
                           check=True).stdout
 
 

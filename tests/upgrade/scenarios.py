@@ -1,6 +1,8 @@
 """Scenarios in which the programs or data of two versions meet. Start them with ./run."""
 import glob
 import os
+import pathlib
+import re
 import select
 import shutil
 import signal
@@ -73,6 +75,15 @@ def launch(member, name, config=None):
     return member.rest.get(f"/1.0/instances/{name}/state")["pid"]
 
 
+def is_killed(pidfd):
+    """With cgroup v1, a process that is frozen for a replica update exits only when it is thawed."""
+    if select.select([pidfd], [], [], 0)[0]:
+        return True
+    pid = re.search(r"^Pid:\s+(\S+)", pathlib.Path(f"/proc/self/fdinfo/{pidfd}").read_text(), re.MULTILINE)[1]
+    pending = re.search(r"^ShdPnd:\s+(\w+)", pathlib.Path(f"/proc/{pid}/status").read_text(), re.MULTILINE)[1]
+    return bool(int(pending, 16) & 1 << signal.SIGKILL - 1)
+
+
 class Fencing:
     """A leader, and a host on which the earlier version has started a replicated container and another one."""
 
@@ -88,11 +99,11 @@ class Fencing:
 
     def check(self):
         """Without any daemon, only the watchdog can kill the replicated container."""
-        assert not select.select([self.guarded], [], [], 0)[0], "killed although the lease was renewed"
+        assert not is_killed(self.guarded), "killed although the lease was renewed"
         self.leader.kill()
         self.host.kill()
-        assert select.select([self.guarded], [], [], SECONDS)[0], "the container has outlived the lease"
-        assert not select.select([self.other], [], [], 0)[0], "a container without replicas was killed"
+        wait_until(lambda: is_killed(self.guarded), SECONDS, "the kill at the end of the lease")
+        assert not is_killed(self.other), "a container without replicas was killed"
 
 
 @test()
