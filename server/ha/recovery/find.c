@@ -127,7 +127,7 @@ static int compare_ids(const void *a, const void *b)
 
 static bool is_known(const struct search *in, const char *id)
 {
-    return bsearch(&id, in->known, in->known_count, sizeof *in->known, compare_ids) != NULL;
+    return in->known_count > 0 && bsearch(&id, in->known, in->known_count, sizeof *in->known, compare_ids) != NULL;
 }
 
 /* If two volumes claim the same name, the one that was changed later is the object. */
