@@ -6,6 +6,7 @@
 #include "server/services/instances/read/snapshots.h"
 #include "server/services/placement/candidates.h"
 #include "server/services/pools/rules.h"
+#include <inttypes.h>
 
 enum { RELEASE_MS = 60000 };
 
@@ -18,13 +19,19 @@ static bool bring_volume(const Covey__Internal__V1__VolumeSpec *volume, uint64_t
     }
     online_members(&online, arena);
     for (size_t i = 0; i < online.count; i++) {
-        if (online.ids[i] != member) {
-            /* members that do not have it return an error */
-            agent_release_volume(to_agent_as_leader(online.ids[i], arena, RELEASE_MS), volume, NULL, ERROR_IGNORED);
+        struct error err = ERROR_INIT;
+        if (online.ids[i] != member && agent_release_volume(to_agent_as_leader(online.ids[i], arena, RELEASE_MS),
+                                                            volume, NULL, &err) != STATUS_OK) {
+            log_warn("volume.release", "volume=%s member=%" PRIu64 " error=\"%s\"", volume->id, online.ids[i],
+                     err.text);
         }
     }
-    return agent_get_volume_usage(to_agent_as_leader(member, arena, RELEASE_MS), volume, NULL, ERROR_IGNORED) ==
-           STATUS_OK;
+    struct error err = ERROR_INIT;
+    if (agent_get_volume_usage(to_agent_as_leader(member, arena, RELEASE_MS), volume, NULL, &err) != STATUS_OK) {
+        log_warn("volume.take", "volume=%s member=%" PRIu64 " error=\"%s\"", volume->id, member, err.text);
+        return false;
+    }
+    return true;
 }
 
 bool shared_root_bring(const Covey__Internal__V1__InstanceSpec *spec, uint64_t member, struct arena *arena)
