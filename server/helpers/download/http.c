@@ -485,6 +485,16 @@ int web_request(const json_t *in, json_t *out, struct error *err)
     return status;
 }
 
+/* libcurl ends a transfer as soon as it has all data, which can be megabytes ahead of the limit. */
+static void keep_to_rate(int64_t began_ms, size_t bytes, int64_t bytes_per_second)
+{
+    const int64_t due_ms = bytes_per_second > 0 ? began_ms + (int64_t)bytes * 1000 / bytes_per_second : 0;
+    const int64_t early_ms = due_ms - time_mono_ms();
+    if (early_ms > 0) {
+        poll(NULL, 0, (int)early_ms);
+    }
+}
+
 int web_send_signed(const struct web_signed *request, struct buf *response, struct web_answer *out, struct error *err)
 {
     struct transfer transfer = {.sink = web_collect,
@@ -516,9 +526,13 @@ int web_send_signed(const struct web_signed *request, struct buf *response, stru
     if (str_eq(request->method, "POST")) { /* a server may be silent while it joins the parts of a large object */
         curl_easy_setopt(curl, CURLOPT_LOW_SPEED_TIME, (long)(len > 0 ? JOINING_S_MAX : SILENCE_S_MAX));
     }
+    const int64_t began_ms = time_mono_ms();
+    const size_t had = response->len;
     const int status = perform_transfer(&transfer, request->url, err);
     curl_easy_cleanup(curl);
     curl_slist_free_all(headers);
+    const bool sent = status == STATUS_OK && out->status / 100 == 2;
+    keep_to_rate(began_ms, response->len - had + (sent ? len : 0), request->bytes_per_second);
     return status;
 }
 

@@ -84,8 +84,8 @@ def s3_backups_through_faults():
 
     relay.cut = None
     member.covey("backup", "target", "edit", "off", f"bandwidth_limit={size // 3}")
-    assert seconds_of(member, "create", "off", "c1") >= 2
-    assert seconds_of(member, "export", "off", "c1", "/dev/null") >= 2
+    assert seconds_of(member, "create", "off", "c1") >= 2.9
+    assert seconds_of(member, "export", "off", "c1", "/dev/null") >= 2.9
     relay.shutdown()
 
 
