@@ -199,7 +199,13 @@ def partition_of_60_s(lab):
     """The link returns at about the time of the failover."""
     with partition(lab, 60):
         doctor_names(lab[1], 55, "Ceph's daemons on node2 are down")
+    lab.client.check()
+    if location(lab[1]) != "node2":
+        wait_until(lambda: len(lab[2].mapped_images()) < 2, SECONDS, "node2 to unmap the fenced volume", every=5)
     recover(lab)
+    if location(lab[1]) != "node2":  # the member returned during the failover, so it was not evacuated
+        lab[1].covey("move", "db", "--target", "node2", "--stateless", seconds=SECONDS)
+        recover(lab)
 
 
 def write_markers(marker):

@@ -370,10 +370,22 @@ static int release_volume(const struct pool *pool, const char *path, struct erro
     return status;
 }
 
+/* is_stale() knows this only after the next request for the pool. */
+static bool owner_is_fenced(const struct ceph_disk *disk)
+{
+    json_t *entries = ceph__directory(&disk->image, ERROR_IGNORED);
+    char *gone = xasprintf(CEPH_GONE "%s", disk->owner);
+    const bool fenced = json_object_get(entries, gone) != NULL;
+    free(gone);
+    json_decref(entries);
+    return fenced;
+}
+
 /* Sets disk->mount.device, which stays mapped. */
 static int unmount_idle(const struct host *host, const char *path, struct ceph_disk *disk, struct error *err)
 {
-    if (is_stale(host, path) ? ceph__find_mounted_device(path, disk, err) : ceph__save_metadata(path, disk, err))
+    const bool writable = !is_stale(host, path) && !owner_is_fenced(disk);
+    if (writable ? ceph__save_metadata(path, disk, err) : ceph__find_mounted_device(path, disk, err))
         return (int)err->code;
     return ceph__end_mount(path, err);
 }
