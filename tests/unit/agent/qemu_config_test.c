@@ -205,6 +205,9 @@ static bool qemu_accepts_bounds(json_int_t gib, long address_bits, json_int_t sl
 /* Some Celerons and Atoms have 36 bits. */
 static void test_short_addresses(void **state)
 {
+#ifndef __x86_64__
+    skip(); /* virtual machines need x86-64 */
+#endif
     assert_true(qemu_accepts_bounds(1, 36, 16));
     assert_true(qemu_accepts_bounds(12, 36, 0));
 }
