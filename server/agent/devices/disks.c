@@ -177,10 +177,16 @@ int disks__use_volume(const struct device_view *view, const struct device *devic
     if (view->dry_run && volumes__is_elsewhere(view->host, attached->volume)) {
         return STATUS_OK; /* attaching the device makes the volume available here */
     }
-    if (volumes__read(view->host, attached->volume, use, ud, err) != STATUS_OK) {
-        return error_prefix(err, "Failed to start device \"%s\": Storage volume \"%s\"", device->name, name);
+    if (volumes__read(view->host, attached->volume, use, ud, err) == STATUS_OK) {
+        return STATUS_OK;
     }
-    return STATUS_OK;
+    /* The directory was left from before this member was fenced, or the volume has just been released. */
+    if (view->dry_run && err->code == STATUS_FAILED_PRECONDITION &&
+        volumes__is_elsewhere(view->host, attached->volume)) {
+        *err = (struct error)ERROR_INIT;
+        return STATUS_OK;
+    }
+    return error_prefix(err, "Failed to start device \"%s\": Storage volume \"%s\"", device->name, name);
 }
 
 /* Finds the path of a disk's custom volume. The caller releases *ids, the map of a shifted volume. */
