@@ -112,7 +112,7 @@ function breakSecondChannel() {
       super(url, protocols);
       if (urls.has(url)) {
         globalThis.WebSocket = Real;
-        queueMicrotask(() => this.close());
+        globalThis.queueMicrotask(() => this.close());
       }
       urls.add(url);
     }
