@@ -95,6 +95,8 @@ static int snapshot_device(const struct pool *pool, const char *to, struct own_m
     int status = own_mount__write(to, mount, err);
     if (!status) /* the kernel freezes the file system while it takes the snapshot */
         status = RUN(NULL, err, "lvcreate", "--yes", "--snapshot", "--setactivationskip", "n", "--name", name, origin);
+    if (status)
+        lvm__complete_transaction(pool);
     free(origin);
     return status;
 }

@@ -16,6 +16,8 @@ int64_t lvm__round_size_for(const char *device, int64_t bytes);
 /* Creates a logical volume with a new file system of the given mkfs type. */
 int lvm__make_volume(const struct pool *pool, const char *name, int64_t bytes, const char *type, struct error *err);
 int lvm__check_space(const struct pool *pool, struct error *err);
+/* Call this after the pool's activation, and after a failed creation. */
+void lvm__complete_transaction(const struct pool *pool);
 
 int lvm__create(const struct pool *pool, struct pool_answer answer[POOL_ANSWER_KEYS], struct error *err);
 int lvm__mount(const struct pool *pool, struct error *err);

@@ -183,8 +183,10 @@ static int create_logical_volume(const struct pool *pool, const char *name, int6
 
 int lvm__make_volume(const struct pool *pool, const char *name, int64_t bytes, const char *type, struct error *err)
 {
-    if (create_logical_volume(pool, name, bytes, err))
+    if (create_logical_volume(pool, name, bytes, err)) {
+        lvm__complete_transaction(pool);
         return (int)err->code;
+    }
     char *device = xasprintf("/dev/%s/%s", lvm__group(pool->host, pool->spec), name);
     const int status = own_mount__format(device, type, err);
     free(device);
@@ -283,7 +285,9 @@ static int activate_pool(const struct pool *pool, const char *group, struct erro
         return (int)err->code;
     if (!group_exists(group))
         return disks__missing(pool, "volume group", group, err);
-    return activate_volumes(pool, group, err);
+    const int status = activate_volumes(pool, group, err);
+    lvm__complete_transaction(pool);
+    return status;
 }
 
 int lvm__mount(const struct pool *pool, struct error *err)
