@@ -225,7 +225,7 @@ def rehearsal_checks_for_space():
         (disk / "filler").unlink()
         fails(member, "has less than 3 MiB free", "web", "--command", "sh -c 'cat /dev/zero >/all; sleep 600'")
         assert "has kept running" in rehearse(member, "web", "--timeout", "1") and not conditions(member)
-        assert len(harness.volumes_in(disk / "containers")) == 1
+        wait_until(lambda: len(harness.volumes_in(disk / "containers")) == 1, SECONDS, "the removal of the copies")
         member.covey("delete", "web")
         member.covey("storage", "delete", "small")
     finally:
