@@ -28,6 +28,14 @@ static bool is_stale(const struct host *host, const char *volume)
     return stale;
 }
 
+static bool lists_as_fenced(const json_t *entries, const struct ceph_disk *disk)
+{
+    char *gone = xasprintf(CEPH_GONE "%s", disk->owner);
+    const bool fenced = json_object_get(entries, gone) != NULL;
+    free(gone);
+    return fenced;
+}
+
 /* Whether the path is that of an unpacked image. */
 static bool is_unpacked(const char *path)
 {
@@ -169,11 +177,9 @@ static int remove_entry(const char *volume, const char *path, struct error *err)
     }
     json_t *entries = ceph__directory(&disk.image, err);
     int status = entries ? STATUS_OK : (int)err->code;
-    char *gone = xasprintf(CEPH_GONE "%s", disk.owner);
-    if (!json_object_get(entries, gone) && str_eq(ceph__volume_of(entries, &disk.image), ceph__directory_key(path)))
+    if (!lists_as_fenced(entries, &disk) && str_eq(ceph__volume_of(entries, &disk.image), ceph__directory_key(path)))
         status = ceph__directory_set(&disk.image, ceph__directory_key(path), NULL, err);
     json_decref(entries);
-    free(gone);
     own_mount__free(&disk.mount);
     return status;
 }
@@ -374,9 +380,7 @@ static int release_volume(const struct pool *pool, const char *path, struct erro
 static bool owner_is_fenced(const struct ceph_disk *disk)
 {
     json_t *entries = ceph__directory(&disk->image, ERROR_IGNORED);
-    char *gone = xasprintf(CEPH_GONE "%s", disk->owner);
-    const bool fenced = json_object_get(entries, gone) != NULL;
-    free(gone);
+    const bool fenced = lists_as_fenced(entries, disk);
     json_decref(entries);
     return fenced;
 }

@@ -22,7 +22,8 @@ static bool bring_volume(const Covey__Internal__V1__VolumeSpec *volume, uint64_t
         struct error err = ERROR_INIT;
         if (online.ids[i] != member && agent_release_volume(to_agent_as_leader(online.ids[i], arena, RELEASE_MS),
                                                             volume, NULL, &err) != STATUS_OK) {
-            log_warn("volume.release", "volume=%s member=%" PRIu64 " error=\"%s\"", volume->id, online.ids[i],
+            /* This is expected from the members that do not have the volume. */
+            log_info("volume.release", "volume=%s member=%" PRIu64 " error=\"%s\"", volume->id, online.ids[i],
                      err.text);
         }
     }
