@@ -180,6 +180,17 @@ async function snapshots(page) {
   await tab(page, "Backups");
   await act(page, page, "Create backup", { Name: "weekly" });
   await row(page, "weekly").waitFor();
+
+  // The address of version 0.2's single tab shows every kind of copy.
+  await page.goto(page.url().replace(/backups$/, "snapshots"));
+  await row(page, "before").waitFor();
+  await row(page, "weekly").waitFor();
+  if (!SINGLE) {
+    await sees(page, "No replicas");
+  }
+  await screenshot(page, "all-copies");
+  await tab(page, "Snapshots");
+  await row(page, "weekly").waitFor({ state: "detached" });
 }
 
 async function configuration(page) {

@@ -86,7 +86,7 @@ async function schedules(page) {
     "Keep snapshots for": "2",
     "Unit of Keep snapshots for": "w",
   });
-  await sees(card(page, "Schedule"), "Saturdays at 23:05");
+  await sees(card(page, "Snapshot schedule"), "Saturdays at 23:05");
   assert.deepEqual(await keysOf("/instances/db", /^snapshots/), {
     "snapshots.expiry": "2w",
     "snapshots.schedule": "5 23 * * 6",

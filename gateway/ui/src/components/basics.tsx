@@ -46,11 +46,19 @@ export function Card({ title, actions, children }: Titled): JSX.Element {
 }
 
 /** Links to `base` followed by each tab's name in lower case. */
-export function Tabs({ base, names, current }: { base: string[]; names: string[]; current: string }): JSX.Element {
+interface TabsProps {
+  base: string[];
+  names: string[];
+  /** The path segments that differ from their tab's name. */
+  ids?: Record<string, string>;
+  current: string;
+}
+
+export function Tabs({ base, names, ids = {}, current }: TabsProps): JSX.Element {
   return (
     <nav class="tabs" aria-label="Sections">
       {names.map((name) => {
-        const id = name.toLowerCase().replace(" ", "-");
+        const id = ids[name] ?? name.toLowerCase().replace(" ", "-");
         return (
           <a key={id} href={link(...base, id)} aria-current={id === current ? "page" : undefined}>
             {name}

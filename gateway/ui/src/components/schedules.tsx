@@ -194,8 +194,8 @@ export function ScheduleButton({ what, url, keys, config, expanded = config }: P
   );
 }
 
-export function ScheduleCard(props: Props & { title?: string }): JSX.Element {
-  const { title = "Schedule", keys, config, expanded = config } = props;
+export function ScheduleCard(props: Props & { title: string }): JSX.Element {
+  const { title, keys, config, expanded = config } = props;
   const [main = ""] = Object.keys(keys); // without it, the defaults of the others have no effect
   return (
     <Card title={title} actions={<ScheduleButton {...props} />}>

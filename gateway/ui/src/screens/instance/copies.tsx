@@ -58,10 +58,11 @@ interface Props {
   instance: Instance;
 }
 
-function Schedule({ instance, what, keys }: Props & { what: string; keys: ScheduleKeys }): JSX.Element {
+function Schedule({ instance, kind, keys }: Props & { kind: string; keys: ScheduleKeys }): JSX.Element {
   return (
     <ScheduleCard
-      what={`${what} of ${instance.name}`}
+      title={`${kind} schedule`}
+      what={`${kind.toLowerCase()}s of ${instance.name}`}
       url={instanceUrl(instance)}
       keys={keys}
       config={instance.config}
@@ -73,7 +74,7 @@ function Schedule({ instance, what, keys }: Props & { what: string; keys: Schedu
 export function SnapshotsTab({ instance }: Props): JSX.Element {
   return (
     <>
-      <Schedule instance={instance} what="snapshots" keys={INSTANCE_SNAPSHOT_KEYS} />
+      <Schedule instance={instance} kind="Snapshot" keys={INSTANCE_SNAPSHOT_KEYS} />
       <Snapshots<InstanceSnapshot>
         url={(suffix, query) => instanceUrl(instance, suffix, query)}
         hasMemory={instance.type === MACHINE && instance.status !== "Stopped"}
@@ -124,7 +125,7 @@ export function BackupsTab({ instance }: Props): JSX.Element {
   const memberField = useMemberField(attaches ? instance.location : "");
   return (
     <>
-      <Schedule instance={instance} what="backups" keys={INSTANCE_BACKUP_KEYS} />
+      <Schedule instance={instance} kind="Backup" keys={INSTANCE_BACKUP_KEYS} />
       {target && <TargetBackups instance={instance} target={target} />}
       <LocalBackups
         url={(suffix, query) => instanceUrl(instance, suffix, query)}
@@ -154,7 +155,7 @@ export function ReplicasTab({ instance }: Props): JSX.Element {
   const wanted = Number(instance.expanded_config["replica.members"] ?? 0) > 0;
   return (
     <>
-      {wanted && <Schedule instance={instance} what="replicas" keys={REPLICA_KEYS} />}
+      {wanted && <Schedule instance={instance} kind="Replica" keys={REPLICA_KEYS} />}
       <Card
         title="Replicas"
         actions={

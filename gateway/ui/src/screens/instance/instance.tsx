@@ -42,6 +42,7 @@ const TABS = [
   "Replicas",
   "Configuration",
 ];
+const TAB_IDS = { Snapshots: "snapshot-list" };
 /** These tabs enter the instance, which needs its member and the role operator. */
 const ENTER = ["terminal", "console", "screen", "files", "logs"];
 const STATE_POLL_MS = 3000;
@@ -156,7 +157,15 @@ function TabContent({ instance, tab, path }: { instance: Instance; tab: string; 
       return <Files instance={instance} directory={path} />;
     case "logs":
       return <Logs instance={instance} />;
-    case "snapshots":
+    case "snapshots": // Links and scripts from version 0.2 expect backups and replicas at this address too.
+      return (
+        <>
+          <SnapshotsTab instance={instance} />
+          <BackupsTab instance={instance} />
+          {isClustered() && <ReplicasTab instance={instance} />}
+        </>
+      );
+    case TAB_IDS.Snapshots:
       return <SnapshotsTab instance={instance} />;
     case "backups":
       return <BackupsTab instance={instance} />;
@@ -214,7 +223,7 @@ export function InstanceScreen(props: { project: string; name: string; path: str
         )}
         <MoveProgress instance={instance} />
         <SavedMemory instance={instance} />
-        <Tabs base={["instances", project, name]} names={tabs} current={tab} />
+        <Tabs base={["instances", project, name]} names={tabs} ids={TAB_IDS} current={tab} />
         <TabContent key={instanceKey(instance)} instance={instance} tab={tab} path={path} />
       </Page>
     </Writable>
