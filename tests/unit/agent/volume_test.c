@@ -8,6 +8,7 @@
 #include "server/agent/storage/drivers/disks.h"
 #include "server/agent/storage/drivers/drivers.h"
 #include "server/agent/storage/machine_volume.h"
+#include "server/agent/storage/shared_uses.h"
 #include "server/agent/storage/storage.h"
 #include "server/agent/storage/volume_access.h"
 #include "server/agent/system/tools.h"
@@ -70,6 +71,20 @@ static Pool *pool_of(const char *driver)
     return pool;
 }
 
+static const char *path_of(const Volume *of)
+{
+    static const char *const folders[] = {"containers", "custom", "snapshots"};
+    return arena_printf(&w.arena, "%s/storage-pools/%s/%s/%s", w.dir, of->pool->name, folders[of->kind], of->id);
+}
+
+/* The cases read a volume's files without a request, and the agent unmounts idle volumes of shared pools. */
+static void keep_mounted(const Volume *of)
+{
+    if (str_eq(of->pool->driver, "ceph") && ((int)of->kind == CUSTOM || (int)of->kind == SNAPSHOT)) {
+        shared_uses__begin(w.host, path_of(of));
+    }
+}
+
 static Volume *volume(Pool *pool, int kind, const char *id)
 {
     Volume *out = arena_alloc(&w.arena, sizeof(*out));
@@ -77,6 +92,7 @@ static Volume *volume(Pool *pool, int kind, const char *id)
     out->pool = pool;
     out->kind = (Covey__Internal__V1__VolumeKind)kind;
     out->id = arena_strdup(&w.arena, id);
+    keep_mounted(out);
     return out;
 }
 
@@ -134,9 +150,8 @@ static int copy_instance(Volume *from, Spec *to)
 
 static const char *file_of(const Volume *of, const char *file)
 {
-    static const char *const folders[] = {"containers", "custom", "snapshots"};
-    return arena_printf(&w.arena, "%s/storage-pools/%s/%s/%s/rootfs/%s", w.dir, of->pool->name, folders[of->kind],
-                        of->id, file);
+    keep_mounted(of); /* the agent may have restarted */
+    return arena_printf(&w.arena, "%s/rootfs/%s", path_of(of), file);
 }
 
 static void write_text(const Volume *of, const char *file, const char *text)
