@@ -288,8 +288,12 @@ static int change_run(struct op *op, const struct change *change, struct arena *
     struct instance *instance = NULL;
     Covey__Internal__V1__InstanceSpec *spec = NULL;
     int status = instance_find(change->project, change->name, arena, &instance, &spec, err);
-    if (status != STATUS_OK || (status = instance_enter(instance->id, change->action,
-                                                        !change->stateful && (change->force || change->timeout_s == 0), err)) != STATUS_OK) {
+    if (status == STATUS_OK) {
+        status = change->condition.member != 0 && str_eq(change->action, "start")
+                     ? automatic_start_lock(op, instance, err)
+                     : instance_enter(instance->id, change->action, !change->stateful && (change->force || change->timeout_s == 0), err);
+    }
+    if (status != STATUS_OK) {
         return status;
     }
     int64_t id = instance->id;

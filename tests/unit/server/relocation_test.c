@@ -46,7 +46,7 @@ struct world {
     bool runs;
     bool reserved; /* the current run has recorded new volumes */
     bool complete; /* the target has all that the instance has written */
-    bool cancelled, deposed, start_failed, unreadable, no_target;
+    bool cancelled, deposed, start_failed, unreadable, no_target, boot_starts;
     char trace[512];
 };
 
@@ -58,6 +58,7 @@ static int observe(void *ud, struct error *err)
     }
     world->state.place = world->row;
     world->state.should_run = world->request.should_run;
+    world->state.boot_starts = world->boot_starts;
     world->state.activity = world->runs ? ACTIVITY_RUNNING : ACTIVITY_STOPPED;
     if (world->request.fenced && world->row == PLACE_SOURCE) {
         world->state.activity = ACTIVITY_FENCED;
@@ -260,6 +261,21 @@ static void nothing_starts_without_its_row(void **state)
     expect(world, RELOCATION_FAILED, "choose prepare copy stop sync switch discard ");
 }
 
+static void start_after_a_boot_follows_the_switch(void **state)
+{
+    struct world world = world_of((struct request){METHOD_LIVE, true, false}, RELOCATION_END, FAIL_BEFORE);
+    world.boot_starts = true;
+    expect(world, RELOCATION_MOVED, "choose live finish ");
+    world.runs = false;
+    expect(world, RELOCATION_MOVED, "choose prepare sync switch finish start ");
+    world.faults[0].phase = RELOCATION_SYNC;
+    expect(world, RELOCATION_FAILED, "choose prepare sync discard ");
+    world.faults[0].phase = RELOCATION_FINISH;
+    expect(world, RELOCATION_FAILED, "choose prepare sync switch finish restart ");
+    world.unreadable = true;
+    expect(world, RELOCATION_FAILED, "choose prepare sync switch finish ");
+}
+
 int main(void)
 {
     const struct CMUnitTest tests[] = {
@@ -269,6 +285,7 @@ int main(void)
         cmocka_unit_test(live_move_falls_back_only_if_allowed),
         cmocka_unit_test(instance_without_a_target_stays),
         cmocka_unit_test(nothing_starts_without_its_row),
+        cmocka_unit_test(start_after_a_boot_follows_the_switch),
     };
     return cmocka_run_group_tests(tests, NULL, NULL);
 }

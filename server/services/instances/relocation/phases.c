@@ -31,9 +31,14 @@ static bool may_start(const struct relocation_state *state)
            (state->activity == ACTIVITY_STOPPED || state->activity == ACTIVITY_UNKNOWN);
 }
 
+static bool inherits_start(const struct relocation_state *state)
+{
+    return state->boot_starts && state->place == PLACE_TARGET && state->activity == ACTIVITY_STOPPED;
+}
+
 static bool needs_restart(const struct relocation_state *state)
 {
-    return may_start(state) && state->starts && state->should_run;
+    return inherits_start(state) || (may_start(state) && state->starts && state->should_run);
 }
 
 static bool needs_start(const struct relocation_state *state)
@@ -172,6 +177,7 @@ enum relocation_result relocation_drive(struct relocation_state *state, const st
             continue;
         }
         state->starts = state->starts && observed; /* Only its row says where it may run. */
+        state->boot_starts = state->boot_starts && observed;
         next = phases[phase].after_failure;
         if (state->failed == RELOCATION_END) {
             state->failed = phase;

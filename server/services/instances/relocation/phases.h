@@ -34,7 +34,7 @@ enum relocation_result {
 enum relocation_method {
     METHOD_COLD,
     METHOD_LIVE_OR_COLD,
-    METHOD_LIVE,    /* never stops or starts the instance */
+    METHOD_LIVE,    /* never stops the instance, and starts it only for `boot_starts` */
     METHOD_REPLICA, /* the target has the data already */
 };
 
@@ -57,8 +57,9 @@ struct relocation_state {
     /* The facts, which `observe` and the steps keep current. */
     enum relocation_place place;
     enum relocation_activity activity;
-    bool should_run; /* by its desired power state */
-    bool no_target;  /* none was found, or it was lost during a live move */
+    bool should_run;  /* by its desired power state */
+    bool boot_starts; /* its source would start it, as after a boot; the switch cancels that start */
+    bool no_target;   /* none was found, or it was lost during a live move */
 
     /* The details of the result. */
     enum relocation_phase failed; /* RELOCATION_END if none has */

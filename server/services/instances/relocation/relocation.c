@@ -21,11 +21,22 @@ struct relocation_work {
 
 /* ---- the facts ---- */
 
+/* An instance that was recovered from its disk has generation 0, and waits for a user or the daemon's next start. */
+static bool source_would_start(const struct relocation_work *work)
+{
+    const struct instance *instance = work->held->instance;
+    const struct power *power = &instance->power;
+    return !work->relocation->to.abandoned && work->source->member_state == MEMBER_CREATED &&
+           power_should_run(power->state) && power->state != POWER_STARTING && power->generation > 0 &&
+           str_empty(power->error) && config_flag(&instance->expanded.config, "boot.autostart", true) != 0;
+}
+
 static void read_activity(const struct relocation_work *work)
 {
     struct relocation_state *state = work->state;
     /* After a user's stop in the meantime, the start is refused, and records that stop as done. */
     state->should_run = work->stopped || power_should_run(work->held->instance->power.state);
+    state->boot_starts = source_would_start(work);
     if (work->relocation->to.abandoned && work->held->instance->member == work->source->member) {
         state->activity = ACTIVITY_FENCED;
         return;

@@ -12,6 +12,9 @@
 #define LAST_USE_KEY "covey-if-last-use"
 #define GENERATION_KEY "covey-if-generation"
 #define REASON_KEY "covey-start-reason"
+#define QUEUED_KEY "waiting_for" /* in the operation's metadata */
+
+enum { QUEUED_MS_MAX = 24 * 3600 * 1000 }; /* the longest copy of a volume */
 
 static const char *const reasons[] = {
     [POWER_RESUME] = "resume", [POWER_AUTOSTART] = "autostart", [POWER_BOOT] = "boot"};
@@ -41,6 +44,16 @@ int automatic_start_request(const char *project, const char *name, const struct 
         call_own_dispatcher(&options, "covey.v1.Instances", "UpdateInstanceState", &request.base, &answer, arena, err);
     *operation = (Covey__V1__Operation *)answer;
     return status;
+}
+
+bool automatic_start_is_queued(const Covey__V1__Operation *operation)
+{
+    for (size_t i = 0; operation->metadata != NULL && i < operation->metadata->n_fields; i++) {
+        if (str_eq(operation->metadata->fields[i]->key, QUEUED_KEY)) {
+            return operation->status_code < OP_SUCCESS;
+        }
+    }
+    return false;
 }
 
 static bool read_number(const struct rpc_call *call, const char *key, int64_t min, int64_t *out)
@@ -100,6 +113,40 @@ int start_condition_accept(struct sql *sql, const struct start_condition *condit
         return (int)err->code;
     }
     return request.applied ? STATUS_OK : error_set(err, STATUS_ABORTED, AUTOMATIC_START_CANCELLED);
+}
+
+static int refuse_newer_request(struct sql *sql, void *ud, struct error *err)
+{
+    const struct instance *instance = ud;
+    struct arena arena;
+    struct power now = {0};
+    arena_init(&arena);
+    const int status = power_read(sql, instance->id, &arena, &now, err);
+    arena_clear(&arena);
+    if (status != STATUS_OK || now.generation == instance->power.generation) {
+        return status;
+    }
+    return error_set(err, STATUS_ABORTED, AUTOMATIC_START_CANCELLED);
+}
+
+int automatic_start_lock(struct op *op, const struct instance *instance, struct error *err)
+{
+    const int64_t until_ms = time_mono_ms() + QUEUED_MS_MAX;
+    struct error busy = ERROR_INIT;
+    for (bool first = true; instance_enter(instance->id, "start", false, &busy) != STATUS_OK; first = false) {
+        if (time_mono_ms() >= until_ms) {
+            *err = busy;
+            return (int)err->code;
+        }
+        /* This also ends the wait when another member leads. */
+        if (daemon_read(the_daemon, DB_LINEARIZABLE, refuse_newer_request, (void *)instance, NULL, err) != STATUS_OK) {
+            return (int)err->code;
+        }
+        if (first) {
+            op_set_metadata(op, QUEUED_KEY, json_string(busy.text));
+        }
+    }
+    return STATUS_OK;
 }
 
 struct listing {

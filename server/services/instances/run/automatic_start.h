@@ -22,6 +22,8 @@ struct start_condition {
 int automatic_start_request(const char *project, const char *name, const struct start_condition *condition,
                             int64_t timeout_ms, struct arena *arena, Covey__V1__Operation **operation,
                             struct error *err);
+/* Whether the start is waiting for another operation on its instance, such as a long copy. */
+bool automatic_start_is_queued(const Covey__V1__Operation *operation);
 
 /* ---- on the leader ---- */
 
@@ -31,6 +33,8 @@ int start_condition_check(const struct start_condition *condition, const struct 
 /* Writes the desired power state, in the transaction that creates the operation. */
 int start_condition_accept(struct sql *sql, const struct start_condition *condition, int64_t instance,
                            const char *operation, struct error *err);
+/* Like instance_enter(), but waits for a long operation too, because nobody would repeat the start. */
+int automatic_start_lock(struct op *op, const struct instance *instance, struct error *err);
 /* Binds covey.internal.v1.Power. */
 void automatic_start_bind(void);
 
