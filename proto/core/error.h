@@ -45,6 +45,7 @@ enum error_cause {
     CAUSE_TOO_MANY_ARGUMENTS = 10,
     CAUSE_NO_FLAG_VALUE = 11, /* a command's last flag needs one */
     CAUSE_TOKEN = 12,         /* the bearer token is bad, and a new login may help */
+    CAUSE_BUSY = 13,          /* another operation holds the object, so a later attempt may succeed */
 };
 
 enum { ERROR_TEXT_MAX = 1024 }; /* bytes with the NUL; longer texts are cut */

@@ -171,8 +171,8 @@ int disks__use_volume(const struct device_view *view, const struct device *devic
                          device->name, name);
     }
     if (!str_empty(attached->busy)) {
-        return error_set(err, STATUS_FAILED_PRECONDITION, "Failed to start device \"%s\": %s", device->name,
-                         attached->busy);
+        return error_because(err, CAUSE_BUSY, STATUS_FAILED_PRECONDITION, "Failed to start device \"%s\": %s",
+                             device->name, attached->busy);
     }
     if (view->dry_run && volumes__is_elsewhere(view->host, attached->volume)) {
         return STATUS_OK; /* attaching the device makes the volume available here */

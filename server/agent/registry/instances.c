@@ -174,7 +174,7 @@ int instances__take(struct host *host, struct instance *one, struct error *err)
     if (!one)
         return error_set(err, STATUS_NOT_FOUND, "Instance not found");
     if (one->busy || host->stopping)
-        return error_set(err, STATUS_UNAVAILABLE, "Instance is busy with another operation");
+        return error_because(err, host->stopping ? CAUSE_NONE : CAUSE_BUSY, STATUS_UNAVAILABLE, "Instance is busy with another operation");
     one->busy = true;
     return STATUS_OK;
 }

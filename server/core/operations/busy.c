@@ -71,8 +71,8 @@ int busy_enter(enum busy_noun noun, int64_t id, const char *action, const char *
     while (conflicts(busy = find_locked(noun, id), joins) && status == STATUS_OK) {
         if (pthread_cond_timedwait(&table.changed, &table.lock, &until) != 0 &&
             conflicts(busy = find_locked(noun, id), joins)) {
-            status = error_set(err, STATUS_FAILED_PRECONDITION, "%s is busy running a \"%s\" operation", nouns[noun],
-                               busy->action);
+            status = error_because(err, CAUSE_BUSY, STATUS_FAILED_PRECONDITION, "%s is busy running a \"%s\" operation",
+                                   nouns[noun], busy->action);
         }
     }
     if (status == STATUS_OK && busy == NULL) {

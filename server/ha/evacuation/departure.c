@@ -187,7 +187,7 @@ static int check_refuge(struct relocation *relocation, struct error *err)
     struct held *held = relocation->held;
     struct transfer *transfer = held->ud;
     if (held->instance->member_state == MEMBER_EVACUATED && relocation->state.activity != ACTIVITY_RUNNING) {
-        relocation->state.starts = relocation->state.autostarts = relocation->state.boot_starts = false;
+        relocation->state.starts = relocation->state.autostarts = false;
         outcomes_explain(&transfer->outcomes, held->instance,
                          arena_printf(&held->arena, "%s was evacuated, too", held->instance->member_name));
     }

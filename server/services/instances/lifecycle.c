@@ -206,7 +206,7 @@ static int apply(struct op *op, const struct change *change, const struct instan
         }
         status = count_left(op, instance, err);
         status = status == STATUS_OK ? instance_start_accepted(op, instance, spec, arena, err) : status;
-        if (status != STATUS_OK) {
+        if (status != STATUS_OK && !(spec->automatic_start && err->cause == CAUSE_BUSY)) { /* that one is repeated */
             instance_record_failed_start(instance, spec, err, arena);
         }
         event = "instance-started";
@@ -283,17 +283,14 @@ static int check_power(struct op *op, const struct change *change, struct instan
                      : error_set(err, STATUS_ABORTED, "The request to %s the instance was replaced by another request", change->action);
 }
 
-static int change_run(struct op *op, const struct change *change, struct arena *arena, struct error *err)
+static int change_run(struct op *op, const void *ud, struct arena *arena, struct error *err)
 {
+    const struct change *change = ud;
     struct instance *instance = NULL;
     Covey__Internal__V1__InstanceSpec *spec = NULL;
     int status = instance_find(change->project, change->name, arena, &instance, &spec, err);
-    if (status == STATUS_OK) {
-        status = change->condition.member != 0 && str_eq(change->action, "start")
-                     ? automatic_start_lock(op, instance, err)
-                     : instance_enter(instance->id, change->action, !change->stateful && (change->force || change->timeout_s == 0), err);
-    }
-    if (status != STATUS_OK) {
+    if (status != STATUS_OK || (status = instance_enter(instance->id, change->action,
+                                                        !change->stateful && (change->force || change->timeout_s == 0), err)) != STATUS_OK) {
         return status;
     }
     int64_t id = instance->id;
@@ -311,7 +308,8 @@ static int change_run(struct op *op, const struct change *change, struct arena *
     /* A resumed start may have changed the time of the last use itself. */
     if (status == STATUS_OK && change->condition.member != 0 &&
         !(op_taken_up(op) && code_alive(instance_live_status(instance, spec, arena)))) {
-        status = start_condition_check(&change->condition, instance, err);
+        status = automatic_start_check_turn(op, instance, arena, err);
+        status = status == STATUS_OK ? start_condition_check(&change->condition, instance, err) : status;
     }
     if (status == STATUS_OK && change->of_all) {
         status = instance_check_member_answers(instance, arena, err);
@@ -352,7 +350,8 @@ static bool was_stopped_and_deleted(const struct change *change)
 
 static int change_run_and_record(struct op *op, const struct change *change, struct arena *arena, struct error *err)
 {
-    const int status = change_run(op, change, arena, err);
+    const int status = change->condition.member != 0 ? automatic_start_persist(op, change->id, change_run, change, err)
+                                                     : change_run(op, change, arena, err);
     if (status == STATUS_NOT_FOUND && was_stopped_and_deleted(change)) {
         *err = (struct error)ERROR_INIT;
         return STATUS_OK;

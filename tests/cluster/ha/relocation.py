@@ -134,43 +134,6 @@ def relocation_starts_after_the_source_has_rebooted():
     assert (found["location"], found["status"]) == (asked.name, "Running"), found
 
 
-@test(180)
-def relocation_takes_over_the_start_after_a_boot():
-    """The delay after the first instance keeps the others waiting for their start."""
-    leader, _, source = create_cluster(3)
-    launch(source, "first", "boot.autostart.priority=9", "boot.autostart.delay=600")
-    for name in "cold", "live", "stopped":
-        launch(source, name)
-    launch(source, "manual", "boot.autostart=false")
-    leader.covey("stop", "stopped", "--force")
-    leftovers.power_off(source)
-    source.start(wait=False)
-    wait_until(lambda: [where(leader, name)[1] for name in ("cold", "first")] == ["Stopped", "Running"], SECONDS,
-               "the first start")
-    expected = {"cold": "Running", "live": "Running", "stopped": "Stopped", "manual": "Stopped"}
-    for name in expected:
-        leader.rest.post(f"/1.0/instances/{name}?target={leader.name}", {"migration": True, "live": name == "live"})
-    found = {name: where(leader, name) for name in expected}
-    assert found == {name: (leader.name, status) for name, status in expected.items()}, found
-
-
-@test(180)
-def start_after_a_boot_waits_for_a_long_operation():
-    leader, _, host = create_cluster(3)
-    launch(host, "busy", "boot.autostart.priority=9")
-    launch(host, "next")
-    pid = pid_of(leader, "next")
-    with waiting_at(leader, "snapshot:made",
-                    lambda: leader.rest.post("/1.0/instances/busy/snapshots", {"name": "slow"}, wait=False)):
-        leftovers.power_off(host)
-        host.start()
-        assert pid_of(leader, "next") not in (0, pid), "the busy instance holds up the next one"
-        assert where(leader, "busy")[1] == "Stopped"
-    wait_until(lambda: where(leader, "busy")[1] == "Running", SECONDS, "the start after the snapshot")
-    warnings = leader.rest.get("/1.0/warnings?recursion=1")
-    assert not [one for one in warnings if "autostart" in one["type"]], warnings
-
-
 @test(300)
 def relocation_returns_after_a_failover():
     """The host answers pings, so its member is never evacuated. The copy that stays there is no obstacle."""

@@ -4,6 +4,7 @@
 #include "crash_watch.h"
 #include "server/agent/runtimes.h"
 #include "server/cluster/members.h"
+#include "server/services/instances/run/automatic_start.h"
 #include "server/services/instances/run/halted.h"
 #include "server/services/pools/rules.h"
 #include "stop_order.h"
@@ -17,36 +18,35 @@ struct relocation_work {
     const struct instance *source; /* the instance at the beginning */
     struct move *move;             /* from PREPARE until SWITCH or DISCARD */
     bool stopped;                  /* it was running when STOP began */
+    bool has_ended;                /* it is ephemeral, and has exited on its source */
 };
 
 /* ---- the facts ---- */
 
-/* An instance that was recovered from its disk has generation 0, and waits for a user or the daemon's next start. */
 static bool source_would_start(const struct relocation_work *work)
 {
-    const struct instance *instance = work->held->instance;
-    const struct power *power = &instance->power;
-    return !work->relocation->to.abandoned && work->source->member_state == MEMBER_CREATED &&
-           power_should_run(power->state) && power->state != POWER_STARTING && power->generation > 0 &&
-           str_empty(power->error) && config_flag(&instance->expanded.config, "boot.autostart", true) != 0;
+    return !work->relocation->to.abandoned && work->source->member_state == MEMBER_CREATED && !work->has_ended &&
+           automatic_start_is_due(work->held->instance);
 }
 
-static void read_activity(const struct relocation_work *work)
+static void read_activity(struct relocation_work *work)
 {
     struct relocation_state *state = work->state;
     /* After a user's stop in the meantime, the start is refused, and records that stop as done. */
     state->should_run = work->stopped || power_should_run(work->held->instance->power.state);
-    state->boot_starts = source_would_start(work);
     if (work->relocation->to.abandoned && work->held->instance->member == work->source->member) {
         state->activity = ACTIVITY_FENCED;
         return;
     }
     const int64_t code = held_status(work->held);
     state->activity = code_alive(code) ? ACTIVITY_RUNNING : code == CODE_STOPPED ? ACTIVITY_STOPPED : ACTIVITY_UNKNOWN;
+    work->has_ended |=
+        code == CODE_STOPPED && instance_awaits_deletion(work->held->instance, work->held->spec, &work->held->arena);
+    state->boot_starts = source_would_start(work);
 }
 
 /* The guest may have powered off while its data was copied. */
-static int refresh_activity(const struct relocation_work *work, struct error *err)
+static int refresh_activity(struct relocation_work *work, struct error *err)
 {
     struct held *held = work->held;
     if (work->state->activity == ACTIVITY_RUNNING && !work->stopped && work->state->method != METHOD_LIVE &&
@@ -59,7 +59,7 @@ static int refresh_activity(const struct relocation_work *work, struct error *er
 
 static int observe(void *ud, struct error *err)
 {
-    const struct relocation_work *work = ud;
+    struct relocation_work *work = ud;
     struct held *held = work->held;
     if (held_load(held, err) != STATUS_OK) {
         return (int)err->code;
@@ -195,7 +195,11 @@ static int finish_arrival(struct relocation_work *work, struct error *err)
     if (work->state->activity == ACTIVITY_RUNNING) {
         stop_order_note_up(work->held);
     }
-    return work->relocation->finish != NULL ? work->relocation->finish(work->relocation, err) : STATUS_OK;
+    if (work->relocation->finish != NULL && work->relocation->finish(work->relocation, err) != STATUS_OK) {
+        return (int)err->code;
+    }
+    work->state->boot_starts = source_would_start(work); /* the start may have been requested during the copy */
+    return STATUS_OK;
 }
 
 static int start_target(struct relocation_work *work, struct error *err)

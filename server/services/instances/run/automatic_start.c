@@ -3,9 +3,11 @@
 
 #include "covey/internal/v1/instance.rpc.h"
 #include "power.h"
+#include "server/cluster/members.h"
 #include "server/core/base/cluster_calls.h"
 #include "server/core/base/keys.h"
 #include <inttypes.h>
+#include <unistd.h>
 
 #define MEMBER_KEY "covey-if-member"
 #define CREATED_KEY "covey-if-created"
@@ -14,7 +16,10 @@
 #define REASON_KEY "covey-start-reason"
 #define QUEUED_KEY "waiting_for" /* in the operation's metadata */
 
-enum { QUEUED_MS_MAX = 24 * 3600 * 1000 }; /* the longest copy of a volume */
+enum {
+    QUEUED_MS_MAX = 24 * 3600 * 1000, /* the longest copy of a volume */
+    QUEUED_PAUSE_S = 2,
+};
 
 static const char *const reasons[] = {
     [POWER_RESUME] = "resume", [POWER_AUTOSTART] = "autostart", [POWER_BOOT] = "boot"};
@@ -115,38 +120,76 @@ int start_condition_accept(struct sql *sql, const struct start_condition *condit
     return request.applied ? STATUS_OK : error_set(err, STATUS_ABORTED, AUTOMATIC_START_CANCELLED);
 }
 
-static int refuse_newer_request(struct sql *sql, void *ud, struct error *err)
+/* An instance that was recovered from its disk has generation 0, and waits for a user or the daemon's next start. */
+bool automatic_start_is_due(const struct instance *instance)
 {
-    const struct instance *instance = ud;
+    const struct power *power = &instance->power;
+    return instance->member_state == MEMBER_CREATED && power_should_run(power->state) &&
+           power->state != POWER_STARTING && power->generation > 0 && str_empty(power->error) &&
+           config_flag(&instance->expanded.config, "boot.autostart", true) != 0;
+}
+
+static int refuse_unfinished(struct sql *sql, void *resources, struct error *err)
+{
+    int64_t count = 0;
+    if (sql_get_int(sql, &count, err,
+                    "SELECT count(*) FROM operations WHERE resources = ?1 AND status < ?2"
+                    " AND type IN (?3, ?4, ?5, ?6, ?7)",
+                    "siiiiii", (const char *)resources, (int64_t)OP_SUCCESS, (int64_t)KIND_SNAPSHOT_RESTORE,
+                    (int64_t)KIND_BACKUP_RECOVER, (int64_t)KIND_REBUILD, (int64_t)KIND_REFRESH,
+                    (int64_t)KIND_MIGRATE) != STATUS_OK) {
+        return (int)err->code;
+    }
+    return count == 0
+               ? STATUS_OK
+               : error_because(err, CAUSE_BUSY, STATUS_FAILED_PRECONDITION, "Instance is busy with another operation");
+}
+
+int automatic_start_check_turn(struct op *op, const struct instance *instance, struct arena *arena, struct error *err)
+{
+    if (!op_taken_up(op)) {
+        return STATUS_OK;
+    }
+    return daemon_read(the_daemon, DB_LINEARIZABLE, refuse_unfinished,
+                       instance_resources(arena, instance->project, instance->name), NULL, err);
+}
+
+static int refuse_stopped(struct sql *sql, void *instance, struct error *err)
+{
     struct arena arena;
     struct power now = {0};
     arena_init(&arena);
-    const int status = power_read(sql, instance->id, &arena, &now, err);
+    const int status = power_read(sql, *(const int64_t *)instance, &arena, &now, err);
     arena_clear(&arena);
-    if (status != STATUS_OK || now.generation == instance->power.generation) {
+    if (status != STATUS_OK || power_should_run(now.state)) {
         return status;
     }
     return error_set(err, STATUS_ABORTED, AUTOMATIC_START_CANCELLED);
 }
 
-int automatic_start_lock(struct op *op, const struct instance *instance, struct error *err)
+int automatic_start_persist(struct op *op, int64_t instance,
+                            int (*attempt)(struct op *op, const void *ud, struct arena *arena, struct error *err),
+                            const void *ud, struct error *err)
 {
     const int64_t until_ms = time_mono_ms() + QUEUED_MS_MAX;
-    struct error busy = ERROR_INIT;
-    for (bool first = true; instance_enter(instance->id, "start", false, &busy) != STATUS_OK; first = false) {
-        if (time_mono_ms() >= until_ms) {
-            *err = busy;
-            return (int)err->code;
-        }
-        /* This also ends the wait when another member leads. */
-        if (daemon_read(the_daemon, DB_LINEARIZABLE, refuse_newer_request, (void *)instance, NULL, err) != STATUS_OK) {
-            return (int)err->code;
+    for (bool first = true;; first = false) {
+        struct arena arena;
+        arena_init(&arena);
+        const int status = attempt(op, ud, &arena, err);
+        arena_clear(&arena);
+        if (status == STATUS_OK || err->cause != CAUSE_BUSY || time_mono_ms() >= until_ms) {
+            return status;
         }
         if (first) {
-            op_set_metadata(op, QUEUED_KEY, json_string(busy.text));
+            op_set_metadata(op, QUEUED_KEY, json_string(err->text));
+        }
+        *err = (struct error)ERROR_INIT;
+        sleep(QUEUED_PAUSE_S);
+        /* This also ends the wait when another member leads. */
+        if (daemon_read(the_daemon, DB_LINEARIZABLE, refuse_stopped, &instance, NULL, err) != STATUS_OK) {
+            return (int)err->code;
         }
     }
-    return STATUS_OK;
 }
 
 struct listing {

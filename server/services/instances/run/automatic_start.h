@@ -33,8 +33,16 @@ int start_condition_check(const struct start_condition *condition, const struct 
 /* Writes the desired power state, in the transaction that creates the operation. */
 int start_condition_accept(struct sql *sql, const struct start_condition *condition, int64_t instance,
                            const char *operation, struct error *err);
-/* Like instance_enter(), but waits for a long operation too, because nobody would repeat the start. */
-int automatic_start_lock(struct op *op, const struct instance *instance, struct error *err);
+/* Whether the instance's member would start it after a boot. An operation that cancels that start, by moving or
+ * renaming the stopped instance, must start the instance itself. */
+bool automatic_start_is_due(const struct instance *instance);
+/* With the instance locked. A new leader resumes all operations at once, so this fails with CAUSE_BUSY if a resumed
+ * start has overtaken an operation that is replacing or moving the instance's data. */
+int automatic_start_check_turn(struct op *op, const struct instance *instance, struct arena *arena, struct error *err);
+/* Repeats `attempt` while it fails with CAUSE_BUSY and the instance should run, because no user would repeat it. */
+int automatic_start_persist(struct op *op, int64_t instance,
+                            int (*attempt)(struct op *op, const void *ud, struct arena *arena, struct error *err),
+                            const void *ud, struct error *err);
 /* Binds covey.internal.v1.Power. */
 void automatic_start_bind(void);
 

@@ -215,6 +215,27 @@ static bool autostart_list(struct daemon *daemon, bool booted, struct arena *are
     return true;
 }
 
+/* Waits for a leader that counts this member as online. The condition cancels a request that arrives twice. */
+static int request_start(const struct candidate *candidate, struct arena *arena, Covey__V1__Operation **operation,
+                         struct error *err)
+{
+    const Covey__V1__Instance *instance = candidate->instance;
+    for (bool first = true;; first = false) {
+        const int status = automatic_start_request(instance->project, instance->name, &candidate->condition,
+                                                   RPC_DEADLINE_MS_DEFAULT, arena, operation, err);
+        if ((status != STATUS_UNAVAILABLE && status != STATUS_UNKNOWN && status != STATUS_DEADLINE_EXCEEDED) ||
+            !background_pause(AUTOSTART_RETRY_MAX_MS)) {
+            return status;
+        }
+        if (first) {
+            log_info("instances.autostart", "instance=%s project=%s error=\"%s\" text=\"retrying\"", instance->name,
+                     instance->project, err->text);
+        }
+        *err = (struct error)ERROR_INIT;
+        arena_clear(arena);
+    }
+}
+
 /* A start that is queued must not hold up the other instances. Its failure is recorded in its power state. */
 static int await_start(Covey__V1__Operation **operation, struct arena *arena, struct error *err)
 {
@@ -246,8 +267,7 @@ static void autostart_one(struct daemon *daemon, const struct candidate *candida
     struct error err = ERROR_INIT;
     Covey__V1__Operation *operation = NULL;
     arena_init(&arena);
-    int status = automatic_start_request(instance->project, instance->name, &candidate->condition,
-                                         RPC_DEADLINE_MS_DEFAULT, &arena, &operation, &err);
+    int status = request_start(candidate, &arena, &operation, &err);
     const bool gone = status == STATUS_NOT_FOUND; /* deleted or renamed since it was selected */
     if (status == STATUS_OK) {
         status = await_start(&operation, &arena, &err);

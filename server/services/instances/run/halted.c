@@ -154,6 +154,14 @@ bool instance_awaits_restart(const struct instance *instance, const Covey__Inter
             (power_observe(&instance->power, &host) == POWER_EXITED && restarts_automatically(instance, &host)));
 }
 
+bool instance_awaits_deletion(const struct instance *instance, const Covey__Internal__V1__InstanceSpec *spec,
+                              struct arena *arena)
+{
+    struct power_report host = {0};
+    return instance->ephemeral && power_ask_host(instance->member, spec, arena, &host, ERROR_IGNORED) == STATUS_OK &&
+           power_observe(&instance->power, &host) == POWER_EXITED && !restarts_automatically(instance, &host);
+}
+
 bool instance_claim_restart(const struct instance *instance, const Covey__Internal__V1__InstanceSpec *spec,
                             struct arena *arena)
 {
