@@ -55,6 +55,7 @@ static int stream_begins(struct rpc_call *call, const Covey__Internal__V1__Membe
     struct peer *peer = attach__get(report->id);
     struct rpc_call *old = peer->call;
     peer->call = rpc_call_ref(call);
+    peer->call_since_ms = time_mono_ms();
     peer->events_sent = events_from;
     peer->begins = report->event_number == 0;
     view_unref(peer->view_sent);

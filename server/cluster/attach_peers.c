@@ -257,6 +257,19 @@ bool attach_heard(uint64_t member)
     return heard;
 }
 
+int64_t attach_member_connected_ms(uint64_t member)
+{
+    const bool is_self = member == daemon_id(attach.daemon);
+    int64_t connected_ms = 0;
+    pthread_mutex_lock(&attach.lock);
+    const struct peer *peer = attach__find(member);
+    if (attach.leading && (is_self || (peer != NULL && peer->call != NULL))) {
+        connected_ms = time_mono_ms() - (is_self ? attach.led_since_ms : peer->call_since_ms);
+    }
+    pthread_mutex_unlock(&attach.lock);
+    return connected_ms;
+}
+
 bool attach_member_stopping(uint64_t member)
 {
     pthread_mutex_lock(&attach.lock);

@@ -24,6 +24,7 @@ struct halted_entry {
 struct peer { /* protected by attach.lock */
     uint64_t id;
     struct rpc_call *call; /* the member's stream, or NULL */
+    int64_t call_since_ms;
     int64_t last_seen_ms, last_seen_unix_ns;
     uint64_t view_revision, sequence;
     uint64_t events_sent;

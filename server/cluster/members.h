@@ -75,5 +75,7 @@ void attach_on_halt(void (*wake)(void));
 bool attach_member_stopping(uint64_t member);
 /* Whether the member talks to this leader at the moment: its stream is open and fresh, and it is not stopping. */
 bool attach_member_ready(uint64_t member);
+/* For how long the member has been connected to this leader without a break; 0 if it is not. */
+int64_t attach_member_connected_ms(uint64_t member);
 
 #endif

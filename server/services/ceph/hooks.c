@@ -2,6 +2,7 @@
 #include "internal.h"
 
 #include "server/agent/ceph/tool.h"
+#include "server/cluster/members.h"
 #include "server/core/base/background_task.h"
 #include "server/model/conditions.h"
 #include <unistd.h>
@@ -11,6 +12,7 @@
 enum {
     RECOVERY_MS = 180 * 1000, /* a shutdown waits this long for a recovery */
     OSD_START_MS = 600 * 1000,
+    NOTICE_MS = 35 * 1000, /* Ceph misses a dead OSD after up to 26 s, and its state is cached for 5 s */
     POLL_MS = 3000,
     RETRY_MS = 10 * 1000,
 };
@@ -77,8 +79,20 @@ const char *ceph_maintenance_obstacle(struct arena *arena)
         return NULL;
     }
     const struct ceph_hosts hosts = ceph__list_members(arena);
-    return ceph_state_read_cached(arena, &state, ERROR_IGNORED) == STATUS_OK ? ceph_unrecovered(&state, &hosts, arena)
-                                                                             : "Ceph does not answer";
+    const int64_t asked_ms = time_mono_ms();
+    if (ceph_state_read_cached(arena, &state, ERROR_IGNORED) != STATUS_OK) {
+        return "Ceph does not answer";
+    }
+    const char *obstacle = ceph_unrecovered(&state, &hosts, arena);
+    /* After a quick reboot, Ceph still lists the host's former daemons as running. */
+    for (size_t i = 0; i < hosts.count && obstacle == NULL; i++) {
+        const struct ceph_host *host = &hosts.list[i];
+        if (host->online && ceph_has_daemons(&state, host->id) &&
+            attach_member_connected_ms(host->id) < NOTICE_MS + (time_mono_ms() - asked_ms)) {
+            obstacle = "Ceph may not have noticed a recent reboot yet";
+        }
+    }
+    return obstacle;
 }
 
 const char *ceph_forecast_outage(const uint64_t *members, size_t count, struct arena *arena)

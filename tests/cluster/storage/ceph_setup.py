@@ -103,7 +103,8 @@ def cluster_works(lab):
     assert [(one["size"], one["min_size"]) for one in dump["pools"] if one["pool_name"] == "ceph"] == [(3, 2)], dump
     assert lab[1].rest.get("/1.0/profiles/default")["devices"]["root"]["pool"] == "ceph"
     wait_for_doctor(lab[1])
-    assert "Healthy" in change(lab[1], "status") and obstacles(lab[1]) == []
+    assert "Healthy" in change(lab[1], "status")
+    wait_until(lambda: obstacles(lab[1]) == [], 90, "the cluster to be ready for maintenance", every=2)
     assert "stays osd." in change(lab[1], "add", "node3=/dev/sdb", "--dry-run")
     is_refused(lab[1], "Only 2 hosts would keep a working disk", "ceph", "remove-host", "node3", "--yes")
     is_refused(lab[1], "runs daemons of Ceph", "cluster", "remove", "node3")
@@ -368,6 +369,24 @@ def ceph_16_is_upgraded_to_18():
     with CephHosts(3, modules=True) as lab:
         lab.form_with_ceph()
         lab.run_steps([launch_instance, hosts_are_upgraded, daemons_are_of_ceph_18])
+
+
+@test(900)
+def ceph_is_awaited_after_a_quick_reboot():
+    """The member returns before Ceph has missed its OSD, which does not respond."""
+    with CephHosts(3) as lab:
+        lab.form_with_ceph()
+        wait_until(lambda: obstacles(lab[1]) == [], SECONDS, "the cluster to be ready for maintenance", every=2)
+        (osd,) = osds(lab[1], lab[3])
+        lab[3].kill()
+        lab[3].run(["sh", "-c", "pkill -STOP --ns $$ --nslist net --exact ceph-osd"])
+        lab[3].start()
+
+        def names_the_osd():
+            found = obstacles(lab[1])
+            assert found, "the next host may reboot, although an OSD is missing"
+            return found == [f"Ceph's {osd} on node3 is down"]
+        wait_until(names_the_osd, SECONDS, "Ceph to miss the OSD", every=1)
 
 
 @test(60)

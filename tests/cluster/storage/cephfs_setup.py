@@ -31,7 +31,8 @@ def manual_is_followed(lab):
     append_and_read(lab, "web1", "web2")
     wait_for_state(lab[1], "Healthy")
     assert sorted(servers(lab[1]).values()) == ["Active", "Standby", "Standby"]
-    assert doctor(lab[1]) == "" and obstacles(lab[1]) == [] and "Standby" in change(lab[1], "status")
+    assert doctor(lab[1]) == "" and "Standby" in change(lab[1], "status")
+    wait_until(lambda: obstacles(lab[1]) == [], 90, "the cluster to be ready for maintenance", every=2)
     pools = {one["pool_name"]: (one["size"], one["min_size"]) for one in lab[1].ceph("osd", "dump")["pools"]}
     assert pools["cephfs-data"] == pools["cephfs-metadata"] == (3, 2), pools
 
