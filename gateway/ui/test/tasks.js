@@ -214,7 +214,9 @@ async function bulkMove(page) {
   await covey("storage", "volume", "detach", "default", "elsewhere", "web2");
   await fillDialog(page);
   await sees(page, "Moved 1 instance.");
-  assert.deepEqual(new Set((await api("/instances?recursion=1")).map(({ location }) => location)), new Set(["node3"]));
+  for (const name of ["db", "web1", "web2"]) {
+    assert.equal((await api(`/instances/${name}`)).location, "node3", name);
+  }
   assert.equal(await inside("db", "cat /root/file /data/file"), "root-monday\nvolume-monday");
 }
 
