@@ -2,7 +2,6 @@
  * database: volumes and logs on hosts go by ids, and what a host keeps by name is for one run of the instance. So a
  * rename is one transaction, after the member has given up the former name. Thread: any; may block. */
 #include "handlers.h"
-#include "server/services/instances/run/automatic_start.h"
 #include "server/services/instances/run/halted.h"
 #include "server/services/instances/run/lifecycle.h"
 
@@ -162,9 +161,7 @@ int rename__run(struct op *op, int (*work)(struct rename_run *run, struct error 
         live_settle_earlier(run.request.instance);
     }
     const bool ready = rename__find(&run, err) == STATUS_OK && instance_settle_stop(run.instance, run.spec, op_arena(op), err) == STATUS_OK;
-    const bool awaited_boot = ready && !move_request_moves(&run.request) && automatic_start_is_due(run.instance) &&
-                              !instance_awaits_deletion(run.instance, run.spec, op_arena(op));
-    const bool awaited_restart = awaited_boot || (ready && instance_awaits_restart(run.instance, run.spec, op_arena(op)));
+    const bool awaited_restart = ready && instance_awaits_restart(run.instance, run.spec, op_arena(op));
     int status = ready ? work(&run, err) : (int)err->code;
     const bool restarts = awaited_restart && status == STATUS_OK && rename__find(&run, ERROR_IGNORED) == STATUS_OK &&
                           !code_alive(instance_live_status(run.instance, run.spec, op_arena(op)));

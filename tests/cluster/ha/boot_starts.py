@@ -45,20 +45,24 @@ def boot_with_delay(host, seconds):
 
 
 @test(180)
-def boot_start_follows_moves_and_renames():
-    leader, _, host = create_cluster()
-    for name in "cold", "live", "stopped", "old":
-        launch(host, name)
-    launch(host, "manual", "boot.autostart=false")
-    leader.covey("stop", "stopped", "--force")
-    boot_with_delay(host, 600)
-    expected = {"cold": "Running", "live": "Running", "stopped": "Stopped", "manual": "Stopped"}
+def boot_start_follows_an_earlier_move():
+    """The requests arrive while the host is down, at a new leader that is waiting for the host's report."""
+    host, asked, _ = create_cluster()
+    launch(host, "first", "boot.autostart.priority=9", "boot.autostart.delay=600")
+    expected = {"cold": "Running", "live": "Running", "stopped": "Stopped"}
     for name in expected:
-        leader.rest.post(f"/1.0/instances/{name}?target={leader.name}", {"migration": True, "live": name == "live"})
-    found = {name: status(leader, name) for name in expected}
+        launch(host, name)
+    host.covey("stop", "stopped", "--force")
+    leftovers.power_off(host)
+    wait_until(lambda: asked.covey("profile", "list", check=False).returncode == 0, SECONDS, "a new leader")
+    with concurrent.futures.ThreadPoolExecutor() as pool:
+        moves = [pool.submit(asked.rest.post, f"/1.0/instances/{name}?target={asked.name}",
+                             {"migration": True, "live": name == "live"}) for name in expected]
+        host.start(wait=False)
+    for move in moves:
+        move.result()
+    found = {name: status(asked, name) for name in expected}
     assert found == expected, found
-    leader.covey("rename", "old", "new")
-    wait_for_start(leader, "new")
 
 
 def snapshot_in_progress(leader, name):

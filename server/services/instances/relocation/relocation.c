@@ -25,7 +25,8 @@ struct relocation_work {
 
 static bool source_would_start(const struct relocation_work *work)
 {
-    return !work->relocation->to.abandoned && work->source->member_state == MEMBER_CREATED && !work->has_ended &&
+    return !work->relocation->cancels_boot_start && !work->relocation->to.abandoned &&
+           work->source->member_state == MEMBER_CREATED && !work->has_ended &&
            automatic_start_is_due(work->held->instance);
 }
 

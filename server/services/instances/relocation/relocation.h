@@ -15,6 +15,7 @@ struct relocation {
     struct destination to;
     /* The caller sets `method`, `starts`, `autostarts`, and `place` if an earlier run has made the switch. */
     struct relocation_state state;
+    bool cancels_boot_start; /* a user moves a stopped instance, and expects it to stay stopped */
     relocation_hook *choose; /* sets to.member or state.no_target; NULL if `to` is complete */
     relocation_hook *commit; /* the switch of METHOD_REPLICA; may set state.no_target */
     relocation_hook *finish; /* between the switch and the start, or NULL */

@@ -191,8 +191,10 @@ static int find_instance(struct move_plan *plan, const char *name, struct error 
     if (request->has_changes && request->member == instance->member) {
         request->member = 0; /* it changes its pool or project there */
     }
-    /* If the member is silent, the desired power state decides. The move would cancel the start after its boot. */
-    request->was_running = !request->keep_running && instance_live_status(instance, spec, plan->arena) != CODE_STOPPED;
+    /* If the member is silent, the desired power state decides. The move would cancel the start after its boot. A new
+     * leader waits for the member's report, so the status may already be from after that boot. */
+    request->was_running =
+        !attach_member_ready(instance->member) || instance_live_status(instance, spec, plan->arena) != CODE_STOPPED;
     plan->live = request->keep_running && runtimes_can_move_live(instance->type) &&
                  code_alive(instance_live_status(instance, spec, plan->arena));
     plan->choice.instance = instance;

@@ -111,6 +111,7 @@ static int relocate_held(struct rename_run *run, struct held *held, struct error
     struct relocation relocation = {.held = held,
                                     .to = move_request_destination(&run->request),
                                     .state = {.method = run->request.keep_running ? METHOD_LIVE : METHOD_COLD},
+                                    .cancels_boot_start = !run->request.was_running,
                                     .finish = finish_request,
                                     .ud = run};
     relocation.to.abandoned = !member_online(the_daemon, run->instance->member);

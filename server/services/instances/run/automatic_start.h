@@ -33,8 +33,7 @@ int start_condition_check(const struct start_condition *condition, const struct 
 /* Writes the desired power state, in the transaction that creates the operation. */
 int start_condition_accept(struct sql *sql, const struct start_condition *condition, int64_t instance,
                            const char *operation, struct error *err);
-/* Whether the instance's member would start it after a boot. An operation that cancels that start, by moving or
- * renaming the stopped instance, must start the instance itself. */
+/* Whether the instance's member would start it after a boot. */
 bool automatic_start_is_due(const struct instance *instance);
 /* With the instance locked. A new leader resumes all operations at once, so this fails with CAUSE_BUSY if a resumed
  * start has overtaken an operation that is replacing or moving the instance's data. */
