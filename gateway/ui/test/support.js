@@ -16,6 +16,8 @@ export const NARROW_PX = 390;
 const TIMEOUT_MS = 60_000;
 const RETRY_MS = 200;
 const FAILED_REQUEST = /^(Failed to load resource|WebSocket connection to)/;
+/** Chromium aborts its requests when a test adds or changes a network interface. */
+const NETWORK_CHANGED = /net::ERR_NETWORK_CHANGED/;
 
 const replies = createInterface({ input: process.stdin })[Symbol.asyncIterator]();
 const problems = [];
@@ -187,7 +189,10 @@ export async function inBrowser(test) {
     page.on("dialog", (dialog) => problems.push(`a script opened a dialog: ${dialog.message()}`));
     page.on("console", (message) => {
       const source = message.location().url;
-      const mayFail = failuresExpected || unreliableUrls.some((pattern) => pattern.test(source));
+      const mayFail =
+        failuresExpected ||
+        NETWORK_CHANGED.test(message.text()) ||
+        unreliableUrls.some((pattern) => pattern.test(source));
       if (message.type() === "error" && !faultsExpected && !(mayFail && FAILED_REQUEST.test(message.text()))) {
         problems.push(`${message.text()} (${source})`);
       }
