@@ -497,7 +497,16 @@ static int revoke_keys(struct change *change, const char *host, struct error *er
     if (!change->state.has_cephfs) {
         return STATUS_OK;
     }
-    return CEPH_COMMAND(err, "auth", "rm", arena_printf(&change->arena, "mds." CEPH_METADATA_SERVER "%s", host));
+    const char *server = arena_printf(&change->arena, CEPH_METADATA_SERVER "%s", host);
+    if (CEPH_COMMAND(err, "auth", "rm", arena_printf(&change->arena, "mds.%s", server)) != STATUS_OK) {
+        return (int)err->code;
+    }
+    /* Without its key, the server may be unable to report its stop, and CephFS would wait a minute for a standby. */
+    struct error why = ERROR_INIT;
+    if (CEPH_COMMAND(&why, "mds", "fail", server) != STATUS_OK) {
+        log_warn("ceph.metadata_server", "host=%s error=\"%s\"", host, why.text);
+    }
+    return STATUS_OK;
 }
 
 /* Removes what Ceph has under the host's names. Its keys can outlast its monitor, which the administrator may have

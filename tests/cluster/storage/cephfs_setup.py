@@ -95,10 +95,18 @@ def mount_waits_for_a_server(lab):
     wait_for_state(lab[1], "Healthy")
 
 
+def node3_becomes_active(lab):
+    for host in lab[1], lab[2]:
+        host.systemctl("stop", "ceph-mds@*")
+    wait_until(lambda: servers(lab[1])["node3"] == "Active", SECONDS, "node3 to take over", every=2)
+    change(lab[1], "add-cephfs", "--yes")
+
+
 def new_host_takes_over_a_server(lab):
     new = lab.add()
     lab.form_with_ceph([new], storage={})
     assert "Start a metadata server on node4." in change(lab[1], "remove-host", "node3", "--yes")
+    assert "fs-node3" not in str(lab[1].ceph("fs", "dump")), "CephFS still waits for the removed server"
     assert sorted(servers(lab[1])) == ["node1", "node2", "node4"]
     assert not list(lab[3].path("/var/lib/ceph").glob("mds/*"))
     wait_for_state(lab[1], "Healthy")
@@ -126,6 +134,12 @@ def ceph_gets_cephfs():
     with CephHosts(3) as lab:
         add_cephfs(lab, take("cephfs.md"), stopped_server_is_started_again, active_server_loses_power,
                    all_hosts_lose_power, mount_waits_for_a_server, new_host_takes_over_a_server)
+
+
+@test(1200)
+def ceph_removes_the_active_metadata_server():
+    with CephHosts(3) as lab:
+        add_cephfs(lab, blocks("cephfs.md"), node3_becomes_active, new_host_takes_over_a_server)
 
 
 @test(1200, real_network=True)
