@@ -10,7 +10,7 @@ from harness import ROOT, main, test
 
 WORLDS = ("single", "timers", "names", "debian13", "asan", "tsan")
 COPIED = (".gitignore", "tests/run", "tests/release.py", "tests/runner.py", "tests/lib/prepare.sh",
-          "tests/lib/scheduler.py", "tests/lib/leftovers.py")
+          "tests/lib/scheduler.py", "tests/lib/leftovers.py", "tests/lib/fuse_connections.py")
 # The test "broken" fails while the file build/broken exists.
 RECORD = """#!/bin/sh
 cd "$(git rev-parse --show-toplevel)"

@@ -11,6 +11,8 @@ import subprocess
 import sys
 import time
 
+import fuse_connections
+
 GONE_SECONDS = 10  # how long a killed process may take to vanish
 
 
@@ -72,6 +74,7 @@ def processes(test_id):
 def power_off(member):
     """Its daemon, its watchdog and its containers are gone at once."""
     member.process.send_signal(signal.SIGSTOP)
+    killed = set()
     while found := processes(member.dir) - {member.process.pid}:  # the watchdog puts another in the place of one that was killed
         for pid in found:  # a monitor that saw its container exit would clean up, as after a shutdown from inside
             with contextlib.suppress(ProcessLookupError):
@@ -80,6 +83,8 @@ def power_off(member):
             with contextlib.suppress(ProcessLookupError):
                 os.kill(pid, signal.SIGKILL)
             _thaw(_cgroups(pid))
+        fuse_connections.abort(found & killed, member.dir)
+        killed |= found
     member.kill()
 
 
@@ -154,6 +159,7 @@ def kill_all(test_id):
                 except ProcessLookupError:
                     pass
         _thaw(groups)
+        fuse_connections.abort(found & killed, test_id)
         killed |= found
         deadline = time.monotonic() + GONE_SECONDS
         while time.monotonic() < deadline and any(_alive(pid) for pid in found):
