@@ -4,12 +4,14 @@
 
 #include "stream.h"
 #include <pthread.h>
+#include <semaphore.h>
 
 struct migration_watch { /* initialize with {0} */
     struct migration_stream *control, *fs;
     bool sends; /* this side sends, so the other's outcome confirms that everything has arrived */
     bool runs;
     pthread_t thread;
+    sem_t ended;
     struct error theirs;
 };
 
