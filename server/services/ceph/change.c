@@ -488,6 +488,18 @@ static int remove_osds(struct change *change, struct error *err)
     return STATUS_OK;
 }
 
+/* Without its key, the server may be unable to report its stop, and CephFS would wait a minute for a standby.
+ * Ceph 18 asks for a confirmation if a server has a health warning, but Ceph 16 does not know that option. */
+static int fail_metadata_server(const char *server, struct error *err)
+{
+    struct error why = ERROR_INIT;
+    if (CEPH_COMMAND(&why, "mds", "fail", server) == STATUS_OK ||
+        CEPH_COMMAND(err, "mds", "fail", server, "--yes-i-really-mean-it") == STATUS_OK) {
+        return STATUS_OK;
+    }
+    return error_prefix(err, "Failed to hand CephFS over to a standby: %.400s; with a confirmation", why.text);
+}
+
 /* Those of the manager and the metadata server. A missing key is no error for Ceph. */
 static int revoke_keys(struct change *change, const char *host, struct error *err)
 {
@@ -501,12 +513,8 @@ static int revoke_keys(struct change *change, const char *host, struct error *er
     if (CEPH_COMMAND(err, "auth", "rm", arena_printf(&change->arena, "mds.%s", server)) != STATUS_OK) {
         return (int)err->code;
     }
-    /* Without its key, the server may be unable to report its stop, and CephFS would wait a minute for a standby. */
-    struct error why = ERROR_INIT;
-    if (CEPH_COMMAND(&why, "mds", "fail", server) != STATUS_OK) {
-        log_warn("ceph.metadata_server", "host=%s error=\"%s\"", host, why.text);
-    }
-    return STATUS_OK;
+    const bool is_up = ceph_state_find_metadata_server(&change->state, change->task->leaving_member) != NULL;
+    return is_up ? fail_metadata_server(server, err) : STATUS_OK;
 }
 
 /* Removes what Ceph has under the host's names. Its keys can outlast its monitor, which the administrator may have

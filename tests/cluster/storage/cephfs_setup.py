@@ -102,6 +102,13 @@ def node3_becomes_active(lab):
     change(lab[1], "add-cephfs", "--yes")
 
 
+def active_server_has_a_warning(lab):
+    """Ceph 18 then hands CephFS over only with a confirmation."""
+    (server,) = lab[1].ceph("fs", "dump")["filesystems"][0]["mdsmap"]["info"].values()
+    lab[1].run(["ceph", "config", "set", f"mds.{server['name']}", "mds_cache_memory_limit", "1K"])
+    wait_until(lambda: "MDS_CACHE_OVERSIZED" in lab[1].ceph("health")["checks"], SECONDS, "Ceph's warning", every=2)
+
+
 def new_host_takes_over_a_server(lab):
     new = lab.add()
     lab.form_with_ceph([new], storage={})
@@ -145,7 +152,8 @@ def ceph_removes_the_active_metadata_server():
 @test(1200, real_network=True)
 def ceph_18_gets_cephfs():
     with CephHosts(3, packages=debian13_packages()) as lab:
-        add_cephfs(lab, blocks("cephfs.md"))
+        add_cephfs(lab, blocks("cephfs.md"), node3_becomes_active, active_server_has_a_warning,
+                   new_host_takes_over_a_server)
 
 
 if __name__ == "__main__":
