@@ -413,6 +413,7 @@ int instances__start_from(struct host *host, const InstanceSpec *spec, const str
     }
     json_decref(view.parts);
     buf_free(&start.config);
+    exit_reason__forget_temporary_stop(host, one->key);
     if (!rc) /* before the watcher can see its init exit */
         exit_reason__record_running(host, one->key, NULL);
     else if (!unclear) /* an earlier run's exit says nothing about this failure */
@@ -569,6 +570,8 @@ int instances__stop(struct host *host, const Covey__Internal__V1__StopInstanceRe
         free(key);
         return rc;
     }
+    if (!request->final_stop)
+        exit_reason__record_temporary_stop(host, key);
     struct runtime_shutdown answer = {0};
     registry__lock(host);
     if (pid > 0 && one->pid == pid) /* else it is not known what it does, and the watcher goes on asking */
@@ -582,6 +585,8 @@ int instances__stop(struct host *host, const Covey__Internal__V1__StopInstanceRe
     registry__unlock(host);
     if (!rc)
         rc = wait_stopped(host, key, pid, &answer, request->timeout_ms, call, err);
+    if (rc != STATUS_CANCELLED && rc != STATUS_UNAVAILABLE && rc != STATUS_DEADLINE_EXCEEDED)
+        exit_reason__forget_temporary_stop(host, key);
     if (rc)
         instances__note_run(host, key);
     free(key);

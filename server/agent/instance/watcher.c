@@ -66,6 +66,7 @@ static void run_status_query(struct host *host, void *arg)
     if (one && found) {
         instances__note_run(host, one->key);
     } else if (one && rebooted) {
+        exit_reason__forget_temporary_stop(host, one->key);
         limits__restore(host, one->key);
         devices__restore(host, one->key, query->runtime->watches_init ? pid : 0);
         instances__note_run(host, one->key);

@@ -22,6 +22,7 @@ enum {
     RUN_BYTES_MAX = 64 << 10,
     BOOT_ID_BYTES_MAX = 4096,
     LINK_BYTES_MAX = 128,
+    SHUTDOWN_S_MAX = 3600, /* the longest boot.host_shutdown_timeout; a later exit has another cause */
 };
 
 static char *run_path(const struct host *host, const char *key)
@@ -82,6 +83,7 @@ void exit_reason__record_running(const struct host *host, const char *key, const
 void exit_reason__record_stop(const struct host *host, const char *key)
 {
     remove_record(run_path(host, key));
+    exit_reason__forget_temporary_stop(host, key);
 }
 
 /* Replaces the link atomically. Frees the path. */
@@ -129,6 +131,31 @@ bool host_has_final_stop(const struct host *host, const char *project, const cha
     const bool found = has_final_stop(host, key);
     free(key);
     return found;
+}
+
+static char *temporary_stop_path(const struct host *host, const char *key)
+{
+    return runtime_file(host, key, "temporary-stop");
+}
+
+void exit_reason__record_temporary_stop(const struct host *host, const char *key)
+{
+    char until_ns[LINK_BYTES_MAX];
+    snprintf(until_ns, sizeof until_ns, "%lld", time_unix_ns() + SHUTDOWN_S_MAX * 1000000000LL);
+    write_link(temporary_stop_path(host, key), until_ns);
+}
+
+void exit_reason__forget_temporary_stop(const struct host *host, const char *key)
+{
+    remove_record(temporary_stop_path(host, key));
+}
+
+static bool follows_temporary_stop(const struct host *host, const char *key, int64_t exited_ns)
+{
+    char text[LINK_BYTES_MAX];
+    int64_t until_ns = 0;
+    return read_link(temporary_stop_path(host, key), text) && parse_i64(text, 0, INT64_MAX, &until_ns) == 0 &&
+           exited_ns <= until_ns;
 }
 
 static char *generation_path(const struct host *host, const char *key)
@@ -190,6 +217,7 @@ void host_instances_for_leader(struct host *host, struct arena *arena, InstanceS
         one->generation = read_generation(host, key);
         if (one->halted) {
             one->crash = describe_crash(host, key, arena);
+            one->interrupted_stop = follows_temporary_stop(host, key, one->changed_at);
         }
         free(key);
     }

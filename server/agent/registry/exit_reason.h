@@ -13,6 +13,10 @@ void exit_reason__record_stop(const struct host *host, const char *key);
 /* Records that the container is to stay stopped, until it is started or found running. */
 void exit_reason__record_final_stop(const struct host *host, const char *key);
 void exit_reason__forget_final_stop(const struct host *host, const char *key);
+/* Records that an operation is asking the guest to shut down, and means to start it again. The record outlasts a lost
+ * caller and this daemon, because the guest goes on shutting down. */
+void exit_reason__record_temporary_stop(const struct host *host, const char *key);
+void exit_reason__forget_temporary_stop(const struct host *host, const char *key);
 /* Records the generation of a start or stop. ABORTED if a higher one has been recorded; 0 is always admitted. */
 int exit_reason__admit_generation(const struct host *host, const char *key, int64_t generation, struct error *err);
 /* Whether the container stopped without a request. With `seen`, this process watched it exit, so a killed monitor

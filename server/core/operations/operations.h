@@ -67,6 +67,7 @@ int op_create_local(struct rpc_call *call, const struct op_spec *spec, Covey__V1
 /* An operation that has ended and was never stored, whose metadata is what would have been done. */
 int op_dry_run(const ProtobufCMessage *plan, struct arena *arena, ProtobufCMessage **out, struct error *err);
 bool op_is_local(const char *uuid);
+bool op_is_taken_up(const char *uuid); /* op_taken_up() of any operation, on the leader */
 
 /* The member that runs an operation, and its project: asked of the leader's table, or of a local operation. UNAVAILABLE with not_leader elsewhere. */
 int op_locate(const char *uuid, uint64_t *member, char **project, struct arena *arena, struct error *err);
@@ -87,6 +88,8 @@ bool op_taken_up(const struct op *op); /* of a leadership before this one: it ma
 void op_on_cancel(struct op *op, void (*fn)(struct op *op, void *ud), void *ud);
 /* Sets one metadata key (JSON value, reference stolen) and sends an event. */
 void op_set_metadata(struct op *op, const char *key, json_t *value);
+/* On the leader: a copy of a string in any operation's metadata, or NULL. */
+const char *op_metadata_text(const char *uuid, const char *key, struct arena *arena);
 /* Also changes resources (e.g. a name made up later). */
 void op_set_resources(struct op *op, const char *resources_json);
 /* A database step of this operation: key = "op/" uuid "/" step, which no request id can name. Lifecycle events that `run` has made before, outside of writes,

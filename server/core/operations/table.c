@@ -272,6 +272,15 @@ bool op_taken_up(const struct op *op)
     return op->taken_up;
 }
 
+bool op_is_taken_up(const char *uuid)
+{
+    pthread_mutex_lock(&ops.lock);
+    const struct op *op = op__find_locked(uuid);
+    const bool taken_up = op != NULL && op->taken_up;
+    pthread_mutex_unlock(&ops.lock);
+    return taken_up;
+}
+
 void op_on_cancel(struct op *op, void (*fn)(struct op *op, void *ud), void *ud)
 {
     pthread_mutex_lock(&ops.lock);
@@ -297,6 +306,16 @@ void op_set_metadata(struct op *op, const char *key, json_t *value)
     op->updated_ns = time_unix_ns();
     pthread_mutex_unlock(&ops.lock);
     op__emit(op);
+}
+
+const char *op_metadata_text(const char *uuid, const char *key, struct arena *arena)
+{
+    pthread_mutex_lock(&ops.lock);
+    const struct op *op = op__find_locked(uuid);
+    const char *text = op != NULL ? json_string_value(json_object_get(op->metadata, key)) : NULL;
+    const char *copy = text != NULL ? arena_strdup(arena, text) : NULL;
+    pthread_mutex_unlock(&ops.lock);
+    return copy;
 }
 
 void op_set_resources(struct op *op, const char *resources_json)

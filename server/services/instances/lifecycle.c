@@ -308,7 +308,7 @@ static int change_run(struct op *op, const void *ud, struct arena *arena, struct
     /* A resumed start may have changed the time of the last use itself. */
     if (status == STATUS_OK && change->condition.member != 0 &&
         !(op_taken_up(op) && code_alive(instance_live_status(instance, spec, arena)))) {
-        status = automatic_start_check_turn(op, instance, arena, err);
+        status = automatic_start_check_turn(instance, arena, err);
         status = status == STATUS_OK ? start_condition_check(&change->condition, instance, err) : status;
     }
     if (status == STATUS_OK && change->of_all) {

@@ -3,7 +3,7 @@ import concurrent.futures
 import pathlib
 
 import leftovers
-from crashes import allow_crashes, waiting_at
+from crashes import allow_crashes, crash_environment, waiting_at
 from harness import Cluster, main, needs_covey, test, wait_until
 
 SECONDS = 90
@@ -40,7 +40,7 @@ def boot_with_delay(host, seconds):
     """Returns when the host's instances are waiting for their start."""
     launch(host, "first", "boot.autostart.priority=9", f"boot.autostart.delay={seconds}")
     leftovers.power_off(host)
-    allow_crashes(host).start(wait=False)
+    host.start(wait=False)
     wait_for_log(host, "autostart instance=first")
 
 
@@ -70,6 +70,10 @@ def snapshot_in_progress(leader, name):
                       lambda: leader.rest.post(f"/1.0/instances/{name}/snapshots", {"name": "slow"}, wait=False))
 
 
+def instance_problems(member):
+    return [one["description"] for one in member.rest.get("/1.0/cluster/problems") if one["check"] == "instance"]
+
+
 @test(240)
 def boot_start_waits_for_a_snapshot():
     leader, _, host = create_cluster()
@@ -80,8 +84,11 @@ def boot_start_waits_for_a_snapshot():
         host.start()
         wait_for_log(host, "autostart instance=next")
         assert (status(leader, "busy"), status(leader, "next")) == ("Stopped", "Running")
+        problems = instance_problems(leader)
+        assert len(problems) == 1 and "start is waiting" in problems[0] and "snapshot" in problems[0], problems
         assert "busy running" in leader.covey("start", "busy", check=False).stderr
     wait_for_start(leader, "busy")
+    assert not instance_problems(leader)
     warnings = leader.rest.get("/1.0/warnings?recursion=1")
     assert not [one for one in warnings if "autostart" in one["type"]], warnings
 
@@ -102,6 +109,8 @@ def boot_start_that_waits_yields_to_a_stop():
 @test(300)
 def boot_start_that_waits_follows_a_resumed_restore():
     leader, other, host = create_cluster()
+    allow_crashes(other).restart()
+    host.extra_environment |= crash_environment(other)  # either of them may lead next
     launch(host, "db")
     leader.covey("storage", "volume", "create", "default", "data", "--target", host.name)
     leader.covey("storage", "volume", "attach", "default", "data", "db", "/data")
@@ -111,7 +120,8 @@ def boot_start_that_waits_follows_a_resumed_restore():
     request = {"restore": "empty", "restore_disk_volumes_mode": "all-exclusive"}
     with waiting_at(leader, "restore:done", lambda: other.rest.put("/1.0/instances/db", request, wait=False)):
         wait_for_log(host, "waiting for another operation")
-        leader.kill()
+        with waiting_at(other, "restore:unlocked", leader.kill):
+            wait_until(lambda: "start is waiting" in str(instance_problems(other)), SECONDS, "the start to yield")
     wait_for_start(other, "db")
     assert other.covey("exec", "db", "--", "find", "/root", "/data", "-name", "later").stdout == ""
 
@@ -137,11 +147,12 @@ def boot_start_that_waits_for_a_backup():
     """A backup holds the instance only on its host, where a start gives up after 90 seconds."""
     leader, _, host = create_cluster()
     launch(host, "db")
-    boot_with_delay(host, 10)
+    boot_with_delay(allow_crashes(host), 10)
     with waiting_at(host, "quiesce:paused",
                     lambda: leader.rest.post("/1.0/instances/db/backups", {"name": "slow"}, wait=False)):
         wait_for_log(host, "autostart instance=db", 2 * SECONDS)
         assert status(leader, "db") == "Stopped"
+        assert "start is waiting" in str(instance_problems(leader))
     wait_for_start(leader, "db")
 
 

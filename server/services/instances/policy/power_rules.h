@@ -47,12 +47,13 @@ struct power {
 /* What a host knows about an instance. */
 struct power_report {
     bool alive;
-    bool halted;          /* it has exited without a request */
-    bool final_stop;      /* the last request was a user's stop */
-    int64_t generation;   /* of the newest request that has reached the host */
-    const char *crash;    /* why it has halted, unless the guest chose to; else empty or NULL */
-    const char *health;   /* of a running application with a check; else empty or NULL */
-    bool has_exit_status; /* it is a stopped application */
+    bool halted;           /* it has exited without a request */
+    bool final_stop;       /* the last request was a user's stop */
+    bool interrupted_stop; /* it has halted for an operation that was no longer waiting */
+    int64_t generation;    /* of the newest request that has reached the host */
+    const char *crash;     /* why it has halted, unless the guest chose to; else empty or NULL */
+    const char *health;    /* of a running application with a check; else empty or NULL */
+    bool has_exit_status;  /* it is a stopped application */
     int64_t exit_status;
 };
 

@@ -48,6 +48,24 @@ int held_forgive_deletion(struct held *held, int status, struct error *err)
     return STATUS_OK;
 }
 
+/* A member with version 0.2 cannot tell whether the guest was obeying an earlier run of this operation. */
+bool held_has_ended(struct held *held)
+{
+    return !op_taken_up(held->op) && instance_awaits_deletion(held->instance, held->spec, &held->arena);
+}
+
+/* The sweep leaves the instances of an evacuated member alone. */
+static int settle_exit(struct held *held, struct error *err)
+{
+    if (!held_has_ended(held)) {
+        return instance_settle_stop(held->instance, held->spec, &held->arena, err);
+    }
+    if (instance_delete_ended(held->instance, held->spec, &held->arena, err) != STATUS_OK) {
+        return (int)err->code;
+    }
+    return held_load(held, err);
+}
+
 int held_lock(struct held *held, struct error *err)
 {
     const int64_t until_ms = time_mono_ms() + LOCK_WAIT_MS;
@@ -66,7 +84,7 @@ int held_lock(struct held *held, struct error *err)
     if (held_load(held, err) != STATUS_OK) {
         return (int)err->code;
     }
-    return held->gone ? STATUS_OK : instance_settle_stop(held->instance, held->spec, &held->arena, err);
+    return held->gone ? STATUS_OK : settle_exit(held, err);
 }
 
 void held_release(struct held *held)
@@ -148,7 +166,9 @@ int held_stop(struct held *held, enum held_stop_kind kind, struct error *err)
         return (int)err->code;
     }
     if (code == CODE_STOPPED) {
-        return STATUS_OK;
+        /* The host then forgets an exit that an earlier run has caused, which the member's restore could misread. */
+        const bool repeats = held->home != 0 && op_taken_up(held->op) && power_should_run(instance->power.state);
+        return repeats ? send_stop(held, HELD_KILL, code, err) : STATUS_OK;
     }
     held_show_progress(held, "Stopping", NULL, NULL);
     if (send_stop(held, kind, code, err) != STATUS_OK) {

@@ -45,6 +45,8 @@ int held_load(struct held *held, struct error *err);
 int held_forgive_deletion(struct held *held, int status, struct error *err);
 /* Waits for other operations on the instance, and loads it. */
 int held_lock(struct held *held, struct error *err);
+/* Whether it is ephemeral and has shut itself down. held_lock() deletes such an instance. */
+bool held_has_ended(struct held *held);
 /* Also after a failure, and without a lock. */
 void held_release(struct held *held);
 

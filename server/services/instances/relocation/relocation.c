@@ -41,8 +41,8 @@ static void read_activity(struct relocation_work *work)
     }
     const int64_t code = held_status(work->held);
     state->activity = code_alive(code) ? ACTIVITY_RUNNING : code == CODE_STOPPED ? ACTIVITY_STOPPED : ACTIVITY_UNKNOWN;
-    work->has_ended |=
-        code == CODE_STOPPED && instance_awaits_deletion(work->held->instance, work->held->spec, &work->held->arena);
+    work->has_ended |= code == CODE_STOPPED && !work->stopped && held_has_ended(work->held);
+    state->should_run = state->should_run && !work->has_ended;
     state->boot_starts = source_would_start(work);
 }
 
@@ -98,8 +98,31 @@ static void end_move(struct relocation_work *work)
     work->move = NULL;
 }
 
+static int discard_volumes(struct relocation_work *work, struct error *err)
+{
+    if (work->move != NULL) {
+        move_discard(work->move);
+        end_move(work);
+    }
+    return held_load(work->held, err); /* a specification from before shows the volumes as locked */
+}
+
+/* Only the source knows of the exit, so the target would neither delete the instance nor leave it stopped. */
+static int delete_instead(struct relocation_work *work, struct error *err)
+{
+    struct held *held = work->held;
+    if (discard_volumes(work, err) != STATUS_OK ||
+        instance_delete_ended(held->instance, held->spec, &held->arena, err) != STATUS_OK) {
+        return (int)err->code;
+    }
+    return error_set(err, STATUS_NOT_FOUND, "The ephemeral instance has shut down, and was deleted");
+}
+
 static int choose_target(struct relocation_work *work, struct error *err)
 {
+    if (work->has_ended) {
+        return delete_instead(work, err);
+    }
     if (stop_order_enter(work->held, err) != STATUS_OK) {
         return (int)err->code;
     }
@@ -161,6 +184,9 @@ static int stop_source(struct relocation_work *work, struct error *err)
     if (work->state->activity != ACTIVITY_STOPPED && refresh_activity(work, err) != STATUS_OK) {
         return (int)err->code;
     }
+    if (work->has_ended && work->state->activity == ACTIVITY_STOPPED) {
+        return delete_instead(work, err);
+    }
     if (work->state->activity == ACTIVITY_RUNNING) {
         work->stopped = work->state->should_run = work->state->starts = true;
     }
@@ -206,15 +232,6 @@ static int finish_arrival(struct relocation_work *work, struct error *err)
 static int start_target(struct relocation_work *work, struct error *err)
 {
     return held_start(work->held, err);
-}
-
-static int discard_volumes(struct relocation_work *work, struct error *err)
-{
-    if (work->move != NULL) {
-        move_discard(work->move);
-        end_move(work);
-    }
-    return held_load(work->held, err); /* a specification from before shows the volumes as locked */
 }
 
 /* A member whose daemon is down starts the instance when it returns. Waiting for it would hold up a failover. */

@@ -131,25 +131,26 @@ bool automatic_start_is_due(const struct instance *instance)
 
 static int refuse_unfinished(struct sql *sql, void *resources, struct error *err)
 {
-    int64_t count = 0;
-    if (sql_get_int(sql, &count, err,
-                    "SELECT count(*) FROM operations WHERE resources = ?1 AND status < ?2"
-                    " AND type IN (?3, ?4, ?5, ?6, ?7)",
-                    "siiiiii", (const char *)resources, (int64_t)OP_SUCCESS, (int64_t)KIND_SNAPSHOT_RESTORE,
-                    (int64_t)KIND_BACKUP_RECOVER, (int64_t)KIND_REBUILD, (int64_t)KIND_REFRESH,
-                    (int64_t)KIND_MIGRATE) != STATUS_OK) {
+    bool resumed = false;
+    struct sql_stmt *s =
+        sql_query(sql,
+                  "SELECT uuid FROM operations WHERE resources = ?1 AND status < ?2"
+                  " AND type IN (?3, ?4, ?5, ?6, ?7)",
+                  "siiiiii", (const char *)resources, (int64_t)OP_SUCCESS, (int64_t)KIND_SNAPSHOT_RESTORE,
+                  (int64_t)KIND_BACKUP_RECOVER, (int64_t)KIND_REBUILD, (int64_t)KIND_REFRESH, (int64_t)KIND_MIGRATE);
+    while (sql_next(s)) {
+        resumed = resumed || op_is_taken_up(sql_text(s, 0));
+    }
+    if (sql_done(s, err) != STATUS_OK) {
         return (int)err->code;
     }
-    return count == 0
+    return !resumed
                ? STATUS_OK
                : error_because(err, CAUSE_BUSY, STATUS_FAILED_PRECONDITION, "Instance is busy with another operation");
 }
 
-int automatic_start_check_turn(struct op *op, const struct instance *instance, struct arena *arena, struct error *err)
+int automatic_start_check_turn(const struct instance *instance, struct arena *arena, struct error *err)
 {
-    if (!op_taken_up(op)) {
-        return STATUS_OK;
-    }
     return daemon_read(the_daemon, DB_LINEARIZABLE, refuse_unfinished,
                        instance_resources(arena, instance->project, instance->name), NULL, err);
 }
@@ -172,7 +173,7 @@ int automatic_start_persist(struct op *op, int64_t instance,
                             const void *ud, struct error *err)
 {
     const int64_t until_ms = time_mono_ms() + QUEUED_MS_MAX;
-    for (bool first = true;; first = false) {
+    for (;;) {
         struct arena arena;
         arena_init(&arena);
         const int status = attempt(op, ud, &arena, err);
@@ -180,9 +181,7 @@ int automatic_start_persist(struct op *op, int64_t instance,
         if (status == STATUS_OK || err->cause != CAUSE_BUSY || time_mono_ms() >= until_ms) {
             return status;
         }
-        if (first) {
-            op_set_metadata(op, QUEUED_KEY, json_string(err->text));
-        }
+        op_set_metadata(op, QUEUED_KEY, json_string(err->text));
         *err = (struct error)ERROR_INIT;
         sleep(QUEUED_PAUSE_S);
         /* This also ends the wait when another member leads. */
@@ -190,6 +189,11 @@ int automatic_start_persist(struct op *op, int64_t instance,
             return (int)err->code;
         }
     }
+}
+
+const char *automatic_start_obstacle(const struct instance *instance, struct arena *arena)
+{
+    return instance->power.pending ? op_metadata_text(instance->power.operation, QUEUED_KEY, arena) : NULL;
 }
 
 struct listing {

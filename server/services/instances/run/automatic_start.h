@@ -35,13 +35,15 @@ int start_condition_accept(struct sql *sql, const struct start_condition *condit
                            const char *operation, struct error *err);
 /* Whether the instance's member would start it after a boot. */
 bool automatic_start_is_due(const struct instance *instance);
-/* With the instance locked. A new leader resumes all operations at once, so this fails with CAUSE_BUSY if a resumed
- * start has overtaken an operation that is replacing or moving the instance's data. */
-int automatic_start_check_turn(struct op *op, const struct instance *instance, struct arena *arena, struct error *err);
+/* With the instance locked. A new leader resumes all operations at once, so this fails with CAUSE_BUSY if the
+ * start has overtaken a resumed operation that is replacing or moving the instance's data. */
+int automatic_start_check_turn(const struct instance *instance, struct arena *arena, struct error *err);
 /* Repeats `attempt` while it fails with CAUSE_BUSY and the instance should run, because no user would repeat it. */
 int automatic_start_persist(struct op *op, int64_t instance,
                             int (*attempt)(struct op *op, const void *ud, struct arena *arena, struct error *err),
                             const void *ud, struct error *err);
+/* Why the instance's pending automatic start has had to wait, or NULL. */
+const char *automatic_start_obstacle(const struct instance *instance, struct arena *arena);
 /* Binds covey.internal.v1.Power. */
 void automatic_start_bind(void);
 

@@ -1,6 +1,7 @@
 /* See checks.h. */
 #include "checks.h"
 
+#include "automatic_start.h"
 #include "lifecycle.h"
 #include "restart_delay.h"
 #include "server/agent/devices/device_check.h"
@@ -145,6 +146,17 @@ static void add_finding(struct findings_of_round *findings, const struct instanc
                                                            .fix = fix};
 }
 
+static void report_waiting_start(struct findings_of_round *findings, const struct instance *instance)
+{
+    struct arena *arena = &findings->round->arena;
+    const char *obstacle = automatic_start_obstacle(instance, arena);
+    if (obstacle != NULL) {
+        add_finding(findings, instance, arena_printf(arena, "Its automatic start is waiting: %s", obstacle),
+                    arena_printf(arena, "It starts when the other operation has ended; see \"covey operation list%s\".",
+                                 project_option(instance->project, arena)));
+    }
+}
+
 static int examine(struct sql *sql, struct findings_of_round *findings, struct mismatch *one, struct error *err)
 {
     struct arena *arena = &findings->round->arena;
@@ -162,8 +174,11 @@ static int examine(struct sql *sql, struct findings_of_round *findings, struct m
                     arena_printf(arena, "Look for the cause with \"covey console %s --show-log\".", object));
         return STATUS_OK;
     }
-    if (one->power.pending || code_alive(one->code) ||
-        !(power_should_run(one->power.state) || one->power.state == POWER_FAILED)) {
+    if (code_alive(one->code) || !(power_should_run(one->power.state) || one->power.state == POWER_FAILED)) {
+        return STATUS_OK;
+    }
+    if (one->power.pending) {
+        report_waiting_start(findings, instance);
         return STATUS_OK;
     }
     /* A failed autostart has LXD's warning, which the doctor shows too. */

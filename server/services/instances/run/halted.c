@@ -121,6 +121,9 @@ static bool has_failed(const struct power_report *host)
 static bool restarts_automatically(const struct instance *instance, const struct power_report *host)
 {
     const struct settings *config = &instance->expanded.config;
+    if (host->interrupted_stop) {
+        return true;
+    }
     return config_flag(config, "boot.autorestart", false) != 0 &&
            (has_failed(host) || !str_eq(settings_get(config, "boot.autorestart.condition"), "on-failure"));
 }
@@ -158,7 +161,8 @@ bool instance_awaits_deletion(const struct instance *instance, const Covey__Inte
                               struct arena *arena)
 {
     struct power_report host = {0};
-    return instance->ephemeral && power_ask_host(instance->member, spec, arena, &host, ERROR_IGNORED) == STATUS_OK &&
+    return instance->ephemeral && attach_member_ready(instance->member) && !attach_member_stopping(instance->member) &&
+           power_ask_host(instance->member, spec, arena, &host, ERROR_IGNORED) == STATUS_OK && str_empty(host.crash) &&
            power_observe(&instance->power, &host) == POWER_EXITED && !restarts_automatically(instance, &host);
 }
 
@@ -291,6 +295,16 @@ static int end_run(const struct instance *instance, const Covey__Internal__V1__I
     }
     instance_event("instance-shutdown", instance, NULL, context);
     return instance->ephemeral ? instance_remove_ephemeral(NULL, instance, spec, err) : STATUS_OK;
+}
+
+int instance_delete_ended(const struct instance *instance, const Covey__Internal__V1__InstanceSpec *spec,
+                          struct arena *arena, struct error *err)
+{
+    if (!instance_awaits_deletion(instance, spec, arena)) {
+        return error_set(err, STATUS_ABORTED,
+                         "The ephemeral instance has shut down, but cannot be deleted yet; try again");
+    }
+    return end_run(instance, spec, &(struct power_change){.event = POWER_EXITED}, arena, err);
 }
 
 /* Sets `restart` if the instance is to be started again, or `waits` if that is not due yet. */

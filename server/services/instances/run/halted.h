@@ -31,9 +31,14 @@ bool instance_restarts_itself(const struct instance *instance);
  * exit, so an operation that replaces its state there calls instance_restart_now() after it has left the lock. */
 bool instance_awaits_restart(const struct instance *instance, const Covey__Internal__V1__InstanceSpec *spec,
                              struct arena *arena);
-/* Whether it is an ephemeral instance that has exited. Its row says that it should run until it is deleted. */
+/* Whether it is an ephemeral instance that has shut itself down. Its row says that it should run until it is deleted.
+ * A crash or a host's shutdown does not count, because the instance must survive a move that fails in that way. */
 bool instance_awaits_deletion(const struct instance *instance, const Covey__Internal__V1__InstanceSpec *spec,
                               struct arena *arena);
+/* For an operation that holds such an instance. Fails with STATUS_ABORTED if a request has been accepted meanwhile, or
+ * its member does not confirm the exit. */
+int instance_delete_ended(const struct instance *instance, const Covey__Internal__V1__InstanceSpec *spec,
+                          struct arena *arena, struct error *err);
 /* For an operation that holds the instance: whether it has exited, and boot.autorestart starts it now. That counts as
  * a restart, which the caller then makes. */
 bool instance_claim_restart(const struct instance *instance, const Covey__Internal__V1__InstanceSpec *spec,

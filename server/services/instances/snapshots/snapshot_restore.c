@@ -364,6 +364,7 @@ static int restore_run(struct op *op, struct error *err)
     in.stateful = strcmp(args->values[ARG_RAN], RUNS_FROM_STATE) == 0;
     in.with_volumes = args->n_values == ARG_COUNT;
     in.is_mixed = in.with_volumes && op_taken_up(op);
+    crash_point("restore:unlocked");
     if (instance_enter(in.instance_id, "restore", false, err) != STATUS_OK) {
         return err->code;
     }

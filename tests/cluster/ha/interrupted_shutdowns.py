@@ -1,0 +1,141 @@
+"""An operation asks a guest to shut down, and a daemon dies before the guest has finished. The instance must run
+again, although nobody was waiting for its exit."""
+import os
+import time
+
+from crashes import crash_environment, waiting_at
+from harness import Cluster, main, needs_covey, test, wait_until
+from slow_guests import launch, make_share, power, state
+
+SECONDS = 60
+SETTINGS = {"cluster.evacuate": "migrate", "boot.host_shutdown_timeout": "300"}
+
+
+class Lab:
+    """The first member leads, and the instances are on the second."""
+
+    def __init__(self, *names):
+        needs_covey("LXD does not resume operations")
+        self.cluster = Cluster(3, formed=False)
+        for member in self.cluster:  # any of them may lead next
+            member.extra_environment |= crash_environment(self.cluster[1])
+            member.restart()
+        self.cluster.form()
+        self.cluster.import_image()
+        self.leader, self.host, self.third = self.cluster
+        self.share = make_share(self.host)
+        self.pids = {name: launch(self.host, name, self.share, SETTINGS, ephemeral=name == "ephemeral")
+                     for name in names}
+
+    def await_signals(self):
+        wait_until(lambda: all(os.path.exists(f"{self.share}/{name}.asked") for name in self.pids), SECONDS,
+                   "the halt signals")
+
+    def release_guests(self):
+        os.mkdir(f"{self.share}/release")
+        wait_until(lambda: not any(os.path.exists(f"/proc/{pid}") for pid in self.pids.values()), SECONDS, "the exits")
+
+    def finish_without_a_leader(self):
+        self.await_signals()
+        self.third.kill()
+        self.leader.kill()
+        time.sleep(3)  # the host notices that its caller is gone, which no request can show without a quorum
+        self.release_guests()
+        self.third.start(wait=False)
+        self.leader.start()
+
+    def finish_after_the_hosts_daemon_returns(self):
+        self.await_signals()
+        self.host.kill()
+        self.await_operations()
+        self.host.start()
+        self.release_guests()
+
+    def await_operations(self):
+        wait_until(lambda: not self.leader.rest.get("/1.0/operations").get("running"), 3 * SECONDS, "the operations")
+
+    def expect_running(self):
+        self.await_operations()
+        found = {}
+
+        def all_run():
+            found.clear()
+            found.update({one["name"]: one["status"] for one in self.leader.rest.get("/1.0/instances?recursion=1")})
+            return found == dict.fromkeys(self.pids, "Running") and all(
+                state(self.leader, name)["pid"] != pid for name, pid in self.pids.items())
+        try:
+            wait_until(all_run, SECONDS, "the instances to run again")
+        except AssertionError as error:
+            raise AssertionError(found) from error
+
+
+def begin_requests():
+    lab = Lab("moved", "ephemeral", "restarted")
+    for name in "moved", "ephemeral":
+        lab.leader.rest.post(f"/1.0/instances/{name}?target={lab.third.name}", {"migration": True, "live": False},
+                             wait=False)
+    lab.leader.rest.put("/1.0/instances/restarted/state", {"action": "restart", "timeout": 300}, wait=False)
+    return lab
+
+
+def begin_evacuation():
+    lab = Lab("moved")
+    lab.leader.rest.post(f"/1.0/cluster/members/{lab.host.name}/state", {"action": "evacuate"}, wait=False)
+    return lab
+
+
+@test(300)
+def slow_shutdown_of_requests_outlasts_the_leader():
+    lab = begin_requests()
+    lab.finish_without_a_leader()
+    lab.expect_running()
+    lab.leader.covey("exec", "restarted", "--", "poweroff", "-n", "-f", check=False)
+    wait_until(lambda: power(lab.leader, "restarted") == "STOPPED", SECONDS, "the record of the guest's own shutdown")
+
+
+@test(300)
+def slow_shutdown_of_requests_outlasts_the_daemon():
+    lab = begin_requests()
+    lab.finish_after_the_hosts_daemon_returns()
+    lab.expect_running()
+
+
+@test(300)
+def slow_shutdown_of_an_evacuation_outlasts_the_leader():
+    lab = begin_evacuation()
+    lab.finish_without_a_leader()
+    lab.expect_running()
+
+
+@test(300)
+def slow_shutdown_of_an_evacuation_outlasts_the_daemon():
+    lab = begin_evacuation()
+    lab.finish_after_the_hosts_daemon_returns()
+    lab.expect_running()
+
+
+@test(120)
+def slow_shutdown_outlasts_the_timeout_of_a_restart():
+    lab = Lab("restarted", "ephemeral")
+    for name in lab.pids:
+        assert "still running" in lab.leader.covey("restart", name, "--timeout", "1", check=False).stderr
+    lab.release_guests()
+    lab.expect_running()
+
+
+@test(300)
+def slow_shutdown_of_a_restore_outlasts_the_leader():
+    """The sweep's start must not overtake the resumed restore."""
+    lab = Lab("restored")
+    lab.leader.covey("snapshot", "restored", "empty")
+    lab.leader.covey("exec", "restored", "--", "touch", "/root/later")
+    lab.leader.rest.put("/1.0/instances/restored", {"restore": "empty"}, wait=False)
+    lab.await_signals()
+    with waiting_at(lab.leader, "restore:unlocked", lab.finish_without_a_leader):
+        wait_until(lambda: "start is waiting" in str(lab.leader.rest.get("/1.0/cluster/problems")), SECONDS,
+                   "the start to yield")
+    lab.expect_running()
+    assert lab.leader.covey("exec", "restored", "--", "find", "/root", "-name", "later").stdout == ""
+
+
+main()
