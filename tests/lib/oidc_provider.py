@@ -151,7 +151,8 @@ class Provider:
 
     def run_logging_in(self, command, user, environment, code=0):
         """Runs a client that prints a URL of the device flow, and logs in there. Returns the client's output."""
-        environment = {"SSL_CERT_FILE": self.certificate, "BROWSER": "/bin/true"} | environment
+        sanitizers = {name: value for name, value in os.environ.items() if name.endswith("SAN_OPTIONS")}
+        environment = {"SSL_CERT_FILE": self.certificate, "BROWSER": "/bin/true"} | sanitizers | environment
         with subprocess.Popen(["timeout", str(harness.COMMAND_SECONDS), *command], env=environment, text=True,
                               stdin=subprocess.DEVNULL, stdout=subprocess.PIPE, stderr=subprocess.STDOUT) as client:
             output = ""
