@@ -13,7 +13,7 @@ from acme_authority import Authority
 from browser import run_script
 from guide_blocks import follows_guide, take
 from harness import PORT, main, needs_covey, program, test, wait_until
-from oidc_provider import Provider
+from oidc_provider import Provider, sanitizer_options
 
 DOMAIN = "cloud.example.net"
 
@@ -99,7 +99,8 @@ def oidc_guide():
         wait_until(lambda: reader.certificate() != first, 60, "the renewed certificate")
         for client, user in ((program("covey"), "alice"), ("incus", "bob")):
             environment = {"HOME": str(reader.directory / user), "SSL_CERT_FILE": str(reader.trusted)}
-            subprocess.run([client, "project", "show", "cloud:shop"], env=environment, check=True, capture_output=True)
+            subprocess.run([client, "project", "show", "cloud:shop"], env=environment | sanitizer_options(), check=True,
+                           capture_output=True)
     provider.close()
 
 

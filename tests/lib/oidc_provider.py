@@ -23,6 +23,11 @@ PORT = 9443
 PAGES_MAX = 10
 
 
+def sanitizer_options():
+    """For a client that does not inherit the environment."""
+    return {name: value for name, value in os.environ.items() if name.endswith("SAN_OPTIONS")}
+
+
 def encode(value):
     data = value if isinstance(value, bytes) else json.dumps(value).encode()
     return base64.urlsafe_b64encode(data).decode().rstrip("=")
@@ -151,8 +156,7 @@ class Provider:
 
     def run_logging_in(self, command, user, environment, code=0):
         """Runs a client that prints a URL of the device flow, and logs in there. Returns the client's output."""
-        sanitizers = {name: value for name, value in os.environ.items() if name.endswith("SAN_OPTIONS")}
-        environment = {"SSL_CERT_FILE": self.certificate, "BROWSER": "/bin/true"} | sanitizers | environment
+        environment = {"SSL_CERT_FILE": self.certificate, "BROWSER": "/bin/true"} | sanitizer_options() | environment
         with subprocess.Popen(["timeout", str(harness.COMMAND_SECONDS), *command], env=environment, text=True,
                               stdin=subprocess.DEVNULL, stdout=subprocess.PIPE, stderr=subprocess.STDOUT) as client:
             output = ""
