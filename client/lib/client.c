@@ -1,5 +1,6 @@
 /* Connections and unary calls. Any thread. Fails with the server's status and text, or UNAVAILABLE when it cannot be reached. */
 #include "client.h"
+#include "proto/rpc/backoff.h"
 #include <errno.h>
 #include <pthread.h>
 #include <stdlib.h>
@@ -7,6 +8,8 @@
 #include <sys/socket.h>
 #include <sys/un.h>
 #include <unistd.h>
+
+enum { CONNECT_MS = 15 * 1000 }; /* a command makes one attempt, and the server may be overloaded */
 
 static pthread_once_t started = PTHREAD_ONCE_INIT;
 
@@ -71,7 +74,7 @@ int client_connect_local(const char *dir, struct covey_client **client, struct e
     }
     covey_init();
     *client = xcalloc(1, sizeof(**client));
-    (*client)->channel = rpc_channel_unix(path);
+    (*client)->channel = rpc_channel_unix_within(path, CONNECT_MS);
     (*client)->name = path;
     return STATUS_OK;
 }
@@ -86,7 +89,7 @@ struct covey_client *client_connect_tls(const char *address, const char *fingerp
 {
     covey_init();
     struct covey_client *client = xcalloc(1, sizeof(*client));
-    client->channel = rpc_channel_tls(address, fingerprint, NULL, identity);
+    client->channel = rpc_channel_tls_within(address, fingerprint, NULL, identity, CONNECT_MS);
     client->name = xstrdup(address);
     return client;
 }
@@ -118,12 +121,13 @@ void covey_close(struct covey_client *client)
 
 int client_server_certificate(const char *address, int64_t timeout_ms, char **pem, char fingerprint[FINGERPRINT_SIZE], struct error *err)
 {
-    enum { TRIES = 6, PAUSE_MS = 200 }; /* the core gives a handshake a fraction of a second at first: too little for a busy server */
+    enum { TRIES = 6, PAUSE_MS = 200 }; /* for a server that is just opening its port */
     *pem = NULL;
     struct covey_client *client = client_connect_tls(address, "", NULL);
     int64_t end = time_mono_ms() + (timeout_ms > 0 ? timeout_ms : CLIENT_TIMEOUT_MS);
+    const int64_t last_try = time_mono_ms() + CONNECT_MS / 2;
     int status = STATUS_UNAVAILABLE;
-    for (int i = 0; i < TRIES && !*pem && status == STATUS_UNAVAILABLE && time_mono_ms() < end; i++) {
+    for (int i = 0; i < TRIES && !*pem && status == STATUS_UNAVAILABLE && time_mono_ms() < end && time_mono_ms() < last_try; i++) {
         if (i)
             usleep(PAUSE_MS * 1000);
         struct covey_options options = {.timeout_ms = end - time_mono_ms()};

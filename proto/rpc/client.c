@@ -25,7 +25,9 @@ static grpc_arg arg_int(const char *key, int value)
     return arg;
 }
 
-static struct rpc_channel *channel_new(const char *target, grpc_channel_credentials *credentials, struct tls_pin *pin)
+enum { CONNECT_MS = 2000 }; /* a daemon then tries again, or asks another member */
+
+static struct rpc_channel *channel_new(const char *target, grpc_channel_credentials *credentials, struct tls_pin *pin, int connect_ms)
 {
     grpc_arg args[] = {
         arg_int(GRPC_ARG_MAX_RECEIVE_MESSAGE_LENGTH, CODEC_ANSWER_MAX),
@@ -34,7 +36,7 @@ static struct rpc_channel *channel_new(const char *target, grpc_channel_credenti
         arg_int(GRPC_ARG_HTTP2_MAX_FRAME_SIZE, RPC_FRAME_BYTES_MAX),
         /* A member that comes back must be found at once: the default maximum is two minutes. */
         arg_int(GRPC_ARG_INITIAL_RECONNECT_BACKOFF_MS, 100),
-        arg_int(GRPC_ARG_MIN_RECONNECT_BACKOFF_MS, 2000), /* this is the time that one attempt has, TLS handshake on a busy machine included */
+        arg_int(GRPC_ARG_MIN_RECONNECT_BACKOFF_MS, connect_ms), /* this is the time that one attempt has, TLS handshake on a busy machine included */
         arg_int(GRPC_ARG_MAX_RECONNECT_BACKOFF_MS, 1000),
         /* Retries are decided by forward.c; proxies and service configs from DNS have no place between members. */
         arg_int(GRPC_ARG_ENABLE_RETRIES, 0),
@@ -65,8 +67,13 @@ static struct rpc_channel *channel_new(const char *target, grpc_channel_credenti
 
 struct rpc_channel *rpc_channel_unix(const char *path)
 {
+    return rpc_channel_unix_within(path, CONNECT_MS);
+}
+
+struct rpc_channel *rpc_channel_unix_within(const char *path, int connect_ms)
+{
     char *target = xasprintf("unix:%s", path);
-    struct rpc_channel *channel = channel_new(target, grpc_insecure_credentials_create(), NULL);
+    struct rpc_channel *channel = channel_new(target, grpc_insecure_credentials_create(), NULL, connect_ms);
     channel->peer = xstrdup("the daemon");
     free(target);
     return channel;
@@ -74,9 +81,15 @@ struct rpc_channel *rpc_channel_unix(const char *path)
 
 struct rpc_channel *rpc_channel_tls(const char *address, const char *fingerprint, const char *alt_fingerprint, const struct identity *identity)
 {
+    return rpc_channel_tls_within(address, fingerprint, alt_fingerprint, identity, CONNECT_MS);
+}
+
+struct rpc_channel *rpc_channel_tls_within(const char *address, const char *fingerprint, const char *alt_fingerprint,
+                                           const struct identity *identity, int connect_ms)
+{
     char *target = xasprintf("dns:///%s", address);
     struct tls_pin *pin = tls_pin_create(fingerprint, alt_fingerprint);
-    struct rpc_channel *channel = channel_new(target, tls_channel_credentials(pin, identity), pin);
+    struct rpc_channel *channel = channel_new(target, tls_channel_credentials(pin, identity), pin, connect_ms);
     channel->peer = xstrdup(address);
     free(target);
     return channel;
@@ -87,7 +100,7 @@ struct rpc_channel *rpc_channel_peer(const char *address, const char *name, bool
 {
     char *target = xasprintf("dns:///%s", address);
     struct tls_pin *pin = tls_pin_create_asking(accept, ud);
-    struct rpc_channel *channel = channel_new(target, tls_channel_credentials(pin, identity), pin);
+    struct rpc_channel *channel = channel_new(target, tls_channel_credentials(pin, identity), pin, CONNECT_MS);
     channel->peer = xasprintf("%s at %s", name, address);
     free(target);
     return channel;
