@@ -292,6 +292,21 @@ static int await_run_state(const struct part_owner *machine, struct error *err)
     return error_set(err, STATUS_DEADLINE_EXCEEDED, "QEMU does not finish writing the machine's state");
 }
 
+/* Since version 10, a QEMU that has loaded a state does not take its disks while the guest stays paused. They could
+ * then be neither mirrored nor resized. Earlier versions have neither the field nor the command. */
+static int activate_disks(const struct part_owner *machine, struct error *err)
+{
+    json_t *nodes = NULL;
+    bool inactive = false;
+    const int status = qemu__qmp(machine->host, machine->key, "query-named-block-nodes",
+                                 json_pack("{s:b}", "flat", true), -1, &nodes, err);
+    for (size_t i = 0; i < json_array_size(nodes); i++) {
+        inactive = inactive || json_is_false(json_object_get(json_array_get(nodes, i), "active"));
+    }
+    json_decref(nodes);
+    return inactive ? hardware__run(machine, "blockdev-set-active", json_pack("{s:b}", "active", true), err) : status;
+}
+
 /* After it has written its state, QEMU has given up its disks, and only `cont` takes them back. */
 int machine_state__resume(const struct host *host, const char *key, bool paused, struct error *err)
 {
@@ -306,7 +321,7 @@ int machine_state__resume(const struct host *host, const char *key, bool paused,
         return (int)err->code;
     }
     if (paused && !has_left) {
-        return STATUS_OK;
+        return activate_disks(&machine, err);
     }
     if (hardware__run(&machine, "cont", NULL, err) != STATUS_OK) {
         return (int)err->code;
