@@ -15,6 +15,7 @@ struct listener {
     const json_t *config;
     json_t *backends;     /* name -> backend */
     json_t *vips;         /* protocol -> {VIP: targets} */
+    json_t *draining;     /* VIP -> the TCP targets that are draining */
     json_t *targets;      /* the addresses of all targets, as keys */
     struct buf withdrawn; /* the value of OVN_OPTION_WITHDRAWN */
 };
@@ -93,6 +94,38 @@ static size_t keep_best(struct target *targets, size_t count)
     return kept;
 }
 
+static void add_vips(const struct listener *listener, json_t *vips, const char *host, const char *ports,
+                     struct target *targets, size_t count)
+{
+    struct port_walk walk = port_walk_begin(ports);
+    for (int64_t port; count > 0 && (port = port_walk_next(&walk)) >= 0;) {
+        struct buf list = {0};
+        for (size_t i = 0; i < count; i++) {
+            buf_printf(&list, "%s%s:%" PRId64, i > 0 ? "," : "", targets[i].host, next_target_port(&targets[i], port));
+        }
+        if (port != 0) { /* OVN would take it for all ports. */
+            json_object_set_new(vips, arena_printf(listener->network->arena, "%s:%" PRId64, host, port),
+                                json_string(list.data));
+        }
+        buf_free(&list);
+    }
+}
+
+/* The router translates only the replies of targets that some VIP lists. A VIP with a loopback address, which gets no
+ * new connections, keeps the open ones of draining targets working. */
+static void add_draining(struct listener *listener, const char *ports, const struct target *targets, size_t count)
+{
+    struct target *draining = arena_alloc(listener->network->arena, (count + 1) * sizeof *draining);
+    size_t found = 0;
+    for (size_t i = 0; i < count; i++) {
+        if (targets[i].rank == OVN_BACKEND_DRAINING) {
+            draining[found++] = targets[i];
+        }
+    }
+    const char *host = ovn_family_of(&listener->address) == FAMILY_IPV6 ? "[::1]" : "127.0.0.1";
+    add_vips(listener, listener->draining, host, ports, draining, found);
+}
+
 static int add_ports(struct listener *listener, const json_t *specification, struct error *err)
 {
     json_t *vips = json_object_get(listener->vips, field(specification, "protocol"));
@@ -110,20 +143,12 @@ static int add_ports(struct listener *listener, const json_t *specification, str
             return (int)err->code;
         }
     }
-    count = keep_best(targets, count);
-    const char *host = host_text(listener->network, &listener->address);
-    struct port_walk walk = port_walk_begin(field(specification, "listen_port"));
-    for (int64_t port; count > 0 && (port = port_walk_next(&walk)) >= 0;) {
-        struct buf list = {0};
-        for (size_t i = 0; i < count; i++) {
-            buf_printf(&list, "%s%s:%" PRId64, i > 0 ? "," : "", targets[i].host, next_target_port(&targets[i], port));
-        }
-        if (port != 0) { /* OVN would take it for all ports. */
-            json_object_set_new(vips, arena_printf(listener->network->arena, "%s:%" PRId64, host, port),
-                                json_string(list.data));
-        }
-        buf_free(&list);
+    const char *ports = field(specification, "listen_port");
+    if (str_eq(field(specification, "protocol"), "tcp")) {
+        add_draining(listener, ports, targets, count);
     }
+    add_vips(listener, vips, host_text(listener->network, &listener->address), ports, targets,
+             keep_best(targets, count));
     return STATUS_OK;
 }
 
@@ -209,6 +234,24 @@ static void want_row(const struct listener *listener, struct ovn_rows *rows, con
     ovn_rows_link(rows, OVN_SWITCH, OVN_KEY_INNER, "load_balancer", key);
 }
 
+/* A row of its own, because the router must not answer neighbour requests for its address. */
+static void want_draining_row(const struct listener *listener, struct ovn_rows *rows)
+{
+    const struct logical_network *network = listener->network;
+    const char *key = arena_printf(network->arena, "%s-draining", ovn_address_text(network, &listener->address));
+    json_t *map = ovsdb_map(), *targets = NULL;
+    const char *vip = NULL;
+    json_object_foreach(listener->draining, vip, targets)
+    {
+        ovsdb_map_add(map, vip, json_string_value(targets));
+    }
+    ovn_rows_add(rows, OVN_BALANCER, key,
+                 json_pack("{s:s,s:s,s:o,s:o,s:o}", "name",
+                           arena_printf(network->arena, "%s-lb-%s", network->prefix, key), "protocol", "tcp", "vips",
+                           map, "ip_port_mappings", ovsdb_map(), "options", ovsdb_map()));
+    ovn_rows_link(rows, OVN_ROUTER, OVN_KEY_ROUTER, "load_balancer", key);
+}
+
 static int want_default_target(const struct listener *listener, struct ovn_rows *rows, struct error *err)
 {
     const char *text = field(listener->config, "target_address");
@@ -246,6 +289,9 @@ static int want_listener(struct listener *listener, const json_t *content, struc
             want_row(listener, rows, protocol, vips);
         }
     }
+    if (json_object_size(listener->draining) > 0) {
+        want_draining_row(listener, rows);
+    }
     return want_default_target(listener, rows, err);
 }
 
@@ -259,12 +305,14 @@ int ovn_want_balancers(const struct logical_network *network, struct ovn_rows *r
                                     .config = json_object_get(content, "config"),
                                     .backends = json_object(),
                                     .vips = json_pack("{s:{},s:{}}", "tcp", "udp"),
+                                    .draining = json_object(),
                                     .targets = json_object()};
         const int status = content != NULL && packet_address_parse(stored->address, &listener.address) == 0
                                ? want_listener(&listener, content, rows, err)
                                : error_set(err, STATUS_DATA_LOSS, "Its stored form is not valid");
         json_decref(listener.backends);
         json_decref(listener.vips);
+        json_decref(listener.draining);
         json_decref(listener.targets);
         buf_free(&listener.withdrawn);
         json_decref(content);
