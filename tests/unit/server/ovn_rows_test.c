@@ -178,6 +178,12 @@ static void assert_targets(json_t *withdrawn, const char *expected)
     assert_int_equal(ovn_want_balancers(&copy, &wanted, ERROR_IGNORED), STATUS_OK);
     const json_t *vips = json_object_get(ovn_rows_get(&wanted, OVN_BALANCER, "203.0.113.1-tcp"), "vips");
     assert_string_equal(ovsdb_map_get(vips, "203.0.113.1:80"), expected);
+    const json_t *draining = ovn_rows_get(&wanted, OVN_BALANCER, "203.0.113.1-draining");
+    if (json_integer_value(json_object_get(withdrawn, "10.0.0.3")) == OVN_BACKEND_DRAINING) {
+        assert_string_equal(ovsdb_map_get(json_object_get(draining, "vips"), "127.0.0.1:80"), "10.0.0.3:80");
+    } else {
+        assert_null(draining);
+    }
     ovn_rows_clear(&wanted);
     json_decref(withdrawn);
 }
