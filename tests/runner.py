@@ -190,11 +190,14 @@ class PassedTests:
 
 def describe_exception(output):
     """The places and the message of a scenario's first traceback, in one short line each."""
-    found = re.search(r"Traceback \(most recent call last\):\n((?: .*\n)+)(.*)", output)
+    found = re.search(r"Traceback \(most recent call last\):\n((?: .*\n)+)((?:.+\n?)*)", output)
     if not found:
         return []
     places = re.findall(r'^  File ".*/(.*)", line (\d+)', found.group(1), re.MULTILINE)
-    return [" > ".join(map(":".join, places)), found.group(2)[:CAUSE_CHARACTERS]]
+    message, half = " | ".join(found.group(2).splitlines()), CAUSE_CHARACTERS // 2
+    if len(message) > CAUSE_CHARACTERS:  # a failed command's output is at the end
+        message = f"{message[:half]} … {message[-half:]}"
+    return [" > ".join(map(":".join, places)), message]
 
 
 class Report:
