@@ -64,6 +64,7 @@ static void run_status_query(struct host *host, void *arg)
     one = works ? instances__find(host, query->key) : NULL; /* instances__take() may have released the lock */
     registry__unlock(host);
     if (one && found) {
+        exit_reason__follow_reboot(host, one->key, pid);
         instances__note_run(host, one->key);
     } else if (one && rebooted) {
         exit_reason__forget_temporary_stop(host, one->key);

@@ -35,6 +35,11 @@ static char *final_stop_path(const struct host *host, const char *key)
     return runtime_file(host, key, "final-stop");
 }
 
+static char *start_due_path(const struct host *host, const char *key)
+{
+    return runtime_file(host, key, "start-due");
+}
+
 /* Frees the path. */
 static void remove_record(char *path)
 {
@@ -74,6 +79,7 @@ void exit_reason__record_running(const struct host *host, const char *key, const
     if (text != NULL && file_write_passing(path, text, strlen(text), 0600, &err) != STATUS_OK) {
         log_warn("host.run", "instance=%s text=\"%s\"", key, err.text);
     }
+    remove_record(start_due_path(host, key));
     free(text);
     json_decref(record);
     free(run);
@@ -83,6 +89,7 @@ void exit_reason__record_running(const struct host *host, const char *key, const
 void exit_reason__record_stop(const struct host *host, const char *key)
 {
     remove_record(run_path(host, key));
+    remove_record(start_due_path(host, key));
     exit_reason__forget_temporary_stop(host, key);
 }
 
@@ -133,16 +140,40 @@ bool host_has_final_stop(const struct host *host, const char *project, const cha
     return found;
 }
 
+void exit_reason__record_start_due(const struct host *host, const char *key)
+{
+    char *run = host_run();
+    write_link(start_due_path(host, key), run);
+    free(run);
+}
+
+static bool is_start_due(const struct host *host, const char *key)
+{
+    char text[LINK_BYTES_MAX];
+    if (!read_link(start_due_path(host, key), text)) {
+        return false;
+    }
+    char *run = host_run();
+    const bool is_due = str_eq(text, run);
+    free(run);
+    return is_due;
+}
+
 static char *temporary_stop_path(const struct host *host, const char *key)
 {
     return runtime_file(host, key, "temporary-stop");
 }
 
-void exit_reason__record_temporary_stop(const struct host *host, const char *key)
+struct temporary_stop {
+    int64_t until_ns;
+    int64_t pid; /* that was asked to stop, or 0 if it was unknown */
+};
+
+void exit_reason__record_temporary_stop(const struct host *host, const char *key, int64_t pid)
 {
-    char until_ns[LINK_BYTES_MAX];
-    snprintf(until_ns, sizeof until_ns, "%lld", time_unix_ns() + SHUTDOWN_S_MAX * 1000000000LL);
-    write_link(temporary_stop_path(host, key), until_ns);
+    char text[LINK_BYTES_MAX];
+    snprintf(text, sizeof text, "%lld %lld", time_unix_ns() + SHUTDOWN_S_MAX * 1000000000LL, (long long)pid);
+    write_link(temporary_stop_path(host, key), text);
 }
 
 void exit_reason__forget_temporary_stop(const struct host *host, const char *key)
@@ -150,12 +181,29 @@ void exit_reason__forget_temporary_stop(const struct host *host, const char *key
     remove_record(temporary_stop_path(host, key));
 }
 
-static bool follows_temporary_stop(const struct host *host, const char *key, int64_t exited_ns)
+static bool read_temporary_stop(const struct host *host, const char *key, struct temporary_stop *out)
 {
     char text[LINK_BYTES_MAX];
-    int64_t until_ns = 0;
-    return read_link(temporary_stop_path(host, key), text) && parse_i64(text, 0, INT64_MAX, &until_ns) == 0 &&
-           exited_ns <= until_ns;
+    char *space = read_link(temporary_stop_path(host, key), text) ? strchr(text, ' ') : NULL;
+    if (space == NULL) {
+        return false;
+    }
+    *space = '\0';
+    return parse_i64(text, 0, INT64_MAX, &out->until_ns) == 0 && parse_i64(space + 1, 0, INT64_MAX, &out->pid) == 0;
+}
+
+void exit_reason__follow_reboot(const struct host *host, const char *key, int64_t pid)
+{
+    struct temporary_stop stop = {0};
+    if (pid > 0 && read_temporary_stop(host, key, &stop) && stop.pid > 0 && stop.pid != pid) {
+        exit_reason__forget_temporary_stop(host, key);
+    }
+}
+
+static bool follows_temporary_stop(const struct host *host, const char *key, int64_t exited_ns)
+{
+    struct temporary_stop stop = {0};
+    return read_temporary_stop(host, key, &stop) && exited_ns <= stop.until_ns;
 }
 
 static char *generation_path(const struct host *host, const char *key)
@@ -214,6 +262,7 @@ void host_instances_for_leader(struct host *host, struct arena *arena, InstanceS
         InstanceStatus *one = (*out)[i];
         char *key = host_container_name(one->project, one->name);
         one->final_stop = one->status_code == INSTANCE_STOPPED && has_final_stop(host, key);
+        one->start_due = one->status_code == INSTANCE_STOPPED && is_start_due(host, key);
         one->generation = read_generation(host, key);
         if (one->halted) {
             one->crash = describe_crash(host, key, arena);

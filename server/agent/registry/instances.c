@@ -424,6 +424,7 @@ static size_t load_statuses(struct host *host, const struct runtime *runtime)
             continue;
         }
         instances__set_status(host, one, instances__status_of(&found[i]), found[i].pid);
+        exit_reason__follow_reboot(host, one->key, found[i].pid);
         if (one->status == INSTANCE_STOPPED)
             one->halted = exit_reason__was_unrequested(host, runtime, one->key, false);
         else

@@ -373,7 +373,8 @@ static int stop_present(struct run *run, struct error *err)
         return (int)err->code;
     }
     if (runs) {
-        if (instance_shut_down(now->member, spec, instance_shutdown_s(&now->expanded.config), true, err) != STATUS_OK) {
+        if (instance_shut_down(now->member, spec, instance_shutdown_s(&now->expanded.config), STOP_FOR_OPERATION,
+                               err) != STATUS_OK) {
             return (int)err->code;
         }
         instance_status_note(the_daemon, now->member, now->project, now->name, CODE_STOPPED);

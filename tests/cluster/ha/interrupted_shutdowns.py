@@ -1,22 +1,25 @@
-"""An operation asks a guest to shut down, and a daemon dies before the guest has finished. The instance must run
-again, although nobody was waiting for its exit."""
+"""An operation asks a guest to shut down, and a daemon dies or a link fails before the guest has finished. The
+instance must run again, although nobody was waiting for its exit."""
 import os
+import signal
 import time
 
-from crashes import crash_environment, waiting_at
+import machines
+from crashes import allow_crashes, crash_during, crash_environment, waiting_at
 from harness import Cluster, main, needs_covey, test, wait_until
+from namespaces import NetworkCluster
 from slow_guests import launch, make_share, power, state
 
 SECONDS = 60
-SETTINGS = {"cluster.evacuate": "migrate", "boot.host_shutdown_timeout": "300"}
+SETTINGS = {"cluster.evacuate": "migrate", "boot.host_shutdown_timeout": "300", "boot.autostart": "false"}
 
 
 class Lab:
     """The first member leads, and the instances are on the second."""
 
-    def __init__(self, *names):
+    def __init__(self, *names, kind=Cluster):
         needs_covey("LXD does not resume operations")
-        self.cluster = Cluster(3, formed=False)
+        self.cluster = kind(3, formed=False)
         for member in self.cluster:  # any of them may lead next
             member.extra_environment |= crash_environment(self.cluster[1])
             member.restart()
@@ -51,6 +54,20 @@ class Lab:
         self.host.start()
         self.release_guests()
 
+    def finish_before_the_hosts_daemon_returns(self):
+        self.await_signals()
+        self.host.kill()
+        self.release_guests()
+        self.await_operations()
+        self.host.start()
+
+    def finish_in_a_partition(self):
+        self.await_signals()
+        self.cluster.cut(self.host)
+        self.release_guests()
+        self.await_operations()
+        self.cluster.heal()
+
     def await_operations(self):
         wait_until(lambda: not self.leader.rest.get("/1.0/operations").get("running"), 3 * SECONDS, "the operations")
 
@@ -69,8 +86,10 @@ class Lab:
             raise AssertionError(found) from error
 
 
-def begin_requests():
-    lab = Lab("moved", "ephemeral", "restarted")
+def begin_requests(**options):
+    lab = Lab("moved", "ephemeral", "restarted", "restored", **options)
+    lab.leader.covey("snapshot", "restored", "empty")
+    lab.leader.rest.put("/1.0/instances/restored", {"restore": "empty"}, wait=False)
     for name in "moved", "ephemeral":
         lab.leader.rest.post(f"/1.0/instances/{name}?target={lab.third.name}", {"migration": True, "live": False},
                              wait=False)
@@ -78,8 +97,8 @@ def begin_requests():
     return lab
 
 
-def begin_evacuation():
-    lab = Lab("moved")
+def begin_evacuation(**options):
+    lab = Lab("moved", **options)
     lab.leader.rest.post(f"/1.0/cluster/members/{lab.host.name}/state", {"action": "evacuate"}, wait=False)
     return lab
 
@@ -136,6 +155,73 @@ def slow_shutdown_of_a_restore_outlasts_the_leader():
                    "the start to yield")
     lab.expect_running()
     assert lab.leader.covey("exec", "restored", "--", "find", "/root", "-name", "later").stdout == ""
+
+
+@test(300)
+def slow_shutdown_ends_without_the_daemon():
+    lab = begin_requests()
+    lab.finish_before_the_hosts_daemon_returns()
+    lab.expect_running()
+
+
+@test(400)
+def slow_shutdown_ends_in_a_partition():
+    lab = begin_requests(kind=NetworkCluster)
+    lab.finish_in_a_partition()
+    lab.expect_running()
+
+
+@test(400)
+def slow_shutdown_of_an_evacuation_ends_in_a_partition():
+    lab = begin_evacuation(kind=NetworkCluster)
+    lab.finish_in_a_partition()
+    lab.expect_running()
+
+
+@test(300)
+def slow_shutdown_ends_in_a_reboot():
+    """The guest has then answered the request, so its next shutdown is its own."""
+    lab = Lab()
+    lab.leader.covey("launch", "busybox", "c1", "--target", lab.host.name, "-craw.lxc=lxc.signal.halt=SIGWINCH")
+    assert "still running" in lab.leader.covey("restart", "c1", "--timeout", "1", check=False).stderr
+    pid = state(lab.leader, "c1")["pid"]
+    lab.host.kill()
+    os.kill(pid, signal.SIGTERM)  # busybox's init reboots
+    wait_until(lambda: not os.path.exists(f"/proc/{pid}"), SECONDS, "the end of the first run")
+    lab.host.start()
+    wait_until(lambda: state(lab.leader, "c1")["pid"] not in (pid, 0, -1), SECONDS, "the second run")
+    lab.leader.covey("exec", "c1", "--", "poweroff", "-n", "-f", check=False)
+    wait_until(lambda: power(lab.leader, "c1") == "STOPPED", SECONDS, "the record of the guest's own shutdown")
+
+
+@test(300)
+def slow_shutdown_of_another_instance_starts_no_resting_one():
+    lab = Lab()
+    lab.leader.covey("launch", "busybox", "rests", "--target", lab.host.name, "-ccluster.evacuate=stop",
+                     "-cboot.autostart=false")
+    lab.leader.covey("restart", "rests", "--force")
+    lab.leader.covey("cluster", "evacuate", lab.host.name, "--force")
+    lab.leader.rest.post(f"/1.0/cluster/members/{lab.host.name}/state", {"action": "restore", "mode": "skip"})
+    lab.pids = {"restarted": launch(lab.host, "restarted", lab.share, SETTINGS)}
+    lab.leader.rest.put("/1.0/instances/restarted/state", {"action": "restart", "timeout": 300}, wait=False)
+    lab.finish_before_the_hosts_daemon_returns()
+    wait_until(lambda: state(lab.leader, "restarted")["status"] == "Running", SECONDS, "the sweep's start")
+    lab.await_operations()
+    assert state(lab.leader, "rests")["status"] == "Stopped"
+
+
+@test(600)
+def machine_starts_after_a_crash_in_its_restart():
+    lab = Lab()
+    allow_crashes(lab.host).restart()
+    machines.prepare(lab.cluster)
+    machines.launch(lab.leader, "v1", "--target", lab.host.name, config=SETTINGS)
+    lab.pids = {"v1": state(lab.leader, "v1")["pid"]}
+    crash_during(lab.host, "start:begun", lab.leader.covey, "restart", "v1", check=False)
+    lab.await_operations()
+    lab.host.start()
+    lab.expect_running()
+    machines.wait_for_agent(lab.leader, "v1")
 
 
 main()

@@ -190,7 +190,7 @@ static int stop_source(struct relocation_work *work, struct error *err)
     if (work->state->activity == ACTIVITY_RUNNING) {
         work->stopped = work->state->should_run = work->state->starts = true;
     }
-    return held_stop(work->held, HELD_SHUT_DOWN, err);
+    return held_stop(work->held, HELD_SHUT_DOWN_TO_MOVE, err);
 }
 
 static int copy_rest(struct relocation_work *work, struct error *err)

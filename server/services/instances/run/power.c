@@ -174,6 +174,7 @@ int power_ask_host(uint64_t member, const Covey__Internal__V1__InstanceSpec *spe
                                          .final_stop = one->final_stop,
                                          .generation = one->generation,
                                          .interrupted_stop = one->interrupted_stop,
+                                         .start_due = one->start_due,
                                          .crash = one->crash,
                                          .health = one->health,
                                          .has_exit_status = one->_exit_status_case != 0,

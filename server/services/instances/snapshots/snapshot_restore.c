@@ -207,8 +207,10 @@ static int stop_instance(struct restoring *in, struct error *err)
     if (!runs) {
         return STATUS_OK;
     }
+    /* Only the operation can tell whether several volumes still match. */
+    const enum stop_span span = in->with_volumes ? STOP_UNTIL_REQUEST : STOP_FOR_OPERATION;
     int status = instance_shut_down(in->instance->member, in->spec, instance_shutdown_s(&in->instance->expanded.config),
-                                    true, err);
+                                    span, err);
     if (status == STATUS_OK) {
         instance_status_note(the_daemon, in->instance->member, in->instance->project, in->instance->name, CODE_STOPPED);
     }
