@@ -1,9 +1,10 @@
 """An instance that should run starts after its host's boot, whatever gets to it first."""
 import concurrent.futures
+import contextlib
 import pathlib
 
 import leftovers
-from crashes import allow_crashes, crash_environment, waiting_at
+from crashes import allow_crashes, crash_during, crash_environment, waiting_at
 from harness import Cluster, main, needs_covey, test, wait_until
 
 SECONDS = 90
@@ -124,6 +125,39 @@ def boot_start_that_waits_follows_a_resumed_restore():
             wait_until(lambda: "start is waiting" in str(instance_problems(other)), SECONDS, "the start to yield")
     wait_for_start(other, "db")
     assert other.covey("exec", "db", "--", "find", "/root", "/data", "-name", "later").stdout == ""
+
+
+@test(300)
+def boot_start_skips_partly_restored_volumes():
+    """The resumed restore fails, because a snapshot has overtaken it. With two members, the first always leads."""
+    needs_covey("crash points")
+    leader, host = cluster = Cluster(2)
+    for member in cluster:
+        allow_crashes(member).restart()
+    cluster.import_image()
+    launch(host, "db", "boot.autostart.priority=9")
+    launch(host, "next")
+    leader.covey("storage", "volume", "create", "default", "data", "--target", host.name)
+    leader.covey("storage", "volume", "attach", "default", "data", "db", "/data")
+    leader.rest.post("/1.0/instances/db/snapshots", {"name": "empty", "disk_volumes_mode": "all-exclusive"})
+    leader.covey("exec", "db", "--", "touch", "/root/later", "/data/later")
+    request = {"restore": "empty", "restore_disk_volumes_mode": "all-exclusive"}
+    crash_during(leader, "restore:done", leader.rest.put, "/1.0/instances/db", request)
+    with contextlib.ExitStack() as snapshot:
+        with waiting_at(leader, "restore:unlocked", leader.start):
+            snapshot.enter_context(waiting_at(
+                host, "volume:filled", lambda: leader.rest.post("/1.0/instances/db/snapshots", {}, wait=False)))
+        failed = wait_until(lambda: leader.rest.get("/1.0/operations?recursion=1")["failure"], SECONDS, "the failure")
+    wait_until(lambda: not leader.rest.get("/1.0/operations").get("running"), SECONDS, "the end of the snapshot")
+    leftovers.power_off(host)
+    host.start()
+    wait_for_log(host, "autostart instance=next")
+    assert status(leader, "db") == "Stopped"
+    assert "repeat the restore" in failed[0]["err"], failed
+
+    leader.rest.put("/1.0/instances/db", request)
+    leader.covey("start", "db")
+    assert leader.covey("exec", "db", "--", "find", "/root", "/data", "-name", "later").stdout == ""
 
 
 @test(240)

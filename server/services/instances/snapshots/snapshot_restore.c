@@ -368,7 +368,7 @@ static int restore_run(struct op *op, struct error *err)
     in.is_mixed = in.with_volumes && op_taken_up(op);
     crash_point("restore:unlocked");
     if (instance_enter(in.instance_id, "restore", false, err) != STATUS_OK) {
-        return err->code;
+        return in.is_mixed ? fail_mixed(&in, err) : (int)err->code;
     }
     int status = restore_locked(&in, err);
     if (status != STATUS_OK && in.is_mixed) {
