@@ -159,4 +159,24 @@ def profile_changes_during_live_moves():
     machine.expect(machine.member())
 
 
+@test(600)
+def profile_cannot_grow_a_disk_during_its_live_move():
+    cluster = HostCluster(2)
+    leader = cluster.leader()
+    machines.prepare(cluster)
+    leader.covey("profile", "device", "set", "default", "root", "size=256MiB")
+    machines.launch(leader, "v1")
+    machine = Traveller(cluster, "v1")
+    grow = ("profile", "device", "set", "default", "root", "size=512MiB")
+    with waiting_at(leader, "live:sent", lambda: machine.move(machine.other(), wait=False)) as operation:
+        assert "busy running" in leader.covey(*grow, check=False).stderr
+    leader.rest.wait(f"/1.0/operations/{operation['id']}", SECONDS)
+
+    def disk_mib():
+        return int(machines.shell(leader, "v1", "cat /sys/block/sda/size")) >> 11
+    assert disk_mib() == 256
+    leader.covey(*grow)
+    wait_until(lambda: disk_mib() == 512, SECONDS, "the new size in the guest")
+
+
 main()
