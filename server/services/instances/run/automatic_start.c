@@ -207,14 +207,11 @@ int automatic_start_persist(struct op *op, int64_t instance,
         struct arena arena;
         arena_init(&arena);
         const int status = attempt(op, ud, &arena, err);
-        const bool is_shown = str_eq(op_metadata_text(op_uuid(op), QUEUED_KEY, &arena), err->text);
         arena_clear(&arena);
         if (status == STATUS_OK || err->cause != CAUSE_BUSY || time_mono_ms() >= until_ms) {
             return status;
         }
-        if (!is_shown) { /* each change is an event */
-            op_set_metadata(op, QUEUED_KEY, json_string(err->text));
-        }
+        op_set_metadata(op, QUEUED_KEY, json_string(err->text));
         *err = (struct error)ERROR_INIT;
         sleep(QUEUED_PAUSE_S);
         /* This also ends the wait when another member leads. */
