@@ -1,6 +1,7 @@
 /* See drives.h. */
 #include "drives.h"
 
+#include "back_ends.h"
 #include "drive_rbd.h"
 #include "server/agent/storage/drivers/raw_images.h"
 #include "server/agent/storage/machine_volume.h"
@@ -10,7 +11,6 @@
 #include <fcntl.h>
 #include <linux/magic.h>
 #include <linux/openat2.h>
-#include <poll.h>
 #include <stdio.h>
 #include <stdlib.h>
 #include <string.h>
@@ -23,8 +23,6 @@
 enum {
     ZFS_MAGIC = 0x2fc12fc1,
     DIRECT_IO_BYTES = 4096, /* QEMU may refuse direct writes to a file whose size is not a multiple of this */
-    RELEASE_MS_MAX = 5000,  /* for QEMU to let go of a removed device's disk */
-    RELEASE_POLL_MS = 20,
 };
 
 /* No link may lead out of the directory that the project allows. */
@@ -202,21 +200,6 @@ int drives__add_back_end(const struct part_owner *owner, const json_t *part, con
     return status;
 }
 
-static int has_back_end(const struct part_owner *owner, const char *id, bool *out, struct error *err)
-{
-    json_t *nodes = NULL;
-    *out = false;
-    if (qemu__qmp(owner->host, owner->key, "query-named-block-nodes", json_pack("{s:b}", "flat", true), -1, &nodes,
-                  err) != STATUS_OK) {
-        return (int)err->code;
-    }
-    for (size_t i = 0; i < json_array_size(nodes); i++) {
-        *out = *out || str_eq(part_text(json_array_get(nodes, i), "node-name"), id);
-    }
-    json_decref(nodes);
-    return STATUS_OK;
-}
-
 /* QEMU names the device of a disk by its ID, by a path that contains the ID, or by its drive. */
 int drives__find_node(const struct part_owner *owner, const char *id, struct drive_node *out, struct error *err)
 {
@@ -238,24 +221,11 @@ int drives__find_node(const struct part_owner *owner, const char *id, struct dri
                               : error_set(err, STATUS_FAILED_PRECONDITION, "QEMU does not have the disk %s", id);
 }
 
-/* QEMU frees a removed device a moment later, and its disk is in use until then. */
 int drives__remove_back_end(const struct part_owner *owner, const char *id, struct error *err)
 {
-    const int64_t until = time_mono_ms() + RELEASE_MS_MAX;
-    for (;; poll(NULL, 0, RELEASE_POLL_MS)) {
-        struct error why = ERROR_INIT;
-        bool present = false;
-        if (hardware__run(owner, "blockdev-del", json_pack("{s:s}", "node-name", id), &why) != STATUS_OK &&
-            has_back_end(owner, id, &present, err) != STATUS_OK) {
-            return (int)err->code;
-        }
-        if (!present) {
-            drive_rbd__release(owner, id);
-            return STATUS_OK;
-        }
-        if (time_mono_ms() >= until) {
-            *err = why;
-            return (int)err->code;
-        }
+    const int status = back_ends__remove(owner, BACK_END_BLOCK, id, err);
+    if (status == STATUS_OK) {
+        drive_rbd__release(owner, id);
     }
+    return status;
 }

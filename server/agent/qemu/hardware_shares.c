@@ -1,5 +1,6 @@
 /* Directories that a virtual machine shares with the host, over virtiofs. Each has a virtiofsd, which sees only that
  * directory and exits with QEMU. The guest agent mounts the share. */
+#include "back_ends.h"
 #include "hardware_parts.h"
 #include "proto/core/program.h"
 #include "server/agent/system/host_context.h"
@@ -88,7 +89,7 @@ int shares__describe(struct device_view *view, const struct device *device, stru
 
 static void remove_back_end(const struct part_owner *owner, const json_t *part, const char *id)
 {
-    hardware__run(owner, "chardev-remove", json_pack("{s:s}", "id", id), ERROR_IGNORED); /* QEMU may not have it */
+    back_ends__remove(owner, BACK_END_CHARACTER, id, ERROR_IGNORED); /* the next share with this ID tries again */
     hardware__stop_server(owner, part);
 }
 
