@@ -143,9 +143,9 @@ def check_udp_forward(cluster, one, two):
     cluster.asked().rest.delete(path)
 
 
-def check_draining(cluster, one):
+def check_draining(cluster, balancer, address_of_one):
     """The load balancer has no health checks. The member of `web` is not the gateway, and shuts down last."""
-    asked, path = cluster.asked(), f"/1.0/networks/blue/load-balancers/{BALANCER}"
+    asked, path = cluster.asked(), f"/1.0/networks/blue/load-balancers/{balancer}"
     host = cluster[2 if asked.rest.get("/1.0/networks/blue/state")["ovn"]["chassis"] == cluster[3].name else 3]
 
     def start_server(name):
@@ -153,8 +153,8 @@ def check_draining(cluster, one):
                     f"mkdir -p /www; echo {name} >/www/index.html; httpd -p 8080 -h /www")
 
     def connect():
-        client = cluster.outside.socket(socket.SOCK_STREAM, BALANCER)
-        client.connect((BALANCER, 80))
+        client = cluster.outside.socket(socket.SOCK_STREAM, balancer)
+        client.connect((balancer, 80))
         return client
 
     def finish(client):
@@ -181,9 +181,9 @@ def check_draining(cluster, one):
     for name in ("one", "web"):
         start_server(name)
     asked.rest.post("/1.0/networks/blue/load-balancers", {
-        "listen_address": BALANCER, "config": {"drain.timeout": "300"},
+        "listen_address": balancer, "config": {"drain.timeout": "300"},
         "backends": [{"name": name, "target_address": target, "target_port": "8080"}
-                     for name, target in (("one", one.ipv4), ("web", "web"))],
+                     for name, target in (("one", address_of_one), ("web", "web"))],
         "ports": [{"protocol": "tcp", "listen_port": "80", "target_backend": ["one", "web"]}]})
     cluster.settle()
     drain("restart", "web")
@@ -335,10 +335,22 @@ def ovn_packets():
     check_move(cluster, router, one, two)
     cluster.asked().lxc("delete", "-f", "far")
     if not cluster.single:
-        check_draining(cluster, one)
+        check_draining(cluster, BALANCER, one.ipv4)
         cluster.asked().lxc("delete", "-f", "one")
         check_tenants(cluster)
     assert_all_flows_parse(cluster)
+
+
+@test(400)
+def ovn_draining_with_ipv6():
+    needs_covey("LXD does not drain backends")
+    cluster = OvnCluster(3)
+    cluster.create_uplink()
+    cluster.import_image()
+    cluster.create_network("blue", BLUE)
+    one = cluster.launch("one", cluster[1], "blue")
+    learn_ipv6(one)
+    check_draining(cluster, "2001:db8:200:2::6", one.ipv6)
 
 
 if __name__ == "__main__":

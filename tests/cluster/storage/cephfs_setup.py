@@ -30,7 +30,8 @@ def manual_is_followed(lab):
     lab.asked, lab.lines = lab[1], []
     append_and_read(lab, "web1", "web2")
     wait_for_state(lab[1], "Healthy")
-    assert sorted(servers(lab[1]).values()) == ["Active", "Standby", "Standby"]
+    wait_until(lambda: sorted(servers(lab[1]).values()) == ["Active", "Standby", "Standby"], 90,
+               "the metadata servers", every=3)  # a busy Ceph may not answer one query in time
     assert doctor(lab[1]) == "" and "Standby" in change(lab[1], "status")
     wait_until(lambda: obstacles(lab[1]) == [], 90, "the cluster to be ready for maintenance", every=2)
     pools = {one["pool_name"]: (one["size"], one["min_size"]) for one in lab[1].ceph("osd", "dump")["pools"]}
