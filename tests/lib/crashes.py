@@ -55,3 +55,12 @@ def waiting_at(member: Member, point: str, action: Callable[[], Any]) -> Iterato
         for name in (path, f"{path}.reached"):
             with contextlib.suppress(FileNotFoundError):
                 os.unlink(name)
+
+
+def continue_to(member: Member, point: str) -> None:
+    """Inside waiting_at(): releases the waiting thread, and returns when a thread waits at this later point."""
+    path = member.environment()["COVEY_TEST_CRASH_AT"].removeprefix("@")
+    with open(path, "w", encoding="ascii") as file:
+        file.write(f"wait {point}")
+    os.unlink(f"{path}.reached")
+    wait_until(lambda: os.path.exists(f"{path}.reached"), 2 * EXIT_SECONDS, f"{member.name} to reach {point}")

@@ -77,6 +77,7 @@ static int list_instances(struct rpc_call *call, const Covey__Internal__V1__List
 {
     Covey__Internal__V1__ListInstancesResponse *out = arena_alloc(rpc_arena(call), sizeof(*out));
     covey__internal__v1__list_instances_response__init(out);
+    out->autostart_done = atomic_load(&((struct host *)ud)->autostart_done);
     host_instances_for_leader(ud, rpc_arena(call), &out->instances, &out->n_instances);
     for (size_t i = 0; i < out->n_instances; i++) {
         health__describe_status(ud, rpc_arena(call), out->instances[i]);

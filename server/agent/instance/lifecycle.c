@@ -445,8 +445,9 @@ int instances__start_from(struct host *host, const InstanceSpec *spec, const str
 
 /* ---- stop, freeze ---- */
 
-static int kill_recorded(struct host *host, struct instance *one, struct error *err)
+int instances__kill_busy(struct host *host, struct instance *one, struct error *err)
 {
+    exit_reason__record_stop(host, one->key);
     if (instances__look(host, one, NULL) == INSTANCE_STOPPED)
         return STATUS_OK;
     registry__lock(host);
@@ -466,15 +467,9 @@ static int kill_recorded(struct host *host, struct instance *one, struct error *
     return rc;
 }
 
-int instances__kill_busy(struct host *host, struct instance *one, struct error *err)
-{
-    exit_reason__record_stop(host, one->key);
-    return kill_recorded(host, one, err);
-}
-
 static int stop_by_force(struct host *host, struct instance *one, struct error *err)
 {
-    const int rc = kill_recorded(host, one, err);
+    const int rc = instances__kill_busy(host, one, err);
     instances__leave(host, one);
     return rc;
 }
@@ -530,13 +525,11 @@ static int wait_stopped(struct host *host, const char *key, int64_t known, const
     return rc;
 }
 
-static void record_stop(struct host *host, const char *key, const Covey__Internal__V1__StopInstanceRequest *request)
+static void record_stop(struct host *host, const char *key, bool final_stop)
 {
-    if (request->final_stop)
+    if (final_stop)
         exit_reason__record_final_stop(host, key);
     exit_reason__record_stop(host, key);
-    if (request->starts_again)
-        exit_reason__record_start_due(host, key);
 }
 
 int instances__stop(struct host *host, const Covey__Internal__V1__StopInstanceRequest *request, struct rpc_call *call, struct error *err)
@@ -557,7 +550,7 @@ int instances__stop(struct host *host, const Covey__Internal__V1__StopInstanceRe
     int64_t pid = 0;
     int status = instances__look(host, one, &pid);
     if (!instances__alive(status) && status != INSTANCE_ERROR) {
-        record_stop(host, one->key, request); /* it may have exited just now, after a clean stop that timed out */
+        record_stop(host, one->key, request->final_stop); /* it may have exited just now, after a clean stop that timed out */
         registry__lock(host);
         one->halted = false;
         instances__release(host, one);
@@ -569,7 +562,7 @@ int instances__stop(struct host *host, const Covey__Internal__V1__StopInstanceRe
         instances__leave(host, one);
         return error_set(err, STATUS_FAILED_PRECONDITION, "Instance is frozen");
     }
-    record_stop(host, one->key, request);
+    record_stop(host, one->key, request->final_stop);
     char *key = xstrdup(one->key);
     if (force) {
         if ((rc = stop_by_force(host, one, err)))

@@ -35,11 +35,6 @@ static char *final_stop_path(const struct host *host, const char *key)
     return runtime_file(host, key, "final-stop");
 }
 
-static char *start_due_path(const struct host *host, const char *key)
-{
-    return runtime_file(host, key, "start-due");
-}
-
 /* Frees the path. */
 static void remove_record(char *path)
 {
@@ -79,7 +74,6 @@ void exit_reason__record_running(const struct host *host, const char *key, const
     if (text != NULL && file_write_passing(path, text, strlen(text), 0600, &err) != STATUS_OK) {
         log_warn("host.run", "instance=%s text=\"%s\"", key, err.text);
     }
-    remove_record(start_due_path(host, key));
     free(text);
     json_decref(record);
     free(run);
@@ -89,7 +83,6 @@ void exit_reason__record_running(const struct host *host, const char *key, const
 void exit_reason__record_stop(const struct host *host, const char *key)
 {
     remove_record(run_path(host, key));
-    remove_record(start_due_path(host, key));
     exit_reason__forget_temporary_stop(host, key);
 }
 
@@ -138,25 +131,6 @@ bool host_has_final_stop(const struct host *host, const char *project, const cha
     const bool found = has_final_stop(host, key);
     free(key);
     return found;
-}
-
-void exit_reason__record_start_due(const struct host *host, const char *key)
-{
-    char *run = host_run();
-    write_link(start_due_path(host, key), run);
-    free(run);
-}
-
-static bool is_start_due(const struct host *host, const char *key)
-{
-    char text[LINK_BYTES_MAX];
-    if (!read_link(start_due_path(host, key), text)) {
-        return false;
-    }
-    char *run = host_run();
-    const bool is_due = str_eq(text, run);
-    free(run);
-    return is_due;
 }
 
 static char *temporary_stop_path(const struct host *host, const char *key)
@@ -262,7 +236,6 @@ void host_instances_for_leader(struct host *host, struct arena *arena, InstanceS
         InstanceStatus *one = (*out)[i];
         char *key = host_container_name(one->project, one->name);
         one->final_stop = one->status_code == INSTANCE_STOPPED && has_final_stop(host, key);
-        one->start_due = one->status_code == INSTANCE_STOPPED && is_start_due(host, key);
         one->generation = read_generation(host, key);
         if (one->halted) {
             one->crash = describe_crash(host, key, arena);
@@ -302,6 +275,11 @@ static void write_boot(const struct host *host, const char *text)
         log_warn("host.run", "text=\"%s\"", err.text);
     }
     free(path);
+}
+
+void host_note_autostart_done(struct host *host)
+{
+    atomic_store(&host->autostart_done, true);
 }
 
 void host_boot_note_handled(const struct host *host)

@@ -19,9 +19,6 @@ void exit_reason__record_temporary_stop(const struct host *host, const char *key
 void exit_reason__forget_temporary_stop(const struct host *host, const char *key);
 /* Forgets a temporary stop if the guest has rebooted instead, and now runs as `pid`. */
 void exit_reason__follow_reboot(const struct host *host, const char *key, int64_t pid);
-/* After exit_reason__record_stop(): records that a start must follow, in case the operation loses this member. The
- * record lasts until the next start, stop or boot, or until the container is found running. */
-void exit_reason__record_start_due(const struct host *host, const char *key);
 /* Records the generation of a start or stop. ABORTED if a higher one has been recorded; 0 is always admitted. */
 int exit_reason__admit_generation(const struct host *host, const char *key, int64_t generation, struct error *err);
 /* Whether the container stopped without a request. With `seen`, this process watched it exit, so a killed monitor

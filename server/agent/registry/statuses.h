@@ -19,6 +19,8 @@ void host_instances_for_leader(struct host *host, struct arena *arena, InstanceS
 bool host_boot_is_new(struct host *host);
 void host_boot_note_handled(const struct host *host);
 void host_boot_note_shutdown(const struct host *host);
+/* Sets `autostart_done` in the lists for the leader, whose due starts wait for this. */
+void host_note_autostart_done(struct host *host);
 /* Returns the registry's key of an instance. The caller frees it. */
 char *host_container_name(const char *project, const char *name);
 

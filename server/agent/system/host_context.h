@@ -27,6 +27,7 @@ struct host {
     /* host_stop() sets this before it asks any directory to stop. Code that checks it under its directory's lock
      * therefore either sees it, or adds work that the directory's stop function then finds. */
     atomic_bool stopping;
+    atomic_bool autostart_done;
 
     struct transfers *transfers;      /* transfer/ */
     struct instance_watcher *watcher; /* instance/ */

@@ -7,6 +7,7 @@
 #include "server/core/base/quota.h"
 #include "server/services/backups/rehearse.h"
 #include "server/services/instances/relocation/stop_order.h"
+#include "server/services/instances/run/due_start.h"
 #include "server/services/instances/run/halted.h"
 #include "server/services/placement/machine_hosts.h"
 #include "sharing.h"
@@ -238,7 +239,8 @@ static int stop_in_place(struct transfer *transfer, struct held *held, enum evac
     if (held->ticket != NULL && transfer_defer(transfer)) {
         return STATUS_OK;
     }
-    if (stop_order_wait(held, false, err) != STATUS_OK) {
+    if (stop_order_wait(held, false, err) != STATUS_OK ||
+        (power_should_run(held->instance->power.state) && due_start_record(held->op, held->id, err) != STATUS_OK)) {
         return (int)err->code;
     }
     return way == EVACUATION_STATEFUL_STOP

@@ -5,6 +5,7 @@
 #include "server/cluster/healed.h"
 #include "server/cluster/members.h"
 #include "server/services/instances/relocation/stop_order.h"
+#include "server/services/instances/run/due_start.h"
 #include "sharing.h"
 
 /* ---- the member ---- */
@@ -82,7 +83,7 @@ static int restart_one(struct transfer *transfer, struct held *held, struct erro
     }
     if (code == CODE_STOPPED && power_should_run(held->instance->power.state) &&
         (held_may_restart(transfer, held, NULL, &starts, err) != STATUS_OK ||
-         (starts && held_start(held, err) != STATUS_OK))) {
+         (starts ? held_start(held, err) : due_start_cancel(held->id, err)) != STATUS_OK)) {
         return (int)err->code;
     }
     /* A daemon that does not answer needs the mark to start the instance when it returns. */

@@ -1,11 +1,15 @@
 /* Restoring a member: what stayed starts again, what was moved away comes home. */
 #include "homecoming.h"
 #include "plan.h"
+#include "server/services/instances/run/due_start.h"
 #include "unattended.h"
 
 static int write_forget_all(struct sql *sql, void *ud, struct buf *result, struct error *err)
 {
     const struct transfer *transfer = ud;
+    if (due_start_delete_on_member(sql, transfer->member, err) != STATUS_OK) {
+        return (int)err->code;
+    }
     return sql_exec(sql, err, "DELETE FROM instances_config WHERE key = '" EVACUATION_ORIGIN "' AND value = (SELECT name FROM nodes WHERE id = ?1)", "i",
         (int64_t)transfer->member);
 }

@@ -202,6 +202,9 @@ static int change_rows(struct restore *in, struct error *err)
     char *copies = ask_text(in->db, "SELECT name FROM sqlite_master WHERE name = 'volume_copies'", NULL); /* older ones have none */
     status = status == STATUS_OK && copies != NULL ? run(in->db, err, COPIES_NEW_EPOCH, epoch, NULL, NULL) : status;
     free(copies);
+    char *due = ask_text(in->db, "SELECT name FROM sqlite_master WHERE name = 'instances_due_starts'", NULL);
+    status = status == STATUS_OK && due != NULL ? run(in->db, err, "DELETE FROM instances_due_starts", NULL, NULL, NULL) : status;
+    free(due);
     status = status == STATUS_OK ? run(in->db, err, "UPDATE cluster SET epoch = CAST(?1 AS INTEGER)", epoch, NULL, NULL) : status;
     if (status == STATUS_OK) {
         status = run(in->db, err, "DELETE FROM certificates WHERE type = 2 AND fingerprint IN (SELECT fingerprint FROM nodes WHERE name = ?1) AND fingerprint <> ?2",

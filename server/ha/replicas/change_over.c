@@ -9,6 +9,7 @@
 #include "server/services/instances/guest/guest_changes.h"
 #include "server/services/instances/machines/saved_state.h"
 #include "server/services/instances/move/relocate.h"
+#include "server/services/instances/run/due_start.h"
 #include "server/services/instances/run/power.h"
 #include "server/services/snapshots/references.h"
 #include <stdlib.h>
@@ -193,6 +194,7 @@ int change_over_write(struct sql *sql, void *ud, struct buf *result, struct erro
     if (followers_load(sql, work.now, in->arena, &in->volumes.followers, err) != STATUS_OK ||
         keep_lost_copy(sql, &work, err) != STATUS_OK || switch_to_replica(sql, &work, err) != STATUS_OK ||
         change_volumes_attach_in_snapshots(sql, &in->volumes, err) != STATUS_OK ||
+        (in->operation != NULL && due_start_put(sql, in->instance, in->operation, err) != STATUS_OK) ||
         failover_warning_raise(sql, in, chosen, err) != STATUS_OK) {
         return (int)err->code;
     }

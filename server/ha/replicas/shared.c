@@ -7,6 +7,7 @@
 #include "server/cluster/members.h"
 #include "server/model/sql_values.h"
 #include "server/services/instances/admission/nics.h"
+#include "server/services/instances/run/due_start.h"
 #include "server/services/pools/pools.h"
 #include "server/services/pools/remote.h"
 #include <string.h>
@@ -172,7 +173,11 @@ int shared_list(struct sql *sql, uint64_t member, bool gone, struct arena *arena
 
 static int write_kept(struct sql *sql, void *ud, struct buf *result, struct error *err)
 {
-    return reassign_instance(sql, *(const int64_t *)ud, daemon_id(the_daemon), err);
+    const int64_t instance = *(const int64_t *)ud;
+    if (due_start_delete(sql, instance, err) != STATUS_OK) { /* placement has not chosen this member */
+        return (int)err->code;
+    }
+    return reassign_instance(sql, instance, daemon_id(the_daemon), err);
 }
 
 int shared_keep(int64_t instance, struct error *err)

@@ -8,6 +8,7 @@
 #include "server/services/instances/admission/nics.h"
 #include "server/services/instances/change/apply_order.h"
 #include "server/services/instances/move/root_transfer.h"
+#include "server/services/instances/run/due_start.h"
 #include "server/services/instances/run/halted.h"
 #include "server/services/instances/run/lifecycle.h"
 #include <string.h>
@@ -350,6 +351,9 @@ static int store_with_volumes_locked(struct run *run, struct error *err)
 static int write_restarts(struct sql *sql, void *ud, struct buf *result, struct error *err)
 {
     const struct run *run = ud;
+    if (due_start_put(sql, run->recovery.root->present->id, op_uuid(run->op), err) != STATUS_OK) {
+        return (int)err->code;
+    }
     return sql_exec(sql, err,
                     "UPDATE operations SET metadata = json_set(metadata, '$." RESTARTS_KEY "', ?2) WHERE uuid = ?1",
                     "si", op_uuid(run->op), run->recovery.root->present->id);
@@ -373,8 +377,7 @@ static int stop_present(struct run *run, struct error *err)
         return (int)err->code;
     }
     if (runs) {
-        if (instance_shut_down(now->member, spec, instance_shutdown_s(&now->expanded.config), STOP_FOR_OPERATION,
-                               err) != STATUS_OK) {
+        if (instance_shut_down(now->member, spec, instance_shutdown_s(&now->expanded.config), true, err) != STATUS_OK) {
             return (int)err->code;
         }
         instance_status_note(the_daemon, now->member, now->project, now->name, CODE_STOPPED);

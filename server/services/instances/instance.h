@@ -108,14 +108,10 @@ static inline bool instance_stays_stopped(const struct instance *instance)
     return instance->power.stored && (power_stopped_by_user(instance->power.state) ||
                                       (instance->power.state == POWER_OFF && config_restore_unconfirmed()));
 }
-enum stop_span {
-    STOP_UNTIL_BOOT,    /* a member stops its own instances; the others are the leader's requests */
-    STOP_UNTIL_REQUEST, /* such as the restore of an evacuated member */
-    STOP_FOR_OPERATION, /* the sweep starts the instance if the operation cannot */
-};
-/* Clean stop, by force when that fails or timeout_s is 0. Writes nothing to the database. */
-int instance_shut_down(uint64_t member, Covey__Internal__V1__InstanceSpec *spec, int64_t timeout_s,
-                       enum stop_span span, struct error *err);
+/* Clean stop, by force when that fails or timeout_s is 0. Writes nothing to the database. `leads` is false for a member
+ * that stops its own instances. */
+int instance_shut_down(uint64_t member, Covey__Internal__V1__InstanceSpec *spec, int64_t timeout_s, bool leads,
+                       struct error *err);
 int64_t instance_shutdown_s(const struct settings *config); /* the time limit that its configuration gives a stop of the host */
 void instance_event(const char *action, const struct instance *instance, const struct caller *requestor, const char *context_json);
 void instance_event_renamed(const struct instance *instance, const char *former, const struct caller *requestor);

@@ -17,6 +17,7 @@
 #include "server/core/base/project.h"
 #include "server/core/base/quota.h"
 #include "server/cluster/members.h"
+#include "server/services/instances/run/due_start.h"
 #include "server/services/instances/run/unhealthy.h"
 
 #include <inttypes.h>
@@ -94,7 +95,9 @@ static int do_stop(struct op *op, const struct change *change, const struct inst
     ProtobufCMessage *answer = NULL;
     request.spec = spec;
     request.final_stop = strcmp(change->action, "stop") == 0;
-    request.starts_again = !request.final_stop;
+    if (!request.final_stop && due_start_record(op, instance->id, err) != STATUS_OK) {
+        return (int)err->code;
+    }
     request.force = change->force || change->timeout_s == 0;
     request.timeout_ms = is_patient(change) ? INSTANCE_PATIENT_MS : change->timeout_s * 1000;
     int64_t wait_ms = request.force ? INSTANCE_STOP_SLACK_MS : request.timeout_ms + INSTANCE_STOP_SLACK_MS, pid = 0;

@@ -2,6 +2,7 @@
  * database: volumes and logs on hosts go by ids, and what a host keeps by name is for one run of the instance. So a
  * rename is one transaction, after the member has given up the former name. Thread: any; may block. */
 #include "handlers.h"
+#include "server/services/instances/run/due_start.h"
 #include "server/services/instances/run/halted.h"
 #include "server/services/instances/run/lifecycle.h"
 
@@ -179,7 +180,7 @@ static int rename_held(struct rename_run *run, struct error *err)
         code_alive(instance_live_status(run->instance, run->spec, op_arena(run->op)))) {
         return error_set(err, STATUS_FAILED_PRECONDITION, "Renaming of running container not allowed");
     }
-    return rename__apply(run, err);
+    return rename__apply(run, err) == STATUS_OK ? due_start_cancel(run->instance->id, err) : (int)err->code;
 }
 
 static int run_rename(struct op *op, struct error *err)

@@ -4,6 +4,7 @@
 #include "server/services/instances/change/apply.h"
 #include "server/services/instances/machines/state_files.h"
 #include "server/services/instances/run/checks.h"
+#include "server/services/instances/run/due_start_sweep.h"
 #include "server/services/instances/run/halted.h"
 #include "server/services/volumes/volumes.h"
 #include "server/core/scheduler/scheduler.h"
@@ -121,6 +122,7 @@ static void run_sweep(void)
     } else {
         instances_repeat_stops();
     }
+    due_start_sweep(); /* after the check, which does not report an instance whose start is pending */
     if (sweep.orphans && daemon_write(the_daemon, NULL, settle_orphans, NULL, NULL, NULL, NULL, &err) != STATUS_OK) {
         log_info("instances.sweep", "error=\"%s\"", err.text);
         scheduler_fail(&err);

@@ -2,7 +2,7 @@
 import concurrent.futures
 import pathlib
 
-from crashes import allow_crashes, waiting_at
+from crashes import allow_crashes, continue_to, waiting_at
 from harness import Cluster, main, needs_covey, test, wait_until
 
 SECONDS = 60
@@ -24,7 +24,7 @@ def job_volumes(cluster):
             if (path / "rootfs/root/job").exists()]
 
 
-def finish_during(cluster, *command):
+def finish_during(cluster, *command, before_deletion=None):
     """Returns the command's result."""
     leader = cluster[1]
     leader.covey("exec", "job", "--", "touch", "/root/job")
@@ -34,6 +34,9 @@ def finish_during(cluster, *command):
         assert leader.rest.get("/1.0/instances/job")["status"] == "Running"
         leader.covey("exec", "job", "--", "poweroff", "-n", "-f", check=False)
         wait_until(lambda: leader.rest.get("/1.0/instances/job")["status"] == "Stopped", SECONDS, "the exit")
+        if before_deletion:
+            continue_to(leader, "ephemeral:ended")
+            before_deletion()
     left = {one["name"]: one["status"] for one in leader.rest.get("/1.0/instances?recursion=1")}
     assert "job" not in left, left
     wait_until(lambda: not job_volumes(cluster), SECONDS, "the removal of both copies")
@@ -66,6 +69,15 @@ def ephemeral_instance_ends_in_the_queue_of_an_evacuation():
     cluster = create_cluster("-ccluster.evacuate=stop")
     cluster[1].covey("launch", "busybox", "first", "--target", cluster[2].name, "-cboot.stop.priority=9")
     result = finish_during(cluster, "cluster", "evacuate", cluster[2].name, "--force")
+    assert result.returncode == 0, result
+
+
+@test(180)
+def ephemeral_instance_ends_before_a_request():
+    """The stop is accepted after the evacuation has seen the exit."""
+    leader, host, _ = cluster = create_cluster()
+    result = finish_during(cluster, "cluster", "evacuate", host.name, "--force", before_deletion=lambda:
+                           leader.rest.put("/1.0/instances/job/state", {"action": "stop"}, wait=False))
     assert result.returncode == 0, result
 
 

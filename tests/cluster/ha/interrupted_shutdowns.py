@@ -81,7 +81,7 @@ class Lab:
             return found == dict.fromkeys(self.pids, "Running") and all(
                 state(self.leader, name)["pid"] != pid for name, pid in self.pids.items())
         try:
-            wait_until(all_run, SECONDS, "the instances to run again")
+            wait_until(all_run, 2 * SECONDS, "the instances to run again", every=0.5)
         except AssertionError as error:
             raise AssertionError(found) from error
 
@@ -176,6 +176,27 @@ def slow_shutdown_of_an_evacuation_ends_in_a_partition():
     lab = begin_evacuation(kind=NetworkCluster)
     lab.finish_in_a_partition()
     lab.expect_running()
+
+
+@test(600)
+def slow_shutdown_of_an_evacuation_in_place_ends_in_a_partition():
+    """Twenty instances have stopped before the slow one, and start again in the order of their priorities."""
+    lab = Lab("slow", kind=NetworkCluster)
+    priorities = {f"c{number}": 1 + number % 3 for number in range(20)}
+    for name, priority in priorities.items():
+        lab.leader.covey("launch", "busybox", name, "--target", lab.host.name, "-cboot.host_shutdown_timeout=0",
+                         f"-cboot.autostart.priority={priority}", "-cboot.stop.priority=1")
+    pids = {name: state(lab.leader, name)["pid"] for name in priorities}
+    lab.leader.rest.post(f"/1.0/cluster/members/{lab.host.name}/state", {"action": "evacuate", "mode": "stop"},
+                         wait=False)
+    wait_until(lambda: all(state(lab.leader, name)["status"] == "Stopped" for name in pids), SECONDS, "the stops")
+    lab.finish_in_a_partition()
+    lab.pids |= pids
+    lab.expect_running()
+    lab.await_operations()
+    started = sorted(lab.leader.rest.get("/1.0/instances?recursion=1"), key=lambda one: one["last_used_at"])
+    order = [priorities.get(one["name"], 0) for one in started]
+    assert order == sorted(order, reverse=True), order
 
 
 @test(300)

@@ -50,7 +50,6 @@ struct power_report {
     bool halted;           /* it has exited without a request */
     bool final_stop;       /* the last request was a user's stop */
     bool interrupted_stop; /* it has halted for an operation that was no longer waiting */
-    bool start_due;        /* an operation has stopped it, and has yet to start it again */
     int64_t generation;    /* of the newest request that has reached the host */
     const char *crash;     /* why it has halted, unless the guest chose to; else empty or NULL */
     const char *health;    /* of a running application with a check; else empty or NULL */

@@ -147,16 +147,15 @@ int held_forget_home(struct held *held, struct error *err)
 static int send_stop(struct held *held, enum held_stop_kind kind, int64_t code, struct error *err)
 {
     const struct instance *instance = held->instance;
-    if (kind == HELD_SAVE_STATE && code != CODE_STOPPED) {
+    if (kind == HELD_SAVE_STATE) {
         Covey__Internal__V1__StopInstanceRequest request = COVEY__INTERNAL__V1__STOP_INSTANCE_REQUEST__INIT;
         request.spec = held->spec;
         return saved_state_stop(instance, request,
                                 power_route(instance->member, held->spec, &held->arena, SAVED_STATE_MS), err);
     }
-    const bool kills =
-        kind == HELD_KILL || code == CODE_STOPPED || (code == CODE_FROZEN && held->priority != STOP_MANUAL);
+    const bool kills = kind == HELD_KILL || (code == CODE_FROZEN && held->priority != STOP_MANUAL);
     return instance_shut_down(instance->member, held->spec, kills ? 0 : instance_shutdown_s(&instance->expanded.config),
-                              kind == HELD_SHUT_DOWN_TO_MOVE ? STOP_FOR_OPERATION : STOP_UNTIL_REQUEST, err);
+                              true, err);
 }
 
 int held_stop(struct held *held, enum held_stop_kind kind, struct error *err)
@@ -169,15 +168,15 @@ int held_stop(struct held *held, enum held_stop_kind kind, struct error *err)
     if (code == CODE_STOPPED) {
         /* The host then forgets an exit that an earlier run has caused, which the member's restore could misread. */
         const bool repeats = held->home != 0 && op_taken_up(held->op) && power_should_run(instance->power.state);
-        return repeats ? send_stop(held, kind, code, err) : STATUS_OK;
+        return repeats ? send_stop(held, HELD_KILL, code, err) : STATUS_OK;
     }
     held_show_progress(held, "Stopping", NULL, NULL);
     if (send_stop(held, kind, code, err) != STATUS_OK) {
         return (int)err->code;
     }
     instance_status_note(the_daemon, instance->member, instance->project, instance->name, CODE_STOPPED);
-    const bool is_clean = kind == HELD_SHUT_DOWN || kind == HELD_SHUT_DOWN_TO_MOVE;
-    instance_event(is_clean ? "instance-shutdown" : "instance-stopped", instance, op_requestor(held->op), NULL);
+    instance_event(kind == HELD_SHUT_DOWN ? "instance-shutdown" : "instance-stopped", instance, op_requestor(held->op),
+                   NULL);
     if (held->owner != NULL) { /* its next write may be far away */
         op_tell(held->op);
     }

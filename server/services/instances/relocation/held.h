@@ -58,7 +58,7 @@ void held_show_progress(struct held *held, const char *verb, const char *preposi
 int held_mark_home(struct held *held, struct error *err);
 int held_forget_home(struct held *held, struct error *err);
 
-enum held_stop_kind { HELD_SHUT_DOWN_TO_MOVE, HELD_SHUT_DOWN, HELD_KILL, HELD_SAVE_STATE };
+enum held_stop_kind { HELD_SHUT_DOWN, HELD_KILL, HELD_SAVE_STATE };
 /* Marks its home, and stops it if it may be running. Its desired power state stays, so that a later run of the
  * operation starts it again. HELD_SAVE_STATE fails with FAILED_PRECONDITION if the machine cannot save its state. */
 int held_stop(struct held *held, enum held_stop_kind kind, struct error *err);

@@ -5,6 +5,7 @@
 #include "server/agent/runtimes.h"
 #include "server/cluster/members.h"
 #include "server/services/instances/run/automatic_start.h"
+#include "server/services/instances/run/due_start.h"
 #include "server/services/instances/run/halted.h"
 #include "server/services/pools/rules.h"
 #include "stop_order.h"
@@ -18,7 +19,8 @@ struct relocation_work {
     const struct instance *source; /* the instance at the beginning */
     struct move *move;             /* from PREPARE until SWITCH or DISCARD */
     bool stopped;                  /* it was running when STOP began */
-    bool has_ended;                /* it is ephemeral, and has exited on its source */
+    bool start_is_recorded;
+    bool has_ended; /* it is ephemeral, and has exited on its source */
 };
 
 /* ---- the facts ---- */
@@ -111,8 +113,9 @@ static int discard_volumes(struct relocation_work *work, struct error *err)
 static int delete_instead(struct relocation_work *work, struct error *err)
 {
     struct held *held = work->held;
+    const struct instance *ended = held->instance; /* a later load may show a request that comes too late */
     if (discard_volumes(work, err) != STATUS_OK ||
-        instance_delete_ended(held->instance, held->spec, &held->arena, err) != STATUS_OK) {
+        instance_delete_ended(ended, held->spec, &held->arena, err) != STATUS_OK) {
         return (int)err->code;
     }
     return error_set(err, STATUS_NOT_FOUND, "The ephemeral instance has shut down, and was deleted");
@@ -179,6 +182,16 @@ static int copy_in_use(struct relocation_work *work, struct error *err)
     return restarted ? held_load(work->held, err) : STATUS_OK;
 }
 
+/* Before the stop, or before the switch if the source is fenced. A switch to a replica writes its own record. */
+static int record_start(struct relocation_work *work, struct error *err)
+{
+    if (work->start_is_recorded || !work->state->starts || !work->state->should_run) {
+        return STATUS_OK;
+    }
+    work->start_is_recorded = true;
+    return due_start_record(work->held->op, work->held->id, err);
+}
+
 static int stop_source(struct relocation_work *work, struct error *err)
 {
     if (work->state->activity != ACTIVITY_STOPPED && refresh_activity(work, err) != STATUS_OK) {
@@ -190,7 +203,10 @@ static int stop_source(struct relocation_work *work, struct error *err)
     if (work->state->activity == ACTIVITY_RUNNING) {
         work->stopped = work->state->should_run = work->state->starts = true;
     }
-    return held_stop(work->held, HELD_SHUT_DOWN_TO_MOVE, err);
+    if (record_start(work, err) != STATUS_OK) {
+        return (int)err->code;
+    }
+    return held_stop(work->held, HELD_SHUT_DOWN, err);
 }
 
 static int copy_rest(struct relocation_work *work, struct error *err)
@@ -203,7 +219,7 @@ static int switch_place(struct relocation_work *work, struct error *err)
     if (work->state->method == METHOD_REPLICA) {
         return work->relocation->commit(work->relocation, err);
     }
-    if (move_switch(work->move, err) != STATUS_OK) {
+    if (record_start(work, err) != STATUS_OK || move_switch(work->move, err) != STATUS_OK) {
         return (int)err->code;
     }
     end_move(work);

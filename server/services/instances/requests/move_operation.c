@@ -10,6 +10,7 @@
 #include "server/services/instances/move/rename.h"
 #include "server/services/instances/relocation/relocation.h"
 #include "server/services/instances/rules.h"
+#include "server/services/instances/run/due_start.h"
 #include "server/services/pools/rules.h"
 #include <string.h>
 
@@ -53,6 +54,9 @@ static int finish_request(struct relocation *relocation, struct error *err)
          !str_eq(settings_get(&run->instance->own.config, "volatile.cluster.group"), run->request.group) &&
          op_write(run->op, "group", write_group, &run->request, NULL, err) != STATUS_OK) ||
         rename__apply(run, err) != STATUS_OK) {
+        return (int)err->code;
+    }
+    if (!relocation->state.starts && due_start_cancel(held->id, err) != STATUS_OK) {
         return (int)err->code;
     }
     held->instance = run->instance;

@@ -155,36 +155,6 @@ int automatic_start_check_turn(const struct instance *instance, struct arena *ar
                        instance_resources(arena, instance->project, instance->name), NULL, err);
 }
 
-struct claims {
-    const struct instance *instance;
-    const char *resources;
-    int64_t count;
-};
-
-/* An operation on members does not name its instances. */
-static int count_claims(struct sql *sql, void *ud, struct error *err)
-{
-    struct claims *in = ud;
-    const char *origin = settings_get(&in->instance->own.config, "volatile.evacuate.origin");
-    return sql_get_int(sql, &in->count, err,
-                       "SELECT count(*) FROM operations WHERE status < ?2 AND (resources = ?1 AND type IN (?3, ?4, ?5)"
-                       " OR type IN (?6, ?7) AND node_id IN (SELECT id FROM nodes WHERE id = ?8 OR name = ?9)"
-                       " OR type = ?10)",
-                       "siiiiiiisi", in->resources, (int64_t)OP_SUCCESS, (int64_t)KIND_SNAPSHOT_RESTORE,
-                       (int64_t)KIND_BACKUP_RECOVER, (int64_t)KIND_MIGRATE, (int64_t)KIND_EVACUATE,
-                       (int64_t)KIND_RESTORE, (int64_t)in->instance->member, origin != NULL ? origin : "",
-                       (int64_t)KIND_REBALANCE);
-}
-
-int automatic_start_is_claimed(const struct instance *instance, struct arena *arena, bool *claimed, struct error *err)
-{
-    struct claims in = {.instance = instance,
-                        .resources = instance_resources(arena, instance->project, instance->name)};
-    const int status = daemon_read(the_daemon, DB_LINEARIZABLE, count_claims, &in, NULL, err);
-    *claimed = in.count > 0;
-    return status;
-}
-
 static int refuse_stopped(struct sql *sql, void *instance, struct error *err)
 {
     struct arena arena;

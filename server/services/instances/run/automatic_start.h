@@ -38,8 +38,6 @@ bool automatic_start_is_due(const struct instance *instance);
 /* With the instance locked. A new leader resumes all operations at once, so this fails with CAUSE_BUSY if the
  * start has overtaken a resumed operation that is replacing or moving the instance's data. */
 int automatic_start_check_turn(const struct instance *instance, struct arena *arena, struct error *err);
-/* Whether an unfinished operation may have stopped the instance, and may therefore still start it. */
-int automatic_start_is_claimed(const struct instance *instance, struct arena *arena, bool *claimed, struct error *err);
 /* Repeats `attempt` while it fails with CAUSE_BUSY and the instance should run, because no user would repeat it. */
 int automatic_start_persist(struct op *op, int64_t instance,
                             int (*attempt)(struct op *op, const void *ud, struct arena *arena, struct error *err),

@@ -343,6 +343,7 @@ static void *autostart_main(void *ud)
     struct ceph_gate gate = {.arena = &arena};
     size_t postponed = start_in_order(daemon, list, count, &gate);
     atomic_store(&awaited_until_ms, 0);
+    host_note_autostart_done(daemon->host);
     while (postponed > 0 && ceph_gate_wait(&gate)) {
         postponed = start_in_order(daemon, list, postponed, &gate);
     }
@@ -355,6 +356,7 @@ void instances_autostart(struct daemon *daemon)
     atomic_store(&awaited_until_ms, time_mono_ms() + AWAITED_UNKNOWN_MS);
     if (background_start("autostart", autostart_main, daemon) != 0) {
         atomic_store(&awaited_until_ms, 0);
+        host_note_autostart_done(daemon->host);
     }
     instances_watch_halted();
     instances_watch_devices();

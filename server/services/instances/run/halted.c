@@ -35,7 +35,7 @@ struct report { /* at most one per instance */
     bool changed;   /* it has exited or rebooted, and was not just reported for the first time */
     bool matters;   /* the row may disagree with the host, or the instance may have rebooted */
     bool seen_idle; /* no operation held it in the round before */
-    int64_t due_ms; /* of the next attempt to restart it */
+    int64_t due_ms; /* of an application's restart */
     UT_hash_handle hh;
 };
 
@@ -184,11 +184,16 @@ bool instance_claim_restart(const struct instance *instance, const Covey__Intern
     return allowed;
 }
 
+int instance_request_restart(const struct instance *instance, struct arena *arena, struct error *err)
+{
+    const struct start_condition condition = restart_condition(instance);
+    return request_start(instance->project, instance->name, &condition, arena, err);
+}
+
 void instance_restart_now(const struct instance *instance, struct arena *arena)
 {
     struct error err = ERROR_INIT;
-    const struct start_condition condition = restart_condition(instance);
-    if (request_start(instance->project, instance->name, &condition, arena, &err) != STATUS_OK) {
+    if (instance_request_restart(instance, arena, &err) != STATUS_OK) {
         log_warn("instance.autorestart", "instance=%s project=%s error=\"%s\"", instance->name, instance->project,
                  err.text);
     }
@@ -290,7 +295,7 @@ static int end_run(const struct instance *instance, const Covey__Internal__V1__I
     if (instance_record_stop(NULL, instance, change, instance->ephemeral, err) != STATUS_OK) {
         return (int)err->code;
     }
-    if (!change->applied) {
+    if (!change->applied && !change->by_holder) {
         return error_set(err, STATUS_ABORTED, "A request has been accepted meanwhile"); /* the report is kept */
     }
     instance_event("instance-shutdown", instance, NULL, context);
@@ -304,24 +309,8 @@ int instance_delete_ended(const struct instance *instance, const Covey__Internal
         return error_set(err, STATUS_ABORTED,
                          "The ephemeral instance has shut down, but cannot be deleted yet; try again");
     }
-    return end_run(instance, spec, &(struct power_change){.event = POWER_EXITED}, arena, err);
-}
-
-/* An operation has stopped the instance, and may have failed because it lost the member. */
-static int finish_restart(struct report *report, const struct instance *instance,
-                          Covey__Internal__V1__InstanceSpec spec, struct arena *arena, struct start_condition *restart,
-                          bool *waits, struct error *err)
-{
-    const int status = automatic_start_is_claimed(instance, arena, waits, err);
-    if (status != STATUS_OK || *waits) {
-        report->due_ms = time_mono_ms() + INSTANCE_SWEEP_MS;
-        return status;
-    }
-    if (instance->member_state == MEMBER_EVACUATED) { /* the member's restore decides, so the host forgets the start */
-        return instance_shut_down(instance->member, &spec, 0, STOP_UNTIL_REQUEST, err);
-    }
-    *restart = restart_condition(instance);
-    return STATUS_OK;
+    crash_point("ephemeral:ended");
+    return end_run(instance, spec, &(struct power_change){.event = POWER_EXITED, .by_holder = true}, arena, err);
 }
 
 /* Sets `restart` if the instance is to be started again, or `waits` if that is not due yet. */
@@ -338,9 +327,6 @@ static int handle_exit(struct report *report, struct instance *instance, const C
     }
     const bool retries = restart_has_failed(instance, &host),
                restarts = retries || restarts_automatically(instance, &host);
-    if (host.start_due && !retries && change.event == POWER_NO_EVENT && instance->power.state == POWER_RUNNING) {
-        return finish_restart(report, instance, *spec, arena, restart, waits, err);
-    }
     /* An ephemeral instance is kept if only the host knows of the stop: it may have been persistent at the time. */
     if (change.event != POWER_EXITED && !retries) {
         const bool records = change.event != POWER_NO_EVENT || (!host.alive && has_wrong_record(instance));
@@ -550,7 +536,7 @@ void instances_settle_halted(void)
     }
 }
 
-/* Returns the time until the next restart that is waiting, or BACKGROUND_DONE. */
+/* Returns the time until the next restart of an application that is waiting, or BACKGROUND_DONE. */
 static int64_t next_restart_ms(void)
 {
     int64_t next_ms = BACKGROUND_DONE;

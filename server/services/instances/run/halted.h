@@ -35,15 +35,17 @@ bool instance_awaits_restart(const struct instance *instance, const Covey__Inter
  * A crash or a host's shutdown does not count, because the instance must survive a move that fails in that way. */
 bool instance_awaits_deletion(const struct instance *instance, const Covey__Internal__V1__InstanceSpec *spec,
                               struct arena *arena);
-/* For an operation that holds such an instance. Fails with STATUS_ABORTED if a request has been accepted meanwhile, or
- * its member does not confirm the exit. */
+/* For an operation that holds such an instance. A request that was accepted after `instance` was loaded comes too late.
+ * Fails with STATUS_ABORTED if the member does not confirm the exit. */
 int instance_delete_ended(const struct instance *instance, const Covey__Internal__V1__InstanceSpec *spec,
                           struct arena *arena, struct error *err);
 /* For an operation that holds the instance: whether it has exited, and boot.autorestart starts it now. That counts as
  * a restart, which the caller then makes. */
 bool instance_claim_restart(const struct instance *instance, const Covey__Internal__V1__InstanceSpec *spec,
                             struct arena *arena);
-/* Requests the start without waiting for it, and logs a failure. A user's newer request takes precedence. */
+/* Requests the start without waiting for it. A user's newer request takes precedence. */
+int instance_request_restart(const struct instance *instance, struct arena *arena, struct error *err);
+/* The same, but logs a failure. */
 void instance_restart_now(const struct instance *instance, struct arena *arena);
 
 /* Returns the context of a stop event, which has an application's exit status, or NULL. May ask the member. */

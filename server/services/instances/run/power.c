@@ -1,6 +1,7 @@
 /* See power.h. */
 #include "power.h"
 
+#include "due_start.h"
 #include "server/cluster/agents.h"
 #include "server/cluster/members.h"
 #include "server/services/instances/instance.h"
@@ -79,11 +80,17 @@ static int apply_to(struct sql *sql, struct power_change *change, const struct p
         change->generation++;
         operation = change->operation != NULL ? change->operation : "";
     }
-    return sql_exec(sql, err,
-                    "UPDATE instances SET power = ?2, power_generation = ?3, power_operation = ?4, power_error = ?5"
-                    " WHERE id = ?1",
-                    "isiss", change->instance, power_state_name(next), change->generation, operation,
-                    change->error != NULL ? change->error : "");
+    if (sql_exec(sql, err,
+                 "UPDATE instances SET power = ?2, power_generation = ?3, power_operation = ?4, power_error = ?5"
+                 " WHERE id = ?1",
+                 "isiss", change->instance, power_state_name(next), change->generation, operation,
+                 change->error != NULL ? change->error : "") != STATUS_OK) {
+        return (int)err->code;
+    }
+    if (!power_should_run(next) && next != POWER_STOPPING) { /* a stop may still be withdrawn */
+        return due_start_delete(sql, change->instance, err);
+    }
+    return change->due_from != NULL ? due_start_put(sql, change->instance, change->due_from, err) : STATUS_OK;
 }
 
 int power_apply(struct sql *sql, struct power_change *change, struct error *err)
@@ -157,30 +164,41 @@ int power_write_once(struct op *op, struct power_change *request, struct error *
 
 /* ---- the host ---- */
 
-int power_ask_host(uint64_t member, const Covey__Internal__V1__InstanceSpec *spec, struct arena *arena,
-                   struct power_report *out, struct error *err)
+int power_list_host(uint64_t member, struct arena *arena, Covey__Internal__V1__ListInstancesResponse **out,
+                    struct error *err)
 {
     Covey__Internal__V1__ListInstancesRequest request = COVEY__INTERNAL__V1__LIST_INSTANCES_REQUEST__INIT;
-    Covey__Internal__V1__ListInstancesResponse *list = NULL;
-    if (agent_list_instances(to_agent(member, arena, INSTANCE_STATE_WAIT_MS), &request, &list, err) != STATUS_OK) {
-        return (int)err->code;
-    }
-    *out = (struct power_report){0};
+    return agent_list_instances(to_agent(member, arena, INSTANCE_STATE_WAIT_MS), &request, out, err);
+}
+
+struct power_report power_find_report(const Covey__Internal__V1__ListInstancesResponse *list, const char *project,
+                                      const char *name)
+{
     for (size_t i = 0; i < list->n_instances; i++) {
         const Covey__Internal__V1__InstanceStatus *one = list->instances[i];
-        if (str_eq(one->name, spec->name) && str_eq(one->project, spec->project)) {
-            *out = (struct power_report){.alive = code_alive(one->status_code),
+        if (str_eq(one->name, name) && str_eq(one->project, project)) {
+            return (struct power_report){.alive = code_alive(one->status_code),
                                          .halted = one->halted,
                                          .final_stop = one->final_stop,
                                          .generation = one->generation,
                                          .interrupted_stop = one->interrupted_stop,
-                                         .start_due = one->start_due,
                                          .crash = one->crash,
                                          .health = one->health,
                                          .has_exit_status = one->_exit_status_case != 0,
                                          .exit_status = one->exit_status};
         }
     }
+    return (struct power_report){0};
+}
+
+int power_ask_host(uint64_t member, const Covey__Internal__V1__InstanceSpec *spec, struct arena *arena,
+                   struct power_report *out, struct error *err)
+{
+    Covey__Internal__V1__ListInstancesResponse *list = NULL;
+    if (power_list_host(member, arena, &list, err) != STATUS_OK) {
+        return (int)err->code;
+    }
+    *out = power_find_report(list, spec->project, spec->name);
     return STATUS_OK;
 }
 

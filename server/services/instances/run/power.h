@@ -25,6 +25,7 @@ struct power_change {
     enum power_event event;
     int64_t generation;    /* for a result: in which it was observed. Afterwards: the current one */
     const char *operation; /* for a request: the operation that records its result, or NULL */
+    const char *due_from;  /* for a request: the operation for a record of due_start.h, or NULL */
     const char *error;     /* why the instance does not run, or NULL */
     bool by_holder;        /* for a result: its operation still holds the instance; see power_late_result_counts() */
     bool ends_request;     /* for a result: the request is no longer pending, although its operation has yet to end */
@@ -43,6 +44,11 @@ int power_write_once(struct op *op, struct power_change *request, struct error *
 /* Asks the member about a stopped instance. */
 int power_ask_host(uint64_t member, const Covey__Internal__V1__InstanceSpec *spec, struct arena *arena,
                    struct power_report *out, struct error *err);
+/* The two halves of power_ask_host(), for many instances. */
+int power_list_host(uint64_t member, struct arena *arena, Covey__Internal__V1__ListInstancesResponse **out,
+                    struct error *err);
+struct power_report power_find_report(const Covey__Internal__V1__ListInstancesResponse *list, const char *project,
+                                      const char *name);
 /* The route of a StartInstance or StopInstance whose request contains `spec`. A host can be ahead of a database that
  * was restored from a backup: the generation in the row and in `spec` is then raised, and the call is repeated.
  * Load balancers drain the instance before a stop, and use it again when it answers. */

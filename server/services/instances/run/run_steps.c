@@ -3,6 +3,7 @@
 #include "lifecycle.h"
 
 #include "disk_size.h"
+#include "due_start.h"
 #include "halted.h"
 #include "proto/core/hint.h"
 #include "ready.h"
@@ -93,7 +94,7 @@ static int write_stopped(struct sql *sql, void *ud, struct buf *result, struct e
     if (power_apply(sql, &in->done, err) != STATUS_OK) {
         return (int)err->code;
     }
-    if (!in->by_operation && in->done.generation != in->asked.generation) {
+    if (!in->by_operation && !in->asked.by_holder && in->done.generation != in->asked.generation) {
         return STATUS_OK;
     }
     if (config_put(sql, id, POWER_KEY, "STOPPED", err) != STATUS_OK ||
@@ -151,7 +152,8 @@ static int write_started(struct sql *sql, void *ud, struct buf *result, struct e
     if (in->started == NULL) {
         return STATUS_OK;
     }
-    if (instance_store_started_keys(sql, id, in->started, err) != STATUS_OK) {
+    if (instance_store_started_keys(sql, id, in->started, err) != STATUS_OK ||
+        due_start_delete(sql, id, err) != STATUS_OK) {
         return (int)err->code;
     }
     return sql_exec(sql, err, "UPDATE instances SET last_use_date = ?2 WHERE id = ?1", "ii", id, time_unix_ns());
@@ -398,10 +400,25 @@ int instance_repeat_stop(const char *project, const char *name, int64_t generati
     return timed_out ? power_write(&change, err) : STATUS_OK;
 }
 
+/* The user learns of a refusal, and does not expect a later start. */
+static void cancel_refused_start(const struct instance *instance, const struct error *why)
+{
+    struct error err = ERROR_INIT;
+    const bool may_pass = is_continued(why) || why->code == STATUS_UNAVAILABLE ||
+                          why->code == STATUS_DEADLINE_EXCEEDED || why->cause == CAUSE_BUSY ||
+                          !attach_member_ready(instance->member);
+    if (!may_pass && due_start_cancel(instance->id, &err) != STATUS_OK) {
+        log_warn("instance.power", "instance=%s project=%s error=\"%s\"", instance->name, instance->project, err.text);
+    }
+}
+
 int instance_request_start(struct op *op, enum power_event request, struct instance *instance,
                            Covey__Internal__V1__InstanceSpec *spec, struct arena *arena, struct error *err)
 {
-    struct power_change change = {.instance = instance->id, .event = request};
+    struct power_change change = {
+        .instance = instance->id,
+        .event = request,
+        .due_from = request == POWER_AUTOSTART && !str_empty(spec->operation) ? spec->operation : NULL};
     if (instance->power.stored && power_write(&change, err) != STATUS_OK) {
         return (int)err->code;
     }
@@ -420,6 +437,7 @@ int instance_request_start(struct op *op, enum power_event request, struct insta
     const int status = instance_start_accepted(op, instance, spec, arena, err);
     if (status != STATUS_OK) {
         instance_record_failed_start(instance, spec, err, arena);
+        cancel_refused_start(instance, err);
     }
     instance->power.state = POWER_RUNNING;
     return status;

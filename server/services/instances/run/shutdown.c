@@ -31,39 +31,37 @@ int64_t instance_shutdown_s(const struct settings *config)
     return value == NULL || parse_i64(value, 0, STOP_MAX_S, &seconds) == 0 ? seconds : STOP_MAX_S;
 }
 
-static int call_stop(uint64_t member, Covey__Internal__V1__InstanceSpec *spec, int64_t timeout_s, enum stop_span span,
+static int call_stop(uint64_t member, Covey__Internal__V1__InstanceSpec *spec, int64_t timeout_s, bool leads,
                      struct error *err)
 {
     struct arena arena;
     Covey__Internal__V1__StopInstanceRequest request = COVEY__INTERNAL__V1__STOP_INSTANCE_REQUEST__INIT;
     request.spec = spec;
     request.force = timeout_s == 0;
-    request.starts_again = span == STOP_FOR_OPERATION;
     request.timeout_ms = timeout_s * 1000;
     arena_init(&arena);
     const int64_t wait_ms = request.timeout_ms + INSTANCE_STOP_SLACK_MS;
-    const bool leads = span != STOP_UNTIL_BOOT;
     const int status = agent_stop_instance(
         leads ? power_route(member, spec, &arena, wait_ms) : to_agent(member, &arena, wait_ms), &request, NULL, err);
     arena_clear(&arena);
     return status;
 }
 
-int instance_shut_down(uint64_t member, Covey__Internal__V1__InstanceSpec *spec, int64_t timeout_s, enum stop_span span,
+int instance_shut_down(uint64_t member, Covey__Internal__V1__InstanceSpec *spec, int64_t timeout_s, bool leads,
                        struct error *err)
 {
     struct error clean = ERROR_INIT;
     if (timeout_s == 0) {
-        return call_stop(member, spec, 0, span, err);
+        return call_stop(member, spec, 0, leads, err);
     }
-    if (call_stop(member, spec, timeout_s, span, &clean) == STATUS_OK) {
+    if (call_stop(member, spec, timeout_s, leads, &clean) == STATUS_OK) {
         return STATUS_OK;
     }
     log_info("instances.stop", "instance=%s project=%s error=\"%s\"", spec->name, spec->project, clean.text);
-    if (span != STOP_UNTIL_BOOT && leads_still(err) != STATUS_OK) {
+    if (leads && leads_still(err) != STATUS_OK) {
         return (int)err->code;
     }
-    return call_stop(member, spec, 0, span, err);
+    return call_stop(member, spec, 0, leads, err);
 }
 
 /* ---- all instances of this member ---- */
@@ -226,7 +224,7 @@ static void *stop_worker(void *ud)
         if (stop->save_as_run != NULL && stop_with_state(in, &spec, stop->save_as_run)) {
             continue;
         }
-        if (instance_shut_down(daemon_id(in->daemon), &spec, stop->timeout_s, STOP_UNTIL_BOOT, &err) != STATUS_OK) {
+        if (instance_shut_down(daemon_id(in->daemon), &spec, stop->timeout_s, false, &err) != STATUS_OK) {
             log_error("instances.stop", "instance=%s project=%s error=\"%s\"", spec.name, spec.project, err.text);
         }
     }

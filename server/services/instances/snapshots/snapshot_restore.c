@@ -11,6 +11,7 @@
 #include "server/services/instances/machines/state_files.h"
 #include "server/services/instances/move/destination.h"
 #include "server/services/instances/read/snapshots.h"
+#include "server/services/instances/run/due_start.h"
 #include "server/services/instances/run/lifecycle.h"
 #include "server/services/instances/run/power.h"
 
@@ -207,10 +208,11 @@ static int stop_instance(struct restoring *in, struct error *err)
     if (!runs) {
         return STATUS_OK;
     }
-    /* Only the operation can tell whether several volumes still match. */
-    const enum stop_span span = in->with_volumes ? STOP_UNTIL_REQUEST : STOP_FOR_OPERATION;
+    if (!in->is_mixed && due_start_record(in->op, in->instance_id, err) != STATUS_OK) {
+        return (int)err->code;
+    }
     int status = instance_shut_down(in->instance->member, in->spec, instance_shutdown_s(&in->instance->expanded.config),
-                                    span, err);
+                                    true, err);
     if (status == STATUS_OK) {
         instance_status_note(the_daemon, in->instance->member, in->instance->project, in->instance->name, CODE_STOPPED);
     }
@@ -266,6 +268,10 @@ static int start_from_state(struct restoring *in, struct error *err)
 
 static int restore_volumes(struct restoring *in, struct error *err)
 {
+    /* From here on, only the operation can tell whether several volumes still match. */
+    if (in->volumes.count > 0 && due_start_cancel(in->instance_id, err) != STATUS_OK) {
+        return (int)err->code;
+    }
     for (size_t i = 0; i < in->volumes.count; i++) {
         const struct snapshot_target *one = &in->volumes.items[i];
         const int status = snapshot_restore_content(in->volumes.owner, one, err);
