@@ -61,7 +61,12 @@ def change_original(root):
 
 def create_original(peer, image, name, size, pool="default"):
     """Returns the states of the snapshot and of the machine. The peers send every byte, so the disk is small."""
-    peer.client("init", image, name, "--vm", "-s", pool, "-c", "limits.memory=256MiB", "-d", f"root,size={size}")
+    for _ in range(5):  # on a busy host, LXD 5.0 may parse the output of qemu-img before it has arrived
+        result = peer.client("init", image, name, "--vm", "-s", pool, "-c", "limits.memory=256MiB",
+                             "-d", f"root,size={size}", check=False)
+        if "unexpected end of JSON input" not in result.stderr:
+            break
+    assert result.returncode == 0, result
     snapshot = change_original(peer_root(peer, name, pool))
     peer.rest.post(f"/1.0/instances/{name}/snapshots", {"name": "s0"})
     return {"s0": snapshot, None: change_original(peer_root(peer, name, pool))}
