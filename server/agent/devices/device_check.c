@@ -3,6 +3,7 @@
 
 #include "device_parts.h"
 #include "server/agent/registry/registry.h"
+#include "server/agent/runtime/unsettled_move.h"
 #include "server/agent/system/conditions.h"
 #include "server/agent/system/nftables.h"
 #include "server/agent/system/sysfs.h"
@@ -230,7 +231,8 @@ static bool attach_missing(struct check *check, const struct container *containe
         json_t *part = json_array_get(missing, i), *wanted = json_copy(now);
         struct error err = ERROR_INIT;
         json_array_append(wanted, part);
-        if (parts__go_to(&container->owner, json_object_get(record, "started"), now, wanted, &err) == STATUS_OK) {
+        if (unsettled_move__admit_change(check->host, container->owner.key, &err) == STATUS_OK &&
+            parts__go_to(&container->owner, json_object_get(record, "started"), now, wanted, &err) == STATUS_OK) {
             json_array_remove(missing, i);
         } else {
             report(check, container, part_text(part, "device"), err.text);

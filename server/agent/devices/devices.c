@@ -4,6 +4,7 @@
 
 #include "device_parts.h"
 #include "server/agent/registry/registry.h"
+#include "server/agent/runtime/unsettled_move.h"
 #include "server/model/device_options.h"
 #include "server/model/device_rules.h"
 #include "server/model/id_ranges.h"
@@ -181,6 +182,10 @@ int devices__apply(struct host *host, const InstanceSpec *spec, struct arena *ar
     }
     if (instances__enter(host, spec, false, &one, err) != STATUS_OK) {
         return err->code == STATUS_NOT_FOUND ? STATUS_OK : (int)err->code;
+    }
+    if (unsettled_move__admit_change(host, one->key, err) != STATUS_OK) {
+        instances__leave(host, one);
+        return (int)err->code;
     }
     json_t *record =
         instances__alive(instances__look_init(host, one, &pid)) ? device_record__read(host, one->key) : NULL;

@@ -3,6 +3,7 @@
 #include "devices.h"
 #include "disk_subpaths.h"
 #include "server/agent/registry/registry.h"
+#include "server/agent/runtime/unsettled_move.h"
 #include "server/agent/storage/links.h"
 #include "server/agent/storage/volume_access.h"
 #include "server/agent/storage/volume_ids.h"
@@ -58,6 +59,22 @@ const char *disks__user(struct host *host, const char *volume, struct arena *are
     return disks__find_user(&view, arena_printf(arena, "%s/rootfs", volume));
 }
 
+/* Waits for a save of the state, and refuses during a move: once it has written its state, QEMU 7.2 aborts on a
+ * resize, even to the size that the disk has. */
+static int grow_part(const struct part_owner *owner, const json_t *part, struct error *err)
+{
+    struct instance *one = NULL;
+    if (instances__enter_key(owner->host, owner->key, &one, err) != STATUS_OK) {
+        return err->code == STATUS_NOT_FOUND ? STATUS_OK : (int)err->code;
+    }
+    int status = unsettled_move__admit_change(owner->host, owner->key, err);
+    if (status == STATUS_OK && instances__alive(instances__look(owner->host, one, NULL))) {
+        status = parts__kind(part)->grow(owner, part, err);
+    }
+    instances__leave(owner->host, one);
+    return status;
+}
+
 static int grow_parts(const struct part_owner *owner, const char *source, struct error *err)
 {
     json_t *parts = devices__recorded(owner->host, owner->key, "now");
@@ -66,7 +83,7 @@ static int grow_parts(const struct part_owner *owner, const char *source, struct
         const json_t *part = json_array_get(parts, i);
         const struct part_kind *kind = parts__kind(part);
         if (kind != NULL && kind->grow != NULL && str_eq(part_text(part, "source"), source)) {
-            status = kind->grow(owner, part, err);
+            status = grow_part(owner, part, err);
         }
     }
     json_decref(parts);

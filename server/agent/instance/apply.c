@@ -7,6 +7,7 @@
 #include "server/agent/devices/devices.h"
 #include "server/agent/registry/registry.h"
 #include "server/agent/runtime/capture.h"
+#include "server/agent/runtime/unsettled_move.h"
 #include "server/agent/storage/volumes.h"
 #include "server/agent/system/kernel_modules.h"
 #include "server/model/device_rules.h"
@@ -100,7 +101,9 @@ static int update_limits(struct host *host, const char *key, const InstanceSpec 
     if (!status)
         status = kernel_modules_need(config__get(spec, "linux.kernel_modules"), true, err);
     if (!status && !json_equal(now, before)) {
-        status = instances__runtime(host, key)->set_limits(host, key, now, err);
+        status = unsettled_move__admit_change(host, key, err);
+        if (!status)
+            status = instances__runtime(host, key)->set_limits(host, key, now, err);
         if (!status)
             status = write_limits(host, key, now, err);
     }

@@ -42,14 +42,16 @@ static int freeze_instance(struct rpc_call *call, const Covey__Internal__V1__Fre
     return instances__freeze(ud, request->spec, request->unfreeze, err);
 }
 
-/* With running_only, a failure does not keep the other instances from getting their limits. */
+/* A busy instance does not keep the others from getting their limits, nor does any failure with running_only. */
 static int apply_instances(struct rpc_call *call, const Covey__Internal__V1__ApplyInstancesRequest *request,
                            Covey__Internal__V1__InstanceKeys **response, struct error *err, void *ud)
 {
     int status = STATUS_OK;
-    for (size_t i = 0; i < request->n_specs && (!status || request->running_only); i++) {
+    bool refused = false; /* a refusal of the change takes precedence over a busy instance */
+    for (size_t i = 0; i < request->n_specs && (!refused || request->running_only); i++) {
         struct error one = ERROR_INIT;
-        if (instances__apply(ud, request->specs[i], request->running_only, &one) && !status) {
+        if (instances__apply(ud, request->specs[i], request->running_only, &one) && !refused) {
+            refused = one.cause != CAUSE_BUSY;
             *err = one;
             status = (int)one.code;
         }

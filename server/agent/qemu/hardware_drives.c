@@ -397,11 +397,8 @@ static int grow_drive(const struct part_owner *owner, const json_t *part, struct
     if (drives__find_node(owner, id, &node, err) != STATUS_OK) {
         return (int)err->code;
     }
-    /* At the end of a live move, QEMU 10 refuses even the size that the disk already has. */
-    const bool is_same = node.size == size;
-    json_t *arguments = json_pack("{s:s, s:I}", "node-name", node.name, "size", (json_int_t)size);
-    const int status = hardware__run(owner, "block_resize", arguments, is_same ? ERROR_IGNORED : err);
-    return is_same ? STATUS_OK : status;
+    return hardware__run(owner, "block_resize",
+                         json_pack("{s:s, s:I}", "node-name", node.name, "size", (json_int_t)size), err);
 }
 
 const struct part_kind drive_part = {.name = "drive",

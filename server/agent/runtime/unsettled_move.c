@@ -52,3 +52,10 @@ int unsettled_move__admit(const struct host *host, const char *key, const char *
                     : error_set(err, STATUS_FAILED_PRECONDITION,
                                 "The virtual machine is waiting for the leader to decide its live move");
 }
+
+int unsettled_move__admit_change(const struct host *host, const char *key, struct error *err)
+{
+    return unsettled_move__admit(host, key, NULL, ERROR_IGNORED) == STATUS_OK
+               ? STATUS_OK
+               : error_because(err, CAUSE_BUSY, STATUS_UNAVAILABLE, "The virtual machine is busy with a live move");
+}

@@ -12,5 +12,8 @@ int unsettled_move__write(const struct host *host, const char *key, const json_t
 int unsettled_move__remove(const struct host *host, const char *key, struct error *err);
 /* Fails with FAILED_PRECONDITION if there is a record of another move than this one, which may be NULL. */
 int unsettled_move__admit(const struct host *host, const char *key, const char *move, struct error *err);
+/* Before a change of the hardware, which must stay the same on both members. Fails with UNAVAILABLE and CAUSE_BUSY, so
+ * that the leader applies a profile's change later. */
+int unsettled_move__admit_change(const struct host *host, const char *key, struct error *err);
 
 #endif

@@ -6,6 +6,7 @@
 #include "proto/core/passing.h"
 #include "proto/rpc/rpc.h"
 #include "server/agent/registry/registry.h"
+#include "server/agent/runtime/abilities.h"
 #include "server/agent/runtime/unsettled_move.h"
 #include "server/agent/system/step.h"
 #include "server/helpers/common/markers.h"
@@ -286,6 +287,21 @@ static void record_thawed(struct host *host, const char *key)
     registry__unlock(host);
 }
 
+/* A machine that a user has frozen has no mark, but gives up its disks when it writes its state. */
+static void recover_frozen(struct host *host, const char *key)
+{
+    struct error err = ERROR_INIT;
+    registry__lock(host);
+    const struct instance *one = instances__find(host, key);
+    const struct runtime *runtime = one != NULL && one->status == INSTANCE_FROZEN ? one->runtime : NULL;
+    registry__unlock(host);
+    if (runtime != NULL && runtime->saving != NULL &&
+        unsettled_move__admit(host, key, NULL, ERROR_IGNORED) == STATUS_OK &&
+        runtime->saving->resume(host, key, true, &err) != STATUS_OK) {
+        log_warn("machine.state", "instance=%s text=\"%s\"", key, err.text);
+    }
+}
+
 void quiesce__recover(struct host *host)
 {
     json_t *keys = instances__keys(host);
@@ -296,6 +312,7 @@ void quiesce__recover(struct host *host)
             record_thawed(host, key);
         }
         free(mark);
+        recover_frozen(host, key);
         try_removing_copies(host, key);
     }
     json_decref(keys);

@@ -1,13 +1,15 @@
 """The field `stateful` and the quota follow the state that volumes have, through shutdowns and failovers. Machines
 without a system are enough, because a start with `stateful` fails unless it loads the state."""
+import concurrent.futures
 import signal
+import time
 
 import machines
 from background import speed_up
-from crashes import waiting_at
+from crashes import allow_crashes, crash_during, waiting_at
 from harness import Cluster, main, test, wait_until
 from host_cluster import HostCluster
-from live_moves import SECONDS, Traveller
+from live_moves import SECONDS, Traveller, qemu_pid
 from moving import create_pool
 
 MIB = 1 << 20
@@ -128,6 +130,12 @@ def saved_state_through_shutdowns_and_failover():
     check_snapshots_of_lost_copy(host, other)
 
 
+def expect_source_to_survive(machine):
+    """The guest continues there if the move fails."""
+    time.sleep(2)  # nothing shows that QEMU is not about to exit
+    assert qemu_pid(machine.member(), machine.name)
+
+
 @test(600)
 def profile_changes_during_live_moves():
     """The profile's request stops waiting for the machine after ten seconds, and leaves the device for later."""
@@ -140,6 +148,7 @@ def profile_changes_during_live_moves():
     def change_during_move(point, *command):
         with waiting_at(leader, point, lambda: machine.move(machine.other(), wait=False)) as operation:
             leader.covey("profile", *command)
+            expect_source_to_survive(machine)
         leader.rest.wait(f"/1.0/operations/{operation['id']}", SECONDS)
 
     def wait_in_guest(script, expected):
@@ -170,6 +179,8 @@ def profile_cannot_grow_a_disk_during_its_live_move():
     grow = ("profile", "device", "set", "default", "root", "size=512MiB")
     with waiting_at(leader, "live:sent", lambda: machine.move(machine.other(), wait=False)) as operation:
         assert "busy running" in leader.covey(*grow, check=False).stderr
+        leader.covey("profile", "device", "set", "default", "root", "limits.read=900MB")
+        expect_source_to_survive(machine)
     leader.rest.wait(f"/1.0/operations/{operation['id']}", SECONDS)
 
     def disk_mib():
@@ -177,6 +188,56 @@ def profile_cannot_grow_a_disk_during_its_live_move():
     assert disk_mib() == 256
     leader.covey(*grow)
     wait_until(lambda: disk_mib() == 512, SECONDS, "the new size in the guest")
+
+
+@test(600)
+def profile_changes_during_a_failed_live_move():
+    """The container comes after the machine in the member's list, and must still validate the change."""
+    cluster = HostCluster(3)
+    leader = cluster.leader()
+    source, target = cluster.followers()
+    machines.prepare(cluster)
+    cluster.import_image()
+    machines.launch(leader, "v1", "--target", source.name, "-d", "root,size=256MiB")
+    leader.covey("launch", "busybox", "web", "--target", source.name)
+    machine = Traveller(cluster, "v1")
+    with waiting_at(source, "machine-move:sent", lambda: machine.move(target, wait=False)):
+        refusal = leader.covey("profile", "set", "default", "linux.kernel_modules=absent", check=False)
+        assert "kernel module" in refusal.stderr, refusal
+        leader.covey("profile", "set", "default", "limits.cpu=2")
+        source.kill()
+    source.start()
+    machine.expect(source)
+    wait_until(lambda: machines.shell(leader, "v1", "ls -d /sys/devices/system/cpu/cpu? | wc -l") == "2", SECONDS,
+               "the second CPU")
+
+
+@test(300)
+def profile_changes_while_a_state_is_saved():
+    """Each change resizes a root that has a size, which QEMU cannot do while it has given up its disks."""
+    leader, host = cluster = Cluster(2)
+    allow_crashes(host).restart()
+    machines.allow_emulation(*cluster)
+    leader.rest.post(f"/1.0/instances?target={host.name}", {
+        "name": "v1", "type": "virtual-machine", "source": {"type": "none"},
+        "config": machines.BIOS | {"limits.memory": str(MEMORY)},
+        "devices": {"root": {"type": "disk", "path": "/", "pool": "default", "size": str(DISK)}}})
+    start_paused(leader, "v1")
+    pid = qemu_pid(host, "v1")
+    snapshot = "snapshot", "v1", "--stateful"
+    with concurrent.futures.ThreadPoolExecutor() as pool, waiting_at(
+            host, "state:written", lambda: pool.submit(leader.covey, *snapshot)) as saving:
+        change = pool.submit(leader.covey, "profile", "set", "default", "limits.processes=100")
+        concurrent.futures.wait([change], timeout=3)
+    saving.result()
+    change.result()
+    assert qemu_pid(host, "v1") == pid
+
+    crash_during(host, "state:written", leader.covey, *snapshot, check=False)
+    host.start()
+    cluster.wait_online()
+    leader.covey("config", "device", "set", "v1", "root", f"size={2 * DISK}")
+    assert qemu_pid(host, "v1") == pid and get(leader, "v1")["status"] == "Frozen"
 
 
 main()

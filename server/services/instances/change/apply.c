@@ -187,22 +187,23 @@ static bool is_unreachable(int status)
     return status == STATUS_UNAVAILABLE || status == STATUS_DEADLINE_EXCEEDED;
 }
 
-/* With running_only, a failure does not stop the remaining batches. Returns the first error, unless the member is
- * unreachable. */
+/* A busy instance does not stop the remaining batches, nor does a refusal with running_only. Returns the first
+ * refusal, unless the member is unreachable. */
 static int apply_on_member(uint64_t member, Covey__Internal__V1__InstanceSpec **specs, size_t count, bool running_only,
                            Covey__Internal__V1__InstanceKeys **last, struct arena *arena, struct error *err)
 {
     Covey__Internal__V1__InstanceKeys *answer = NULL;
     int result = STATUS_OK;
-    for (size_t done = 0; done < count && (result == STATUS_OK || (running_only && !is_unreachable(result)));
-         done += APPLY_BATCH) {
+    bool goes_on = true;
+    for (size_t done = 0; done < count && goes_on; done += APPLY_BATCH) {
         struct error one = ERROR_INIT;
         Covey__Internal__V1__ApplyInstancesRequest request = COVEY__INTERNAL__V1__APPLY_INSTANCES_REQUEST__INIT;
         request.specs = specs + done;
         request.n_specs = count - done < APPLY_BATCH ? count - done : APPLY_BATCH;
         request.running_only = running_only;
         int status = agent_apply_instances(to_agent(member, arena, APPLY_CALL_MS), &request, &answer, &one);
-        if (status != STATUS_OK && (result == STATUS_OK || is_unreachable(status))) {
+        goes_on = status == STATUS_OK || one.cause == CAUSE_BUSY || (running_only && !is_unreachable(status));
+        if (status != STATUS_OK && (result == STATUS_OK || err->cause == CAUSE_BUSY || !goes_on)) {
             *err = one;
             result = status;
         }
@@ -423,7 +424,9 @@ int apply_profile(int64_t profile, const struct spec *now, const struct spec *ne
         }
     }
     for (size_t i = 0; i < round.count && status == STATUS_OK; i++) {
-        if (round.members[i].status != STATUS_OK && !is_unreachable(round.members[i].status)) {
+        /* The sweep would not tell a busy machine about the new size of its root. */
+        const bool misses_size = held->count > 0 && round.members[i].err.cause == CAUSE_BUSY;
+        if (round.members[i].status != STATUS_OK && (!is_unreachable(round.members[i].status) || misses_size)) {
             *err = round.members[i].err;
             status = round.members[i].status;
         }
