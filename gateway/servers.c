@@ -10,7 +10,10 @@
 #include <stdlib.h>
 #include <string.h>
 #include <sys/socket.h>
+#include <sys/un.h>
 #include <unistd.h>
+
+enum { QUIESCE_MS_MAX = 500, QUIESCE_POLL_US = 200 };
 
 /* The deepest JSON that jansson takes needs 164 KiB. Sanitizers need several times as much. */
 #if defined(__SANITIZE_ADDRESS__) || defined(__SANITIZE_THREAD__)
@@ -23,6 +26,9 @@ static struct server {
     enum peer_kind kind; /* the initial kind of its connections */
     struct MHD_Daemon *daemon;
     struct listener listener;
+    struct sockaddr_un address;
+    atomic_bool must_quiesce;
+    atomic_int quiesced_fd; /* the listening socket once libmicrohttpd has returned it, or -1 */
 } server_unix = {.kind = PEER_LOCAL}, server_guest = {.kind = PEER_GUEST}, server_tls = {.kind = PEER_STRANGER};
 static struct server *const servers[] = {&server_unix, &server_guest, &server_tls};
 enum { SERVERS = sizeof(servers) / sizeof(servers[0]) };
@@ -40,12 +46,17 @@ bool gateway_draining(void)
 static void on_connection(void *cls, struct MHD_Connection *connection, void **context,
                           enum MHD_ConnectionNotificationCode code)
 {
-    const struct server *server = cls;
+    struct server *server = cls;
     struct peer *peer = *context;
     if (code == MHD_CONNECTION_NOTIFY_STARTED) {
         *context = peer = peer_open(connection, server->kind);
         peer->metrics_only = peer->tls && atomic_load(&metrics_only[peer->fd]);
         connection_add(peer);
+        if (atomic_exchange(&server->must_quiesce, false)) {
+            const int fd = MHD_quiesce_daemon(server->daemon);
+            covey_assert(fd >= 0);
+            atomic_store(&server->quiesced_fd, fd);
+        }
         return;
     }
     *context = NULL;
@@ -96,6 +107,7 @@ static bool server_start(struct server *server, int listen_fd)
         {MHD_OPTION_END, 0, NULL},
     };
     flags |= tls ? MHD_USE_TLS | MHD_USE_NO_LISTEN_SOCKET : 0;
+    atomic_store(&server->quiesced_fd, -1);
     server->daemon = MHD_start_daemon(
         flags, 0, NULL, NULL, request_on_data, NULL, MHD_OPTION_EXTERNAL_LOGGER, on_log, NULL, MHD_OPTION_ARRAY,
         tls ? tls_options : unix_options, MHD_OPTION_URI_LOG_CALLBACK, request_on_uri, NULL,
@@ -113,6 +125,8 @@ static int serve_unix(struct server *server, const char *path, mode_t mode, int6
     int fd = listener_open(&server->listener, path, mode, group, err);
     if (fd < 0)
         return err->code;
+    server->address.sun_family = AF_UNIX;
+    snprintf(server->address.sun_path, sizeof(server->address.sun_path), "%s", path);
     if (server_start(server, fd))
         return STATUS_OK;
     close(fd);
@@ -201,15 +215,29 @@ void http_take_tls(int fd, const char *address, bool metrics)
              strerror(errno)); /* MHD closed it */
 }
 
+/* libmicrohttpd can panic if its thread is at work while another one calls MHD_quiesce_daemon(), so a connection makes
+ * its own thread do that. A socket that the connection does not reach, such as a removed one, stays until the stop. */
+static void stop_accepting(struct server *server)
+{
+    atomic_store(&server->must_quiesce, true);
+    const int fd = socket(AF_UNIX, SOCK_STREAM | SOCK_CLOEXEC | SOCK_NONBLOCK, 0);
+    const bool connected = fd >= 0 && connect(fd, (struct sockaddr *)&server->address, sizeof(server->address)) == 0;
+    const int64_t until_ms = time_mono_ms() + (connected ? QUIESCE_MS_MAX : 0);
+    while (atomic_load(&server->quiesced_fd) < 0) {
+        if (time_mono_ms() >= until_ms && atomic_exchange(&server->must_quiesce, false))
+            break;
+        usleep(QUIESCE_POLL_US);
+    }
+    if (fd >= 0)
+        close(fd);
+}
+
 void http_quiesce(void)
 {
     atomic_store(&draining, true);
     for (size_t i = 0; i < SERVERS; i++) {
-        MHD_socket fd = servers[i]->daemon != NULL && servers[i]->kind != PEER_STRANGER
-                            ? MHD_quiesce_daemon(servers[i]->daemon)
-                            : MHD_INVALID_SOCKET;
-        if (fd != MHD_INVALID_SOCKET)
-            close(fd);
+        if (servers[i]->daemon != NULL && servers[i]->kind != PEER_STRANGER)
+            stop_accepting(servers[i]);
         listener_close(&servers[i]->listener);
     }
 }
@@ -218,9 +246,13 @@ void http_stop(void)
 {
     handshakes_settle();
     for (size_t i = 0; i < SERVERS; i++) {
-        if (servers[i]->daemon != NULL)
-            MHD_stop_daemon(servers[i]->daemon);
+        if (servers[i]->daemon == NULL)
+            continue;
+        MHD_stop_daemon(servers[i]->daemon);
         servers[i]->daemon = NULL;
+        const int fd = atomic_exchange(&servers[i]->quiesced_fd, -1); /* the server's thread could use it until now */
+        if (fd >= 0)
+            close(fd);
     }
     certificates_free();
 }
