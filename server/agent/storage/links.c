@@ -12,6 +12,7 @@
 #include "server/agent/registry/registry.h"
 #include "server/agent/storage/drivers/layout.h"
 #include "storage_state.h"
+#include "volumes.h"
 #include <dirent.h>
 #include <errno.h>
 #include <limits.h>
@@ -175,6 +176,44 @@ void links__tidy(const struct host *host, const char *volume)
     free(folder);
 }
 
+static void remove_run_link(const struct host *host, const char *id, const char *name)
+{
+    char *run = runtime_directory(host, name), *path = xasprintf("%s/rootfs", run), *named = link_volume_id(path);
+    if (str_eq(named, id) && access(path, F_OK) < 0 && unlink(path) == 0) {
+        rmdir(run); /* fails unless it is empty */
+    }
+    free(named);
+    free(path);
+    free(run);
+}
+
+/* The volume's removal may come at any time, and deletes only the link that exists then. */
+static void set_volume(const struct host *host, const struct pool *pool, Covey__Internal__V1__VolumeKind kind,
+                       const char *id, const char *name)
+{
+    const bool is_root = kind == COVEY__INTERNAL__V1__VOLUME_KIND__VOLUME_ROOT;
+    const bool is_custom = kind == COVEY__INTERNAL__V1__VOLUME_KIND__VOLUME_CUSTOM;
+    char *volume = xasprintf("%s/%s/%s", pool->folder, is_root ? "containers" : is_custom ? "custom" : "snapshots", id);
+    if (volumes__was_removed(volume)) { /* the name may belong to another volume by now */
+        free(volume);
+        return;
+    }
+    if (is_root) {
+        set_root(host, pool, id, name);
+    } else if (is_custom) {
+        set_custom(pool, id, name);
+    } else {
+        set_snapshot(host, pool, id, name);
+    }
+    if (volumes__was_removed(volume)) {
+        links__tidy(host, volume);
+        if (is_root && name_ok(name)) {
+            remove_run_link(host, id, name);
+        }
+    }
+    free(volume);
+}
+
 int links__set(struct host *host, const Covey__Internal__V1__VolumeNames *names_of, struct error *err)
 {
     struct pool pool;
@@ -184,14 +223,10 @@ int links__set(struct host *host, const Covey__Internal__V1__VolumeNames *names_
         const VolumeName *one = names_of->names[i];
         if (!host__name_ok(one->id)) {
             status = error_set(err, STATUS_INVALID_ARGUMENT, "Invalid volume ID");
-        } else if (one->kind == COVEY__INTERNAL__V1__VOLUME_KIND__VOLUME_ROOT) {
-            set_root(host, &pool, one->id, one->name);
-        } else if (one->kind == COVEY__INTERNAL__V1__VOLUME_KIND__VOLUME_CUSTOM) {
-            set_custom(&pool, one->id, one->name);
         } else if (one->kind == COVEY__INTERNAL__V1__VOLUME_KIND__VOLUME_BACKUP) {
             set_backup(host, &pool, one->id, one->name);
         } else {
-            set_snapshot(host, &pool, one->id, one->name);
+            set_volume(host, &pool, one->kind, one->id, one->name);
         }
     }
     pool__close(&pool);
@@ -203,7 +238,7 @@ void links__set_root(struct host *host, const InstanceSpec *spec)
     char *id = instances__id(spec), *key = instances__key(spec->project, spec->name);
     struct pool pool;
     if (pool__open(host, spec->pool, &pool, ERROR_IGNORED) == STATUS_OK) {
-        set_root(host, &pool, id, key);
+        set_volume(host, &pool, COVEY__INTERNAL__V1__VOLUME_KIND__VOLUME_ROOT, id, key);
     }
     pool__close(&pool);
     free(id);
