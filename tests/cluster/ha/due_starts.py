@@ -167,6 +167,8 @@ def due_start_keeps_the_order_of_a_boot():
     await_running(leader, "db")
     time.sleep(SWEEPS_SECONDS)  # nothing shows that a sweep has left an instance alone
     assert instance(leader, "web")["status"] == "Stopped" and due_starts(leader) == 1
+    wait_until(lambda: any("covey start web" in one["fix"] for one in leader.rest.get("/1.0/cluster/problems")),
+               SECONDS, "the doctor")
 
 
 @test(300)

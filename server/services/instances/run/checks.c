@@ -2,6 +2,7 @@
 #include "checks.h"
 
 #include "automatic_start.h"
+#include "due_start.h"
 #include "lifecycle.h"
 #include "restart_delay.h"
 #include "server/agent/devices/device_check.h"
@@ -111,7 +112,8 @@ static int64_t find_since(const struct mismatch *one)
     return is_same ? before->since_ms : time_mono_ms();
 }
 
-static const char *find_cause(const struct instance *instance, const struct mismatch *one, struct arena *arena)
+static const char *find_cause(const struct instance *instance, const struct mismatch *one, bool is_due,
+                              struct arena *arena)
 {
     if (!str_empty(one->power.error)) {
         return arena_printf(arena, "It should run, but does not: %s", one->power.error);
@@ -122,7 +124,7 @@ static const char *find_cause(const struct instance *instance, const struct mism
     if (one->code == CODE_ERROR) {
         return "It should run, but its monitor process does not answer";
     }
-    return config_flag(&instance->expanded.config, "boot.autostart", true) != 0
+    return is_due || config_flag(&instance->expanded.config, "boot.autostart", true) != 0
                ? "It should run, but has not been started again since its host, a lost lease or an operation stopped it"
                : NULL;
 }
@@ -162,6 +164,7 @@ static int examine(struct sql *sql, struct findings_of_round *findings, struct m
     struct arena *arena = &findings->round->arena;
     struct instance *instance = NULL;
     int64_t warnings = 0;
+    bool is_due = false;
     const int status = instance_load_id(sql, one->id, arena, &instance, err);
     if (status != STATUS_OK) {
         return status;
@@ -185,10 +188,11 @@ static int examine(struct sql *sql, struct findings_of_round *findings, struct m
     if (sql_get_int(sql, &warnings, err,
                     "SELECT count(*) FROM warnings WHERE type_code = ?1 AND entity = ?2 AND status <> ?3", "isi",
                     (int64_t)WARNING_AUTOSTART, instance_url(arena, "instances", instance->project, instance->name),
-                    (int64_t)WARNING_RESOLVED) != STATUS_OK) {
+                    (int64_t)WARNING_RESOLVED) != STATUS_OK ||
+        due_start_exists(sql, one->id, &is_due, err) != STATUS_OK) {
         return (int)err->code;
     }
-    const char *cause = warnings == 0 ? find_cause(instance, one, arena) : NULL;
+    const char *cause = warnings == 0 ? find_cause(instance, one, is_due, arena) : NULL;
     if (cause == NULL) {
         return STATUS_OK;
     }

@@ -21,6 +21,19 @@ int due_start_put(struct sql *sql, int64_t instance, const char *operation, stru
                     "is", instance, operation);
 }
 
+int due_start_exists(struct sql *sql, int64_t instance, bool *exists, struct error *err)
+{
+    bool stored = false;
+    int64_t count = 0;
+    if (due_start_is_stored(sql, &stored, err) != STATUS_OK ||
+        (stored && sql_get_int(sql, &count, err, "SELECT count(*) FROM instances_due_starts WHERE instance_id = ?1",
+                               "i", instance) != STATUS_OK)) {
+        return (int)err->code;
+    }
+    *exists = count > 0;
+    return STATUS_OK;
+}
+
 int due_start_delete(struct sql *sql, int64_t instance, struct error *err)
 {
     bool stored = false;
@@ -48,7 +61,7 @@ int due_start_delete_on_member(struct sql *sql, uint64_t member, struct error *e
 struct record {
     int64_t instance;
     const char *operation;
-    int64_t count;
+    bool exists;
 };
 
 static int write_record(struct sql *sql, void *ud, struct buf *result, struct error *err)
@@ -64,16 +77,10 @@ int due_start_record(struct op *op, int64_t instance, struct error *err)
     return daemon_write(the_daemon, NULL, write_record, &in, NULL, NULL, NULL, err);
 }
 
-static int count_records(struct sql *sql, void *ud, struct error *err)
+static int read_record(struct sql *sql, void *ud, struct error *err)
 {
     struct record *in = ud;
-    bool stored = false;
-    const int status = due_start_is_stored(sql, &stored, err);
-    if (status != STATUS_OK || !stored) {
-        return status;
-    }
-    return sql_get_int(sql, &in->count, err, "SELECT count(*) FROM instances_due_starts WHERE instance_id = ?1", "i",
-                       in->instance);
+    return due_start_exists(sql, in->instance, &in->exists, err);
 }
 
 static int write_cancellation(struct sql *sql, void *ud, struct buf *result, struct error *err)
@@ -84,8 +91,8 @@ static int write_cancellation(struct sql *sql, void *ud, struct buf *result, str
 int due_start_cancel(int64_t instance, struct error *err)
 {
     struct record in = {.instance = instance};
-    const int status = daemon_read(the_daemon, DB_LINEARIZABLE, count_records, &in, NULL, err);
-    if (status != STATUS_OK || in.count == 0) {
+    const int status = daemon_read(the_daemon, DB_LINEARIZABLE, read_record, &in, NULL, err);
+    if (status != STATUS_OK || !in.exists) {
         return status;
     }
     return daemon_write(the_daemon, NULL, write_cancellation, &in, NULL, NULL, NULL, err);

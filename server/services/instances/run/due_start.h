@@ -11,6 +11,7 @@
 int due_start_is_stored(struct sql *sql, bool *stored, struct error *err);
 /* Records nothing for an instance that is at rest. */
 int due_start_put(struct sql *sql, int64_t instance, const char *operation, struct error *err);
+int due_start_exists(struct sql *sql, int64_t instance, bool *exists, struct error *err);
 int due_start_delete(struct sql *sql, int64_t instance, struct error *err);
 /* Keeps the records of operations that are still running. */
 int due_start_delete_on_member(struct sql *sql, uint64_t member, struct error *err);
