@@ -44,9 +44,9 @@ def wait_for_agent(walk, instance):
                           lambda: walk.rest.get(instance.url("/state"))["processes"] <= 0)
 
 
-def create(walk, instance, image=None):
+def create(walk, instance, image=None, ephemeral=False):
     """Instances in the btrfs pool have their root disk from the profile."""
-    line = f"init {image or instance.kind} {instance} --target {instance.member}"
+    line = f"init {image or instance.kind} {instance} --target {instance.member}" + " --ephemeral" * ephemeral
     if instance.pool != "btrfs":
         line += f" -s {instance.pool}"
     if instance.kind == guests.MACHINE:

@@ -1,5 +1,5 @@
 """Steps that change or copy a custom volume."""
-from . import actions, checks, guests
+from . import actions, checks, guests, instance_steps
 from .instance_steps import any_snapshot
 from .model import CEPH, CEPHFS, Instance, Snapshot, Volume
 from .session import require, step
@@ -41,6 +41,22 @@ def attach_volume(walk, instance):
 def detach_volume(walk, instance):
     require(instance.attached)
     actions.detach(walk, instance)
+
+
+@step(1.5)
+def run_ephemeral_job(walk, _):
+    """The job is deleted when its init exits, also after a move. Its results remain in its volume."""
+    job = actions.create(walk, Instance(kind=guests.CONTAINER, **instance_steps.anywhere(walk)), ephemeral=True)
+    volume = actions.create_volume(walk, Volume(**anywhere(walk, block=False) | {"member": job.member}))
+    actions.attach(walk, job, volume)
+    actions.write(walk, job)
+    walk.take(walk.dice.choice(["move", "move_to_pool", "snapshot"]), job)
+    actions.write(walk, job)
+    walk.attempt(f"exec {job} -- kill -PWR 1")  # the exit may end the command
+    checks.eventually(walk, f"{job.name} still exists", lambda: job.name in checks.list_instances(walk))
+    walk.model.instances.remove(job)
+    checks.withdraw(walk, job)
+    actions.admit(walk, volume)
 
 
 @step(6, ceph=True)
