@@ -98,10 +98,6 @@ bool disks__root_is_read_only(const struct device_view *view);
 int disks__validate(const struct device *device, struct error *err); /* checks that the source of a disk exists */
 /* Returns the name of a running instance that has attached the custom volume at this path, or NULL. */
 const char *disks__user(struct host *host, const char *volume, struct arena *arena);
-/* Call this after the disk of the root or block volume at this path may have grown. Tells the machines that have it. */
-int devices__disk_grown(struct host *host, const char *volume, struct error *err);
-/* The same for the root volume of an instance. */
-int devices__root_grown(struct host *host, const InstanceSpec *spec, struct error *err);
 /* Returns the name of another running instance that has a part with this "source", or NULL. */
 const char *disks__find_user(const struct device_view *view, const char *source);
 /* Returns the custom volume of a disk, or NULL. */

@@ -3,7 +3,6 @@
 #include "devices.h"
 #include "disk_subpaths.h"
 #include "server/agent/registry/registry.h"
-#include "server/agent/runtime/unsettled_move.h"
 #include "server/agent/storage/links.h"
 #include "server/agent/storage/volume_access.h"
 #include "server/agent/storage/volume_ids.h"
@@ -57,73 +56,6 @@ const char *disks__user(struct host *host, const char *volume, struct arena *are
 {
     const struct device_view view = {.host = host, .key = "", .arena = arena};
     return disks__find_user(&view, arena_printf(arena, "%s/rootfs", volume));
-}
-
-/* Waits for a save of the state, and refuses during a move: once it has written its state, QEMU 7.2 aborts on a
- * resize, even to the size that the disk has. */
-static int grow_part(const struct part_owner *owner, const json_t *part, struct error *err)
-{
-    struct instance *one = NULL;
-    if (instances__enter_key(owner->host, owner->key, &one, err) != STATUS_OK) {
-        return err->code == STATUS_NOT_FOUND ? STATUS_OK : (int)err->code;
-    }
-    int status = unsettled_move__admit_change(owner->host, owner->key, err);
-    if (status == STATUS_OK && instances__alive(instances__look(owner->host, one, NULL))) {
-        status = parts__kind(part)->grow(owner, part, err);
-    }
-    instances__leave(owner->host, one);
-    return status;
-}
-
-static int grow_parts(const struct part_owner *owner, const char *source, struct error *err)
-{
-    json_t *parts = devices__recorded(owner->host, owner->key, "now");
-    int status = STATUS_OK;
-    for (size_t i = 0; i < json_array_size(parts) && status == STATUS_OK; i++) {
-        const json_t *part = json_array_get(parts, i);
-        const struct part_kind *kind = parts__kind(part);
-        if (kind != NULL && kind->grow != NULL && str_eq(part_text(part, "source"), source)) {
-            status = grow_part(owner, part, err);
-        }
-    }
-    json_decref(parts);
-    return status;
-}
-
-int devices__disk_grown(struct host *host, const char *volume, struct error *err)
-{
-    struct arena arena;
-    InstanceStatus **list = NULL;
-    size_t count = 0;
-    int status = STATUS_OK;
-    arena_init(&arena);
-    host_instances(host, &arena, &list, &count);
-    const char *source = arena_printf(&arena, "%s/rootfs", volume);
-    for (size_t i = 0; i < count && status == STATUS_OK; i++) {
-        char *key = instances__key(list[i]->project, list[i]->name);
-        const struct part_owner owner = {host, key, 0};
-        struct error why = ERROR_INIT;
-        if (instances__alive((int)list[i]->status_code) && list[i]->init_pid == 0 &&
-            grow_parts(&owner, source, &why) != STATUS_OK && why.cause != CAUSE_NOBODY_THERE) {
-            *err = why;
-            status = error_prefix(err, "Failed to tell instance \"%s\" about the new size", list[i]->name);
-        }
-        free(key);
-    }
-    arena_clear(&arena);
-    return status;
-}
-
-int devices__root_grown(struct host *host, const InstanceSpec *spec, struct error *err)
-{
-    char *volume = NULL;
-    if (!instance_type_is_machine(spec->type) || volumes__root_size(spec) == 0) { /* no size, or an unchanged root */
-        return STATUS_OK;
-    }
-    const int status =
-        volumes__root(host, spec, &volume, err) == STATUS_OK ? devices__disk_grown(host, volume, err) : (int)err->code;
-    free(volume);
-    return status;
 }
 
 /* Shifts the volume's files to the container's ID map, unless another container is using them. */

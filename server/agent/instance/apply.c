@@ -5,6 +5,7 @@
 #include "proto/core/passing.h"
 #include "server/agent/application/application.h"
 #include "server/agent/devices/devices.h"
+#include "server/agent/devices/disk_growth.h"
 #include "server/agent/registry/registry.h"
 #include "server/agent/runtime/capture.h"
 #include "server/agent/runtime/unsettled_move.h"
@@ -137,29 +138,75 @@ static int configure_capture(struct host *host, const InstanceSpec *spec, struct
     return status;
 }
 
-int instances__apply(struct host *host, const InstanceSpec *spec, bool running_only, struct error *err)
+static int explain_limits(const InstanceSpec *spec, struct error *err)
+{
+    return error_prefix(err, "Failed to change limits of running instance \"%s\"", spec->name);
+}
+
+static int check_limits(struct host *host, const InstanceSpec *spec, struct error *err)
+{
+    char *key = instances__key(spec->project, spec->name);
+    const struct runtime *runtime = instances__runtime(host, key);
+    int status = kernel_modules_need(config__get(spec, "linux.kernel_modules"), true, err);
+    if (status == STATUS_OK && runtime->check_limits != NULL && !has_limits(host, spec)) {
+        json_t *values = compute_limits(host, spec, err);
+        status = values != NULL ? runtime->check_limits(host, key, values, err) : (int)err->code;
+        json_decref(values);
+    }
+    free(key);
+    return status != STATUS_OK ? explain_limits(spec, err) : STATUS_OK;
+}
+
+static int await_idle(struct host *host, const InstanceSpec *spec, int64_t until_ms, struct error *err)
+{
+    char *key = instances__key(spec->project, spec->name);
+    const int status = instances__await_idle(host, key, until_ms, err);
+    free(key);
+    return status;
+}
+
+/* A machine's disk cannot shrink again, and a busy instance gets its limits only after they are stored, so the checks
+ * come first. */
+static int admit(struct host *host, const InstanceSpec *spec, bool runs, int64_t until_ms, struct error *err)
+{
+    const struct growth_step step = {.admit = true, .until_ms = until_ms};
+    if (instances__validate(host, spec, err) != STATUS_OK || volumes__root_check_limit(host, spec, err) != STATUS_OK)
+        return (int)err->code;
+    if (runs && (check_limits(host, spec, err) != STATUS_OK || await_idle(host, spec, until_ms, err) != STATUS_OK ||
+                 disk_growth__root(host, spec, step, err) != STATUS_OK))
+        return (int)err->code;
+    return STATUS_OK;
+}
+
+static int resize_root(struct host *host, const InstanceSpec *spec, bool runs, struct error *err)
+{
+    if (volumes__root_limit(host, spec, err) != STATUS_OK)
+        return (int)err->code;
+    return runs ? disk_growth__root(host, spec, (struct growth_step){.admit = false}, err) : STATUS_OK;
+}
+
+int instances__apply(struct host *host, const InstanceSpec *spec, struct apply_options options, struct error *err)
 {
     struct instance *one = NULL;
     if (instances__check_spec(spec, err))
         return err->code;
     bool runs = instances__alive(instances__status(host, spec, NULL));
-    if (!runs && running_only)
-        return STATUS_OK;
-    if (!running_only && (instances__validate(host, spec, err) || volumes__root_limit(host, spec, err)))
+    if (!options.running_only && (admit(host, spec, runs, options.until_ms, err) != STATUS_OK ||
+                                  (!options.keeps_root && resize_root(host, spec, runs, err) != STATUS_OK)))
         return err->code;
     if (!runs)
         return STATUS_OK;
     health__follow(host, spec, false);
     if (configure_capture(host, spec, err) != STATUS_OK)
         return err->code;
-    if (!running_only && devices__root_grown(host, spec, err))
-        return err->code;
     /* Changes on this member wait for the sweep, so the sweep must not wait for a busy container without need. */
-    if (running_only && has_limits(host, spec))
+    if (options.running_only && has_limits(host, spec))
         return kernel_modules_need(config__get(spec, "linux.kernel_modules"), true, err) != STATUS_OK
                    ? error_prefix(err, "Instance \"%s\"", spec->name)
                    : STATUS_OK;
-    int status = instances__enter(host, spec, false, &one, err);
+    int status = await_idle(host, spec, options.until_ms, err);
+    if (!status)
+        status = instances__enter(host, spec, false, &one, err);
     if (status)
         return status == STATUS_NOT_FOUND ? STATUS_OK : status; /* removed meanwhile */
     atomic_fetch_add(&updates, 1);
@@ -167,5 +214,5 @@ int instances__apply(struct host *host, const InstanceSpec *spec, bool running_o
         status = update_limits(host, one->key, spec, err);
     atomic_fetch_sub(&updates, 1);
     instances__leave(host, one);
-    return status ? error_prefix(err, "Failed to change limits of running instance \"%s\"", spec->name) : STATUS_OK;
+    return status ? explain_limits(spec, err) : STATUS_OK;
 }

@@ -46,9 +46,13 @@ int instances__freeze(struct host *host, const InstanceSpec *spec, bool unfreeze
 
 /* Checks that this host can provide the limits, ID map, kernel modules, raw.lxc lines and devices. */
 int instances__validate(struct host *host, const InstanceSpec *spec, struct error *err);
-/* Validates the configuration, and applies the limits of a running container: all of them or none. With `running_only`,
- * skips the validation. */
-int instances__apply(struct host *host, const InstanceSpec *spec, bool running_only, struct error *err);
+struct apply_options {
+    bool running_only; /* skips stopped instances, the validation and the root's size */
+    bool keeps_root;   /* only validates the root's size */
+    int64_t until_ms;  /* monotonic; an instance that is still busy then fails with CAUSE_BUSY */
+};
+/* Validates the configuration, resizes the root, and applies the limits of a running instance: all of them or none. */
+int instances__apply(struct host *host, const InstanceSpec *spec, struct apply_options options, struct error *err);
 /* Records the limits with which a container starts. */
 int limits__remember(struct host *host, const InstanceSpec *spec, struct error *err);
 /* Applies the recorded limits again after a reboot from inside. */

@@ -47,10 +47,14 @@ static int apply_instances(struct rpc_call *call, const Covey__Internal__V1__App
                            Covey__Internal__V1__InstanceKeys **response, struct error *err, void *ud)
 {
     int status = STATUS_OK;
+    const int64_t wait_ms = request->busy_wait_ms > 0 ? request->busy_wait_ms : HOST_BUSY_WAIT_MS;
+    const struct apply_options options = {.running_only = request->running_only,
+                                          .keeps_root = request->keeps_roots,
+                                          .until_ms = time_mono_ms() + wait_ms};
     bool refused = false; /* a refusal of the change takes precedence over a busy instance */
     for (size_t i = 0; i < request->n_specs && (!refused || request->running_only); i++) {
         struct error one = ERROR_INIT;
-        if (instances__apply(ud, request->specs[i], request->running_only, &one) && !refused) {
+        if (instances__apply(ud, request->specs[i], options, &one) && !refused) {
             refused = one.cause != CAUSE_BUSY;
             *err = one;
             status = (int)one.code;

@@ -48,6 +48,7 @@ int64_t machine__count_cpus(const InstanceSpec *spec);
 /* Returns the bounds within which a machine that starts with these limits can change: "max_cpus", "max_memory" and
  * "memory_slots". There are no slots if the CPU's addresses are too short for more memory. */
 json_t *machine__size_bounds(const json_t *limits, long address_bits);
+int machine__check_limits(struct host *host, const char *key, json_t *values, struct error *err);
 int machine__set_limits(struct host *host, const char *key, json_t *values, struct error *err);
 /* For a machine that has not run yet, and has one CPU. */
 int machine__add_cpus(const struct host *host, const char *key, const json_t *limits, struct error *err);

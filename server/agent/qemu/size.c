@@ -153,6 +153,7 @@ struct machine {
     const struct host *host;
     const char *key;
     const json_t *status; /* from machine__status() */
+    bool dry_run;         /* QEMU is only queried */
 };
 
 static bool has_fact(const struct machine *machine, const char *name)
@@ -160,9 +161,10 @@ static bool has_fact(const struct machine *machine, const char *name)
     return json_is_true(json_object_get(json_object_get(machine->status, "machine"), name));
 }
 
+/* A dry run may meet the pause of a move or a copy, which ends before the change is made. */
 static bool is_paused(const struct machine *machine)
 {
-    return str_eq(json_string_value(json_object_get(machine->status, "state")), "paused");
+    return !machine->dry_run && str_eq(json_string_value(json_object_get(machine->status, "state")), "paused");
 }
 
 static int run(const struct machine *machine, const char *command, json_t *arguments, json_t **result,
@@ -196,7 +198,7 @@ static int plug_cpus(const struct machine *machine, int64_t missing, struct erro
                                json_array_size(slots));
         }
     }
-    for (size_t i = json_array_size(slots); i > 0 && missing > 0 && status == STATUS_OK; i--) {
+    for (size_t i = json_array_size(slots); i > 0 && missing > 0 && status == STATUS_OK && !machine->dry_run; i--) {
         const json_t *slot = json_array_get(slots, i - 1);
         if (json_object_get(slot, "qom-path") == NULL) {
             json_t *device = json_copy(json_object_get(slot, "props"));
@@ -251,7 +253,7 @@ static int set_cpu_count(const struct machine *machine, int64_t wanted, struct e
         return error_set(err, STATUS_FAILED_PRECONDITION, "CPUs cannot be removed from a virtual machine that is %s",
                          is_paused(machine) ? "frozen" : "running under emulation");
     }
-    for (; count > wanted; count--) {
+    for (; count > wanted && !machine->dry_run; count--) {
         if (unplug_last_cpu(machine, count, err) != STATUS_OK) {
             return (int)err->code;
         }
@@ -371,7 +373,8 @@ static int plug_memory(const struct machine *machine, int64_t wanted, struct err
         return error_set(err, STATUS_FAILED_PRECONDITION,
                          "The memory has grown %d times: restart the virtual machine to add more", MEMORY_SLOTS);
     }
-    return plug_module(machine, count, round_up(missing, MODULE_STEP_BYTES), json_object(), err);
+    return machine->dry_run ? STATUS_OK
+                            : plug_module(machine, count, round_up(missing, MODULE_STEP_BYTES), json_object(), err);
 }
 
 static int set_balloon(const struct machine *machine, int64_t bytes, struct error *err)
@@ -408,6 +411,9 @@ static int set_memory(const struct machine *machine, int64_t from, int64_t wante
         return error_set(err, STATUS_FAILED_PRECONDITION, "Memory cannot be removed from a virtual machine that %s",
                          is_paused(machine) ? "is frozen" : "runs on huge pages");
     }
+    if (machine->dry_run) {
+        return plug_memory(machine, wanted, err);
+    }
     if (plug_memory(machine, wanted, err) != STATUS_OK || set_balloon(machine, wanted, err) != STATUS_OK) {
         return (int)err->code;
     }
@@ -420,8 +426,11 @@ static int resize(const struct machine *machine, const json_t *before, const jso
     const int64_t from = number(before, "memory"), to = number(limits, "memory");
     if ((from == to || set_memory(machine, from, to, err) == STATUS_OK) &&
         set_cpu_count(machine, number(limits, "cpus"), err) == STATUS_OK &&
-        pin_cpus(machine, json_object_get(limits, "pinned"), err) == STATUS_OK) {
+        (machine->dry_run || pin_cpus(machine, json_object_get(limits, "pinned"), err) == STATUS_OK)) {
         return STATUS_OK;
+    }
+    if (machine->dry_run) {
+        return (int)err->code;
     }
     if (from != to) {
         set_balloon(machine, from, ERROR_IGNORED);
@@ -431,7 +440,7 @@ static int resize(const struct machine *machine, const json_t *before, const jso
     return (int)err->code;
 }
 
-int machine__set_limits(struct host *host, const char *key, json_t *values, struct error *err)
+static int change_limits(struct host *host, const char *key, json_t *values, bool dry_run, struct error *err)
 {
     json_t *status = NULL;
     if (machine__status(host, key, &status, err) != STATUS_OK) {
@@ -439,7 +448,7 @@ int machine__set_limits(struct host *host, const char *key, json_t *values, stru
     }
     char *path = runtime_file(host, key, RUNTIME_LIMITS_FILE);
     json_t *before = json_load_file(path, 0, NULL);
-    const int result = before != NULL ? resize(&(struct machine){host, key, status}, before, values, err)
+    const int result = before != NULL ? resize(&(struct machine){host, key, status, dry_run}, before, values, err)
                                       : error_set(err, STATUS_INTERNAL, "Failed to read %s", path);
     json_decref(before);
     json_decref(status);
@@ -447,12 +456,27 @@ int machine__set_limits(struct host *host, const char *key, json_t *values, stru
     return result;
 }
 
+int machine__check_limits(struct host *host, const char *key, json_t *values, struct error *err)
+{
+    struct error why = ERROR_INIT;
+    if (change_limits(host, key, values, true, &why) != STATUS_FAILED_PRECONDITION || why.cause != CAUSE_NONE) {
+        return STATUS_OK; /* without the busy mark, a machine that is starting or stopping may not answer */
+    }
+    *err = why;
+    return (int)why.code;
+}
+
+int machine__set_limits(struct host *host, const char *key, json_t *values, struct error *err)
+{
+    return change_limits(host, key, values, false, err);
+}
+
 int machine__add_cpus(const struct host *host, const char *key, const json_t *limits, struct error *err)
 {
     json_t *status = NULL;
     int64_t count = 0;
     int result = machine__status(host, key, &status, err);
-    const struct machine machine = {host, key, status};
+    const struct machine machine = {host, key, status, false};
     if (result == STATUS_OK) {
         result = count_cpus(&machine, &count, err);
     }
@@ -470,7 +494,7 @@ int machine__add_cpus(const struct host *host, const char *key, const json_t *li
 
 int machine__describe_size(const struct host *host, const char *key, json_t *layout, struct error *err)
 {
-    const struct machine machine = {host, key, NULL};
+    const struct machine machine = {host, key, NULL, false};
     json_t *devices = NULL;
     int64_t cpus = 0;
     if (count_cpus(&machine, &cpus, err) != STATUS_OK ||
@@ -502,7 +526,7 @@ int machine__add_modules(const struct host *host, const char *key, const json_t 
         const json_t *module = json_array_get(modules, i);
         json_t *place = json_pack("{s:I, s:I}", "slot", (json_int_t)number(module, "slot"), "addr",
                                   (json_int_t)number(module, "addr"));
-        result = plug_module(&(struct machine){host, key, status}, (size_t)number(module, "slot"),
+        result = plug_module(&(struct machine){host, key, status, false}, (size_t)number(module, "slot"),
                              number(module, "size"), place, err);
     }
     json_decref(status);

@@ -161,9 +161,8 @@ void instances__unsettle(struct host *host, struct instance *one, int64_t after_
     registry__wake_poll(host);
 }
 
-int instances__take(struct host *host, struct instance *one, struct error *err)
+static int take_until(struct host *host, struct instance *one, int64_t until, struct error *err)
 {
-    int64_t until = time_mono_ms() + HOST_BUSY_WAIT_MS;
     char *key = xstrdup(one->key);
     while (one && one->busy && time_mono_ms() < until && !host->stopping) {
         one->wanted = one->visits > 0;
@@ -177,6 +176,11 @@ int instances__take(struct host *host, struct instance *one, struct error *err)
         return error_because(err, host->stopping ? CAUSE_NONE : CAUSE_BUSY, STATUS_UNAVAILABLE, "Instance is busy with another operation");
     one->busy = true;
     return STATUS_OK;
+}
+
+int instances__take(struct host *host, struct instance *one, struct error *err)
+{
+    return take_until(host, one, time_mono_ms() + HOST_BUSY_WAIT_MS, err);
 }
 
 void instances__release(struct host *host, struct instance *one)
@@ -242,6 +246,20 @@ int instances__enter_key(struct host *host, const char *key, struct instance **o
     *out = status ? NULL : instances__find(host, key); /* it may have waited */
     registry__unlock(host);
     return status;
+}
+
+int instances__await_idle(struct host *host, const char *key, int64_t until_ms, struct error *err)
+{
+    struct error why = ERROR_INIT;
+    registry__lock(host);
+    struct instance *one = instances__find(host, key);
+    if (one != NULL && one->busy && take_until(host, one, until_ms, &why) == STATUS_OK)
+        instances__release(host, instances__find(host, key));
+    registry__unlock(host);
+    if (why.code == STATUS_OK || why.code == STATUS_NOT_FOUND)
+        return STATUS_OK;
+    *err = why;
+    return (int)why.code;
 }
 
 int instances__hold(struct host *host, const InstanceSpec *spec, struct instance **out, struct error *err)

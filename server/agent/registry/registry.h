@@ -122,6 +122,9 @@ int instances__enter(struct host *host, const InstanceSpec *spec, bool create, s
                      struct error *err);
 int instances__enter_key(struct host *host, const char *key, struct instance **out, struct error *err);
 void instances__leave(struct host *host, struct instance *one);
+/* For a change that must not begin after its caller has given up. Fails with CAUSE_BUSY if the instance is still busy
+ * at `until_ms`, a monotonic time. */
+int instances__await_idle(struct host *host, const char *key, int64_t until_ms, struct error *err);
 /* Marks a stopped container as busy until instances__let_go(). NOT_FOUND if another instance has its name here. */
 int instances__hold(struct host *host, const InstanceSpec *spec, struct instance **out, struct error *err);
 /* Ends the busy mark, and removes the entry unless `here` is set. */

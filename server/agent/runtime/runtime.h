@@ -114,6 +114,8 @@ struct runtime {
 
     /* Returns the limits of this configuration in the form that `set_limits` takes, or NULL with an error. */
     json_t *(*describe_limits)(const struct host *host, const InstanceSpec *spec, struct error *err);
+    /* Fails if `set_limits` is certain to refuse these values. Changes nothing, and needs no busy mark. May be NULL. */
+    int (*check_limits)(struct host *host, const char *key, json_t *values, struct error *err);
 
     /* Changes to a running instance. `values` is borrowed. A runtime has `set_mount` and `start_proxy` if its devices
      * have such parts. */

@@ -140,18 +140,27 @@ static int read_size(const char *volume, int64_t *bytes, struct error *err)
     return *bytes >= 0 ? STATUS_OK : error_set(err, STATUS_FAILED_PRECONDITION, "The machine's volume has no disk");
 }
 
-int machine_volume__grow(const struct pool *pool, const char *volume, int64_t size, struct error *err)
+int machine_volume__check_size(const char *volume, int64_t size, struct error *err)
 {
     int64_t current = 0;
     if (read_size(volume, &current, err) != STATUS_OK) {
         return (int)err->code;
     }
-    const int64_t wanted = size > 0 ? machine_volume__round(size) : current;
-    if (wanted < current - MACHINE_DISK_SLACK_BYTES) {
+    if (size > 0 && machine_volume__round(size) < current - MACHINE_DISK_SLACK_BYTES) {
         return error_set(err, STATUS_FAILED_PRECONDITION,
                          "The root disk has %lld bytes and cannot be made smaller: set its size to at least that",
                          (long long)current);
     }
+    return STATUS_OK;
+}
+
+int machine_volume__grow(const struct pool *pool, const char *volume, int64_t size, struct error *err)
+{
+    int64_t current = 0;
+    if (machine_volume__check_size(volume, size, err) != STATUS_OK || read_size(volume, &current, err) != STATUS_OK) {
+        return (int)err->code;
+    }
+    const int64_t wanted = size > 0 ? machine_volume__round(size) : current;
     if (!raw_image__exists(volume) && grow_file_system(pool, volume, wanted, err) != STATUS_OK) {
         return (int)err->code;
     }

@@ -29,6 +29,8 @@ int machine_volume__prepare(const struct pool *pool, const char *volume, struct 
 int machine_volume__size_new(const struct pool *pool, const char *volume, int64_t size, struct error *err);
 /* Grows the disk to `size`, and its file system with it. Refuses to shrink it. With 0, the disk keeps its size. */
 int machine_volume__grow(const struct pool *pool, const char *volume, int64_t size, struct error *err);
+/* Fails if that size would make the disk smaller. */
+int machine_volume__check_size(const char *volume, int64_t size, struct error *err);
 /* Grows a file system of a fixed size, so that it holds so many bytes besides the disk. Uses only the pool's driver. */
 int machine_volume__make_space(const struct pool *pool, const char *volume, int64_t bytes, struct error *err);
 

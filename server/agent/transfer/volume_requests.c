@@ -3,6 +3,7 @@
 
 #include "backup_files.h"
 #include "server/agent/devices/devices.h"
+#include "server/agent/devices/disk_growth.h"
 #include "server/agent/instance/instance.h"
 #include "server/agent/storage/deltas.h"
 #include "server/agent/storage/disk.h"
@@ -11,6 +12,8 @@
 #include "server/agent/storage/volume_visits.h"
 #include "server/agent/storage/volumes.h"
 #include "server/agent/system/host_context.h"
+
+enum { RESIZE_BUSY_WAIT_MS = 20 * 1000 /* well below the deadline of the leader's call */ };
 
 static int delete_opened(struct host *host, const struct opened_volume *volume, struct error *err)
 {
@@ -83,19 +86,27 @@ int volumes__release(struct host *host, const VolumeSpec *spec, struct error *er
     return status;
 }
 
-int volumes__resize_attached(struct host *host, const VolumeSpec *spec, struct error *err)
+static int grow_in_machines(struct host *host, const VolumeSpec *spec, struct growth_step step, struct error *err)
 {
-    int status = volumes__resize(host, spec, err);
-    if (status != STATUS_OK || !spec->block) {
-        return status;
+    if (!spec->block) {
+        return STATUS_OK;
     }
     struct opened_volume volume;
-    status = volume__locate(host, spec, &volume, err);
+    int status = volume__locate(host, spec, &volume, err);
     if (status == STATUS_OK) {
-        status = devices__disk_grown(host, volume.path, err);
+        status = disk_growth__volume(host, volume.path, step, err);
     }
     volume__close(&volume);
     return status;
+}
+
+int volumes__resize_attached(struct host *host, const VolumeSpec *spec, struct error *err)
+{
+    const struct growth_step before = {.admit = true, .until_ms = time_mono_ms() + RESIZE_BUSY_WAIT_MS};
+    if (grow_in_machines(host, spec, before, err) != STATUS_OK || volumes__resize(host, spec, err) != STATUS_OK) {
+        return (int)err->code;
+    }
+    return grow_in_machines(host, spec, (struct growth_step){.admit = false}, err);
 }
 
 int volumes__usage(struct host *host, const VolumeSpec *spec, struct arena *arena,

@@ -122,7 +122,8 @@ int rename__apply(struct rename_run *run, struct error *err)
     if (apply_needed(&run->instance->expanded, &run->there.expanded)) {
         struct instance asked = *run->instance;
         asked.project_id = run->there.project_id; /* whose volumes its devices name */
-        if (apply_instance(&asked, &run->there.expanded, &run->decided, op_arena(run->op), err) != STATUS_OK) {
+        if (apply_instance(&asked, &run->there.expanded, &run->decided, op_arena(run->op), err) != STATUS_OK ||
+            apply_growth(&asked, &run->there.expanded, op_arena(run->op), err) != STATUS_OK) {
             return err->code;
         }
     }

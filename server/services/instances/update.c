@@ -293,7 +293,7 @@ static int ask_host(struct work *work, int64_t *held, struct error *err)
         return err->code;
     }
     if (!work->running || !apply_follows(before, next)) {
-        return STATUS_OK;
+        return apply_growth(in.plan.instance, next, work->arena, err);
     }
     if (daemon_write(the_daemon, NULL, note_follows, &id, NULL, NULL, NULL, err) != STATUS_OK) {
         return err->code;
@@ -301,7 +301,7 @@ static int ask_host(struct work *work, int64_t *held, struct error *err)
     work->followed = true; /* also when its answer does not come */
     const int status = apply_devices(in.plan.instance, in.spec, &work->decided, work->arena, err);
     crash_point("update:followed");
-    return status;
+    return status == STATUS_OK ? apply_growth(in.plan.instance, next, work->arena, err) : status;
 }
 
 static int update_write(struct sql *sql, void *ud, struct buf *result, struct error *err)

@@ -2,16 +2,15 @@
 #include "apply.h"
 
 #include "apply_order.h"
+#include "apply_spec.h"
 #include "proto/core/speedup.h"
 #include "server/cluster/agents.h"
 #include "server/cluster/members.h"
 #include "server/core/base/repair_round.h"
 #include "server/core/scheduler/scheduler.h"
 #include "server/model/device_rules.h"
-#include "server/services/instances/read/ovn_nics.h"
 #include "server/services/instances/rules.h"
 #include "server/services/volumes/backup_rows.h"
-#include "server/services/volumes/devices.h"
 #include "server/services/volumes/remote.h"
 #include <stdatomic.h>
 #include <stdlib.h>
@@ -20,133 +19,29 @@
 enum {
     APPLY_BATCH = 200,         /* instances in one request */
     APPLY_CALL_MS = 60 * 1000, /* for one such request */
-    MISSED_MAX = 256,          /* members that were unreachable during a sweep */
+    REQUIRED_WAIT_MS =
+        45 * 1000, /* for busy instances; shorter than the call, so that a failed change is not made later */
+    DEFERRABLE_WAIT_MS = 10 * 1000, /* likewise, if the sweep can make the change */
+    MISSED_MAX = 256,               /* members that were unreachable during a sweep */
 };
 
-/* ---- the part of a configuration that hosts read ---- */
+/* ---- the size of the root ---- */
 
-static bool host_key(const char *key)
+static const char *root_size_text(const struct spec *expanded)
 {
-    static const char *const others[] = {"linux.kernel_modules", "raw.apparmor", "raw.lxc", "raw.idmap",
-                                         "security.privileged",  "agent.freeze"};
-    for (size_t i = 0; i < sizeof others / sizeof *others; i++) {
-        if (strcmp(key, others[i]) == 0) {
-            return true;
-        }
-    }
-    return (str_prefix(key, "limits.") && !str_prefix(key, "limits.kernel.")) || str_prefix(key, "security.idmap.") ||
-           str_prefix(key, "healthcheck.") || str_prefix(key, "security.syscalls.intercept.");
+    const struct device_settings *root = root_device(&expanded->devices);
+    return root != NULL ? settings_get(&root->options, "size") : NULL;
 }
 
-static bool keys_differ(const struct settings *a, const struct settings *b)
+static bool resizes_root(const struct spec *before, const struct spec *after)
 {
-    for (size_t i = 0; i < a->count; i++) {
-        if (host_key(a->items[i].key) && !str_eq(a->items[i].value, settings_get(b, a->items[i].key))) {
-            return true;
-        }
-    }
-    return false;
-}
-
-bool apply_needed(const struct spec *before, const struct spec *after)
-{
-    for (size_t i = 0; i < after->devices.count; i++) {
-        const struct device_settings *now = &after->devices.items[i], *old = devices_find(&before->devices, now->name);
-        if (old == NULL || !settings_same(&old->options, &now->options)) {
-            return true;
-        }
-    }
-    return keys_differ(&before->config, &after->config) || keys_differ(&after->config, &before->config);
-}
-
-/* Includes only that part, because cloud-init texts would make a request for many instances too long. Only new and
- * changed devices are included: a source that has disappeared since must not block other changes. */
-static Covey__Internal__V1__InstanceSpec *host_spec(const struct instance *instance, const struct device_set *known,
-                                                    const struct spec *expanded, struct arena *arena)
-{
-    Covey__Internal__V1__InstanceSpec *spec = arena_alloc(arena, sizeof *spec);
-    struct settings config = {0};
-    struct device_set devices = {0};
-    covey__internal__v1__instance_spec__init(spec);
-    for (size_t i = 0; i < expanded->config.count; i++) {
-        if (host_key(expanded->config.items[i].key)) {
-            settings_set(&config, expanded->config.items[i].key, expanded->config.items[i].value, arena);
-        }
-    }
-    for (size_t i = 0; known != NULL && i < expanded->devices.count; i++) {
-        const struct device_settings *now = &expanded->devices.items[i], *old = devices_find(known, now->name);
-        if (old == NULL || !settings_same(&old->options, &now->options)) {
-            devices_add(&devices, now->name, arena)->options = now->options;
-        }
-    }
-    const char *uuid = settings_get(&instance->own.config, "volatile.uuid");
-    spec->project = (char *)instance->project;
-    spec->name = (char *)instance->name;
-    spec->type = (char *)instance_type_name(instance->type);
-    spec->uuid = (char *)(uuid != NULL ? uuid : "");
-    spec->volume = (char *)(instance->volume == NULL ? "" : *instance->volume != '\0' ? instance->volume : spec->uuid);
-    spec->config =
-        settings_to_map(&config, &covey__internal__v1__instance_spec__config_entry__descriptor, &spec->n_config, arena);
-    spec->devices = devices_to_map(&devices, &covey__internal__v1__instance_spec__devices_entry__descriptor,
-                                   &spec->n_devices, arena);
-    return spec;
-}
-
-/* A host needs the pools to resize a root disk and to validate volumes and TPMs, and the OVN networks to validate
- * NICs. */
-struct pool_user {
-    const struct instance *instance;
-    const struct device_set *devices;
-    Covey__Internal__V1__InstanceSpec *spec;
-};
-struct pool_user_list {
-    struct arena *arena;
-    struct pool_user *items;
-    size_t count;
-};
-
-static void note_pool_user(struct pool_user_list *list, const struct instance *instance, const struct spec *expanded,
-                           Covey__Internal__V1__InstanceSpec *spec)
-{
-    bool wanted = false;
-    for (size_t i = 0; i < spec->n_devices; i++) {
-        const struct device_settings *device = devices_find(&expanded->devices, spec->devices[i]->key);
-        wanted = wanted || settings_get(&device->options, "pool") != NULL ||
-                 settings_get(&device->options, "network") != NULL ||
-                 str_eq(settings_get(&device->options, "type"), "tpm"); /* it keeps its state beside the root */
-    }
-    if (wanted) {
-        list->items = arena_grow(list->arena, list->items, list->count, sizeof *list->items);
-        list->items[list->count++] = (struct pool_user){instance, &expanded->devices, spec};
-    }
-}
-
-static int read_pools(struct sql *sql, void *ud, struct error *err)
-{
-    struct pool_user_list *list = ud;
-    for (size_t i = 0; i < list->count; i++) {
-        const struct pool_user *one = &list->items[i];
-        if (instance_pool(sql, one->instance, list->arena, &one->spec->pool, err) != STATUS_OK ||
-            instance_describe_ovn_nics(sql, one->instance->project_id, one->devices, one->spec, list->arena, err) !=
-                STATUS_OK ||
-            volumes_of_devices(sql, one->instance->project_id, one->instance->member, one->devices, list->arena,
-                               &one->spec->volumes, &one->spec->n_volumes, err) != STATUS_OK) {
-            return (int)err->code;
-        }
-    }
-    return STATUS_OK;
-}
-
-static int load_pools(struct pool_user_list *list, struct error *err)
-{
-    return list->count > 0 ? daemon_read(the_daemon, DB_LINEARIZABLE, read_pools, list, NULL, err) : STATUS_OK;
+    return !str_eq(root_size_text(before), root_size_text(after));
 }
 
 /* INT64_MAX: the root has no size. */
 static int64_t root_size(const struct spec *expanded)
 {
-    const struct device_settings *root = root_device(&expanded->devices);
-    const char *size = root != NULL ? settings_get(&root->options, "size") : NULL;
+    const char *size = root_size_text(expanded);
     int64_t bytes = 0;
     return size != NULL && size_parse(size, &bytes) == 0 && bytes > 0 ? bytes : INT64_MAX;
 }
@@ -187,10 +82,16 @@ static bool is_unreachable(int status)
     return status == STATUS_UNAVAILABLE || status == STATUS_DEADLINE_EXCEEDED;
 }
 
+struct apply_mode {
+    bool running_only, keeps_roots;
+    uint32_t busy_wait_ms;
+};
+
 /* A busy instance does not stop the remaining batches, nor does a refusal with running_only. Returns the first
  * refusal, unless the member is unreachable. */
-static int apply_on_member(uint64_t member, Covey__Internal__V1__InstanceSpec **specs, size_t count, bool running_only,
-                           Covey__Internal__V1__InstanceKeys **last, struct arena *arena, struct error *err)
+static int apply_on_member(uint64_t member, Covey__Internal__V1__InstanceSpec **specs, size_t count,
+                           struct apply_mode mode, Covey__Internal__V1__InstanceKeys **last, struct arena *arena,
+                           struct error *err)
 {
     Covey__Internal__V1__InstanceKeys *answer = NULL;
     int result = STATUS_OK;
@@ -200,9 +101,11 @@ static int apply_on_member(uint64_t member, Covey__Internal__V1__InstanceSpec **
         Covey__Internal__V1__ApplyInstancesRequest request = COVEY__INTERNAL__V1__APPLY_INSTANCES_REQUEST__INIT;
         request.specs = specs + done;
         request.n_specs = count - done < APPLY_BATCH ? count - done : APPLY_BATCH;
-        request.running_only = running_only;
+        request.running_only = mode.running_only;
+        request.keeps_roots = mode.keeps_roots;
+        request.busy_wait_ms = mode.busy_wait_ms;
         int status = agent_apply_instances(to_agent(member, arena, APPLY_CALL_MS), &request, &answer, &one);
-        goes_on = status == STATUS_OK || one.cause == CAUSE_BUSY || (running_only && !is_unreachable(status));
+        goes_on = status == STATUS_OK || one.cause == CAUSE_BUSY || (mode.running_only && !is_unreachable(status));
         if (status != STATUS_OK && (result == STATUS_OK || err->cause == CAUSE_BUSY || !goes_on)) {
             *err = one;
             result = status;
@@ -214,17 +117,18 @@ static int apply_on_member(uint64_t member, Covey__Internal__V1__InstanceSpec **
     return result;
 }
 
-int apply_instance(const struct instance *instance, const struct spec *expanded, struct settings *keys,
-                   struct arena *arena, struct error *err)
+static int apply_one(const struct instance *instance, const struct device_set *known, const struct spec *expanded,
+                     bool keeps_root, struct settings *keys, struct arena *arena, struct error *err)
 {
     Covey__Internal__V1__InstanceKeys *decided = NULL;
-    Covey__Internal__V1__InstanceSpec *spec = host_spec(instance, &instance->expanded.devices, expanded, arena);
+    Covey__Internal__V1__InstanceSpec *spec = apply_spec_create(instance, known, expanded, arena);
     struct pool_user_list sized = {.arena = arena};
-    note_pool_user(&sized, instance, expanded, spec);
-    if (check_shrink(instance, expanded, err) != STATUS_OK || load_pools(&sized, err) != STATUS_OK) {
+    apply_spec_note_pool_user(&sized, instance, expanded, spec);
+    if (check_shrink(instance, expanded, err) != STATUS_OK || apply_spec_load_pools(&sized, err) != STATUS_OK) {
         return (int)err->code;
     }
-    int status = apply_on_member(instance->member, &spec, 1, false, &decided, arena, err);
+    const struct apply_mode mode = {.keeps_roots = keeps_root, .busy_wait_ms = REQUIRED_WAIT_MS};
+    int status = apply_on_member(instance->member, &spec, 1, mode, &decided, arena, err);
     if (status == STATUS_UNIMPLEMENTED) { /* a member of an older version validates at the next start */
         status = code_alive(instance_live_status(instance, spec, arena)) && apply_needed(&instance->expanded, expanded)
                      ? error_set(err, STATUS_FAILED_PRECONDITION,
@@ -236,6 +140,35 @@ int apply_instance(const struct instance *instance, const struct spec *expanded,
         changes_from_map(keys, decided->volatile_, decided->n_volatile_, arena);
     }
     return status;
+}
+
+static bool resizes_machine(const struct instance *instance, const struct spec *expanded)
+{
+    return instance->type == INSTANCE_TYPE_MACHINE && resizes_root(&instance->expanded, expanded);
+}
+
+int apply_instance(const struct instance *instance, const struct spec *expanded, struct settings *keys,
+                   struct arena *arena, struct error *err)
+{
+    return apply_one(instance, &instance->expanded.devices, expanded, resizes_machine(instance, expanded), keys, arena,
+                     err);
+}
+
+int apply_growth(const struct instance *instance, const struct spec *expanded, struct arena *arena, struct error *err)
+{
+    struct settings keys = {0};    /* the caller has them from apply_instance() */
+    struct device_set known = {0}; /* the other devices may be in use by now, and must not be validated again */
+    if (!resizes_machine(instance, expanded)) {
+        return STATUS_OK;
+    }
+    const struct device_settings *root = root_device(&expanded->devices);
+    for (size_t i = 0; i < expanded->devices.count; i++) {
+        const struct device_settings *device = &expanded->devices.items[i];
+        if (device != root) {
+            devices_add(&known, device->name, arena)->options = device->options;
+        }
+    }
+    return apply_one(instance, &known, expanded, false, &keys, arena, err);
 }
 
 bool apply_follows(const struct spec *before, const struct spec *after)
@@ -270,8 +203,11 @@ struct member_work {
     uint64_t member;
     Covey__Internal__V1__InstanceSpec **specs;
     size_t count;
+    size_t resized; /* the first of the specs, whose root changes size */
     int status;
     struct error err;
+    bool must_resize; /* those have accepted the change, except for the resize itself */
+    bool misses_size; /* one of those was busy, and the sweep would not resize its root */
 };
 
 struct apply_round {
@@ -279,23 +215,73 @@ struct apply_round {
     struct member_work *members;
     size_t count;
     bool running_only;
-    const struct device_set *known; /* devices that need no validation; NULL: none needs it */
 };
 
-static void apply_for_member(struct apply_round *round, size_t index, struct arena *arena)
+static void apply_to_resized(struct member_work *work, bool keeps_roots, struct arena *arena)
 {
-    struct member_work *work = &round->members[index];
+    const struct apply_mode mode = {.keeps_roots = keeps_roots, .busy_wait_ms = REQUIRED_WAIT_MS};
     work->err = (struct error)ERROR_INIT;
-    work->status =
-        apply_on_member(work->member, work->specs, work->count, round->running_only, NULL, arena, &work->err);
+    work->status = apply_on_member(work->member, work->specs, work->resized, mode, NULL, arena, &work->err);
+    work->misses_size = work->err.cause == CAUSE_BUSY;
 }
 
-/* apply_release() ends the change. */
+static void apply_to_others(struct member_work *work, bool running_only, struct arena *arena)
+{
+    const struct apply_mode mode = {
+        .running_only = running_only, .keeps_roots = true, .busy_wait_ms = DEFERRABLE_WAIT_MS};
+    work->err = (struct error)ERROR_INIT;
+    work->status = apply_on_member(work->member, work->specs + work->resized, work->count - work->resized, mode, NULL,
+                                   arena, &work->err);
+}
+
+/* Applies everything but the sizes of roots. apply_release() ends the change. */
 static void change_member(void *ud, size_t index, struct arena *arena)
 {
-    struct apply_round *round = ud;
-    apply_order_begin_change(round->members[index].member);
-    apply_for_member(round, index, arena);
+    struct member_work *work = &((struct apply_round *)ud)->members[index];
+    apply_order_begin_change(work->member);
+    apply_to_resized(work, true, arena);
+    if (work->status == STATUS_OK) {
+        work->must_resize = work->resized > 0;
+        apply_to_others(work, false, arena);
+    }
+}
+
+static void resize_on_member(void *ud, size_t index, struct arena *arena)
+{
+    struct member_work *work = &((struct apply_round *)ud)->members[index];
+    if (work->must_resize) {
+        apply_to_resized(work, false, arena);
+    }
+}
+
+static int find_refusal(const struct apply_round *round, struct error *err)
+{
+    for (size_t i = 0; i < round->count; i++) {
+        const struct member_work *work = &round->members[i];
+        if (work->status != STATUS_OK && (!is_unreachable(work->status) || work->misses_size)) {
+            *err = work->err;
+            return work->status;
+        }
+    }
+    return STATUS_OK;
+}
+
+/* Roots are resized only after all members have accepted the rest, because a refusal could not undo their growth. */
+static int change_members(struct apply_round *round, struct held_instances *held, struct error *err)
+{
+    bool resizes = false;
+    members_each(round->count, change_member, round);
+    held->members = xcalloc(round->count + 1, sizeof *held->members);
+    for (size_t i = 0; i < round->count; i++) {
+        held->members[held->member_count++] = round->members[i].member;
+        resizes |= round->members[i].must_resize;
+    }
+    const int status = find_refusal(round, err);
+    if (status != STATUS_OK || !resizes) {
+        return status;
+    }
+    members_each(round->count, resize_on_member, round);
+    return find_refusal(round, err);
 }
 
 static void sweep_member(void *ud, size_t index, struct arena *arena)
@@ -305,14 +291,27 @@ static void sweep_member(void *ud, size_t index, struct arena *arena)
         apply_later();
         return;
     }
-    apply_for_member(round, index, arena);
+    apply_to_others(&round->members[index], true, arena);
     apply_order_leave(round->members[index].member);
 }
 
+struct target {
+    const struct instance *instance;
+    const struct device_set *known; /* devices that need no validation; NULL: none needs it */
+    bool is_resized;
+};
+
 static int by_member(const void *a, const void *b)
 {
-    const struct instance *x = a, *y = b;
-    return x->member < y->member ? -1 : x->member > y->member;
+    const struct target *x = a, *y = b;
+    if (x->instance->member != y->instance->member) {
+        return x->instance->member < y->instance->member ? -1 : 1;
+    }
+    if (x->is_resized != y->is_resized) {
+        return x->is_resized ? -1 : 1;
+    }
+    /* A container may still refuse its size, and a machine's growth cannot be undone. */
+    return (x->instance->type == INSTANCE_TYPE_MACHINE) - (y->instance->type == INSTANCE_TYPE_MACHINE);
 }
 
 static bool is_concerned(const struct apply_round *round, const struct instance *instance)
@@ -322,26 +321,36 @@ static bool is_concerned(const struct apply_round *round, const struct instance 
             instance_status(the_daemon, instance->member, instance->project, instance->name, NULL) != CODE_STOPPED);
 }
 
-static int group_by_member(struct apply_round *round, struct instance *list, size_t count, struct error *err)
+/* `before` has the same instances without the change, or is NULL if no device changes. */
+static int group_by_member(struct apply_round *round, const struct instance *list, const struct instance *before,
+                           size_t count, struct error *err)
 {
     struct pool_user_list sized = {.arena = &round->arena};
+    struct target *targets = arena_alloc(&round->arena, (count + 1) * sizeof *targets);
     Covey__Internal__V1__InstanceSpec **specs = arena_alloc(&round->arena, (count + 1) * sizeof(void *));
     round->members = arena_alloc(&round->arena, (count + 1) * sizeof *round->members);
-    if (count > 0) {
-        qsort(list, count, sizeof *list, by_member);
-    }
     for (size_t i = 0; i < count; i++) {
-        if (!is_concerned(round, &list[i])) {
+        targets[i] = (struct target){.instance = &list[i]};
+        if (before != NULL) {
+            targets[i].known = &before[i].expanded.devices;
+            targets[i].is_resized = resizes_root(&before[i].expanded, &list[i].expanded);
+        }
+    }
+    qsort(targets, count, sizeof *targets, by_member);
+    for (size_t i = 0; i < count; i++) {
+        const struct instance *instance = targets[i].instance;
+        if (!is_concerned(round, instance)) {
             continue;
         }
-        if (round->count == 0 || round->members[round->count - 1].member != list[i].member) {
-            round->members[round->count++] = (struct member_work){.member = list[i].member, .specs = specs};
+        if (round->count == 0 || round->members[round->count - 1].member != instance->member) {
+            round->members[round->count++] = (struct member_work){.member = instance->member, .specs = specs};
         }
         round->members[round->count - 1].count++;
-        *specs = host_spec(&list[i], round->known, &list[i].expanded, &round->arena);
-        note_pool_user(&sized, &list[i], &list[i].expanded, *specs++);
+        round->members[round->count - 1].resized += targets[i].is_resized;
+        *specs = apply_spec_create(instance, targets[i].known, &instance->expanded, &round->arena);
+        apply_spec_note_pool_user(&sized, instance, &instance->expanded, *specs++);
     }
-    return load_pools(&sized, err);
+    return apply_spec_load_pools(&sized, err);
 }
 
 struct instance_list {
@@ -357,22 +366,23 @@ static int read_users(struct sql *sql, void *ud, struct error *err)
     return instances_load(sql, &users->filter, true, users->arena, &users->list, &users->count, err);
 }
 
-struct resized {
+struct profile_users {
+    bool changes_devices;               /* otherwise `before` stays empty */
     struct instance_list before, after; /* in the same order */
 };
 
-static int read_resized(struct sql *sql, void *ud, struct error *err)
+static int read_profile_users(struct sql *sql, void *ud, struct error *err)
 {
-    struct resized *users = ud;
-    return read_users(sql, &users->before, err) == STATUS_OK ? read_users(sql, &users->after, err) : (int)err->code;
+    struct profile_users *users = ud;
+    if (users->changes_devices && read_users(sql, &users->before, err) != STATUS_OK) {
+        return (int)err->code;
+    }
+    return read_users(sql, &users->after, err);
 }
 
-static int lock_resized(int64_t profile, const struct spec *next, struct held_instances *held, struct arena *arena,
-                        struct error *err)
+static int lock_resized(struct profile_users users, struct held_instances *held, struct error *err)
 {
-    struct resized users = {.before = {.filter = {.profile = profile}, .arena = arena},
-                            .after = {.filter = {.profile = profile, .profile_as = next}, .arena = arena}};
-    if (daemon_read(the_daemon, DB_LINEARIZABLE, read_resized, &users, NULL, err) != STATUS_OK) {
+    if (daemon_read(the_daemon, DB_LINEARIZABLE, read_profile_users, &users, NULL, err) != STATUS_OK) {
         return (int)err->code;
     }
     held->ids = xcalloc(users.after.count + 1, sizeof *held->ids);
@@ -408,28 +418,20 @@ void apply_release(struct held_instances *held)
 int apply_profile(int64_t profile, const struct spec *now, const struct spec *next, struct held_instances *held,
                   struct error *err)
 {
-    struct apply_round round = {.known = &now->devices};
+    struct apply_round round = {0};
     arena_init(&round.arena);
-    struct instance_list users = {.filter = {.profile = profile, .profile_as = next}, .arena = &round.arena};
-    int status =
-        devices_same(&now->devices, &next->devices) ? STATUS_OK : lock_resized(profile, next, held, &round.arena, err);
+    struct profile_users users = {.changes_devices = !devices_same(&now->devices, &next->devices),
+                                  .before = {.filter = {.profile = profile}, .arena = &round.arena},
+                                  .after = {.filter = {.profile = profile, .profile_as = next}, .arena = &round.arena}};
+    int status = users.changes_devices ? lock_resized(users, held, err) : STATUS_OK;
     if (status == STATUS_OK) {
-        status = daemon_read(the_daemon, DB_LINEARIZABLE, read_users, &users, NULL, err);
+        status = daemon_read(the_daemon, DB_LINEARIZABLE, read_profile_users, &users, NULL, err);
     }
-    if (status == STATUS_OK && (status = group_by_member(&round, users.list, users.count, err)) == STATUS_OK) {
-        members_each(round.count, change_member, &round);
-        held->members = xcalloc(round.count + 1, sizeof *held->members);
-        for (size_t i = 0; i < round.count; i++) {
-            held->members[held->member_count++] = round.members[i].member;
-        }
+    if (status == STATUS_OK) {
+        status = group_by_member(&round, users.after.list, users.before.list, users.after.count, err);
     }
-    for (size_t i = 0; i < round.count && status == STATUS_OK; i++) {
-        /* The sweep would not tell a busy machine about the new size of its root. */
-        const bool misses_size = held->count > 0 && round.members[i].err.cause == CAUSE_BUSY;
-        if (round.members[i].status != STATUS_OK && (!is_unreachable(round.members[i].status) || misses_size)) {
-            *err = round.members[i].err;
-            status = round.members[i].status;
-        }
+    if (status == STATUS_OK) {
+        status = change_members(&round, held, err);
     }
     arena_clear(&round.arena);
     return status;
@@ -489,7 +491,7 @@ static void sweep_members(unsigned now, uint64_t repair)
     if (read && any_starting(&users)) {
         apply_later();
     }
-    if (read && group_by_member(&round, users.list, users.count, &err) == STATUS_OK) {
+    if (read && group_by_member(&round, users.list, NULL, users.count, &err) == STATUS_OK) {
         members_each(round.count, sweep_member, &round);
         last.changes = now;
         last.repair = repair;

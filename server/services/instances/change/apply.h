@@ -12,6 +12,9 @@ bool apply_needed(const struct spec *before, const struct spec *after);
  * volatile keys that the host has chosen are added to `keys`. For a running instance, see apply_order.h. */
 int apply_instance(const struct instance *instance, const struct spec *expanded, struct settings *keys,
                    struct arena *arena, struct error *err);
+/* apply_instance() only validates the new size of a machine's root, whose growth cannot be undone. This applies that
+ * size, and is the last step before the change is stored. */
+int apply_growth(const struct instance *instance, const struct spec *expanded, struct arena *arena, struct error *err);
 /* Whether this change alters the devices of a running instance. */
 bool apply_follows(const struct spec *before, const struct spec *after);
 /* Gives a running instance all devices of `spec`, or fails. The volatile keys that the host has chosen are added to
