@@ -8,6 +8,7 @@ import pathlib
 import machines
 from crashes import allow_crashes, waiting_at
 from harness import Cluster, main, refused, test
+from moving import create_pool
 
 MIB = 1 << 20
 DISK = 16 * MIB
@@ -31,7 +32,7 @@ def start_paused(host, name, devices=None):
 
 
 def disk_sizes(host, kind):
-    paths = pathlib.Path(host.dir).glob(f"storage-pools/default/{kind}/*/rootfs/root.img")
+    paths = pathlib.Path(host.dir).glob(f"storage-pools/*/{kind}/*/rootfs/root.img")
     return sorted({path.stat().st_ino: path.stat().st_size for path in paths}.values())
 
 
@@ -75,6 +76,23 @@ def refused_change_keeps_the_root_disk():
         assert disk_sizes(host, "containers") == disk_sizes(leader, "containers") == [DISK], change
     leader.rest.patch("/1.0/profiles/default", {"devices": grown})
     assert disk_sizes(host, "containers") == disk_sizes(leader, "containers") == [2 * DISK]
+
+
+@test(300)
+def refused_change_of_a_container_keeps_a_machine():
+    """Only the resize itself finds that the container holds more than the profile's new size."""
+    leader, host = cluster = create_cluster()
+    cluster.import_image()
+    create_pool(cluster, "limited", "btrfs")
+    leader.covey("profile", "device", "set", "default", "root", "pool=limited")
+    start_paused(host, "v1")
+    leader.covey("profile", "device", "unset", "default", "root", "size")
+    # btrfs counts the usage only once a volume has a size.
+    leader.covey("storage", "volume", "create", "limited", "quota", "size=1MiB", "--target", leader.name)
+    leader.covey("launch", "busybox", "c1", "--target", leader.name)
+    leader.covey("exec", "c1", "--", "sh", "-c", f"head -c {3 * DISK} /dev/urandom >/root/data; sync -f /root")
+    expect_refusal(leader, "The volume holds", "profile", "device", "set", "default", "root", f"size={2 * DISK}")
+    assert disk_sizes(host, "containers") == [DISK]
 
 
 @test(300)

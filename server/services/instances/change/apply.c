@@ -19,9 +19,10 @@
 enum {
     APPLY_BATCH = 200,         /* instances in one request */
     APPLY_CALL_MS = 60 * 1000, /* for one such request */
-    REQUIRED_WAIT_MS =
-        45 * 1000, /* for busy instances; shorter than the call, so that a failed change is not made later */
-    DEFERRABLE_WAIT_MS = 10 * 1000, /* likewise, if the sweep can make the change */
+    /* The waits for busy instances end before the call, so that a failed change is not made later. */
+    REQUIRED_WAIT_MS = 45 * 1000,
+    DEFERRABLE_WAIT_MS = 30 * 1000, /* if the sweep can make the change */
+    SWEEP_WAIT_MS = 5 * 1000,       /* changes on the member wait for the sweep */
     MISSED_MAX = 256,               /* members that were unreachable during a sweep */
 };
 
@@ -203,7 +204,8 @@ struct member_work {
     uint64_t member;
     Covey__Internal__V1__InstanceSpec **specs;
     size_t count;
-    size_t resized; /* the first of the specs, whose root changes size */
+    size_t resized;            /* the first of the specs, whose root changes size */
+    size_t resized_containers; /* the first of those */
     int status;
     struct error err;
     bool must_resize; /* those have accepted the change, except for the resize itself */
@@ -217,18 +219,20 @@ struct apply_round {
     bool running_only;
 };
 
-static void apply_to_resized(struct member_work *work, bool keeps_roots, struct arena *arena)
+/* Applies the specs from `begin` to `end`, which are among the resized ones. */
+static void apply_to_resized(struct member_work *work, size_t begin, size_t end, bool keeps_roots, struct arena *arena)
 {
     const struct apply_mode mode = {.keeps_roots = keeps_roots, .busy_wait_ms = REQUIRED_WAIT_MS};
     work->err = (struct error)ERROR_INIT;
-    work->status = apply_on_member(work->member, work->specs, work->resized, mode, NULL, arena, &work->err);
+    work->status = apply_on_member(work->member, work->specs + begin, end - begin, mode, NULL, arena, &work->err);
     work->misses_size = work->err.cause == CAUSE_BUSY;
 }
 
 static void apply_to_others(struct member_work *work, bool running_only, struct arena *arena)
 {
-    const struct apply_mode mode = {
-        .running_only = running_only, .keeps_roots = true, .busy_wait_ms = DEFERRABLE_WAIT_MS};
+    const struct apply_mode mode = {.running_only = running_only,
+                                    .keeps_roots = true,
+                                    .busy_wait_ms = running_only ? SWEEP_WAIT_MS : DEFERRABLE_WAIT_MS};
     work->err = (struct error)ERROR_INIT;
     work->status = apply_on_member(work->member, work->specs + work->resized, work->count - work->resized, mode, NULL,
                                    arena, &work->err);
@@ -239,18 +243,28 @@ static void change_member(void *ud, size_t index, struct arena *arena)
 {
     struct member_work *work = &((struct apply_round *)ud)->members[index];
     apply_order_begin_change(work->member);
-    apply_to_resized(work, true, arena);
-    if (work->status == STATUS_OK) {
+    apply_to_resized(work, 0, work->resized, true, arena);
+    /* A member that is only slow must still get the sizes. */
+    if (work->status == STATUS_OK ||
+        (work->status == STATUS_DEADLINE_EXCEEDED && member_online(the_daemon, work->member))) {
         work->must_resize = work->resized > 0;
         apply_to_others(work, false, arena);
     }
 }
 
-static void resize_on_member(void *ud, size_t index, struct arena *arena)
+static void resize_containers(void *ud, size_t index, struct arena *arena)
 {
     struct member_work *work = &((struct apply_round *)ud)->members[index];
     if (work->must_resize) {
-        apply_to_resized(work, false, arena);
+        apply_to_resized(work, 0, work->resized_containers, false, arena);
+    }
+}
+
+static void resize_machines(void *ud, size_t index, struct arena *arena)
+{
+    struct member_work *work = &((struct apply_round *)ud)->members[index];
+    if (work->must_resize) {
+        apply_to_resized(work, work->resized_containers, work->resized, false, arena);
     }
 }
 
@@ -280,7 +294,11 @@ static int change_members(struct apply_round *round, struct held_instances *held
     if (status != STATUS_OK || !resizes) {
         return status;
     }
-    members_each(round->count, resize_on_member, round);
+    members_each(round->count, resize_containers, round); /* one may still refuse its size */
+    if (find_refusal(round, err) != STATUS_OK) {
+        return (int)err->code;
+    }
+    members_each(round->count, resize_machines, round);
     return find_refusal(round, err);
 }
 
@@ -310,7 +328,6 @@ static int by_member(const void *a, const void *b)
     if (x->is_resized != y->is_resized) {
         return x->is_resized ? -1 : 1;
     }
-    /* A container may still refuse its size, and a machine's growth cannot be undone. */
     return (x->instance->type == INSTANCE_TYPE_MACHINE) - (y->instance->type == INSTANCE_TYPE_MACHINE);
 }
 
@@ -347,6 +364,8 @@ static int group_by_member(struct apply_round *round, const struct instance *lis
         }
         round->members[round->count - 1].count++;
         round->members[round->count - 1].resized += targets[i].is_resized;
+        round->members[round->count - 1].resized_containers +=
+            targets[i].is_resized && instance->type != INSTANCE_TYPE_MACHINE;
         *specs = apply_spec_create(instance, targets[i].known, &instance->expanded, &round->arena);
         apply_spec_note_pool_user(&sized, instance, &instance->expanded, *specs++);
     }
