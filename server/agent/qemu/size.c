@@ -420,24 +420,28 @@ static int set_memory(const struct machine *machine, int64_t from, int64_t wante
     return await_shrinking(machine, from, wanted, err);
 }
 
+static void undo_resize(const struct machine *machine, const json_t *before, const json_t *limits)
+{
+    if (number(before, "memory") != number(limits, "memory")) {
+        set_balloon(machine, number(before, "memory"), ERROR_IGNORED);
+    }
+    set_cpu_count(machine, number(before, "cpus"), ERROR_IGNORED);
+    pin_cpus(machine, json_object_get(before, "pinned"), ERROR_IGNORED);
+}
+
 /* `before` is the last limits that were applied completely. */
 static int resize(const struct machine *machine, const json_t *before, const json_t *limits, struct error *err)
 {
     const int64_t from = number(before, "memory"), to = number(limits, "memory");
-    if ((from == to || set_memory(machine, from, to, err) == STATUS_OK) &&
-        set_cpu_count(machine, number(limits, "cpus"), err) == STATUS_OK &&
-        (machine->dry_run || pin_cpus(machine, json_object_get(limits, "pinned"), err) == STATUS_OK)) {
-        return STATUS_OK;
-    }
-    if (machine->dry_run) {
+    if ((from != to && set_memory(machine, from, to, err) != STATUS_OK) ||
+        set_cpu_count(machine, number(limits, "cpus"), err) != STATUS_OK ||
+        (!machine->dry_run && pin_cpus(machine, json_object_get(limits, "pinned"), err) != STATUS_OK)) {
+        if (!machine->dry_run) {
+            undo_resize(machine, before, limits);
+        }
         return (int)err->code;
     }
-    if (from != to) {
-        set_balloon(machine, from, ERROR_IGNORED);
-    }
-    set_cpu_count(machine, number(before, "cpus"), ERROR_IGNORED);
-    pin_cpus(machine, json_object_get(before, "pinned"), ERROR_IGNORED);
-    return (int)err->code;
+    return STATUS_OK;
 }
 
 static int change_limits(struct host *host, const char *key, json_t *values, bool dry_run, struct error *err)
