@@ -125,7 +125,8 @@ void attach__put_instance(struct peer *peer, const Covey__Internal__V1__Instance
     struct instance_entry *entry = NULL;
     HASH_FIND_STR(peer->instances, key, entry);
     note_halt(peer, entry, key, status);
-    if (status->status_code == 0) { /* the instance no longer exists on the host */
+    /* An unlisted instance counts as stopped, and no report follows when a stopped one is deleted. */
+    if (status->status_code == 0 || (status->status_code == CODE_STOPPED && peer->told)) {
         if (entry != NULL) {
             HASH_DEL(peer->instances, entry);
             free(entry->key);

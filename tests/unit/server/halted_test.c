@@ -9,6 +9,7 @@
 
 #include "server/cluster/attach_peers.h"
 #include "server/cluster/members.h"
+#include "server/cluster/reported.h"
 #include "server/core/base/daemon.h"
 
 enum { MANY = 1000, CODE_STOPPED = 102, CODE_RUNNING = 103 };
@@ -47,9 +48,26 @@ static void none_is_crowded_out(void **state)
     assert_int_equal(attach_take_halted(&list, &arena), 0);
 }
 
+/* No report follows when a stopped instance is deleted. */
+static void stopped_instances_take_no_memory(void **state)
+{
+    struct attach_halted *list = NULL;
+    attach__clear_instances(peer);
+    peer->told = true;
+    for (int i = 0; i < MANY; i++) {
+        const char *name = arena_printf(&arena, "job%d", i);
+        report(name, CODE_RUNNING, false);
+        report(name, CODE_STOPPED, true);
+    }
+    assert_int_equal(HASH_COUNT(peer->instances), 0);
+    assert_int_equal(attach_take_halted(&list, &arena), MANY);
+    assert_int_equal(instance_reported_status(peer->id, "default", "job0", NULL), CODE_STOPPED);
+}
+
 int main(void)
 {
-    const struct CMUnitTest tests[] = {cmocka_unit_test(none_is_crowded_out)};
+    const struct CMUnitTest tests[] = {cmocka_unit_test(none_is_crowded_out),
+                                       cmocka_unit_test(stopped_instances_take_no_memory)};
     arena_init(&arena);
     peer = attach__get(7);
     const int failed = cmocka_run_group_tests(tests, NULL, NULL);
