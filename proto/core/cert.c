@@ -1,12 +1,14 @@
 /* X.509 identities and password hashes, by OpenSSL 3. Thread: any. OpenSSL's per-thread error queue is left empty: gRPC reads it too. */
 #include "cert.h"
 #include "core.h"
+#include <errno.h>
 #include <openssl/err.h>
 #include <openssl/evp.h>
 #include <openssl/hmac.h>
 #include <openssl/pem.h>
 #include <openssl/x509.h>
 #include <openssl/x509v3.h>
+#include <stdio.h>
 #include <stdlib.h>
 #include <string.h>
 #include <unistd.h>
@@ -450,15 +452,39 @@ int identity_save(const struct identity *identity, const char *cert_path, const 
     return status;
 }
 
+/* Does nothing unless only the last step of a creation is missing. */
+static int finish_creation(const char *pending, const char *cert_path, const char *key_path, struct error *err)
+{
+    if (access(cert_path, F_OK) == 0 || access(key_path, F_OK) < 0 || access(pending, F_OK) < 0)
+        return STATUS_OK;
+    if (rename(pending, cert_path) < 0 && errno != ENOENT)
+        return error_errno(err, errno, "Failed to rename %s", pending);
+    return file_sync_parent(cert_path, err);
+}
+
+/* The certificate is written before the key under another name, so that a power loss never leaves a key without it. */
+static int create_files(const char *pending, const char *cert_path, const char *key_path, const char *name, struct identity *out, struct error *err)
+{
+    if (identity_create(name, out, err) != STATUS_OK ||
+        file_write_atomic(pending, out->cert_pem, strlen(out->cert_pem), 0644, err) != STATUS_OK ||
+        file_write_atomic(key_path, out->key_pem, strlen(out->key_pem), 0600, err) != STATUS_OK ||
+        finish_creation(pending, cert_path, key_path, err) != STATUS_OK) {
+        identity_free(out);
+        return (int)err->code;
+    }
+    return STATUS_OK;
+}
+
 int identity_load_or_create(const char *cert_path, const char *key_path, const char *name, struct identity *out, struct error *err)
 {
-    if (access(cert_path, F_OK) == 0 || access(key_path, F_OK) == 0)
-        return identity_load(cert_path, key_path, out, err);
-    int status = identity_create(name, out, err);
-    if (status == STATUS_OK)
-        status = identity_save(out, cert_path, key_path, err);
-    if (status != STATUS_OK)
-        identity_free(out);
+    char *pending = xasprintf("%s.pending", cert_path);
+    *out = (struct identity){0};
+    int status = finish_creation(pending, cert_path, key_path, err);
+    if (status == STATUS_OK && (access(cert_path, F_OK) == 0 || access(key_path, F_OK) == 0))
+        status = identity_load(cert_path, key_path, out, err);
+    else if (status == STATUS_OK)
+        status = create_files(pending, cert_path, key_path, name, out, err);
+    free(pending);
     return status;
 }
 

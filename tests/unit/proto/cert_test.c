@@ -64,6 +64,13 @@ static void test_load(void **state)
     assert_string_equal(id.fingerprint, again.fingerprint);
     assert_string_equal(id.key_pem, again.key_pem);
     identity_free(&again);
+    char *pending = xasprintf("%s.pending", cert_path); /* a power loss before the last step of the creation */
+    assert_int_equal(rename(cert_path, pending), 0);
+    assert_int_equal(identity_load_or_create(cert_path, key_path, "node1", &again, &err), STATUS_OK);
+    assert_string_equal(id.fingerprint, again.fingerprint);
+    assert_int_equal(access(pending, F_OK), -1);
+    identity_free(&again);
+    free(pending);
     assert_int_equal(identity_create("node2", &other, &err), STATUS_OK);
     assert_string_not_equal(id.fingerprint, other.fingerprint);
     assert_int_equal(identity_from_pem(id.cert_pem, other.key_pem, &again, &err), STATUS_INVALID_ARGUMENT);
