@@ -4,6 +4,7 @@
 #include "proto/core/url.h"
 #include "proto/core/file_name.h"
 #include "list_json.h"
+#include "proto/rpc/response_warnings.h"
 #include "request.h"
 #include <stdlib.h>
 #include <string.h>
@@ -260,6 +261,23 @@ int answer_prepare_list(struct request *r, const struct field_info *field, struc
     return STATUS_OK;
 }
 
+/* Adds the key "warnings" to a complete envelope, if the response has any. */
+static void append_warnings(struct request *r, const ProtobufCMessage *response)
+{
+    struct warning_texts warnings = {0};
+    warning_texts_read(&warnings, response);
+    if (warnings.count == 0)
+        return;
+    r->out.len -= strlen("}\n");
+    for (size_t i = 0; i < warnings.count; i++) {
+        buf_puts(&r->out, i == 0 ? ",\"warnings\":[" : ",");
+        buf_json_string(&r->out, warnings.items[i]);
+    }
+    buf_add(&r->out, "]", 1);
+    answer_end(r);
+    warning_texts_clear(&warnings);
+}
+
 void answer_message(struct request *r, const ProtobufCMessage *response)
 {
     const struct method *method = r->match.route->method;
@@ -290,7 +308,7 @@ void answer_message(struct request *r, const ProtobufCMessage *response)
         answer_begin(r, 200);
         r->content_type = "text/plain";
         buf_puts(&r->out, codec_get_string(response, method->metadata_field));
-        break;
+        return;
     case RPC_REPLY_AUTO:
         operation = operation_of(response);
         if (operation != NULL)
@@ -301,6 +319,7 @@ void answer_message(struct request *r, const ProtobufCMessage *response)
             answer_empty(r);
         break;
     }
+    append_warnings(r, response);
 }
 
 struct reply {

@@ -7,6 +7,7 @@
 #include "client/cli/core/remote.h"
 #include "client/cli/core/signals.h"
 #include "client/cli/core/terminal.h"
+#include "client/lib/warnings.h"
 #include <locale.h>
 #include <signal.h>
 #include <stdlib.h>
@@ -29,6 +30,14 @@ static int usage_error(const struct cli *cli, const char *where, const struct er
     return 1;
 }
 
+static void print_warnings(void)
+{
+    struct warning_texts warnings = client_warnings_take();
+    for (size_t i = 0; i < warnings.count; i++)
+        fprintf(stderr, "Warning: %s\n", warnings.items[i]);
+    warning_texts_clear(&warnings);
+}
+
 static int run(struct cli *cli)
 {
     struct error err = ERROR_INIT;
@@ -39,6 +48,7 @@ static int run(struct cli *cli)
         status = cli->command->run(cli, &err);
     if (!terminal_flush() && !status)
         status = error_set(&err, STATUS_INTERNAL, "cannot write to standard output");
+    print_warnings();
     if (status)
         print_error(&err);
     return status ? 1 : cli->exit_code;

@@ -1,6 +1,7 @@
 /* Connections and unary calls. Any thread. Fails with the server's status and text, or UNAVAILABLE when it cannot be reached. */
 #include "client.h"
 #include "proto/rpc/backoff.h"
+#include "warnings.h"
 #include <errno.h>
 #include <pthread.h>
 #include <stdlib.h>
@@ -271,6 +272,9 @@ static int call_message(struct covey_client *client, const struct method *method
     } while (retry);
     if (status == STATUS_OK && authorization.value != NULL) {
         client->token_accepted = true;
+    }
+    if (status == STATUS_OK) {
+        client_warnings_read_response(*response);
     }
     free(authorization.value);
     return status;

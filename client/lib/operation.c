@@ -1,6 +1,7 @@
 /* Waiting for operations, watching events, and exec without a terminal. Blocking, any thread. A failed operation is an error with its own text. */
 #include "client.h"
 #include "covey/v1/event.pb-c.h"
+#include "warnings.h"
 #include <pthread.h>
 #include <stdlib.h>
 #include <string.h>
@@ -29,6 +30,7 @@ bool client_final(const json_t *operation, int *status, struct error *err)
 {
     if (json_integer_value(json_object_get(operation, "status_code")) < STATUS_CODE_FINAL)
         return false;
+    client_warnings_read_operation(operation);
     *status = final_status(operation, err);
     return true;
 }
@@ -63,6 +65,8 @@ static int wait_final(struct covey_client *client, const char *id, int64_t timeo
         else if (time_mono_ms() >= deadline)
             status = error_set(err, STATUS_DEADLINE_EXCEEDED, "The operation is still running");
         bool done = final || status;
+        if (final)
+            client_warnings_read_operation(now);
         if (done && operation)
             *operation = now;
         else

@@ -1,6 +1,7 @@
 /* Streams: any streaming method by JSON, and the data streams of operations. One sender and one receiver at a time; cancel from any thread.
  * A broken connection shows as UNAVAILABLE at the next receive. */
 #include "client.h"
+#include "warnings.h"
 #include "covey/v1/operation.pb-c.h"
 #include <stdlib.h>
 #include <string.h>
@@ -50,7 +51,10 @@ int client_stream_receive(struct covey_stream *stream, ProtobufCMessage **messag
 {
     *message = NULL;
     arena_clear(&stream->arena);
-    return rpc_recv(stream->call, message, &stream->arena, err);
+    const int status = rpc_recv(stream->call, message, &stream->arena, err);
+    if (status == STATUS_OK)
+        client_warnings_read_response(*message);
+    return status;
 }
 
 void covey_stream_cancel(struct covey_stream *stream) { rpc_cancel(stream->call); }

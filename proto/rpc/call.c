@@ -62,6 +62,7 @@ static void call_free(struct rpc_call *call)
     free(call->last_error);
     free(call->description);
     free(call->finish_error);
+    warning_texts_clear(&call->warnings);
     arena_clear(&call->arena);
     pthread_mutex_destroy(&call->lock);
     pthread_cond_destroy(&call->changed);

@@ -2,6 +2,7 @@
 #ifndef COVEY_RPC_PRIVATE_H
 #define COVEY_RPC_PRIVATE_H
 
+#include "response_warnings.h"
 #include "rpc.h"
 #include <grpc/byte_buffer.h>
 #include <grpc/byte_buffer_reader.h>
@@ -153,6 +154,7 @@ struct rpc_call {
     bool ends;      /* the batch under way tells it, too */
     int finish_status;
     struct error *finish_error;
+    struct warning_texts warnings; /* server: for the response */
 
     bool done;      /* the call ended (close on server, status on client) */
     int cancelled;  /* server: out value of RECV_CLOSE_ON_SERVER */

@@ -32,7 +32,7 @@ void rpc_finish(struct rpc_call *call, const ProtobufCMessage *response, int sta
         if (forward__retry(call, status, &local, true))
             return;
     } else if (response != NULL || !call->method->server_streaming) {
-        buffer = rpc__pack(response, true, &local);
+        buffer = rpc__pack(response_warnings__attach(call, response), true, &local);
         if (buffer == NULL)
             status = local.code;
     }
