@@ -5,6 +5,7 @@
  * rowids does not always reach the same counter (INSERT OR IGNORE and ON CONFLICT DO UPDATE use up a number without
  * inserting a row). So the counters that moved are recorded as operations of their own, and belong to the digest.
  * Thread: the executor; init and reload with the turn. */
+#include "row_watch.h"
 #include "rowlog.h"
 
 #include <string.h>
@@ -77,6 +78,7 @@ static void on_change(void *ud, sqlite3 *db, int op, const char *schema, const c
         else
             rowlog_put_value(&capture->ops, value);
     }
+    row_watch__notify(db, op, name);
 }
 
 static void on_statement(void *ud)

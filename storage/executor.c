@@ -5,6 +5,7 @@
  * back and answered as a read: after a majority confirmed the leader. It also proposes missing schema steps and empties a
  * WAL that readers kept from being reused. */
 #include "db_private.h"
+#include "row_watch.h"
 
 #include <errno.h>
 #include <string.h>
@@ -65,6 +66,13 @@ static _Thread_local struct running {
 bool db_writes(void)
 {
     return running.db != NULL;
+}
+
+/* The executor has the turn, so the loop does not use this connection. */
+struct sql *db_committed_state(void)
+{
+    covey_assert(running.db);
+    return running.db->replay;
 }
 
 void db_tell(const void *data, size_t len)

@@ -3,6 +3,7 @@
 #include "change.h"
 #include "proto/core/stale_error.h"
 #include "rehearsal.h"
+#include "review.h"
 #include "state.h"
 
 struct running_change { /* allocated in the call's arena */
@@ -12,6 +13,7 @@ struct running_change { /* allocated in the call's arena */
     bool blocks;
     struct db_written written; /* a copy for a blocking `then`; its result is in the same arena */
     struct buf result;
+    struct review *review;
 };
 
 static int running_write(struct sql *sql, void *ud, struct buf *result, struct error *err)
@@ -28,6 +30,12 @@ static int running_write(struct sql *sql, void *ud, struct buf *result, struct e
     }
     running->blocks = true;
     return error_set(err, STATUS_ABORTED, "the change cannot be decided by the database alone");
+}
+
+static int running_write_reviewed(struct sql *sql, void *ud, struct buf *result, struct error *err)
+{
+    struct running_change *running = ud;
+    return review_write(sql, &(struct reviewed_write){&running->review, running_write, running}, result, err);
 }
 
 static int finish_on_worker(struct rpc_call *call, void *ud, ProtobufCMessage **response, struct error *err)
@@ -67,7 +75,11 @@ static void release_refused(const struct change_kind *kind, void *work)
 static void running_done(void *ud, struct db_written *written)
 {
     struct running_change *running = ud;
+    if (written->status != STATUS_OK) {
+        review_discard(&running->review);
+    }
     if (written->status == STATUS_OK) {
+        review_conclude_call(&running->review, running->call);
         finish_committed(running, written);
     } else if (running->blocks) {
         rpc_work(running->call, running->kind->detour, running->work);
@@ -91,8 +103,8 @@ int change_start(struct rpc_call *call, const struct change_kind *kind, const vo
     char key[REQUEST_KEY_BYTES];
     request_key(call, kind->step, key);
     struct db *db = state_enter_db(err);
-    int status =
-        db != NULL ? db_write_start(db, key, running_write, running, running_done, running, err) : (int)err->code;
+    int status = db != NULL ? db_write_start(db, key, running_write_reviewed, running, running_done, running, err)
+                            : (int)err->code;
     if (status == STATUS_OK) {
         return RPC_LATER;
     }

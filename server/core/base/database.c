@@ -1,5 +1,6 @@
 /* Database reads and writes for all higher layers. A join cannot replace the database while one of them runs. */
 #include "rehearsal.h"
+#include "review.h"
 #include "state.h"
 
 #include <stdio.h>
@@ -34,19 +35,25 @@ int state_with_raft(struct daemon *daemon, int (*fn)(struct raft_node *raft, voi
     return state_with_db(daemon, with_raft, &call, err);
 }
 
-int daemon_write(struct daemon *daemon, const char *key, db_write_fn fn, void *ud, struct buf *result, bool *replayed,
-                 uint64_t *revision, struct error *err)
+static int write_reviewed(const char *key, struct reviewed_write *write, struct buf *result, bool *replayed,
+                          uint64_t *revision, struct error *err)
 {
     if (rehearsal_active()) {
-        return rehearsal_write(fn, ud, false, result, err);
+        return rehearsal_write(write->fn, write->ud, false, result, err);
     }
     struct db *db = state_enter_db(err);
     if (db == NULL) {
         return (int)err->code;
     }
-    int status = db_write(db, key, fn, ud, result, replayed, revision, err);
+    int status = db_write(db, key, review_write, write, result, replayed, revision, err);
     state_leave_db();
     return status;
+}
+
+int daemon_write(struct daemon *daemon, const char *key, db_write_fn fn, void *ud, struct buf *result, bool *replayed,
+                 uint64_t *revision, struct error *err)
+{
+    return write_reviewed(key, &(struct reviewed_write){review_of_thread(), fn, ud}, result, replayed, revision, err);
 }
 
 int daemon_read(struct daemon *daemon, enum db_consistency consistency, db_read_fn fn, void *ud, uint64_t *revision,
@@ -77,6 +84,13 @@ int daemon_write_call(struct rpc_call *call, const char *step, db_write_fn fn, v
                       bool *replayed, struct error *err)
 {
     char key[REQUEST_KEY_BYTES];
+    struct review *review = NULL;
     request_key(call, step, key);
-    return daemon_write(the_daemon, key, fn, ud, result, replayed, NULL, err);
+    const int status = write_reviewed(key, &(struct reviewed_write){&review, fn, ud}, result, replayed, NULL, err);
+    if (status != STATUS_OK) {
+        review_discard(&review);
+        return status;
+    }
+    review_conclude_call(&review, call);
+    return STATUS_OK;
 }

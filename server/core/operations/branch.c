@@ -18,6 +18,7 @@ static void *branch_main(void *ud)
 {
     struct op_branch *branch = ud;
     events_hold(&branch->op.held);
+    review_set_for_thread(op__review(&branch->op));
     branch->run(&branch->op, branch->ud);
     events_hold(NULL);
     return NULL;

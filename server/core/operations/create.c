@@ -32,7 +32,7 @@ static void tell_created(const struct create *in)
     arena_clear(&arena);
 }
 
-static int insert_row(struct sql *sql, void *ud, struct buf *result, struct error *err)
+static int insert_prepared(struct sql *sql, void *ud, struct buf *result, struct error *err)
 {
     struct create *in = ud;
     const struct op *op = in->op;
@@ -63,6 +63,12 @@ static int insert_row(struct sql *sql, void *ud, struct buf *result, struct erro
         in->inserted = true;
     }
     return status;
+}
+
+static int insert_row(struct sql *sql, void *ud, struct buf *result, struct error *err)
+{
+    struct create *in = ud;
+    return review_write(sql, &(struct reviewed_write){op__review(in->op), insert_prepared, in}, result, err);
 }
 
 static json_t *load_object(const char *text)

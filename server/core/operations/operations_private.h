@@ -7,6 +7,7 @@
 
 #include "covey/v1/operation.rpc.h"
 #include "operations.h"
+#include "server/core/base/review.h"
 
 #include <pthread.h>
 #include <uthash.h>
@@ -69,6 +70,7 @@ struct op {
     int64_t due_ms;        /* monotonic: 0, or when to start again / to forget it (final) */
     json_t *metadata, *resources;
     struct buf held;       /* the worker's: events that go with its next write */
+    struct review *review; /* of its writes; used by those, and by the worker between them */
     char *err;
     int err_code;
     void (*on_cancel)(struct op *op, void *ud);
@@ -150,6 +152,10 @@ bool op__must_wait_locked(const struct op *op);        /* its client's other tas
 void op__start_waiting_locked(const struct op *ended); /* gives its worker to the next task of the same client */
 /* Cancels the operations whose requestor has lost its permissions. Returns when to call it again, or INT64_MAX. */
 int64_t op__requestors_check(int64_t now_ms);
+
+/* warn.c */
+struct review **op__review(struct op *op); /* NULL if no user has requested the operation */
+void op__conclude_review(struct op *op);   /* turns the review into warnings */
 
 /* late.c */
 /* Has the timer compare the operation with its row, once the writes so far have been decided. */

@@ -82,6 +82,7 @@ void op__unref_locked(struct op *op)
     json_decref(op->resources);
     arena_clear(&op->arena);
     buf_free(&op->held);
+    review_discard(&op->review);
     free(op->project);
     free(op->request);
     free(op->err);

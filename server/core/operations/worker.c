@@ -277,11 +277,16 @@ static void run_one(struct op *op)
     }
     bool holds = !op->local && op->kind != NULL && !op->kind->session;
     events_hold(holds ? &op->held : NULL);
+    review_set_for_thread(op__review(op));
     int status = op->kind != NULL ? op->kind->run(op, &err) : error_set(&err, STATUS_UNIMPLEMENTED, "this version does not know this operation");
+    review_set_for_thread(NULL);
     bool cancelled = status != STATUS_OK && op_cancelled(op);
     enum op_status final = status == STATUS_OK ? OP_SUCCESS : cancelled ? OP_CANCELLED : OP_FAILURE;
     const char *text = final == OP_FAILURE ? err.text : "";
     bool again = status != STATUS_OK && !cancelled && !op->local && unclear(status, &err);
+    if (!again) {
+        op__conclude_review(op);
+    }
     struct end end = {.op = op, .status = final, .err = text, .err_code = status};
     bool ended = !again && (op->local || store_end(&end));
     events_hold(NULL);
