@@ -6,6 +6,7 @@
 
 #define BUCKET_MARKER "covey-backup-target" /* a file; without it, a target's directory counts as not mounted */
 #define BUCKET_RESTIC_DIRECTORY "restic/"   /* below the target's path; has all of its repositories */
+#define BUCKET_PROBE_PREFIX "covey-test-"   /* of the temporary objects and repositories that test a target */
 
 /* How a target stores instances and volumes. The database and the configuration are single objects in both. */
 enum backup_format { BACKUP_FORMAT_ARCHIVE, BACKUP_FORMAT_RESTIC };

@@ -383,15 +383,16 @@ int bucket_delete(const struct bucket *bucket, const char *key, struct arena *ar
     return status;
 }
 
+/* Without a file, the data is discarded. */
 static int download_parts(const struct bucket *bucket, const struct stored *backup,
                           const struct bucket_progress *progress, struct arena *arena,
                           const struct host_backup_upload *file, struct error *err)
 {
-    char *path = host_backup_path(the_daemon->host, file->id, err);
+    char *path = file != NULL ? host_backup_path(the_daemon->host, file->id, err) : xstrdup("/dev/null");
     int status = path != NULL ? STATUS_OK : (int)err->code;
     bool last = false;
     for (json_int_t number = 1; status == STATUS_OK && !last;) {
-        status = host_backup_check_space(file, err);
+        status = file != NULL ? host_backup_check_space(file, err) : STATUS_OK;
         if (status != STATUS_OK) {
             break;
         }
@@ -402,7 +403,7 @@ static int download_parts(const struct bucket *bucket, const struct stored *back
         status = bucket_run("s3-get-part", command, &answer, err);
         if (status == STATUS_OK) {
             struct stat st = {0};
-            status = progress->report(progress->ud, fstat(file->fd, &st) == 0 ? st.st_size : 0, err);
+            status = progress->report(progress->ud, file != NULL && fstat(file->fd, &st) == 0 ? st.st_size : 0, err);
         }
         number = json_integer_value(json_object_get(answer, "next"));
         last = json_is_true(json_object_get(answer, "last"));
@@ -423,9 +424,7 @@ int bucket_download(const struct bucket *bucket, const struct stored *backup, st
     return bucket_download_with(bucket, backup, &(struct bucket_progress){check_call, call}, rpc_arena(call), out, err);
 }
 
-int bucket_download_with(const struct bucket *bucket, const struct stored *backup,
-                         const struct bucket_progress *progress, struct arena *arena, struct host_backup_upload *out,
-                         struct error *err)
+static int check_encryption(const struct bucket *bucket, const struct stored *backup, struct error *err)
 {
     /* Whoever can write to the bucket could otherwise put an unencrypted backup in the place of an encrypted one. */
     if (backup->name.encrypted != (*bucket->encryption_keys != '\0')) {
@@ -433,6 +432,25 @@ int bucket_download_with(const struct bucket *bucket, const struct stored *backu
                          backup->name.encrypted ? "The backup is encrypted, but the target has no encryption_key"
                                                 : "The backup is not encrypted; read it through a target that has no "
                                                   "encryption_key");
+    }
+    return STATUS_OK;
+}
+
+int bucket_read_through(const struct bucket *bucket, const struct stored *backup,
+                        const struct bucket_progress *progress, struct arena *arena, struct error *err)
+{
+    if (check_encryption(bucket, backup, err) != STATUS_OK) {
+        return (int)err->code;
+    }
+    return download_parts(bucket, backup, progress, arena, NULL, err);
+}
+
+int bucket_download_with(const struct bucket *bucket, const struct stored *backup,
+                         const struct bucket_progress *progress, struct arena *arena, struct host_backup_upload *out,
+                         struct error *err)
+{
+    if (check_encryption(bucket, backup, err) != STATUS_OK) {
+        return (int)err->code;
     }
     int status = host_backup_begin(the_daemon->host, out, err);
     if (status == STATUS_OK) {

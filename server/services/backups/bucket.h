@@ -85,6 +85,9 @@ struct bucket_progress {
 int bucket_download_with(const struct bucket *bucket, const struct stored *backup,
                          const struct bucket_progress *progress, struct arena *arena, struct host_backup_upload *out,
                          struct error *err);
+/* Reads and decrypts all of a backup, and keeps nothing. The progress has no byte count. */
+int bucket_read_through(const struct bucket *bucket, const struct stored *backup,
+                        const struct bucket_progress *progress, struct arena *arena, struct error *err);
 
 /* ---- upload.c: on the leader ---- */
 struct upload {
