@@ -2,6 +2,7 @@
  * of week>". Each field is "*", or has numbers, ranges and steps ("1-5", "0-59/15", "0,30"). */
 #include "schedule.h"
 
+#include "key_table.h"
 #include "proto/core/core.h"
 #include "timezone.h"
 #include <stdio.h>
@@ -215,21 +216,51 @@ bool schedule_never_due(const char *schedule)
     return never;
 }
 
+static bool is_schedule_key(const char *key)
+{
+    static const struct key_table *const tables[] = {&instance_keys, &volume_keys, &server_keys};
+    if (strstr(key, "schedule") == NULL) { /* every key of every write comes here */
+        return false;
+    }
+    const char *name = str_prefix(key, "volume.") ? key + strlen("volume.") : key; /* a pool's default */
+    for (size_t i = 0; i < sizeof tables / sizeof *tables; i++) {
+        const struct config_key *row = key_find(tables[i], NULL, name);
+        if (row != NULL && str_eq(strstr(row->name, "schedule"), "schedule")) {
+            return true;
+        }
+    }
+    return false;
+}
+
+const char *schedule_warning(const char *key, const char *value, struct arena *arena)
+{
+    if (str_empty(value) || !is_schedule_key(key) || schedule_check(value, ERROR_IGNORED) != STATUS_OK) {
+        return NULL;
+    }
+    char part[TEXT_BYTES_MAX + 1];
+    for (const char *at = value; next_part(&at, part);) {
+        if (part[0] != '@' && !has_a_date(part)) {
+            return arena_printf(arena, "The expression \"%s\" in %s never fires, because no such date exists.", part,
+                                key);
+        }
+    }
+    return NULL;
+}
+
+static bool is_due_day(const uint64_t sets[FIELDS], const bool any_day[2], const struct tm *day)
+{
+    const bool date = (sets[DAY] >> day->tm_mday & 1) != 0, weekday = (sets[WEEKDAY] >> day->tm_wday & 1) != 0;
+    /* as in cron, if both days are given, either one matches */
+    return (sets[MONTH] >> (day->tm_mon + 1) & 1) != 0 &&
+           (any_day[0] || any_day[1] ? date && weekday : date || weekday);
+}
+
 static bool is_due(const char *cron, const struct tm *now)
 {
     uint64_t sets[FIELDS] = {0};
     bool any_day[2];
-    if (read_cron(cron, sets, any_day, ERROR_IGNORED) != STATUS_OK) {
-        return false;
-    }
-    const int values[FIELDS] = {now->tm_min, now->tm_hour, now->tm_mday, now->tm_mon + 1, now->tm_wday};
-    bool hits[FIELDS];
-    for (int i = 0; i < FIELDS; i++) {
-        hits[i] = (sets[i] >> values[i] & 1) != 0;
-    }
-    /* as in cron, if both days are given, either one matches */
-    bool day = any_day[0] || any_day[1] ? hits[DAY] && hits[WEEKDAY] : hits[DAY] || hits[WEEKDAY];
-    return hits[MINUTE] && hits[HOUR] && hits[MONTH] && day;
+    return read_cron(cron, sets, any_day, ERROR_IGNORED) == STATUS_OK && (sets[MINUTE] >> now->tm_min & 1) != 0 &&
+           (sets[HOUR] >> now->tm_hour & 1) != 0 && is_due_day(sets, any_day, now);
 }
 
 /* Writes the five fields that a name stands for. */
@@ -241,6 +272,52 @@ static void expand_name(const char *cron, uint64_t who, char out[TEXT_BYTES_MAX 
     bool any_minute = str_prefix(cron, "%M"), any_hour = str_prefix(rest, "%H");
     snprintf(out, TEXT_BYTES_MAX + 1, "%d %s%s", any_minute ? (int)(who % MINUTES_OF_HOUR) : 0, any_hour ? hour : "",
              any_hour ? rest + 2 : rest);
+}
+
+enum { SAMPLE_FIRST_DAY = 19723, SAMPLE_DAYS = 5 * 366, DAY_S = 86400 }; /* 2024 to 2028, with two leap days */
+
+/* `hours` has a bit for each minute of each hour of the sample. Sets those in which the expression is due. */
+static void add_due_minutes(const char *cron, uint64_t *hours)
+{
+    uint64_t sets[FIELDS] = {0};
+    bool any_day[2];
+    if (read_cron(cron, sets, any_day, ERROR_IGNORED) != STATUS_OK) {
+        return;
+    }
+    for (int i = 0; i < SAMPLE_DAYS; i++) {
+        const time_t seconds = (time_t)(SAMPLE_FIRST_DAY + i) * DAY_S;
+        struct tm day;
+        if (gmtime_r(&seconds, &day) == NULL || !is_due_day(sets, any_day, &day)) {
+            continue;
+        }
+        for (int hour = 0; hour < HOURS_OF_DAY; hour++) {
+            hours[i * HOURS_OF_DAY + hour] |= (sets[HOUR] >> hour & 1) != 0 ? sets[MINUTE] : 0;
+        }
+    }
+}
+
+int64_t schedule_longest_gap_minutes(const char *schedule)
+{
+    const size_t count = (size_t)SAMPLE_DAYS * HOURS_OF_DAY;
+    uint64_t *hours = xcalloc(count, sizeof *hours);
+    char part[TEXT_BYTES_MAX + 1];
+    for (const char *at = schedule; next_part(&at, part);) {
+        const int name = name_index(part);
+        if (name >= 0 && names[name].schedule != NULL) {
+            expand_name(names[name].schedule, 0, part);
+        }
+        add_due_minutes(part, hours);
+    }
+    int64_t previous = -1, longest = 0;
+    for (size_t hour = 0; hour < count; hour++) {
+        for (uint64_t bits = hours[hour]; bits != 0; bits &= bits - 1) {
+            const int64_t minute = (int64_t)hour * MINUTES_OF_HOUR + __builtin_ctzll(bits);
+            longest = previous >= 0 && minute - previous > longest ? minute - previous : longest;
+            previous = minute;
+        }
+    }
+    free(hours);
+    return longest > 0 ? longest : INT64_MAX;
 }
 
 /* Whether the expression names times of day, rather than an interval: neither minute nor hour begins with "*". */

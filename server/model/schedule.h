@@ -18,6 +18,13 @@ struct zone; /* timezone.h */
 bool schedule_due_in(const struct zone *zone, const char *schedule, int64_t unix_minute, uint64_t who);
 /* Whether the schedule is valid, but is due in no minute of any year, such as "@never" or "0 0 31 2 *". */
 bool schedule_never_due(const char *schedule);
+/* The longest time between two due minutes, without daylight saving time. INT64_MAX if the schedule is due less than
+ * twice in five years, or is invalid. Takes some milliseconds. */
+int64_t schedule_longest_gap_minutes(const char *schedule);
+struct arena;
+/* For a configuration key of any object: a warning if the key is a schedule and one of its expressions matches no date,
+ * such as "0 0 31 4 *". Otherwise NULL. Such values stay valid, because released versions accept them. */
+const char *schedule_warning(const char *key, const char *value, struct arena *arena);
 /* Whether the schedule contains @startup. */
 bool schedule_at_start(const char *schedule);
 

@@ -72,6 +72,42 @@ static void never_due(void **state)
     }
 }
 
+static void warning(void **state)
+{
+    static const char *const keys[] = {"snapshots.schedule",
+                                       "backups.schedule",
+                                       "backups.rehearsal.schedule",
+                                       "replica.schedule",
+                                       "volume.snapshots.schedule",
+                                       "backups.database.schedule",
+                                       "backups.target.off.verify_schedule",
+                                       "backups.target.off.prune_schedule"};
+    static const char *const harmless[] = {"", "@never", "@startup", "0 0 29 2 *", "0 0 31 4 mon", "61"};
+    struct arena arena;
+    arena_init(&arena);
+    for (size_t i = 0; i < sizeof keys / sizeof *keys; i++) {
+        assert_non_null(schedule_warning(keys[i], "0 0 31 4 *", &arena));
+    }
+    for (size_t i = 0; i < sizeof harmless / sizeof *harmless; i++) {
+        assert_null(schedule_warning("snapshots.schedule", harmless[i], &arena));
+    }
+    assert_null(schedule_warning("user.schedule", "0 0 31 4 *", &arena));
+    assert_null(schedule_warning("environment.schedule", "0 0 31 4 *", &arena));
+    assert_string_equal(
+        schedule_warning("backups.schedule", "@weekly, 0 0 30 feb *", &arena),
+        "The expression \"0 0 30 feb *\" in backups.schedule never fires, because no such date exists.");
+    arena_clear(&arena);
+}
+
+static void longest_gap(void **state)
+{
+    assert_int_equal(schedule_longest_gap_minutes("*/15 * * * *"), 15);
+    assert_int_equal(schedule_longest_gap_minutes("@daily"), 24 * 60);
+    assert_int_equal(schedule_longest_gap_minutes("0 3 * * 1-5, 0 3 * * sat"), 2 * 24 * 60);
+    assert_int_equal(schedule_longest_gap_minutes("@monthly"), 31 * 24 * 60);
+    assert_true(schedule_longest_gap_minutes("@never") == INT64_MAX);
+}
+
 static void refused(void **state)
 {
     static const char *const cases[] = {
@@ -86,7 +122,8 @@ static void refused(void **state)
 
 int main(void)
 {
-    const struct CMUnitTest tests[] = {cmocka_unit_test(due), cmocka_unit_test(at_start), cmocka_unit_test(never_due),
-                                       cmocka_unit_test(refused)};
+    const struct CMUnitTest tests[] = {cmocka_unit_test(due),         cmocka_unit_test(at_start),
+                                       cmocka_unit_test(never_due),   cmocka_unit_test(warning),
+                                       cmocka_unit_test(longest_gap), cmocka_unit_test(refused)};
     return cmocka_run_group_tests(tests, NULL, NULL);
 }
