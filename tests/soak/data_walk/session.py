@@ -1,15 +1,11 @@
 """One walk: its cluster, its model and its random numbers; and the table of steps."""
 import dataclasses
-import itertools
-import random
-import subprocess
-import time
 
 import background
 import machines
-from harness import program
 from namespaces import NETWORK
 from overlay_cluster import GATEWAY, NAME, OUTSIDE
+from random_session import NotApplicable, Session, require
 from restic_program import use_restic
 from s3_server import S3Server
 
@@ -23,7 +19,6 @@ TARGETS = {"archives": "archive", "incremental": "restic"}  # with their formats
 ADDRESS = f"{NETWORK}.50"
 THRESHOLD_SECONDS = 12
 CEPH_THRESHOLD_SECONDS = 30  # Ceph's commands keep the host busy
-COMMAND_SECONDS = 400
 STEPS = {}
 
 
@@ -48,31 +43,18 @@ def step(weight, atomic=False, degraded=False, ceph=None):
     return add
 
 
-class NotApplicable(Exception):
-    """The step has done nothing, and is not counted."""
-
-
-def require(condition):
-    if not condition:
-        raise NotApplicable
-    return condition
-
-
-class Walk:
+class Walk(Session):
     def __init__(self, seed, with_machine, weights, on_ceph=False):
-        self.dice, self.numbers, self.model = random.Random(seed), itertools.count(1), Model()
+        super().__init__(seed)
+        self.model = Model()
         self.steps = {name: one for name, one in STEPS.items() if one.ceph in (None, on_ceph)}
         self.weights = {name: one.weight for name, one in STEPS.items()} | weights
         self.kinds = [guests.CONTAINER, guests.APPLICATION] + [guests.MACHINE] * with_machine
         self.on_ceph, self.is_slow = on_ceph, on_ceph or with_machine
         self.threshold = CEPH_THRESHOLD_SECONDS if on_ceph else THRESHOLD_SECONDS
-        self.away = set()  # the names of members that take no requests and no instances
-        self.failures = None  # while this is a list, it collects failed commands, which then raise nothing
-        self.taken = []  # the names of the steps so far
         background.speed_up()
         use_restic()
         self.hosts = (CephHosts if on_ceph else Hosts)(3, config={"cluster.offline_threshold": str(self.threshold)})
-        self.client, self.environment = program("covey"), {one.name: one.environment() for one in self.hosts}
         self.hosts.create_pools(3072 if with_machine else 512)
         if with_machine:
             machines.allow_emulation(*self.hosts)
@@ -95,50 +77,8 @@ class Walk:
                 f"cluster.evacuation_parallelism={self.dice.choice([1, 4])}"):
             self.covey(line)
 
-    @property
-    def members(self):
-        return [one.name for one in self.hosts if one.name not in self.away]
-
-    @property
-    def rest(self):
-        return self.hosts.named(self.members[0]).rest
-
-    def note(self, text):
-        """The daemons' logs use UTC too."""
-        now = time.time()
-        print(f"{time.strftime('%T', time.gmtime(now))}.{int(now % 1 * 1000):03} {text}", flush=True)
-
-    def new_name(self, prefix):
-        return f"{prefix}{next(self.numbers):05}"
-
-    def another(self, choices, current):
-        return self.dice.choice([one for one in choices if one != current])
-
     def volume_pools(self, block):
         return self.hosts.root_pools if block else self.hosts.file_pools
-
-    def attempt(self, line, *arguments, stdin="", member=None):
-        """Runs a command on some member. `line` is split at spaces, and `arguments` are not."""
-        member = member or self.dice.choice(self.members)
-        self.note(f"  {member}: covey {' '.join([line, *map(str, arguments)])}")
-        result = subprocess.run([self.client, *line.split(), *arguments], input=stdin, env=self.environment[member],
-                                text=True, capture_output=True, timeout=COMMAND_SECONDS, check=False)
-        if result.returncode:
-            self.note(f"    exit {result.returncode}: {result.stderr.strip()}")
-        return result
-
-    def covey(self, line, *arguments, **options):
-        result = self.attempt(line, *arguments, **options)
-        if result.returncode:
-            assert self.failures is not None, f"covey {line}: {result.stdout}{result.stderr}"
-            self.failures.append(line)
-        return result.stdout
-
-    def request(self, method, url, body=None):
-        """For the most frequent actions, because a request costs a fraction of the client's start."""
-        member = self.dice.choice(self.members)
-        self.note(f"  {member}: {method} {url} {body or ''}")
-        return self.hosts.named(member).rest.call(method, url, body, timeout=COMMAND_SECONDS)
 
     def refused(self, reason, line):
         result = self.attempt(line)

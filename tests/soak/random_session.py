@@ -1,0 +1,71 @@
+"""What the random tests on three hosts share: their random numbers, their log, and commands on any member."""
+import itertools
+import random
+import subprocess
+import time
+
+from harness import program
+
+COMMAND_SECONDS = 400
+
+
+class NotApplicable(Exception):
+    """The step has done nothing, and is not counted."""
+
+
+def require(condition):
+    if not condition:
+        raise NotApplicable
+    return condition
+
+
+class Session:
+    def __init__(self, seed):
+        self.dice, self.numbers = random.Random(seed), itertools.count(1)
+        self.hosts = None  # the subclass creates them
+        self.away = set()  # the names of members that take no requests and no instances
+        self.failures = None  # while this is a list, it collects failed commands, which then raise nothing
+        self.taken = []  # the names of the steps so far
+
+    @property
+    def members(self):
+        return [one.name for one in self.hosts if one.name not in self.away]
+
+    @property
+    def rest(self):
+        return self.hosts.named(self.members[0]).rest
+
+    def note(self, text):
+        """The daemons' logs use UTC too."""
+        now = time.time()
+        print(f"{time.strftime('%T', time.gmtime(now))}.{int(now % 1 * 1000):03} {text}", flush=True)
+
+    def new_name(self, prefix):
+        return f"{prefix}{next(self.numbers):05}"
+
+    def another(self, choices, current):
+        return self.dice.choice([one for one in choices if one != current])
+
+    def attempt(self, line, *arguments, stdin="", member=None):
+        """Runs a command on some member. `line` is split at spaces, and `arguments` are not."""
+        member = member or self.dice.choice(self.members)
+        self.note(f"  {member}: covey {' '.join([line, *map(str, arguments)])}")
+        result = subprocess.run([program("covey"), *line.split(), *arguments], input=stdin, text=True,
+                                env=self.hosts.named(member).environment(), capture_output=True,
+                                timeout=COMMAND_SECONDS, check=False)
+        if result.returncode:
+            self.note(f"    exit {result.returncode}: {result.stderr.strip()}")
+        return result
+
+    def covey(self, line, *arguments, **options):
+        result = self.attempt(line, *arguments, **options)
+        if result.returncode:
+            assert self.failures is not None, f"covey {line}: {result.stdout}{result.stderr}"
+            self.failures.append(line)
+        return result.stdout
+
+    def request(self, method, url, body=None):
+        """For the most frequent actions, because a request costs a fraction of the client's start."""
+        member = self.dice.choice(self.members)
+        self.note(f"  {member}: {method} {url} {body or ''}")
+        return self.hosts.named(member).rest.call(method, url, body, timeout=COMMAND_SECONDS)
