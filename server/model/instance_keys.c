@@ -456,6 +456,8 @@ static const struct config_key rows[] = {
     {"placement.together", &group_label, NULL, KEY_LIVE,
      "Affinity: place instances with the same value on the same member."},
     {"placement.together.strict", &boolean, "false", KEY_LIVE, "Refuse a placement that violates the affinity."},
+    {"protection.keep_last_contents", &boolean, "true", KEY_LIVE,
+     "While the root disk is entirely empty, keep its last backup and replica state with contents."},
     {"raw.apparmor", &any_lines, NULL, KEY_NEXT_START,
      "Additional rules for the AppArmor profile. Hosts without AppArmor refuse deny rules."},
     {"raw.idmap", &idmap_lines, NULL, KEY_NEXT_START,

@@ -56,6 +56,7 @@ static const struct {
     {&instance_keys, "migration.", "migration"},
     {&instance_keys, "nvidia.", "nvidia"},
     {&instance_keys, "placement.", "placement"},
+    {&instance_keys, "protection.", "backups"},
     {&instance_keys, "raw.", "raw"},
     {&instance_keys, "replica.", "replica"},
     {&instance_keys, "security.", "security"},

@@ -285,6 +285,9 @@ static const struct config_key volume_rows[] = {
     {"initial.gid", &volume_id, "0", KEY_AT_CREATION, "Group of the root directory of a new, empty volume."},
     {"initial.mode", &volume_mode, "0711", KEY_AT_CREATION, "Mode of the root directory of a new, empty volume."},
     {"initial.uid", &volume_id, "0", KEY_AT_CREATION, "Owner of the root directory of a new, empty volume."},
+    {"protection.keep_last_contents", &volume_boolean, "true", KEY_LIVE,
+     "While the volume is entirely empty, keep its last backup and replica state with contents. Turn this off for a "
+     "spool."},
     {"size", &volume_bytes, NULL, KEY_LIVE, "Size limit of the volume."},
     {"security.shifted", &volume_boolean, "false", KEY_NEXT_START,
      "Show the files to each container with that container's UID/GID map (idmapped mount), so that containers with "

@@ -4,11 +4,13 @@
 #include "backup_views.h"
 #include "backups.h"
 #include "server/agent/restic/records.h"
+#include "server/agent/storage/emptiness.h"
 #include "server/agent/system/files.h"
 #include "server/agent/system/helper.h"
 #include "server/agent/system/threads.h"
 #include "server/model/compression.h"
 #include "server/model/consistency.h"
+#include "server/model/volume_disks.h"
 #include "transfers_state.h"
 #include <errno.h>
 #include <stdio.h>
@@ -21,13 +23,19 @@ enum { ANSWER_MS = 1000 }; /* a call returns after this time, even if the backup
 
 typedef Covey__Internal__V1__MakeBackupRequest Request;
 
+struct file_facts { /* see MakeBackupResponse */
+    const char *consistency;
+    enum contents contents;
+    unsigned omitted;
+};
+
 struct backup_job { /* protected by the transfers lock */
     struct backup_job *next;
     char id[HOST_NAME_BYTES_MAX + 1];
     bool running;
     struct restic_progress progress;
     struct error err; /* the result, once the job has ended */
-    const char *consistency;
+    struct file_facts facts;
 };
 
 struct backup_work {
@@ -35,7 +43,7 @@ struct backup_work {
     struct arena arena;
     const Request *request;
     json_t *volumes; /* for the helper */
-    const char *consistency;
+    struct file_facts facts;
 };
 
 /* ---- the thread ---- */
@@ -112,7 +120,12 @@ static int write_record(struct backup_work *in, struct error *err)
 static int write_views(void *ud, const char *const *paths, const char *consistency, struct error *err)
 {
     struct backup_work *in = ud;
-    in->consistency = consistency;
+    const size_t count = in->request->n_volumes;
+    in->facts.consistency = consistency;
+    if (count > 0) {
+        const bool has_disk = volume_has_disk(in->request->volumes[count - 1]->volume);
+        in->facts.contents = emptiness__examine(paths[count - 1], has_disk);
+    }
     for (size_t i = 0; i < in->request->n_volumes; i++) {
         const Covey__Internal__V1__BackupVolume *volume = in->request->volumes[i];
         json_t *one = json_pack("{s:s, s:s, s:s, s:b, s:b}", "volume", paths[i], "prefix", volume->prefix, "folder",
@@ -155,7 +168,7 @@ static void backup_main(struct host *host, void *arg)
     struct backup_job *job = find_job(host, in->request->id);
     job->running = false;
     job->err = err;
-    job->consistency = in->consistency;
+    job->facts = in->facts;
     pthread_cond_broadcast(&host->transfers->lock.changed);
     transfers__unlock(host);
     json_decref(in->volumes);
@@ -217,7 +230,7 @@ static int start_job(struct host *host, const Request *request, struct error *er
 }
 
 /* Returns true if the job has ended, with its result in *err. */
-static bool wait_for_end(struct host *host, const char *id, const char **consistency, struct error *err)
+static bool wait_for_end(struct host *host, const char *id, struct file_facts *facts, struct error *err)
 {
     int64_t until = time_mono_ms() + ANSWER_MS;
     transfers__lock(host);
@@ -230,7 +243,7 @@ static bool wait_for_end(struct host *host, const char *id, const char **consist
         if (job->err.code != STATUS_OK) {
             *err = job->err;
         }
-        *consistency = job->consistency;
+        *facts = job->facts;
         remove_job(host, id);
     }
     transfers__unlock(host);
@@ -261,17 +274,19 @@ int backups__make(struct host *host, const Request *request, Covey__Internal__V1
     if (!host__name_ok(request->id)) {
         return error_set(err, STATUS_INVALID_ARGUMENT, "Invalid backup ID");
     }
-    const char *consistency = assume_consistency(request);
+    struct file_facts facts = {.consistency = assume_consistency(request)};
     if (backup_size(host, request->id, true) < 0 && start_job(host, request, err) != STATUS_OK) {
         return (int)err->code;
     }
-    const bool ended = wait_for_end(host, request->id, &consistency, err);
+    const bool ended = wait_for_end(host, request->id, &facts, err);
     if (err->code != STATUS_OK) {
         return (int)err->code;
     }
     out->size = backup_size(host, request->id, true);
     out->done = ended && out->size >= 0;
-    out->consistency = (char *)(out->done && consistency != NULL ? consistency : "");
+    out->consistency = (char *)(out->done && facts.consistency != NULL ? facts.consistency : "");
+    out->contents = facts.contents;
+    out->omitted = facts.omitted;
     out->size = out->done ? out->size : backup_size(host, request->id, false);
     transfers__lock(host);
     const struct backup_job *job = find_job(host, request->id);

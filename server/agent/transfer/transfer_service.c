@@ -203,7 +203,7 @@ static int get_restore_progress(struct rpc_call *call, const Covey__Internal__V1
 }
 
 static int unpack_backup(struct rpc_call *call, const Covey__Internal__V1__UnpackBackupRequest *request,
-                         Covey__V1__Empty **response, struct error *err, void *ud)
+                         Covey__Internal__V1__UnpackBackupResponse **response, struct error *err, void *ud)
 {
     if (request->disk != NULL) {
         return uploaded_disk__create_volume(ud, &(struct uploaded_disk){request->id, request->disk}, request->target,

@@ -6,6 +6,7 @@
 #include "server/cluster/agents.h"
 #include "server/cluster/members.h"
 #include "server/model/consistency.h"
+#include "server/model/omissions.h"
 #include "server/services/transfer/route.h"
 #include "server/services/transfer/transfer.h"
 
@@ -110,6 +111,10 @@ int backup_part_write(struct op *op, struct backup_part *part, int64_t *size, st
         *size = status == STATUS_OK ? made->size : 0;
         if (status == STATUS_OK && !part->is_captured) {
             part->row.consistency = consistency_named(made->consistency);
+        }
+        if (status == STATUS_OK && done) {
+            part->row.contents = made->contents <= CONTENTS_EMPTY ? (enum contents)made->contents : CONTENTS_UNKNOWN;
+            part->row.omitted = omissions_words(made->omitted, op_arena(op));
         }
         arena_clear(&arena);
         if (done) {

@@ -58,7 +58,7 @@ int backup_set_prune(struct op *op, const struct bucket *bucket, const struct ba
 
 /* ---- make.c ---- */
 
-/* Has the member write the part's file, and sets *size and the part's consistency. Blocks. */
+/* Has the member write the part's file, and sets *size and the row's contents, consistency and omissions. Blocks. */
 int backup_part_write(struct op *op, struct backup_part *part, int64_t *size, struct error *err);
 int backup_run_of_instance(struct op *op, struct error *err);
 int backup_run_of_volume(struct op *op, struct error *err);

@@ -47,7 +47,8 @@ int backups_load(struct sql *sql, const struct backup_filter *filter, struct are
                                              .file = arena_strdup(arena, sql_text(s, 10)),
                                              .name = arena_strdup(arena, sql_text(s, 11)),
                                              .operation = arena_strdup(arena, sql_text(s, 12)),
-                                             .consistency = consistency_named(sql_text(s, 13))};
+                                             .consistency = consistency_named(sql_text(s, 13)),
+                                             .omitted = ""};
     }
     return sql_done(s, err);
 }

@@ -3,6 +3,7 @@
 #ifndef COVEY_SERVER_VOLUMES_BACKUP_ROWS_H
 #define COVEY_SERVER_VOLUMES_BACKUP_ROWS_H
 
+#include "server/model/volume_contents.h"
 #include "server/services/transfer/copies.h"
 
 struct backup {
@@ -10,6 +11,8 @@ struct backup {
     uint64_t member;
     const char *file, *name, *operation;
     const char *consistency; /* server/model/consistency.h; set by a load */
+    const char *omitted;     /* the words of server/model/omissions.h; set by a load */
+    enum contents contents;
     bool without_snapshots, optimized, scheduled;
 };
 struct backup_filter { /* 0 and NULL = all */
