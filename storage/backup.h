@@ -14,7 +14,7 @@ enum { BACKUP_FORMAT = 1 };
 #define BACKUP_BYTES_MAX ((size_t)1 << 30)
 
 struct backup_info {
-    char cluster_id[37]; /* "" for a server that is in no cluster */
+    char cluster_id[37]; /* of a standalone server: the 16 digits of its ID in backup targets, or "" before version 0.4 */
     uint64_t epoch, revision;
     int64_t time_ns;
     uint32_t schema;

@@ -4,19 +4,19 @@
 #include "server/model/sql_values.h"
 #include <stdlib.h>
 
-#define RENEWED_KEY "backup_id" /* in the local database */
+enum { SCHEMA_STEP = 39 }; /* storage/schema/039_scheduled_runs.sql */
 
-enum {
-    SERVER_ID_DIGITS = 16,
-    SCHEMA_STEP = 39, /* storage/schema/039_scheduled_runs.sql */
-};
-
-static const char *server_id(struct arena *arena)
+struct backup_identity backup_identity_standalone(struct arena *arena)
 {
-    char *renewed = local_state_get(the_daemon->local, RENEWED_KEY);
-    const char *id = arena_strndup(arena, renewed != NULL ? renewed : the_daemon->server.fingerprint, SERVER_ID_DIGITS);
-    free(renewed);
-    return id;
+    char *id = local_state_get(the_daemon->local, BACKUP_ID_KEY);
+    char *epoch = local_state_get(the_daemon->local, BACKUP_EPOCH_KEY);
+    const struct backup_identity identity = {
+        .id = arena_strndup(arena, id != NULL ? id : the_daemon->server.fingerprint, BACKUP_SERVER_ID_DIGITS),
+        .former = "",
+        .epoch = epoch != NULL ? strtoull(epoch, NULL, 10) : 1};
+    free(epoch);
+    free(id);
+    return identity;
 }
 
 int backup_identity_read(struct sql *sql, struct arena *arena, struct backup_identity *out, struct error *err)
@@ -38,7 +38,7 @@ int backup_identity_read(struct sql *sql, struct arena *arena, struct backup_ide
         out->epoch = (uint64_t)sql_int(row, 1);
         out->former = arena_strdup(arena, sql_text(row, 2));
     } else {
-        out->id = server_id(arena);
+        *out = backup_identity_standalone(arena);
     }
     return sql_done(row, err);
 }
@@ -54,18 +54,22 @@ int backup_identity_inherit(struct sql *sql, struct error *err)
     }
     struct arena arena;
     arena_init(&arena);
-    const int status = sql_exec(sql, err,
-                                "UPDATE cluster SET backup_id = ?1 WHERE EXISTS (SELECT 1 FROM instances)"
-                                " OR EXISTS (SELECT 1 FROM storage_volumes WHERE type = " SQL_VOLUME_CUSTOM ")"
-                                " OR EXISTS (SELECT 1 FROM config WHERE key LIKE 'backups.target.%')",
-                                "s", server_id(&arena));
+    const struct backup_identity own = backup_identity_standalone(&arena);
+    int status = sql_exec(sql, err,
+                          "UPDATE cluster SET backup_id = ?1, epoch = ?2 WHERE EXISTS (SELECT 1 FROM instances)"
+                          " OR EXISTS (SELECT 1 FROM storage_volumes WHERE type = " SQL_VOLUME_CUSTOM ")"
+                          " OR EXISTS (SELECT 1 FROM config WHERE key LIKE 'backups.target.%')",
+                          "si", own.id, (int64_t)own.epoch);
+    if (status == STATUS_OK) { /* the volumes that are being created or removed belong to the current epoch */
+        status = sql_exec(sql, err, "UPDATE volume_copies SET epoch = (SELECT epoch FROM cluster) WHERE epoch = 1", "");
+    }
     arena_clear(&arena);
     return status;
 }
 
 int backup_identity_renew(struct daemon *daemon, struct error *err)
 {
-    char id[SERVER_ID_DIGITS + 1];
-    random_hex(id, SERVER_ID_DIGITS / 2);
-    return local_state_set(daemon->local, RENEWED_KEY, id, err);
+    char id[BACKUP_SERVER_ID_DIGITS + 1];
+    random_hex(id, BACKUP_SERVER_ID_DIGITS / 2);
+    return local_state_set(daemon->local, BACKUP_ID_KEY, id, err);
 }

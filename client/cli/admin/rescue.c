@@ -185,20 +185,27 @@ int run_admin_cluster_restore(struct cli *cli, struct error *err)
     int status = offline_run(cli, arguments, NULL, &about, NULL, err);
     if (status)
         return status;
-    if (!cli_switch(cli, "quiet")) {
+    bool standalone = json_is_true(json_object_get(about, "standalone"));
+    if (!cli_switch(cli, "quiet") && standalone) {
+        printf("Backup of a standalone server, made %s at revision %lld.\n\n"
+               "This server gets the state of the backup. All later writes are lost, and this server's current database is set aside.\n"
+               "Instances and their disks are not part of a backup.\n\n",
+               json_text(about, "time"), (long long)json_integer_value(json_object_get(about, "revision")));
+    } else if (!cli_switch(cli, "quiet")) {
         printf("Backup of cluster %s, made %s at revision %lld.\n\n"
                "This server becomes member %s at %s and the only database member, with the state of the backup. All later writes are lost, and\n"
                "this server's current database is set aside. The other members must be stopped; when they start again, they set their copies\n"
                "aside and get fresh ones. Instances and their disks are not part of a backup.\n\n",
                json_text(about, "cluster_id"), json_text(about, "time"), (long long)json_integer_value(json_object_get(about, "revision")), json_text(about, "member"),
                json_text(about, "address"));
-        status = ask_yes(cli, "Do you want to proceed? (yes/no): ", "Restore aborted", err);
     }
+    if (!cli_switch(cli, "quiet"))
+        status = ask_yes(cli, "Do you want to proceed? (yes/no): ", "Restore aborted", err);
     arguments[0] = "restore";
     if (!status)
         status = offline_run(cli, arguments, NULL, &done, NULL, err);
     if (!status)
-        cli_say(cli, "Restored. Start this member's daemon, then the others.\n");
+        cli_say(cli, "Restored. %s\n", standalone ? "Start the daemon." : "Start this member's daemon, then the others.");
     json_decref(about);
     json_decref(done);
     return status;

@@ -2,6 +2,7 @@
  * meet it. Restore prepares database/global.restored beside what is there and changes nothing else until everything was checked. Thread: handlers; offline.c's. */
 #include "recovery.h"
 
+#include "server/cluster/backup_identity.h"
 #include "server/core/base/keys.h"
 #include "server/core/base/state.h"
 #include "server/core/operations/kinds.h"
@@ -34,6 +35,11 @@ int backup_send(struct rpc_call *call, struct error *err)
     struct buf file = {0};
     char *cluster = local_state_get(daemon->local, "cluster_id");
     snprintf(info.cluster_id, sizeof info.cluster_id, "%s", cluster != NULL ? cluster : "");
+    if (cluster == NULL) {
+        struct backup_identity own = backup_identity_standalone(rpc_arena(call));
+        snprintf(info.cluster_id, sizeof info.cluster_id, "%s", own.id);
+        info.epoch = own.epoch;
+    }
     free(cluster);
     int role = state_raft_role(daemon_id(daemon));
     int status = local && role != ROLE_VOTER && role != ROLE_STANDBY ? error_set(err, STATUS_FAILED_PRECONDITION, "This LXD instance has no database role")
@@ -57,6 +63,7 @@ struct restore {
     struct daemon *daemon;
     struct backup_info info;
     sqlite3 *db; /* the image, in memory, ours to change */
+    bool standalone; /* the backup is of a server that was in no cluster */
     uint64_t id, epoch;
     char *name, *address, *certificate, *key;
 };
@@ -123,10 +130,10 @@ static int open_image(struct restore *in, const uint8_t *image, size_t len, stru
         status = error_set(err, STATUS_DATA_LOSS, "The backup's database is not a cluster database");
     } else if (version > db_schema_version()) {
         status = error_set(err, STATUS_FAILED_PRECONDITION, "schema version '%" PRId64 "' is more recent than expected '%d'", version, db_schema_version());
+    } else if (cluster == NULL && strlen(in->info.cluster_id) <= BACKUP_SERVER_ID_DIGITS) {
+        in->standalone = true;
     } else if (!str_eq(cluster, in->info.cluster_id)) {
         status = error_set(err, STATUS_DATA_LOSS, "The backup's header and its database name different clusters");
-    } else if (str_empty(cluster)) {
-        status = error_set(err, STATUS_FAILED_PRECONDITION, "The backup is from a server that was not clustered");
     }
     free(check);
     free(orphan);
@@ -134,6 +141,34 @@ static int open_image(struct restore *in, const uint8_t *image, size_t len, stru
     free(applied);
     free(cluster);
     return status;
+}
+
+/* The server takes over the ID under which the backup's server wrote to its targets. Before version 0.4, the header did not have that ID. */
+static int choose_standalone(struct restore *in, const char *member, const char *address, struct error *err)
+{
+    if (daemon_clustered(in->daemon)) {
+        return error_set(err, STATUS_FAILED_PRECONDITION, "The backup is from a standalone server, but this server is a member of a cluster. "
+                         "To make it a standalone server again, move the directory %s/database aside and repeat the command", in->daemon->dir);
+    }
+    if (!str_empty(member) || !str_empty(address)) {
+        return error_set(err, STATUS_INVALID_ARGUMENT, "The backup is from a standalone server, so --member and --address do not apply");
+    }
+    char *fingerprint = ask_text(in->db, "SELECT fingerprint FROM nodes WHERE id = 1", NULL);
+    if (fingerprint == NULL) {
+        return error_set(err, STATUS_DATA_LOSS, "The backup's database has no record of its server");
+    }
+    struct arena arena;
+    arena_init(&arena);
+    struct backup_identity own = backup_identity_standalone(&arena);
+    if (str_empty(in->info.cluster_id)) {
+        snprintf(in->info.cluster_id, BACKUP_SERVER_ID_DIGITS + 1, "%s", str_eq(fingerprint, in->daemon->server.fingerprint) ? own.id : fingerprint);
+    }
+    /* Later instances may get the row IDs of instances that the backup does not know. A new epoch keeps their backups apart. */
+    in->epoch = recovery_new_epoch(own.epoch > in->info.epoch ? own.epoch : in->info.epoch);
+    in->id = 1;
+    arena_clear(&arena);
+    free(fingerprint);
+    return STATUS_OK;
 }
 
 /* As which member this server goes on. */
@@ -200,11 +235,18 @@ static int change_rows(struct restore *in, struct error *err)
     int status = run(in->db, err, "UPDATE applied SET revision = 0", NULL, NULL, NULL);
     status = status == STATUS_OK ? run(in->db, err, "DELETE FROM operations WHERE type IN (" LONG_OVER ")", NULL, NULL, NULL) : status;
     char *copies = ask_text(in->db, "SELECT name FROM sqlite_master WHERE name = 'volume_copies'", NULL); /* older ones have none */
-    status = status == STATUS_OK && copies != NULL ? run(in->db, err, COPIES_NEW_EPOCH, epoch, NULL, NULL) : status;
+    if (status == STATUS_OK && copies != NULL) {
+        /* Without a row in `cluster`, the current epoch of the copies is always 1. */
+        status = in->standalone ? run(in->db, err, "UPDATE volume_copies SET epoch = 0 WHERE operation <> ''", NULL, NULL, NULL)
+                                : run(in->db, err, COPIES_NEW_EPOCH, epoch, NULL, NULL);
+    }
     free(copies);
     char *due = ask_text(in->db, "SELECT name FROM sqlite_master WHERE name = 'instances_due_starts'", NULL);
     status = status == STATUS_OK && due != NULL ? run(in->db, err, "DELETE FROM instances_due_starts", NULL, NULL, NULL) : status;
     free(due);
+    if (status == STATUS_OK && in->standalone) {
+        return run(in->db, err, "UPDATE nodes SET fingerprint = ?1", own->fingerprint, NULL, NULL);
+    }
     status = status == STATUS_OK ? run(in->db, err, "UPDATE cluster SET epoch = CAST(?1 AS INTEGER)", epoch, NULL, NULL) : status;
     if (status == STATUS_OK) {
         status = run(in->db, err, "DELETE FROM certificates WHERE type = 2 AND fingerprint IN (SELECT fingerprint FROM nodes WHERE name = ?1) AND fingerprint <> ?2",
@@ -237,9 +279,23 @@ static int build(struct restore *in, struct error *err)
     return status;
 }
 
+static char *standalone_intent_of(const struct restore *in)
+{
+    char epoch[24];
+    snprintf(epoch, sizeof epoch, "%" PRIu64, in->epoch);
+    json_t *intent = json_pack("{s:s, s:I, s:i, s:{s:s, s:s, s:s, s:s, s:s}}", "kind", "install", "epoch", (json_int_t)state_own_epoch(in->daemon), "id", 1,
+        "state", BACKUP_ID_KEY, in->info.cluster_id, BACKUP_EPOCH_KEY, epoch, "member_id", "1", "view", "", "join", "");
+    char *text = intent != NULL ? json_dumps(intent, JSON_COMPACT) : NULL;
+    json_decref(intent);
+    return text;
+}
+
 /* What intent.c then does in any case, however often it is killed. */
 static char *intent_of(const struct restore *in)
 {
+    if (in->standalone) {
+        return standalone_intent_of(in);
+    }
     char id[24];
     snprintf(id, sizeof id, "%" PRIu64, in->id);
     char *core = local_config_get(in->daemon->local, "core.https_address");
@@ -278,12 +334,24 @@ int recovery_check_alone(struct daemon *daemon, uint64_t *newest, struct error *
     return status;
 }
 
+static int choose_cluster(struct restore *in, const char *member, const char *address, struct error *err)
+{
+    uint64_t newest = 0;
+    if (choose_member(in, member, err) != STATUS_OK || choose_address(in, address, err) != STATUS_OK || recovery_check_alone(in->daemon, &newest, err) != STATUS_OK) {
+        return err->code;
+    }
+    in->epoch = recovery_new_epoch(newest > in->info.epoch ? newest : in->info.epoch);
+    in->certificate = ask_text(in->db, "SELECT certificate FROM cluster WHERE id = 1", NULL);
+    in->key = ask_text(in->db, "SELECT key FROM cluster WHERE id = 1", NULL);
+    return str_empty(in->certificate) || str_empty(in->key) ? error_set(err, STATUS_DATA_LOSS, "The backup has no cluster certificate") : STATUS_OK;
+}
+
 static void describe(const struct restore *in, struct buf *about)
 {
     char when[64];
     time_rfc3339(in->info.time_ns, when, sizeof when);
-    json_t *object = json_pack("{s:s, s:I, s:I, s:s, s:s, s:s, s:i}", "cluster_id", in->info.cluster_id, "epoch", (json_int_t)in->info.epoch, "revision",
-        (json_int_t)in->info.revision, "time", when, "member", in->name, "address", in->address, "schema", (int)in->info.schema);
+    json_t *object = json_pack("{s:s, s:I, s:I, s:s, s:s*, s:s*, s:i, s:b}", "cluster_id", in->info.cluster_id, "epoch", (json_int_t)in->info.epoch, "revision",
+        (json_int_t)in->info.revision, "time", when, "member", in->name, "address", in->address, "schema", (int)in->info.schema, "standalone", in->standalone);
     char *text = object != NULL ? json_dumps(object, JSON_COMPACT) : NULL;
     buf_puts(about, text != NULL ? text : "{}");
     free(text);
@@ -296,22 +364,15 @@ int backup_restore(struct daemon *daemon, const char *path, const char *member, 
     struct buf file = {0};
     const uint8_t *image = NULL;
     size_t len = 0;
-    uint64_t newest = 0;
     int status = file_read(path, BACKUP_BYTES_MAX + (1 << 20), &file, err);
     status = status == STATUS_OK ? backup_decode(file.data, file.len, &in.info, &image, &len, err) : status;
     status = status == STATUS_OK ? open_image(&in, image, len, err) : status;
     buf_free(&file);
-    status = status == STATUS_OK ? choose_member(&in, member, err) : status;
-    status = status == STATUS_OK ? choose_address(&in, address, err) : status;
-    status = status == STATUS_OK ? recovery_check_alone(daemon, &newest, err) : status;
     if (status == STATUS_OK) {
-        in.epoch = recovery_new_epoch(newest > in.info.epoch ? newest : in.info.epoch);
-        in.certificate = ask_text(in.db, "SELECT certificate FROM cluster WHERE id = 1", NULL);
-        in.key = ask_text(in.db, "SELECT key FROM cluster WHERE id = 1", NULL);
-        describe(&in, about);
+        status = in.standalone ? choose_standalone(&in, member, address, err) : choose_cluster(&in, member, address, err);
     }
-    if (status == STATUS_OK && (str_empty(in.certificate) || str_empty(in.key))) {
-        status = error_set(err, STATUS_DATA_LOSS, "The backup has no cluster certificate");
+    if (status == STATUS_OK) {
+        describe(&in, about);
     }
     if (status == STATUS_OK && !check_only) {
         status = change_rows(&in, err);

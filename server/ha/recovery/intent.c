@@ -163,7 +163,8 @@ static int finish_install(struct daemon *daemon, const json_t *intent, struct er
     char *away = xasprintf("%s/database/global.before-restore", daemon->dir);
     struct last last = {.epoch = (uint64_t)json_integer_value(json_object_get(intent, "epoch")),
                         .id = (uint64_t)json_integer_value(json_object_get(intent, "id")), .intent = intent};
-    int status = identity_set_cluster(daemon, json_string_value(json_object_get(intent, "certificate")), json_string_value(json_object_get(intent, "key")), err);
+    const char *certificate = json_string_value(json_object_get(intent, "certificate")); /* a standalone server has none */
+    int status = certificate != NULL ? identity_set_cluster(daemon, certificate, json_string_value(json_object_get(intent, "key")), err) : STATUS_OK;
     if (status == STATUS_OK && exists(made)) {
         status = move_dir(global, away, err);
         status = status == STATUS_OK ? move_dir(made, global, err) : status;
