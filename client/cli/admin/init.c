@@ -108,7 +108,7 @@ int run_admin_init(struct cli *cli, struct error *err)
         return status;
     if (cli_switch(cli, "dump")) {
         json_t *preseed;
-        status = preseed_dump(cli, client, &preseed, err);
+        status = preseed_dump(client, &preseed, err);
         if (!status)
             status = cli_print_yaml(preseed);
         json_decref(preseed);

@@ -1,4 +1,4 @@
-/* Preseed: reading the YAML against a table of its keys, applying it step by step with undo, and dumping. Order, texts and rollback are
+/* Preseed: reading the YAML against a table of its keys, and applying it step by step with undo. Order, texts and rollback are
  * spec/cluster.md 3.3. A step that fails undoes the earlier ones in reverse; an undo that fails itself is reported and the others go on. */
 #include "client/cli/admin/preseed.h"
 #include "client/cli/core/call.h"
@@ -31,12 +31,21 @@ static const struct key network_keys[] = {{"name", TEXT, NULL}, {"type", TEXT, N
                                           {"config", TEXT_MAP, NULL}, {"project", TEXT, NULL}, {NULL, TEXT, NULL}};
 static const struct key project_keys[] = {{"name", TEXT, NULL}, {"description", TEXT, NULL}, {"config", TEXT_MAP, NULL}, {NULL, TEXT, NULL}};
 static const struct key profile_keys[] = {{"name", TEXT, NULL}, {"description", TEXT, NULL}, {"config", TEXT_MAP, NULL}, {"devices", DEVICE_MAP, NULL}, {NULL, TEXT, NULL}};
+static const struct key rule_keys[] = {{"action", TEXT, NULL}, {"source", TEXT, NULL}, {"destination", TEXT, NULL}, {"protocol", TEXT, NULL},
+                                       {"source_port", TEXT, NULL}, {"destination_port", TEXT, NULL}, {"icmp_type", TEXT, NULL}, {"icmp_code", TEXT, NULL},
+                                       {"description", TEXT, NULL}, {"state", TEXT, NULL}, {NULL, TEXT, NULL}};
+static const struct key acl_keys[] = {{"name", TEXT, NULL}, {"description", TEXT, NULL}, {"config", TEXT_MAP, NULL}, {"ingress", LIST, rule_keys},
+                                      {"egress", LIST, rule_keys}, {NULL, TEXT, NULL}};
+static const struct key zone_keys[] = {{"name", TEXT, NULL}, {"description", TEXT, NULL}, {"config", TEXT_MAP, NULL}, {"project", TEXT, NULL}, {NULL, TEXT, NULL}};
+static const struct key volume_keys[] = {{"name", TEXT, NULL}, {"pool", TEXT, NULL}, {"project", TEXT, NULL}, {"type", TEXT, NULL}, {"content_type", TEXT, NULL},
+                                         {"description", TEXT, NULL}, {"config", TEXT_MAP, NULL}, {NULL, TEXT, NULL}};
 static const struct key member_keys[] = {{"entity", TEXT, NULL}, {"name", TEXT, NULL}, {"key", TEXT, NULL}, {"value", TEXT, NULL}, {"description", TEXT, NULL}, {NULL, TEXT, NULL}};
 static const struct key cluster_keys[] = {{"enabled", BOOL, NULL}, {"server_name", TEXT, NULL}, {"server_address", TEXT, NULL}, {"cluster_address", TEXT, NULL},
                                           {"cluster_certificate", TEXT, NULL}, {"cluster_certificate_path", TEXT, NULL}, {"cluster_password", TEXT, NULL},
                                           {"cluster_token", TEXT, NULL}, {"member_config", LIST, member_keys}, {NULL, TEXT, NULL}};
 static const struct key top_keys[] = {{"config", SERVER_MAP, NULL}, {"storage_pools", LIST, pool_keys}, {"networks", LIST, network_keys},
-                                      {"projects", LIST, project_keys}, {"profiles", LIST, profile_keys}, {NULL, TEXT, NULL}};
+                                      {"projects", LIST, project_keys}, {"profiles", LIST, profile_keys}, {"network_acls", LIST, acl_keys},
+                                      {"network_zones", LIST, zone_keys}, {"storage_volumes", LIST, volume_keys}, {NULL, TEXT, NULL}};
 
 #define PARSE_PREFIX "Failed to parse the preseed: yaml: unmarshal errors: "
 
@@ -207,7 +216,7 @@ struct apply {
     struct cli *cli;
     struct covey_client *client;
     json_t *undo; /* list of {method, request}, to be run from its end */
-    json_t *late; /* keys whose present value nobody tells, so that nothing could put it back: written when all else is done */
+    json_t *late; /* keys whose present value nobody tells, so that nothing could put it back, and keys that name a volume: written when all else is done */
 };
 
 static void on_failure(struct apply *apply, const char *method, json_t *request)
@@ -244,7 +253,7 @@ static int apply_config(struct apply *apply, const json_t *config, struct error 
     json_t *before = json_object_get(server, "config"), *now = json_object(), *value;
     const char *key;
     json_object_foreach((json_t *)config, key, value)
-        json_object_set(json_is_true(json_object_get(before, key)) ? apply->late : now, key, value);
+        json_object_set(json_is_true(json_object_get(before, key)) || preseed_key_names_volume(key) ? apply->late : now, key, value);
     on_failure(apply, "Server/UpdateServer", json_pack("{s:o}", "config", before ? json_deep_copy(before) : json_object()));
     json_decref(server);
     return write_config(apply, now, err);
@@ -259,6 +268,10 @@ static void overlay(json_t *object, const json_t *item)
         json_object_set_new(object, "config", json_object());
     if (json_object_size(json_object_get(item, "config")))
         json_object_update(json_object_get(object, "config"), json_object_get(item, "config"));
+    if (json_object_get(item, "ingress"))
+        json_object_set(object, "ingress", json_object_get(item, "ingress"));
+    if (json_object_get(item, "egress"))
+        json_object_set(object, "egress", json_object_get(item, "egress"));
     json_t *devices = json_object_get(object, "devices"), *device;
     const char *name;
     json_object_foreach(json_object_get(item, "devices"), name, device)
@@ -283,18 +296,36 @@ static const struct noun profile_noun = {"Profiles/GetProfile", "Profiles/Create
 static const struct noun network_noun = {"Networks/GetNetwork", "Networks/CreateNetwork", "Networks/UpdateNetwork", "Networks/DeleteNetwork",
                                          "local member network"};
 
+static const struct noun acl_noun = {"NetworkAcls/GetNetworkAcl", "NetworkAcls/CreateNetworkAcl", "NetworkAcls/UpdateNetworkAcl",
+                                     "NetworkAcls/DeleteNetworkAcl", "network ACL"};
+static const struct noun zone_noun = {"NetworkZones/GetNetworkZone", "NetworkZones/CreateNetworkZone", "NetworkZones/UpdateNetworkZone",
+                                      "NetworkZones/DeleteNetworkZone", "network zone"};
+static const struct noun volume_noun = {"StorageVolumes/GetStorageVolume", "StorageVolumes/CreateStorageVolume", "StorageVolumes/UpdateStorageVolume",
+                                        "StorageVolumes/DeleteStorageVolume", "storage volume"};
+
+/* A new request with the fields that identify the item. */
+static json_t *identify(const struct noun *noun, const json_t *item)
+{
+    json_t *who = json_pack("{s:s,s:O*,s:O*}", "name", json_text(item, "name"), "project", json_object_get(item, "project"), "pool", json_object_get(item, "pool"));
+    if (noun == &volume_noun)
+        json_object_set_new(who, "type", json_string(*json_text(item, "type") ? json_text(item, "type") : "custom"));
+    return who;
+}
+
 static int apply_item(struct apply *apply, const struct noun *noun, const json_t *item, struct error *err)
 {
     const char *name = json_text(item, "name");
     json_t *object;
     if (!*name)
         return error_set(err, STATUS_INVALID_ARGUMENT, "Failed to create %s: it has no name", noun->what);
-    int status = client_call(apply->client, noun->get, json_pack("{s:s}", "name", name), &object, err);
+    int status = client_call(apply->client, noun->get, identify(noun, item), &object, err);
     if (status == STATUS_NOT_FOUND) {
-        status = client_call(apply->client, noun->create, json_deep_copy(item), NULL, err);
+        json_t *request = json_deep_copy(item);
+        json_object_update_new(request, identify(noun, item));
+        status = client_call(apply->client, noun->create, request, NULL, err);
         if (status)
             return error_prefix(err, "Failed to create %s \"%s\"", noun->what, name);
-        on_failure(apply, noun->delete, json_pack("{s:s}", "name", name));
+        on_failure(apply, noun->delete, identify(noun, item));
         return STATUS_OK;
     }
     if (status)
@@ -303,6 +334,7 @@ static int apply_item(struct apply *apply, const struct noun *noun, const json_t
     if (noun == &pool_noun && strcmp(driver, is) != 0)
         status = error_set(err, STATUS_FAILED_PRECONDITION, "Storage pool \"%s\" is of type \"%s\" instead of \"%s\"", name, is, driver);
     if (!status) {
+        json_object_update_new(object, identify(noun, item));
         json_t *before = json_deep_copy(object);
         overlay(object, item);
         status = client_call(apply->client, noun->update, json_incref(object), NULL, err);
@@ -327,6 +359,33 @@ static int apply_list(struct apply *apply, const struct noun *noun, const json_t
             return status;
     }
     return STATUS_OK;
+}
+
+/* Rules may name other ACLs, so all ACLs are first created without rules. */
+static int apply_acls(struct apply *apply, const json_t *list, struct error *err)
+{
+    json_t *bare = json_deep_copy(list), *item;
+    size_t index;
+    json_array_foreach(bare, index, item)
+    {
+        json_object_del(item, "ingress");
+        json_object_del(item, "egress");
+    }
+    int status = apply_list(apply, &acl_noun, bare, err);
+    json_decref(bare);
+    return status ? status : apply_list(apply, &acl_noun, list, err);
+}
+
+/* The dump of a cluster has the parent interface of one member. That member cannot set it for the whole cluster, and need not if it is unchanged. */
+static void drop_own_parent(struct apply *apply, json_t *network, const json_t *before, const char *project)
+{
+    json_t *config = json_object_get(network, "config");
+    if (!*json_text(config, "parent") || *json_text(json_object_get(before, "config"), "parent"))
+        return;
+    json_t *parent = NULL;
+    if (!preseed_own_parent(apply->client, project, json_text(network, "name"), &parent, ERROR_IGNORED) && json_equal(parent, json_object_get(config, "parent")))
+        json_object_del(config, "parent");
+    json_decref(parent);
 }
 
 /* An interface of this name that is not managed may be what an emptied state folder left: the server tells it from those of others. */
@@ -355,6 +414,7 @@ static int apply_network(struct apply *apply, const json_t *item, const char *pr
     if (strcmp(type, json_text(network, "type")) != 0)
         status = error_set(err, STATUS_FAILED_PRECONDITION, "Network \"%s\" is of type \"%s\" instead of \"%s\"", name, json_text(network, "type"), type);
     overlay(network, item);
+    drop_own_parent(apply, network, before, project);
     if (!status)
         status = client_call(apply->client, network_noun.update, json_incref(network), NULL, err);
     if (status)
@@ -381,6 +441,20 @@ static int apply_networks(struct apply *apply, const json_t *list, bool first_st
             status = apply_network(apply, item, project, err);
     }
     return status;
+}
+
+/* A network may name the zones of projects, which in turn may name the network as their uplink. Returns a new list without those keys. */
+static json_t *without_zones(const json_t *networks)
+{
+    json_t *list = json_deep_copy(networks), *item, *value;
+    const char *key;
+    void *next;
+    size_t index;
+    json_array_foreach(list, index, item)
+        json_object_foreach_safe(json_object_get(item, "config"), next, key, value)
+            if (str_prefix(key, "dns.zone."))
+                json_object_del(json_object_get(item, "config"), key);
+    return list;
 }
 
 static int apply_cluster(struct apply *apply, const json_t *cluster, struct error *err)
@@ -438,16 +512,27 @@ static int apply_all(struct apply *apply, json_t *preseed, const json_t *cluster
     json_t *config = json_object_get(preseed, "config");
     if (cluster && *json_text(config, "core.https_address") && !*json_text(config, "cluster.https_address"))
         json_object_set(config, "cluster.https_address", json_object_get(config, "core.https_address"));
-    const json_t *networks = json_object_get(preseed, "networks");
+    const json_t *networks = json_object_get(preseed, "networks"), *zones = json_object_get(preseed, "network_zones");
     int status = apply_config(apply, config, err);
     if (!status)
         status = apply_list(apply, &pool_noun, json_object_get(preseed, "storage_pools"), err);
     if (!status)
-        status = apply_networks(apply, networks, true, err);
+        status = apply_acls(apply, json_object_get(preseed, "network_acls"), err);
+    json_t *early = json_array_size(zones) ? without_zones(networks) : json_deep_copy(networks);
+    bool zones_follow = early && !json_equal(early, networks);
+    if (!status)
+        status = apply_networks(apply, early, true, err);
+    json_decref(early);
     if (!status)
         status = apply_list(apply, &project_noun, json_object_get(preseed, "projects"), err);
     if (!status)
+        status = apply_list(apply, &zone_noun, zones, err);
+    if (!status && zones_follow)
+        status = apply_networks(apply, networks, true, err);
+    if (!status)
         status = apply_networks(apply, networks, false, err);
+    if (!status)
+        status = apply_list(apply, &volume_noun, json_object_get(preseed, "storage_volumes"), err);
     if (!status)
         status = apply_list(apply, &profile_noun, json_object_get(preseed, "profiles"), err);
     if (!status && cluster)
@@ -522,60 +607,4 @@ int preseed_add_bridge(struct covey_client *client, json_t *preseed, struct erro
         json_array_append_new(profiles, json_pack("{s:s,s:{},s:{}}", "name", "default", "config", "devices"));
     json_object_set_new(json_object_get(json_array_get(profiles, 0), "devices"), "eth0", json_pack("{s:s,s:s,s:s}", "type", "nic", "name", "eth0", "network", name));
     return STATUS_OK;
-}
-
-/* ---- dumping ---- */
-
-/* The objects of a list, each with only these keys. */
-static json_t *dump_list(const json_t *list, const char *const *keys)
-{
-    json_t *out = json_array();
-    size_t index;
-    const json_t *item;
-    json_array_foreach(list, index, item)
-    {
-        json_t *object = json_object();
-        for (const char *const *key = keys; *key; key++)
-            if (json_object_get(item, *key))
-                json_object_set(object, *key, json_object_get(item, *key));
-        json_array_append_new(out, object);
-    }
-    return out;
-}
-
-int preseed_dump(struct cli *cli, struct covey_client *client, json_t **preseed, struct error *err)
-{
-    static const char *const pool[] = {"config", "description", "name", "driver", NULL};
-    static const char *const profile[] = {"config", "description", "devices", "name", NULL};
-    static const char *const project[] = {"config", "description", "name", NULL};
-    static const char *const network[] = {"config", "description", "name", "type", NULL};
-    json_t *server = NULL, *networks = NULL, *pools = NULL, *profiles = NULL, *projects = NULL, *managed = json_array(), *one;
-    size_t index;
-    int status = client_call(client, "Server/GetServer", NULL, &server, err);
-    if (!status)
-        status = client_call(client, "StoragePools/ListStoragePools", json_pack("{s:i}", "recursion", 1), &pools, err);
-    if (!status)
-        status = client_call(client, "Networks/ListNetworks", json_pack("{s:i}", "recursion", 1), &networks, err);
-    json_array_foreach(json_object_get(networks, "networks"), index, one)
-        if (json_is_true(json_object_get(one, "managed")))
-            json_array_append(managed, one);
-    if (!status)
-        status = client_call(client, "Profiles/ListProfiles", json_pack("{s:i}", "recursion", 1), &profiles, err);
-    if (!status)
-        status = client_call(client, "Projects/ListProjects", json_pack("{s:i}", "recursion", 1), &projects, err);
-    json_t *config = json_object_get(server, "config");
-    *preseed = NULL;
-    if (!status)
-        *preseed = json_pack("{s:O,s:o,s:o,s:o,s:o}", "config", config ? config : server, "networks", dump_list(managed, network), "storage_pools",
-                             dump_list(json_object_get(pools, "pools"), pool), "profiles", dump_list(json_object_get(profiles, "profiles"), profile),
-                             "projects", dump_list(json_object_get(projects, "projects"), project));
-    if (!status && !config)
-        json_object_set_new(*preseed, "config", json_object());
-    json_decref(managed);
-    json_decref(networks);
-    json_decref(server);
-    json_decref(pools);
-    json_decref(profiles);
-    json_decref(projects);
-    return status;
 }

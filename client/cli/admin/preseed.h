@@ -12,7 +12,14 @@ void preseed_add_pool(json_t *preseed, const char *name, const char *driver, jso
  * profile, adds a bridge with the first free name lxdbrN, and a NIC on it. */
 int preseed_add_bridge(struct covey_client *client, json_t *preseed, struct error *err);
 int preseed_apply(struct cli *cli, struct covey_client *client, json_t *preseed, struct error *err);
-int preseed_dump(struct cli *cli, struct covey_client *client, json_t **preseed, struct error *err);
+/* Returns a new preseed that recreates the server's configuration, and warns about everything that it leaves out. */
+int preseed_dump(struct covey_client *client, json_t **preseed, struct error *err);
+/* Whether the value of this server key is a custom volume, as POOL/VOLUME. */
+bool preseed_key_names_volume(const char *key);
+/* Returns a new reference to the network's key "parent" on the member that answers. NULL if the key is unset there, and
+ * on a standalone server. */
+int preseed_own_parent(struct covey_client *client, const char *project, const char *network, json_t **parent,
+                       struct error *err);
 int init_interactive(struct cli *cli, struct covey_client *client, struct error *err);
 /* Derives name, address and certificate from the join token, and reads the certificate if a path is given. */
 int join_complete(json_t *cluster, struct error *err);
