@@ -60,7 +60,7 @@ static void check_own(bool probe)
 static int read_state(struct sql *sql, void *ud, struct error *err)
 {
     return check_members(sql, ud, err) == STATUS_OK && check_machines(sql, ud, err) == STATUS_OK &&
-                   check_pending_options(sql, ud, err) == STATUS_OK
+                   check_pending_options(sql, ud, err) == STATUS_OK && check_schedules(sql, ud, err) == STATUS_OK
                ? check_errored(sql, ud, err)
                : (int)err->code;
 }
@@ -86,13 +86,9 @@ static void check_roles(bool asked, struct arena *arena)
 
 static int check_state(bool asked, struct error *err)
 {
-    static const enum warning_kind kinds[] = {WARNING_AWAITS_RESTORE,
-                                              WARNING_INSTANCE_STRANDED,
-                                              WARNING_POOL_ERRORED,
-                                              WARNING_NETWORK_ERRORED,
-                                              WARNING_MACHINES,
-                                              WARNING_PENDING_OPTION,
-                                              0};
+    static const enum warning_kind kinds[] = {
+        WARNING_AWAITS_RESTORE, WARNING_INSTANCE_STRANDED, WARNING_POOL_ERRORED,         WARNING_NETWORK_ERRORED,
+        WARNING_MACHINES,       WARNING_PENDING_OPTION,    WARNING_SCHEDULE_NEVER_FIRES, 0};
     struct arena arena;
     struct findings findings = {.arena = &arena};
     arena_init(&arena);

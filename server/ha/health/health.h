@@ -44,7 +44,8 @@ struct readiness_finding;
  * in service, for `cluster wait`. */
 int check_by_probes(struct findings *findings, struct error *err);
 int probes_list_outages(struct arena *arena, struct readiness_finding **out, size_t *count, struct error *err);
-/* schedule_checks.c: on the leader; may write. */
+/* schedule_checks.c: on the leader. The first runs inside a read, and the second may write. */
+int check_schedules(struct sql *sql, struct findings *findings, struct error *err);
 int resolve_ended_schedules(struct arena *arena, struct error *err);
 /* ceph_checks.c: on the leader. The first starts a check that replaces the conditions itself, and never blocks. The
  * second gives that check some seconds from `requested_ms`, and fails if this leader then has no verdict at all. */

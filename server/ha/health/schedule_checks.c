@@ -1,15 +1,82 @@
-/* Resolves the warnings about scheduled work that will not run again, because its object or its schedule is gone. Runs
- * on the leader. */
+/* Finds schedules that never fire. Also resolves the warnings about scheduled work that will not run again, because its
+ * object or its schedule is gone. Runs on the leader. */
 #include "health.h"
 
 #include "server/core/base/keys.h"
 #include "server/core/scheduler/results.h"
 #include "server/core/warnings/list.h"
+#include "server/model/schedule.h"
+#include "server/model/sql_values.h"
 #include "server/services/instances/instance.h"
 #include "server/services/volumes/volumes.h"
 
 #include <stdlib.h>
 #include <string.h>
+
+/* ---- schedules that never fire ---- */
+
+/* Each query returns key, value, project, pool, name and member. */
+static const struct {
+    enum condition_object object;
+    const char *noun; /* for the objects that a condition cannot name */
+    const char *query;
+} stores[] = {
+    {CONDITION_INSTANCE, NULL,
+     "SELECT key, value, p.name, '', i.name, 0 FROM instances_config JOIN instances i ON i.id = instance_id"
+     " JOIN projects p ON p.id = i.project_id WHERE key GLOB '*schedule' AND i.phase = " SQL_PHASE_CREATED},
+    {CONDITION_VOLUME, NULL,
+     "SELECT key, value, p.name, o.name, v.name, v.node_id FROM storage_volumes_config"
+     " JOIN storage_volumes v ON v.id = storage_volume_id JOIN storage_pools o ON o.id = v.storage_pool_id"
+     " JOIN projects p ON p.id = v.project_id WHERE key GLOB '*schedule' AND v.type = " SQL_VOLUME_CUSTOM},
+    {CONDITION_POOL, NULL,
+     "SELECT key, value, '', '', o.name, 0 FROM storage_pools_config JOIN storage_pools o ON o.id = storage_pool_id"
+     " WHERE key GLOB '*schedule'"},
+    {CONDITION_HOST, "Profile",
+     "SELECT key, value, p.name, '', f.name, 0 FROM profiles_config JOIN profiles f ON f.id = profile_id"
+     " JOIN projects p ON p.id = f.project_id WHERE key GLOB '*schedule'"},
+    {CONDITION_HOST, NULL, "SELECT key, value, '', '', '', 0 FROM config WHERE key GLOB '*schedule'"},
+};
+
+static struct condition describe_row(struct sql_stmt *row, enum condition_object object, const char *noun,
+                                     const char *warning, struct arena *arena)
+{
+    const char *key = arena_strdup(arena, sql_text(row, 0)), *project = arena_strdup(arena, sql_text(row, 2));
+    const char *name = arena_strdup(arena, sql_text(row, 4));
+    if (noun != NULL) {
+        return (struct condition){.kind = WARNING_SCHEDULE_NEVER_FIRES,
+                                  .object = object,
+                                  .part = arena_printf(arena, "%s/%s/%s", project, name, key),
+                                  .cause =
+                                      arena_printf(arena, "%s %s of project %s: %s", noun, name, project, warning)};
+    }
+    return (struct condition){.kind = WARNING_SCHEDULE_NEVER_FIRES,
+                              .object = object,
+                              .project = project,
+                              .pool = arena_strdup(arena, sql_text(row, 3)),
+                              .name = name,
+                              .part = key,
+                              .member = (uint64_t)sql_int(row, 5),
+                              .cause = warning};
+}
+
+int check_schedules(struct sql *sql, struct findings *findings, struct error *err)
+{
+    for (size_t i = 0; i < sizeof stores / sizeof *stores; i++) {
+        struct sql_stmt *rows = sql_query(sql, stores[i].query, "");
+        while (sql_next(rows)) {
+            const char *warning = schedule_warning(sql_text(rows, 0), sql_text(rows, 1), findings->arena);
+            if (warning != NULL) {
+                findings_add(findings, describe_row(rows, stores[i].object, stores[i].noun, warning, findings->arena));
+            }
+        }
+        if (sql_done(rows, err) != STATUS_OK) {
+            return (int)err->code;
+        }
+    }
+    return STATUS_OK;
+}
+
+/* ---- schedules that have ended ---- */
 
 struct object {
     const char *url;
