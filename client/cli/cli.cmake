@@ -13,9 +13,14 @@ endforeach()
 string(APPEND completion_scripts "};\nconst size_t completion_script_count = 3;\n")
 file(GENERATE OUTPUT "${CMAKE_CURRENT_BINARY_DIR}/completion_scripts.c" CONTENT "${completion_scripts}")
 
+set(commit_source "${CMAKE_CURRENT_BINARY_DIR}/commit.c")
+add_custom_target(covey_commit BYPRODUCTS "${commit_source}"
+  COMMAND ${CMAKE_COMMAND} "-DOUTPUT=${commit_source}" -P "${CMAKE_CURRENT_LIST_DIR}/commit.cmake" VERBATIM)
+
 file(GLOB_RECURSE cli_sources CONFIGURE_DEPENDS cli/*.c)
 list(FILTER cli_sources EXCLUDE REGEX "/main\\.c$")
-add_library(covey_cli STATIC ${cli_sources} "${CMAKE_CURRENT_BINARY_DIR}/completion_scripts.c")
+add_library(covey_cli STATIC ${cli_sources} "${CMAKE_CURRENT_BINARY_DIR}/completion_scripts.c" "${commit_source}")
+add_dependencies(covey_cli covey_commit)
 target_link_libraries(covey_cli PUBLIC covey_client covey_downloader covey_model PkgConfig::YAML PkgConfig::SMARTCOLS PkgConfig::SQLITE PkgConfig::CURL)
 
 add_executable(covey cli/main.c)

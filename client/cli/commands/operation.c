@@ -1,6 +1,7 @@
 /* operation …, monitor, rpc, version. */
 #include "client/cli/commands/commands.h"
 #include "client/cli/core/call.h"
+#include "client/cli/core/commit.h"
 #include "client/cli/core/output.h"
 #include "client/cli/core/remote.h"
 #include "client/cli/core/yaml_json.h"
@@ -323,8 +324,11 @@ int run_version(struct cli *cli, struct error *err)
     const char *version = json_text(json_object_get(server, "environment"), "server_version");
     printf("Client version: %s\nServer version: %s\n", cli_version(cli), status ? "unreachable" : *version ? version : "unknown");
     const char *release = json_text(json_object_get(server, "environment"), "covey_version"); /* 0.1 does not report it */
-    if (*release && str_eq(cli_version(cli), COVEY_VERSION)) /* as lxc or incus, it prints only their lines */
-        printf("Server covey version: %s\n", release);
+    if (str_eq(cli_version(cli), COVEY_VERSION)) { /* as lxc or incus, it prints only their lines */
+        if (*release)
+            printf("Server covey version: %s\n", release);
+        printf("Client commit: %s\n", cli_commit);
+    }
     json_decref(server);
     return STATUS_OK;
 }

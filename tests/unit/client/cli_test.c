@@ -1,5 +1,6 @@
 /* The program itself, run as a user runs it, against a fake daemon in this process. */
 #include "fake_daemon.h"
+#include "client/cli/core/commit.h"
 #include "covey/version.h"
 
 enum { RUN_MS = 30 * 1000, OUT_MAX = 1 << 20 };
@@ -96,7 +97,9 @@ static void simple_calls(void **state)
     expect(run_input(NULL, "$C config get core.https_address"), 0, "a:1\n", "");
     expect(run_input(NULL, "$C config get core.trust_password"), 0, "true\n", "");
     expect(run_input(NULL, "$C config show"), 0, "config:\n  core.https_address: a:1\n  core.trust_password: true\n", "");
-    expect(run_input(NULL, "$C version"), 0, "Client version: " COVEY_VERSION "\nServer version: 0.1\n", "");
+    char *version = xasprintf("Client version: " COVEY_VERSION "\nServer version: 0.1\nClient commit: %s\n", cli_commit);
+    expect(run_input(NULL, "$C version"), 0, version, "");
+    free(version);
     fake_set("UpdateServer", 0, "{}");
     free(fake_log());
     expect(run_input(NULL, "$C config set a.b c --target node2"), 0, "", "");
