@@ -39,7 +39,11 @@ string(REGEX REPLACE "/$" "" up "${up}")
 configure_file(lib/covey.pc.in covey.pc @ONLY)
 install(FILES "${CMAKE_CURRENT_BINARY_DIR}/covey.pc" DESTINATION "${CMAKE_INSTALL_LIBDIR}/pkgconfig")
 
-if(COVEY_SERVER)
+if(COVEY_CLI AND NOT COVEY_SERVER) # the parts of the server that the command line links
+  include(../server/model/model.cmake)
+  include(../server/helpers/download/library.cmake)
+endif()
+if(COVEY_SERVER OR COVEY_CLI)
   include(cli/cli.cmake)
   pkg_check_modules(LIBSSH REQUIRED IMPORTED_TARGET libssh) # the SFTP server of `covey file mount`
   target_link_libraries(covey_cli PUBLIC PkgConfig::LIBSSH PkgConfig::PCRE2)

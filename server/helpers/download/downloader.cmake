@@ -1,9 +1,5 @@
 # covey-download: a program of its own, so that containers start without loading what HTTPS needs.
-foreach(file http notify retry signature pinned_name lxd simplestreams direct multipart manifest registry store s3 directory cipher)
-  list(APPEND downloader_sources "${CMAKE_CURRENT_LIST_DIR}/${file}.c")
-endforeach()
-add_library(covey_downloader STATIC ${downloader_sources} ${PROJECT_SOURCE_DIR}/server/model/oci_rules.c)
-target_link_libraries(covey_downloader PUBLIC covey_flags covey_core PkgConfig::CURL PkgConfig::JANSSON PkgConfig::OPENSSL PkgConfig::SSL)
+include("${CMAKE_CURRENT_LIST_DIR}/library.cmake")
 add_executable(covey-download "${CMAKE_CURRENT_LIST_DIR}/main.c")
 target_link_libraries(covey-download PRIVATE covey_downloader)
 set_target_properties(covey-download PROPERTIES RUNTIME_OUTPUT_DIRECTORY "${PROJECT_BINARY_DIR}/libexec/covey")
