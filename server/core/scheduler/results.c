@@ -128,6 +128,19 @@ void schedule_refusal_store(const ProtobufCMessage *request, const char *failure
     }
 }
 
+/* The member matters, because a full disk or a missing mount is often the fault of one. */
+static const char *describe_failure(const struct op_end *end, struct arena *arena)
+{
+    const struct view *view = view_get();
+    const Covey__Internal__V1__ViewMember *member = view_member_by_id(view, op_member(end->op));
+    const char *text = end->failure;
+    if (member != NULL && view->message->n_members > 1) {
+        text = arena_printf(arena, "%s (on %s)", end->failure, member->name);
+    }
+    view_unref(view);
+    return text;
+}
+
 static int store_end(struct sql *sql, const struct op_end *end, struct error *err)
 {
     const struct scheduled_work *work = NULL;
@@ -146,7 +159,8 @@ static int store_end(struct sql *sql, const struct op_end *end, struct error *er
     json_t *resources = json_loads(end->resources_json, 0, NULL);
     const json_t *urls = json_object_get(resources, work->on_volume ? "storage_volumes" : "instances");
     struct schedule_result result = {work->key, op_project(end->op), json_string_value(json_array_get(urls, 0)),
-                                     work->on_volume ? op_member(end->op) : 0, failed ? end->failure : NULL};
+                                     work->on_volume ? op_member(end->op) : 0,
+                                     failed ? describe_failure(end, op_arena(end->op)) : NULL};
     const int status = result.url != NULL ? write_result(sql, &result, NULL, err) : STATUS_OK;
     json_decref(resources);
     return status;

@@ -13,6 +13,8 @@
 #define DOUBLINGS_MAX "8"
 #define CAN_START "operation = '' AND start_at > 0 AND (start_at <= ?1 OR start_at > ?1 + (?2 << " DOUBLINGS_MAX "))"
 #define HAS_NO_OPERATION "operation <> '' AND operation NOT IN (SELECT uuid FROM operations)"
+/* A run that was made under a clock ahead would count as done when its minute really comes. ?1 is the time. */
+#define DONE_IN_FUTURE "start_at = 0 AND operation = '' AND minute > ?1 / 60000000000 + 5"
 #define LATER "start_at = ?1 + (?2 << min(failures, " DOUBLINGS_MAX ")), failures = failures + 1"
 
 enum {
@@ -153,7 +155,7 @@ struct selection {
     struct arena *arena;
     struct waiting_run *runs;
     size_t count;
-    int64_t lost; /* runs whose operation has vanished without an end, as in a recovery of the database */
+    int64_t lost; /* runs whose operation has vanished without an end, as in a recovery, or that lie in the future */
 };
 
 static const struct timetable *find_timetable(const struct selection *in, const char *name)
@@ -200,8 +202,9 @@ static int read_selection(struct sql *sql, void *ud, struct error *err)
     if (status != STATUS_OK || !known) {
         return status;
     }
-    if (sql_get_int(sql, &in->lost, err, "SELECT count(*) FROM scheduled_runs WHERE " HAS_NO_OPERATION, "") !=
-            STATUS_OK ||
+    if (sql_get_int(sql, &in->lost, err,
+                    "SELECT count(*) FROM scheduled_runs WHERE (" HAS_NO_OPERATION ") OR (" DONE_IN_FUTURE ")", "i",
+                    time_unix_ns()) != STATUS_OK ||
         select_runs(sql, in, err) != STATUS_OK) {
         return (int)err->code;
     }
@@ -222,6 +225,9 @@ static int write_lost(struct sql *sql, void *ud, struct buf *result, struct erro
     const int status = db_schema_has(sql, SCHEMA_STEP, &known, err);
     if (status != STATUS_OK || !known) {
         return status;
+    }
+    if (sql_exec(sql, err, "DELETE FROM scheduled_runs WHERE " DONE_IN_FUTURE, "i", time_unix_ns()) != STATUS_OK) {
+        return (int)err->code;
     }
     return sql_exec(sql, err, "UPDATE scheduled_runs SET operation = '', " LATER " WHERE " HAS_NO_OPERATION, "ii",
                     time_unix_ns(), first_delay_ns());

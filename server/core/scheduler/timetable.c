@@ -8,6 +8,7 @@
 #include "server/core/base/daemon.h"
 #include "server/core/base/keys.h"
 #include "server/core/base/local_time.h"
+#include "server/model/copy_age.h"
 #include <inttypes.h>
 #include <stdlib.h>
 
@@ -25,7 +26,8 @@ struct timetable_round timetable_advance(int64_t *last_minute, int64_t now_ns)
 
 int64_t timetable_due(const struct timetable_round *round, const char *schedule, int64_t object, int64_t created_ns)
 {
-    const int64_t created = created_ns / NS_PER_MINUTE;
+    /* An object that was created under a wrong clock must not wait until that time has come. */
+    const int64_t created = copy_is_future(created_ns, time_unix_ns()) ? 0 : created_ns / NS_PER_MINUTE;
     for (int64_t minute = round->last_minute; minute >= round->first_minute && minute >= created; minute--) {
         if (local_time_due(schedule, minute, (uint64_t)object * SPREAD_FACTOR)) {
             return minute;

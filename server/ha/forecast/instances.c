@@ -7,6 +7,7 @@
 #include "server/ha/evacuation/rules.h"
 #include "server/ha/evacuation/start_order.h"
 #include "server/ha/replicas/replicas.h"
+#include "server/model/copy_age.h"
 #include "server/model/storage_keys.h"
 #include "server/services/ceph/ceph.h"
 #include "server/services/placement/scriptlet.h"
@@ -14,8 +15,6 @@
 
 #include <stdlib.h>
 #include <string.h>
-
-enum { NS_PER_S = 1000000000 };
 
 struct subject { /* an instance that may be affected */
     const struct instance *instance;
@@ -146,8 +145,14 @@ static const char *predict_replicated(struct forecast *forecast, const struct su
         return arena_printf(forecast->arena, "It would continue from its replica on %s, which has its last changes.%s",
                             subject->result->target, replicas->left_behind);
     }
-    const int64_t age_ns = time_unix_ns() - chosen->replica->taken_ns;
-    subject->result->data_loss_seconds = age_ns > 0 ? age_ns / NS_PER_S : 0;
+    const int64_t taken_ns = chosen->replica->taken_ns, now_ns = time_unix_ns();
+    subject->result->data_loss_seconds = copy_age_s(taken_ns, subject->instance->created_ns, now_ns);
+    if (copy_is_future(taken_ns, now_ns)) {
+        return arena_printf(forecast->arena,
+                            "It would continue from its replica on %s, whose age is unknown because it is dated in the "
+                            "future.%s",
+                            subject->result->target, replicas->left_behind);
+    }
     return arena_printf(forecast->arena, "It would continue from its replica on %s and lose the changes since then.%s",
                         subject->result->target, replicas->left_behind);
 }

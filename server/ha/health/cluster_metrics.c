@@ -10,6 +10,7 @@
 #include "server/core/base/state.h"
 #include "server/core/operations/operations.h"
 #include "server/core/warnings/list.h"
+#include "server/model/copy_age.h"
 #include "server/services/backups/ages.h"
 #include "server/services/metrics/cluster_families.h"
 #include "storage/raft_stats.h"
@@ -177,7 +178,7 @@ static void add_backup_ages(struct cluster_samples *samples, struct arena *arena
     const int64_t now_ns = time_unix_ns();
     for (size_t i = 0; i < count; i++) {
         const struct backup_age *age = &ages[i];
-        const uint64_t seconds = now_ns > age->newest_ns ? (uint64_t)(now_ns - age->newest_ns) / 1000000000 : 0;
+        const uint64_t seconds = (uint64_t)copy_age_s(age->newest_ns, 0, now_ns);
         const char *const labels[CLUSTER_LABELS_MAX] = {age->project, age->pool, age->name, age->member};
         if (age->kind == STORED_VOLUME) {
             cluster_labeled_sample(samples, METRIC_VOLUME_BACKUP_AGE, labels, seconds);

@@ -1,6 +1,7 @@
 /* The ages of the snapshots and backups that exist, whether a schedule or a user has created them. On the leader. */
 #include "health.h"
 
+#include "server/model/copy_age.h"
 #include "server/model/sql_values.h"
 #include "server/model/storage_keys.h"
 #include "server/services/backups/ages.h"
@@ -8,17 +9,18 @@
 #include "server/services/metrics/cluster_families.h"
 #include "server/services/pools/pools.h"
 
-enum { NS_PER_S = 1000000000 };
 enum column { ID, SNAPSHOT, BACKUP, PROJECT, NAME, POOL, MEMBER };
 
-#define NEWEST(table, owner) "(SELECT max(creation_date) FROM " table " WHERE " owner " = x.id AND operation = '')"
+/* Copies from the future (after ?1) count only if there are no others. */
+#define NEWEST(table, owner)                                                                                           \
+    "(SELECT coalesce(max(creation_date) FILTER (WHERE creation_date <= ?1), max(creation_date)) FROM " table          \
+    " WHERE " owner " = x.id AND operation = '')"
 
 static void add_age(struct cluster_samples *samples, enum cluster_family family,
                     const char *const labels[CLUSTER_LABELS_MAX], int64_t newest_ns)
 {
-    const int64_t age_ns = time_unix_ns() - newest_ns;
     if (newest_ns != 0) {
-        cluster_labeled_sample(samples, family, labels, age_ns > 0 ? (uint64_t)age_ns / NS_PER_S : 0);
+        cluster_labeled_sample(samples, family, labels, (uint64_t)copy_age_s(newest_ns, 0, time_unix_ns()));
     }
 }
 
@@ -72,9 +74,9 @@ int copy_metrics_read(struct sql *sql, void *samples, struct error *err)
     /* clang-format on */
     add_age(samples, METRIC_DATABASE_COPY_AGE, (const char *const[CLUSTER_LABELS_MAX]){"bucket"},
             backup_newest_stored_ns(STORED_DATABASE, 0));
-    if (add_objects(sql_query(sql, instances, ""), STORED_INSTANCE, samples, err) != STATUS_OK ||
+    if (add_objects(sql_query(sql, instances, "i", time_unix_ns()), STORED_INSTANCE, samples, err) != STATUS_OK ||
         add_rehearsals(sql, samples, err) != STATUS_OK) {
         return (int)err->code;
     }
-    return add_objects(sql_query(sql, volumes, ""), STORED_VOLUME, samples, err);
+    return add_objects(sql_query(sql, volumes, "i", time_unix_ns()), STORED_VOLUME, samples, err);
 }
