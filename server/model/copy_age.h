@@ -1,4 +1,4 @@
-/* The age of a backup, a replica or a snapshot. A copy that was made under a wrong clock must never look fresh. Pure. */
+/* The age of a backup, a replica or a snapshot. A copy made under a wrong clock must never look fresh. Pure. */
 #ifndef COVEY_SERVER_MODEL_COPY_AGE_H
 #define COVEY_SERVER_MODEL_COPY_AGE_H
 

@@ -11,7 +11,7 @@
 #include "server/ha/replicas/repair.h"
 #include "server/ha/replicas/replicas.h"
 #include "server/services/backups/ages.h"
-#include "server/services/backups/backups.h"
+#include "server/services/backups/policy.h"
 #include "server/services/transfer/transfer.h"
 
 enum {
@@ -33,7 +33,7 @@ struct task {
     const char *repair; /* what an update of the replicas would repair, or NULL */
     struct replica_shortage shortage;
     int64_t lease_ms, running_backups;
-    struct backup_plan *volume_plans; /* for each of now.volumes */
+    struct backup_policy backups;
 };
 
 static int read_task(struct sql *sql, void *ud, struct error *err)
@@ -50,12 +50,8 @@ static int read_task(struct sql *sql, void *ud, struct error *err)
         lease_read_longest(sql, instance->member, &task->lease_ms, err) != STATUS_OK) {
         return (int)err->code;
     }
-    task->volume_plans = arena_alloc(arena, (task->now.volume_count + 1) * sizeof *task->volume_plans);
-    for (size_t i = 0; i < task->now.volume_count; i++) {
-        const struct backup_owner owner = {.volume = &task->now.volumes[i]};
-        if (backup_plan_of(sql, &owner, arena, &task->volume_plans[i], err) != STATUS_OK) {
-            return (int)err->code;
-        }
+    if (backup_policy_load(sql, instance, arena, &task->backups, err) != STATUS_OK) {
+        return (int)err->code;
     }
     return sql_get_int(sql, &task->running_backups, err,
                        "SELECT count(*) FROM backups WHERE instance_id = ?1 AND operation <> ''", "i", instance->id);
@@ -234,14 +230,14 @@ static int find_backup(struct task *task, struct usable_backup *out, struct erro
     return backup_find_usable(target_of(task), &subject, &task->arena, out, err);
 }
 
-/* Returns the keys of a lacking volume if its schedule leads to the instance's target, and otherwise NULL. */
-static const struct backup_plan *plan_if_due(const struct task *task, const struct volume *lacking)
+/* Returns the policy of a lacking volume if its schedule leads to the instance's target, and otherwise NULL. */
+static const struct volume_policy *plan_if_due(const struct task *task, const struct volume *lacking)
 {
-    for (size_t i = 0; i < task->now.volume_count; i++) {
-        const struct backup_plan *plan = &task->volume_plans[i];
-        if (task->now.volumes[i].id == lacking->id && protection__has_schedule(plan->schedule) &&
-            str_eq(plan->target, target_of(task))) {
-            return plan;
+    for (size_t i = 0; i < task->backups.volume_count; i++) {
+        const struct volume_policy *one = &task->backups.volumes[i];
+        if (one->volume->id == lacking->id && backup_schedule_is_active(one->plan.schedule) &&
+            str_eq(one->plan.target, target_of(task))) {
+            return one;
         }
     }
     return NULL;
@@ -283,12 +279,12 @@ static int create_backups(struct task *task, struct error *err)
     if (is_complete(task, &backup)) {
         return STATUS_OK;
     }
-    for (size_t i = 0; i < backup.lacking_count; i++) { /* with their own schedule, or that of another instance */
-        const struct backup_plan *plan = plan_if_due(task, &backup.lacking[i]);
+    for (size_t i = 0; i < backup.lacking_count; i++) { /* with their own schedule */
+        const struct volume_policy *plan = plan_if_due(task, &backup.lacking[i]);
         if (plan == NULL) {
             continue;
         }
-        request = backup_scheduled_volume_request(&(struct planned_volume){&backup.lacking[i], *plan}, &task->arena);
+        request = backup_scheduled_volume_request(plan, &task->arena);
         if (perform(task, "covey.v1.Backups", "CreateVolumeBackup", request, err) != STATUS_OK) {
             return error_prefix(err, "Volume \"%s/%s\"", backup.lacking[i].pool, backup.lacking[i].name);
         }

@@ -71,31 +71,27 @@ const char *backup_text(const json_t *object, const char *key);
 /* Inside a transaction: checks that the pool exists, and has the driver `needed` unless that is NULL. */
 int backup_check_driver(struct sql *sql, const char *pool, const char *needed, struct error *err);
 
-/* ---- schedule.c ---- */
-extern struct timetable backup_instance_timetable, backup_volume_timetable;
-void backups_scheduled(void);      /* each round of the sweep */
+/* ---- policy.c; policy.h has the rest ---- */
 struct backup_plan {               /* the backups.* keys that apply to an instance or a volume */
     const char *schedule, *target; /* NULL if not set */
     struct retention keep;
-    int64_t timing;        /* the ID from which timetable_due() derives the time of "@daily" */
-    int64_t with_instance; /* for a volume: the instance whose scheduled backups include it, or 0 */
+    int64_t timing; /* the ID from which timetable_due() derives the time of "@daily" */
+    int64_t with_instance;
     bool without_snapshots;
 };
 struct backup_plan backup_plan_of_instance(const struct instance *instance);
-/* Those with `sql` run inside a transaction. A volume without a schedule follows the first instance that attaches it
- * and has scheduled backups to a target. */
+/* Inside a transaction. A volume that follows several instances gets the first one's plan, and keeps what any of them
+ * would keep. */
 int backup_plan_of(struct sql *sql, const struct backup_owner *owner, struct arena *arena, struct backup_plan *out,
                    struct error *err);
-struct planned_volume {
-    struct volume *volume;
-    struct backup_plan plan;
-};
+
+/* ---- schedule.c ---- */
+extern struct timetable backup_instance_timetable, backup_volume_timetable;
+void backups_scheduled(void); /* each round of the sweep */
 /* The requests that the schedules send: CreateInstanceBackup and CreateVolumeBackup. */
+struct volume_policy;
 const ProtobufCMessage *backup_scheduled_request(const struct instance *instance, struct arena *arena);
-const ProtobufCMessage *backup_scheduled_volume_request(const struct planned_volume *one, struct arena *arena);
-/* Lists the volumes that have a schedule. */
-int backup_planned_volumes(struct sql *sql, struct arena *arena, struct planned_volume **out, size_t *count,
-                           struct error *err);
+const ProtobufCMessage *backup_scheduled_volume_request(const struct volume_policy *one, struct arena *arena);
 /* Deletes the member's scheduled backups beyond backups.keep, and marks their files for copies_remove(). */
 int backups_keep_newest(struct sql *sql, const struct backup_owner *owner, struct arena *arena, struct error *err);
 

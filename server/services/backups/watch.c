@@ -4,6 +4,7 @@
 
 #include "ages.h"
 #include "former.h"
+#include "policy.h"
 #include "proto/core/speedup.h"
 #include "server/agent/system/conditions.h"
 #include "server/core/base/keys.h"
@@ -139,19 +140,19 @@ static int read_instances(struct sql *sql, struct round *round, struct error *er
 static int read_objects(struct sql *sql, void *ud, struct error *err)
 {
     struct round *round = ud;
-    struct planned_volume *volumes = NULL;
+    struct scheduled_volume *volumes = NULL;
     size_t count = 0;
     round->objects = NULL;
     round->count = 0;
     if (read_instances(sql, round, err) != STATUS_OK ||
-        backup_planned_volumes(sql, round->arena, &volumes, &count, err) != STATUS_OK) {
+        backup_scheduled_volumes(sql, round->arena, &volumes, &count, err) != STATUS_OK) {
         return (int)err->code;
     }
     for (size_t i = 0; i < count; i++) {
         const struct volume *one = volumes[i].volume;
         const struct backup_age age = {STORED_VOLUME,    NULL,           one->project, one->pool, one->name,
                                        one->member_name, one->created_ns};
-        add_object(round, (struct watched){age, one->id, volumes[i].plan});
+        add_object(round, (struct watched){age, one->id, volumes[i].ways[0].plan});
     }
     const struct backup_plan database = {.schedule = bucket_server_setting("backups.database.schedule", round->arena),
                                          .target = bucket_server_setting("backups.database.target", round->arena)};
