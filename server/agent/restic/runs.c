@@ -135,9 +135,10 @@ static int run_in(struct host *host, const struct restic_job *job, const char *d
     json_t *in = json_pack("{s:s, s:s, s:s, s:s, s:O}", "program", program, "cache", cache, "run", directory, "copies",
                            copies, "repository", job->repository);
     json_object_update(in, job->in);
+    const bool needs_marker = *mount != '\0' && !json_is_true(json_object_get(job->repository, "unmarked"));
     int status = STATUS_OK;
     if (dir_make(cache, 0700, err) != STATUS_OK || dir_make(temporary, 0700, err) != STATUS_OK ||
-        (*mount != '\0' && host_check_backup_directory(mount, err) != STATUS_OK)) {
+        (needs_marker && host_check_backup_directory(mount, err) != STATUS_OK)) {
         json_decref(in);
         status = (int)err->code;
     } else {

@@ -28,6 +28,8 @@ int helper__restic_snapshots(const json_t *in, json_t *out, struct error *err);
 int helper__restic_prune(const json_t *in, json_t *out, struct error *err);
 int helper__restic_check(const json_t *in, json_t *out, struct error *err);
 int helper__restic_unlock(const json_t *in, json_t *out, struct error *err);
+int helper__restic_trial(const json_t *in, json_t *out, struct error *err);
+int helper__restic_remove_trial(const json_t *in, json_t *out, struct error *err);
 int helper__templates(const json_t *in, json_t *out, struct error *err);
 int helper__describe(const json_t *in, json_t *out, struct error *err);
 int helper__update_metadata(const json_t *in, json_t *out, struct error *err);

@@ -32,6 +32,8 @@ static const struct helper_entry commands[] = {
     {"restic-prune", helper__restic_prune, true},
     {"restic-check", helper__restic_check, true},
     {"restic-unlock", helper__restic_unlock, true},
+    {"restic-trial", helper__restic_trial, true},
+    {"restic-remove-trial", helper__restic_remove_trial, true},
     {"templates", helper__templates, true},
     {"describe", helper__describe, true},
     {"describe-anew", helper__update_metadata, true},

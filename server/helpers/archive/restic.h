@@ -6,9 +6,15 @@
 
 #include "server/helpers/common/command.h"
 #include "server/model/id_ranges.h"
+#include "server/model/restic_faults.h"
 
 /* The ID that files of the host's root have in the backup of an unprivileged container. */
 #define RESTIC_HOST_ROOT_ID INT64_C(4294967294)
+/* The same for the user and the group that own the repository, if it is a directory. */
+#define RESTIC_OWNER_ID INT64_C(4294967293)
+#define RESTIC_NOBODY_ID 65534 /* the owner that a container sees for such files */
+/* A cache that begins empty with each session. The member's own may still have what the repository has lost. */
+#define RESTIC_FRESH_CACHE "--cache-dir=/tmp"
 
 enum restic_exit {
     RESTIC_EXIT_FAILED = 1,
@@ -17,6 +23,7 @@ enum restic_exit {
     RESTIC_EXIT_LOCKED = 11,
     RESTIC_EXIT_WRONG_PASSWORD = 12,
 };
+enum { RESTIC_SHORT_ID_DIGITS = 8 };
 enum restic_lock { RESTIC_NO_LOCK, RESTIC_SHARED_LOCK, RESTIC_EXCLUSIVE_LOCK };
 
 struct restic_session {
@@ -49,9 +56,12 @@ struct restic_run {
     bool keeps_holes;             /* restic cannot preallocate files */
     bool outputs_data;            /* its output goes to the session's stream */
     bool unlocks;                 /* it sees no process of the host, and so takes the session's locks for stale */
+    bool needs_all;               /* the first request that fails stops restic, which might go on without the file */
     void (*on_output)(void *ud, const char *line);
     /* Receives each error that restic reports and survives. Returns true if it is harmless. */
     bool (*on_error)(void *ud, const char *message);
+    /* Receives each request that has failed for good, except those for locks. Returns true if it is harmless. */
+    bool (*on_fault)(void *ud, const struct restic_fault *fault);
     /* Called once, while restic runs. An error stops restic. */
     int (*meanwhile)(void *ud, struct error *err);
     void *ud;
@@ -78,6 +88,10 @@ int restic__run(struct restic_session *session, struct restic_run *run, struct e
 void restic__send(const struct restic_session *session, json_t *message);
 /* The argument that names a directory in the command's "snapshot". */
 const char *restic__subtree(struct restic_session *session, const char *path);
+
+/* ---- restic_maintenance.c ---- */
+/* Sends the list of snapshots to the daemon. With `damaged`, which has short IDs as keys, the list is read anew. */
+int restic__send_snapshots(struct restic_session *session, const json_t *damaged, struct error *err);
 
 /* ---- restic_sandbox.c ---- */
 /* Starts restic with these descriptors as its output. */

@@ -26,7 +26,7 @@ int helper__restic_init(const json_t *in, json_t *out, struct error *err)
          dir_make(helper__text(session.repository, "location"), 0700, err) != STATUS_OK)) {
         return (int)err->code;
     }
-    RESTIC_ADD(&session, &run, "init", "--json", "--repository-version=2");
+    RESTIC_ADD(&session, &run, "init", "--json", "--repository-version=2", RESTIC_FRESH_CACHE);
     return restic__run(&session, &run, err);
 }
 

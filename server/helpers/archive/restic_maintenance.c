@@ -1,4 +1,4 @@
-/* `restic-snapshots`, `restic-prune` and `restic-check`. A list of snapshots has no limit, so it goes to the stream, as
+/* `restic-snapshots` and `restic-prune`. A list of snapshots has no limit, so it goes to the stream, as
  * lines with "id", "tags", "time" and "damaged". */
 #include "restic.h"
 
@@ -10,11 +10,7 @@
 #include <sys/stat.h>
 #include <unistd.h>
 
-enum {
-    SHORT_ID_DIGITS = 8,
-    TEMPORARY_S_MAX = 24 * 3600, /* since the last write to such a file */
-    REPAIRED_PACKS_MAX = 64,     /* more suggest a fault of the connection or of this host; their copies need 1 GiB */
-};
+enum { TEMPORARY_S_MAX = 24 * 3600 }; /* since the last write to such a file */
 
 static void read_json(void *ud, const char *line)
 {
@@ -24,13 +20,16 @@ static void read_json(void *ud, const char *line)
     }
 }
 
-/* `intact` has the short IDs of the snapshots that are not damaged. NULL stands for all. */
-static int send_snapshots(struct restic_session *session, const json_t *intact, struct error *err)
+/* restic leaves out the snapshots that it cannot read, and succeeds. They would then seem to be lost. */
+int restic__send_snapshots(struct restic_session *session, const json_t *damaged, struct error *err)
 {
     json_t *list = NULL, *one = NULL;
-    struct restic_run run = {.on_output = read_json, .ud = &list};
+    struct restic_run run = {.needs_all = true, .on_output = read_json, .ud = &list};
     size_t i = 0;
     RESTIC_ADD(session, &run, "snapshots", "--json");
+    if (damaged != NULL) {
+        RESTIC_ADD(session, &run, RESTIC_FRESH_CACHE);
+    }
     if (restic__run(session, &run, err) != STATUS_OK) {
         return (int)err->code;
     }
@@ -40,10 +39,10 @@ static int send_snapshots(struct restic_session *session, const json_t *intact, 
     json_array_foreach(list, i, one)
     {
         const char *id = helper__text(one, "id");
-        const bool damaged =
-            intact != NULL && json_object_get(intact, arena_strndup(&session->arena, id, SHORT_ID_DIGITS)) == NULL;
+        const bool is_damaged =
+            json_object_get(damaged, arena_strndup(&session->arena, id, RESTIC_SHORT_ID_DIGITS)) != NULL;
         restic__send(session, json_pack("{s:s, s:O?, s:s, s:b}", "id", id, "tags", json_object_get(one, "tags"), "time",
-                                        helper__text(one, "time"), "damaged", damaged));
+                                        helper__text(one, "time"), "damaged", is_damaged));
     }
     return STATUS_OK;
 }
@@ -54,7 +53,7 @@ int helper__restic_snapshots(const json_t *in, json_t *out, struct error *err)
     if (restic__open(in, &session, err) != STATUS_OK) {
         return (int)err->code;
     }
-    return send_snapshots(&session, NULL, err);
+    return restic__send_snapshots(&session, NULL, err);
 }
 
 /* ---- prune ---- */
@@ -114,108 +113,4 @@ int helper__restic_prune(const json_t *in, json_t *out, struct error *err)
     json_object_set_new(out, "partial", json_true());
     RESTIC_ADD(&session, &prune, "--max-repack-size=0");
     return restic__run(&session, &prune, err);
-}
-
-/* ---- check ---- */
-
-struct checking {
-    json_t *summary;
-    bool lacks_packs;
-    json_t *intact; /* see send_snapshots() */
-    char current[SHORT_ID_DIGITS + 1];
-};
-
-static void read_summary(void *ud, const char *line)
-{
-    read_json(&((struct checking *)ud)->summary, line);
-}
-
-static bool note_error(void *ud, const char *message)
-{
-    struct checking *checking = ud;
-    checking->lacks_packs = checking->lacks_packs || str_prefix(message, "pack ");
-    return false;
-}
-
-/* restic prints "snapshot ID of ...", and then what it "would" do to a damaged one. */
-static void read_verdict(void *ud, const char *line)
-{
-    struct checking *checking = ud;
-    if (sscanf(line, "snapshot %8[0-9a-f] of ", checking->current) == 1) {
-        json_object_set_new(checking->intact, checking->current, json_true());
-    } else if (str_prefix(line, "would save ") || str_prefix(line, "would delete ")) {
-        json_object_del(checking->intact, checking->current);
-    }
-}
-
-/* Takes the damaged data out of the index. Otherwise each new backup would refer to it instead of storing it again.
- * restic keeps what it can read, and first copies each damaged pack into its working directory. */
-static int set_damage_aside(struct restic_session *session, const struct checking *checking, struct error *err)
-{
-    const json_t *packs = json_object_get(checking->summary, "broken_packs");
-    const struct restic_mount copies = {helper__text(session->in, "copies"), "/work", true, -1};
-    struct restic_run index = {.lock = RESTIC_EXCLUSIVE_LOCK};
-    struct restic_run repair = {.lock = RESTIC_EXCLUSIVE_LOCK, .mounts = &copies, .mount_count = 1};
-    if (json_array_size(packs) > REPAIRED_PACKS_MAX) {
-        return error_set(err, STATUS_DATA_LOSS, "%zu pack files are damaged, too many for an automatic repair",
-                         json_array_size(packs));
-    }
-    RESTIC_ADD(session, &index, "repair", "index", "--json");
-    RESTIC_ADD(session, &repair, "repair", "packs", "--json");
-    add_ids(session, &repair, packs, 0, REPAIRED_PACKS_MAX);
-    if (json_array_size(packs) > 0 &&
-        (dir_remove_all(copies.source, err) != STATUS_OK || dir_make(copies.source, 0700, err) != STATUS_OK ||
-         restic__run(session, &repair, err) != STATUS_OK)) {
-        return (int)err->code;
-    }
-    const bool rebuilds =
-        checking->lacks_packs || json_is_true(json_object_get(checking->summary, "suggest_repair_index"));
-    return rebuilds ? restic__run(session, &index, err) : STATUS_OK;
-}
-
-static int find_intact(struct restic_session *session, struct checking *checking, struct error *err)
-{
-    /* Without the cache, which may still have what the repository has lost. */
-    struct restic_run run = {.on_output = read_verdict, .ud = checking};
-    RESTIC_ADD(session, &run, "repair", "snapshots", "--dry-run", "--cache-dir=/tmp");
-    if (set_damage_aside(session, checking, err) != STATUS_OK) {
-        return (int)err->code;
-    }
-    return restic__run(session, &run, err);
-}
-
-/* Input: "subset" (of the data to read, as "PART/PARTS") and "copies" (a directory). Output: "has_errors" if restic
- * reports any, and "unrepaired" if there is damage of unknown extent. It takes no lock, so that backups continue; the
- * caller prevents a prune meanwhile. */
-int helper__restic_check(const json_t *in, json_t *out, struct error *err)
-{
-    struct restic_session session;
-    struct checking checking = {0};
-    struct restic_run run = {.on_output = read_summary, .on_error = note_error, .ud = &checking};
-    if (restic__open(in, &session, err) != STATUS_OK) {
-        return (int)err->code;
-    }
-    RESTIC_ADD(&session, &run, "check", "--json", "--cache-dir=/tmp", "--read-data-subset", helper__text(in, "subset"));
-    if (restic__try(&session, &run, err) != STATUS_OK) {
-        return (int)err->code;
-    }
-    if (run.exit_code == 0) {
-        if (dir_remove_all(helper__text(in, "copies"), err) != STATUS_OK) {
-            return (int)err->code;
-        }
-        return send_snapshots(&session, NULL, err);
-    }
-    if (run.exit_code != RESTIC_EXIT_FAILED || run.errors == 0) {
-        return restic__result(&run, err);
-    }
-    struct error failure = ERROR_INIT;
-    json_object_set_new(out, "has_errors", json_true());
-    checking.intact = json_object();
-    if (find_intact(&session, &checking, &failure) != STATUS_OK) {
-        json_object_clear(checking.intact);
-        json_object_set_new(
-            out, "unrepaired",
-            json_sprintf("%s", utf8_valid(failure.text, strlen(failure.text)) ? failure.text : "restic has failed"));
-    }
-    return send_snapshots(&session, checking.intact, err);
 }

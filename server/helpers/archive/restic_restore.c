@@ -16,8 +16,6 @@
 #include <sys/stat.h>
 #include <unistd.h>
 
-enum { OVERFLOW_ID = 65534 }; /* the owner that a container sees for files of the host's root */
-
 struct restoring {
     struct restic_session session;
     const char *prefix, *base; /* in the snapshot; `base` is "" if the directory is empty */
@@ -234,10 +232,10 @@ int helper__restic_restore(const json_t *in, json_t *out, struct error *err)
 static int give_to_nobody(const struct restoring *in, FTS *walk, FTSENT *file, struct error *err)
 {
     const bool is_known = file->fts_info != FTS_NS && file->fts_info != FTS_ERR && file->fts_info != FTS_DP;
-    const bool user = is_known && file->fts_statp->st_uid == RESTIC_HOST_ROOT_ID;
-    const bool group = is_known && file->fts_statp->st_gid == RESTIC_HOST_ROOT_ID;
+    const bool user = is_known && file->fts_statp->st_uid >= RESTIC_OWNER_ID;
+    const bool group = is_known && file->fts_statp->st_gid >= RESTIC_OWNER_ID;
     if ((user || group) &&
-        lchown(file->fts_path, user ? OVERFLOW_ID : (uid_t)-1, group ? OVERFLOW_ID : (gid_t)-1) < 0) {
+        lchown(file->fts_path, user ? RESTIC_NOBODY_ID : (uid_t)-1, group ? RESTIC_NOBODY_ID : (gid_t)-1) < 0) {
         return error_errno(err, errno, "Failed to set the owner of \"%.200s\"", file->fts_path);
     }
     return STATUS_OK;

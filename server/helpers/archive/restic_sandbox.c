@@ -130,11 +130,34 @@ static int enter_root(struct restic_session *session, const struct restic_run *r
 
 /* ---- privileges ---- */
 
-/* In this namespace, restic sees owners, ACLs and capabilities as the container does. It remains the host's root,
- * which owns the cache and the repository, so that user needs an ID there too. */
-static int open_users(const struct id_ranges *ids, struct error *err)
+/* Returns a user or group that owns a part of the repository and that `ids` lacks, or -1. */
+static int64_t find_unmapped_owner(struct restic_session *session, const struct id_ranges *ids, bool group)
 {
-    struct id_range items[2 * ID_RANGES_MAX + 2];
+    static const char *const parts[] = {".", "config", "keys", "locks", "data", "index", "snapshots"};
+    const char *location = helper__text(session->repository, "location");
+    const bool is_directory = *helper__text(session->repository, "directory") != '\0';
+    for (size_t i = 0; i < sizeof parts / sizeof *parts && is_directory; i++) {
+        struct stat st;
+        if (stat(arena_printf(&session->arena, "%s/%s", location, parts[i]), &st) < 0) {
+            continue; /* restic reports that */
+        }
+        const int64_t owner = group ? st.st_gid : st.st_uid;
+        if (id_ranges_inside(ids, group, owner) < 0) {
+            return owner;
+        }
+    }
+    return -1;
+}
+
+/* In this namespace, restic sees owners, ACLs and capabilities as the container does. Its privileges apply only to the
+ * files of users and groups that have an ID there. It remains the host's root, which owns the cache, so that user gets
+ * a spare ID. So does the owner of a repository on a share that is mounted for another user. A backup may then have
+ * files with the second ID, which every restore must be able to create. */
+static int open_users(struct restic_session *session, const struct restic_run *run, struct error *err)
+{
+    const struct id_ranges *ids = run->ids;
+    const bool restores = run->mount_count > 0 && run->mounts[0].writable;
+    struct id_range items[2 * ID_RANGES_MAX + 4];
     struct id_ranges all = {items, ids->count};
     if (ids->count > (size_t)2 * ID_RANGES_MAX) {
         error_set(err, STATUS_FAILED_PRECONDITION, "The UID/GID map has too many ranges");
@@ -144,6 +167,13 @@ static int open_users(const struct id_ranges *ids, struct error *err)
     for (int group = 0; group <= 1; group++) {
         if (id_ranges_inside(ids, group, 0) < 0) {
             items[all.count++] = (struct id_range){.group = group, .inside = RESTIC_HOST_ROOT_ID, .size = 1};
+        }
+        int64_t owner = find_unmapped_owner(session, &all, group);
+        if (owner < 0 && restores && id_ranges_inside(ids, group, RESTIC_NOBODY_ID) < 0) {
+            owner = RESTIC_NOBODY_ID;
+        }
+        if (owner >= 0 && id_ranges_outside(ids, group, RESTIC_OWNER_ID) < 0) {
+            items[all.count++] = (struct id_range){.group = group, .host = owner, .inside = RESTIC_OWNER_ID, .size = 1};
         }
     }
     json_t *map = id_ranges_json(&all);
@@ -274,7 +304,7 @@ int restic__start(struct restic_session *session, const struct restic_run *run, 
                   struct error *err)
 {
     const bool is_mapped = run->ids != NULL && run->ids->count > 0;
-    const int users = is_mapped ? open_users(run->ids, err) : -1;
+    const int users = is_mapped ? open_users(session, run, err) : -1;
     if (is_mapped && users < 0) {
         return (int)err->code;
     }

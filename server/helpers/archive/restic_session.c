@@ -90,13 +90,28 @@ static int check_wanted(const struct restic_session *session, int ms, struct err
     return STATUS_OK;
 }
 
-static void read_message(struct restic_run *run, const char *line)
+/* restic repeats nearly every failed request for 15 minutes, and some commands then go on without the file. */
+static int check_fault(struct restic_run *run, const struct restic_fault *fault, struct error *err)
+{
+    const bool counts =
+        fault->is_final && !fault->is_of_lock && (run->on_fault == NULL || !run->on_fault(run->ud, fault));
+    if (fault->is_final ? !counts || !run->needs_all : !restic_fault_is_lasting(fault)) {
+        return STATUS_OK;
+    }
+    return error_set(
+        err, restic_cause_is_lack_of_space(fault->cause) ? STATUS_RESOURCE_EXHAUSTED : STATUS_FAILED_PRECONDITION,
+        "restic has failed to %s: %s", fault->action, fault->cause);
+}
+
+static int read_message(struct restic_run *run, const char *line, struct error *err)
 {
     json_t *message = json_loads(line, 0, NULL);
     const json_t *nested = json_object_get(message, "error");
     const char *text = message == NULL ? line : helper__text(nested != NULL ? nested : message, "message");
-    const bool is_error =
-        message != NULL ? str_eq(helper__text(message, "message_type"), "error") : str_prefix(line, "error");
+    struct restic_fault fault;
+    const bool is_fault = restic_fault_parse(text, &fault);
+    const bool is_error = !is_fault && (message != NULL ? str_eq(helper__text(message, "message_type"), "error")
+                                                        : str_prefix(line, "error"));
     if (!is_error && *text != '\0') {
         snprintf(run->last_message, sizeof run->last_message, "%.*s", (int)strcspn(text, "\n"), text);
     }
@@ -106,6 +121,7 @@ static void read_message(struct restic_run *run, const char *line)
                  (int)strcspn(text, "\n"), text);
     }
     json_decref(message);
+    return is_fault ? check_fault(run, &fault, err) : STATUS_OK;
 }
 
 /* Passes on the complete lines. Closes the pipe at its end. */
@@ -124,21 +140,22 @@ static int read_lines(struct restic_run *run, struct pollfd *pipe, struct buf *t
         pipe->fd = -1;
         chunk[0] = '\n';
     }
+    int status = STATUS_OK;
     for (const char *at = chunk, *end = chunk + (n > 0 ? n : 1); at < end;) {
         const char *newline = memchr(at, '\n', (size_t)(end - at));
         buf_add(text, at, (size_t)((newline != NULL ? newline : end) - at));
         if (newline == NULL) {
             break;
         }
-        if (text->len > 0 && messages) {
-            read_message(run, text->data);
-        } else if (text->len > 0 && run->on_output != NULL) {
+        if (text->len > 0 && messages && status == STATUS_OK) {
+            status = read_message(run, text->data, err);
+        } else if (text->len > 0 && !messages && run->on_output != NULL) {
             run->on_output(run->ud, text->data);
         }
         text->len = 0;
         at = newline + 1;
     }
-    return STATUS_OK;
+    return status;
 }
 
 static int check_run(const struct restic_session *session, struct restic_run *run, struct error *err)
@@ -245,10 +262,7 @@ int restic__result(const struct restic_run *run, struct error *err)
                          "restic has failed: %s",
                          cause);
     }
-    return error_set(err,
-                     strstr(cause, "no space left") != NULL || strstr(cause, "quota exceeded") != NULL
-                         ? STATUS_RESOURCE_EXHAUSTED
-                         : STATUS_INTERNAL,
+    return error_set(err, restic_cause_is_lack_of_space(cause) ? STATUS_RESOURCE_EXHAUSTED : STATUS_INTERNAL,
                      "restic has failed: %s", cause);
 }
 

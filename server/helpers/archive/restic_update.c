@@ -205,11 +205,13 @@ int restic__break_links(struct error *err)
 int restic__resize_disk(int64_t bytes, struct error *err)
 {
     const int disk = helper__open_within(AT_FDCWD, DISK, O_RDWR, 0, BENEATH);
-    if (disk < 0 || (lseek(disk, 0, SEEK_END) != bytes && ftruncate(disk, bytes) < 0)) {
-        return error_errno(err, errno, "Failed to resize the disk");
+    if (disk < 0) {
+        return error_errno(err, errno, "Failed to open the disk");
     }
+    const bool resized = lseek(disk, 0, SEEK_END) == bytes || ftruncate(disk, bytes) == 0;
+    const int status = resized ? STATUS_OK : error_errno(err, errno, "Failed to resize the disk");
     close(disk);
-    return STATUS_OK;
+    return status;
 }
 
 /* restic has written zeros where the guest had discarded data. */

@@ -1,9 +1,10 @@
 /* The cluster's configuration as one JSON document in a bucket, from which `covey backup restore` rebuilds the cluster
  * around its instances. It has the records as the API lists them, and says which instances and volumes exist. It is
- * stored before each backup, unless the bucket's newest one is the same. */
+ * stored before each backup, unless the bucket's newest one is the same and can be read. */
 #include "bucket.h"
 
 #include "backups.h"
+#include "maintenance.h"
 #include "rehearse.h"
 #include "server/cluster/backup_identity.h"
 #include "server/core/base/cluster_calls.h"
@@ -17,7 +18,6 @@
 enum {
     CATALOG_FORMAT = 1,
     CATALOGS_KEPT = 100,
-    DIGEST_DIGITS = 12,
 };
 
 /* ---- the records ---- */
@@ -295,13 +295,6 @@ static int upload_text(struct op *op, const struct bucket *bucket, const struct 
     return status;
 }
 
-/* An object that cannot be read contradicts no key. */
-static bool has_other_key(const struct bucket *bucket, const struct stored *object, struct arena *arena)
-{
-    enum key_fit fit = KEY_FITS;
-    return target_check_key(bucket, object, arena, &fit, ERROR_IGNORED) == STATUS_OK && fit == KEY_IS_WRONG;
-}
-
 /* With a wrong key, the backup would fail in restic, and leave a newest configuration that the right key cannot read.
  * `previous` is the newest one so far. */
 static int check_new_key(const struct bucket *bucket, const struct stored *previous, struct arena *arena,
@@ -310,7 +303,7 @@ static int check_new_key(const struct bucket *bucket, const struct stored *previ
     const struct stored *record = NULL;
     struct stored *list = NULL;
     size_t count = 0;
-    if (bucket->format != BACKUP_FORMAT_RESTIC || !has_other_key(bucket, previous, arena)) {
+    if (bucket->format != BACKUP_FORMAT_RESTIC || !target_has_other_key(bucket, previous, arena)) {
         return STATUS_OK;
     }
     if (bucket_list(bucket, arena_printf(arena, "%s/", previous->name.cluster), arena, &list, &count, err) !=
@@ -322,12 +315,34 @@ static int check_new_key(const struct bucket *bucket, const struct stored *previ
             record = &list[i];
         }
     }
-    if (record == NULL || !has_other_key(bucket, record, arena)) {
+    if (record == NULL || !target_has_other_key(bucket, record, arena)) {
         return STATUS_OK;
     }
     return error_set(err, STATUS_FAILED_PRECONDITION,
                      "%s: No key in encryption_key opens its restic backups. To change the key, set NEW,OLD",
                      bucket->label);
+}
+
+/* `stored` was written with this text and with the present keys. If its bytes are wrong, it is written again, because
+ * backups name it. If they cannot be read or replaced, *is_usable is false, and a new object must take its place. */
+static int reuse_stored(struct op *op, const struct bucket *bucket, const struct stored *stored, const char *text,
+                        bool *is_usable, struct error *err)
+{
+    struct object_check check;
+    struct error why = ERROR_INIT;
+    if (verify_object(op, bucket, stored, &check, err) != STATUS_OK) {
+        return (int)err->code;
+    }
+    *is_usable = check.verdict.kind == VERDICT_GOOD;
+    if (*is_usable) {
+        return STATUS_OK;
+    }
+    log_warn("backup.configuration", "key=%s error=\"%s\"", stored->key, check.verdict.reason);
+    if (check.verdict.kind == VERDICT_DAMAGED || check.needs_other_key) {
+        *is_usable = upload_text(op, bucket, &stored->name, text, &why) == STATUS_OK &&
+                     verdict_forget(bucket, stored, op_arena(op), &why) == STATUS_OK;
+    }
+    return STATUS_OK;
 }
 
 /* Fills the empty `catalog`, and adds its key. */
@@ -340,23 +355,20 @@ static int store_if_changed(struct op *op, const struct bucket *bucket, json_t *
                                .encrypted = *bucket->encryption_keys != '\0'};
     struct stored *list = NULL;
     size_t count = 0;
-    char digest[65];
     if (upload_identify(&name, arena, err) != STATUS_OK ||
         bucket_list(bucket, stored_directory(&name, arena), arena, &list, &count, err) != STATUS_OK ||
         build_catalog(catalog, err) != STATUS_OK) {
         return (int)err->code;
     }
     char *text = json_dumps(catalog, JSON_INDENT(1) | JSON_SORT_KEYS);
-    /* With the keys, the name reveals nothing about the content, and a new key stores it again. */
-    const char *keyed = arena_printf(arena, "%s%s", bucket->encryption_keys, text);
-    sha256_hex(keyed, strlen(keyed), digest);
-    name.id = strtoll(arena_strndup(arena, digest, DIGEST_DIGITS), NULL, 16);
+    name.id = configuration_digest(bucket, text);
     const struct stored_name *newest = count > 0 ? &list[count - 1].name : NULL;
     if (newest != NULL && newest->created_ms >= name.created_ms) { /* a clock has gone back */
         name.created_ms = newest->created_ms + 1;
     }
-    const bool same = newest != NULL && newest->id == name.id && newest->epoch == name.epoch;
-    if (!same && newest != NULL && check_new_key(bucket, &list[count - 1], arena, err) != STATUS_OK) {
+    bool same = newest != NULL && newest->id == name.id && newest->epoch == name.epoch;
+    if (newest != NULL && (same ? reuse_stored(op, bucket, &list[count - 1], text, &same, err)
+                                : check_new_key(bucket, &list[count - 1], arena, err)) != STATUS_OK) {
         free(text);
         return (int)err->code;
     }

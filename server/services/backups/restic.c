@@ -61,6 +61,7 @@ json_t *restic_repository(const struct bucket *bucket, const char *path)
     if (repository == NULL) {
         core_oom();
     }
+    json_object_set_new(repository, "unmarked", json_boolean(bucket->unmarked));
     return repository;
 }
 
@@ -139,7 +140,7 @@ static int ensure_repository(struct op *op, const struct bucket *bucket, const j
 }
 
 /* restic takes the first part of a URL's path for the bucket, and would create that. */
-static int check_url(const struct bucket *bucket, struct error *err)
+int restic_check_url(const struct bucket *bucket, struct error *err)
 {
     const char *path = after_slash(after_slash(after_slash(bucket->url)));
     return strchr(path, '/') == NULL ? STATUS_OK
@@ -154,7 +155,7 @@ int restic_prepare(struct op *op, const struct bucket *bucket, const struct stor
     const char *key = stored_key(name, arena), *kind = stored_kind_name(name->kind);
     const char *object = after_slash(after_slash(after_slash(key))); /* [POOL/]NAME/FILE */
     json_t *repository = restic_repository(bucket, restic_path_of(key, arena));
-    if (check_url(bucket, err) != STATUS_OK || ensure_repository(op, bucket, repository, err) != STATUS_OK) {
+    if (restic_check_url(bucket, err) != STATUS_OK || ensure_repository(op, bucket, repository, err) != STATUS_OK) {
         json_decref(repository);
         return (int)err->code;
     }

@@ -1,15 +1,18 @@
 /* The handlers that list and pull single files of a restic backup. They run on the receiving member. */
 #include "restic.h"
 
+#include "proto/core/hint.h"
 #include "server/core/base/bytes.h"
+#include "server/model/volume_source.h"
 #include <limits.h>
 #include <string.h>
 
 struct reading {
     struct rpc_call *call;
     struct restic_upload backup;
-    const char *path; /* in the snapshot */
-    const char *name; /* of its last part; "" for the root directory */
+    const char *path;   /* in the snapshot */
+    const char *name;   /* of its last part; "" for the root directory */
+    const char *volume; /* POOL/NAME if the path has led from an instance into the backup of this volume; or "" */
     Covey__V1__ExportFile file;
 };
 
@@ -38,34 +41,137 @@ static int find_volume(const json_t *record, const char *snapshot, const json_t 
     return STATUS_OK;
 }
 
-static int resolve_path(struct reading *in, const json_t *volume, const char *path, struct error *err)
+/* Returns "" for the root directory, and otherwise each part after one slash. NULL if a part is "..". */
+static const char *normalize_path(const char *path, struct arena *arena)
 {
-    struct arena *arena = rpc_arena(in->call);
-    if (strlen(path) >= PATH_MAX) {
-        return error_set(err, STATUS_INVALID_ARGUMENT, "path: must have fewer than %d bytes", PATH_MAX);
-    }
-    in->path = arena_printf(arena, "%s/rootfs", restic_text(volume, "prefix"));
-    in->name = "";
+    const char *result = "";
     for (char *rest = arena_strdup(arena, path); rest != NULL;) {
         const char *part = strsep(&rest, "/");
         if (str_eq(part, "..")) {
-            return error_set(err, STATUS_INVALID_ARGUMENT, "path: must not contain \"..\"");
+            return NULL;
         }
         if (*part != '\0' && !str_eq(part, ".")) {
-            in->path = arena_printf(arena, "%s/%s", in->path, part);
-            in->name = part;
+            result = arena_printf(arena, "%s/%s", result, part);
         }
     }
+    return result;
+}
+
+/* ---- paths below the disks that an instance attaches ---- */
+
+struct attachment {
+    const char *point;  /* in the instance; NULL if the path lies in its root disk */
+    const char *pool;   /* "" unless the disk is a volume */
+    const char *source; /* of the device */
+};
+
+static const json_t *find_devices(const json_t *record, const char *snapshot)
+{
+    const json_t *config = json_object_get(json_object_get(record, "index"), "config");
+    const json_t *snapshots = json_object_get(config, "snapshots"), *owner = json_object_get(config, "container");
+    for (size_t i = 0; i < json_array_size(snapshots); i++) {
+        if (!str_empty(snapshot) && str_eq(restic_text(json_array_get(snapshots, i), "name"), snapshot)) {
+            owner = json_array_get(snapshots, i);
+        }
+    }
+    return json_object_get(owner, "expanded_devices");
+}
+
+/* Finds the innermost disk that is mounted at or above the path. */
+static struct attachment find_attachment(const json_t *devices, const char *path, struct arena *arena)
+{
+    struct attachment found = {0};
+    const char *name = NULL;
+    const json_t *device = NULL;
+    json_object_foreach((json_t *)devices, name, device)
+    {
+        const char *point = normalize_path(restic_text(device, "path"), arena);
+        const bool covers = !str_empty(point) && str_prefix(path, point) && strchr("/", path[strlen(point)]) != NULL;
+        if (covers && str_eq(restic_text(device, "type"), "disk") &&
+            (found.point == NULL || strlen(point) > strlen(found.point))) {
+            found = (struct attachment){point, arena_strdup(arena, restic_text(device, "pool")),
+                                        arena_strdup(arena, restic_text(device, "source"))};
+        }
+    }
+    return found;
+}
+
+/* Returns the key of the volume's backup in the instance's set, or "". */
+static const char *find_key_in_set(const json_t *record, const struct attachment *disk, struct arena *arena)
+{
+    json_t *dependencies = json_loads(restic_text(json_object_get(record, "index"), "dependencies"), 0, NULL);
+    const json_t *volumes = json_object_get(dependencies, "volumes");
+    const char *key = "";
+    for (size_t i = 0; i < json_array_size(volumes); i++) {
+        const json_t *volume = json_array_get(volumes, i);
+        if (str_eq(restic_text(volume, "parent"), disk->pool) &&
+            volume_source_names(disk->source, restic_text(volume, "name"))) {
+            key = arena_strdup(arena, restic_text(volume, "key"));
+        }
+    }
+    json_decref(dependencies);
+    return key;
+}
+
+/* Replaces the instance's backup by that of the volume, and *path by the path in there. */
+static int enter_volume(struct reading *in, const struct bucket *bucket, const struct attachment *disk,
+                        const char *snapshot, const char **path, struct error *err)
+{
+    struct arena *arena = rpc_arena(in->call);
+    const char *key = str_empty(snapshot) ? find_key_in_set(in->backup.record, disk, arena) : "";
+    const char *inner = normalize_path(
+        arena_printf(arena, "%s/%s", volume_source_subpath(disk->source), *path + strlen(disk->point)), arena);
+    struct stored backup = {0};
+    in->volume = arena_printf(arena, "%s/%.*s", disk->pool, (int)strcspn(disk->source, "/"), disk->source);
+    if (*key == '\0' || inner == NULL) {
+        error_set(err, STATUS_FAILED_PRECONDITION, "\"%.200s\" lies in the volume %s, which is not part of this %s",
+                  *path, in->volume, str_empty(snapshot) ? "backup" : "snapshot");
+        return error_hint(err, "read \"%.200s\" from a backup of %s", str_empty(inner) ? "/" : inner, in->volume);
+    }
+    restic_upload_close(&in->backup);
+    if (bucket_find(bucket, key, arena, &backup, err) != STATUS_OK ||
+        restic_read_record(bucket, &backup, &in->backup, err) != STATUS_OK) {
+        return error_prefix(err, "\"%.200s\" lies in the volume %s", *path, in->volume);
+    }
+    *path = inner;
     return STATUS_OK;
 }
+
+/* The root disk has only the mount point of a disk, or what the disk has hidden. */
+static int follow_attachment(struct reading *in, const struct bucket *bucket, const char *snapshot, const char **path,
+                             struct error *err)
+{
+    const struct attachment disk =
+        find_attachment(find_devices(in->backup.record, snapshot), *path, rpc_arena(in->call));
+    if (disk.point == NULL) {
+        return STATUS_OK;
+    }
+    if (*disk.pool == '\0') {
+        return error_set(err, STATUS_FAILED_PRECONDITION,
+                         "\"%.200s\" lies in a disk with the source \"%.200s\", and backups include only the root disk "
+                         "and volumes",
+                         *path, disk.source);
+    }
+    return enter_volume(in, bucket, &disk, snapshot, path, err);
+}
+
+/* ---- lists ---- */
 
 /* `request` has "backup_target", "key", "snapshot" and "path". Call restic_upload_close() after a failure too. */
 static int open_path(struct reading *in, const ProtobufCMessage *request, struct error *err)
 {
     struct arena *arena = rpc_arena(in->call);
+    const char *snapshot = codec_get_string(request, "snapshot"), *path = codec_get_string(request, "path");
     struct bucket bucket;
     struct stored backup = {0};
     const json_t *volume = NULL;
+    if (strlen(path) >= PATH_MAX) {
+        return error_set(err, STATUS_INVALID_ARGUMENT, "path: must have fewer than %d bytes", PATH_MAX);
+    }
+    path = normalize_path(path, arena);
+    if (path == NULL) {
+        return error_set(err, STATUS_INVALID_ARGUMENT, "path: must not contain \"..\"");
+    }
     if (bucket_of_target(codec_get_string(request, "backup_target"), arena, &bucket, err) != STATUS_OK ||
         bucket_find(&bucket, codec_get_string(request, "key"), arena, &backup, err) != STATUS_OK) {
         return (int)err->code;
@@ -75,10 +181,14 @@ static int open_path(struct reading *in, const ProtobufCMessage *request, struct
                          "Only restic backups of instances and volumes offer single files; export this backup instead");
     }
     if (restic_read_record(&bucket, &backup, &in->backup, err) != STATUS_OK ||
-        find_volume(in->backup.record, codec_get_string(request, "snapshot"), &volume, err) != STATUS_OK) {
+        find_volume(in->backup.record, snapshot, &volume, err) != STATUS_OK ||
+        follow_attachment(in, &bucket, snapshot, &path, err) != STATUS_OK ||
+        (*in->volume != '\0' && find_volume(in->backup.record, "", &volume, err) != STATUS_OK)) {
         return (int)err->code;
     }
-    return resolve_path(in, volume, codec_get_string(request, "path"), err);
+    in->path = arena_printf(arena, "%s/rootfs%s", restic_text(volume, "prefix"), path);
+    in->name = *path != '\0' ? strrchr(path, '/') + 1 : "";
+    return STATUS_OK;
 }
 
 static int check_call(void *ud, const struct restic_progress *progress, struct error *err)
@@ -105,7 +215,7 @@ static int list_entries(struct reading *in, bool itself, const char *after, Cove
                                    .ud = in};
     json_t *answer = NULL;
     if (restic_run(the_daemon->host, &job, &answer, err) != STATUS_OK) {
-        return (int)err->code;
+        return *in->volume != '\0' ? error_prefix(err, "Volume %s", in->volume) : (int)err->code;
     }
     json_object_del(answer, "ok");
     json_object_del(answer, "items");
@@ -125,7 +235,9 @@ static int list_directory(struct reading *in, const Covey__V1__ListBackupFilesRe
     const json_t *volumes = json_object_get(in->backup.record, "volumes");
     Covey__V1__ListBackupFilesResponse *out = *response;
     out->snapshots = arena_alloc(rpc_arena(in->call), json_array_size(volumes) * sizeof *out->snapshots);
-    for (out->n_snapshots = 0; out->n_snapshots + 1 < json_array_size(volumes); out->n_snapshots++) {
+    out->volume = (char *)in->volume;
+    for (out->n_snapshots = 0; *in->volume == '\0' && out->n_snapshots + 1 < json_array_size(volumes);
+         out->n_snapshots++) {
         out->snapshots[out->n_snapshots] =
             arena_strdup(rpc_arena(in->call), snapshot_name(json_array_get(volumes, out->n_snapshots)));
     }
@@ -135,7 +247,7 @@ static int list_directory(struct reading *in, const Covey__V1__ListBackupFilesRe
 int list_backup_files(struct rpc_call *call, const Covey__V1__ListBackupFilesRequest *request,
                       Covey__V1__ListBackupFilesResponse **response, struct error *err, void *ud)
 {
-    struct reading in = {.call = call, .path = "", .name = ""};
+    struct reading in = {.call = call, .path = "", .name = "", .volume = ""};
     const int status = list_directory(&in, request, response, err);
     restic_upload_close(&in.backup);
     return status;
@@ -170,7 +282,8 @@ static int send_file(struct reading *in, const Covey__V1__PullBackupFileRequest 
         return (int)err->code;
     }
     if (found == NULL || found->n_files == 0) {
-        return error_set(err, STATUS_NOT_FOUND, "The backup has no file \"%.200s\"", request->path);
+        return error_set(err, STATUS_NOT_FOUND, "The backup%s%s has no file \"%.200s\"",
+                         *in->volume != '\0' ? " of the volume " : "", in->volume, request->path);
     }
     const Covey__V1__BackupFile *file = found->files[0];
     if (!str_eq(file->type, "file")) {
@@ -201,7 +314,7 @@ static int send_file(struct reading *in, const Covey__V1__PullBackupFileRequest 
 int pull_backup_file(struct rpc_call *call, const Covey__V1__PullBackupFileRequest *request,
                      Covey__V1__ExportImageResponse **response, struct error *err, void *ud)
 {
-    struct reading in = {.call = call, .path = "", .name = ""};
+    struct reading in = {.call = call, .path = "", .name = "", .volume = ""};
     const int status = send_file(&in, request, err);
     restic_upload_close(&in.backup);
     return status;

@@ -37,8 +37,10 @@ struct target_probe {
     size_t count;
     const char *region; /* that the S3 server has accepted, or NULL */
 };
-/* On the leader: tests from every member. `bucket` was built from `keys`. */
-struct target_probe target_probe_members(const struct bucket *bucket, const struct settings *keys, struct arena *arena);
+/* On the leader: tests from every member. `bucket` was built from `keys`. With `tries_restic`, each member also makes a
+ * backup into a temporary repository. */
+struct target_probe target_probe_members(const struct bucket *bucket, const struct settings *keys, bool tries_restic,
+                                         struct arena *arena);
 
 enum key_fit {
     KEY_FITS,       /* or nothing contradicts it */
@@ -48,6 +50,8 @@ enum key_fit {
 };
 int target_check_key(const struct bucket *bucket, const struct stored *backup, struct arena *arena, enum key_fit *out,
                      struct error *err);
+/* Whether the object was read, and none of the target's keys opens it. */
+bool target_has_other_key(const struct bucket *bucket, const struct stored *object, struct arena *arena);
 struct target_content {
     bool is_empty;
     int64_t backups; /* other than configurations */

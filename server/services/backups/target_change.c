@@ -145,13 +145,14 @@ static int check_upgraded(struct sql *sql, void *ud, struct error *err)
     return volume_require_level(sql, COVEY_API_0_3, err);
 }
 
-static int test_members(struct draft *draft, struct error *err)
+/* `format` is the one that the target has or may get. */
+static int test_members(struct draft *draft, const char *format, struct error *err)
 {
     if (daemon_read(the_daemon, DB_LINEARIZABLE, check_upgraded, NULL, NULL, err) != STATUS_OK ||
         build_bucket(draft, err) != STATUS_OK) {
         return (int)err->code;
     }
-    draft->probe = target_probe_members(&draft->bucket, &draft->keys, draft->arena);
+    draft->probe = target_probe_members(&draft->bucket, &draft->keys, str_eq(format, "restic"), draft->arena);
     draft->report->members = arena_alloc(draft->arena, (draft->probe.count + 1) * sizeof(void *));
     for (size_t i = 0; i < draft->probe.count; i++) {
         const struct member_probe *member = &draft->probe.members[i];
@@ -317,7 +318,8 @@ int create_backup_target(struct rpc_call *call, const Covey__V1__CreateBackupTar
     const char *format = settings_get(&draft.keys, "format");
     settings_set(&draft.keys, "format", NULL, draft.arena); /* restic would need the key already */
     draft.unmarked = settings_get(&draft.keys, "directory") != NULL;
-    if (test_members(&draft, err) != STATUS_OK || check_members(&draft, request->force, err) != STATUS_OK ||
+    if (test_members(&draft, format != NULL ? format : "restic", err) != STATUS_OK ||
+        check_members(&draft, request->force, err) != STATUS_OK ||
         complete_keys(&draft, format, request, err) != STATUS_OK ||
         check_restic(&draft, request->force, err) != STATUS_OK) {
         return (int)err->code;
@@ -357,8 +359,9 @@ static bool drops_key(const char *before, const char *after, struct arena *arena
 static int check_change(struct draft *draft, const struct settings *before, struct error *err)
 {
     struct target_content content;
-    if (test_members(draft, err) != STATUS_OK || check_members(draft, false, err) != STATUS_OK ||
-        check_restic(draft, false, err) != STATUS_OK || inspect(draft, &content, err) != STATUS_OK) {
+    if (test_members(draft, settings_get(&draft->keys, "format"), err) != STATUS_OK ||
+        check_members(draft, false, err) != STATUS_OK || check_restic(draft, false, err) != STATUS_OK ||
+        inspect(draft, &content, err) != STATUS_OK) {
         return (int)err->code;
     }
     const bool has_moved = any_differs(before, &draft->keys, "url bucket directory path");
@@ -417,7 +420,7 @@ int test_backup_target(struct rpc_call *call, const Covey__V1__GetBackupTargetRe
     struct draft draft = draft_begin(call, request->name);
     struct target_content content = {0};
     if (target_find(request->name, draft.arena, &draft.keys, err) != STATUS_OK ||
-        test_members(&draft, err) != STATUS_OK ||
+        test_members(&draft, settings_get(&draft.keys, "format"), err) != STATUS_OK ||
         (find_problem(&draft, false) == NULL && inspect(&draft, &content, err) != STATUS_OK)) {
         return (int)err->code;
     }

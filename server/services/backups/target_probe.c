@@ -2,17 +2,22 @@
 #include "target.h"
 
 #include "covey/internal/v1/backup_target.call.h"
+#include "restic.h"
 #include "server/agent/restic/program.h"
+#include "server/agent/restic/trial.h"
 #include "server/cluster/agents.h"
 #include "server/cluster/members.h"
 #include <stdlib.h>
 #include <string.h>
 
-#define PROBE_PREFIX "covey-test-"
-
-enum { PROBE_ID_BYTES = 8, PROBE_MS_MAX = 5 * 60 * 1000 /* each of its requests has a shorter limit */ };
+enum {
+    PROBE_ID_BYTES = 8,
+    TRIAL_KEY_BYTES = 32,
+    PROBE_MS_MAX = 5 * 60 * 1000, /* each of its requests has a shorter limit */
+};
 
 typedef Covey__Internal__V1__BackupTargetProbe Probe;
+typedef Covey__Internal__V1__ProbeBackupTargetRequest Request;
 
 /* ---- on each member ---- */
 
@@ -20,7 +25,7 @@ static const char *new_probe_key(struct arena *arena)
 {
     char id[2 * PROBE_ID_BYTES + 1];
     random_hex(id, PROBE_ID_BYTES);
-    return arena_printf(arena, PROBE_PREFIX "%s", id);
+    return arena_printf(arena, BUCKET_PROBE_PREFIX "%s", id);
 }
 
 static int write_probe(const struct bucket *bucket, const char *key, struct arena *arena, const char **region,
@@ -42,7 +47,7 @@ static int check_list(const struct bucket *bucket, const char *own, const char *
     const char **names = NULL;
     size_t count = 0;
     bool has_own = false, has_witness = *witness == '\0';
-    if (bucket_list_names(bucket, PROBE_PREFIX, arena, &names, &count, err) != STATUS_OK) {
+    if (bucket_list_names(bucket, BUCKET_PROBE_PREFIX, arena, &names, &count, err) != STATUS_OK) {
         return (int)err->code;
     }
     for (size_t i = 0; i < count; i++) {
@@ -90,6 +95,22 @@ static void probe_storage(const struct bucket *bucket, const char *witness, stru
     }
 }
 
+/* The temporary repository has a key of its own, because a new target has none yet. The caller releases the result. */
+static json_t *trial_repository(const struct bucket *bucket, const Request *request)
+{
+    struct bucket keyed = *bucket;
+    keyed.encryption_keys = request->repository_key;
+    return restic_repository(&keyed, request->repository_path);
+}
+
+static int try_backup(const struct bucket *bucket, const Request *request, struct error *err)
+{
+    json_t *repository = trial_repository(bucket, request);
+    const int status = restic_trial_save(the_daemon->host, repository, err);
+    json_decref(repository);
+    return status;
+}
+
 int probe_backup_target(struct rpc_call *call, const Covey__Internal__V1__ProbeBackupTargetRequest *request,
                         Probe **response, struct error *err, void *ud)
 {
@@ -112,6 +133,11 @@ int probe_backup_target(struct rpc_call *call, const Covey__Internal__V1__ProbeB
         out->restic_problem = arena_strdup(arena, unsuitable.text);
     }
     free(version);
+    const bool tries =
+        !str_empty(request->repository_path) && str_empty(out->problem) && str_empty(out->restic_problem);
+    if (tries && try_backup(&bucket, request, &unsuitable) != STATUS_OK) {
+        out->restic_problem = arena_printf(arena, "A trial backup has failed: %s", unsuitable.text);
+    }
     return STATUS_OK;
 }
 
@@ -120,7 +146,8 @@ int probe_backup_target(struct rpc_call *call, const Covey__Internal__V1__ProbeB
 struct round {
     const Covey__Internal__V1__ProbeBackupTargetRequest *request;
     struct member_probe *members;
-    pthread_mutex_t lock; /* protects the arena */
+    const char *restic_problem; /* of the leader, which creates the repositories for all members; or NULL */
+    pthread_mutex_t lock;       /* protects the arena */
     struct arena *arena;
 };
 
@@ -135,12 +162,58 @@ static void ask_member(void *ud, size_t index, struct arena *arena)
         failure.problem = err.text;
         result = &failure;
     }
+    if (round->restic_problem != NULL && str_empty(result->restic_problem)) {
+        result->restic_problem = (char *)round->restic_problem;
+    }
     pthread_mutex_lock(&round->lock);
     member->result = (const Probe *)codec_copy(&result->base, round->arena);
     pthread_mutex_unlock(&round->lock);
 }
 
-struct target_probe target_probe_members(const struct bucket *bucket, const struct settings *keys, struct arena *arena)
+/* What stays behind is small, and the members have reported a target that refuses deletions. */
+static void remove_trial(const struct bucket *bucket, const Request *request, struct arena *arena)
+{
+    const char **names = NULL;
+    size_t count = 0;
+    if (*bucket->directory != '\0') {
+        json_t *repository = trial_repository(bucket, request);
+        restic_trial_remove(the_daemon->host, repository, ERROR_IGNORED);
+        json_decref(repository);
+        return;
+    }
+    int status = bucket_list_names(bucket, arena_printf(arena, "%s/", request->repository_path), arena, &names, &count,
+                                   ERROR_IGNORED);
+    for (size_t i = 0; i < count && status == STATUS_OK; i++) {
+        status = bucket_delete(bucket, names[i], arena, ERROR_IGNORED);
+    }
+}
+
+/* Names a new temporary repository in the request. Returns why that could not be created, or NULL. */
+static const char *create_trial(const struct bucket *bucket, Request *request, struct arena *arena)
+{
+    struct error err = ERROR_INIT;
+    char *version = NULL;
+    const bool has_restic = host_restic_check(&version, ERROR_IGNORED) == STATUS_OK;
+    free(version);
+    if (!has_restic || restic_check_url(bucket, ERROR_IGNORED) != STATUS_OK) {
+        return NULL; /* both are reported without a trial */
+    }
+    request->repository_path = arena_printf(arena, BUCKET_RESTIC_DIRECTORY "%s", new_probe_key(arena));
+    request->repository_key = arena_alloc(arena, 2 * TRIAL_KEY_BYTES + 1);
+    random_hex(request->repository_key, TRIAL_KEY_BYTES);
+    json_t *repository = trial_repository(bucket, request);
+    const int status = restic_trial_create(the_daemon->host, repository, &err);
+    json_decref(repository);
+    if (status == STATUS_OK) {
+        return NULL;
+    }
+    remove_trial(bucket, request, arena);
+    request->repository_path = "";
+    return arena_printf(arena, "A trial repository could not be created: %s", err.text);
+}
+
+struct target_probe target_probe_members(const struct bucket *bucket, const struct settings *keys, bool tries_restic,
+                                         struct arena *arena)
 {
     Covey__Internal__V1__ProbeBackupTargetRequest request = COVEY__INTERNAL__V1__PROBE_BACKUP_TARGET_REQUEST__INIT;
     struct target_probe probe = {0};
@@ -148,7 +221,16 @@ struct target_probe target_probe_members(const struct bucket *bucket, const stru
     /* After a failure, the leader's own test gives the reason. */
     const bool has_witness = write_probe(bucket, witness, arena, &probe.region, ERROR_IGNORED) == STATUS_OK;
     request.name = (char *)bucket->name;
-    request.config = settings_to_map(keys, &covey__internal__v1__probe_backup_target_request__config_entry__descriptor,
+    struct bucket located = *bucket;
+    struct settings sent = {0};
+    settings_overlay(&sent, keys, arena);
+    if (has_witness && *bucket->url != '\0' &&
+        !str_empty(probe.region)) { /* restic does not follow a server's advice */
+        located.region = probe.region;
+        settings_set(&sent, "region", probe.region, arena);
+    }
+    const char *restic_problem = tries_restic && has_witness ? create_trial(&located, &request, arena) : NULL;
+    request.config = settings_to_map(&sent, &covey__internal__v1__probe_backup_target_request__config_entry__descriptor,
                                      &request.n_config, arena);
     request.unmarked = bucket->unmarked;
     request.witness = (char *)(has_witness ? witness : "");
@@ -162,7 +244,11 @@ struct target_probe target_probe_members(const struct bucket *bucket, const stru
         }
     }
     view_unref(view);
-    members_each(probe.count, ask_member, &(struct round){&request, probe.members, PTHREAD_MUTEX_INITIALIZER, arena});
+    members_each(probe.count, ask_member,
+                 &(struct round){&request, probe.members, restic_problem, PTHREAD_MUTEX_INITIALIZER, arena});
+    if (!str_empty(request.repository_path)) {
+        remove_trial(&located, &request, arena);
+    }
     if (has_witness) {
         bucket_delete(bucket, witness, arena, ERROR_IGNORED); /* the members have reported such a failure */
     }
@@ -184,6 +270,12 @@ int target_check_key(const struct bucket *bucket, const struct stored *backup, s
     *out = !has_key ? KEY_IS_MISSING : json_is_true(json_object_get(answer, "fits")) ? KEY_FITS : KEY_IS_WRONG;
     json_decref(answer);
     return STATUS_OK;
+}
+
+bool target_has_other_key(const struct bucket *bucket, const struct stored *object, struct arena *arena)
+{
+    enum key_fit fit = KEY_FITS;
+    return target_check_key(bucket, object, arena, &fit, ERROR_IGNORED) == STATUS_OK && fit == KEY_IS_WRONG;
 }
 
 /* A configuration is also stored before a backup that then fails, so its key proves less. */

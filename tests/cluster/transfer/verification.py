@@ -1,0 +1,170 @@
+"""A verification tells damage apart from what it could not read, and repairs only on evidence."""
+import os
+import pathlib
+import shutil
+import subprocess
+from typing import Any
+
+import s3_relay
+from harness import Cluster, Member, RestError, main, refused, test, wait_until
+from restic_program import RESTIC, use_restic
+from restic_targets import SECONDS, TARGET, back_up, configure, directory_config, files_in, pull, query, repository
+from s3_server import ENCRYPTION_KEY, S3Server
+
+MIB = 1 << 20
+VOLUME = "/1.0/storage-pools/default/volumes/custom/v"
+DAMAGED, FAILED = "Backups are damaged", "Verification or pruning of backups is overdue or has failed"
+NEW_KEY = "8" * 64
+
+
+def start(config: dict[str, str], cluster: Cluster | None = None) -> tuple[Member, bytes]:
+    """Returns a server, and the content of the file `data` in its volume."""
+    member = (cluster or Cluster(1))[1]
+    member.rest.patch("/1.0", {"config": config})
+    member.rest.post(VOLUME.rpartition("/")[0], {"name": "v"})
+    return member, fill(member)
+
+
+def fill(member: Member) -> bytes:
+    data = os.urandom(MIB)
+    pathlib.Path(member.dir, "storage-pools/default/custom/default_v/data").write_bytes(data)
+    return data
+
+
+def verify(member: Member, **fields: Any) -> dict[str, Any]:
+    """Returns the operation's metadata, with its error as "err"."""
+    url = "/1.0/operations/" + member.rest.post(f"{TARGET}/verify", fields, wait=False)["id"]
+    try:
+        member.rest.wait(url, SECONDS)
+    except RestError:
+        pass  # the operation has the error
+    operation = member.rest.get(url)
+    return {"err": operation["err"], **operation["metadata"]}
+
+
+def conditions(member: Member, kind: str) -> list[str]:
+    return [one["last_message"] for one in member.rest.get("/1.0/warnings?recursion=1")
+            if one["type"] == kind and one["status"] != "resolved"]
+
+
+def spoil(path: pathlib.Path, offset: int = 100) -> None:
+    with path.open("r+b") as file:
+        file.seek(offset)
+        file.write(b"oops")
+
+
+def expect_unchecked(result: dict[str, Any], keys: list[str], reason: str) -> None:
+    assert reason in result["err"] and result["damaged"] == [], result
+    assert [one["key"] for one in result["unchecked"] if reason in one["reason"]] == keys, result
+
+
+@test(600)
+def restic_verification_repairs_nothing_that_it_cannot_read() -> None:
+    use_restic()
+    cluster = Cluster(1)
+    server = S3Server(f"{cluster.prefix}.50", tls=False)
+    relay = s3_relay.S3Relay(server)
+    member, data = start(server.config("off", url=relay.url, format="restic", verify_schedule="@never"), cluster)
+    key = back_up(member, VOLUME)
+    largest = max(files_in(repository(server.bucket) / "data"), key=os.path.getsize).name
+    stored = server.objects("/default/")
+    for part in ("/index/", "/snapshots/", key, largest):
+        relay.refuses = lambda method, name, part=part: method == "GET" and part in name  # type: ignore[misc]
+        expect_unchecked(verify(member), [key], "Access Denied")
+        assert server.objects("/default/") == stored, part
+    member.restart()
+    wait_until(lambda: conditions(member, FAILED), SECONDS, "the condition after a restart")
+    assert verify(member, percent=1)["err"], "a share of the data has ended the failure"
+    assert not conditions(member, DAMAGED)
+    relay.allow_all()
+    assert verify(member)["good"] == 2
+    wait_until(lambda: not conditions(member, FAILED), SECONDS, "the end of the condition")
+    assert pull(member, key, "data") == data
+    s3_relay.REFUSAL = b"<Error><Code>InvalidAccessKeyId</Code><Message>The access key was revoked</Message></Error>"
+    relay.refuses = lambda method, name: method == "PUT" and "/locks/" in name
+    refused(400, "was revoked", back_up, member, VOLUME)
+    assert "revoked" in member.rest.post(f"{TARGET}/test", {}, timeout=SECONDS)["members"][0]["problem"]
+    assert not server.objects("covey-test-")
+
+
+@test(600)
+def restic_verification_rebuilds_a_lost_index() -> None:
+    """An empty index is what a read error has made of it in version 0.3."""
+    use_restic()
+    member, data = start(directory_config())
+    key = back_up(member, VOLUME)
+    for lose in (pathlib.Path.unlink, spoil):
+        for path in files_in(repository() / "index"):
+            lose(path)
+        result = verify(member, percent=10)
+        assert (result["err"], result["damaged_repositories"]) == ("", ["default"]), result
+    assert pull(member, key, "data") == data
+    subprocess.run([RESTIC, "--no-cache", "--quiet", "--repo", repository(), "check"], check=True,
+                   env={"RESTIC_PASSWORD": ENCRYPTION_KEY})
+
+
+@test(600)
+def restic_verification_finds_short_and_wrong_files() -> None:
+    use_restic()
+    member, _ = start(directory_config())
+    keys, before = [], set()
+    for part, pick, harm in (("data", max, lambda path: os.truncate(path, 1000)), ("data", min, spoil),
+                             ("snapshots", max, spoil)):
+        keys.append(back_up(member, VOLUME))
+        harm(pick(set(files_in(repository() / part)) - before, key=os.path.getsize))
+        before = set(files_in(repository()))
+        fill(member)
+    intact = back_up(member, VOLUME)
+    result = verify(member)
+    assert (result["damaged"], result["unchecked"]) == (keys, []), result
+    for key in keys:
+        member.rest.delete(query("backups", key))
+    member.rest.post(f"{TARGET}/prune", {}, timeout=SECONDS)
+    result = verify(member)
+    assert (result["err"], result["damaged_repositories"]) == ("", []), result
+    assert len(pull(member, intact, "data")) == MIB
+
+
+def check_keys(member: Member, top: pathlib.Path, old: str) -> None:
+    """The configurations of a former key outlast its backups, and must not fail every verification."""
+    configure(member, encryption_key=f"{NEW_KEY},{ENCRYPTION_KEY}")
+    back_up(member, VOLUME)
+    configure(member, encryption_key=NEW_KEY)
+    expect_unchecked(verify(member), [old], "encryption_key")
+    member.rest.delete(query("backups", old))
+    assert verify(member)["err"] == ""
+    shutil.rmtree(next(top.glob("*/configuration")))
+    assert "lacks the configuration" in verify(member)["err"]
+
+
+@test(300)
+def verification_reads_archives_and_the_configuration() -> None:
+    member, _ = start(directory_config(format="archive"))
+    top = pathlib.Path(member.test.dir, "backups")
+    old, key = back_up(member, VOLUME), back_up(member, VOLUME)
+    database = member.rest.post(f"{TARGET}/database", {})["metadata"]["key"]
+    assert verify(member)["good"] == 4
+    configuration, = top.glob("*/configuration/*")
+    for path in (top / key, top / database, configuration):
+        spoil(path)
+    assert verify(member)["damaged"] == [str(configuration.relative_to(top)), database, key]
+    wait_until(lambda: conditions(member, DAMAGED), SECONDS, "the condition")
+    for one in (key, database, back_up(member, VOLUME)):  # that backup replaces the configuration
+        member.rest.delete(query("backups", one))
+    wait_until(lambda: not conditions(member, DAMAGED), SECONDS, "the end of the condition")
+    assert verify(member)["good"] == 2
+    check_keys(member, top, old)
+
+
+@test(300)
+def verification_reads_unencrypted_backups() -> None:
+    member, _ = start(directory_config(format="archive", encryption_key=""))
+    top, key = pathlib.Path(member.test.dir, "backups"), back_up(member, VOLUME)
+    assert verify(member)["good"] == 2
+    configuration, = top.glob("*/configuration/*")
+    spoil(top / key, MIB // 2)
+    spoil(configuration)
+    assert verify(member)["damaged"] == [str(configuration.relative_to(top)), key]
+
+
+main()
