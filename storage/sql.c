@@ -63,9 +63,11 @@ static int pragma(struct sql *sql, const char *text, struct error *err)
 
 /* A savepoint keeps the former pages of what its request changes. By default SQLite takes 64 KiB for them each time, for which malloc() tidies up all of its
  * lists: several small pieces are cheaper. */
-static void savepoints_in_pieces(void)
+static void configure_sqlite(void)
 {
     int rc = sqlite3_config(SQLITE_CONFIG_STMTJRNL_SPILL, -1);
+    if (rc == SQLITE_OK) /* the statistics, which covey never reads, take a global lock for each allocation */
+        rc = sqlite3_config(SQLITE_CONFIG_MEMSTATUS, 0);
     if (rc != SQLITE_OK)
         log_warn("sql.config", "error=\"%s\"", sqlite3_errstr(rc));
 }
@@ -82,7 +84,7 @@ static void escape_name(sqlite3_context *context, int count, sqlite3_value **val
 int sql_open(const char *path, unsigned flags, struct sql **out, struct error *err)
 {
     static pthread_once_t once = PTHREAD_ONCE_INIT;
-    pthread_once(&once, savepoints_in_pieces);
+    pthread_once(&once, configure_sqlite);
     *out = NULL;
     struct sql *sql = xcalloc(1, sizeof *sql);
     int mode = flags & SQL_READONLY ? SQLITE_OPEN_READONLY : SQLITE_OPEN_READWRITE;

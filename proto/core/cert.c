@@ -506,18 +506,6 @@ static bool scrypt(const char *password, const uint8_t salt[SALT_BYTES], uint8_t
     return good;
 }
 
-char *password_hash(const char *password)
-{
-    uint8_t salt[SALT_BYTES], hash[HASH_BYTES];
-    char salt_hex[2 * SALT_BYTES + 1], hash_hex[2 * HASH_BYTES + 1];
-    random_bytes(salt, sizeof(salt));
-    if (!scrypt(password, salt, hash))
-        core_oom(); /* fixed parameters: only memory can lack */
-    hex_encode(salt, sizeof(salt), salt_hex);
-    hex_encode(hash, sizeof(hash), hash_hex);
-    return xasprintf("scrypt$%s$%s", salt_hex, hash_hex);
-}
-
 /* The last password that was right: servers join one after another, and each costs the leader some 40 ms. A wrong one always does. */
 static struct {
     pthread_mutex_t lock;
@@ -549,6 +537,20 @@ static void recall_later(const char *password, const char *hash)
     recall.hash = digest_password(password, recall.digest) ? xstrdup(hash) : NULL;
     recall.until_ms = time_mono_ms() + PASSWORD_RECALL_MS;
     pthread_mutex_unlock(&recall.lock);
+}
+
+char *password_hash(const char *password)
+{
+    uint8_t salt[SALT_BYTES], hash[HASH_BYTES];
+    char salt_hex[2 * SALT_BYTES + 1], hash_hex[2 * HASH_BYTES + 1];
+    random_bytes(salt, sizeof(salt));
+    if (!scrypt(password, salt, hash))
+        core_oom(); /* fixed parameters: only memory can lack */
+    hex_encode(salt, sizeof(salt), salt_hex);
+    hex_encode(hash, sizeof(hash), hash_hex);
+    char *text = xasprintf("scrypt$%s$%s", salt_hex, hash_hex);
+    recall_later(password, text); /* the first join usually follows at once */
+    return text;
 }
 
 bool password_verify(const char *password, const char *hash)

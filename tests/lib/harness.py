@@ -6,6 +6,7 @@ A scenario is a function marked @test in a file of tests/cluster or tests/compat
 COVEY_PREFIX is the installed tree under test. COVEY_PEER=lxd runs the same scenario against LXD from Debian instead, which shows
 whether the test itself is right; scenarios that need what LXD lacks say so by `needs_covey()`.
 """
+import contextlib
 import fcntl
 import http.client
 import json
@@ -31,6 +32,7 @@ START_SECONDS = 60     # a member from exec to ready
 STOP_SECONDS = 60      # a member from SIGTERM to gone
 GONE_SECONDS = 20      # a killed process, or one that follows its daemon, until it is gone
 COMMAND_SECONDS = 120  # one command of a client
+READY_POLL_SECONDS = 0.05
 LOG_TAIL_LINES = 20
 PORT = 8443
 PASSWORD = "covey-test-password"
@@ -235,6 +237,16 @@ class Member:
             if time.monotonic() > deadline:
                 raise AssertionError(f"{self.name} not ready in {seconds} s: {result.stderr}\n{self.log_tail()}")
 
+    def answers_ready(self):
+        """Waits for a new daemon over REST, which costs far less than a client's start. After False, use wait_ready()."""
+        deadline = time.monotonic() + START_SECONDS
+        while self.alive() and time.monotonic() < deadline and not peer_is_lxd():
+            with contextlib.suppress(OSError, http.client.HTTPException):
+                if self.rest.request("GET", "/internal/ready").code == 200:
+                    return True
+            time.sleep(READY_POLL_SECONDS)
+        return False
+
     def alive(self):
         return self.process is not None and self.process.poll() is None
 
@@ -291,15 +303,7 @@ class Member:
     def gateways_left(self):
         """Gateways of this member that still run though the daemon has ended; they get time to notice."""
         def find():
-            found = []
-            for pid in leftovers.processes(self.test.id):
-                try:
-                    with open(f"/proc/{pid}/comm", encoding="utf-8") as comm, open(f"/proc/{pid}/environ", "rb") as env:
-                        if comm.read().strip() == "covey-gateway" and f"COVEY_DIR={self.dir}\0".encode() in env.read():
-                            found.append(pid)
-                except OSError:
-                    pass
-            return found
+            return leftovers.named("covey-gateway", f"COVEY_DIR={self.dir}")
         try:
             wait_until(lambda: not find(), GONE_SECONDS, "the gateway's end")
         except AssertionError:
@@ -432,7 +436,8 @@ class Cluster:
         for member in self.members:
             member.start(wait=False)
         for member in self.members:
-            member.wait_ready()
+            if not member.answers_ready():
+                member.wait_ready()
         if formed:
             self.form(how, config)
 

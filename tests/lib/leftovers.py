@@ -14,11 +14,12 @@ import time
 import fuse_connections
 
 GONE_SECONDS = 10  # how long a killed process may take to vanish
+KERNEL_THREAD = 0x00200000  # among the flags in /proc/PID/stat
 
 
 def _read(path):
     try:
-        with open(path, "rb") as file:
+        with open(path, "rb", buffering=0) as file:
             return file.read()
     except OSError:
         return b""
@@ -49,9 +50,10 @@ def processes(test_id):
         if not name.isdigit() or int(name) in skip:
             continue
         pid = int(name)
-        if _read(f"/proc/{pid}/stat")[:400].rpartition(b")")[2][1:2] in (b"Z", b"X", b""):
+        stat = _read(f"/proc/{pid}/stat").rpartition(b")")[2].split()
+        if not stat or stat[0] in (b"Z", b"X") or int(stat[6]) & KERNEL_THREAD:
             continue
-        parents[pid] = _parent(pid)
+        parents[pid] = int(stat[1])
         environment = _read(f"/proc/{pid}/environ")
         command = _read(f"/proc/{pid}/cmdline")
         if mark in environment or mark in command:
@@ -69,6 +71,12 @@ def processes(test_id):
         grown = bool(more)
         found |= more
     return found
+
+
+def named(program, variable):
+    """Pids of a program's living processes that have this NAME=VALUE in their environment."""
+    return [int(pid) for pid in os.listdir("/proc") if pid.isdigit() and _read(f"/proc/{pid}/comm") == f"{program}\n".encode()
+            and variable.encode() in _read(f"/proc/{pid}/environ").split(b"\0")]
 
 
 def power_off(member):
