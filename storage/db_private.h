@@ -206,7 +206,11 @@ struct proposal {
     struct buf told;          /* what the entry does not say, because older members could not read it */
 };
 
-struct reader { struct reader *next; struct sql *sql; };
+struct reader {
+    struct reader *next;
+    struct sql *sql;
+    bool used; /* since the last db_close_idle_readers() */
+};
 
 struct db {
     char *dir, *path, *raft_dir;

@@ -1,5 +1,6 @@
 /* Reads: a pool of read connections, and the confirmation that this member still leads. Thread: the callers'. */
 #include "db_private.h"
+#include "idle_readers.h"
 #include "parallel_read.h"
 
 #include <errno.h>
@@ -149,6 +150,7 @@ static void reader_give(struct db *db, struct reader *reader)
 {
     pthread_mutex_lock(&db->lock);
     bool waiting = db->idle_readers == NULL || db->gate;
+    reader->used = true;
     reader->next = db->idle_readers;
     db->idle_readers = reader;
     db->readers_busy--;
@@ -157,14 +159,46 @@ static void reader_give(struct db *db, struct reader *reader)
     pthread_mutex_unlock(&db->lock);
 }
 
-void readers_close(struct db *db)
+static void reader_list_close(struct reader *list)
 {
-    while (db->idle_readers) {
-        struct reader *reader = db->idle_readers;
-        db->idle_readers = reader->next;
+    while (list) {
+        struct reader *reader = list;
+        list = reader->next;
         sql_close(reader->sql);
         free(reader);
     }
+}
+
+void readers_close(struct db *db)
+{
+    reader_list_close(db->idle_readers);
+    db->idle_readers = NULL;
+}
+
+size_t db_close_idle_readers(struct db *db)
+{
+    struct reader *unused = NULL;
+    size_t count = 0;
+    if (!db__enter(db, ERROR_IGNORED))
+        return 0;
+    pthread_mutex_lock(&db->lock);
+    for (struct reader **link = &db->idle_readers; *link;) {
+        struct reader *reader = *link;
+        if (reader->used || reader == db->idle_readers) {
+            reader->used = false;
+            link = &reader->next;
+            continue;
+        }
+        *link = reader->next;
+        reader->next = unused;
+        unused = reader;
+        count++;
+    }
+    db->readers_open -= count;
+    pthread_mutex_unlock(&db->lock);
+    reader_list_close(unused);
+    db__leave(db);
+    return count;
 }
 
 struct read_state {

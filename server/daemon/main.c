@@ -27,6 +27,7 @@
 #include "restart.h"
 #include "server/core/base/state.h"
 #include "server/core/base/view.h"
+#include "storage/idle_readers.h"
 #include "stopping.h"
 #include <errno.h>
 #include <getopt.h>
@@ -295,6 +296,16 @@ static int wait_ready(struct daemon *daemon, sigset_t *signals, struct error *er
     }
 }
 
+static void return_idle_memory(void)
+{
+    struct db *db = state_enter_db(ERROR_IGNORED); /* there is none during a join */
+    if (db != NULL) {
+        db_close_idle_readers(db);
+        state_leave_db();
+    }
+    malloc_trim(0);
+}
+
 /* Returns the signal that ends the daemon. Meanwhile it returns the free memory that a start, a join or a burst of requests has left. */
 static int wait_for_stop(const sigset_t *signals)
 {
@@ -303,7 +314,7 @@ static int wait_for_stop(const sigset_t *signals)
         if (signal > 0 && signal != SIGHUP) {
             return signal;
         }
-        malloc_trim(0);
+        return_idle_memory();
     }
 }
 

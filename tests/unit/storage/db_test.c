@@ -2,6 +2,7 @@
  * of queues. Every wait is a condition with a limit. */
 #include "elections.h"
 #include "proto/rpc/defer.h"
+#include "storage/idle_readers.h"
 #include "storage/parallel_read.h"
 #include "storage/rowlog.h"
 
@@ -364,6 +365,39 @@ static void parallel_reads_see_one_state(void **state)
     assert_memory_equal(overtaken.rows, alone, sizeof alone);
     assert_int_equal(db_read(db, DB_LINEARIZABLE, read_in_parallel, &failing, NULL, &err), STATUS_ABORTED);
     assert_string_equal(err.text, "this run fails");
+    world_close(world);
+}
+
+/* Holds one more connection for each level. */
+static int read_nested(struct sql *sql, void *ud, struct error *err)
+{
+    struct parallel *in = ud;
+    int status = count_config(sql, &in->rows[0], err);
+    if (status != STATUS_OK || in->outer_reads-- == 0)
+        return status;
+    return db_read(in->db, DB_LOCAL, read_nested, in, NULL, err);
+}
+
+static void use_connections(struct db *db, unsigned count)
+{
+    struct error err = ERROR_INIT;
+    struct parallel reads = {db, .outer_reads = count - 1};
+    ok(db_read(db, DB_LOCAL, read_nested, &reads, NULL, &err));
+    assert_int_equal(reads.rows[0], 1);
+}
+
+static void idle_readers_are_closed(void **state)
+{
+    struct world *world = world_open();
+    assert_int_equal(write_surely(world, NULL, set_key, "first", NULL), STATUS_OK);
+    struct db *db = world->members[1].db;
+    use_connections(db, DB_READERS_MAX);
+    assert_int_equal(db_close_idle_readers(db), 0);
+    use_connections(db, 3);
+    assert_int_equal(db_close_idle_readers(db), DB_READERS_MAX - 3);
+    assert_int_equal(db_close_idle_readers(db), 2);
+    assert_int_equal(db_close_idle_readers(db), 0);
+    use_connections(db, DB_READERS_MAX); /* the closed ones no longer count against the limit */
     world_close(world);
 }
 
@@ -1146,6 +1180,7 @@ int main(void)
         cmocka_unit_test(write_read_reopen), cmocka_unit_test(refusals), cmocka_unit_test(many_writers),
         cmocka_unit_test(void_entry), cmocka_unit_test(old_requests), cmocka_unit_test(wal_is_bounded), cmocka_unit_test(snapshot_holds_up_nobody), cmocka_unit_test(full_while_executing), cmocka_unit_test(file_gone), cmocka_unit_test(digest_without_descriptors),
         cmocka_unit_test(schema_gate), cmocka_unit_test(stop_answers), cmocka_unit_test(come_together), cmocka_unit_test(parallel_reads_see_one_state),
+        cmocka_unit_test(idle_readers_are_closed),
         cmocka_unit_test(leader_lost), cmocka_unit_test(lagging_member), cmocka_unit_test(requests_remembered),
     };
     const struct CMUnitTest all_steps[] = {
