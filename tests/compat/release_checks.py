@@ -1,5 +1,4 @@
-"""`tests/run --release` in a copy of the runner, whose tests only record that they have run."""
-import os
+"""tests/run, .ci/run and the release check in a small tree, whose tests and builds only record that they have run."""
 import pathlib
 import re
 import shutil
@@ -9,13 +8,24 @@ import harness
 from harness import ROOT, main, test
 
 WORLDS = ("single", "timers", "names", "debian13", "asan", "tsan")
-COPIED = (".gitignore", "tests/run", "tests/release.py", "tests/runner.py", "tests/lib/prepare.sh",
-          "tests/lib/scheduler.py", "tests/lib/leftovers.py", "tests/lib/fuse_connections.py")
-# The test "broken" fails while the file build/broken exists.
+MODULES = ("discovery", "fuse_connections", "leftovers", "lint_suites", "scheduler", "suites")
+COPIED = (".ci/run", ".gitignore", "tests/run", "tests/release.py", "tests/runner.py",
+          *(f"tests/lib/{name}.py" for name in MODULES))
+LONG = [f"long_{number}" for number in range(12)]
+# A program exits with the status in build/exit-ARGUMENT, if that file exists.
 RECORD = """#!/bin/sh
 cd "$(git rev-parse --show-toplevel)"
-echo "${COVEY_WORLD:+$COVEY_WORLD/}${0#*tests/} $1" >>build/ran
-[ "$1" != broken ] || [ ! -e build/broken ]
+echo "${COVEY_WORLD:+$COVEY_WORLD/}${0##*/} $1" >>build/ran
+[ -e "build/exit-$1" ] || exit 0
+echo "skipped: restic 0.18 is missing; see deploy/deps"
+exit "$(cat "build/exit-$1")"
+"""
+PREPARE = """warning_options=(-DCOVEY_WERROR=ON)
+install_packages() { deploy/deps "$1"; }
+build_stage() { echo "build $1" "${warning_options[@]}" >>build/ran; }
+build_targets() { build_stage "$1"; }
+build_on_debian13() { build_stage debian13; }
+for name in configure install_ui_tools need_root quiet use_ccache; do eval "$name() { :; }"; done
 """
 SCENARIOS = """import os, sys
 {functions}
@@ -25,67 +35,180 @@ def main():
     print("\\n".join(name + " 60" for name in {names}))
 main()
 """
+SUITES = {
+    "quick": "cluster/quick", "slow": "cluster/slow", "by-name": "cluster/long_*\ncluster/heavy", "background": "",
+    "allowed-skips": "", "passed": "heavy - -\nordinary - -\nothers - -\n",
+    "ci": "[always]\nlint/*\ncluster/long_0\n[share 2]\nslow asan/*\n[rotating]\ncluster/moved\n",
+    "shards": "[heavy]\nlong cluster/h*\n$ tests/soak/run 5\n[ordinary]\ncluster/*\n[others]\nvm/*\n"
+              + "".join(f"{world}/*\n" for world in WORLDS),
+    **{f"worlds/{world}": "ci cluster/quick\nall cluster/heavy\n" for world in WORLDS}}
 
 
 def scenarios(*names):
     return SCENARIOS.format(functions="".join(f"def {name}(): pass\n" for name in names), names=names)
 
 
-def programs_in(directory):
-    return [f"{directory}/{path.name}" for path in pathlib.Path(ROOT, "tests", directory).iterdir()
-            if path.is_file() and os.access(path, os.X_OK) and not path.suffix]
+class Tree:
+    def __init__(self):
+        self.path = pathlib.Path(harness.CURRENT.dir, "tree")
+        self.write("tests/cluster/tiny.py", scenarios("quick", "usual", "moved", "slow", "heavy", *LONG))
+        self.write("tests/vm/tiny.py", scenarios("in_vm"))
+        self.write("tests/lib/on-debian13", '#!/bin/sh\nexec "$@"\n')
+        self.write("tests/lib/prepare.sh", PREPARE)
+        self.write("tests/lib/user_host.py", "")
+        for name in "tests/scenario", "tests/lint", "tests/soak/run", "deploy/deps":
+            self.write(name, RECORD)
+        for name, text in SUITES.items():
+            self.write(f"tests/suites/{name}", text)
+        for name in COPIED:
+            self.write(name, pathlib.Path(ROOT, name).read_text(encoding="utf-8"))
+        for build in "release", "debian13", "asan", "tsan":
+            self.write(f"build/{build}/CTestTestfile.cmake", "add_test(one /bin/true)" if build == "release" else "")
+        # Nothing else is on the PATH, so that a test decides whether the machine has micromamba.
+        (self.path / "build/bin").mkdir()
+        for name in "awk bash cat ctest dirname git grep mkdir mktemp rm sed tail tee timeout tr".split():
+            (self.path / "build/bin" / name).symlink_to(shutil.which(name))
+        self.git("init", "-q")
+        self.commit()
 
+    def write(self, name, text):
+        (self.path / name).parent.mkdir(parents=True, exist_ok=True)
+        (self.path / name).write_text(text, encoding="utf-8")
+        (self.path / name).chmod(0o755)
 
-def create_tree(tree):
-    files = {"cluster/tiny.py": scenarios("usual", "slow", "long", "broken", "of_world"), "vm/tiny.py": scenarios("vm"),
-             "suites/slow": "cluster/slow", "suites/by-name": "cluster/long", "suites/background": "",
-             "lib/on-debian13": '#!/bin/sh\nexec "$@"\n'}
-    files |= {f"suites/worlds/{world}": "ci cluster/usual\nall cluster/of_world\n" for world in WORLDS}
-    files |= dict.fromkeys(("scenario", "lint", "upgrade/run", *programs_in("portability")), RECORD)
-    for name, text in files.items():
-        (tree / "tests" / name).parent.mkdir(parents=True, exist_ok=True)
-        (tree / "tests" / name).write_text(text, encoding="utf-8")
-        (tree / "tests" / name).chmod(0o755)
-    for name in COPIED:
-        shutil.copy(os.path.join(ROOT, name), tree / name)
-    for build in ("release", "debian13", "asan", "tsan"):
-        (tree / "build" / build).mkdir(parents=True)
-    subprocess.run("git init -q && git add . && git -c user.name=test -c user.email=test@example.org commit -qm tree",
-                   shell=True, cwd=tree, check=True)
+    def git(self, *arguments):
+        return subprocess.check_output(["git", "-c", "user.name=test", "-c", "user.email=test@example.org", *arguments],
+                                       cwd=self.path, text=True).strip()
 
+    def commit(self, changed=None):
+        if changed:
+            self.write(changed, "")
+        self.git("add", ".")
+        self.git("commit", "-qm", "change")
+        return self.git("rev-parse", "--short=12", "HEAD")
 
-def release(tree):
-    """Returns the exit status, the rows of the table, and the tests that have run."""
-    ran = tree / "build" / "ran"
-    ran.write_text("", encoding="utf-8")
-    environment = {"PATH": os.environ["PATH"], "COVEY_SKIP_BUILD": "1", "COVEY_SKIP_DEPS": "1", "COVEY_TEST_JOBS": "1",
-                   "COVEY_TEST_IMAGE": "/dev/null", "TMPDIR": harness.CURRENT.dir}
-    done = subprocess.run(["tests/run", "--release"], cwd=tree, env=environment, stdout=subprocess.PIPE, text=True,
-                          check=False)
-    print(done.stdout)
-    _, table = re.split(r"\nSTEP +RESULT +MINUTES\n", done.stdout)
-    rows = dict(re.findall(r"^(tests/.*?) +(passed|FAILED) +\d+\.\d$", table, re.MULTILINE))
-    return done.returncode, rows, sorted(ran.read_text(encoding="utf-8").splitlines())
+    def run(self, command, status=0, **variables):
+        """Returns the output. `ran` then has the programs that have run, with their first arguments."""
+        self.write("build/ran", "")
+        environment = {"PATH": str(self.path / "build/bin"), "COVEY_TEST_JOBS": "1", "COVEY_TEST_IMAGE": "/dev/null",
+                       "TMPDIR": harness.CURRENT.dir, "COVEY_CACHE_DIR": str(self.path / "build/cache"), **variables}
+        done = subprocess.run(command.split(), cwd=self.path, env=environment, stdout=subprocess.PIPE,
+                              stderr=subprocess.STDOUT, text=True, check=False)
+        assert done.returncode == status, f"{command}: exit status {done.returncode}\n{done.stdout}"
+        self.ran = (self.path / "build/ran").read_text(encoding="utf-8").splitlines()
+        return done.stdout
+
+    def scenarios_ran(self):
+        return sorted(line.replace("scenario ", "") for line in self.ran if "scenario " in line)
+
+    def passes(self):
+        return dict(re.findall(r"^(\w+) +(\S+) ", (self.path / "tests/suites/passed").read_text("utf-8"), re.MULTILINE))
+
+    def share(self, **variables):
+        return int(re.match(r"share (\d) of 4", self.run(".ci/run --list", **variables))[1])
 
 
 @test(300)
-def release_checks_resume():
-    tree = pathlib.Path(harness.CURRENT.dir, "tree")
-    create_tree(tree)
-    (tree / "build" / "broken").touch()
-    status, rows, ran = release(tree)
-    assert status == 1 and [step for step, result in rows.items() if result != "passed"] == ["tests/run"], rows
-    linters = ("format", "tidy", "python", "ui", "errors", "style", "layers", "docs")
-    assert ran == sorted([
-        *(f"lint {part}" for part in linters),
-        *(f"scenario {name}" for name in ("usual", "slow", "long", "broken", "of_world", "vm")),
-        *(f"{world}/scenario {name}" for world in WORLDS for name in ("usual", "of_world")),
-        "upgrade/run a77fa768", "upgrade/run 1b0d9a53", *(f"{name} " for name in programs_in("portability"))]), ran
+def runner_selects_suites():
+    tree = Tree()
+    assert tree.run("tests/run").endswith("\n2 passed, 0 failed\n")
+    assert tree.ran == ["deps quick", "build release", "scenario quick"], "it keeps the quickstart's options"
+    times = (tree.path / "build/release/test-times").read_text(encoding="utf-8")
+    assert re.fullmatch(r"cluster/quick [\d.]+ [\d.]+\nunit/one [\d.]+ [\d.]+\n", times), times
+    tree.run("tests/run --main")
+    assert tree.scenarios_ran() == ["moved", "quick", "usual"] and "lint format" in tree.ran, tree.ran
+    assert tree.ran[:2] == ["deps test", "build release -DCOVEY_WERROR=ON"], tree.ran
+    for arguments, names in (("--slow cluster/", ["cluster/slow"]), ("--vm", ["vm/in_vm"]),
+                             ("cluster/h cluster/long_1$", ["cluster/heavy", "cluster/long_1"]),
+                             ("--world names", ["names/cluster/heavy", "names/cluster/quick"])):
+        assert tree.run(f"tests/run {arguments} --list").split() == names and tree.ran == [], arguments
+    for arguments in "--ci 5", "--ci", "--shard none", "--release none", "--main --slow", "--world":
+        tree.run(f"tests/run {arguments}", status=2)
+        assert tree.ran == [], arguments
 
-    (tree / "build" / "broken").unlink()
-    assert release(tree) == (0, dict.fromkeys(rows, "passed"), ["scenario broken"])
-    (tree / "new.c").touch()
-    assert release(tree) == (0, dict.fromkeys(rows, "passed"), ran), "a changed tree repeats everything"
+
+@test(300)
+def ci_rotates_through_all_shares():
+    tree, ran = Tree(), {}
+    for number in range(4):  # four commits between two runs would keep a share that followed their number
+        for step in range(4):
+            tree.commit(f"file-{number}-{step}")
+        output = tree.run(".ci/run")
+        share = int(re.search(r"^share .*: \.ci/run --share (\d)\n\d+ passed, 0 failed\n\Z", output, re.MULTILINE)[1])
+        ran[share] = tree.scenarios_ran()
+        assert tree.ran.count("lint tidy") == tree.ran.count("lint format") == 1, tree.ran
+        assert ("build asan -DCOVEY_WERROR=ON" in tree.ran) == (share == 2), tree.ran
+        assert "build release" not in tree.ran, "warnings are errors from the first build on"
+    every_time, in_turns = ["quick", "usual", "long_0"], ["moved", "slow", "asan/quick", *LONG[1:]]
+    assert sorted(sum(ran.values(), [])) == sorted(every_time * 4 + in_turns), ran
+    assert tree.share() == share, "a commit keeps its share"
+    assert {tree.share(COVEY_CI_RUN=str(number)) for number in range(7, 11)} == {1, 2, 3, 4}
+
+    tree.commit("broken")
+    failing = tree.share()
+    tree.write("build/exit-usual", "1")
+    assert re.search(r"^failed: cluster/usual\n\d+ passed, 1 failed\n\Z", tree.run(".ci/run", status=1), re.MULTILINE)
+    tree.commit("another")
+    assert tree.share() == failing != share, "a share is repeated until it passes"
+
+
+@test(300)
+def ci_counts_every_failure():
+    tree = Tree()
+    tree.write("build/exit-usual", "77")
+    assert tree.run(".ci/run --share 3").endswith(" passed, 0 failed, 1 skipped\n")
+    tree.write("build/bin/micromamba", "")
+    assert tree.run(".ci/run --share 3", status=1).endswith(" passed, 1 failed\n")
+    assert not (tree.path / "build/cache").exists(), "--share leaves the rotation alone"
+    tree.write("build/exit-vm", "1")  # the installation
+    assert tree.run(".ci/run", status=1).endswith("\n0 passed, 1 failed\n") and tree.ran == ["deps vm"], tree.ran
+
+
+@test(300)
+def release_shards_record_their_passes():
+    tree = Tree()
+    first = tree.git("rev-parse", "--short=12", "HEAD")
+    tree.write("build/exit-long_3", "77")
+    output = tree.run("tests/run --release", status=1)
+    assert output.endswith("failed: ordinary: tests/run --shard ordinary\n2 passed, 1 failed\n"), output
+    repeats = [f"{world}/{name}" for world in WORLDS for name in ("quick", "heavy")]
+    assert tree.scenarios_ran() == sorted(["heavy", "moved", "slow", "in_vm", *LONG[1:], *repeats]), tree.ran
+    assert "run 5" in tree.ran and tree.passes() == {"heavy": first, "ordinary": "-", "others": first}
+
+    (tree.path / "build/exit-long_3").unlink()
+    second = tree.commit()  # of the record alone
+    assert tree.run("tests/run --release").endswith("\n3 passed, 0 failed\n")
+    assert tree.scenarios_ran() == sorted(["moved", "slow", *LONG[1:]]), tree.ran
+    recorded = {"heavy": first, "ordinary": second, "others": first}
+    assert tree.passes() == recorded
+
+    tree.write("new.c", "")
+    assert "not recorded" in tree.run("tests/run --release heavy") and tree.passes() == recorded
+    third = tree.commit()
+    assert "not recorded" in tree.run("tests/run --release heavy", COVEY_SKIP_BUILD="1") and tree.passes() == recorded
+    assert re.search(rf"^heavy +{first} +\d+ +1$", tree.run("tests/run --release --list"), re.MULTILINE)
+    for broken in "5", "release":  # a command, and a prerequisite
+        tree.write(f"build/exit-{broken}", "1")
+        tree.run("tests/run --release heavy", status=1)
+        assert tree.passes() == recorded
+        (tree.path / f"build/exit-{broken}").unlink()
+    tree.run("tests/run --release heavy")
+    assert tree.passes() == recorded | {"heavy": third}
+
+
+@test(120)
+def linter_finds_tests_that_never_run():
+    tree, lint = Tree(), "/usr/bin/python3 -B tests/lib/lint_suites.py build/release"
+    assert tree.run(lint) == ""
+    tree.write("tests/suites/shards", SUITES["shards"].replace("vm/*", "vm/renamed\n$ tests/soak/deleted") + "[new]\n")
+    tree.write("tests/soak/forgotten", "")
+    tree.write("tests/unit/server/new_test.c", "")
+    for directory in "cluster", "soak":
+        tree.write(f"tests/{directory}/no_main.py", "@test(60)\ndef lonely():\n    pass\n")
+    lines = tree.run(lint, status=1).splitlines()
+    faults = ("vm/in_vm runs neither", "runs tests/soak/forgotten", "tests/soak/deleted is not", "new_test.c is not",
+              "cluster/no_main.py", "soak/no_main.py", "no test matches vm/renamed", "one line for each shard")
+    assert len(lines) == len(faults) and all(fault in line for fault, line in zip(faults, lines)), lines
 
 
 main()

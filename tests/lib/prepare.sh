@@ -48,31 +48,43 @@ use_ccache() {
   fi
 }
 
+# Switching this on compiles everything again. A caller that must reuse the quickstart's build empties it.
+warning_options=(-DCOVEY_WERROR=ON)
+
+# configure PRESET DIRECTORY
+configure() {
+  local options=("${warning_options[@]}" -DCMAKE_INSTALL_PREFIX=/usr)
+  [ "$1" != fuzz ] || options=() # it uses clang, whose warnings CI does not check, and is never installed
+  use_ccache
+  quiet configure cmake --preset "$1" -B "$2" "${options[@]}"
+}
+
 # build_targets PRESET DIRECTORY TARGET…
 build_targets() {
-  local preset=$1 tree=$2 options=(-DCOVEY_WERROR=ON -DCMAKE_INSTALL_PREFIX=/usr)
+  local preset=$1 tree=$2 began=$SECONDS
   shift 2
   [ -z "${COVEY_SKIP_BUILD:-}" ] || return 0
-  [ "$preset" != fuzz ] || options=() # it uses clang, whose warnings CI does not check, and is never installed
   echo "building ($preset)"
-  use_ccache
-  quiet configure cmake --preset "$preset" -B "$tree" "${options[@]}"
+  configure "$preset" "$tree"
   quiet build cmake --build "$tree" --target "$@"
+  echo "built ($preset) in $((SECONDS - began)) s"
 }
 
 # build_stage PRESET [TARGET…]: builds the programs and these targets, and installs the programs in build/PRESET/stage.
 build_stage() {
-  local tree=$PWD/build/$1
+  local tree=$PWD/build/$1 version
   [ -z "${COVEY_SKIP_BUILD:-}" ] || return 0
   build_targets "$1" "$tree" all "${@:2}"
-  rm -rf "$tree/stage"
+  # deploy/quickstart uses this tree too, and its demo may be running from there.
+  version=$(git rev-parse HEAD 2>/dev/null || echo unknown)
+  [ "$(cat "$tree/stage/.complete" 2>/dev/null)" = "$version" ] || rm -rf "$tree/stage"
   quiet install cmake --install "$tree" --prefix "$tree/stage"
-  { git rev-parse HEAD 2>/dev/null || echo unknown; } >"$tree/stage/.complete" # deploy/quickstart uses this tree too
+  echo "$version" >"$tree/stage/.complete"
 }
 
 # build_on_debian13 [TARGET…]: like build_stage, for tests/lib/on-debian13. The build is not optimized, and has no web UI.
 build_on_debian13() {
-  local inside=tests/lib/on-debian13 tree=$PWD/build/debian13
+  local inside=tests/lib/on-debian13 tree=$PWD/build/debian13 began=$SECONDS
   [ -z "${COVEY_SKIP_BUILD:-}" ] || return 0
   echo "building (debian13)"
   use_ccache
@@ -81,6 +93,7 @@ build_on_debian13() {
   quiet build $inside cmake --build "$tree" --target all "$@"
   rm -rf "$tree/stage"
   quiet install $inside cmake --install "$tree" --prefix "$tree/stage"
+  echo "built (debian13) in $((SECONDS - began)) s"
 }
 
 # build_commit COMMIT DIRECTORY [CMAKE_OPTION…]: installs that commit in DIRECTORY/usr, unless DIRECTORY exists.

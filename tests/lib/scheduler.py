@@ -7,6 +7,7 @@ builds) run one per CPU at the lowest priority and use the time that is left.
 import dataclasses
 import os
 import queue
+import select
 import signal
 import subprocess
 import tempfile
@@ -43,6 +44,16 @@ class Result:
     output: str
     seconds: float = 0
     left_behind: list = dataclasses.field(default_factory=list)
+    cpu_seconds: float = 0
+
+
+def cpu_seconds_of(pid):
+    """The CPU time of a process and of the descendants that it has waited for, which excludes instances."""
+    try:
+        with open(f"/proc/{pid}/stat", encoding="utf-8", errors="replace") as file:
+            return sum(map(int, file.read().rpartition(")")[2].split()[11:15])) / os.sysconf("SC_CLK_TCK")
+    except OSError:  # terminate() has already waited for the process
+        return 0
 
 
 class IdleMeter:
@@ -82,15 +93,18 @@ class Scheduler:
             process.terminate()
 
     def _wait(self, process, seconds):
-        try:
-            return process.wait(seconds)
-        except subprocess.TimeoutExpired:
-            process.terminate()
+        """Returns the exit status, which is None after the time limit, and the CPU seconds."""
+        with open(os.pidfd_open(process.pid), "rb", buffering=0) as handle:
+            exited, _, _ = select.select([handle], [], [], seconds)
+        cpu_seconds = cpu_seconds_of(process.pid)
+        if exited:
+            return process.wait(), cpu_seconds
+        process.terminate()
         try:
             process.wait(TERMINATE_SECONDS)
         except subprocess.TimeoutExpired:
             os.killpg(process.pid, signal.SIGKILL)
-        return None
+        return None, cpu_seconds
 
     def _execute(self, test):
         test_id = f"coveytest-{os.getpid()}-{os.urandom(4).hex()}"
@@ -102,13 +116,13 @@ class Scheduler:
                                        stderr=output, start_new_session=True, env=environment)
             self.processes.add(process)
             try:
-                code = self._wait(process, test.seconds)
+                code, cpu_seconds = self._wait(process, test.seconds)
             finally:
                 self.processes.discard(process)
                 seconds = time.monotonic() - started
                 left = leftovers.clean(test_id, record.name, keep=True)
             output.seek(0)
-            return Result(test, code, output.read().decode(errors="replace"), seconds, left)
+            return Result(test, code, output.read().decode(errors="replace"), seconds, left, cpu_seconds)
 
     def _report(self, test):
         try:

@@ -1,4 +1,4 @@
-"""Waits for more than five minutes, so it is not part of the suites; see README.md."""
+"""A leader that returns after more than five minutes. The scenario waits that long, but needs almost no CPU time."""
 import time
 
 from harness import main, needs_covey, test, wait_until
