@@ -100,6 +100,17 @@ void schedule_result_store(const struct schedule_result *result)
     }
 }
 
+int schedule_results_follow(struct sql *sql, const struct schedule_result *from, const struct schedule_result *to,
+                            struct error *err)
+{
+    return sql_exec(sql, err,
+                    "UPDATE warnings SET entity = ?4, node_id = iif(node_id IS NULL, NULL, ?5),"
+                    " project_id = (SELECT id FROM projects WHERE name = ?6)"
+                    " WHERE type_code = ?1 AND entity = ?2 AND coalesce(node_id, ?3) = ?3",
+                    "isisis", (int64_t)WARNING_SCHEDULE, from->url, (int64_t)from->member, to->url, (int64_t)to->member,
+                    to->project);
+}
+
 /* ---- requests and operations ---- */
 
 static void store_refusal(const struct scheduled_work *work, const ProtobufCMessage *request, const char *failure)

@@ -18,5 +18,9 @@ void schedule_results_register(void);
 void schedule_result_store(const struct schedule_result *result);
 /* The same for a scheduled request that was refused. */
 void schedule_refusal_store(const ProtobufCMessage *request, const char *failure);
+/* Inside the write that renames or moves a custom volume: its failures stay with it. The URL and the member of the
+ * results identify the volume. */
+int schedule_results_follow(struct sql *sql, const struct schedule_result *from, const struct schedule_result *to,
+                            struct error *err);
 
 #endif

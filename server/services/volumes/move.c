@@ -6,6 +6,8 @@
 
 #include "server/cluster/members.h"
 #include "server/core/base/project.h"
+#include "server/core/scheduler/results.h"
+#include "server/model/conditions.h"
 #include "server/model/sql_values.h"
 #include "server/services/pools/pools.h"
 #include "server/services/snapshots/references.h"
@@ -132,6 +134,25 @@ static int rename_in_snapshots(struct sql *sql, const struct volume *volume, con
     return status;
 }
 
+static struct schedule_result name_results(const struct volume *volume, struct arena *arena)
+{
+    const struct condition named = {
+        .object = CONDITION_VOLUME, .project = volume->project, .pool = volume->pool, .name = volume->name};
+    return (struct schedule_result){
+        .project = volume->project, .url = condition_url(&named, arena), .member = volume->member};
+}
+
+/* After the row has changed. Otherwise a failed snapshot or backup would count as ended. */
+static int move_failures(struct sql *sql, const struct volume *former, struct arena *arena, struct error *err)
+{
+    struct volume *now = NULL;
+    if (volume_load(sql, former->id, arena, &now, err) != STATUS_OK) {
+        return (int)err->code;
+    }
+    const struct schedule_result from = name_results(former, arena), to = name_results(now, arena);
+    return schedule_results_follow(sql, &from, &to, err);
+}
+
 int volume_place_change(struct sql *sql, const struct volume *volume, const Task *task, struct arena *arena,
                         struct error *err)
 {
@@ -161,7 +182,8 @@ int volume_place_change(struct sql *sql, const struct volume *volume, const Task
     if (sql_exec(
             sql, err,
             "UPDATE storage_volumes SET name = ?2, storage_pool_id = ?3, project_id = ?4, node_id = ?5 WHERE id = ?1",
-            "isiii", volume->id, task->name, task->pool, task->project, (int64_t)task->member) != STATUS_OK) {
+            "isiii", volume->id, task->name, task->pool, task->project, (int64_t)task->member) != STATUS_OK ||
+        move_failures(sql, volume, arena, err) != STATUS_OK) {
         return (int)err->code;
     }
     for (size_t i = 0; i < count; i++) {

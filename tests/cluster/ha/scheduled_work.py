@@ -61,6 +61,9 @@ def scheduled_failures_are_conditions():
         assert failures(server) == everything
         server.covey("storage", "volume", "unset", "default", "data", "backups.schedule")
         assert failures(server) == everything - {(VOLUME, "backups.schedule")}
+        server.covey("storage", "volume", "rename", "default", "data", "data2")
+        assert (f"{VOLUME}2", "snapshots.schedule") in failures(server)
+        server.covey("storage", "volume", "rename", "default", "data2", "data")
     clock.next_hour()
     wait_until(lambda: not failures(server), SECONDS, "the next runs to succeed", every=0.5)
 
