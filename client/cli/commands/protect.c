@@ -7,6 +7,7 @@
 #include "client/cli/core/output.h"
 #include "client/cli/core/questions.h"
 #include "client/cli/core/remote.h"
+#include "client/lib/warnings.h"
 #include "server/model/spelling.h"
 
 #include <stdlib.h>
@@ -147,6 +148,10 @@ static int apply(struct cli *cli, struct covey_client *client, const char *metho
     }
     int status = cli_wait(cli, client, operation, NULL, err);
     json_decref(operation);
+    if (!cli->quiet) { /* the plan has shown them */
+        struct warning_texts repeated = client_warnings_take();
+        warning_texts_clear(&repeated);
+    }
     if (status == STATUS_CANCELLED) {
         return error_set(err, STATUS_CANCELLED, "The wait was cancelled; the keys are set, and take effect anyway");
     }

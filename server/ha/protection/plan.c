@@ -2,10 +2,8 @@
  * result. */
 #include "protection.h"
 
-#include "server/model/storage_keys.h"
 #include "server/services/instances/admission/admission.h"
 #include "server/services/instances/policy/protection_record.h"
-#include "server/services/pools/rules.h"
 #include "server/services/volumes/admission.h"
 #include "server/services/volumes/devices.h"
 #include <stdlib.h>
@@ -87,21 +85,13 @@ void protection__revert(struct protection_plan *plan, struct protection_step *st
 /* ---- loading ---- */
 
 int protection__load(struct sql *sql, const char *project, const char *name, struct arena *arena,
-                     struct protected_instance *out, struct error *err)
+                     struct protection *out, struct error *err)
 {
-    int64_t shared = 0;
-    *out = (struct protected_instance){0};
-    if (instance_load(sql, project, name, arena, &out->instance, err) != STATUS_OK) {
+    struct instance *instance = NULL;
+    if (instance_load(sql, project, name, arena, &instance, err) != STATUS_OK) {
         return (int)err->code;
     }
-    const struct instance *instance = out->instance;
-    if (sql_get_int(sql, &shared, err, "SELECT count(*) FROM storage_pools o WHERE o.id = ?1 AND o." POOL_REMOTE, "i",
-                    instance->pool_id) != STATUS_OK) {
-        return (int)err->code;
-    }
-    out->shared = shared > 0;
-    return volumes_attached(sql, instance->project_id, instance->member, &instance->expanded.devices, arena,
-                            &out->volumes, &out->volume_count, err);
+    return protection__assess(sql, instance, arena, out, err);
 }
 
 int protection__count_members(struct sql *sql, int64_t *count, struct error *err)

@@ -6,15 +6,14 @@
 #include "proto/rpc/roles.h"
 #include "server/core/base/quota.h"
 #include "server/core/base/restrictions.h"
-#include "server/ha/evacuation/rules.h"
 #include "server/ha/replicas/replicas.h"
 #include "server/ha/replicas/send_volumes.h"
+#include "server/model/alert_rules.h"
 #include "server/model/spelling.h"
 #include "server/services/backups/retention.h"
 #include "server/services/backups/set.h"
 #include "server/services/instances/policy/protection_record.h"
 #include "server/services/pools/pools.h"
-#include "server/services/pools/remote.h"
 #include "server/services/volumes/devices.h"
 #include <inttypes.h>
 #include <string.h>
@@ -39,7 +38,7 @@ static void set_schedule(struct protection_plan *plan, struct protection_step *s
 {
     if (!str_empty(requested)) {
         protection__set(plan, step, key, spelling_normalize(&instance_keys, key, requested, plan->arena));
-    } else if (!protection__has_schedule(value_of(step, key))) {
+    } else if (!backup_schedule_is_active(value_of(step, key))) {
         protection__set(plan, step, key, fallback);
     }
 }
@@ -74,49 +73,13 @@ static int read_abilities(struct sql *sql, const struct instance *instance, cons
 
 /* ---- failover ---- */
 
-static int choose_shared(struct sql *sql, struct protection_plan *plan, struct protection_step *step, struct error *err)
-{
-    const char *remote_pools = NULL, *device = NULL;
-    if (pools_remote(sql, plan->arena, &remote_pools, err) != STATUS_OK) {
-        return (int)err->code;
-    }
-    if (evacuation_decide("", false, &step->next.expanded, remote_pools, &device) != EVACUATION_MIGRATE) {
-        error_set(err, STATUS_FAILED_PRECONDITION, "It cannot fail over, because %s",
-                  evacuation_stay_reason("", false, &step->next.expanded, device, plan->arena));
-        return error_hint(err, ONLY_BACKUPS);
-    }
-    ADD_TEXT(step->shown, effects, plan->arena, "It is on shared storage, so it needs no replicas.");
-    return STATUS_OK;
-}
-
-/* Lowers *count to the number of replicas that could be placed if all members were in service. *refusal says why. */
-static int count_possible(struct sql *sql, const struct protection_plan *plan, const struct protection_step *step,
-                          size_t *count, const char **refusal, struct error *err)
-{
-    struct instance trial = step->next;
-    trial.expanded.config = (struct settings){0};
-    settings_overlay(&trial.expanded.config, &step->next.expanded.config, plan->arena);
-    for (; *count > 0; --*count) {
-        struct replica_shortage shortage;
-        settings_set(&trial.expanded.config, REPLICA_MEMBERS, arena_printf(plan->arena, "%zu", *count), plan->arena);
-        if (replicas_shortage(sql, &trial, &plan->online, &shortage, plan->arena, err) != STATUS_OK) {
-            return (int)err->code;
-        }
-        if (!shortage.lasting) {
-            break;
-        }
-        *refusal = shortage.reason;
-    }
-    return STATUS_OK;
-}
-
 static int choose_count(struct sql *sql, struct protection_plan *plan, struct protection_step *step, struct error *err)
 {
     const size_t requested = (size_t)plan->request->replicas, present = replicas_wanted(&step->next);
     size_t count = requested > 0 ? requested : REPLICAS_DEFAULT;
     const char *refusal = NULL;
     struct replica_shortage shortage;
-    if (count_possible(sql, plan, step, &count, &refusal, err) != STATUS_OK) {
+    if (protection__count_possible(sql, &step->next, &count, &refusal, plan->arena, err) != STATUS_OK) {
         return (int)err->code;
     }
     if (count == 0 || count < requested) {
@@ -136,24 +99,6 @@ static int choose_count(struct sql *sql, struct protection_plan *plan, struct pr
     return STATUS_OK;
 }
 
-static void warn_of_staying_volumes(struct protection_plan *plan, struct protection_step *step,
-                                    const struct followers *followers)
-{
-    for (size_t i = 0; i < step->now.volume_count; i++) {
-        const struct volume *volume = &step->now.volumes[i];
-        bool follows = false;
-        for (size_t k = 0; k < followers->count; k++) {
-            follows = follows || followers->volumes[k].id == volume->id;
-        }
-        if (!follows && !volume->remote) {
-            ADD_TEXT(step->shown, warnings, plan->arena,
-                     "The volume %s/%s is not replicated, because another instance attaches it too. A failover "
-                     "attaches another member's volume of that name.",
-                     volume->pool, volume->name);
-        }
-    }
-}
-
 static int choose_replicas(struct sql *sql, struct protection_plan *plan, struct protection_step *step,
                            struct error *err)
 {
@@ -170,12 +115,31 @@ static int choose_replicas(struct sql *sql, struct protection_plan *plan, struct
     }
     set_schedule(plan, step, REPLICA_SCHEDULE, plan->request->replica_schedule,
                  pools.differences ? "* * * * *" : key_value(&instance_keys, REPLICA_SCHEDULE, NULL));
-    const size_t count = replicas_wanted(&step->next);
-    ADD_TEXT(step->shown, effects, arena, "%zu other member%s a replica%s, updated %s.%s", count,
-             count == 1 ? " keeps" : "s keep", with_volumes(followers.volumes, followers.count, arena),
-             protection__schedule_text(value_of(step, REPLICA_SCHEDULE), arena),
+    return STATUS_OK;
+}
+
+static int describe_failover(struct sql *sql, struct protection_plan *plan, struct protection_step *step,
+                             const struct protection *next, struct error *err)
+{
+    struct arena *arena = plan->arena;
+    const struct followers *followers = &next->followers;
+    struct pool_abilities pools;
+    if (next->shared && next->obstacle != NULL) {
+        error_set(err, STATUS_FAILED_PRECONDITION, "It cannot fail over, because %s", next->obstacle);
+        return error_hint(err, ONLY_BACKUPS);
+    }
+    if (next->shared) {
+        ADD_TEXT(step->shown, effects, arena, "It is on shared storage, so it needs no replicas.");
+        return STATUS_OK;
+    }
+    if (read_abilities(sql, next->instance, followers->volumes, followers->count, arena, &pools, err) != STATUS_OK) {
+        return (int)err->code;
+    }
+    ADD_TEXT(step->shown, effects, arena, "%zu other member%s a replica%s, updated %s.%s", next->possible_replicas,
+             next->possible_replicas == 1 ? " keeps" : "s keep",
+             with_volumes(followers->volumes, followers->count, arena),
+             protection__schedule_text(next->replica_schedule, arena),
              pools.snapshots ? "" : " Each update freezes it while its files are copied.");
-    warn_of_staying_volumes(plan, step, &followers);
     return STATUS_OK;
 }
 
@@ -204,35 +168,10 @@ static int choose_target(struct protection_plan *plan, struct protection_step *s
     return bucket_of_target(target, plan->arena, &bucket, err);
 }
 
-/* Returns the volumes whose backups will be in the instance's target, and warns of the others. */
-static size_t list_backed_up(struct protection_plan *plan, struct protection_step *step, struct volume **out)
-{
-    const char *target = value_of(step, "backups.target");
-    size_t count = 0;
-    *out = arena_alloc(plan->arena, (step->now.volume_count + 1) * sizeof **out);
-    for (size_t i = 0; i < step->now.volume_count; i++) {
-        const struct volume *volume = &step->now.volumes[i];
-        const char *schedule = settings_get(&volume->config, "backups.schedule"),
-                   *own = settings_get(&volume->config, "backups.target");
-        if (str_empty(schedule) ? str_empty(own) || str_eq(own, target)
-                                : protection__has_schedule(schedule) && str_eq(own, target)) {
-            (*out)[count++] = *volume;
-        } else {
-            ADD_TEXT(step->shown, warnings, plan->arena,
-                     "The volume %s/%s is not backed up to %s, because it has its own %s.", volume->pool, volume->name,
-                     target, str_empty(schedule) ? "backups.target" : "backups.schedule");
-        }
-    }
-    return count;
-}
-
 static int choose_backups(struct sql *sql, struct protection_plan *plan, struct protection_step *step,
                           struct error *err)
 {
     const Covey__V1__ProtectInstancesRequest *request = plan->request;
-    struct arena *arena = plan->arena;
-    struct volume *volumes = NULL;
-    struct pool_abilities pools;
     if (backup_check_project(sql, step->next.project, err) != STATUS_OK) {
         return err->code == STATUS_PERMISSION_DENIED
                    ? error_hint(err, "an administrator can set restricted.backups=allow, or " ONLY_FAILOVER)
@@ -241,28 +180,37 @@ static int choose_backups(struct sql *sql, struct protection_plan *plan, struct 
     if (choose_target(plan, step, err) != STATUS_OK) {
         return (int)err->code;
     }
-    const size_t count = list_backed_up(plan, step, &volumes);
-    if (read_abilities(sql, &step->next, volumes, count, arena, &pools, err) != STATUS_OK) {
-        return (int)err->code;
-    }
-    if (request->backup_keep > 0 || (!protection__has_schedule(value_of(step, "backups.schedule")) &&
+    if (request->backup_keep > 0 || (!backup_schedule_is_active(value_of(step, "backups.schedule")) &&
                                      !retention_is_set(&step->next.expanded.config))) {
         set_number(plan, step, "backups.keep", request->backup_keep > 0 ? request->backup_keep : BACKUPS_KEPT_DEFAULT);
     }
     set_schedule(plan, step, "backups.schedule", request->backup_schedule, "@daily");
-    const bool needs_freeze = count > 0 && !pools.snapshots; /* to show one instant */
-    if (needs_freeze && value_of(step, "backups.freeze") == NULL) {
-        protection__set(plan, step, "backups.freeze", "true");
+    return STATUS_OK;
+}
+
+static int describe_backups(struct sql *sql, struct protection_plan *plan, struct protection_step *step,
+                            const struct protection *next, struct error *err)
+{
+    struct arena *arena = plan->arena;
+    const struct backup_plan *keys = &next->backups.plan;
+    struct volume *volumes = arena_alloc(arena, (next->backups.volume_count + 1) * sizeof *volumes);
+    struct pool_abilities pools;
+    size_t count = 0;
+    for (size_t i = 0; i < next->backups.volume_count; i++) {
+        if (next->backups.volumes[i].in_set) {
+            volumes[count++] = *next->backups.volumes[i].volume;
+        }
     }
-    const struct backup_plan keys = backup_plan_of_instance(&step->next);
+    if (read_abilities(sql, next->instance, volumes, count, arena, &pools, err) != STATUS_OK) {
+        return (int)err->code;
+    }
+    const bool freezes =
+        count > 0 && !pools.snapshots && config_flag(&next->instance->expanded.config, "backups.freeze", true) != 0;
     ADD_TEXT(step->shown, effects, arena,
              "It is backed up to %s %s%s. Retention keeps at least the newest %" PRId64
              ", and deletes older scheduled backups.%s",
-             keys.target, protection__schedule_text(keys.schedule, arena), with_volumes(volumes, count, arena),
-             keys.keep.last,
-             needs_freeze && config_flag(&step->next.expanded.config, "backups.freeze", false) != 0
-                 ? " Each backup freezes it while its files are copied."
-                 : "");
+             keys->target, protection__schedule_text(keys->schedule, arena), with_volumes(volumes, count, arena),
+             keys->keep.last, freezes ? " Each backup freezes it while its files are copied." : "");
     return STATUS_OK;
 }
 
@@ -347,6 +295,26 @@ static int share_cluster_record(struct sql *sql, struct protection_plan *plan, s
 
 /* ---- the plan ---- */
 
+/* The sentences come from the assessment of the chosen keys, on which the schedules will act. */
+static int describe_step(struct sql *sql, struct protection_plan *plan, struct protection_step *step, struct error *err)
+{
+    const unsigned scope = (plan->shown->failover ? GAP_FAILOVER : 0) | (plan->shown->backups ? GAP_BACKUPS : 0);
+    struct protection next;
+    if (protection__assess(sql, &step->next, plan->arena, &next, err) != STATUS_OK ||
+        (plan->shown->failover && describe_failover(sql, plan, step, &next, err) != STATUS_OK) ||
+        (plan->shown->backups && describe_backups(sql, plan, step, &next, err) != STATUS_OK)) {
+        return (int)err->code;
+    }
+    for (size_t i = 0; i < next.gap_count; i++) {
+        if ((next.gaps[i].scope & scope) != 0) {
+            ADD_TEXT(step->shown, warnings, plan->arena, "%s", next.gaps[i].text);
+        }
+    }
+    next.gap_count = 0; /* all of them have been named */
+    protection__compare(&step->now, &next, &step->shown->warnings, &step->shown->n_warnings, plan->arena);
+    return STATUS_OK;
+}
+
 static int choose_step(struct sql *sql, struct protection_plan *plan, struct protection_step *step, struct error *err)
 {
     if (step->next.ephemeral) {
@@ -355,13 +323,26 @@ static int choose_step(struct sql *sql, struct protection_plan *plan, struct pro
     if (settings_get(&step->before, QUOTA_LEFT) != NULL) {
         return error_set(err, STATUS_FAILED_PRECONDITION, "It is the old copy that a failover has left behind");
     }
-    if ((plan->shown->failover &&
-         (step->now.shared ? choose_shared : choose_replicas)(sql, plan, step, err) != STATUS_OK) ||
+    if ((plan->shown->failover && !step->now.shared && choose_replicas(sql, plan, step, err) != STATUS_OK) ||
         (plan->shown->backups && choose_backups(sql, plan, step, err) != STATUS_OK)) {
         return (int)err->code;
     }
-    protection__warn_of_host_paths(&step->next, &step->shown->warnings, &step->shown->n_warnings, plan->arena);
-    return STATUS_OK;
+    return describe_step(sql, plan, step, err);
+}
+
+/* Only those who may read the server's keys learn of the receivers. */
+static int check_receivers(struct sql *sql, struct protection_plan *plan, struct error *err)
+{
+    int64_t keys = 0;
+    const int status =
+        sql_get_int(sql, &keys, err, "SELECT count(*) FROM config WHERE key LIKE ?1", "s", RECEIVER_PREFIX "%.type");
+    if (status == STATUS_OK && keys == 0 && rpc_views_server(plan->caller)) {
+        ADD_TEXT(
+            plan->cluster.shown, warnings, plan->arena,
+            "No alert receiver is configured, so nobody is notified of a failed backup or a failover. Add one with "
+            "\"covey alert add\".");
+    }
+    return status;
 }
 
 int protection__choose(struct sql *sql, struct protection_plan *plan, struct error *err)
@@ -381,8 +362,9 @@ int protection__choose(struct sql *sql, struct protection_plan *plan, struct err
             return error_prefix(err, "Instance \"%s\"", plan->steps[i].next.name);
         }
     }
-    if (!plan->shown->failover) {
-        return STATUS_OK;
+    if (plan->shown->failover &&
+        (choose_healing(plan, err) != STATUS_OK || share_cluster_record(sql, plan, err) != STATUS_OK)) {
+        return (int)err->code;
     }
-    return choose_healing(plan, err) == STATUS_OK ? share_cluster_record(sql, plan, err) : (int)err->code;
+    return check_receivers(sql, plan, err);
 }

@@ -2,6 +2,7 @@
 #ifndef COVEY_SERVER_PROTECTION_H
 #define COVEY_SERVER_PROTECTION_H
 
+#include "assess.h"
 #include "covey/v1/protection.rpc.h"
 #include "server/model/protection_defaults.h"
 #include "server/services/backups/usable.h"
@@ -9,19 +10,11 @@
 
 enum { PROTECTION_INSTANCES_MAX = 1000 }; /* of one request, whose keys are one write */
 
-/* An instance with the facts that plans, runs and reports need. */
-struct protected_instance {
-    struct instance *instance;
-    struct volume *volumes; /* those that it attaches */
-    size_t volume_count;
-    bool shared; /* its root disk is in a pool that all members see */
-};
-
 struct protection_step {
-    struct protected_instance now; /* zero for the cluster */
-    struct instance next;          /* for the cluster, only own.config: its keys of this directory */
-    struct settings before;        /* next.own.config without the changes */
-    struct settings record;        /* former values, each after "=" */
+    struct protection now;  /* zero for the cluster */
+    struct instance next;   /* for the cluster, only own.config: its keys of this directory */
+    struct settings before; /* next.own.config without the changes */
+    struct settings record; /* former values, each after "=" */
     Covey__V1__ProtectionStep *shown;
 };
 
@@ -41,9 +34,21 @@ struct protection_plan {
     Covey__V1__ProtectionPlan *shown;
 };
 
+/* ---- assess.c: inside transactions ---- */
+/* Lowers *count to the number of replicas that could be placed if all members were in service. *refusal says why, or is
+ * NULL. */
+int protection__count_possible(struct sql *sql, const struct instance *instance, size_t *count, const char **refusal,
+                               struct arena *arena, struct error *err);
+
+/* Returns the instance with its volumes, for usable.h. */
+struct backup_subject protection__subject(const struct protection *protection, struct arena *arena);
+
+/* ---- review.c ---- */
+void protection__review_register(void);
+
 /* ---- plan.c: inside transactions ---- */
 int protection__load(struct sql *sql, const char *project, const char *name, struct arena *arena,
-                     struct protected_instance *out, struct error *err);
+                     struct protection *out, struct error *err);
 int protection__count_members(struct sql *sql, int64_t *count, struct error *err);
 /* May be repeated. Writes nothing. */
 int protection__plan(struct sql *sql, struct protection_plan *plan, struct error *err);
@@ -70,7 +75,6 @@ Api_Protection_GetInstanceProtection protection__report;
 int64_t protection__failover_s(int64_t threshold_s);
 
 /* ---- wording.c: pure ---- */
-bool protection__has_schedule(const char *schedule);
 /* "every minute", or `on the schedule "0 3 * * 1"` */
 const char *protection__schedule_text(const char *schedule, struct arena *arena);
 /* "95 s", "12 min", "5 h", "3 days" */
@@ -82,7 +86,5 @@ void protection__add_text(char ***list, size_t *count, struct arena *arena, cons
     __attribute__((format(printf, 4, 5)));
 #define ADD_TEXT(message, field, arena, ...)                                                                           \
     protection__add_text(&(message)->field, &(message)->n_##field, arena, __VA_ARGS__)
-/* Appends a warning about each writable disk that is a path of the host. */
-void protection__warn_of_host_paths(const struct instance *instance, char ***list, size_t *count, struct arena *arena);
 
 #endif

@@ -2,9 +2,9 @@
  * recovery would use now. Schedules are only mentioned. */
 #include "protection.h"
 
-#include "server/core/base/restrictions.h"
 #include "server/ha/forecast/single.h"
 #include "server/ha/replicas/replicas.h"
+#include "server/model/copy_age.h"
 #include "server/services/backups/ages.h"
 #include "server/services/backups/bucket.h"
 #include "server/services/ceph/ceph.h"
@@ -21,11 +21,11 @@ struct report {
     const Covey__V1__GetInstanceProtectionRequest *request;
     struct arena *arena;
     struct online_members online;
-    struct protected_instance now;
+    struct protection now;
     struct replica_assessment replicas;
     int64_t member_count;
     bool pool_outlives_hosts; /* its pool is shared, and not on the members' own disks */
-    bool forbids_backups;     /* its project does */
+    const char *failure;      /* of its last scheduled backup, or NULL */
 
     struct usable_backup backup;
     const char *target;   /* of that backup */
@@ -45,8 +45,6 @@ static int read_report(struct sql *sql, void *ud, struct error *err)
     bool on_members = false;
     if (protection__load(sql, in->request->project, in->request->instance, in->arena, &in->now, err) != STATUS_OK ||
         protection__count_members(sql, &in->member_count, err) != STATUS_OK ||
-        project_blocks(sql, in->now.instance->project_id, "restricted.backups", &in->forbids_backups, err) !=
-            STATUS_OK ||
         (in->now.shared && ceph_holds_pool(sql, in->now.instance->pool_id, &on_members, err) != STATUS_OK)) {
         return (int)err->code;
     }
@@ -54,10 +52,17 @@ static int read_report(struct sql *sql, void *ud, struct error *err)
     return replicas_assess(sql, in->now.instance, &in->online, NULL, in->arena, &in->replicas, err);
 }
 
-static int64_t age_s(int64_t unix_ns)
+/* Sets the age of the copy in `cost`, and returns the changes that the copy lacks in words. */
+static const char *state_age(const struct report *in, Covey__V1__LossCost *cost, int64_t copy_ns)
 {
-    const int64_t age_ns = time_unix_ns() - unix_ns;
-    return age_ns > 0 ? age_ns / NS_PER_S : 0;
+    const int64_t now_ns = time_unix_ns();
+    cost->age_unknown = copy_is_future(copy_ns, now_ns);
+    cost->data_loss_seconds = copy_age_s(copy_ns, in->now.instance->created_ns, now_ns);
+    if (cost->age_unknown) {
+        return "an unknown amount of changes, because the copy is dated in the future";
+    }
+    return arena_printf(in->arena, "the last %s of changes",
+                        protection__duration_text(cost->data_loss_seconds, in->arena));
 }
 
 static Covey__V1__LossCost *new_cost(const char *outcome, struct arena *arena)
@@ -70,14 +75,22 @@ static Covey__V1__LossCost *new_cost(const char *outcome, struct arena *arena)
 
 /* ---- all hosts ---- */
 
+static bool is_better(const struct usable_backup *found, const struct usable_backup *known)
+{
+    if (found->created_ns == 0 || known->created_ns == 0) {
+        return found->created_ns != 0;
+    }
+    return found->created_ns > known->created_ns;
+}
+
 static void try_target(struct report *in, const char *target)
 {
-    const struct backup_subject subject = {in->now.instance, in->now.volumes, in->now.volume_count};
+    const struct backup_subject subject = protection__subject(&in->now, in->arena);
     struct usable_backup found;
     struct error problem = ERROR_INIT;
     if (backup_find_usable(target, &subject, in->arena, &found, &problem) != STATUS_OK) {
         in->problem = in->problem.code == STATUS_OK ? problem : in->problem;
-    } else if (found.created_ns > in->backup.created_ns) {
+    } else if (is_better(&found, &in->backup)) {
         in->backup = found;
         in->target = target;
     }
@@ -86,7 +99,7 @@ static void try_target(struct report *in, const char *target)
 /* Other targets are read only if the schedule's has no backup, and the leader knows of one elsewhere. */
 static void find_backup(struct report *in)
 {
-    const char *own = backup_plan_of_instance(in->now.instance).target, **names = NULL;
+    const char *own = in->now.backups.plan.target, **names = NULL;
     if (!str_empty(own)) {
         try_target(in, own);
     }
@@ -103,17 +116,22 @@ static void find_backup(struct report *in)
 
 static const char *describe_backup_schedule(const struct report *in)
 {
-    const struct backup_plan keys = backup_plan_of_instance(in->now.instance);
-    if (!protection__has_schedule(keys.schedule) || str_empty(keys.target)) {
+    const struct backup_policy *policy = &in->now.backups;
+    if (policy->obstacle == BACKUP_OBSTACLE_NO_SCHEDULE || str_empty(policy->plan.target)) {
         return "No backups to a target are scheduled.";
     }
-    if (in->forbids_backups) {
+    if (policy->obstacle == BACKUP_OBSTACLE_PROJECT) {
         return "Its scheduled backups fail, because its project lacks restricted.backups=allow.";
+    }
+    if (policy->obstacle == BACKUP_OBSTACLE_TARGET_GONE) {
+        return "Its scheduled backups fail, because its backups.target does not exist.";
     }
     if (config_restore_unconfirmed()) {
         return "Its backups are paused until \"covey backup confirm\".";
     }
-    return arena_printf(in->arena, "Backups are scheduled %s.", protection__schedule_text(keys.schedule, in->arena));
+    return arena_printf(in->arena, "Backups are scheduled %s%s.",
+                        protection__schedule_text(policy->plan.schedule, in->arena),
+                        in->failure != NULL ? ", but the last one has failed" : "");
 }
 
 static Covey__V1__LossCost *judge_total_loss(const struct report *in)
@@ -140,15 +158,14 @@ static Covey__V1__LossCost *judge_total_loss(const struct report *in)
     const int64_t limit = backup->bytes_per_second,
                   rate = limit > 0 && limit < ASSUMED_BYTES_PER_SECOND ? limit : ASSUMED_BYTES_PER_SECOND;
     cost = new_cost("manual", arena);
-    cost->data_loss_seconds = age_s(backup->oldest_ns);
+    const char *lacks = state_age(in, cost, backup->oldest_ns);
     cost->downtime_seconds = backup->bytes / rate + 1;
     cost->summary = arena_printf(
         arena,
-        "Its backup in %s lacks the last %s of changes. It would be down until you have set up a new host and restored "
+        "Its backup in %s lacks %s. It would be down until you have set up a new host and restored "
         "%" PRId64 " MB, which takes about %s at %g MB/s. %s",
-        in->target, protection__duration_text(cost->data_loss_seconds, arena), backup->bytes / BYTES_PER_MB + 1,
-        protection__duration_text(cost->downtime_seconds, arena), (double)rate / BYTES_PER_MB,
-        describe_backup_schedule(in));
+        in->target, lacks, backup->bytes / BYTES_PER_MB + 1, protection__duration_text(cost->downtime_seconds, arena),
+        (double)rate / BYTES_PER_MB, describe_backup_schedule(in));
     return cost;
 }
 
@@ -157,17 +174,23 @@ static Covey__V1__LossCost *judge_total_loss(const struct report *in)
 static Covey__V1__LossCost *judge_failover(const struct report *in, const Covey__V1__InstanceForecast *forecast)
 {
     struct arena *arena = in->arena;
-    const char *schedule = settings_get(&in->now.instance->expanded.config, REPLICA_SCHEDULE);
     Covey__V1__LossCost *cost = new_cost("automatic", arena);
-    cost->data_loss_seconds = forecast->data_loss_seconds;
     cost->downtime_seconds = protection__failover_s(config_int(HEALING_THRESHOLD_KEY));
-    cost->summary = arena_printf(
-        arena, "It would fail over after about %s, and %s.", protection__duration_text(cost->downtime_seconds, arena),
-        in->now.shared
-            ? "lose no data that it has synced"
-            : arena_printf(arena, "lose the last %s of changes. Its replicas are updated %s",
-                           protection__duration_text(cost->data_loss_seconds, arena),
-                           protection__schedule_text(key_value(&instance_keys, REPLICA_SCHEDULE, schedule), arena)));
+    const char *after = protection__duration_text(cost->downtime_seconds, arena);
+    if (in->now.shared) {
+        cost->summary =
+            arena_printf(arena, "It would fail over after about %s, and lose no data that it has synced.", after);
+        return cost;
+    }
+    const struct replica_status *chosen = NULL;
+    for (size_t i = 0; i < in->replicas.count; i++) {
+        chosen = str_eq(in->replicas.items[i].replica->location, forecast->target) ? &in->replicas.items[i] : chosen;
+    }
+    const bool is_future = chosen != NULL && copy_is_future(chosen->replica->taken_ns, time_unix_ns());
+    const char *loses = state_age(
+        in, cost, is_future ? chosen->replica->taken_ns : time_unix_ns() - forecast->data_loss_seconds * NS_PER_S);
+    cost->summary = arena_printf(arena, "It would fail over after about %s, and lose %s. Its replicas are updated %s.",
+                                 after, loses, protection__schedule_text(in->now.replica_schedule, arena));
     return cost;
 }
 
@@ -181,9 +204,7 @@ static Covey__V1__LossCost *judge_outage(const struct report *in, const char *re
     if (in->now.shared) {
         data = "Its shared pool would keep its data.";
     } else if (in->replicas.usable > 0) {
-        cost->data_loss_seconds = age_s(in->replicas.newest_usable_ns);
-        data = arena_printf(arena, "Its newest replica lacks the last %s of changes.",
-                            protection__duration_text(cost->data_loss_seconds, arena));
+        data = arena_printf(arena, "Its newest replica lacks %s.", state_age(in, cost, in->replicas.newest_usable_ns));
     } else {
         *cost = *total;
         data = str_eq(total->outcome, "lost") ? "All its data would be lost with the host's disks."
@@ -202,11 +223,18 @@ static void add_warnings(const struct report *in)
         ADD_TEXT(in->out, warnings, in->arena, "The backup in %s lacks %s.", in->target,
                  protection__volumes_text(in->backup.lacking, in->backup.lacking_count, in->arena));
     }
+    if (in->failure != NULL && protection__has_backups(&in->now)) {
+        ADD_TEXT(in->out, warnings, in->arena, "The last scheduled backup has failed: %s", in->failure);
+    }
     if (in->backup.created_ns > 0 && in->problem.code != STATUS_OK) {
         ADD_TEXT(in->out, warnings, in->arena, "Other backups cannot be used now: %s", in->problem.text);
     }
-    if (in->backup.created_ns > 0 || in->replicas.usable > 0 || in->now.shared) {
-        protection__warn_of_host_paths(in->now.instance, &in->out->warnings, &in->out->n_warnings, in->arena);
+    /* The gaps in its replicas have been named above, as far as replicas exist. */
+    const bool has_copy = in->backup.created_ns > 0 || in->replicas.usable > 0 || in->now.shared;
+    for (size_t i = 0; i < in->now.gap_count && has_copy; i++) {
+        if ((in->now.gaps[i].scope & GAP_BACKUPS) != 0) {
+            ADD_TEXT(in->out, warnings, in->arena, "%s", in->now.gaps[i].text);
+        }
     }
 }
 

@@ -11,7 +11,6 @@
 #include "server/ha/replicas/repair.h"
 #include "server/ha/replicas/replicas.h"
 #include "server/services/backups/ages.h"
-#include "server/services/backups/policy.h"
 #include "server/services/transfer/transfer.h"
 
 enum {
@@ -28,12 +27,11 @@ struct task {
     struct arena arena; /* of the fields below; each look clears it */
 
     struct online_members online;
-    struct protected_instance now;
+    struct protection now;
     struct replica_assessment replicas;
     const char *repair; /* what an update of the replicas would repair, or NULL */
     struct replica_shortage shortage;
     int64_t lease_ms, running_backups;
-    struct backup_policy backups;
 };
 
 static int read_task(struct sql *sql, void *ud, struct error *err)
@@ -48,9 +46,6 @@ static int read_task(struct sql *sql, void *ud, struct error *err)
         repair_find(sql, instance, &task->online, &task->replicas, &task->repair, arena, err) != STATUS_OK ||
         replicas_shortage(sql, instance, &task->online, &task->shortage, arena, err) != STATUS_OK ||
         lease_read_longest(sql, instance->member, &task->lease_ms, err) != STATUS_OK) {
-        return (int)err->code;
-    }
-    if (backup_policy_load(sql, instance, arena, &task->backups, err) != STATUS_OK) {
         return (int)err->code;
     }
     return sql_get_int(sql, &task->running_backups, err,
@@ -218,12 +213,12 @@ static int await_removal(struct task *task, struct error *err)
 
 static const char *target_of(const struct task *task)
 {
-    return backup_plan_of_instance(task->now.instance).target;
+    return task->now.backups.plan.target;
 }
 
 static int find_backup(struct task *task, struct usable_backup *out, struct error *err)
 {
-    const struct backup_subject subject = {task->now.instance, task->now.volumes, task->now.volume_count};
+    const struct backup_subject subject = protection__subject(&task->now, &task->arena);
     if (str_empty(target_of(task))) {
         return error_set(err, STATUS_ABORTED, "backups.target was removed meanwhile");
     }
@@ -233,8 +228,8 @@ static int find_backup(struct task *task, struct usable_backup *out, struct erro
 /* Returns the policy of a lacking volume if its schedule leads to the instance's target, and otherwise NULL. */
 static const struct volume_policy *plan_if_due(const struct task *task, const struct volume *lacking)
 {
-    for (size_t i = 0; i < task->backups.volume_count; i++) {
-        const struct volume_policy *one = &task->backups.volumes[i];
+    for (size_t i = 0; i < task->now.backups.volume_count; i++) {
+        const struct volume_policy *one = &task->now.backups.volumes[i];
         if (one->volume->id == lacking->id && backup_schedule_is_active(one->plan.schedule) &&
             str_eq(one->plan.target, target_of(task))) {
             return one;

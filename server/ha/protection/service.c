@@ -16,7 +16,7 @@ static int check_number(const char *field, int32_t value, int32_t max, struct er
 static int check_schedule(const char *field, const char *value, struct arena *arena, struct error *err)
 {
     return str_empty(value) ||
-                   protection__has_schedule(spelling_normalize(&instance_keys, "backups.schedule", value, arena))
+                   backup_schedule_is_active(spelling_normalize(&instance_keys, "backups.schedule", value, arena))
                ? STATUS_OK
                : error_set(err, STATUS_INVALID_ARGUMENT, "%s: \"%.64s\" is never due, so it would protect nothing",
                            field, value);
@@ -144,6 +144,7 @@ static void bind_methods(struct daemon *daemon)
         RPC_METHOD(Api_Protection, UnprotectInstances, unprotect_instances),
     };
     op_register(&protection__kind);
+    protection__review_register();
     rpc_bind("covey.v1.Protection", bindings, sizeof bindings / sizeof *bindings, NULL);
 }
 

@@ -2,39 +2,26 @@
 #include "protection.h"
 
 #include "server/ha/replicas/replicas.h"
-#include "server/services/backups/backups.h"
 #include "server/services/instances/policy/protection_record.h"
-#include <inttypes.h>
 
-static bool sends_backups(const struct backup_plan *keys)
+static int describe_step(struct sql *sql, struct protection_plan *plan, const struct protection_step *step,
+                         struct error *err)
 {
-    return protection__has_schedule(keys->schedule) && !str_empty(keys->target);
-}
-
-static void describe_step(struct protection_plan *plan, const struct protection_step *step)
-{
-    const struct backup_plan now = backup_plan_of_instance(step->now.instance),
-                             next = backup_plan_of_instance(&step->next);
-    if (replicas_wanted(&step->next) > 0) {
+    struct protection next;
+    if (protection__assess(sql, &step->next, plan->arena, &next, err) != STATUS_OK) {
+        return (int)err->code;
+    }
+    if (next.wanted_replicas > 0) {
         ADD_TEXT(step->shown, effects, plan->arena,
                  "It keeps replicas, because " REPLICA_MEMBERS " was set otherwise, on it or on a profile.");
-    } else if (replicas_wanted(step->now.instance) > 0) {
-        ADD_TEXT(step->shown, warnings, plan->arena, "Its replicas are deleted, and it no longer fails over.");
     }
-    if (sends_backups(&next)) {
+    if (protection__has_backups(&next)) {
         ADD_TEXT(step->shown, effects, plan->arena,
                  "It is still backed up to %s %s, because backups.schedule was set otherwise, on it or on a profile.",
-                 next.target, protection__schedule_text(next.schedule, plan->arena));
-    } else if (sends_backups(&now)) {
-        ADD_TEXT(step->shown, warnings, plan->arena, "It is no longer backed up to %s. The existing backups stay.",
-                 now.target);
+                 next.backups.plan.target, protection__schedule_text(next.backups.plan.schedule, plan->arena));
     }
-    if (protection__has_schedule(next.schedule) && next.keep.last < now.keep.last) {
-        ADD_TEXT(step->shown, warnings, plan->arena,
-                 "Retention keeps the newest %" PRId64 " instead of %" PRId64
-                 ", so the next scheduled backup can delete older ones.",
-                 next.keep.last, now.keep.last);
-    }
+    protection__compare(&step->now, &next, &step->shown->warnings, &step->shown->n_warnings, plan->arena);
+    return STATUS_OK;
 }
 
 static int revert_step(struct sql *sql, struct protection_plan *plan, struct protection_step *step, struct error *err)
@@ -50,8 +37,7 @@ static int revert_step(struct sql *sql, struct protection_plan *plan, struct pro
         STATUS_OK) {
         return (int)err->code;
     }
-    describe_step(plan, step);
-    return STATUS_OK;
+    return describe_step(sql, plan, step, err);
 }
 
 static bool is_planned(const struct protection_plan *plan, int64_t instance)

@@ -1,17 +1,11 @@
 /* The phrases that plans and reports share. */
 #include "protection.h"
 
-#include "server/model/schedule.h"
 #include <inttypes.h>
 #include <stdarg.h>
 #include <stdio.h>
 
 enum { MINUTE_S = 60, HOUR_S = 60 * MINUTE_S, DAY_S = 24 * HOUR_S };
-
-bool protection__has_schedule(const char *schedule)
-{
-    return !str_empty(schedule) && !schedule_never_due(schedule);
-}
 
 const char *protection__schedule_text(const char *schedule, struct arena *arena)
 {
@@ -67,18 +61,4 @@ void protection__add_text(char ***list, size_t *count, struct arena *arena, cons
     va_end(arguments);
     *list = arena_grow(arena, *list, *count, sizeof text);
     (*list)[(*count)++] = text;
-}
-
-void protection__warn_of_host_paths(const struct instance *instance, char ***list, size_t *count, struct arena *arena)
-{
-    for (size_t i = 0; i < instance->expanded.devices.count; i++) {
-        const struct device_settings *device = &instance->expanded.devices.items[i];
-        const char *source = settings_get(&device->options, "source");
-        if (str_eq(settings_get(&device->options, "type"), "disk") && source != NULL && *source == '/' &&
-            config_flag(&device->options, "readonly", false) == 0) {
-            protection__add_text(list, count, arena,
-                                 "The disk \"%s\" is the host's path %s, which no replica or backup contains.",
-                                 device->name, source);
-        }
-    }
 }

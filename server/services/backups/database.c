@@ -175,10 +175,17 @@ static int list_scheduled(struct sql *sql, struct timetable_round *round, struct
     return status;
 }
 
+/* No operation exists that could report the cause. */
+static void report_refusal(const struct timetable_entry *entry, const struct error *why)
+{
+    backup_watch_failure(entry->name, STORED_DATABASE, 0, why);
+}
+
 struct timetable backup_database_timetable = {.event = "backups.database",
                                               .noun = "target",
                                               .key_prefix = "backup database",
                                               .service = "covey.v1.BackupTargets",
                                               .method = "CreateDatabaseBackup",
                                               .list = list_scheduled,
-                                              .describe = describe_scheduled};
+                                              .describe = describe_scheduled,
+                                              .refused = report_refusal};

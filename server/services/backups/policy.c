@@ -65,8 +65,8 @@ struct backup_plan backup_plan_of_instance(const struct instance *instance)
     return read_keys(&instance->expanded.config, &instance_keys, instance->id);
 }
 
-/* Sets all fields but the volumes. */
-static int load_own(struct sql *sql, const struct instance *instance, struct backup_policy *out, struct error *err)
+int backup_policy_load_own(struct sql *sql, const struct instance *instance, struct backup_policy *out,
+                           struct error *err)
 {
     bool forbidden = false;
     int64_t target_keys = 0;
@@ -117,7 +117,7 @@ int backup_policy_load(struct sql *sql, const struct instance *instance, struct 
                        struct error *err)
 {
     struct volume *volumes = NULL;
-    if (load_own(sql, instance, out, err) != STATUS_OK ||
+    if (backup_policy_load_own(sql, instance, out, err) != STATUS_OK ||
         volumes_attached(sql, instance->project_id, instance->member, &instance->expanded.devices, arena, &volumes,
                          &out->volume_count, err) != STATUS_OK) {
         return (int)err->code;
@@ -160,7 +160,7 @@ int backup_volume_ways(struct sql *sql, struct volume *volume, struct arena *are
             continue;
         }
         if (instance_load_id(sql, users[i].instance, arena, &instance, err) != STATUS_OK ||
-            load_own(sql, instance, &policy, err) != STATUS_OK) {
+            backup_policy_load_own(sql, instance, &policy, err) != STATUS_OK) {
             return (int)err->code;
         }
         add_way(out, &policy, arena);

@@ -32,6 +32,10 @@ struct backup_policy {
 int backup_policy_load(struct sql *sql, const struct instance *instance, struct arena *arena, struct backup_policy *out,
                        struct error *err);
 
+/* The same without the volumes. */
+int backup_policy_load_own(struct sql *sql, const struct instance *instance, struct backup_policy *out,
+                           struct error *err);
+
 /* A volume with all the ways in which it is backed up: its own schedule, or one for each instance that it follows. */
 struct scheduled_volume {
     struct volume *volume;

@@ -1,0 +1,213 @@
+/* See assess.h. */
+#include "assess.h"
+
+#include "protection.h"
+#include "server/ha/evacuation/rules.h"
+#include "server/ha/replicas/replicas.h"
+#include "server/model/storage_keys.h"
+#include "server/services/backups/set.h"
+#include "server/services/pools/remote.h"
+#include "server/services/pools/rules.h"
+#include "server/services/volumes/devices.h"
+#include <inttypes.h>
+
+bool protection__has_backups(const struct protection *protection)
+{
+    return protection->backups.obstacle == BACKUP_OBSTACLE_NONE;
+}
+
+bool protection__has_failover(const struct protection *protection)
+{
+    return protection->shared ? protection->obstacle == NULL : protection->possible_replicas > 0;
+}
+
+struct backup_subject protection__subject(const struct protection *protection, struct arena *arena)
+{
+    const size_t count = protection->backups.volume_count;
+    struct volume *volumes = arena_alloc(arena, (count + 1) * sizeof *volumes);
+    for (size_t i = 0; i < count; i++) {
+        volumes[i] = *protection->backups.volumes[i].volume;
+    }
+    return (struct backup_subject){protection->instance, volumes, count};
+}
+
+/* ---- failover ---- */
+
+static int assess_shared(struct sql *sql, struct protection *out, struct arena *arena, struct error *err)
+{
+    const struct spec *expanded = &out->instance->expanded;
+    const char *remote_pools = NULL, *device = NULL;
+    if (pools_remote(sql, arena, &remote_pools, err) != STATUS_OK) {
+        return (int)err->code;
+    }
+    if (evacuation_decide("", false, expanded, remote_pools, &device) != EVACUATION_MIGRATE) {
+        out->obstacle = evacuation_stay_reason("", false, expanded, device, arena);
+    }
+    return STATUS_OK;
+}
+
+int protection__count_possible(struct sql *sql, const struct instance *instance, size_t *count, const char **refusal,
+                               struct arena *arena, struct error *err)
+{
+    const struct online_members nobody = {0}; /* a lasting shortage does not depend on who is online */
+    struct instance trial = *instance;
+    trial.expanded.config = (struct settings){0};
+    settings_overlay(&trial.expanded.config, &instance->expanded.config, arena);
+    for (*refusal = NULL; *count > 0; --*count) {
+        struct replica_shortage shortage;
+        settings_set(&trial.expanded.config, REPLICA_MEMBERS, arena_printf(arena, "%zu", *count), arena);
+        if (replicas_shortage(sql, &trial, &nobody, &shortage, arena, err) != STATUS_OK) {
+            return (int)err->code;
+        }
+        if (!shortage.lasting) {
+            break;
+        }
+        *refusal = *refusal != NULL ? *refusal : shortage.reason;
+    }
+    return STATUS_OK;
+}
+
+static int assess_replicas(struct sql *sql, struct protection *out, struct arena *arena, struct error *err)
+{
+    const struct instance *instance = out->instance;
+    out->wanted_replicas = out->possible_replicas = replicas_wanted(instance);
+    out->replica_schedule =
+        key_value(&instance_keys, REPLICA_SCHEDULE, settings_get(&instance->expanded.config, REPLICA_SCHEDULE));
+    if (out->wanted_replicas == 0) {
+        return STATUS_OK;
+    }
+    if (followers_load(sql, instance, arena, &out->followers, err) != STATUS_OK) {
+        return (int)err->code;
+    }
+    return protection__count_possible(sql, instance, &out->possible_replicas, &out->obstacle, arena, err);
+}
+
+static int assess_failover(struct sql *sql, struct protection *out, struct arena *arena, struct error *err)
+{
+    int64_t shared = 0, threshold_s = 0, members = 0;
+    if (sql_get_int(sql, &shared, err, "SELECT count(*) FROM storage_pools o WHERE o.id = ?1 AND o." POOL_REMOTE, "i",
+                    out->instance->pool_id) != STATUS_OK ||
+        sql_get_int(sql, &threshold_s, err,
+                    "SELECT coalesce(max(CAST(value AS INTEGER)), 0) FROM config WHERE key = ?1", "s",
+                    HEALING_THRESHOLD_KEY) != STATUS_OK ||
+        protection__count_members(sql, &members, err) != STATUS_OK) {
+        return (int)err->code;
+    }
+    out->shared = shared > 0;
+    out->automatic = threshold_s > 0 && members >= HEALING_MEMBERS_MIN;
+    return out->shared ? assess_shared(sql, out, arena, err) : assess_replicas(sql, out, arena, err);
+}
+
+/* ---- gaps ---- */
+
+static void add_gap(struct protection *out, struct protection_gap gap, struct arena *arena)
+{
+    out->gaps = arena_grow(arena, out->gaps, out->gap_count, sizeof gap);
+    out->gaps[out->gap_count++] = gap;
+}
+
+static void find_backup_gap(struct protection *out, const struct volume_policy *one, struct arena *arena)
+{
+    const struct backup_plan *instance = &out->backups.plan;
+    const struct volume *volume = one->volume;
+    const char *key = arena_printf(arena, "backup %" PRId64, volume->id), *text = NULL;
+    const bool has_schedule = !str_empty(settings_get(&volume->config, "backups.schedule"));
+    if (!backup_schedule_is_active(one->plan.schedule) || !str_eq(one->plan.target, instance->target)) {
+        text = arena_printf(arena, "The volume %s/%s is not backed up to %s, because it has its own %s.", volume->pool,
+                            volume->name, instance->target, has_schedule ? "backups.schedule" : "backups.target");
+    } else if (!one->in_set) {
+        key = arena_printf(arena, "%s %s", key, one->plan.schedule);
+        text = arena_printf(
+            arena,
+            "A recovery combines it with the volume %s/%s of another time, because that volume has its own "
+            "backups.schedule and is backed up %s.",
+            volume->pool, volume->name, protection__schedule_text(one->plan.schedule, arena));
+    }
+    if (text != NULL) {
+        add_gap(out, (struct protection_gap){GAP_BACKUPS, key, text}, arena);
+    }
+}
+
+/* Without snapshots, only a freeze makes the parts of a set show one instant. */
+static int find_freeze_gap(struct sql *sql, struct protection *out, struct arena *arena, struct error *err)
+{
+    const struct instance *instance = out->instance;
+    bool root_has = false, all_have = true;
+    if (config_flag(&instance->expanded.config, "backups.freeze", true) != 0) {
+        return STATUS_OK;
+    }
+    if (backup_pool_has_snapshots(sql, instance->pool_id, instance->member, arena, &root_has, err) != STATUS_OK) {
+        return (int)err->code;
+    }
+    for (size_t i = 0; i < out->backups.volume_count && all_have; i++) {
+        const struct volume_policy *one = &out->backups.volumes[i];
+        if (one->in_set && backup_pool_has_snapshots(sql, one->volume->pool_id, instance->member, arena, &all_have,
+                                                     err) != STATUS_OK) {
+            return (int)err->code;
+        }
+        all_have = all_have && (root_has || !one->in_set);
+    }
+    if (!all_have) {
+        add_gap(out,
+                (struct protection_gap){GAP_BACKUPS, "freeze",
+                                        "While it runs, its backups do not show the root disk and the volumes at one "
+                                        "instant, because backups.freeze is false."},
+                arena);
+    }
+    return STATUS_OK;
+}
+
+static void find_replica_gap(struct protection *out, const struct volume *volume, struct arena *arena)
+{
+    for (size_t i = 0; i < out->followers.count; i++) {
+        if (out->followers.volumes[i].id == volume->id) {
+            return;
+        }
+    }
+    const struct instance *instance = out->instance;
+    const bool may_follow = volume->block ? volumes_may_follow(instance->type, &instance->expanded.config)
+                                          : config_flag(&instance->expanded.config, VOLUMES_FOLLOW, false) != 0;
+    const char *text =
+        arena_printf(arena, "The volume %s/%s is not replicated, because %s.%s", volume->pool, volume->name,
+                     may_follow ? "another instance attaches it too" : VOLUMES_FOLLOW " is not true",
+                     out->possible_replicas > 0 ? " A failover attaches another member's volume of that name." : "");
+    add_gap(out, (struct protection_gap){GAP_FAILOVER, arena_printf(arena, "replica %" PRId64, volume->id), text},
+            arena);
+}
+
+static void find_host_paths(struct protection *out, struct arena *arena)
+{
+    const struct device_set *devices = &out->instance->expanded.devices;
+    for (const struct device_settings *device = devices->items; device < devices->items + devices->count; device++) {
+        const char *source = settings_get(&device->options, "source");
+        if (str_eq(settings_get(&device->options, "type"), "disk") && source != NULL && *source == '/' &&
+            config_flag(&device->options, "readonly", false) == 0) {
+            const char *text =
+                arena_printf(arena, "The disk \"%s\" is the host's path %s, which no replica or backup contains.",
+                             device->name, source);
+            add_gap(out, (struct protection_gap){GAP_BACKUPS | GAP_FAILOVER, source, text}, arena);
+        }
+    }
+}
+
+int protection__assess(struct sql *sql, const struct instance *instance, struct arena *arena, struct protection *out,
+                       struct error *err)
+{
+    *out = (struct protection){.instance = instance};
+    if (backup_policy_load(sql, instance, arena, &out->backups, err) != STATUS_OK ||
+        assess_failover(sql, out, arena, err) != STATUS_OK ||
+        (protection__has_backups(out) && find_freeze_gap(sql, out, arena, err) != STATUS_OK)) {
+        return (int)err->code;
+    }
+    for (size_t i = 0; i < out->backups.volume_count; i++) {
+        const struct volume_policy *one = &out->backups.volumes[i];
+        if (protection__has_backups(out)) {
+            find_backup_gap(out, one, arena);
+        }
+        if (out->wanted_replicas > 0 && !one->volume->remote) {
+            find_replica_gap(out, one->volume, arena);
+        }
+    }
+    find_host_paths(out, arena);
+    return STATUS_OK;
+}

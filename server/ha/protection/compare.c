@@ -1,0 +1,189 @@
+/* The one comparison of an instance's protection before and after a change. See assess.h. */
+#include "assess.h"
+
+#include "protection.h"
+#include "server/model/volume_contents.h"
+#include <inttypes.h>
+
+struct comparison {
+    const struct protection *before, *after;
+    char ***list;
+    size_t *count;
+    struct arena *arena;
+};
+
+#define WARN(in, ...) protection__add_text((in)->list, (in)->count, (in)->arena, __VA_ARGS__)
+
+/* ---- backups ---- */
+
+static bool makes_backups(const struct protection *protection)
+{
+    return protection__has_backups(protection) || protection->backups.obstacle == BACKUP_OBSTACLE_NO_TARGET;
+}
+
+static const char *explain_obstacle(enum backup_obstacle obstacle)
+{
+    switch (obstacle) {
+    case BACKUP_OBSTACLE_NO_SCHEDULE:
+        return "it has no backups.schedule that is ever due";
+    case BACKUP_OBSTACLE_NO_TARGET:
+        return "it has no backups.target";
+    case BACKUP_OBSTACLE_TARGET_GONE:
+        return "its backups.target does not exist";
+    case BACKUP_OBSTACLE_PROJECT:
+        return "its project lacks restricted.backups=allow";
+    case BACKUP_OBSTACLE_NONE:
+        break;
+    }
+    return "";
+}
+
+static void compare_retention(const struct comparison *in)
+{
+    const struct retention *before = &in->before->backups.plan.keep, *after = &in->after->backups.plan.keep;
+    const struct {
+        const char *unit;
+        int64_t before, after;
+    } rules[] = {{"", before->last, after->last},
+                 {" daily backups", before->daily, after->daily},
+                 {" weekly backups", before->weekly, after->weekly},
+                 {" monthly backups", before->monthly, after->monthly}};
+    for (size_t i = 0; i < sizeof rules / sizeof *rules; i++) {
+        if (rules[i].after < rules[i].before) {
+            WARN(in,
+                 "Retention keeps %s%" PRId64 "%s instead of %" PRId64
+                 ", so the next scheduled backup can delete older ones.",
+                 i == 0 ? "the newest " : "", rules[i].after, rules[i].unit, rules[i].before);
+        }
+    }
+}
+
+static void compare_backups(const struct comparison *in)
+{
+    const struct backup_policy *before = &in->before->backups, *after = &in->after->backups;
+    if (protection__has_backups(in->before) && !protection__has_backups(in->after)) {
+        WARN(in, "It is no longer backed up to %s, because %s. The existing backups stay.", before->plan.target,
+             explain_obstacle(after->obstacle));
+    } else if (makes_backups(in->before) && !makes_backups(in->after)) {
+        WARN(in, "It is no longer backed up on its member, because %s.", explain_obstacle(after->obstacle));
+    }
+    if (!makes_backups(in->before) || !makes_backups(in->after)) {
+        return;
+    }
+    if (backup_schedule_is_rarer(after->plan.schedule, before->plan.schedule)) {
+        WARN(in, "It is backed up less often: %s instead of %s.",
+             protection__schedule_text(after->plan.schedule, in->arena),
+             protection__schedule_text(before->plan.schedule, in->arena));
+    }
+    if (after->plan.without_snapshots && !before->plan.without_snapshots) {
+        WARN(in, "Its scheduled backups no longer contain its snapshots.");
+    }
+    compare_retention(in);
+}
+
+/* ---- failover ---- */
+
+static void explain_lost_failover(const struct comparison *in)
+{
+    const struct protection *after = in->after;
+    if (after->shared) {
+        WARN(in, "It can no longer fail over, because %s.", after->obstacle);
+    } else if (after->wanted_replicas > 0) {
+        WARN(in, "It can no longer fail over. %s", after->obstacle);
+    } else if (in->before->shared) {
+        WARN(in, "It no longer fails over, because it has left shared storage and has no replicas.");
+    } else {
+        WARN(in, "Its replicas are deleted, and it no longer fails over.");
+    }
+}
+
+static void compare_replicas(const struct comparison *in)
+{
+    const struct protection *before = in->before, *after = in->after;
+    if (before->shared) {
+        WARN(in, "It has left shared storage, so a failover loses the changes since the last update of its replicas.");
+        return;
+    }
+    if (after->possible_replicas < before->possible_replicas) {
+        WARN(in, "It gets %zu replica%s instead of %zu.%s%s", after->possible_replicas,
+             after->possible_replicas == 1 ? "" : "s", before->possible_replicas, after->obstacle != NULL ? " " : "",
+             after->obstacle != NULL ? after->obstacle : "");
+    }
+    if (backup_schedule_is_rarer(after->replica_schedule, before->replica_schedule)) {
+        WARN(in, "Its replicas are updated less often: %s instead of %s.",
+             protection__schedule_text(after->replica_schedule, in->arena),
+             protection__schedule_text(before->replica_schedule, in->arena));
+    }
+    if (after->instance->pool_id != before->instance->pool_id) {
+        WARN(in, "It cannot fail over until its replicas have been created in the new pool.");
+    }
+}
+
+/* An instance on shared storage has not asked for failover, so only an automatic one counts. */
+static bool relies_on_failover(const struct protection *protection)
+{
+    return protection__has_failover(protection) && (!protection->shared || protection->automatic);
+}
+
+static void compare_failover(const struct comparison *in)
+{
+    if (!relies_on_failover(in->before)) {
+        if (in->before->wanted_replicas > 0 && in->after->wanted_replicas == 0 && !in->after->shared) {
+            WARN(in, "Its replicas are deleted.");
+        }
+        return;
+    }
+    if (!protection__has_failover(in->after)) {
+        explain_lost_failover(in);
+        return;
+    }
+    if (in->before->automatic && !in->after->automatic) {
+        WARN(in, "It no longer fails over automatically, which needs " HEALING_THRESHOLD_KEY " and three members.");
+    }
+    if (!in->after->shared) {
+        compare_replicas(in);
+    }
+}
+
+/* ---- both ---- */
+
+static unsigned scope_of(const struct protection *protection)
+{
+    return (protection__has_backups(protection) ? GAP_BACKUPS : 0) |
+           (relies_on_failover(protection) ? GAP_FAILOVER : 0);
+}
+
+static bool has_gap(const struct protection *protection, const struct protection_gap *gap)
+{
+    for (size_t i = 0; i < protection->gap_count; i++) {
+        if (str_eq(protection->gaps[i].key, gap->key)) {
+            return true;
+        }
+    }
+    return false;
+}
+
+static bool keeps_last_contents(const struct protection *protection)
+{
+    return config_flag(&protection->instance->expanded.config, KEEP_LAST_CONTENTS_KEY, true) != 0;
+}
+
+void protection__compare(const struct protection *before, const struct protection *after, char ***list, size_t *count,
+                         struct arena *arena)
+{
+    const struct comparison in = {before, after, list, count, arena};
+    const unsigned lasting = scope_of(before) & scope_of(after);
+    compare_backups(&in);
+    compare_failover(&in);
+    for (const struct protection_gap *gap = after->gaps; gap < after->gaps + after->gap_count; gap++) {
+        if ((gap->scope & lasting) != 0 && !has_gap(before, gap)) {
+            WARN(&in, "%s", gap->text);
+        }
+    }
+    if (lasting != 0 && after->instance->ephemeral && !before->instance->ephemeral) {
+        WARN(&in, "It is ephemeral now, so any stop deletes it.");
+    }
+    if (lasting != 0 && keeps_last_contents(before) && !keeps_last_contents(after)) {
+        WARN(&in, "If its root disk becomes empty, the last copy with contents is no longer kept.");
+    }
+}
