@@ -3,8 +3,9 @@
 
 #include "server/core/base/timestamp.h"
 #include "server/model/sql_values.h"
+#include "server/model/storage_keys.h"
 #include "server/services/instances/guest/guest_changes.h"
-#include "server/services/instances/policy/protection_record.h"
+#include "server/services/instances/policy/protection_keys.h"
 #include "server/services/instances/snapshots/snapshot_restore.h"
 #include "server/services/volumes/admission.h"
 #include "server/services/volumes/handlers.h"
@@ -45,6 +46,19 @@ int recovery__other_user(struct sql *sql, const struct volume *volume, const str
     return status;
 }
 
+/* The transaction runs several times, so the note compares with the backup's keys instead of the planned ones. */
+static void keep_protection(struct recovery *recovery, struct recovery_volume *part, const struct volume *now)
+{
+    const struct protection_keys_change change = {&volume_keys, &now->config, &now->config, &(struct settings){0}};
+    struct settings earlier = {0};
+    settings_overlay(&earlier, &part->import.config, recovery->arena);
+    const char *kept = protection_keys_keep(&change, &earlier, recovery->arena);
+    if (kept != NULL) {
+        recovery__note(recovery, "Volume %s/%s: %s", now->pool, now->name, kept);
+    }
+    protection_keys_keep(&change, &part->next.config, recovery->arena);
+}
+
 static int replace_volume(struct sql *sql, struct recovery *recovery, struct recovery_volume *part,
                           struct volume_admission admission, struct error *err)
 {
@@ -62,6 +76,7 @@ static int replace_volume(struct sql *sql, struct recovery *recovery, struct rec
     }
     part->next.id = now->id;
     admission.current = now;
+    keep_protection(recovery, part, now);
     if (volume_admit(sql, &admission, err) != STATUS_OK ||
         volume_replace(sql, now, part->next.volume, operation_of(recovery), err) != STATUS_OK ||
         volume_store_config(sql, now->id, &part->next.config, err) != STATUS_OK) {
@@ -191,7 +206,6 @@ static Covey__V1__InstanceSnapshot earlier_settings(const struct recovery *recov
     Covey__V1__InstanceSnapshot out = COVEY__V1__INSTANCE_SNAPSHOT__INIT;
     struct settings config = {0};
     settings_overlay(&config, &old->own.config, arena);
-    settings_set(&config, PROTECTION_RECORD_KEY, settings_get(&old->from.was, PROTECTION_RECORD_KEY), arena);
     for (size_t i = 0; i < now->own.config.count; i++) {
         const struct setting *one = &now->own.config.items[i];
         if (str_prefix(one->key, "volatile.") && !str_eq(one->key, TEMPLATE_TRIGGER)) {
@@ -236,10 +250,14 @@ static int replace_instance(struct sql *sql, struct recovery *recovery, struct e
                          instance_type_name(now->type), instance_type_name(instance_type_of(root->old.type)));
     }
     const Covey__V1__InstanceSnapshot was = earlier_settings(recovery, now);
-    if (instance_restore_settings(sql, now, &was, recovery->arena, err) != STATUS_OK ||
+    const char *kept = NULL;
+    if (instance_restore_settings(sql, now, &was, recovery->arena, &kept, err) != STATUS_OK ||
         replicas_mark(sql, &(struct replica_filter){.instance = now->id}, REPLICA_OUTDATED, err) != STATUS_OK ||
         copy_add(sql, instance_owner(now), VOLUME_ROOT, now->member, former->volume, "", err) != STATUS_OK) {
         return (int)err->code;
+    }
+    if (kept != NULL) {
+        recovery__note(recovery, "%s", kept);
     }
     return sql_exec(sql, err, "UPDATE instances SET volume = ?2, description = ?3 WHERE id = ?1", "iss", now->id,
                     root->volume, root->old.was->description);

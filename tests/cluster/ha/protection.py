@@ -115,7 +115,6 @@ def check_undo_restores_values(member: Member) -> None:
     assert healing(member) == HEALING and outcomes(member, "a") == ("automatic", "manual")
     protected = keys(member, "a")
     member.covey("restore", "a", "early")
-    member.covey("config", "set", "a", "backups.schedule=@hourly", "volumes.follow=true")  # those of the snapshot
     assert keys(member, "a") == protected, keys(member, "a")
 
     backups = member.covey("backup", "list", "off", "a", "--format", "csv").stdout
@@ -150,11 +149,13 @@ def check_undo_on_copies(member: Member) -> None:
     assert not healing(member)
 
     member.covey("config", "set", "cluster.healing_threshold=90")  # newer than the snapshot and the backups
-    for name, *command in (("imported", "import", archive, "imported"), ("late", "copy", "a/s", "late"),
-                           ("a", "restore", "a", "s"), ("a", "backup", "recover", "off", "a", "--in-place")):
+    for name, *command in (("imported", "import", archive, "imported"), ("late", "copy", "a/s", "late")):
         member.covey(*command)
         assert "fencing stay on" in protect(member, name, verb="unprotect"), command
         assert keys(member, name) == before and healing(member) == {"cluster.healing_threshold": "90"}, command
+    for command in (["restore", "a", "s"], ["backup", "recover", "off", "a", "--in-place"]):
+        member.covey(*command)
+        assert keys(member, "a") == before, command
     member.covey("config", "unset", "cluster.healing_threshold")
     member.covey("delete", "a", "own", "of-snapshot", "stock", "imported", "late")
 

@@ -1,6 +1,6 @@
 /* The key in which server/ha/protection records the values that it has replaced, in the form
- * "backups.schedule=@hourly;cluster.healing_threshold=". The record follows the keys that it describes: updates,
- * restores and copies keep it. Pure. */
+ * "backups.schedule=@hourly;cluster.healing_threshold=". The record follows the keys that it describes: updates
+ * and copies keep it, and a restore in place leaves it as it is. Pure. */
 #ifndef COVEY_SERVER_SERVICES_INSTANCES_POLICY_PROTECTION_RECORD_H
 #define COVEY_SERVER_SERVICES_INSTANCES_POLICY_PROTECTION_RECORD_H
 

@@ -10,6 +10,7 @@
 #include "server/services/instances/machines/saved_state.h"
 #include "server/services/instances/machines/state_files.h"
 #include "server/services/instances/move/destination.h"
+#include "server/services/instances/policy/protection_keys.h"
 #include "server/services/instances/read/snapshots.h"
 #include "server/services/instances/run/due_start.h"
 #include "server/services/instances/run/lifecycle.h"
@@ -17,6 +18,7 @@
 
 #include "server/cluster/members.h"
 #include "server/core/base/project.h"
+#include "server/core/operations/warn.h"
 #include "server/model/device_rules.h"
 #include "server/model/machine_hardware.h"
 #include "server/services/volumes/volumes.h"
@@ -30,6 +32,7 @@ struct restored { /* the instance after the restore */
     struct spec own, expanded;
     int64_t profiles[INSTANCE_PROFILES_MAX];
     size_t profile_count;
+    const char *kept; /* see protection_keys_keep() */
 };
 
 /* Chooses the snapshot's profiles. If one has been deleted, the instance keeps its current ones. */
@@ -51,29 +54,17 @@ static int choose_profiles(struct sql *sql, const struct instance *now, const Co
     return status;
 }
 
-/* A snapshot from before the instance had replicas or a backup target would otherwise end its failover or its backups
- * unnoticed. The first key of each group turns that protection on. */
 static int keep_protection(struct sql *sql, const struct instance *now, struct restored *out, struct arena *arena,
                            struct error *err)
 {
-    static const char *const groups[][8] = {{"replica.members", "replica.schedule", "volumes.follow"},
-                                            {"backups.target", "backups.schedule", "backups.freeze", "backups.keep",
-                                             "backups.keep.daily", "backups.keep.weekly", "backups.keep.monthly"}};
-    struct spec then = {0};
-    if (instance_expand(sql, out->profiles, out->profile_count, &out->own, &then, arena, err) != STATUS_OK) {
+    struct spec inherited = {0};
+    if (instance_expand(sql, out->profiles, out->profile_count, &(struct spec){0}, &inherited, arena, err) !=
+        STATUS_OK) {
         return (int)err->code;
     }
-    for (size_t i = 0; i < sizeof groups / sizeof *groups; i++) {
-        const char *first = settings_get(&now->expanded.config, groups[i][0]);
-        if (str_empty(first) || str_eq(first, "0") || settings_get(&then.config, groups[i][0]) != NULL) {
-            continue;
-        }
-        for (const char *const *key = groups[i]; *key != NULL; key++) {
-            if (settings_get(&then.config, *key) == NULL) {
-                settings_set(&out->own.config, *key, settings_get(&now->expanded.config, *key), arena);
-            }
-        }
-    }
+    const struct protection_keys_change change = {&instance_keys, &now->own.config, &now->expanded.config,
+                                                  &inherited.config};
+    out->kept = protection_keys_keep(&change, &out->own.config, arena);
     return STATUS_OK;
 }
 
@@ -167,7 +158,7 @@ static int read_allowed(struct sql *sql, void *ud, struct error *err)
 }
 
 int instance_restore_settings(struct sql *sql, const struct instance *now, const Covey__V1__InstanceSnapshot *was,
-                              struct arena *arena, struct error *err)
+                              struct arena *arena, const char **kept, struct error *err)
 {
     struct restored next;
     if (compose_restored(sql, now, was, true, arena, &next, err) != STATUS_OK ||
@@ -178,6 +169,7 @@ int instance_restore_settings(struct sql *sql, const struct instance *now, const
         saved_state_forget(sql, now, err) != STATUS_OK) {
         return err->code;
     }
+    *kept = next.kept;
     return sql_exec(sql, err, "UPDATE instances SET ephemeral = ?2, architecture = ?3 WHERE id = ?1", "iii", now->id,
                     (int64_t)was->ephemeral, (int64_t)architecture_id(was->architecture));
 }
@@ -188,7 +180,7 @@ static int write_restored(struct sql *sql, void *ud, struct buf *result, struct 
     struct arena *arena = op_arena(in->op);
     struct instance *now = NULL;
     if (instance_load_id(sql, in->instance_id, arena, &now, err) != STATUS_OK ||
-        instance_restore_settings(sql, now, in->snapshot->was, arena, err) != STATUS_OK) {
+        instance_restore_settings(sql, now, in->snapshot->was, arena, &in->next.kept, err) != STATUS_OK) {
         return err->code;
     }
     for (size_t i = 0; i < in->volumes.count; i++) {
@@ -238,6 +230,9 @@ static int restore_root(struct restoring *in, struct error *err)
     apply_order_begin_change(member); /* the snapshot has its own limits */
     const int status = op_write(in->op, "restored", write_restored, in, NULL, err);
     apply_order_end_change(member);
+    if (status == STATUS_OK && in->next.kept != NULL) {
+        op_warn(in->op, "%s.", in->next.kept);
+    }
     return status;
 }
 

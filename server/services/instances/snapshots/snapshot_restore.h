@@ -5,8 +5,9 @@
 #include "server/services/instances/instance.h"
 
 /* Inside a write: admits and stores the earlier configuration, devices and profiles in `was`. The instance keeps its
- * identity, its pool and its replicas, and loses its saved state. */
+ * identity, its pool, its replicas and its protection keys, and loses its saved state. *kept is the result of
+ * protection_keys_keep(). */
 int instance_restore_settings(struct sql *sql, const struct instance *now, const Covey__V1__InstanceSnapshot *was,
-                              struct arena *arena, struct error *err);
+                              struct arena *arena, const char **kept, struct error *err);
 
 #endif

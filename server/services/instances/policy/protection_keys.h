@@ -1,0 +1,21 @@
+/* The keys that decide which copies of an instance or a volume are made and kept. Going back in time leaves them as
+ * they are today, because earlier values could end protection, or delete the copies that were made since. Pure. */
+#ifndef COVEY_SERVER_SERVICES_INSTANCES_POLICY_PROTECTION_KEYS_H
+#define COVEY_SERVER_SERVICES_INSTANCES_POLICY_PROTECTION_KEYS_H
+
+#include "server/core/base/settings.h"
+#include "server/model/key_table.h"
+
+struct protection_keys_change {
+    const struct key_table *table;
+    const struct settings *own, *expanded; /* today's */
+    const struct settings *inherited;      /* from the profiles that the restored instance will have */
+};
+
+/* Gives `earlier`, the own keys from a snapshot or a backup, the protection of today. A value that came from a profile
+ * becomes an own key if the restored profiles lack it. Returns a text for the user, without a final dot, or
+ * NULL if the earlier protection was the same. Everything lives in the arena. */
+const char *protection_keys_keep(const struct protection_keys_change *change, struct settings *earlier,
+                                 struct arena *arena);
+
+#endif
