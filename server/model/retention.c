@@ -1,6 +1,7 @@
 /* See retention.h. */
 #include "retention.h"
 
+#include "proto/core/core.h"
 #include <stdlib.h>
 #include <time.h>
 
@@ -24,44 +25,58 @@ static int64_t month_of(const struct retained *backup)
     return (int64_t)parts.tm_year * 12 + parts.tm_mon;
 }
 
-static void keep_periods(int64_t (*period_of)(const struct retained *), int64_t left, struct retained *backups,
+struct candidate {
+    int64_t period;
+    struct retained *backup;
+};
+
+struct tally {
+    int64_t left;
+    int64_t period; /* the earliest one so far */
+};
+
+/* From the latest period to the earliest. Each begins with its best backup. */
+static int compare_candidates(const void *a, const void *b)
+{
+    const struct candidate *x = a, *y = b;
+    if (x->period != y->period) {
+        return x->period < y->period ? 1 : -1;
+    }
+    if (x->backup->is_flawed != y->backup->is_flawed) {
+        return x->backup->is_flawed ? 1 : -1;
+    }
+    return (x->backup > y->backup) - (x->backup < y->backup);
+}
+
+/* Either the present clock is wrong or an earlier one was, so past and future periods are counted separately. */
+static void keep_periods(int64_t (*period_of)(const struct retained *), int64_t periods, struct retained *backups,
                          size_t count)
 {
-    int64_t oldest = INT64_MAX;
-    for (size_t i = 0; i < count && left > 0; i++) {
-        const int64_t period = period_of(&backups[i]);
-        if (period < oldest) {
-            backups[i].keep = true;
-            oldest = period;
-            left--;
+    struct candidate *sorted = xmalloc((count + 1) * sizeof *sorted);
+    struct tally past = {periods, INT64_MAX}, future = past;
+    for (size_t i = 0; i < count; i++) {
+        sorted[i] = (struct candidate){period_of(&backups[i]), &backups[i]};
+    }
+    qsort(sorted, count, sizeof *sorted, compare_candidates);
+    for (size_t i = 0; i < count; i++) {
+        struct tally *side = sorted[i].backup->is_future ? &future : &past;
+        if (side->left > 0 && sorted[i].period < side->period) {
+            sorted[i].backup->keep = true;
+            side->period = sorted[i].period;
+            side->left -= !sorted[i].backup->is_flawed;
         }
     }
+    free(sorted);
 }
 
 void retention_select(const struct retention *rule, struct retained *backups, size_t count)
 {
+    int64_t counted = 0;
     for (size_t i = 0; i < count; i++) {
-        backups[i].keep = i == 0 || (int64_t)i < rule->last;
+        backups[i].keep = i == 0 || counted < rule->last;
+        counted += !backups[i].is_flawed && !backups[i].is_future;
     }
     keep_periods(day_of, rule->daily, backups, count);
     keep_periods(week_of, rule->weekly, backups, count);
     keep_periods(month_of, rule->monthly, backups, count);
-}
-
-static int compare_times(const void *a, const void *b)
-{
-    const int64_t x = *(const int64_t *)a, y = *(const int64_t *)b;
-    return (x > y) - (x < y);
-}
-
-void retention_keep_sets(int64_t *instances_ms, size_t instance_count, struct retained *backups, size_t count)
-{
-    if (instance_count == 0) {
-        return;
-    }
-    qsort(instances_ms, instance_count, sizeof *instances_ms, compare_times);
-    for (size_t i = 0; i < count; i++) {
-        backups[i].keep = backups[i].keep || bsearch(&backups[i].created_ms, instances_ms, instance_count,
-                                                     sizeof *instances_ms, compare_times) != NULL;
-    }
 }

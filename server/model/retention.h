@@ -1,4 +1,5 @@
-/* Which scheduled backups of one instance, volume or database are kept. Pure. */
+/* Which scheduled backups of one instance, volume or database the keys backups.keep* select. The catalog applies this
+ * rule, and keeps further ones (backup_catalog.h). Pure. */
 #ifndef COVEY_SERVER_MODEL_RETENTION_H
 #define COVEY_SERVER_MODEL_RETENTION_H
 
@@ -16,12 +17,11 @@ struct retained {
     int64_t created_ms;
     int64_t east_s; /* local time minus UTC when it was created */
     bool keep;      /* the result */
+    bool is_flawed; /* damaged or incomplete; it displaces no backup that is not */
+    bool is_future; /* its time lies in the future; it displaces only others of that kind */
 };
 
-/* `backups` begins with the newest, which is always kept. */
+/* `backups` begins with the one that was made last, which is always kept. Their times can be in any order. */
 void retention_select(const struct retention *rule, struct retained *backups, size_t count);
-/* Also keeps those backups of a volume that belong to the backup of an instance, and therefore have its time. Sorts
- * `instances_ms`, the times of the instances' backups that exist. */
-void retention_keep_sets(int64_t *instances_ms, size_t instance_count, struct retained *backups, size_t count);
 
 #endif

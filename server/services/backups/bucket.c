@@ -9,8 +9,6 @@
 #include <string.h>
 #include <sys/stat.h>
 
-#define CRASH_SUFFIX ".crash-consistent"
-
 enum { LIST_PAGES_MAX = 1000 }; /* of up to 1,000 objects each */
 
 /* ---- settings ---- */
@@ -272,14 +270,7 @@ int bucket_list(const struct bucket *bucket, const char *prefix, struct arena *a
     if (list_objects(bucket, prefix, arena, out, &all, err) != STATUS_OK) {
         return (int)err->code;
     }
-    for (size_t i = 0; i < all; i++) {
-        struct stored one = (*out)[i];
-        if (stored_parse(one.key, arena, &one.name)) {
-            const struct stored mark = {.key = arena_printf(arena, "%s" CRASH_SUFFIX, one.key)};
-            one.crash_consistent = bsearch(&mark, *out + i + 1, all - i - 1, sizeof mark, compare_keys) != NULL;
-            (*out)[(*count)++] = one;
-        }
-    }
+    *count = catalog_read_listing(*out, all, arena);
     return STATUS_OK;
 }
 
@@ -353,31 +344,29 @@ int bucket_find(const struct bucket *bucket, const char *key, struct arena *aren
     return STATUS_OK;
 }
 
-int bucket_mark_crash_consistent(const struct bucket *bucket, const char *key, struct arena *arena, struct error *err)
-{
-    static const char text[] = "The guest had not frozen its file systems for this backup.\n";
-    return bucket_put(bucket, arena_printf(arena, "%s" CRASH_SUFFIX, key), text, sizeof text - 1, err);
-}
-
 int bucket_delete_backup(const struct bucket *bucket, const struct stored *backup, struct arena *arena,
                          struct error *err)
 {
-    const int status = bucket_delete(bucket, backup->key, arena, err);
-    if (status != STATUS_OK || !backup->crash_consistent) {
-        return status;
+    if (bucket_delete(bucket, backup->key, arena, err) != STATUS_OK) {
+        return (int)err->code;
     }
-    return bucket_delete(bucket, arena_printf(arena, "%s" CRASH_SUFFIX, backup->key), arena, err);
+    for (size_t i = 0; i < backup->mark_count; i++) {
+        if (bucket_delete(bucket, backup->marks[i], arena, err) != STATUS_OK) {
+            return (int)err->code;
+        }
+    }
+    return STATUS_OK;
 }
 
 int bucket_delete(const struct bucket *bucket, const char *key, struct arena *arena, struct error *err)
 {
     struct stored_name name = {0};
-    const bool is_record = stored_parse(key, arena, &name) && name.restic;
-    if (is_record && restic_mark_deleted(bucket, key, err) != STATUS_OK) {
+    const bool is_backup = stored_parse(key, arena, &name);
+    if (is_backup && name.restic && restic_mark_deleted(bucket, key, err) != STATUS_OK) {
         return (int)err->code;
     }
     const int status = bucket_run("s3-delete", bucket_command(bucket, key, arena), NULL, err);
-    if (is_record) {
+    if (is_backup) {
         restic_watch_deletion();
     }
     return status;

@@ -7,7 +7,7 @@
 #include "backups.h"
 #include "server/agent/transfer/backup_files.h"
 #include "server/core/operations/operations.h"
-#include "server/model/bucket_rules.h"
+#include "server/model/backup_catalog.h"
 
 enum { BUCKET_SALT_BYTES = 32 }; /* of an encrypted object */
 
@@ -26,13 +26,6 @@ struct bucket {        /* no text is NULL */
     int64_t grace_minutes;
     bool unmarked; /* the directory is being added, and need not have BUCKET_MARKER yet */
     bool patient;  /* its requests outlast an outage, because a failure would discard work */
-};
-
-struct stored {
-    const char *key;
-    int64_t size;
-    struct stored_name name;
-    bool crash_consistent;
 };
 
 /* ---- bucket.c ---- */
@@ -54,7 +47,7 @@ int bucket_of_request(const Covey__V1__BackupUpload *upload, struct arena *arena
 json_t *bucket_command(const struct bucket *bucket, const char *key, struct arena *arena);
 /* Runs such a command, and takes it. The caller releases *out; `out` may be NULL. */
 int bucket_run(const char *verb, json_t *command, json_t **out, struct error *err);
-/* Lists the backups whose keys begin with `prefix`, ordered by key. Objects with other names are left out. */
+/* Lists the backups whose keys begin with `prefix`, ordered by key, with what their marks say. */
 int bucket_list(const struct bucket *bucket, const char *prefix, struct arena *arena, struct stored **out,
                 size_t *count, struct error *err);
 /* Lists the keys of all objects that begin with `prefix`, whatever they are. */
@@ -68,9 +61,7 @@ int bucket_get(const struct bucket *bucket, const char *key, struct buf *out, st
 int bucket_find(const struct bucket *bucket, const char *key, struct arena *arena, struct stored *out,
                 struct error *err);
 int bucket_delete(const struct bucket *bucket, const char *key, struct arena *arena, struct error *err);
-/* The mark is a small object beside the backup, because a list has only names, and the backup's is chosen first. */
-int bucket_mark_crash_consistent(const struct bucket *bucket, const char *key, struct arena *arena, struct error *err);
-/* Deletes a listed backup and its mark. */
+/* Deletes a listed backup and its marks. */
 int bucket_delete_backup(const struct bucket *bucket, const struct stored *backup, struct arena *arena,
                          struct error *err);
 /* Downloads and decrypts a backup into a new upload of this member, which the caller removes after a success. */

@@ -1,7 +1,7 @@
 /* A recovery restores an instance with its volumes, or one volume, from a backup target. On the leader.
  *
- *   recover_choose.c    chooses the backups, and reads their indexes
- *   recover_damage.c    refuses backups that are known to be damaged
+ *   recover_find.c      asks the catalog for the requested backup, and refuses damaged ones
+ *   recover_choose.c    reads its index, and chooses the backups of its volumes
  *   recover_missing.c   creates a missing project, networks and ACLs again, before the operation
  *   recover_plan.c      decides the member, and what happens to each object
  *   recover_settings.c  adapts the instance's settings to the cluster as it is now
@@ -68,10 +68,18 @@ struct recovery_instance {
 struct recovery {
     struct arena *arena;
     const Covey__V1__RecoverBackupRequest *request;
-    struct op *op;         /* NULL before the operation */
-    struct stored *listed; /* the backups to choose from; NULL: all in the target */
-    size_t listed_count;
+    struct op *op; /* NULL before the operation */
+    /* These three are for those who only ask what a restore would give. */
+    bool takes_whole;               /* pass over a last backup that is damaged or incomplete */
+    bool of_database;               /* instead of the request's source; only for recovery__find() */
+    enum catalog_match least_match; /* the weakest one that counts */
+
     struct bucket bucket;
+    struct backup_catalog catalog; /* the caller may set it, with `has_all` */
+    bool has_all;                  /* the catalog has every backup that can matter */
+    int64_t before_ms;
+    struct stored_name wanted; /* the cluster and the epoch are this cluster's; `id` is 0 if no object has the name */
+    struct catalog_notes reservations;
     const char *project, *name;     /* of the result */
     const char *source_name;        /* of the original */
     const char *former_member;      /* its name in the backup */
@@ -102,13 +110,21 @@ static inline bool recovery__may_attach(const struct recovery *recovery)
     return !recovery->is_copy || recovery->request->keep_volumes;
 }
 
+/* ---- recover_find.c: these block on the target ---- */
+/* Sets `backup` and the fields from `bucket` to `reservations`, from `arena` and `request`. */
+int recovery__find(struct recovery *recovery, struct error *err);
+/* Makes `catalog` that of the whole target, and `backup` its entry there. */
+int recovery__list_all(struct recovery *recovery, struct error *err);
+/* Sets wanted.id to that of the instance or volume which has the name now. */
+int recovery__identify(struct recovery *recovery, struct error *err);
+/* Whether the project uses the volumes of the default project. */
+int recovery__shares_volumes(const char *project, bool *shares, struct error *err);
+/* Fails if the last verification has found that the backup is damaged. Never blocks. */
+int recovery__check_damage(const struct recovery *recovery, const struct stored *backup, struct error *err);
+
 /* ---- recover_choose.c ---- */
 /* Sets everything above "The plan" from `arena` and `request`. Blocks on the target. */
 int recovery__choose(struct recovery *recovery, struct error *err);
-
-/* ---- recover_damage.c ---- */
-/* After recovery__choose(). Blocks on the target. */
-int recovery__check_damage(const struct recovery *recovery, struct error *err);
 
 /* ---- recover_missing.c ---- */
 /* recovery__plan() for a new request. If the project or a network is missing, it first creates those from the backup's

@@ -2,8 +2,10 @@
  * the beginning in a new project, and the old project is deleted. */
 #include "rehearse_run.h"
 
-#include "bucket.h"
+#include "listing.h"
 #include "server/cluster/members.h"
+#include "server/core/operations/warn.h"
+#include "server/core/scheduler/failures.h"
 #include "server/core/scheduler/run_queue.h"
 #include "server/core/scheduler/self_request.h"
 #include "server/core/warnings/warnings.h"
@@ -16,6 +18,27 @@ typedef Covey__V1__RehearseBackupRequest Request;
 enum { TIMEOUT_S_MAX = 24 * 3600 };
 
 /* ---- results ---- */
+
+/* Also ends the failures of instances that were deleted. */
+static int record_failure(struct sql *sql, int64_t instance, const char *text, struct arena *arena, struct error *err)
+{
+    struct lasting_failure *failures = NULL;
+    size_t count = 0;
+    if (failures_load(sql, BACKUP_REHEARSAL_WORK, arena, &failures, &count, err) != STATUS_OK) {
+        return (int)err->code;
+    }
+    for (size_t i = 0; i < count; i++) {
+        int64_t exists = 0;
+        failures[i].text = NULL;
+        if (sql_get_int(sql, &exists, err, "SELECT count(*) FROM instances WHERE id = ?1", "i", failures[i].object) !=
+                STATUS_OK ||
+            (exists == 0 && failure_write(sql, &failures[i], err) != STATUS_OK)) {
+            return (int)err->code;
+        }
+    }
+    return failure_write(
+        sql, &(struct lasting_failure){.work = BACKUP_REHEARSAL_WORK, .object = instance, .text = text}, err);
+}
 
 /* `failure` is NULL after a success. The instance may not exist, or another may have taken its name meanwhile. */
 static int record_result(struct sql *sql, const struct rehearsal_run *run, const char *failure, struct error *err)
@@ -42,6 +65,9 @@ static int record_result(struct sql *sql, const struct rehearsal_run *run, const
     } else {
         status = warnings_settle(sql, WARNING_BACKUP_REHEARSAL, url, time_unix_ns(), err);
     }
+    if (status == STATUS_OK) {
+        status = record_failure(sql, id, failure, &arena, err);
+    }
     arena_clear(&arena);
     if (status != STATUS_OK || failure != NULL) {
         return status;
@@ -52,15 +78,31 @@ static int record_result(struct sql *sql, const struct rehearsal_run *run, const
                     "ii", id, time_unix_ns());
 }
 
-struct verdict {
+struct outcome {
     const struct rehearsal_run *run;
     const char *failure;
 };
 
-static int write_verdict(struct sql *sql, void *ud, struct buf *result, struct error *err)
+static int write_outcome(struct sql *sql, void *ud, struct buf *result, struct error *err)
 {
-    const struct verdict *in = ud;
+    const struct outcome *in = ud;
     return record_result(sql, in->run, in->failure, err);
+}
+
+/* A target that cannot be written to does not change the result. */
+static void mark_backup(const struct rehearsal_run *run, bool passed)
+{
+    struct arena *arena = op_arena(run->op);
+    struct error err = ERROR_INIT;
+    struct bucket bucket;
+    if (run->key == NULL) {
+        return;
+    }
+    if (bucket_of_target(run->request->backup_target, arena, &bucket, &err) != STATUS_OK ||
+        marks_store_rehearsal(&bucket, run->key, passed, arena, &err) != STATUS_OK) {
+        log_warn("backups.rehearsal", "key=%s error=\"%s\"", run->key, err.text);
+        op_warn(run->op, "Lists and retention do not know the result of this rehearsal: %s.", err.text);
+    }
 }
 
 /* ---- the operation ---- */
@@ -116,10 +158,12 @@ static int run_rehearsal(struct op *op, struct error *err)
         *err = failure;
         return status;
     }
-    struct verdict verdict = {&run, status != STATUS_OK ? failure.text : NULL};
-    if ((status == STATUS_OK || !op_cancelled(op)) &&
-        daemon_write(the_daemon, NULL, write_verdict, &verdict, NULL, NULL, NULL, err) != STATUS_OK) {
-        return (int)err->code;
+    struct outcome outcome = {&run, status != STATUS_OK ? failure.text : NULL};
+    if (status == STATUS_OK || !op_cancelled(op)) {
+        mark_backup(&run, status == STATUS_OK);
+        if (daemon_write(the_daemon, NULL, write_outcome, &outcome, NULL, NULL, NULL, err) != STATUS_OK) {
+            return (int)err->code;
+        }
     }
     if (status != STATUS_OK && run.has_begun && is_scheduler(op_requestor(op))) {
         run_queue_complete(op); /* a repetition would be costly, and would fail in the same way */

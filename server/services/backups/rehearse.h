@@ -6,6 +6,10 @@
 #include "server/core/base/settings.h"
 #include "server/core/scheduler/timetable.h"
 
+struct instance;
+
+#define BACKUP_REHEARSAL_WORK "backups.rehearsal" /* in struct lasting_failure */
+
 enum { BACKUP_REHEARSALS_SCHEMA = 40 };
 
 /* ---- rehearse_project.c ---- */
@@ -20,6 +24,9 @@ void backup_rehearsal_isolate_volume(struct settings *config, struct arena *aren
 
 /* ---- rehearse_schedule.c ---- */
 extern struct timetable backup_rehearsal_timetable;
+/* Inside a transaction: whether retention must keep the last backup of the instance that has passed a rehearsal. */
+int backup_rehearsal_holds(struct sql *sql, const struct instance *instance, struct arena *arena, bool *holds,
+                           struct error *err);
 
 /* ---- rehearse.c: at start ---- */
 void backup_rehearsals_bind(void);

@@ -191,6 +191,7 @@ int rehearse__restore(struct rehearsal_run *run, struct error *err)
     run->source_id = stored_parse(plan->objects[0]->key, op_arena(run->op), &chosen) ? chosen.id : 0;
     list_pools(run, plan);
     run->has_begun = true;
+    run->key = plan->objects[0]->key;
     request.key = plan->objects[0]->key;
     request.source = "";
     op_set_metadata(run->op, "key", json_string(plan->objects[0]->key));

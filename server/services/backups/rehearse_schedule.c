@@ -3,6 +3,7 @@
 
 #include "ages.h"
 #include "server/core/base/restrictions.h"
+#include "server/core/scheduler/failures.h"
 #include "server/core/scheduler/run_queue.h"
 #include "server/core/scheduler/scheduler.h"
 
@@ -17,6 +18,19 @@ static const char *schedule_of(const struct instance *instance, const char *key)
 {
     const char *value = settings_get(&instance->expanded.config, key);
     return instance->phase == PHASE_CREATED && !str_empty(value) && !str_eq(value, "@never") ? value : NULL;
+}
+
+/* With a schedule, the backup must also stay before a failure, which could otherwise come too late for it. */
+int backup_rehearsal_holds(struct sql *sql, const struct instance *instance, struct arena *arena, bool *holds,
+                           struct error *err)
+{
+    struct lasting_failure *failures = NULL;
+    size_t count = 0;
+    if (failures_load(sql, BACKUP_REHEARSAL_WORK, arena, &failures, &count, err) != STATUS_OK) {
+        return (int)err->code;
+    }
+    *holds = schedule_of(instance, SCHEDULE_KEY) != NULL || failures_find(failures, count, instance->id, "") != NULL;
+    return STATUS_OK;
 }
 
 /* ---- the timetable ---- */

@@ -1,15 +1,20 @@
 /* See retention.h. */
 #include "retention.h"
 
-#include "former.h"
+#include "listing.h"
 #include "server/core/base/keys.h"
 #include "server/core/base/local_time.h"
 #include "server/core/base/project.h"
 #include "server/core/scheduler/run_queue.h"
+#include "server/model/storage_keys.h"
+#include "server/model/volume_contents.h"
 #include "stored.h"
 #include <string.h>
 
-enum { MS_PER_MINUTE = 60 * 1000 };
+enum {
+    MS_PER_MINUTE = 60 * 1000,
+    NS_PER_MS = 1000000,
+};
 
 /* ---- the keys ---- */
 
@@ -52,44 +57,22 @@ struct retention retention_of_database(void)
                               .monthly = config_int("backups.database.keep.monthly")};
 }
 
-/* Backups of one object, from the newest. */
-struct candidates {
-    struct retained *times;
-    size_t count;
-};
+bool retention_keeps_contents(const struct backup_owner *owner)
+{
+    const struct settings *config = owner->volume != NULL ? &owner->volume->config : &owner->instance->expanded.config;
+    return key_bool(owner->volume != NULL ? &volume_keys : &instance_keys, KEEP_LAST_CONTENTS_KEY,
+                    settings_get(config, KEEP_LAST_CONTENTS_KEY));
+}
 
-static void add_candidate(struct candidates *list, int64_t created_ms, struct arena *arena)
+static int64_t east_s(int64_t unix_ms)
 {
     char zone[TIMEZONE_ABBREVIATION_BYTES];
     struct tm local = {0};
-    local_time_split(created_ms / 1000, &local, zone);
-    list->times = arena_grow(arena, list->times, list->count, sizeof *list->times);
-    list->times[list->count++] = (struct retained){.created_ms = created_ms, .east_s = local.tm_gmtoff};
+    local_time_split(unix_ms / 1000, &local, zone);
+    return local.tm_gmtoff;
 }
 
 /* ---- in a target ---- */
-
-/* Any instance may have attached the volume in the past. The volumes of the default project can also have been used by
- * other projects, which may have been deleted or reconfigured since. */
-static int keep_sets(const struct bucket *bucket, const struct stored_name *volume, const struct candidates *list,
-                     struct arena *arena, struct error *err)
-{
-    const bool shared = str_eq(volume->project, default_project);
-    const struct stored_name any = {volume->cluster, STORED_INSTANCE, shared ? "" : volume->project, "", ""};
-    const char *directory = stored_directory(&any, arena); /* each empty name adds a slash */
-    const char *prefix = arena_strndup(arena, directory, strlen(directory) - (shared ? 2 : 1));
-    struct stored *instances = NULL;
-    size_t count = 0;
-    if (former_list_all(bucket, prefix, arena, &instances, &count, err) != STATUS_OK) {
-        return (int)err->code;
-    }
-    int64_t *times = arena_alloc(arena, (count + 1) * sizeof *times);
-    for (size_t i = 0; i < count; i++) {
-        times[i] = instances[i].name.created_ms;
-    }
-    retention_keep_sets(times, count, list->times, list->count);
-    return STATUS_OK;
-}
 
 struct origin {
     const struct stored_name *name;
@@ -112,7 +95,7 @@ static bool is_own(const struct bucket *bucket, const struct stored_name *fresh,
 {
     struct origin object = {.name = fresh};
     json_t *index = NULL;
-    if (str_eq(backup->name.cluster, fresh->cluster)) {
+    if (str_prefix(backup->key, arena_printf(arena, "%s/", fresh->cluster))) {
         return true;
     }
     const bool same = fresh->kind != STORED_DATABASE &&
@@ -123,107 +106,256 @@ static bool is_own(const struct bucket *bucket, const struct stored_name *fresh,
     return same;
 }
 
-static bool keeps_all(const struct candidates *list)
-{
-    for (size_t i = 0; i < list->count; i++) {
-        if (!list->times[i].keep) {
-            return false;
-        }
-    }
-    return true;
-}
-
-struct repetition {
+struct pruning {
     struct op *op;
-    int64_t minute;
+    const struct retention_task *tasks;
+    size_t count;
+    struct listing listing;
+    bool lists_users;        /* the listing has all instances whose sets can have the volumes */
+    int64_t repeated_minute; /* the scheduled time of a backup that is being repeated, or 0 */
+    int64_t *running_ms;
+    size_t running_count;
 };
 
-static int read_repetition(struct sql *sql, void *ud, struct error *err)
+/* This precedes the lists, so a set that is not running any more has its instance in them. */
+static int read_running(struct sql *sql, void *ud, struct error *err)
 {
-    struct repetition *in = ud;
-    return run_queue_repeated_minute(sql, op_uuid(in->op), &in->minute, err);
-}
-
-/* Each attempt of a failing instance stores its volumes again. Those backups replace each other instead of displacing
- * the volume's earlier ones. Sets *since_ms to the time at which they begin; without any, to that of `fresh`. */
-static int find_attempts(struct op *op, const struct stored_name *fresh, int64_t *since_ms, struct error *err)
-{
-    struct repetition in = {.op = op};
-    const int status =
-        fresh->kind == STORED_VOLUME ? daemon_read(the_daemon, DB_LOCAL, read_repetition, &in, NULL, err) : STATUS_OK;
-    const int64_t scheduled_ms = in.minute * MS_PER_MINUTE;
-    *since_ms = scheduled_ms > 0 && scheduled_ms < fresh->created_ms ? scheduled_ms : fresh->created_ms;
-    return status;
-}
-
-int retention_apply(struct op *op, const struct bucket *bucket, const struct stored_name *fresh,
-                    const struct retention *keep, struct error *err)
-{
-    struct arena *arena = op_arena(op);
-    struct bucket patient = *bucket;
-    struct stored *stored = NULL;
-    size_t count = 0;
-    int64_t attempts_ms = 0;
-    patient.patient = true;
-    if (find_attempts(op, fresh, &attempts_ms, err) != STATUS_OK ||
-        former_list_all(&patient, stored_directory(fresh, arena), arena, &stored, &count, err) != STATUS_OK) {
+    struct pruning *in = ud;
+    struct sql_stmt *s =
+        sql_query(sql, "SELECT creation_date FROM backups WHERE operation <> '' AND instance_id IS NOT NULL", "");
+    while (sql_next(s)) {
+        in->running_ms = arena_grow(in->listing.arena, in->running_ms, in->running_count, sizeof *in->running_ms);
+        in->running_ms[in->running_count++] = sql_int(s, 0) / NS_PER_MS;
+    }
+    if (sql_done(s, err) != STATUS_OK) {
         return (int)err->code;
     }
-    struct candidates list = {0};
-    const struct stored **older = arena_alloc(arena, (count + 1) * sizeof(void *));
-    add_candidate(&list, fresh->created_ms, arena);
-    /* Newer backups neither count nor are deleted, so two overlapping runs cannot delete each other's. */
-    for (size_t i = count; i-- > 0;) {
-        if (stored_competes(fresh, &stored[i].name) && stored[i].name.created_ms < attempts_ms) {
-            older[list.count] = &stored[i];
-            add_candidate(&list, stored[i].name.created_ms, arena);
+    return run_queue_repeated_minute(sql, op_uuid(in->op), &in->repeated_minute, err);
+}
+
+static void expire(const struct pruning *in, const struct retention_task *task, const struct backup_catalog *catalog)
+{
+    const struct catalog_rule rule = {.fresh = stored_key(task->fresh, in->listing.arena),
+                                      .keep = task->keep,
+                                      .attempts_ms =
+                                          task->fresh->kind == STORED_VOLUME ? in->repeated_minute * MS_PER_MINUTE : 0,
+                                      .running_ms = in->running_ms,
+                                      .running_count = in->running_count,
+                                      .east_s = east_s};
+    catalog_expire(catalog, &rule, in->listing.arena);
+}
+
+/* What the directories of the tasks alone cannot decide. */
+struct doubts {
+    bool deletes;
+    bool needs_volumes;   /* a set has volumes in other directories, or has lost them */
+    bool needs_instances; /* a volume's backup may belong to the set of another instance */
+};
+
+static struct doubts find_doubts(const struct pruning *in)
+{
+    const struct backup_catalog catalog = listing_preview(&in->listing);
+    struct doubts doubts = {0};
+    for (size_t i = 0; i < in->count; i++) {
+        expire(in, &in->tasks[i], &catalog);
+    }
+    for (const struct stored *one = catalog.backups; one < catalog.backups + catalog.count; one++) {
+        doubts.deletes |= one->is_expired;
+        doubts.needs_volumes |= one->name.scheduled && catalog_missing_volumes(one) > 0;
+        doubts.needs_instances |= one->is_expired && one->name.kind == STORED_VOLUME && one->instance == NULL;
+    }
+    return doubts;
+}
+
+/* Any instance may have attached a volume in the past. The volumes of the default project can also have been used by
+ * other projects, which may have been deleted or reconfigured since. The last task is that of a volume. */
+static const char *prefix_of_users(const struct pruning *in)
+{
+    const struct stored_name *volume = in->tasks[in->count - 1].fresh;
+    const bool shared = str_eq(volume->project, default_project);
+    const struct stored_name any = {volume->cluster, STORED_INSTANCE, shared ? "" : volume->project, "", ""};
+    const char *directory = stored_directory(&any, in->listing.arena); /* each empty name adds a slash */
+    return arena_strndup(in->listing.arena, directory, strlen(directory) - (shared ? 2 : 1));
+}
+
+/* Lists no more than the decision needs. */
+static int list_for_tasks(struct pruning *in, bool *may_delete, struct error *err)
+{
+    for (size_t i = 0; i < in->count; i++) {
+        if (listing_add(&in->listing, stored_directory(in->tasks[i].fresh, in->listing.arena), err) != STATUS_OK) {
+            return (int)err->code;
         }
     }
-    retention_select(keep, list.times, list.count);
-    for (size_t i = 0; i < count; i++) { /* only an instance's backup can keep those of earlier attempts */
-        const struct stored_name *name = &stored[i].name;
-        if (stored_competes(fresh, name) && name->created_ms >= attempts_ms && name->created_ms < fresh->created_ms) {
-            older[list.count] = &stored[i];
-            add_candidate(&list, name->created_ms, arena);
+    const struct doubts doubts = find_doubts(in);
+    *may_delete = doubts.deletes || doubts.needs_volumes;
+    in->lists_users = doubts.needs_volumes || doubts.needs_instances;
+    if (doubts.needs_volumes) {
+        return listing_add_own(&in->listing, err);
+    }
+    return doubts.needs_instances ? listing_add(&in->listing, prefix_of_users(in), err) : STATUS_OK;
+}
+
+static int delete_expired(const struct pruning *in, const struct retention_task *task,
+                          const struct backup_catalog *catalog, struct error *err)
+{
+    struct stored **history = NULL;
+    const size_t count = catalog_history(catalog, task->fresh, &history);
+    for (size_t i = 0; i < count; i++) {
+        struct stored *one = history[i];
+        const bool may_have_set = one->name.kind == STORED_VOLUME && one->instance == NULL && !in->lists_users;
+        if (one->is_expired && (may_have_set || !is_own(in->listing.bucket, task->fresh, one, in->listing.arena))) {
+            one->is_expired = false;
         }
-    }
-    if (fresh->kind == STORED_VOLUME && !keeps_all(&list) &&
-        keep_sets(&patient, fresh, &list, arena, err) != STATUS_OK) {
-        return (int)err->code;
-    }
-    for (size_t i = 1; i < list.count; i++) {
-        if (!list.times[i].keep && is_own(&patient, fresh, older[i], arena) &&
-            bucket_delete_backup(&patient, older[i], arena, err) != STATUS_OK) {
+        if (one->is_expired && bucket_delete_backup(in->listing.bucket, one, in->listing.arena, err) != STATUS_OK) {
             return (int)err->code;
         }
     }
     return STATUS_OK;
 }
 
+static int prune(struct pruning *in, struct error *err)
+{
+    bool may_delete = false;
+    if (daemon_read(the_daemon, DB_LOCAL, read_running, in, NULL, err) != STATUS_OK ||
+        list_for_tasks(in, &may_delete, err) != STATUS_OK) {
+        return (int)err->code;
+    }
+    if (!may_delete) {
+        return STATUS_OK;
+    }
+    const struct backup_catalog catalog = listing_finish(&in->listing);
+    for (size_t i = 0; i < in->count; i++) {
+        expire(in, &in->tasks[i], &catalog);
+        if (delete_expired(in, &in->tasks[i], &catalog, err) != STATUS_OK) {
+            return (int)err->code;
+        }
+    }
+    return STATUS_OK;
+}
+
+int retention_apply(struct op *op, const struct bucket *bucket, const struct retention_task *tasks, size_t count,
+                    struct error *err)
+{
+    struct arena arena;
+    struct bucket patient = *bucket;
+    struct pruning in = {.op = op, .tasks = tasks, .count = count, .listing = {.bucket = &patient, .arena = &arena}};
+    if (count == 0) {
+        return STATUS_OK;
+    }
+    patient.patient = true;
+    arena_init(&arena);
+    const int status = prune(&in, err);
+    arena_clear(&arena);
+    return status;
+}
+
 /* ---- on a member ---- */
+
+/* A row's ID is its order. */
+static struct backup_catalog build_of_rows(const struct backup *rows, size_t count, const char *name,
+                                           bool keeps_contents, struct arena *arena)
+{
+    struct stored *backups = arena_alloc(arena, (count + 1) * sizeof *backups);
+    bool had_contents = false;
+    for (size_t i = 0; i < count; i++) {
+        had_contents = had_contents || rows[i].contents == CONTENTS_PRESENT;
+    }
+    for (size_t i = 0; i < count; i++) {
+        const struct backup *row = &rows[i];
+        const bool empty = row->contents == CONTENTS_EMPTY;
+        backups[i] = (struct stored){
+            .key = row->name,
+            .name = {.cluster = "",
+                     .kind = row->volume != 0 ? STORED_VOLUME : STORED_INSTANCE,
+                     .project = "",
+                     .pool = "",
+                     .name = name,
+                     .created_ms = row->created_ns / NS_PER_MS,
+                     .scheduled = row->scheduled},
+            .facts = {.order = row->id, .empty = empty, .emptied = empty && had_contents, .is_spool = !keeps_contents}};
+    }
+    return catalog_build(backups, count, time_unix_ns() / NS_PER_MS, arena);
+}
+
+struct backup_catalog retention_catalog_of_rows(const struct backup_owner *owner, const struct backup *rows,
+                                                size_t count, struct arena *arena)
+{
+    return build_of_rows(rows, count, owner->name, retention_keeps_contents(owner), arena);
+}
 
 int retention_apply_to_rows(struct sql *sql, const struct backup_owner *owner, const struct retention *keep,
                             struct arena *arena, struct error *err)
 {
     const struct backup_filter filter = backup_filter_of(owner);
-    struct candidates list = {0};
-    int64_t *ids = NULL;
-    struct sql_stmt *s =
-        sql_query(sql,
-                  "SELECT id, creation_date FROM backups WHERE (instance_id = ?1 OR storage_volume_id = ?2)"
-                  " AND scheduled = 1 AND operation = '' ORDER BY creation_date DESC, id DESC",
-                  "ii", filter.instance, filter.volume);
+    struct catalog_rule rule = {.fresh = "", .keep = *keep, .east_s = east_s};
+    struct backup *rows = NULL;
+    size_t count = 0;
+    int64_t fresh = 0;
+    if (backups_load(sql, &filter, arena, &rows, &count, err) != STATUS_OK) {
+        return (int)err->code;
+    }
+    for (size_t i = 0; i < count; i++) {
+        if (rows[i].scheduled && rows[i].id > fresh) {
+            fresh = rows[i].id;
+            rule.fresh = rows[i].name;
+        }
+    }
+    const struct backup_catalog catalog = retention_catalog_of_rows(owner, rows, count, arena);
+    catalog_expire(&catalog, &rule, arena);
+    for (size_t i = 0; i < count; i++) {
+        if (catalog.backups[i].is_expired &&
+            backups_drop(sql, &(struct backup_filter){.id = rows[i].id}, err) != STATUS_OK) {
+            return (int)err->code;
+        }
+    }
+    return STATUS_OK;
+}
+
+static int add_emptied(struct sql *sql, const struct backup_filter *filter, struct arena *arena,
+                       struct emptied_row **out, size_t *count, struct error *err)
+{
+    struct backup *rows = NULL;
+    size_t row_count = 0;
+    if (backups_load(sql, filter, arena, &rows, &row_count, err) != STATUS_OK) {
+        return (int)err->code;
+    }
+    const struct backup_catalog catalog = build_of_rows(rows, row_count, "", true, arena);
+    for (size_t i = 0; i < row_count; i++) {
+        if (catalog.backups[i].is_last_contents) {
+            *out = arena_grow(arena, *out, *count, sizeof **out);
+            (*out)[(*count)++] = (struct emptied_row){
+                catalog.backups[i].name.kind, filter->volume != 0 ? filter->volume : filter->instance, rows[i].name};
+        }
+    }
+    return STATUS_OK;
+}
+
+int retention_emptied_rows(struct sql *sql, struct arena *arena, struct emptied_row **out, size_t *count,
+                           struct error *err)
+{
+    struct backup_filter *owners = NULL;
+    size_t owner_count = 0;
+    bool known = false;
+    *out = NULL;
+    *count = 0;
+    const int status = db_schema_has(sql, BACKUP_FACTS_SCHEMA_STEP, &known, err);
+    if (status != STATUS_OK || !known) {
+        return status;
+    }
+    struct sql_stmt *s = sql_query(sql,
+                                   "SELECT DISTINCT coalesce(instance_id, 0), coalesce(storage_volume_id, 0)"
+                                   " FROM backups WHERE contents = ?1 AND scheduled = 1 AND operation = ''",
+                                   "i", (int64_t)CONTENTS_EMPTY);
     while (sql_next(s)) {
-        ids = arena_grow(arena, ids, list.count, sizeof *ids);
-        ids[list.count] = sql_int(s, 0);
-        add_candidate(&list, sql_int(s, 1) / 1000000, arena);
+        owners = arena_grow(arena, owners, owner_count, sizeof *owners);
+        owners[owner_count++] =
+            (struct backup_filter){.instance = sql_int(s, 0), .volume = sql_int(s, 1), .operation = ""};
     }
     if (sql_done(s, err) != STATUS_OK) {
         return (int)err->code;
     }
-    retention_select(keep, list.times, list.count);
-    for (size_t i = 0; i < list.count; i++) {
-        if (!list.times[i].keep && backups_drop(sql, &(struct backup_filter){.id = ids[i]}, err) != STATUS_OK) {
+    for (size_t i = 0; i < owner_count; i++) {
+        if (add_emptied(sql, &owners[i], arena, out, count, err) != STATUS_OK) {
             return (int)err->code;
         }
     }

@@ -1,4 +1,4 @@
-/* Applies the rule of server/model/retention.h to the scheduled backups in a target and on a member. */
+/* Deletes the scheduled backups that the catalog does not keep, in a target and on a member. */
 #ifndef COVEY_SERVER_BACKUPS_RETENTION_H
 #define COVEY_SERVER_BACKUPS_RETENTION_H
 
@@ -11,13 +11,32 @@ struct retention retention_of_config(const struct settings *config, const struct
 struct retention retention_override(const struct retention *base, const struct settings *config);
 bool retention_is_set(const struct settings *config);
 struct retention retention_of_database(void);
+/* The key protection.keep_last_contents. */
+bool retention_keeps_contents(const struct backup_owner *owner);
 
-/* On the leader, after `fresh` was stored: deletes the older backups that compete with it and are not kept. A volume's
- * backup stays while an instance has one of the same time, so call it for an instance before its volumes. Blocks. */
-int retention_apply(struct op *op, const struct bucket *bucket, const struct stored_name *fresh,
-                    const struct retention *keep, struct error *err);
+struct retention_task {
+    const struct stored_name *fresh; /* the scheduled backup that was just stored */
+    struct retention keep;
+};
+/* On the leader: deletes the earlier backups of these objects that the catalog does not keep. An instance comes before
+ * its volumes. Blocks. */
+int retention_apply(struct op *op, const struct bucket *bucket, const struct retention_task *tasks, size_t count,
+                    struct error *err);
 /* Inside a transaction: deletes the rows of backups on a member, and marks their files for copies_remove(). */
 int retention_apply_to_rows(struct sql *sql, const struct backup_owner *owner, const struct retention *keep,
                             struct arena *arena, struct error *err);
+/* The catalog of the owner's backups on members. Its entries are in the order of `rows`. */
+struct backup_catalog retention_catalog_of_rows(const struct backup_owner *owner, const struct backup *rows,
+                                                size_t count, struct arena *arena);
+
+struct emptied_row {
+    enum stored_kind kind;
+    int64_t id;         /* of the instance or volume */
+    const char *backup; /* the name of its last backup with contents */
+};
+/* Inside a transaction: lists the roots and volumes with scheduled backups on members whose last backup is empty,
+ * although an earlier one is not. The caller checks protection.keep_last_contents. */
+int retention_emptied_rows(struct sql *sql, struct arena *arena, struct emptied_row **out, size_t *count,
+                           struct error *err);
 
 #endif

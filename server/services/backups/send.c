@@ -1,10 +1,11 @@
 /* The steps of a backup that goes to a bucket. See bucket.h and set.h. */
 #include "set.h"
 
+#include "facts.h"
+#include "listing.h"
 #include "restic.h"
 #include "retention.h"
 #include "server/core/scheduler/run_queue.h"
-#include "server/model/consistency.h"
 #include "server/services/transfer/transfer.h"
 #include "server/services/volumes/admission.h"
 #include <stdlib.h>
@@ -65,13 +66,19 @@ int backup_send_to_target(const struct upload *upload, const char *target, struc
                           const struct retention *keep, struct error *err)
 {
     name->encrypted = *upload->bucket->encryption_keys != '\0';
-    if (upload_identify(name, op_arena(upload->op), err) != STATUS_OK || upload_named(upload, name, err) != STATUS_OK) {
+    struct arena *arena = op_arena(upload->op);
+    struct backup_facts facts = {0};
+    if (upload_identify(name, arena, err) != STATUS_OK ||
+        marks_choose_order(upload->bucket, name->created_ms, arena, &facts, err) != STATUS_OK ||
+        marks_store_facts(upload->bucket, stored_key(name, arena), &facts, arena, err) != STATUS_OK ||
+        upload_named(upload, name, err) != STATUS_OK) {
         return (int)err->code;
     }
     op_set_metadata(upload->op, "key", json_string(stored_key(name, op_arena(upload->op))));
     backup_watch_success(target, name);
     crash_point("backup:stored");
-    if (name->scheduled && retention_apply(upload->op, upload->bucket, name, keep, err) != STATUS_OK) {
+    if (name->scheduled &&
+        retention_apply(upload->op, upload->bucket, &(struct retention_task){name, *keep}, 1, err) != STATUS_OK) {
         return backup_fail_retention(upload->op, err);
     }
     return STATUS_OK;
@@ -144,7 +151,7 @@ int backup_set_prepare(struct op *op, const struct bucket *bucket, struct backup
         add_dependencies(set, &set->parts[i], catalog, op_arena(op));
     }
     json_decref(catalog);
-    return STATUS_OK;
+    return facts_begin(bucket, set, op_arena(op), err);
 }
 
 static int send_file(const struct upload *upload, const struct stored_name *name, const char *key, int64_t *size,
@@ -154,6 +161,19 @@ static int send_file(const struct upload *upload, const struct stored_name *name
         return upload_file(upload, key, size, err);
     }
     return name->restic ? restic_store_record(upload, name, *size, err) : upload_named(upload, name, err);
+}
+
+/* Marks without a backup mean nothing, and only take space. */
+static void abandon(struct op *op, const struct bucket *bucket, const struct backup_part *part, bool may_have_marks)
+{
+    const char *key = stored_key(&part->name, op_arena(op));
+    struct error err = ERROR_INIT;
+    if (part->name.restic) {
+        restic_abandon(bucket, key);
+    }
+    if (may_have_marks && marks_delete_unused(bucket, key, op_arena(op), &err) != STATUS_OK) {
+        log_warn("backup.abandon", "key=%s error=\"%s\"", key, err.text);
+    }
 }
 
 int backup_part_store(struct op *op, const struct bucket *bucket, struct backup_part *part, const char *key,
@@ -170,15 +190,15 @@ int backup_part_store(struct op *op, const struct bucket *bucket, struct backup_
     }
     const int status = backup_part_write(op, part, &size, err);
     *missing = status == STATUS_NOT_FOUND;
-    if (status != STATUS_OK || send_file(&upload, name, key, &size, err) != STATUS_OK) {
-        if (name->restic && !*missing && !transfer_will_resume(err)) {
-            restic_abandon(bucket, stored_key(name, op_arena(op)));
+    if (status != STATUS_OK || (key == NULL && facts_store(op, bucket, part, err) != STATUS_OK) ||
+        send_file(&upload, name, key, &size, err) != STATUS_OK) {
+        if (key == NULL && !*missing && !transfer_will_resume(err)) {
+            abandon(op, bucket, part, status == STATUS_OK);
         }
         return (int)err->code;
     }
-    if (key == NULL && str_eq(part->row.consistency, CONSISTENCY_CRASH) &&
-        bucket_mark_crash_consistent(bucket, stored_key(name, op_arena(op)), op_arena(op), err) != STATUS_OK) {
-        return (int)err->code;
+    if (key == NULL && part->facts.emptied) {
+        backup_watch_deletion(); /* the condition comes from the list */
     }
     part->row.size = size > 0 ? size : 1;
     return STATUS_OK;
@@ -187,12 +207,13 @@ int backup_part_store(struct op *op, const struct bucket *bucket, struct backup_
 /* The instance comes first, because its remaining backups keep those of its volumes. */
 int backup_set_prune(struct op *op, const struct bucket *bucket, const struct backup_set *set, struct error *err)
 {
+    struct retention_task *tasks = arena_alloc(op_arena(op), set->count * sizeof *tasks);
+    size_t count = 0;
     for (size_t i = set->count; i-- > 0;) {
         const struct backup_part *part = &set->parts[i];
-        if (part->row.scheduled && part->row.size > 0 && part->name.cluster != NULL &&
-            retention_apply(op, bucket, &part->name, &part->plan.keep, err) != STATUS_OK) {
-            return (int)err->code;
+        if (part->row.scheduled && part->row.size > 0 && part->name.cluster != NULL) {
+            tasks[count++] = (struct retention_task){&part->name, part->plan.keep};
         }
     }
-    return STATUS_OK;
+    return retention_apply(op, bucket, tasks, count, err);
 }

@@ -5,6 +5,7 @@
 #include "rehearse.h"
 #include "restic.h"
 #include "server/cluster/noun.h"
+#include "stored.h"
 #include "target.h"
 
 static const struct rpc_binding bindings[] = {
@@ -25,6 +26,8 @@ static const struct rpc_binding bindings[] = {
 };
 static const struct rpc_binding of_targets[] = {
     RPC_METHOD(Api_BackupTargets, ListStoredBackups, list_stored_backups),
+    RPC_METHOD(Api_BackupTargets, ChooseStoredBackup, choose_stored_backup),
+    RPC_METHOD(Api_BackupTargets, ChooseClusterBackups, choose_cluster_backups),
     RPC_METHOD(Api_BackupTargets, ExportStoredBackup, export_stored_backup),
     RPC_METHOD(Api_BackupTargets, ImportStoredBackup, import_stored_backup),
     RPC_METHOD(Api_BackupTargets, ImportStoredBackupWithProgress, import_stored_backup_with_progress),

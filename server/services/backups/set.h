@@ -11,7 +11,8 @@ struct backup_part {
     struct backup_owner owner;
     struct stored_name name; /* complete once backup_set_prepare() has run */
     struct backup_plan plan;
-    bool is_captured; /* it is read from a temporary snapshot */
+    struct backup_facts facts; /* for a named target; see facts.h */
+    bool is_captured;          /* it is read from a temporary snapshot */
     /* Its last volume is the owner's own, or the temporary snapshot that stands for it. */
     Covey__Internal__V1__MakeBackupRequest request;
 };

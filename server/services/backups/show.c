@@ -2,6 +2,7 @@
 #include "backups.h"
 
 #include "proto/core/url.h"
+#include "retention.h"
 #include "server/cluster/members.h"
 #include "server/core/base/project.h"
 #include "server/core/base/timestamp.h"
@@ -118,7 +119,7 @@ void backup_event(const char *action, const struct backup_owner *owner, const ch
     arena_clear(&arena);
 }
 
-static Covey__V1__Backup *backup_show(const struct backup *backup, struct arena *arena)
+static Covey__V1__Backup *backup_show(const struct backup *backup, const struct stored *entry, struct arena *arena)
 {
     Covey__V1__Backup *out = arena_alloc(arena, sizeof *out);
     covey__v1__backup__init(out);
@@ -127,6 +128,12 @@ static Covey__V1__Backup *backup_show(const struct backup *backup, struct arena 
     out->expires_at = timestamp_make(backup->expires_ns, arena);
     out->optimized_storage = backup->optimized;
     out->consistency = (char *)backup->consistency;
+    out->omitted = (char *)backup->omitted;
+    out->empty = entry->facts.empty;
+    if (backup->scheduled) {
+        out->hold = (char *)backup_hold_name(entry->hold);
+        out->hold_reason = (char *)catalog_explain_hold(entry, arena);
+    }
     if (backup->volume != 0) {
         out->volume = arena_alloc(arena, sizeof *out->volume);
         covey__v1__volume_backup__init(out->volume);
@@ -145,6 +152,7 @@ struct lookup {
     struct backup_owner owner;
     struct backup *list;
     size_t count;
+    struct backup *requested;
 };
 
 static int read_all(struct sql *sql, void *ud, struct error *err)
@@ -166,11 +174,12 @@ static int list_backups(struct rpc_call *call, const ProtobufCMessage *message,
     }
     Covey__V1__ListBackupsResponse *out = arena_alloc(in.arena, sizeof *out);
     covey__v1__list_backups_response__init(out);
+    const struct backup_catalog catalog = retention_catalog_of_rows(&in.owner, in.list, in.count, in.arena);
     out->urls = arena_alloc(in.arena, (in.count + 1) * sizeof *out->urls);
     out->backups = arena_alloc(in.arena, (in.count + 1) * sizeof(void *));
     for (size_t i = 0; i < in.count; i++) {
         if (codec_get_int(message, "recursion") != 0) {
-            out->backups[out->n_backups++] = backup_show(&in.list[i], in.arena);
+            out->backups[out->n_backups++] = backup_show(&in.list[i], &catalog.backups[i], in.arena);
         } else {
             out->urls[out->n_urls++] = url_of(&in.owner, in.list[i].name, in.arena);
         }
@@ -194,10 +203,10 @@ int list_volume_backups(struct rpc_call *call, const Covey__V1__ListVolumeBackup
 static int read_one(struct sql *sql, void *ud, struct error *err)
 {
     struct lookup *in = ud;
-    if (backup_owner_load(sql, in->request, in->arena, &in->owner, err) != STATUS_OK) {
+    if (read_all(sql, in, err) != STATUS_OK) {
         return (int)err->code;
     }
-    return backup_find(sql, &in->owner, codec_get_string(in->request, "name"), in->arena, &in->list, err);
+    return backup_find(sql, &in->owner, codec_get_string(in->request, "name"), in->arena, &in->requested, err);
 }
 
 static int get_backup(struct rpc_call *call, const ProtobufCMessage *message, Covey__V1__Backup **response,
@@ -206,7 +215,8 @@ static int get_backup(struct rpc_call *call, const ProtobufCMessage *message, Co
     struct lookup in = {.request = message, .arena = rpc_arena(call)};
     int status = daemon_read(the_daemon, DB_LINEARIZABLE, read_one, &in, NULL, err);
     if (status == STATUS_OK) {
-        *response = backup_show(in.list, in.arena);
+        const struct backup_catalog catalog = retention_catalog_of_rows(&in.owner, in.list, in.count, in.arena);
+        *response = backup_show(in.requested, catalog_entry(&catalog, in.requested->name), in.arena);
     }
     return status;
 }

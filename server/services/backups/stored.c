@@ -1,4 +1,4 @@
-/* The handlers that list, export, import and delete the backups in a bucket. They need no row of the database, and may
+/* The handlers that export, import and delete the backups in a bucket. They need no row of the database, and may
  * wait for the bucket and for the disk. */
 #include "stored.h"
 
@@ -8,69 +8,16 @@
 #include "server/core/base/cluster_calls.h"
 #include "server/core/base/project.h"
 #include "server/core/base/timestamp.h"
-#include "server/model/consistency.h"
 
-static Covey__V1__StoredBackup *show_stored(const struct stored *one, struct arena *arena)
-{
-    Covey__V1__StoredBackup *out = arena_alloc(arena, sizeof *out);
-    covey__v1__stored_backup__init(out);
-    out->key = (char *)one->key;
-    out->cluster = (char *)one->name.cluster;
-    out->kind = (char *)stored_kind_name(one->name.kind);
-    out->project = (char *)one->name.project;
-    out->pool = (char *)one->name.pool;
-    out->name = (char *)one->name.name;
-    out->created_at = timestamp_make(one->name.created_ms * 1000000, arena);
-    out->format = one->name.restic ? "restic" : "archive";
-    out->size = one->name.restic ? 0 : one->size;
-    out->scheduled = one->name.scheduled;
-    out->encrypted = one->name.encrypted;
-    out->consistency = one->crash_consistent ? CONSISTENCY_CRASH : "";
-    out->epoch = one->name.epoch;
-    out->source_id = one->name.id;
-    return out;
-}
+enum { NS_PER_MS = 1000000 };
 
-/* The backups of a set have one time, which no other set of their cluster has. */
-static void mark_sets(const struct stored *list, Covey__V1__StoredBackup **shown, size_t count, struct arena *arena)
+int stored_read_before(const Google__Protobuf__Timestamp *before, int64_t *before_ms, struct error *err)
 {
-    json_t *instances = json_object();
-    for (enum stored_kind kind = STORED_INSTANCE; kind <= STORED_VOLUME; kind++) {
-        for (size_t i = 0; i < count; i++) {
-            const struct stored_name *name = &list[i].name;
-            if (name->kind != kind) {
-                continue;
-            }
-            const char *time = arena_printf(arena, "%s/%llu/%lld", name->cluster, (unsigned long long)name->epoch,
-                                            (long long)name->created_ms);
-            if (kind == STORED_INSTANCE) {
-                json_object_set_new(instances, time, json_string(list[i].key));
-            }
-            shown[i]->set = arena_strdup(arena, backup_text(instances, time));
-        }
-    }
-    json_decref(instances);
-}
-
-int list_stored_backups(struct rpc_call *call, const Covey__V1__ListStoredBackupsRequest *request,
-                        Covey__V1__ListStoredBackupsResponse **response, struct error *err, void *ud)
-{
-    struct arena *arena = rpc_arena(call);
-    struct bucket bucket;
-    struct stored *list = NULL;
-    size_t count = 0;
-    if (bucket_of_target(request->backup_target, arena, &bucket, err) != STATUS_OK ||
-        bucket_list(&bucket, "", arena, &list, &count, err) != STATUS_OK) {
+    int64_t before_ns = 0;
+    if (timestamp_read(before, "before", &before_ns, err) != STATUS_OK) {
         return (int)err->code;
     }
-    Covey__V1__ListStoredBackupsResponse *out = arena_alloc(arena, sizeof *out);
-    covey__v1__list_stored_backups_response__init(out);
-    out->backups = arena_alloc(arena, (count + 1) * sizeof(void *));
-    for (; out->n_backups < count; out->n_backups++) {
-        out->backups[out->n_backups] = show_stored(&list[out->n_backups], arena);
-    }
-    mark_sets(list, out->backups, count, arena);
-    *response = out;
+    *before_ms = before != NULL ? before_ns / NS_PER_MS + (before_ns % NS_PER_MS > 0) : INT64_MAX;
     return STATUS_OK;
 }
 

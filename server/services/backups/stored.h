@@ -13,6 +13,11 @@ int stored_read_index(const struct bucket *bucket, const struct stored *backup, 
  * the object: a rename and a restore keep it. */
 int64_t stored_origin_ns(const json_t *index);
 
+/* Converts the field `before` of a request. Without it, *before_ms is INT64_MAX. Never blocks. */
+int stored_read_before(const Google__Protobuf__Timestamp *before, int64_t *before_ms, struct error *err);
+
 Internal_BackupFetches_FetchBackup fetch_backup;
+Api_BackupTargets_ChooseStoredBackup choose_stored_backup;
+Api_BackupTargets_ChooseClusterBackups choose_cluster_backups;
 
 #endif

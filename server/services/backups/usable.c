@@ -3,94 +3,77 @@
 #include "usable.h"
 
 #include "ages.h"
-#include "former.h"
+#include "listing.h"
 #include "recover.h"
 
 enum { NS_PER_MS = 1000000 };
 
-struct listing {
-    const struct bucket *bucket;
-    struct stored_name instance;
-    struct stored *items;
-    size_t count;
-    bool has_instance;
-    bool incomplete; /* an object has backups that are not among the items */
-};
-
-static bool is_of(const struct stored *backup, const struct stored_name *object)
+static bool lists_object(const struct listing *listing, const struct stored_name *object)
 {
-    return backup->name.kind == object->kind && backup->name.id == object->id && backup->name.epoch == object->epoch;
-}
-
-/* Leaves out the backups of other instances, because a recovery would fall back to one of the same name. */
-static int list_prefix(struct listing *listing, const char *prefix, struct arena *arena, struct error *err)
-{
-    struct stored *found = NULL;
-    size_t count = 0;
-    if (former_list_all(listing->bucket, prefix, arena, &found, &count, err) != STATUS_OK) {
-        return (int)err->code;
-    }
-    for (size_t i = 0; i < count; i++) {
-        const bool own = is_of(&found[i], &listing->instance);
-        if (own || found[i].name.kind == STORED_VOLUME) {
-            listing->items = arena_grow(arena, listing->items, listing->count, sizeof *found);
-            listing->items[listing->count++] = found[i];
-            listing->has_instance = listing->has_instance || own;
+    for (size_t i = 0; i < listing->count; i++) {
+        const struct stored_name *name = &listing->backups[i].name;
+        if (name->kind == object->kind && name->id == object->id && name->epoch == object->epoch) {
+            return true;
         }
     }
+    return false;
+}
+
+/* Sets *is_elsewhere if the object has backups, but none under its present name. */
+static int list_object(struct listing *listing, const struct stored_name *object, bool *is_elsewhere, struct error *err)
+{
+    if (listing_add(listing, stored_directory(object, listing->arena), err) != STATUS_OK) {
+        return (int)err->code;
+    }
+    if (!lists_object(listing, object) && backup_newest_stored_ns(object->kind, object->id) != 0) {
+        *is_elsewhere = true;
+    }
     return STATUS_OK;
 }
 
-static int list_object(struct listing *listing, const struct stored_name *object, struct arena *arena,
-                       struct error *err)
+/* The set can have volumes that the instance no longer attaches, and the choice can fall on one under a former name. */
+static bool needs_all(struct listing *listing, const struct stored_name *instance)
 {
-    const size_t first = listing->count;
-    bool found = false;
-    if (list_prefix(listing, stored_directory(object, arena), arena, err) != STATUS_OK) {
-        return (int)err->code;
-    }
-    for (size_t i = first; i < listing->count; i++) {
-        found = found || is_of(&listing->items[i], object);
-    }
-    listing->incomplete = listing->incomplete || (!found && backup_newest_stored_ns(object->kind, object->id) != 0);
-    return STATUS_OK;
+    const struct backup_catalog catalog = listing_finish(listing);
+    struct stored **history = NULL;
+    return catalog_history(&catalog, instance, &history) > 0 && (!history[0]->is_whole || history[0]->is_future);
 }
 
-static int list_subject(struct listing *listing, const struct backup_subject *subject, struct arena *arena,
-                        struct error *err)
+static int list_subject(struct listing *listing, const struct stored_name *instance,
+                        const struct backup_subject *subject, struct error *err)
 {
-    const struct instance *instance = subject->instance;
-    listing->instance = (struct stored_name){
-        .kind = STORED_INSTANCE, .project = instance->project, .pool = "", .name = instance->name, .id = instance->id};
-    if (upload_identify(&listing->instance, arena, err) != STATUS_OK ||
-        list_object(listing, &listing->instance, arena, err) != STATUS_OK) {
+    bool is_elsewhere = false;
+    if (list_object(listing, instance, &is_elsewhere, err) != STATUS_OK) {
         return (int)err->code;
     }
-    for (size_t i = 0; i < subject->volume_count && listing->has_instance; i++) {
+    for (size_t i = 0; i < subject->volume_count && !is_elsewhere && lists_object(listing, instance); i++) {
         const struct volume *volume = &subject->volumes[i];
-        const struct stored_name name = {.cluster = listing->instance.cluster,
-                                         .epoch = listing->instance.epoch,
+        const struct stored_name name = {.cluster = instance->cluster,
+                                         .epoch = instance->epoch,
                                          .kind = STORED_VOLUME,
                                          .project = volume->project,
                                          .pool = volume->pool,
                                          .name = volume->name,
                                          .id = volume->id};
-        if (list_object(listing, &name, arena, err) != STATUS_OK) {
+        if (list_object(listing, &name, &is_elsewhere, err) != STATUS_OK) {
             return (int)err->code;
         }
     }
-    if (!listing->incomplete) {
+    if (!is_elsewhere && !needs_all(listing, instance)) {
         return STATUS_OK;
     }
-    listing->count = 0;
-    listing->items = NULL;
-    return list_prefix(listing, arena_printf(arena, "%s/", listing->instance.cluster), arena, err);
+    if (listing_add_own(listing, err) != STATUS_OK) {
+        return (int)err->code;
+    }
+    listing_finish(listing);
+    return STATUS_OK;
 }
 
 static void add_part(struct usable_backup *out, const struct stored *backup, int64_t data_bytes)
 {
     const int64_t created_ns = backup->name.created_ms * NS_PER_MS;
     out->oldest_ns = out->oldest_ns == 0 || created_ns < out->oldest_ns ? created_ns : out->oldest_ns;
+    out->is_future = out->is_future || backup->is_future;
     out->bytes += data_bytes > 0 ? data_bytes : backup->size;
 }
 
@@ -107,33 +90,51 @@ static void add_volume(struct usable_backup *out, const struct recovery *recover
     out->lacking[out->lacking_count++] = *volume;
 }
 
+static void add_reservations(struct usable_backup *out, const struct recovery *recovery)
+{
+    const struct catalog_notes *notes = &recovery->reservations;
+    out->reservations = arena_alloc(recovery->arena, (notes->count + 1) * sizeof *out->reservations);
+    for (size_t i = 0; i < notes->count; i++) {
+        out->reservations[out->reservation_count++] = arena_printf(recovery->arena, "%s.", notes->items[i].text);
+    }
+}
+
 int backup_find_usable(const char *target, const struct backup_subject *subject, struct arena *arena,
                        struct usable_backup *out, struct error *err)
 {
+    const struct instance *instance = subject->instance;
+    struct stored_name name = {
+        .kind = STORED_INSTANCE, .project = instance->project, .pool = "", .name = instance->name, .id = instance->id};
     struct bucket bucket;
-    struct listing listing = {.bucket = &bucket};
+    struct listing listing = {.bucket = &bucket, .arena = arena};
     *out = (struct usable_backup){0};
-    if (bucket_of_target(target, arena, &bucket, err) != STATUS_OK ||
-        list_subject(&listing, subject, arena, err) != STATUS_OK) {
+    if (bucket_of_target(target, arena, &bucket, err) != STATUS_OK || upload_identify(&name, arena, err) != STATUS_OK ||
+        list_subject(&listing, &name, subject, err) != STATUS_OK) {
         return (int)err->code;
     }
-    if (!listing.has_instance) {
+    if (!lists_object(&listing, &name)) {
         return STATUS_OK;
     }
     Covey__V1__RecoverBackupRequest request = COVEY__V1__RECOVER_BACKUP_REQUEST__INIT;
     request.backup_target = (char *)target;
-    request.project = (char *)subject->instance->project;
-    request.source = (char *)subject->instance->name;
-    struct recovery recovery = {
-        .arena = arena, .request = &request, .listed = listing.items, .listed_count = listing.count};
+    request.project = (char *)instance->project;
+    request.source = (char *)instance->name;
+    struct recovery recovery = {.arena = arena,
+                                .request = &request,
+                                .takes_whole = true,
+                                .least_match = CATALOG_SAME_OBJECT,
+                                .catalog = listing_preview(&listing),
+                                .has_all = true};
     if (recovery__choose(&recovery, err) != STATUS_OK) {
         return (int)err->code;
     }
     out->created_ns = recovery.backup->name.created_ms * NS_PER_MS;
+    out->order = recovery.backup->order;
     out->bytes_per_second = bucket.bytes_per_second;
     add_part(out, recovery.backup, recovery.root->data_bytes);
     for (size_t i = 0; i < subject->volume_count; i++) {
         add_volume(out, &recovery, &subject->volumes[i]);
     }
+    add_reservations(out, &recovery);
     return STATUS_OK;
 }

@@ -18,9 +18,13 @@ struct usable_backup {
     int64_t bytes_per_second; /* the target's limit, or 0 */
     struct volume *lacking;   /* attached volumes that a recovery would not restore */
     size_t lacking_count;
+    int64_t order;             /* greater for a later backup, whatever the clocks showed */
+    bool is_future;            /* its time lies in the future, so its age is not known */
+    const char **reservations; /* sentences about it, and about later backups that cannot be used */
+    size_t reservation_count;
 };
 
-/* On the leader. Fails if the target cannot be read, or the backup is known to be damaged. Blocks on the target. The
+/* On the leader. Fails if the target cannot be read, or all backups are known to be damaged. Blocks on the target. The
  * result lives in `arena`. */
 int backup_find_usable(const char *target, const struct backup_subject *subject, struct arena *arena,
                        struct usable_backup *out, struct error *err);

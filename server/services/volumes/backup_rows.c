@@ -12,10 +12,10 @@ int backups_known(struct sql *sql, bool *known, struct error *err)
 #define CHOSEN                                                                                                         \
     "(?1 = 0 OR id = ?1) AND (?2 = 0 OR instance_id = ?2) AND (?3 = 0 OR storage_volume_id = ?3)"                      \
     " AND (?4 IS NULL OR name = ?4) AND (?5 IS NULL OR operation = ?5)"
-#define LOAD(consistency)                                                                                              \
+#define LOAD(facts)                                                                                                    \
     "SELECT id, coalesce(instance_id, 0), coalesce(storage_volume_id, 0), creation_date, expiry_date, size, node_id,"  \
-    " without_snapshots, optimized_storage, scheduled, file, name, operation, " consistency                            \
-    " FROM backups WHERE " CHOSEN " ORDER BY creation_date, id"
+    " without_snapshots, optimized_storage, scheduled, file, name, operation, " facts " FROM backups WHERE " CHOSEN    \
+    " ORDER BY creation_date, id"
 
 int backups_load(struct sql *sql, const struct backup_filter *filter, struct arena *arena, struct backup **out,
                  size_t *count, struct error *err)
@@ -27,11 +27,14 @@ int backups_load(struct sql *sql, const struct backup_filter *filter, struct are
     if (status != STATUS_OK || !known) {
         return status;
     }
-    if (db_schema_has(sql, CONSISTENCY_SCHEMA_STEP, &known, err) != STATUS_OK) {
+    bool has_facts = false;
+    if (db_schema_has(sql, CONSISTENCY_SCHEMA_STEP, &known, err) != STATUS_OK ||
+        db_schema_has(sql, BACKUP_FACTS_SCHEMA_STEP, &has_facts, err) != STATUS_OK) {
         return (int)err->code;
     }
-    struct sql_stmt *s = sql_query(sql, known ? LOAD("consistency") : LOAD("''"), "iiiss", filter->id, filter->instance,
-                                   filter->volume, filter->name, filter->operation);
+    const char *earlier = known ? LOAD("consistency, 0, ''") : LOAD("'', 0, ''");
+    struct sql_stmt *s = sql_query(sql, has_facts ? LOAD("consistency, contents, omitted") : earlier, "iiiss",
+                                   filter->id, filter->instance, filter->volume, filter->name, filter->operation);
     while (sql_next(s)) {
         *out = arena_grow(arena, *out, *count, sizeof **out);
         (*out)[(*count)++] = (struct backup){.id = sql_int(s, 0),
@@ -48,18 +51,26 @@ int backups_load(struct sql *sql, const struct backup_filter *filter, struct are
                                              .name = arena_strdup(arena, sql_text(s, 11)),
                                              .operation = arena_strdup(arena, sql_text(s, 12)),
                                              .consistency = consistency_named(sql_text(s, 13)),
-                                             .omitted = ""};
+                                             .contents = (enum contents)sql_int(s, 14),
+                                             .omitted = arena_strdup(arena, sql_text(s, 15))};
     }
     return sql_done(s, err);
 }
 
 int backup_store_consistency(struct sql *sql, const struct backup *backup, struct error *err)
 {
-    bool known = false;
-    const int status = db_schema_has(sql, CONSISTENCY_SCHEMA_STEP, &known, err);
-    return status != STATUS_OK || !known ? status
-                                         : sql_exec(sql, err, "UPDATE backups SET consistency = ?2 WHERE id = ?1", "is",
-                                                    backup->id, backup->consistency);
+    bool has_consistency = false, has_facts = false;
+    if (db_schema_has(sql, CONSISTENCY_SCHEMA_STEP, &has_consistency, err) != STATUS_OK ||
+        db_schema_has(sql, BACKUP_FACTS_SCHEMA_STEP, &has_facts, err) != STATUS_OK) {
+        return (int)err->code;
+    }
+    if (has_facts) {
+        return sql_exec(sql, err, "UPDATE backups SET consistency = ?2, contents = ?3, omitted = ?4 WHERE id = ?1",
+                        "isis", backup->id, backup->consistency, (int64_t)backup->contents, backup->omitted);
+    }
+    return has_consistency ? sql_exec(sql, err, "UPDATE backups SET consistency = ?2 WHERE id = ?1", "is", backup->id,
+                                      backup->consistency)
+                           : STATUS_OK;
 }
 
 int backups_drop(struct sql *sql, const struct backup_filter *filter, struct error *err)

@@ -6,6 +6,8 @@
 #include "server/model/volume_contents.h"
 #include "server/services/transfer/copies.h"
 
+enum { BACKUP_FACTS_SCHEMA_STEP = 45 }; /* storage/schema/045_backup_facts.sql */
+
 struct backup {
     int64_t id, instance, volume, created_ns, expires_ns, size;
     uint64_t member;
@@ -24,7 +26,7 @@ int backups_known(struct sql *sql, bool *known, struct error *err); /* whether a
 /* In order of creation. Empty until all members have the table. */
 int backups_load(struct sql *sql, const struct backup_filter *filter, struct arena *arena, struct backup **out,
                  size_t *count, struct error *err);
-/* Does nothing until all members have the column. */
+/* Stores the consistency, the contents and the omissions, each once all members have its column. */
 int backup_store_consistency(struct sql *sql, const struct backup *backup, struct error *err);
 /* Deletes the rows, and marks the files for copies_remove() with the instance's UUID or the volume's ID. */
 int backups_drop(struct sql *sql, const struct backup_filter *filter, struct error *err);

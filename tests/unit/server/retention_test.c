@@ -75,20 +75,9 @@ static void a_pause_deletes_nothing(void **state)
     assert_true(backups[0].keep && backups[1].keep && !backups[2].keep);
 }
 
-static void volumes_stay_with_their_instances(void **state)
-{
-    struct retained backups[] = {{400}, {300}, {200}, {100}};
-    int64_t instances_ms[] = {301, 500, 100, 200};
-    retention_select(&(struct retention){.last = 1}, backups, 4);
-    retention_keep_sets(NULL, 0, backups, 4);
-    retention_keep_sets(instances_ms, 4, backups, 4);
-    assert_true(backups[0].keep && !backups[1].keep && backups[2].keep && backups[3].keep);
-}
-
 int main(void)
 {
     const struct CMUnitTest tests[] = {cmocka_unit_test(each_key_alone), cmocka_unit_test(keys_overlap),
-                                       cmocka_unit_test(periods_are_local), cmocka_unit_test(a_pause_deletes_nothing),
-                                       cmocka_unit_test(volumes_stay_with_their_instances)};
+                                       cmocka_unit_test(periods_are_local), cmocka_unit_test(a_pause_deletes_nothing)};
     return cmocka_run_group_tests(tests, NULL, NULL);
 }

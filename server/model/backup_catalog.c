@@ -1,0 +1,291 @@
+/* Orders the backups, finds their sets, and decides which ones are held. See backup_catalog.h. */
+#include "backup_catalog.h"
+
+#include <stdlib.h>
+#include <string.h>
+
+enum { CONCURRENT_MS = 60 * 1000 }; /* backups that were requested so recently may begin in any order */
+
+#define COMPARE(a, b) (((a) > (b)) - ((a) < (b)))
+
+/* ---- objects and their histories ---- */
+
+/* The ID of a configuration is a digest, so all configurations of a cluster form one history, as its databases do. */
+static int compare_objects(const struct stored_name *a, const struct stored_name *b)
+{
+    const int clusters = strcmp(a->cluster, b->cluster);
+    if (clusters != 0 || a->kind != b->kind) {
+        return clusters != 0 ? clusters : COMPARE(a->kind, b->kind);
+    }
+    if (a->kind == STORED_CONFIGURATION || a->kind == STORED_DATABASE) {
+        return 0;
+    }
+    return a->epoch != b->epoch ? COMPARE(a->epoch, b->epoch) : COMPARE(a->id, b->id);
+}
+
+bool stored_same_object(const struct stored_name *a, const struct stored_name *b)
+{
+    return compare_objects(a, b) == 0;
+}
+
+bool stored_same_name(const struct stored_name *a, const struct stored_name *b)
+{
+    return a->kind == b->kind && str_eq(a->project, b->project) && str_eq(a->pool, b->pool) && str_eq(a->name, b->name);
+}
+
+static int compare_by_object(const void *a, const void *b)
+{
+    const struct stored *x = *(struct stored *const *)a, *y = *(struct stored *const *)b;
+    const int objects = compare_objects(&x->name, &y->name);
+    if (objects != 0) {
+        return objects;
+    }
+    return x->order != y->order ? COMPARE(y->order, x->order) : strcmp(y->key, x->key);
+}
+
+size_t catalog_history(const struct backup_catalog *catalog, const struct stored_name *object, struct stored ***out)
+{
+    size_t first = 0, end = catalog->count;
+    while (first < end) {
+        const size_t middle = first + (end - first) / 2;
+        if (compare_objects(&catalog->by_object[middle]->name, object) < 0) {
+            first = middle + 1;
+        } else {
+            end = middle;
+        }
+    }
+    while (end < catalog->count && stored_same_object(&catalog->by_object[end]->name, object)) {
+        end++;
+    }
+    *out = catalog->by_object + first;
+    return end - first;
+}
+
+struct stored *catalog_entry(const struct backup_catalog *catalog, const char *key)
+{
+    for (size_t i = 0; i < catalog->count; i++) {
+        if (str_eq(catalog->backups[i].key, key)) {
+            return &catalog->backups[i];
+        }
+    }
+    return NULL;
+}
+
+int64_t stored_order(const struct stored *backup)
+{
+    return backup->facts.order != 0 ? backup->facts.order : backup->name.created_ms;
+}
+
+int64_t catalog_next_order(int64_t highest, int64_t created_ms, int64_t now_ms)
+{
+    const bool is_concurrent = highest <= now_ms && now_ms - created_ms <= CONCURRENT_MS;
+    return created_ms > highest || is_concurrent ? created_ms : highest + 1;
+}
+
+/* ---- sets ---- */
+
+static int compare_instants(const struct stored_name *a, const struct stored_name *b)
+{
+    if (a->created_ms != b->created_ms) {
+        return COMPARE(a->created_ms, b->created_ms);
+    }
+    return a->epoch != b->epoch ? COMPARE(a->epoch, b->epoch) : strcmp(a->cluster, b->cluster);
+}
+
+/* In each set, the instance comes first. */
+static int compare_by_set(const void *a, const void *b)
+{
+    const struct stored *x = *(struct stored *const *)a, *y = *(struct stored *const *)b;
+    const int instants = compare_instants(&x->name, &y->name);
+    if (instants != 0) {
+        return instants;
+    }
+    return x->name.kind != y->name.kind ? COMPARE(x->name.kind, y->name.kind) : strcmp(x->key, y->key);
+}
+
+static void find_sets(const struct backup_catalog *catalog, struct arena *arena)
+{
+    struct stored **sorted = arena_memdup(arena, catalog->by_object, (catalog->count + 1) * sizeof(void *));
+    struct stored *instance = NULL;
+    qsort(sorted, catalog->count, sizeof(void *), compare_by_set);
+    for (size_t i = 0; i < catalog->count; i++) {
+        struct stored *one = sorted[i];
+        if (one->name.kind == STORED_INSTANCE) {
+            instance = one;
+            one->instance = one;
+            one->volumes = sorted + i + 1;
+        } else if (one->name.kind == STORED_VOLUME && instance != NULL &&
+                   compare_instants(&one->name, &instance->name) == 0) {
+            one->instance = instance;
+            instance->volume_count++;
+        }
+    }
+}
+
+int64_t catalog_missing_volumes(const struct stored *backup)
+{
+    const int64_t missing = backup->facts.volumes - (int64_t)backup->volume_count;
+    return missing > 0 ? missing : 0;
+}
+
+const struct stored *catalog_damaged_part(const struct stored *backup)
+{
+    if (backup->verdict.kind == VERDICT_DAMAGED) {
+        return backup;
+    }
+    for (size_t i = 0; i < backup->volume_count; i++) {
+        if (backup->volumes[i]->verdict.kind == VERDICT_DAMAGED) {
+            return backup->volumes[i];
+        }
+    }
+    return NULL;
+}
+
+/* ---- holds ---- */
+
+static void hold_part(struct stored *part, enum backup_hold hold, const struct stored *cause)
+{
+    if (hold > part->hold || (hold == part->hold && part == cause)) {
+        part->hold = hold;
+        part->held_for = cause;
+    }
+}
+
+static void hold_set(struct stored *backup, enum backup_hold hold)
+{
+    struct stored *instance = backup->instance;
+    hold_part(backup, hold, backup);
+    if (instance == NULL) {
+        return;
+    }
+    hold_part(instance, hold, backup);
+    for (size_t i = 0; i < instance->volume_count; i++) {
+        hold_part(instance->volumes[i], hold, backup);
+    }
+}
+
+/* Returns the last backup with the quality that is whole. Without any, even a flawed one is better than none. */
+static struct stored *last_with(struct stored *const *history, size_t count, bool (*has_quality)(const struct stored *))
+{
+    struct stored *flawed = NULL;
+    for (size_t i = 0; i < count; i++) {
+        if (!has_quality(history[i])) {
+            continue;
+        }
+        if (history[i]->is_whole) {
+            return history[i];
+        }
+        flawed = flawed != NULL ? flawed : history[i];
+    }
+    return flawed;
+}
+
+static bool has_passed(const struct stored *backup)
+{
+    return backup->passed_rehearsal;
+}
+
+static bool may_have_contents(const struct stored *backup)
+{
+    return !backup->facts.empty;
+}
+
+/* The failed backup may have been deleted. The later ones then say that rehearsals were failing when they were made. */
+static bool needs_rehearsed(struct stored *const *history, size_t count)
+{
+    if (history[0]->facts.holds_rehearsed) {
+        return true;
+    }
+    for (size_t i = 0; i < count; i++) {
+        if (history[i]->failed_rehearsal || history[i]->passed_rehearsal) {
+            return history[i]->failed_rehearsal;
+        }
+    }
+    return false;
+}
+
+static void decide_history(struct stored *const *history, size_t count)
+{
+    const struct stored *last = history[0];
+    const struct stored *chosen = catalog_choose_among(history, count, INT64_MAX).backup;
+    for (size_t i = 0; i < count; i++) {
+        history[i]->is_newest = history[i] == chosen;
+        if (history[i] == chosen && chosen != last && chosen->name.kind != STORED_CONFIGURATION) {
+            hold_set(history[i], HOLD_LAST_WHOLE);
+        }
+    }
+    struct stored *rehearsed = needs_rehearsed(history, count) ? last_with(history, count, has_passed) : NULL;
+    if (rehearsed != NULL) {
+        hold_set(rehearsed, HOLD_LAST_REHEARSED);
+    }
+    const bool needs_contents = last->facts.empty && !last->facts.is_spool;
+    struct stored *filled = needs_contents ? last_with(history, count, may_have_contents) : NULL;
+    if (filled != NULL) {
+        hold_set(filled, HOLD_LAST_CONTENTS);
+        filled->is_last_contents = last->facts.emptied;
+    }
+}
+
+/* ---- the catalog ---- */
+
+/* The time in the key of a configuration is its order, which can be ahead of any clock. */
+static void reset_backup(struct stored *backup, int64_t now_ms)
+{
+    backup->order = stored_order(backup);
+    backup->is_future =
+        backup->name.kind != STORED_CONFIGURATION && backup->name.created_ms > now_ms + CATALOG_CLOCK_TOLERANCE_MS;
+    backup->instance = NULL;
+    backup->volumes = NULL;
+    backup->volume_count = 0;
+    backup->hold = HOLD_NONE;
+    backup->held_for = NULL;
+    backup->is_last_contents = false;
+    backup->is_expired = false;
+}
+
+struct backup_catalog catalog_build(struct stored *backups, size_t count, int64_t now_ms, struct arena *arena)
+{
+    const struct backup_catalog catalog = {backups, count, now_ms, arena_alloc(arena, (count + 1) * sizeof(void *))};
+    for (size_t i = 0; i < count; i++) {
+        reset_backup(&backups[i], now_ms);
+        catalog.by_object[i] = &backups[i];
+    }
+    find_sets(&catalog, arena);
+    for (size_t i = 0; i < count; i++) {
+        backups[i].is_whole = catalog_missing_volumes(&backups[i]) == 0 && catalog_damaged_part(&backups[i]) == NULL;
+    }
+    qsort(catalog.by_object, count, sizeof(void *), compare_by_object);
+    for (size_t first = 0; first < count;) {
+        struct stored **history = NULL;
+        const size_t length = catalog_history(&catalog, &catalog.by_object[first]->name, &history);
+        covey_assert(length > 0 && history == catalog.by_object + first);
+        decide_history(history, length);
+        first += length;
+    }
+    return catalog;
+}
+
+/* ---- words ---- */
+
+const char *backup_hold_name(enum backup_hold hold)
+{
+    static const char *const names[] = {[HOLD_NONE] = "",
+                                        [HOLD_LAST_WHOLE] = "last-whole",
+                                        [HOLD_LAST_REHEARSED] = "last-rehearsed",
+                                        [HOLD_LAST_CONTENTS] = "last-contents"};
+    return names[hold];
+}
+
+const char *catalog_explain_hold(const struct stored *backup, struct arena *arena)
+{
+    static const char *const reasons[] = {
+        [HOLD_LAST_WHOLE] = "that is not damaged, incomplete or dated in the future",
+        [HOLD_LAST_REHEARSED] = "that has passed a rehearsal",
+        [HOLD_LAST_CONTENTS] = "before the empty ones",
+    };
+    if (backup->hold == HOLD_NONE) {
+        return "";
+    }
+    return arena_printf(arena, "Kept %s the last backup of %s %s.", backup->held_for == backup ? "as" : "with",
+                        stored_subject(&backup->held_for->name, arena), reasons[backup->hold]);
+}

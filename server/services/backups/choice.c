@@ -1,0 +1,247 @@
+/* The handlers that show the catalog of a target and its choices. They block on the target. See stored.h. */
+#include "stored.h"
+
+#include "listing.h"
+#include "proto/core/hint.h"
+#include "recover.h"
+#include "server/core/base/timestamp.h"
+#include "server/model/catalog_restore.h"
+#include <stdlib.h>
+
+enum {
+    NS_PER_MS = 1000000,
+    CONFIGURATION_FORMAT = 1,
+};
+
+static const char *rehearsal_result(const struct stored *backup)
+{
+    if (backup->failed_rehearsal) {
+        return "failed";
+    }
+    return backup->passed_rehearsal ? "passed" : "";
+}
+
+static char *text_or_empty(const char *text)
+{
+    return (char *)(text != NULL ? text : "");
+}
+
+static Covey__V1__StoredBackup *show_backup(const struct stored *one, struct arena *arena)
+{
+    Covey__V1__StoredBackup *out = arena_alloc(arena, sizeof *out);
+    struct stored_name in_key = {0};
+    const struct stored *damaged = catalog_damaged_part(one);
+    covey__v1__stored_backup__init(out);
+    out->key = (char *)one->key;
+    out->cluster = (char *)(stored_parse(one->key, arena, &in_key) ? in_key.cluster : one->name.cluster);
+    out->kind = (char *)stored_kind_name(one->name.kind);
+    out->project = (char *)one->name.project;
+    out->pool = (char *)one->name.pool;
+    out->name = (char *)one->name.name;
+    out->created_at = timestamp_make(one->name.created_ms * NS_PER_MS, arena);
+    out->format = one->name.restic ? "restic" : "archive";
+    out->size = one->name.restic ? 0 : one->size;
+    out->scheduled = one->name.scheduled;
+    out->encrypted = one->name.encrypted;
+    out->epoch = one->name.epoch;
+    out->source_id = one->name.id;
+    out->set = (char *)(one->instance != NULL ? one->instance->key : "");
+    out->consistency = text_or_empty(one->facts.consistency);
+    out->omitted = text_or_empty(one->facts.omitted);
+    out->order = one->order;
+    out->newest = one->is_newest;
+    out->future = one->is_future;
+    out->verdict = (char *)verdict_name(one->verdict.kind);
+    out->verdict_reason = text_or_empty(one->verdict.reason);
+    out->verdict_failed = one->verdict.failed;
+    out->missing_volumes = catalog_missing_volumes(one);
+    out->damaged_volumes = damaged != NULL && damaged != one;
+    out->rehearsal = (char *)rehearsal_result(one);
+    if (one->name.scheduled) {
+        out->hold = (char *)backup_hold_name(one->hold);
+        out->hold_reason = (char *)catalog_explain_hold(one, arena);
+    }
+    out->empty = one->facts.empty;
+    return out;
+}
+
+static Covey__V1__BackupNote **show_notes(const struct catalog_notes *notes, size_t *count, struct arena *arena)
+{
+    Covey__V1__BackupNote **out = arena_alloc(arena, (notes->count + 1) * sizeof(void *));
+    for (size_t i = 0; i < notes->count; i++) {
+        out[i] = arena_alloc(arena, sizeof *out[i]);
+        covey__v1__backup_note__init(out[i]);
+        out[i]->text = (char *)notes->items[i].text;
+        out[i]->incomplete = notes->items[i].incomplete;
+    }
+    *count = notes->count;
+    return out;
+}
+
+int list_stored_backups(struct rpc_call *call, const Covey__V1__ListStoredBackupsRequest *request,
+                        Covey__V1__ListStoredBackupsResponse **response, struct error *err, void *ud)
+{
+    struct arena *arena = rpc_arena(call);
+    struct bucket bucket;
+    struct backup_catalog catalog = {0};
+    if (bucket_of_target(request->backup_target, arena, &bucket, err) != STATUS_OK ||
+        listing_read_all(&bucket, arena, &catalog, err) != STATUS_OK) {
+        return (int)err->code;
+    }
+    Covey__V1__ListStoredBackupsResponse *out = arena_alloc(arena, sizeof *out);
+    covey__v1__list_stored_backups_response__init(out);
+    out->backups = arena_alloc(arena, (catalog.count + 1) * sizeof(void *));
+    for (; out->n_backups < catalog.count; out->n_backups++) {
+        out->backups[out->n_backups] = show_backup(&catalog.backups[out->n_backups], arena);
+    }
+    *response = out;
+    return STATUS_OK;
+}
+
+/* ---- one object ---- */
+
+int choose_stored_backup(struct rpc_call *call, const Covey__V1__ChooseStoredBackupRequest *request,
+                         Covey__V1__ChosenBackup **response, struct error *err, void *ud)
+{
+    struct arena *arena = rpc_arena(call);
+    Covey__V1__RecoverBackupRequest asked = COVEY__V1__RECOVER_BACKUP_REQUEST__INIT;
+    if (str_empty(request->source) != request->database) {
+        return error_set(err, STATUS_INVALID_ARGUMENT, "Exactly one of source and database must be set");
+    }
+    asked.backup_target = request->backup_target;
+    asked.project = request->project;
+    asked.source = request->source;
+    asked.cluster = request->cluster;
+    asked.before = request->before;
+    asked.target = request->target;
+    struct recovery recovery = {
+        .arena = arena, .request = &asked, .takes_whole = true, .of_database = request->database};
+    if (recovery__find(&recovery, err) != STATUS_OK) {
+        return (int)err->code;
+    }
+    Covey__V1__ChosenBackup *out = arena_alloc(arena, sizeof *out);
+    covey__v1__chosen_backup__init(out);
+    catalog_explain_backup(&recovery.catalog, recovery.backup, &recovery.reservations, arena);
+    out->backup = show_backup(recovery.backup, arena);
+    out->notes = show_notes(&recovery.reservations, &out->n_notes, arena);
+    *response = out;
+    return STATUS_OK;
+}
+
+/* ---- a whole cluster ---- */
+
+/* DATA_LOSS if the object is no configuration. The caller releases *out. */
+static int read_configuration(struct rpc_call *call, const struct bucket *bucket, const struct stored *backup,
+                              json_t **out, struct error *err)
+{
+    struct host_backup_upload file;
+    *out = NULL;
+    if (bucket_download(bucket, backup, call, &file, err) != STATUS_OK) {
+        return (int)err->code;
+    }
+    char *path = host_backup_path(the_daemon->host, file.id, err);
+    if (path == NULL) {
+        host_backup_remove(the_daemon->host, file.id);
+        return (int)err->code;
+    }
+    json_error_t problem;
+    *out = json_load_file(path, 0, &problem);
+    free(path);
+    host_backup_remove(the_daemon->host, file.id);
+    if (*out == NULL && json_error_code(&problem) == json_error_cannot_open_file) {
+        return error_set(err, STATUS_INTERNAL, "%s", problem.text);
+    }
+    const json_int_t format = json_integer_value(json_object_get(*out, "format"));
+    if (format == CONFIGURATION_FORMAT) {
+        return STATUS_OK;
+    }
+    json_decref(*out);
+    *out = NULL;
+    return format > CONFIGURATION_FORMAT
+               ? error_set(err, STATUS_FAILED_PRECONDITION, "It needs a newer version of covey")
+               : error_set(err, STATUS_DATA_LOSS, "It is damaged");
+}
+
+/* A configuration can be damaged without a verdict. Each round finds one that is, so their number limits the rounds. */
+static int choose_readable(struct rpc_call *call, const struct bucket *bucket, struct backup_catalog *catalog,
+                           const struct restore_query *query, struct restore_choice *choice, json_t **configuration,
+                           struct error *err)
+{
+    for (;;) {
+        if (catalog_choose_configuration(catalog, query, rpc_arena(call), choice, err) != STATUS_OK) {
+            return (int)err->code;
+        }
+        struct stored *chosen = catalog->backups + (choice->configuration - catalog->backups);
+        const int status = read_configuration(call, bucket, chosen, configuration, err);
+        if (status != STATUS_DATA_LOSS && status != STATUS_FAILED_PRECONDITION) {
+            return status;
+        }
+        if (status == STATUS_FAILED_PRECONDITION) {
+            error_prefix(err, "The configuration %s cannot be read", chosen->key);
+            return error_hint(err, "to use an earlier one, give --before %s",
+                              stored_time_text(chosen, rpc_arena(call)));
+        }
+        if (!chosen->is_whole || !str_empty(query->configuration)) {
+            error_prefix(err, "The configuration %s cannot be read", chosen->key);
+            return error_hint(err, "\"covey backup recover\" restores single instances without it");
+        }
+        *err = (struct error)ERROR_INIT;
+        chosen->verdict = (struct verdict){.kind = VERDICT_DAMAGED, .reason = "It cannot be read."};
+        *catalog = catalog_build(catalog->backups, catalog->count, catalog->now_ms, rpc_arena(call));
+    }
+}
+
+static Covey__V1__ChosenObject *show_object(const struct restored_object *object, struct arena *arena)
+{
+    Covey__V1__ChosenObject *out = arena_alloc(arena, sizeof *out);
+    covey__v1__chosen_object__init(out);
+    out->kind = (char *)stored_kind_name(object->name.kind);
+    out->id = object->name.id;
+    out->project = (char *)object->name.project;
+    out->pool = (char *)object->name.pool;
+    out->name = (char *)object->name.name;
+    out->backup = object->backup != NULL ? show_backup(object->backup, arena) : NULL;
+    out->predecessor = object->is_predecessor;
+    out->former_names = (char **)object->former_names;
+    out->n_former_names = object->former_name_count;
+    out->notes = show_notes(&object->notes, &out->n_notes, arena);
+    return out;
+}
+
+static Covey__V1__ChosenClusterBackups *show_cluster(const struct restore_choice *choice, struct arena *arena)
+{
+    Covey__V1__ChosenClusterBackups *out = arena_alloc(arena, sizeof *out);
+    covey__v1__chosen_cluster_backups__init(out);
+    out->configuration = show_backup(choice->configuration, arena);
+    out->former_cluster = (char *)choice->former_cluster;
+    out->notes = show_notes(&choice->notes, &out->n_notes, arena);
+    out->objects = arena_alloc(arena, (choice->object_count + 1) * sizeof(void *));
+    for (; out->n_objects < choice->object_count; out->n_objects++) {
+        out->objects[out->n_objects] = show_object(&choice->objects[out->n_objects], arena);
+    }
+    return out;
+}
+
+int choose_cluster_backups(struct rpc_call *call, const Covey__V1__ChooseClusterBackupsRequest *request,
+                           Covey__V1__ChosenClusterBackups **response, struct error *err, void *ud)
+{
+    struct arena *arena = rpc_arena(call);
+    struct restore_query query = {.cluster = request->cluster, .configuration = request->configuration};
+    struct bucket bucket;
+    struct backup_catalog catalog = {0};
+    struct restore_choice choice = {0};
+    json_t *configuration = NULL;
+    if (stored_read_before(request->before, &query.before_ms, err) != STATUS_OK ||
+        bucket_of_target(request->backup_target, arena, &bucket, err) != STATUS_OK ||
+        listing_read_all(&bucket, arena, &catalog, err) != STATUS_OK ||
+        choose_readable(call, &bucket, &catalog, &query, &choice, &configuration, err) != STATUS_OK) {
+        return (int)err->code;
+    }
+    const int status = catalog_choose_objects(&catalog, &query, configuration, arena, &choice, err);
+    json_decref(configuration);
+    if (status != STATUS_OK) {
+        return status;
+    }
+    *response = show_cluster(&choice, arena);
+    return STATUS_OK;
+}

@@ -1,0 +1,121 @@
+/* See facts.h. */
+#include "facts.h"
+
+#include "listing.h"
+#include "rehearse.h"
+#include "retention.h"
+
+struct rehearsed {
+    const struct instance *instance;
+    struct arena *arena;
+    bool holds;
+};
+
+static int read_rehearsed(struct sql *sql, void *ud, struct error *err)
+{
+    struct rehearsed *in = ud;
+    return backup_rehearsal_holds(sql, in->instance, in->arena, &in->holds, err);
+}
+
+/* An ISO never changes, so it shows every instant. */
+static int64_t count_other_volumes(const struct backup_set *set)
+{
+    int64_t others = 0;
+    for (size_t i = 0; i < set->attached_count; i++) {
+        bool in_set = false;
+        for (size_t k = 0; k < set->count; k++) {
+            in_set = in_set || set->parts[k].row.volume == set->attached[i].id;
+        }
+        others += !in_set && !set->attached[i].iso;
+    }
+    return others;
+}
+
+int facts_begin(const struct bucket *bucket, struct backup_set *set, struct arena *arena, struct error *err)
+{
+    struct backup_part *last = &set->parts[set->count - 1];
+    struct rehearsed rehearsed = {.instance = last->owner.instance, .arena = arena};
+    struct backup_facts common = {0};
+    if (marks_choose_order(bucket, last->name.created_ms, arena, &common, err) != STATUS_OK) {
+        return (int)err->code;
+    }
+    for (size_t i = 0; i < set->count; i++) {
+        set->parts[i].facts = common;
+    }
+    if (last->owner.instance == NULL) {
+        return STATUS_OK;
+    }
+    if (daemon_read(the_daemon, DB_LOCAL, read_rehearsed, &rehearsed, NULL, err) != STATUS_OK) {
+        return (int)err->code;
+    }
+    last->facts.volumes = (int64_t)set->count - 1;
+    last->facts.other_volumes = count_other_volumes(set);
+    last->facts.holds_rehearsed = rehearsed.holds;
+    return STATUS_OK;
+}
+
+/* ---- contents ---- */
+
+struct past {
+    const struct backup *row;
+    bool is_known; /* all members have the table */
+    bool had_contents;
+};
+
+static int read_past(struct sql *sql, void *ud, struct error *err)
+{
+    struct past *in = ud;
+    int64_t count = 0;
+    if (db_schema_has(sql, BACKUP_FACTS_SCHEMA_STEP, &in->is_known, err) != STATUS_OK) {
+        return (int)err->code;
+    }
+    if (in->is_known &&
+        sql_get_int(sql, &count, err,
+                    "SELECT count(*) FROM backup_contents WHERE instance_id = ?1 OR storage_volume_id = ?2", "ii",
+                    in->row->instance, in->row->volume) != STATUS_OK) {
+        return (int)err->code;
+    }
+    in->had_contents = count > 0;
+    return STATUS_OK;
+}
+
+/* The backup's row is gone if its instance or volume was deleted meanwhile. */
+static int write_contents(struct sql *sql, void *ud, struct buf *result, struct error *err)
+{
+    const struct past *in = ud;
+    return sql_exec(sql, err,
+                    "INSERT OR IGNORE INTO backup_contents (instance_id, storage_volume_id)"
+                    " SELECT instance_id, storage_volume_id FROM backups WHERE id = ?1",
+                    "i", in->row->id);
+}
+
+static int note_contents(struct backup_part *part, struct error *err)
+{
+    struct past past = {.row = &part->row};
+    if (daemon_read(the_daemon, DB_LOCAL, read_past, &past, NULL, err) != STATUS_OK) {
+        return (int)err->code;
+    }
+    part->facts.empty = part->row.contents == CONTENTS_EMPTY;
+    part->facts.emptied = part->facts.empty && past.had_contents;
+    part->facts.is_spool = part->facts.empty && !retention_keeps_contents(&part->owner);
+    if (part->row.contents != CONTENTS_PRESENT || past.had_contents || !past.is_known) {
+        return STATUS_OK;
+    }
+    return daemon_write(the_daemon, NULL, write_contents, &past, NULL, NULL, NULL, err);
+}
+
+int facts_store(struct op *op, const struct bucket *bucket, struct backup_part *part, struct error *err)
+{
+    struct arena *arena = op_arena(op);
+    const char *key = stored_key(&part->name, arena);
+    part->facts.consistency = part->row.consistency;
+    part->facts.omitted = part->row.omitted;
+    if (note_contents(part, err) != STATUS_OK) {
+        return (int)err->code;
+    }
+    /* An interrupted run may have found other facts. */
+    if (op_taken_up(op) && marks_delete_unused(bucket, key, arena, err) != STATUS_OK) {
+        return (int)err->code;
+    }
+    return marks_store_facts(bucket, key, &part->facts, arena, err);
+}

@@ -1,0 +1,95 @@
+/* See listing.h. */
+#include "listing.h"
+
+#include "former.h"
+#include "verdicts.h"
+#include <string.h>
+
+enum { NS_PER_MS = 1000000 };
+
+static void read_verdicts(const struct bucket *bucket, struct stored *backups, size_t count, struct arena *arena)
+{
+    const struct verdict *verdicts = verdicts_read(bucket, backups, count, arena);
+    for (size_t i = 0; i < count; i++) {
+        backups[i].verdict = verdicts[i];
+    }
+}
+
+int listing_read(const struct bucket *bucket, const char *prefix, struct arena *arena, struct backup_catalog *out,
+                 struct error *err)
+{
+    struct stored *backups = NULL;
+    size_t count = 0;
+    if (bucket_list(bucket, prefix, arena, &backups, &count, err) != STATUS_OK) {
+        return (int)err->code;
+    }
+    read_verdicts(bucket, backups, count, arena);
+    *out = catalog_build(backups, count, time_unix_ns() / NS_PER_MS, arena);
+    return STATUS_OK;
+}
+
+int listing_read_all(const struct bucket *bucket, struct arena *arena, struct backup_catalog *out, struct error *err)
+{
+    return listing_read(bucket, "", arena, out, err);
+}
+
+int listing_read_own(const struct bucket *bucket, struct arena *arena, struct backup_catalog *out, struct error *err)
+{
+    struct listing listing = {.bucket = bucket, .arena = arena};
+    if (listing_add_own(&listing, err) != STATUS_OK) {
+        return (int)err->code;
+    }
+    *out = listing_finish(&listing);
+    return STATUS_OK;
+}
+
+int listing_add(struct listing *listing, const char *prefix, struct error *err)
+{
+    const char *below = strchr(prefix, '/');
+    struct stored *found = NULL;
+    size_t count = 0;
+    covey_assert(below != NULL);
+    if (former_list_all(listing->bucket, prefix, listing->arena, &found, &count, err) != STATUS_OK) {
+        return (int)err->code;
+    }
+    struct stored *all = arena_alloc(listing->arena, (listing->count + count + 1) * sizeof *all);
+    size_t total = 0;
+    for (size_t i = 0; i < listing->count; i++) {
+        if (!str_prefix(strchr(listing->backups[i].key, '/'), below)) {
+            all[total++] = listing->backups[i];
+        }
+    }
+    for (size_t i = 0; i < count; i++) {
+        all[total++] = found[i];
+    }
+    listing->cluster = arena_strndup(listing->arena, prefix, (size_t)(below - prefix));
+    listing->backups = all;
+    listing->count = total;
+    return STATUS_OK;
+}
+
+int listing_add_own(struct listing *listing, struct error *err)
+{
+    struct stored_name own = {0};
+    if (upload_identify(&own, listing->arena, err) != STATUS_OK) {
+        return (int)err->code;
+    }
+    return listing_add(listing, arena_printf(listing->arena, "%s/", own.cluster), err);
+}
+
+/* The listing keeps the IDs of the keys, under which the target has the verdicts. */
+struct backup_catalog listing_preview(const struct listing *listing)
+{
+    struct stored *backups = arena_alloc(listing->arena, (listing->count + 1) * sizeof *backups);
+    for (size_t i = 0; i < listing->count; i++) {
+        backups[i] = listing->backups[i];
+        backups[i].name.cluster = listing->cluster;
+    }
+    return catalog_build(backups, listing->count, time_unix_ns() / NS_PER_MS, listing->arena);
+}
+
+struct backup_catalog listing_finish(struct listing *listing)
+{
+    read_verdicts(listing->bucket, listing->backups, listing->count, listing->arena);
+    return listing_preview(listing);
+}
