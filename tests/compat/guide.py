@@ -7,6 +7,7 @@ import subprocess
 import time
 
 import harness
+from apt_repository import Repository
 from forming import Command
 from guide_blocks import TOKEN, follows_guide, take
 from harness import ROOT, main, needs_covey, program, test
@@ -114,9 +115,12 @@ def guide():
     needs_covey("covey's own guide")
     hosts = Hosts(COUNT)
     serve_public_images(hosts)
-    hosts.mirror(make_packages())
+    hosts.mirror(make_packages(), ["curl"], only_dependencies=True)
+    repository = Repository()
+    repository.serve(hosts)
+    repository.publish(*make_packages())
     for number in range(1, COUNT + 1):
-        hosts.run(number, f"hostname node{number}; cp /srv/mirror/covey*.deb .")
+        hosts.run(number, f"hostname node{number}; apt-get install --no-install-recommends curl")
     reader = Reader(hosts)
     for page in "first-cluster.md", "images.md", "profiles.md", "installing.md":
         for block in take(page):

@@ -74,8 +74,9 @@ class Hosts:
         with open(path, "rb") as file:
             return self.run(number, script, stdin=file)
 
-    def mirror(self, packages, more=()):
-        """Makes these packages, `more` by name, and all that they need installable on every host."""
+    def mirror(self, packages, more=(), only_dependencies=False):
+        """Makes these packages, `more` by name, and all that they need installable on every host. With
+        `only_dependencies`, the hosts must get the packages themselves elsewhere."""
         status = os.path.join(self.folder, "status")
         with open(status, "w", encoding="utf-8") as file:
             file.write(self.run(1, "cat /var/lib/dpkg/status").stdout)
@@ -85,7 +86,7 @@ class Hosts:
             ["apt-get", "-y", "--download-only", "--no-install-recommends", "-o", f"Dir::State::status={status}",
              "-o", f"Dir::Cache::archives={folder}", "-o", "Debug::NoLocking=true", "install", *packages, *more],
             check=True, capture_output=True, timeout=300)
-        for path in packages:
+        for path in [] if only_dependencies else packages:
             subprocess.run(["cp", path, folder], check=True)
         subprocess.run("dpkg-scanpackages -m . >Packages && tar -cf ../mirror.tar *.deb Packages", shell=True,
                        cwd=folder, check=True, capture_output=True, timeout=120)
@@ -93,26 +94,33 @@ class Hosts:
             self.send(number, folder + ".tar", SOURCES)
 
 
+def run_package(*arguments, root=ROOT, **environment):
+    """Runs deploy/package on the existing build. Compression and debug symbols would take most of its time."""
+    quick = {"COVEY_SKIP_DEPS": "1", "COVEY_SKIP_BUILD": "1", "DEB_BUILD_OPTIONS": "noautodbgsym",
+             "DPKG_DEB_COMPRESSOR_TYPE": "gzip", "DPKG_DEB_COMPRESSOR_LEVEL": "1"}
+    return subprocess.run([os.path.join(root, "deploy", "package"), *arguments], capture_output=True, text=True,
+                          env=os.environ | quick | environment, timeout=900, check=False)
+
+
 def make_packages():
     """Builds covey's packages from the built programs, checks them with lintian, and returns their paths. Tests share
     them."""
-    folder = os.path.join(ROOT, "build", "package")
-    sources = [path for part in ("debian", "systemd") for path in glob.glob(os.path.join(ROOT, "deploy", part, "*"))]
-    sources += [harness.program("coveyd"), harness.program("covey")]
+    folder = os.path.join(ROOT, "build", "test-packages")
+    sources = [path for part in ("debian/*", "systemd/*", "package", "contact")
+               for path in glob.glob(os.path.join(ROOT, "deploy", part))]
+    sources += [harness.program(name) for name in ("coveyd", "covey", "covey-gateway")]
 
     def found():
-        return [path for path in glob.glob(folder + "/*.deb") if "dbgsym" not in path]
+        return glob.glob(folder + "/*.deb")
     os.makedirs(folder, exist_ok=True)
     with open(folder + ".lock", "w", encoding="utf-8") as lock:
         fcntl.flock(lock, fcntl.LOCK_EX)
         checked = folder + "/checked"
         if not os.path.exists(checked) or os.path.getmtime(checked) < max(map(os.path.getmtime, sources)):
-            made = subprocess.run([os.path.join(ROOT, "deploy", "package"), folder], capture_output=True, text=True,
-                                  env=dict(os.environ, COVEY_SKIP_DEPS="1", COVEY_SKIP_BUILD="1",
-                                           COVEY_SKIP_ARCHIVE="1"), timeout=600, check=False)
+            made = run_package(folder, COVEY_SKIP_ARCHIVE="1")
             assert made.returncode == 0, made.stdout + made.stderr
             remarks = subprocess.run(["lintian", "--allow-root", *found()], capture_output=True, text=True,
-                                     timeout=300, check=False)
+                                     timeout=600, check=False)
             assert remarks.stdout == "", remarks.stdout
             with open(checked, "w", encoding="utf-8"):
                 pass
