@@ -7,6 +7,7 @@
 #include "server/core/base/project.h"
 #include "server/core/base/quota.h"
 #include "server/core/base/restrictions.h"
+#include "server/model/volume_contents.h"
 #include "server/services/pools/pools.h"
 #include <stdatomic.h>
 #include <stdlib.h>
@@ -323,6 +324,9 @@ static int check_initial(struct sql *sql, const struct check *check, struct erro
                              key);
         }
         if (str_prefix(key, "initial.") && volume_require_level(sql, COVEY_API_APPLICATIONS, err) != STATUS_OK) {
+            return error_prefix(err, "Cannot set %s yet", key);
+        }
+        if (str_eq(key, KEEP_LAST_CONTENTS_KEY) && volume_require_level(sql, COVEY_API_0_4, err) != STATUS_OK) {
             return error_prefix(err, "Cannot set %s yet", key);
         }
         if (str_prefix(key, "backups.keep.") && volume_require_level(sql, COVEY_API_0_3, err) != STATUS_OK) {

@@ -8,6 +8,7 @@
 #include "server/core/base/keys.h"
 #include "server/core/base/quota.h"
 #include "server/model/spelling.h"
+#include "server/model/volume_contents.h"
 #include "server/services/instances/policy/restricted.h"
 #include "server/services/networks/addresses/devices.h"
 #include "server/services/networks/addresses/proxy_ports.h"
@@ -71,7 +72,8 @@ static int check_keys_known(struct sql *sql, const struct settings *before, cons
                  {"hardware.cd_bus", COVEY_API_0_3},      {"hardware.clock", COVEY_API_0_3},
                  {"hardware.hyperv", COVEY_API_0_3},      {VOLUMES_FOLLOW, COVEY_API_BUCKETS},
                  {"oci.environment", COVEY_API_0_3},      {"oci.streams", COVEY_API_0_3},
-                 {"security.csm", COVEY_API_MACHINES},    {"security.protection.state", COVEY_API_0_3}};
+                 {"security.csm", COVEY_API_MACHINES},    {"security.protection.state", COVEY_API_0_3},
+                 {KEEP_LAST_CONTENTS_KEY, COVEY_API_0_4}};
     for (size_t i = 0; i < after->count; i++) {
         const char *key = after->items[i].key;
         if ((str_prefix(key, "oci.") || str_prefix(key, "healthcheck.") || str_prefix(key, "boot.autorestart.")) &&
