@@ -431,7 +431,9 @@ static int write_owner(const char *folder, const char *uuid, struct error *err)
 
 static int complete_directory(const struct volume_plan *plan, const char *folder, struct error *err)
 {
-    if (!str_empty(plan->uuid) && write_owner(folder, plan->uuid, err) != STATUS_OK) {
+    /* An unmodified clone of the same instance has the mark, and writing it again would cost two commits. */
+    const bool is_marked = plan->content->fill == NULL && volumes__owner(folder, plan->uuid) == OWNER_SAME;
+    if (!str_empty(plan->uuid) && !is_marked && write_owner(folder, plan->uuid, err) != STATUS_OK) {
         return (int)err->code;
     }
     /* Only the container's root may enter, so that other users of the host cannot reach set-user-ID programs. */
