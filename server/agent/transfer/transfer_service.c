@@ -213,7 +213,7 @@ static int unpack_backup(struct rpc_call *call, const Covey__Internal__V1__Unpac
 }
 
 static int send_migration(struct rpc_call *call, const Covey__Internal__V1__SendMigrationRequest *request,
-                          Covey__V1__Empty **response, struct error *err, void *ud)
+                          Covey__Internal__V1__SendMigrationResponse **response, struct error *err, void *ud)
 {
     return migrate__send(ud, request, err);
 }
