@@ -3,15 +3,18 @@
 
 #include "proto/core/core.h"
 #include "server/agent/system/limits.h"
+#include "shared_commits.h"
 #include <errno.h>
 #include <fcntl.h>
+#include <stdlib.h>
+#include <string.h>
 #include <sys/statvfs.h>
 #include <unistd.h>
 
 int host__sync_dir(const char *path, struct error *err)
 {
     int fd = open(path, O_RDONLY | O_DIRECTORY | O_CLOEXEC);
-    if (fd < 0 || fsync(fd) < 0) {
+    if (fd < 0 || (!shared_commits__await(fd) && fsync(fd) < 0)) {
         error_errno(err, errno, "Failed to write %s to disk", path);
         if (fd >= 0)
             close(fd);
@@ -24,8 +27,10 @@ int host__sync_dir(const char *path, struct error *err)
 void host__sync_removal(const char *path)
 {
     struct error err = ERROR_INIT;
-    if (file_sync_parent(path, &err) != STATUS_OK)
+    char *parent = xasprintf("%.*s", (int)(strrchr(path, '/') - path), path);
+    if (host__sync_dir(parent, &err) != STATUS_OK)
         log_warn("removal.sync", "path=%s text=\"%s\"", path, err.text);
+    free(parent);
 }
 
 int host__check_space(int fd, int64_t *unchecked, size_t len, const char *what, struct error *err)

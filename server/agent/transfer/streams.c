@@ -21,12 +21,14 @@
 
 #include "changes.h"
 #include "disk_users.h"
+#include "proto/core/passing.h"
 #include "server/agent/registry/registry.h"
 #include "server/agent/storage/bases.h"
 #include "server/agent/storage/machine_volume.h"
 #include "server/agent/storage/removal.h"
 #include "server/agent/storage/volume_access.h"
 #include "server/agent/storage/volumes.h"
+#include "server/agent/system/shared_commits.h"
 #include "server/model/volume_disks.h"
 #include "stream_cache.h"
 #include "stream_data.h"
@@ -539,12 +541,13 @@ static int receive_stream(struct stream_target *in, const char *path, struct err
     return sync__end(&in->talk, status, err);
 }
 
-/* The new volume is complete without its base, so a failure only makes the next update slower. */
+/* The new volume is complete without its base, so a failure only makes the next update slower. That includes a
+ * power loss, so the name is not flushed. */
 static void keep_received(const struct stream_target *in)
 {
     struct error why = ERROR_INIT;
     char *mark = xasprintf("%s/" NAME_MARK, in->folder);
-    if (file_write_atomic(mark, in->name, strlen(in->name), 0600, &why) != STATUS_OK ||
+    if (file_write_passing(mark, in->name, strlen(in->name), 0600, &why) != STATUS_OK ||
         bases__keep(in->pool.host, in->pool.folder, BASE_RECEIVED, in->pull->id, in->folder, &why) != STATUS_OK) {
         log_warn("stream.base", "volume=%s text=\"%s\"", in->pull->id, why.text);
         drop_temporary(in->pool.host, in->folder);
@@ -558,12 +561,14 @@ static int receive_and_make(struct stream_target *in, int (*make)(void *ud, cons
     if (read_answer(in, err) != STATUS_OK || volumes__make_folders(in->pool.folder, err) != STATUS_OK) {
         return (int)err->code;
     }
+    shared_commits__gather();
     in->folder = temporary_path(&in->pool, "got");
     char *path =
         in->pool.driver->stream_receive_volume != NULL ? xstrdup(in->folder) : xasprintf("%s/%s", in->folder, in->name);
     const char *identity = json_string_value(json_object_get(in->answer, "identity"));
     int status = identity != NULL ? receive_files(in, path, identity, err) : receive_stream(in, path, err);
     if (status == STATUS_OK) {
+        shared_commits__gather();
         status = make(ud, path, err);
     }
     free(path);
@@ -594,8 +599,15 @@ int streams__receive(struct host *host, const struct stream_pull *pull, struct r
     struct stream_target in = {.pull = pull, .talk.call = stream};
     arena_init(&in.talk.arena);
     int status = pool__open(host, pull->pool, &in.pool, err);
+    const bool shares_commits = status == STATUS_OK && pull->keep_base && in.pool.driver->stream_receive != NULL;
+    if (shares_commits) {
+        shared_commits__enter();
+    }
     if (status == STATUS_OK) {
         status = receive_and_make(&in, make, ud, err);
+    }
+    if (shares_commits) {
+        shared_commits__leave();
     }
     release_base(host, &in.base);
     json_decref(in.answer);
