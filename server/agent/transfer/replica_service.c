@@ -3,13 +3,17 @@
 
 #include "covey/internal/v1/replica_copies.rpc.h"
 #include "disk_users.h"
+#include "replica_changes.h"
 #include "server/agent/registry/registry.h"
+#include "server/agent/storage/emptiness.h"
+#include "server/agent/storage/empty_root.h"
 #include "server/agent/storage/held_volumes.h"
 #include "server/agent/storage/quiesce.h"
 #include "server/agent/storage/volume_access.h"
 #include "server/agent/storage/volume_scan.h"
 #include "server/agent/storage/volume_visits.h"
 #include "server/agent/system/host_context.h"
+#include "server/model/volume_disks.h"
 #include "volume_copies.h"
 #include <dirent.h>
 #include <stdlib.h>
@@ -213,12 +217,31 @@ static int check_snapshot_unchanged(struct rpc_call *call, const VolumeSpec *req
     return volumes__read_live(ud, request, check_unchanged, NULL, err);
 }
 
+static int examine_contents(struct rpc_call *call, const VolumeSpec *request,
+                            Covey__Internal__V1__VolumeContents **response, struct error *err, void *ud)
+{
+    struct opened_volume volume;
+    const bool opened = volume__open_existing(ud, request, VOLUME_FILES, &volume, err) == STATUS_OK &&
+                        volume__check_files(&volume, err) == STATUS_OK;
+    if (opened) {
+        *response = arena_alloc(rpc_arena(call), sizeof **response);
+        covey__internal__v1__volume_contents__init(*response);
+        (*response)->contents = request->may_be_empty && empty_root__is_missing(volume.path)
+                                    ? CONTENTS_EMPTY
+                                    : emptiness__examine(volume.path, volume_has_disk(request));
+    }
+    volume__close(&volume);
+    return opened ? STATUS_OK : (int)err->code;
+}
+
 void replica_service__bind(struct host *host)
 {
     static const struct rpc_binding bindings[] = {
         RPC_METHOD(Internal_ReplicaAgent, HoldVolumes, hold_volumes),
         RPC_METHOD(Internal_ReplicaAgent, MergeVolume, merge_volume),
         RPC_METHOD(Internal_ReplicaAgent, CheckSnapshotUnchanged, check_snapshot_unchanged),
+        RPC_METHOD(Internal_ReplicaAgent, DetectChanges, replica_changes__detect),
+        RPC_METHOD(Internal_ReplicaAgent, ExamineContents, examine_contents),
     };
     rpc_bind("covey.internal.v1.ReplicaAgent", bindings, sizeof bindings / sizeof *bindings, host);
 }

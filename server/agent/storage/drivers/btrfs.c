@@ -2,15 +2,20 @@
  * take constant time. Any thread. */
 #include "btrfs.h"
 
+#include "layout.h"
 #include "server/agent/system/kernel_modules.h"
 #include "server/agent/system/limits.h"
 #include "server/agent/system/tools.h"
 #include <btrfsutil.h>
 #include <errno.h>
 #include <pthread.h>
+#include <stdio.h>
 #include <stdlib.h>
 #include <string.h>
 #include <sys/stat.h>
+#include <unistd.h>
+
+#define STAGED_CLONE ".staged-clone"
 
 enum { VERSION_BYTES_MAX = 4096, FILESYSTEMS_BYTES_MAX = 64 << 10 };
 
@@ -55,7 +60,7 @@ static int create_volume(const struct pool *pool, const char *path, int64_t byte
     return chmod(path, 0700) < 0 ? error_errno(err, errno, "Failed to set the mode of %s", path) : STATUS_OK;
 }
 
-static int clone_volume(const struct pool *pool, const char *from, const char *to, struct error *err)
+static int clone_in_place(const struct pool *pool, const char *from, const char *to, struct error *err)
 {
     bool has_inner = btrfs__has_inner(from);
     enum btrfs_util_error code =
@@ -86,13 +91,45 @@ static int remove_subvolume(const char *path, struct error *err)
     return code && errno != ENOENT ? btrfs__error(code, "remove a volume", err) : STATUS_OK;
 }
 
+static int remove_staged_clone(const char *directory, struct error *err)
+{
+    char *staged = xasprintf("%s/" STAGED_CLONE, directory);
+    const int status = btrfs_util_is_subvolume(staged) == BTRFS_UTIL_OK ? remove_subvolume(staged, err) : STATUS_OK;
+    free(staged);
+    return status;
+}
+
+/* The kernel locks a snapshot's parent directory until the commit, so only snapshots in different directories can share
+ * one. The next start removes a leftover directory by its prefix. */
+static int clone_volume(const struct pool *pool, const char *from, const char *to, struct error *err)
+{
+    if (!str_prefix(strrchr(to, '/') + 1, VOLUME_UNFINISHED)) {
+        return clone_in_place(pool, from, to, err);
+    }
+    char *directory = xasprintf("%s-staging", to), *staged = xasprintf("%s/" STAGED_CLONE, directory);
+    int status = pool_dir__create_volume(directory, err);
+    if (status == STATUS_OK) {
+        status = clone_in_place(pool, from, staged, err);
+    }
+    if (status == STATUS_OK && rename(staged, to) < 0) {
+        status = error_errno(err, errno, "Failed to rename the clone");
+    }
+    if (rmdir(directory) < 0 && errno != ENOENT &&
+        pool->drop_volume(pool->host, directory, ERROR_IGNORED) != STATUS_OK) {
+        log_warn("volume.clean", "path=%s", directory);
+    }
+    free(directory);
+    free(staged);
+    return status;
+}
+
 /* Removals are serialized. Otherwise ENOENT for a nested subvolume that another thread has just removed would be
  * mistaken for the whole volume being gone. */
 static int remove_volume(struct host *host, const char *path, struct error *err)
 {
     static pthread_mutex_t lock = PTHREAD_MUTEX_INITIALIZER;
     pthread_mutex_lock(&lock);
-    const int status = remove_subvolume(path, err);
+    const int status = remove_staged_clone(path, err) == STATUS_OK ? remove_subvolume(path, err) : (int)err->code;
     pthread_mutex_unlock(&lock);
     return status;
 }
@@ -124,6 +161,8 @@ const struct storage_driver driver_btrfs = {
     .volume_clone = clone_volume,
     .volume_open = open_clone,
     .volume_needs_freeze = btrfs__has_inner,
+    .volume_equals_clone = btrfs__equals_clone,
+    .volume_was_modified = btrfs__was_modified,
     .volume_remove = remove_volume,
     .volume_resize = btrfs__limit,
     .volume_used = btrfs__used,

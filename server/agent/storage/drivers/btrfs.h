@@ -22,6 +22,10 @@ int btrfs__inner_lock(const char *volume, const char *path, bool read_only, stru
 /* For each nested subvolume that is read-only in `from`, sets the read-only flag of its counterpart in `to`. */
 int btrfs__copy_read_only(const char *from, const char *to, bool read_only, struct error *err);
 
+/* ---- btrfs_changes.c ---- */
+bool btrfs__equals_clone(const char *path, const char *clone);
+bool btrfs__was_modified(const char *path);
+
 /* ---- btrfs_quotas.c ---- */
 int btrfs__limit(const char *path, int64_t bytes, struct error *err);
 int64_t btrfs__used(const char *path);

@@ -90,6 +90,11 @@ struct storage_driver {
      * volume does not exist. */
     int (*volume_mount)(const char *path, struct error *err);
     bool (*volume_needs_freeze)(const char *path); /* optional; whether its instance must be frozen for a clone */
+    /* Optional. Whether `rootfs` has not changed since `clone` was made from the volume; false if that is not certain.
+     * Reads no files, and misses writes that are still in the page cache. */
+    bool (*volume_equals_clone)(const char *path, const char *clone);
+    /* Optional. Whether the driver knows of a change to a volume's files since the volume was completed. */
+    bool (*volume_was_modified)(const char *path);
     /* Succeeds if the volume does not exist. DEADLINE_EXCEEDED means "call again", and UNIMPLEMENTED means that the
      * volume belongs to another driver. */
     int (*volume_remove)(struct host *host, const char *path, struct error *err);

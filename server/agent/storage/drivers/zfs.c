@@ -316,6 +316,7 @@ const struct storage_driver driver_zfs = {
     .volume_prepare_disk = prepare_disk,
     .volume_open = open_clone,
     .volume_mount = ensure_mounted,
+    .volume_equals_clone = zfs__equals_clone,
     .volume_remove = remove_volume,
     .volume_resize = resize_volume,
     .volume_used = own_mount__used,

@@ -29,6 +29,7 @@ int zfs__space(const struct pool *pool, int64_t *used, int64_t *total, struct er
 
 /* ---- zfs_stream.c ---- */
 int zfs__snapshot_to_send(const char *path, const char *to, struct error *err);
+bool zfs__equals_clone(const char *path, const char *clone);
 bool zfs__related(const struct stream_copy *before, const struct stream_copy *next);
 int zfs__send(const char *still, const char *before, int pipe, struct error *err);
 int zfs__receive(const struct pool *pool, const char *path, const char *before, int pipe, struct error *err);

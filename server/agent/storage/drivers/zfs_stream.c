@@ -96,6 +96,38 @@ int zfs__snapshot_to_send(const char *path, const char *to, struct error *err)
     return made ? STATUS_OK : (int)err->code;
 }
 
+/* Any change writes at least one block. Without an answer, the property is "". */
+static bool is_unwritten_since(const char *dataset, const char *snapshot)
+{
+    char *property = xasprintf("written%s", strchr(snapshot, '@'));
+    char *written = zfs__property(property, dataset);
+    const bool unwritten = str_eq(written, "0");
+    free(written);
+    free(property);
+    return unwritten;
+}
+
+/* ZFS counts only the transaction groups that are on the disk. Syncing an idle pool writes nothing. */
+bool zfs__equals_clone(const char *path, const char *clone)
+{
+    struct own_mount mount;
+    char *snapshot = NULL;
+    if (own_mount__read(path, &mount, ERROR_IGNORED) != STATUS_OK) {
+        return false;
+    }
+    char *pool = xasprintf("%.*s", (int)strcspn(mount.device, "/"), mount.device);
+    char *own_snapshots = xasprintf("%s@", mount.device);
+    const bool equal = snapshot_of_still(clone, &snapshot, ERROR_IGNORED) == STATUS_OK &&
+                       str_prefix(snapshot, own_snapshots) && is_unwritten_since(mount.device, snapshot) &&
+                       RUN(NULL, ERROR_IGNORED, "zpool", "sync", pool) == STATUS_OK &&
+                       is_unwritten_since(mount.device, snapshot);
+    free(snapshot);
+    free(own_snapshots);
+    free(pool);
+    own_mount__free(&mount);
+    return equal;
+}
+
 /* A dry run fails unless the first snapshot is an ancestor of the second. */
 bool zfs__related(const struct stream_copy *before, const struct stream_copy *next)
 {
