@@ -5,6 +5,8 @@
 #include "client/cli/core/output.h"
 #include "client/cli/core/questions.h"
 #include "client/cli/core/remote.h"
+#include "server/model/consistency.h"
+#include "server/model/copy_age.h"
 
 #include <inttypes.h>
 #include <stdlib.h>
@@ -32,7 +34,11 @@ static void format_time(const json_t *replica, char taken[CLI_SHORT_TIME_SIZE], 
     taken[0] = age[0] = '\0';
     if (time_parse_rfc3339(json_text(replica, "taken_at"), &taken_ns) == 0) {
         cli_minute_time(json_text(replica, "taken_at"), taken);
-        age_text((time_unix_ns() - taken_ns) / 1000000000, age, AGE_SIZE);
+        if (copy_is_future(taken_ns, time_unix_ns())) {
+            snprintf(age, AGE_SIZE, "unknown");
+        } else {
+            age_text((time_unix_ns() - taken_ns) / 1000000000, age, AGE_SIZE);
+        }
     }
 }
 
@@ -45,7 +51,11 @@ static const char *state_text(const json_t *replica)
     if (!json_is_true(json_object_get(replica, "usable"))) {
         return json_text(replica, "problem");
     }
-    return str_eq(json_text(replica, "consistency"), "crash") ? "usable, crash-consistent" : "usable";
+    const char *consistency = json_text(replica, "consistency");
+    if (str_eq(consistency, CONSISTENCY_NONE)) {
+        return "usable, inconsistent";
+    }
+    return str_eq(consistency, CONSISTENCY_CRASH) ? "usable, crash-consistent" : "usable";
 }
 
 static void print_replicas(const json_t *replicas)
@@ -211,19 +221,25 @@ int run_replica_list(struct cli *cli, struct error *err)
     return status;
 }
 
-/* The operation succeeds when it has done what is possible, even if that is nothing. Times are the server's. */
+/* The times are only compared for equality, because the server's clock may have been corrected. */
+static bool is_unchanged(const json_t *replica, const json_t *before)
+{
+    for (size_t i = 0; i < json_array_size(before); i++) {
+        const json_t *former = json_array_get(before, i);
+        if (str_eq(json_text(former, "location"), json_text(replica, "location"))) {
+            return str_eq(json_text(former, "taken_at"), json_text(replica, "taken_at"));
+        }
+    }
+    return false;
+}
+
+/* The operation succeeds when it has done what is possible, even if that is nothing. */
 static int check_updated(const json_t *instance, const json_t *before, const json_t *after, struct error *err)
 {
-    int64_t newest_ns = 0; /* the newest replica comes first */
     int64_t updated = 0;
-    if (json_array_size(before) > 0 &&
-        time_parse_rfc3339(json_text(json_array_get(before, 0), "taken_at"), &newest_ns) != 0) {
-        return error_set(err, STATUS_INTERNAL, "The server returned a replica without a time");
-    }
     for (size_t i = 0; i < json_array_size(after); i++) {
-        int64_t taken_ns = 0;
-        updated +=
-            time_parse_rfc3339(json_text(json_array_get(after, i), "taken_at"), &taken_ns) == 0 && taken_ns > newest_ns;
+        const json_t *replica = json_array_get(after, i);
+        updated += !str_empty(json_text(replica, "taken_at")) && !is_unchanged(replica, before);
     }
     if (updated >= replicas_wanted(instance)) {
         return STATUS_OK;
@@ -301,9 +317,9 @@ static void print_promotion(const char *name, const json_t *plan)
     const int snapshots = (int)json_number_value(json_object_get(replica, "missing_snapshots"));
     char taken[CLI_SHORT_TIME_SIZE], age[AGE_SIZE];
     format_time(replica, taken, age);
-    printf("%s would %s %s, from the replica of %s (%s ago).\n", name,
+    printf("%s would %s %s, from the replica of %s (%s%s).\n", name,
            json_is_true(json_object_get(plan, "starts")) ? "start on" : "stay stopped and continue on",
-           json_text(replica, "location"), taken, age);
+           json_text(replica, "location"), taken, age, str_eq(age, "unknown") ? " age" : " ago");
     puts(json_is_true(json_object_get(replica, "final"))
              ? "The replica has the last changes, so none of the replicated data would be lost."
              : "All changes since then would be lost.");

@@ -133,7 +133,7 @@ static const char *predict_replicated(struct forecast *forecast, const struct su
                                       struct replica_assessment *replicas)
 {
     if (replicas->suspended) {
-        return FAILOVER_SUSPENDED_TEXT;
+        return replicas->suspension;
     }
     const struct replica_status *chosen = replica_choose(replicas, 0);
     if (chosen == NULL) {
@@ -145,7 +145,7 @@ static const char *predict_replicated(struct forecast *forecast, const struct su
         return arena_printf(forecast->arena, "It would continue from its replica on %s, which has its last changes.%s",
                             subject->result->target, replicas->left_behind);
     }
-    const int64_t taken_ns = chosen->replica->taken_ns, now_ns = time_unix_ns();
+    const int64_t taken_ns = replica_date_ns(chosen->replica), now_ns = time_unix_ns();
     subject->result->data_loss_seconds = copy_age_s(taken_ns, subject->instance->created_ns, now_ns);
     if (copy_is_future(taken_ns, now_ns)) {
         return arena_printf(forecast->arena,

@@ -79,12 +79,16 @@ static void check_replicas(struct findings *findings, const struct instance_ages
         findings_add(findings, replicas_impossible(ages->project, ages->name, ages->replica_obstacle));
     } else if (ages->replica_stale) {
         time_rfc3339_parts(ages->replica_unix_s, 0, date, sizeof date);
+        const char *cause =
+            ages->replica_in_future
+                ? arena_printf(findings->arena, "Its newest replica is dated %s, in the future, so its age is unknown.",
+                               date)
+                : arena_printf(findings->arena, "It has had no new replica since %s.", date);
         findings_add(findings, (struct condition){.kind = WARNING_REPLICA_STALE,
                                                   .object = CONDITION_INSTANCE,
                                                   .project = ages->project,
                                                   .name = ages->name,
-                                                  .cause = arena_printf(findings->arena,
-                                                                        "It has had no new replica since %s.", date)});
+                                                  .cause = cause});
     }
 }
 

@@ -7,6 +7,7 @@
 #include "server/core/scheduler/timetable.h"
 #include "server/ha/replicas/replicas.h"
 #include "server/ha/replicas/usability.h"
+#include "server/model/copy_age.h"
 #include "server/model/key_table.h"
 #include "server/model/sql_values.h"
 #include "server/model/storage_keys.h"
@@ -88,6 +89,23 @@ static int read_usability(struct sql *sql, const struct reading *reading, const 
     return status;
 }
 
+/* Without a replica, the time is that of the instance's creation. */
+static int read_newest_replica(struct sql *sql, const struct instance *instance, int64_t *date_ns, struct error *err)
+{
+    struct replica *rows = NULL;
+    size_t count = 0, newest = 0;
+    struct arena arena;
+    arena_init(&arena);
+    const int status =
+        replicas_load(sql, &(struct replica_filter){.instance = instance->id}, &arena, &rows, &count, err);
+    while (newest < count && rows[newest].snapshot != 0) {
+        newest++;
+    }
+    *date_ns = newest < count ? replica_date_ns(&rows[newest]) : instance->created_ns;
+    arena_clear(&arena);
+    return status;
+}
+
 static int read_ages(struct sql *sql, const struct reading *reading, const struct instance *instance, struct error *err)
 {
     struct survey *survey = reading->survey;
@@ -96,10 +114,7 @@ static int read_ages(struct sql *sql, const struct reading *reading, const struc
     struct replica_shortage shortage = {0};
     int64_t newest_ns = 0;
     if (replicas_wanted(instance) > 0) {
-        if (sql_get_int(sql, &newest_ns, err,
-                        "SELECT coalesce(max(taken_date), ?2) FROM instances_replicas"
-                        " WHERE instance_id = ?1 AND snapshot_id = 0",
-                        "ii", instance->id, instance->created_ns) != STATUS_OK) {
+        if (read_newest_replica(sql, instance, &newest_ns, err) != STATUS_OK) {
             return (int)err->code;
         }
         if (reading->obstacles &&
@@ -111,8 +126,9 @@ static int read_ages(struct sql *sql, const struct reading *reading, const struc
         }
         ages.replica_obstacle = shortage.lasting ? shortage.reason : NULL;
         ages.replica_unix_s = newest_ns / NS_PER_S;
-        ages.replica_s = age_s(newest_ns);
-        ages.replica_stale = missed_replica(instance, newest_ns);
+        ages.replica_s = copy_age_s(newest_ns, instance->created_ns, time_unix_ns());
+        ages.replica_in_future = copy_is_future(newest_ns, time_unix_ns());
+        ages.replica_stale = ages.replica_in_future || missed_replica(instance, newest_ns);
     }
     if (!str_empty(settings_get(&instance->expanded.config, "snapshots.schedule"))) {
         if (sql_get_int(sql, &newest_ns, err,

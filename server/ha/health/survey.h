@@ -21,6 +21,7 @@ struct instance_ages {
     int64_t replica_s, snapshot_s; /* since the newest one, or else since the creation; -1 if none are wanted */
     int64_t replica_unix_s;        /* the time from which replica_s counts */
     bool replica_stale;
+    bool replica_in_future; /* so it counts as stale, and as old as the instance */
     /* These four are set only without `obstacles`. */
     uint64_t replicas_wanted, replicas_usable;
     int64_t usable_s; /* the age of the newest usable replica, if there is one */

@@ -20,11 +20,12 @@ static const char *describe(const struct change_over *over, const struct replica
 {
     struct arena *arena = over->arena;
     char taken[40];
-    time_rfc3339(chosen->replica->taken_ns / NS_PER_S * NS_PER_S, taken, sizeof taken);
+    time_rfc3339(replica_date_ns(chosen->replica) / NS_PER_S * NS_PER_S, taken, sizeof taken);
+    const char *doubt = chosen->in_future ? " by a clock that ran ahead" : "";
     const char *moved =
         arena_printf(arena, "Instance \"%s\" moved to %s with %s", over->was->name, chosen->replica->location,
                      chosen->final ? (*over->left_behind != '\0' ? "all its replicated data" : "all its data")
-                                   : arena_printf(arena, "its data as of %s", taken));
+                                   : arena_printf(arena, "its data as of %s%s", taken, doubt));
     if (over->gone) {
         return chosen->final
                    ? moved

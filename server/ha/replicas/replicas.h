@@ -37,7 +37,11 @@ int lease_read_longest(struct sql *sql, uint64_t member, int64_t *ms, struct err
  * the member is `gone` for good. */
 int lease_await_end(uint64_t member, bool gone, struct error *err);
 
-/* ---- send.c ---- */
+/* ---- send.c: updates the replicas; the caller holds REPLICAS_LOCK ---- */
+
+int replicas_send(struct op *op, const Covey__V1__InstanceReplicasRequest *request, struct error *err);
+
+/* ---- send_request.c ---- */
 
 Api_Replicas_UpdateInstanceReplicas update_instance_replicas;
 void replicas_send_register(void);

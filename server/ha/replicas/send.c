@@ -2,16 +2,18 @@
  * (send_volumes.h). Each member that is to have a replica fetches them as differences to its former replica, together
  * with the snapshots that it lacks. One write per member replaces the former replica. On btrfs and ZFS the hidden
  * snapshots stay as long as a replica was made from them, because the next update is the difference to them.
- * A repeated run discards what the earlier one has fetched. Thread: an operation's. */
+ * An update that has nothing to send only advances the dates (idle.h). A repeated run discards what the earlier one
+ * has fetched. Thread: an operation's. */
 #include "replicas.h"
 
+#include "idle.h"
+#include "last_contents.h"
 #include "send_hold.h"
 #include "send_repair.h"
 #include "send_volumes.h"
 #include "server/agent/system/conditions.h"
 #include "server/cluster/agents.h"
 #include "server/cluster/members.h"
-#include "server/core/base/names.h"
 #include "server/core/warnings/warnings.h"
 #include "server/services/instances/move/replica_swap.h"
 #include "server/services/instances/move/root_transfer.h"
@@ -26,7 +28,6 @@ typedef Covey__Internal__V1__VolumeSpec VolumeSpec;
 enum {
     GUARD_MS = 10000,
     LOCK_MS = 300000, /* the wait for another operation on the instance; a move holds the lock while it copies */
-    TURN_MS = 24 * 3600 * 1000,
     ATTEMPTS_MAX = 6, /* of an update whose instance changes each time; one move can cost two */
 };
 
@@ -34,19 +35,17 @@ struct sending {
     struct op *op;
     const Covey__V1__InstanceReplicasRequest *request;
     struct online_members online;
-    struct placement_query place;
     struct instance *instance;
     InstanceSpec *spec;
     struct snapshot *snapshots; /* those that users see */
     size_t snapshot_count;
     struct replica *replicas; /* the existing ones */
     size_t replica_count;
-    size_t wanted;
-    uint64_t targets[REPLICAS_MAX];
-    size_t target_count;
-    struct replica_shortage shortage; /* if there are fewer targets than wanted */
-    char source[37];                  /* the snapshot that is sent */
-    int64_t taken_ns;
+    struct replica_targets targets;
+    struct idle_check idle;
+    struct last_contents contents;
+    char source[37]; /* the snapshot that is sent */
+    struct replica_date date;
     const char *consistency;
     struct sent_volumes volumes;
     Covey__Internal__V1__SnapshotVolumeRequest snapshot;
@@ -67,30 +66,16 @@ struct arriving {
     bool repairs;                 /* the former one is not */
 };
 
-size_t replicas_wanted(const struct instance *instance)
-{
-    const char *text = settings_get(&instance->expanded.config, REPLICA_MEMBERS);
-    int64_t wanted = 0;
-    return text != NULL && parse_i64(text, 0, REPLICAS_MAX, &wanted) == 0 ? (size_t)wanted : 0;
-}
+/* ---- the state ---- */
 
-/* ---- the state and the targets ---- */
-
-static void choose_targets(struct sending *in)
+static int read_snapshots(struct sql *sql, void *ud, struct error *err)
 {
-    struct arena *arena = op_arena(in->op);
-    struct scriptlet_candidate *offers = NULL;
-    placement_decide(&in->place);
-    const size_t count = placement_offers(&in->place, &offers, arena);
-    uint64_t *offered = arena_alloc(arena, (count + 1) * sizeof *offered),
-             *holders = arena_alloc(arena, (in->replica_count + 1) * sizeof *holders);
-    for (size_t i = 0; i < count; i++) {
-        offered[i] = offers[i].id;
+    struct sending *in = ud;
+    const struct snapshot_filter complete = {.instance = in->instance->id, .operation = ""};
+    if (snapshots_load(sql, &complete, op_arena(in->op), &in->snapshots, &in->snapshot_count, err) != STATUS_OK) {
+        return (int)err->code;
     }
-    for (size_t i = 0; i < in->replica_count; i++) {
-        holders[i] = in->replicas[i].member;
-    }
-    in->target_count = replicas_choose(offered, count, holders, in->replica_count, in->wanted, in->targets);
+    return sent_volumes_load_snapshots(sql, &in->volumes, err);
 }
 
 static int read_state(struct sql *sql, void *ud, struct error *err)
@@ -102,19 +87,15 @@ static int read_state(struct sql *sql, void *ud, struct error *err)
         return (int)err->code;
     }
     const struct instance *instance = in->instance;
-    const struct snapshot_filter snapshots = {.instance = instance->id, .operation = ""};
     const struct replica_filter replicas = {.instance = instance->id};
-    in->wanted = replicas_wanted(instance);
-    if (snapshots_load(sql, &snapshots, arena, &in->snapshots, &in->snapshot_count, err) != STATUS_OK ||
-        replicas_load(sql, &replicas, arena, &in->replicas, &in->replica_count, err) != STATUS_OK ||
+    if (replicas_load(sql, &replicas, arena, &in->replicas, &in->replica_count, err) != STATUS_OK ||
         replica_parts_known(sql, &in->has_parts, err) != STATUS_OK ||
         sent_volumes_load(sql, in->op, instance, &in->volumes, err) != STATUS_OK ||
-        replicas_query_load(sql, instance, &in->online, &in->place, arena, err) != STATUS_OK) {
+        read_snapshots(sql, in, err) != STATUS_OK ||
+        replica_targets_choose(sql, instance, &in->online, arena, &in->targets, err) != STATUS_OK) {
         return (int)err->code;
     }
-    choose_targets(in);
-    return in->target_count < in->wanted ? replicas_shortage(sql, instance, &in->online, &in->shortage, arena, err)
-                                         : STATUS_OK;
+    return idle_check_load(sql, instance, &in->online, &in->targets, arena, &in->idle, err);
 }
 
 /* ---- the source ---- */
@@ -179,6 +160,9 @@ static int read_root(struct sql *sql, void *ud, struct error *err)
         return error_set(err, STATUS_ABORTED, "The instance was moved meanwhile");
     }
     in->instance = now;
+    if (replica_date_next(sql, now, &in->date, err) != STATUS_OK) {
+        return (int)err->code;
+    }
     return instance_agent_spec(sql, now, arena, &in->spec, err);
 }
 
@@ -196,11 +180,6 @@ static int snapshot_locked(struct sending *in, struct error *err)
         return (int)err->code;
     }
     sent_volumes_add_to(&in->volumes, request);
-    in->taken_ns = time_unix_ns();
-    /* the time identifies the newest replica, even if clocks were set back */
-    for (size_t i = 0; i < in->replica_count; i++) {
-        in->taken_ns = in->replicas[i].taken_ns >= in->taken_ns ? in->replicas[i].taken_ns + 1 : in->taken_ns;
-    }
     Covey__Internal__V1__SnapshotVolumeResponse *taken = NULL;
     const int64_t timeout_ms = request->volume->machine ? TRANSFER_MS : INSTANCE_CREATE_MS; /* it keeps running */
     if (source_hold_begin(&in->hold, in->instance->member, request, arena, &taken, err) != STATUS_OK ||
@@ -241,11 +220,30 @@ static int snapshot_source(struct sending *in, struct error *err)
     if (in->hold.call == NULL) {
         instance_leave(id);
     }
-    if (status == STATUS_OK) {
-        replica_digests_record(in->instance->member, snapshot_volume(in->source, in->spec, op_arena(in->op)),
-                               &in->volumes, in->taken_ns);
+    if (status == STATUS_OK &&
+        !replica_digests_record(in->instance->member, in->snapshot.snapshot, &in->volumes, in->date.taken_ns)) {
+        in->idle.fingerprint = ""; /* the next update tries again */
     }
     return status;
+}
+
+/* The snapshots that this creates reach each member together with the emptied volumes. */
+static int keep_last_contents(struct sending *in, struct error *err)
+{
+    in->contents = (struct last_contents){.op = in->op,
+                                          .instance = in->instance,
+                                          .sent = &in->snapshot,
+                                          .volumes = &in->volumes,
+                                          .replicas = in->replicas,
+                                          .replica_count = in->replica_count,
+                                          .holds_instance = in->hold.call != NULL};
+    if (!in->idle.supported) {
+        return STATUS_OK;
+    }
+    if (last_contents_keep(&in->contents, err) != STATUS_OK) {
+        return (int)err->code;
+    }
+    return in->contents.kept ? daemon_read(the_daemon, DB_LINEARIZABLE, read_snapshots, in, NULL, err) : STATUS_OK;
 }
 
 /* ---- one member ---- */
@@ -304,7 +302,11 @@ static int insert_replica(struct sql *sql, const struct arriving *to, const stru
                                 .member = to->there.member,
                                 .pool_id = to->there.pool_id,
                                 .volume = part->target->id,
-                                .taken_ns = to->in->taken_ns,
+                                .taken_ns = to->in->date.taken_ns,
+                                .ahead_ns = to->in->date.ahead_ns,
+                                .rest_mark = to->in->date.rest_mark,
+                                .fingerprint = to->in->idle.fingerprint,
+                                .empty_parts = to->in->contents.empty_parts,
                                 .consistency = part->row == 0 ? to->in->consistency : ""};
     return replica_insert(sql, &row, to->exact, err);
 }
@@ -330,20 +332,20 @@ static int keep_sources(struct sql *sql, const struct arriving *to, struct error
                                       .member = in->instance->member,
                                       .pool_id = in->instance->pool_id,
                                       .volume = in->source,
-                                      .taken_ns = in->taken_ns};
+                                      .taken_ns = in->date.taken_ns};
     if (to->transfer.keep_base && replica_keeps_base(in->spec->pool->driver) &&
         (copy_claim(sql, in->source, op_uuid(in->op), err) != STATUS_OK ||
          replica_part_add(sql, &root, err) != STATUS_OK)) {
         return (int)err->code;
     }
-    return sent_volumes_keep_sources(sql, &in->volumes, in->taken_ns, err);
+    return sent_volumes_keep_sources(sql, &in->volumes, in->date.taken_ns, err);
 }
 
 /* The parts of the former replica are orphans now, and so is the snapshot that only it was made from. */
 static int store_parts(struct sql *sql, const struct arriving *to, struct error *err)
 {
     const struct sending *in = to->in;
-    if (sent_volumes_arrived(sql, &in->volumes, in->taken_ns, err) != STATUS_OK ||
+    if (sent_volumes_arrived(sql, &in->volumes, in->date.taken_ns, err) != STATUS_OK ||
         (!in->sources_kept && keep_sources(sql, to, err) != STATUS_OK)) {
         return (int)err->code;
     }
@@ -361,7 +363,8 @@ static int write_arrived(struct sql *sql, void *ud, struct buf *result, struct e
     if (replicas_wanted(now) == 0 || has_moved(to->in->instance, now)) {
         return error_set(err, STATUS_ABORTED, "The instance was changed meanwhile");
     }
-    if (drop_former(sql, to, err) != STATUS_OK || transfer_claim(sql, transfer, err) != STATUS_OK ||
+    if (replica_date_check(sql, now, &to->in->date, err) != STATUS_OK || drop_former(sql, to, err) != STATUS_OK ||
+        transfer_claim(sql, transfer, err) != STATUS_OK ||
         insert_replica(sql, to, &transfer->volume, err) != STATUS_OK) {
         return (int)err->code;
     }
@@ -401,6 +404,9 @@ static int repair_snapshots(const struct arriving *to, struct error *err)
 static int send_to(struct sending *in, uint64_t member, struct error *err)
 {
     struct arriving to = {.in = in, .there = *in->instance, .former = replica_on(in, member, 0)};
+    if (last_contents_check_member(&in->contents, member, err) != STATUS_OK) {
+        return (int)err->code;
+    }
     transfer_init(&to.transfer, in->op);
     to.there.member = member;
     to.there.volume = to.transfer.id;
@@ -428,13 +434,13 @@ static int write_surplus_dropped(struct sql *sql, void *ud, struct buf *result, 
     int status = write_forget(sql, ud, result, err);
     /* drops those on members that are no longer targets */
     for (size_t i = 0; i < in->replica_count && status == STATUS_OK; i++) {
-        bool stays = replica_check_unused(sql, in->op, instance_uuid(in->instance), in->replicas[i].member,
-                                          ERROR_IGNORED) != STATUS_OK;
-        for (size_t k = 0; k < in->target_count; k++) {
-            stays = stays || in->targets[k] == in->replicas[i].member;
-        }
+        const bool stays =
+            replica_check_unused(sql, in->op, instance_uuid(in->instance), in->replicas[i].member, ERROR_IGNORED) !=
+                STATUS_OK ||
+            last_contents_check_member(&in->contents, in->replicas[i].member, ERROR_IGNORED) != STATUS_OK ||
+            members_contain(in->targets.members, in->targets.count, in->replicas[i].member);
         const bool own = in->replicas[i].member == in->instance->member; /* the instance has moved there */
-        status = stays || (in->target_count < in->wanted && !own)
+        status = stays || (in->targets.count < in->targets.wanted && !own)
                      ? status
                      : replicas_drop(sql, &(struct replica_filter){.id = in->replicas[i].id}, err);
     }
@@ -448,14 +454,17 @@ static void update_warning(const struct sending *in, const struct error *failure
 {
     struct arena *arena = op_arena(in->op);
     const struct instance *instance = in->instance;
-    const struct condition impossible = replicas_impossible(instance->project, instance->name, in->shortage.reason);
-    const char *reason = failure->code != STATUS_OK ? failure->text : in->shortage.lasting ? NULL : in->shortage.reason;
+    const struct condition impossible =
+        replicas_impossible(instance->project, instance->name, in->targets.shortage.reason);
+    const char *reason = failure->code != STATUS_OK     ? failure->text
+                         : in->targets.shortage.lasting ? NULL
+                                                        : in->targets.shortage.reason;
     const struct warning warning = {
         .kind = WARNING_REPLICAS_MISSING,
         .project = instance->project,
         .entity_url = instance_url(arena, "instances", instance->project, instance->name),
         .message = reason != NULL ? arena_printf(arena, "Instance \"%s\": %s", instance->name, reason) : NULL};
-    if (in->shortage.lasting) {
+    if (in->targets.shortage.lasting) {
         condition_set(&impossible);
     } else {
         condition_clear(&impossible);
@@ -483,20 +492,42 @@ static int read_repeat(struct sql *sql, void *ud, struct error *err)
     return status;
 }
 
+static int write_confirmed(struct sql *sql, void *ud, struct buf *result, struct error *err)
+{
+    const struct sending *in = ud;
+    return idle_check_confirm(sql, &in->idle, err);
+}
+
+/* One member's full pool does not keep the others from having theirs. */
+static int send_to_targets(struct sending *in, struct error *err)
+{
+    if (require_lease(in, err) != STATUS_OK) {
+        return (int)err->code;
+    }
+    idle_checks_run(&in->idle, 1, TRANSFER_MS, op_arena(in->op));
+    if (in->idle.unchanged) {
+        return write_step(in, "confirmed", write_confirmed, err);
+    }
+    if (snapshot_source(in, err) != STATUS_OK || keep_last_contents(in, err) != STATUS_OK) {
+        return (int)err->code;
+    }
+    struct error first = ERROR_INIT;
+    for (size_t i = 0; i < in->targets.count && !transfer_will_resume(&first); i++) {
+        struct error why = ERROR_INIT;
+        if (send_to(in, in->targets.members[i], &why) != STATUS_OK &&
+            (first.code == STATUS_OK || transfer_will_resume(&why))) {
+            first = why;
+        }
+    }
+    *err = first;
+    return (int)first.code;
+}
+
 static int send_all(struct sending *in, struct error *err)
 {
     struct error first = ERROR_INIT;
-    if (in->target_count > 0 && (require_lease(in, err) != STATUS_OK || snapshot_source(in, err) != STATUS_OK)) {
-        first = *err;
-        *err = (struct error)ERROR_INIT;
-    }
-    /* One member's full pool does not keep the others from having theirs. */
-    const bool taken = first.code == STATUS_OK;
-    for (size_t i = 0; i < in->target_count && taken && !transfer_will_resume(&first); i++) {
-        struct error why = ERROR_INIT;
-        if (send_to(in, in->targets[i], &why) != STATUS_OK && (first.code == STATUS_OK || transfer_will_resume(&why))) {
-            first = why;
-        }
+    if (in->targets.count > 0) {
+        send_to_targets(in, &first);
     }
     if (in->hold.call != NULL) {
         source_hold_end(&in->hold);
@@ -528,7 +559,7 @@ static int send_all(struct sending *in, struct error *err)
 }
 
 /* A move may have brought the instance to the member of a replica, so the update must not be left to the schedule. */
-static int update_replicas(struct op *op, const Covey__V1__InstanceReplicasRequest *request, struct error *err)
+int replicas_send(struct op *op, const Covey__V1__InstanceReplicasRequest *request, struct error *err)
 {
     for (int attempt = 1;; attempt++) {
         struct sending in = {.op = op, .request = request, .may_repeat = attempt < ATTEMPTS_MAX};
@@ -542,92 +573,4 @@ static int update_replicas(struct op *op, const Covey__V1__InstanceReplicasReque
             return STATUS_OK;
         }
     }
-}
-
-int replicas_lock(const char *url, struct error *err)
-{
-    const int64_t until_ms = time_mono_ms() + TURN_MS;
-    while (name_lock(REPLICAS_LOCK, url, ERROR_IGNORED) != STATUS_OK) { /* each try waits */
-        if (!daemon_leads(the_daemon)) {
-            return error_set(err, STATUS_UNAVAILABLE, "This member is no longer the leader");
-        }
-        if (time_mono_ms() >= until_ms) {
-            return error_set(err, STATUS_FAILED_PRECONDITION,
-                             "Another update or verification of the instance's replicas has run for more than a day");
-        }
-    }
-    return STATUS_OK;
-}
-
-static int replicate_run(struct op *op, struct error *err)
-{
-    const Covey__V1__InstanceReplicasRequest *request = (const Covey__V1__InstanceReplicasRequest *)op_request(
-        op, &covey__v1__instance_replicas_request__descriptor, err);
-    if (request == NULL) {
-        return (int)err->code;
-    }
-    const char *url = instance_url(op_arena(op), "instances", project_or_default(request->project), request->instance);
-    if (replicas_lock(url, err) != STATUS_OK) { /* scheduled and requested runs take turns */
-        return (int)err->code;
-    }
-    const int status = update_replicas(op, request, err);
-    name_unlock(REPLICAS_LOCK, url);
-    return status;
-}
-
-static const struct op_kind replicate_kind = {.type = KIND_REPLICATE,
-                                              .description = "Replicating instance",
-                                              .class = OP_TASK,
-                                              .ends_at_stop = true,
-                                              .run = replicate_run};
-
-/* ---- the request ---- */
-
-struct replication_request {
-    const Covey__V1__InstanceReplicasRequest *request;
-    const char *project;
-    struct arena *arena;
-    struct instance *instance;
-};
-
-static int check_request(struct sql *sql, void *ud, struct error *err)
-{
-    struct replication_request *in = ud;
-    bool known = false;
-    if (instance_load(sql, in->project, in->request->instance, in->arena, &in->instance, err) != STATUS_OK ||
-        replicas_known(sql, &known, err) != STATUS_OK) {
-        return (int)err->code;
-    }
-    if (!known) {
-        return error_set(err, STATUS_FAILED_PRECONDITION, "Wait for other cluster nodes to upgrade their versions");
-    }
-    if (in->instance->phase != PHASE_CREATED) {
-        return error_set(err, STATUS_FAILED_PRECONDITION, "The instance is being created or deleted");
-    }
-    return replicas_wanted(in->instance) > 0
-               ? STATUS_OK
-               : error_set(err, STATUS_FAILED_PRECONDITION,
-                           "The instance has no replicas: " REPLICA_MEMBERS " is not set");
-}
-
-int update_instance_replicas(struct rpc_call *call, const Covey__V1__InstanceReplicasRequest *request,
-                             Covey__V1__Operation **response, struct error *err, void *ud)
-{
-    struct replication_request in = {
-        .request = request, .project = project_or_default(request->project), .arena = rpc_arena(call)};
-    int checks = daemon_read(the_daemon, DB_LINEARIZABLE, check_request, &in, NULL, err);
-    if (checks == STATUS_OK) {
-        checks = instance_reachable(in.instance, err);
-    }
-    const struct op_spec op = {.kind = &replicate_kind,
-                               .project = in.project,
-                               .member = in.instance != NULL ? in.instance->member : 0,
-                               .resources_json = instance_resources(in.arena, in.project, request->instance),
-                               .request = &request->base};
-    return op_create_checked(call, &op, checks, response, err);
-}
-
-void replicas_send_register(void)
-{
-    op_register(&replicate_kind);
 }

@@ -2,6 +2,7 @@
 #include "send_volumes.h"
 
 #include "send_repair.h"
+#include "server/services/pools/pools.h"
 #include "server/services/volumes/replica_exact.h"
 
 typedef Covey__Internal__V1__VolumeSpec VolumeSpec;
@@ -26,12 +27,39 @@ int replica_fetch(struct transfer *transfer, struct error *err)
     return transfer_run_snapshots(transfer, err);
 }
 
+int replica_copy_spec(struct sql *sql, const VolumeSpec *live, int64_t pool, uint64_t member, const char *id,
+                      struct arena *arena, VolumeSpec **out, struct error *err)
+{
+    VolumeSpec *copy = arena_memdup(arena, live, sizeof *live);
+    copy->id = (char *)id;
+    if (copy->kind == VOLUME_ROOT) {
+        copy->project = (char *)default_project;
+        copy->instance = arena_printf(arena, REPLICA_NAME_PREFIX "%s", id);
+    }
+    *out = copy;
+    return pool_spec_of(sql, pool, member, &copy->pool, arena, err);
+}
+
+VolumeSpec *replica_source_spec(const struct replica_parts *parts, const VolumeSpec *live, int64_t of, int64_t taken_ns,
+                                struct arena *arena)
+{
+    for (size_t i = 0; i < parts->count; i++) {
+        const struct replica_part *part = &parts->items[i];
+        if (part->kind == PART_SOURCE && part->of == of && part->taken_ns == taken_ns) {
+            VolumeSpec *source = arena_memdup(arena, live, sizeof *live);
+            source->kind = VOLUME_SNAPSHOT;
+            source->id = (char *)part->volume;
+            return source;
+        }
+    }
+    return NULL;
+}
+
 /* ---- the source ---- */
 
 static int load_volume(struct sql *sql, const struct volume *volume, struct arena *arena, struct sent_volume *out,
                        struct error *err)
 {
-    const struct volume_snapshot_filter complete = {.volume = volume->id, .operation = ""};
     *out = (struct sent_volume){.volume = volume};
     if (volume_spec(sql, volume, arena, &out->live, err) != STATUS_OK) {
         return (int)err->code;
@@ -40,7 +68,19 @@ static int load_volume(struct sql *sql, const struct volume *volume, struct aren
     uuid_new(id);
     const struct volume_snapshot hidden = {.volume = arena_strdup(arena, id), .config = volume->config};
     out->source = volume_snapshot_spec(&hidden, out->live, arena);
-    return volume_snapshots_load(sql, &complete, arena, &out->snapshots, &out->snapshot_count, err);
+    return STATUS_OK;
+}
+
+int sent_volumes_load_snapshots(struct sql *sql, struct sent_volumes *volumes, struct error *err)
+{
+    int status = STATUS_OK;
+    for (size_t i = 0; i < volumes->count && status == STATUS_OK; i++) {
+        struct sent_volume *one = &volumes->items[i];
+        const struct volume_snapshot_filter complete = {.volume = one->volume->id, .operation = ""};
+        status =
+            volume_snapshots_load(sql, &complete, op_arena(volumes->op), &one->snapshots, &one->snapshot_count, err);
+    }
+    return status;
 }
 
 int sent_volumes_load(struct sql *sql, struct op *op, const struct instance *instance, struct sent_volumes *out,

@@ -25,6 +25,7 @@ struct sent_volumes {
 /* Inside a transaction. */
 int sent_volumes_load(struct sql *sql, struct op *op, const struct instance *instance, struct sent_volumes *out,
                       struct error *err);
+int sent_volumes_load_snapshots(struct sql *sql, struct sent_volumes *volumes, struct error *err);
 /* Inside a write: records the hidden snapshots as being created. */
 int sent_volumes_record_sources(struct sql *sql, const struct sent_volumes *volumes, struct error *err);
 /* Adds the volumes to the request for the root's snapshot. */
@@ -40,6 +41,14 @@ int sent_volumes_arrived(struct sql *sql, const struct sent_volumes *volumes, in
 
 /* Whether updates in a pool of this driver are differences to a base. Elsewhere a kept snapshot wastes space. */
 bool replica_keeps_base(const char *driver);
+/* Inside a transaction: describes the copy `id` of a root or custom volume, as `member` knows it. */
+int replica_copy_spec(struct sql *sql, const Covey__Internal__V1__VolumeSpec *live, int64_t pool, uint64_t member,
+                      const char *id, struct arena *arena, Covey__Internal__V1__VolumeSpec **out, struct error *err);
+/* Describes the hidden snapshot of the custom volume `of` (0: the root) from which the replicas with this date were
+ * made. Returns NULL if it was not kept. */
+Covey__Internal__V1__VolumeSpec *replica_source_spec(const struct replica_parts *parts,
+                                                     const Covey__Internal__V1__VolumeSpec *live, int64_t of,
+                                                     int64_t taken_ns, struct arena *arena);
 /* Fetches the volume of a replica and its new snapshots, as differences wherever that is possible. */
 int replica_fetch(struct transfer *transfer, struct error *err);
 

@@ -31,7 +31,7 @@ Covey__V1__InstanceReplica *replica_render(const struct replica_assessment *asse
     Covey__V1__InstanceReplica *out = arena_alloc(arena, sizeof *out);
     covey__v1__instance_replica__init(out);
     out->location = (char *)status->replica->location;
-    out->taken_at = timestamp_make(status->replica->taken_ns, arena);
+    out->taken_at = timestamp_make(replica_date_ns(status->replica), arena);
     out->usable = status->problem == NULL;
     out->problem = (char *)(out->usable ? "" : status->problem);
     out->missing_snapshots = (int32_t)status->missing_snapshots;

@@ -2,6 +2,8 @@
  * wanted, and keeps their conditions current. */
 #include "takeover.h"
 
+#include "idle_round.h"
+#include "last_contents.h"
 #include "queue.h"
 #include "repair.h"
 #include "server/agent/system/conditions.h"
@@ -41,7 +43,7 @@ struct sweep {
     size_t warned_count;
     struct due *due;
     size_t due_count;
-    int64_t *unwanted; /* instances that have replicas, and want none */
+    const struct instance **unwanted; /* those that have replicas, and want none */
     size_t unwanted_count;
     struct condition *conditions;
     size_t condition_count;
@@ -75,12 +77,28 @@ static void note_conditions(struct sweep *in, const struct instance *one, const 
                                        assessment->usable == 0 ? "any" : "every", assessment->problems);
         add_condition(in, condition);
     }
-    if (assessment->suspended) {
+    /* While its member is online, a stopped instance lacks nothing, and no replica can be promoted. */
+    const bool is_away = !members_contain(in->online.ids, in->online.count, one->member);
+    if (assessment->suspended && (is_away || str_eq(assessment->suspension, FAILOVER_SUSPENDED_TEXT))) {
         condition.kind = WARNING_FAILOVER_SUSPENDED;
         condition.member = one->member;
-        condition.cause = FAILOVER_SUSPENDED_TEXT;
+        condition.cause = assessment->suspension;
         add_condition(in, condition);
     }
+}
+
+static int note_emptied(struct sql *sql, struct sweep *in, const struct instance *one,
+                        const struct replica_assessment *assessment, struct error *err)
+{
+    struct condition *found = NULL;
+    size_t count = 0;
+    const int status = assessment->count > 0 ? last_contents_conditions(sql, one, assessment->items[0].replica,
+                                                                        &in->arena, &found, &count, err)
+                                             : STATUS_OK;
+    for (size_t i = 0; i < count; i++) {
+        add_condition(in, found[i]);
+    }
+    return status;
 }
 
 /* A warning describes the last update. Unless it names a shortage that still exists, another update is due. */
@@ -115,6 +133,7 @@ static int check_instance(struct sql *sql, struct sweep *in, const struct instan
         warned->applies = true;
     }
     if (replicas_assess(sql, one, &in->online, NULL, scratch, &assessment, err) != STATUS_OK ||
+        note_emptied(sql, in, one, &assessment, err) != STATUS_OK ||
         planned_shutdown_load(sql, one->member, &shutdown, err) != STATUS_OK) {
         return (int)err->code;
     }
@@ -149,13 +168,13 @@ static int check_instance(struct sql *sql, struct sweep *in, const struct instan
     return STATUS_OK;
 }
 
-static int check_unwanted(struct sql *sql, struct sweep *in, int64_t instance, struct error *err)
+static int check_unwanted(struct sql *sql, struct sweep *in, const struct instance *instance, struct error *err)
 {
     int64_t rows = 0;
-    const int status =
-        sql_get_int(sql, &rows, err, "SELECT count(*) FROM instances_replicas WHERE instance_id = ?1", "i", instance);
+    const int status = sql_get_int(sql, &rows, err, "SELECT count(*) FROM instances_replicas WHERE instance_id = ?1",
+                                   "i", instance->id);
     if (rows > 0) {
-        in->unwanted = arena_grow(&in->arena, in->unwanted, in->unwanted_count, sizeof instance);
+        in->unwanted = arena_grow(&in->arena, in->unwanted, in->unwanted_count, sizeof(void *));
         in->unwanted[in->unwanted_count++] = instance;
     }
     return status;
@@ -201,7 +220,7 @@ static int read_sweep(struct sql *sql, void *ud, struct error *err)
         struct arena scratch; /* the facts about all members, for one instance */
         arena_init(&scratch);
         if (replicas_wanted(&instances[i]) == 0) {
-            status = check_unwanted(sql, in, instances[i].id, err);
+            status = check_unwanted(sql, in, &instances[i], err);
         } else if (instances[i].phase == PHASE_CREATED) {
             status = check_instance(sql, in, &instances[i], &scratch, err);
         }
@@ -210,12 +229,21 @@ static int read_sweep(struct sql *sql, void *ud, struct error *err)
     return status;
 }
 
+static int replicas_give_up(struct sql *sql, const struct instance *instance, struct arena *arena, struct error *err)
+{
+    const char *url = instance_url(arena, "instances", instance->project, instance->name);
+    if (replicas_drop(sql, &(struct replica_filter){.instance = instance->id}, err) != STATUS_OK) {
+        return (int)err->code;
+    }
+    return warnings_settle(sql, WARNING_REPLICA_UNVERIFIED, url, time_unix_ns(), err);
+}
+
 static int write_cleanup(struct sql *sql, void *ud, struct buf *result, struct error *err)
 {
-    const struct sweep *in = ud;
+    struct sweep *in = ud;
     int status = replicas_drop_orphans(sql, err);
     for (size_t i = 0; i < in->unwanted_count && status == STATUS_OK; i++) {
-        status = replicas_drop(sql, &(struct replica_filter){.instance = in->unwanted[i]}, err);
+        status = replicas_give_up(sql, in->unwanted[i], &in->arena, err);
     }
     for (size_t i = 0; i < in->warned_count && status == STATUS_OK; i++) {
         if (!in->warned[i].applies) {
@@ -240,7 +268,7 @@ static int clean_up(struct sweep *in, struct error *err)
 static int look(struct sweep *in, struct error *err)
 {
     static const enum warning_kind kinds[] = {WARNING_REPLICA_UNUSABLE, WARNING_FAILOVER_SUSPENDED,
-                                              WARNING_FAILOVER_OFF};
+                                              WARNING_FAILOVER_OFF, WARNING_REPLICA_EMPTIED};
     pthread_mutex_lock(&sweep_lock);
     online_members(&in->online, &in->arena);
     const int status = daemon_read(the_daemon, DB_LOCAL, read_sweep, in, NULL, err); /* the operations read again */
@@ -276,15 +304,19 @@ static void note_change(void)
 
 static void request_updates(const struct sweep *in)
 {
+    struct idle_round *round = NULL;
     for (size_t i = 0; i < in->due_count; i++) {
         const struct due *due = &in->due[i];
-        if (due->minute != 0) {
+        if (due->need == NULL && !due->updating) {
+            idle_round_add(&round, due->instance, due->minute);
+        } else if (due->minute != 0) {
             replicas_queue_add(due->instance->id, due->instance->project, due->instance->name, due->minute);
         }
         if (due->need != NULL) {
             repair_request(due->instance, due->need, due->updating || due->minute != 0);
         }
     }
+    idle_round_start(round);
     if (repair_end_round()) {
         note_change();
     }
@@ -321,6 +353,7 @@ void replicas_sweep_register(void)
                                          "projects*",  "config",    "warnings", NULL};
     static const struct table_watch watch = {.tables = tables, .changed = note_change};
     static const struct scheduler_job job = {.name = "replicas", .interval_ms = SWEEP_MS, .run = sweep_replicas};
+    idle_round_register();
     table_watch_add(&watch);
     scheduler_add(&job);
 }

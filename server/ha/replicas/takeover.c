@@ -56,12 +56,23 @@ static const struct op_kind takeover_kind = {
 
 /* ---- the decision ---- */
 
+/* Returns a condition on `instances i` that leaves out most instances which wait for their member after a stop. */
+static const char *without_missed_stops(bool known)
+{
+    return known ? " AND (?2 OR ?3 OR i.power NOT IN ('stopping', 'stopped')"
+                   " OR EXISTS (SELECT 1 FROM instances_due_starts WHERE instance_id = i.id)"
+                   " OR EXISTS (SELECT 1 FROM instances_replicas WHERE instance_id = i.id"
+                   " AND rest_mark = i.power_generation + 1))"
+                 : "";
+}
+
 /* The member's lease must be limited, and it must have something to take over. */
 static int check_takeover(struct sql *sql, void *ud, const char *uuid, struct error *err)
 {
     const Covey__Internal__V1__TakeOverRequest *request = ud;
     int64_t due = 0, shared = 0, longest_ms = 0;
     struct planned_shutdown shutdown = {0};
+    bool knows_stops = false;
     if (request->only_bar) {
         return STATUS_OK;
     }
@@ -70,16 +81,19 @@ static int check_takeover(struct sql *sql, void *ud, const char *uuid, struct er
                     "SELECT coalesce((SELECT longest_ms FROM nodes_leases WHERE node_id = ?1), 1)", "i",
                     (int64_t)request->member) != STATUS_OK ||
         (!request->gone && planned_shutdown_load(sql, request->member, &shutdown, err) != STATUS_OK) ||
+        replica_evidence_known(sql, &knows_stops, err) != STATUS_OK ||
         shared_count(sql, request->member, request->gone, &shared, err) != STATUS_OK) {
         return (int)err->code;
     }
     /* change_over_write() decides on a suspension. This only avoids takeovers that could do nothing. */
-    int status = sql_get_int(
-        sql, &due, err,
+    char *query = xasprintf(
         "SELECT count(*) FROM instances i LEFT JOIN nodes_leases l ON l.node_id = i.node_id"
         " WHERE (?2 OR l.longest_ms > 0) AND (NOT ?3 OR (?4 > 0 AND NOT i.stateful AND EXISTS"
-        " (SELECT 1 FROM instances_replicas WHERE instance_id = i.id AND taken_date > ?4))) AND" TO_BE_TAKEN,
-        "iiii", (int64_t)request->member, (int64_t)request->gone, (int64_t)shutdown.planned, shutdown.stopped_ns);
+        " (SELECT 1 FROM instances_replicas WHERE instance_id = i.id AND taken_date > ?4))) AND" TO_BE_TAKEN "%s",
+        without_missed_stops(knows_stops));
+    const int status = sql_get_int(sql, &due, err, query, "iiii", (int64_t)request->member, (int64_t)request->gone,
+                                   (int64_t)shutdown.planned, shutdown.stopped_ns);
+    free(query);
     if (status != STATUS_OK || due != 0 || (shared != 0 && (longest_ms != 0 || request->gone))) {
         return status;
     }

@@ -3,14 +3,27 @@
 
 #include "replicas.h"
 #include "server/core/warnings/warnings.h"
+#include "server/model/copy_age.h"
+#include "server/model/key_table.h"
+#include "server/services/instances/policy/rest_mark.h"
+#include "server/services/instances/run/due_start.h"
+#include "server/services/instances/run/power.h"
 #include "server/services/volumes/devices.h"
 #include "server/services/volumes/replica_exact.h"
 #include "suspension.h"
+
+#define NS_PER_S INT64_C(1000000000)
+#define MISSES_STOP_TEXT                                                                                               \
+    "It was stopped after its replicas were last updated, so it waits for its host. \"covey replica promote\" fails "  \
+    "it over without its last changes."
 
 struct subject {
     const struct instance *instance;
     struct followers followers;
     struct planned_shutdown shutdown;
+    struct power power;
+    bool knows_stops;     /* replicas record whether they were taken after a stop */
+    bool stopped_by_user; /* and no start is due */
     struct arena *arena;
     struct replica_assessment *out;
 };
@@ -20,7 +33,7 @@ static int count_missing(struct sql_stmt *rows, struct replica_status *status, s
 {
     while (sql_next(rows)) {
         status->missing_snapshots++;
-        status->needs_update = status->needs_update || sql_int(rows, 0) < status->replica->taken_ns;
+        status->needs_update = status->needs_update || sql_int(rows, 0) < status->date_ns;
     }
     return sql_done(rows, err);
 }
@@ -104,6 +117,26 @@ static int find_pool_fault(struct sql *sql, const struct subject *in, uint64_t m
     return STATUS_OK;
 }
 
+/* The files of an instance that has failed may be damaged, and @never keeps the replicas as they are. */
+static bool is_updated_automatically(const struct subject *in)
+{
+    const char *schedule = settings_get(&in->instance->expanded.config, REPLICA_SCHEDULE);
+    return str_empty(in->power.error) && !str_eq(key_value(&instance_keys, REPLICA_SCHEDULE, schedule), "@never");
+}
+
+static void assess_age(const struct subject *in, struct replica_status *status)
+{
+    const int64_t now_ns = time_unix_ns(), date_ns = replica_date_ns(status->replica);
+    const int64_t mark = in->knows_stops ? rest_mark(&in->power) : 0;
+    status->in_future = copy_is_future(date_ns, now_ns);
+    status->date_ns =
+        status->in_future ? now_ns - copy_age_s(date_ns, in->instance->created_ns, now_ns) * NS_PER_S : date_ns;
+    status->has_stop = mark != 0 && status->replica->rest_mark == mark;
+    if ((status->in_future || (mark != 0 && !status->has_stop)) && is_updated_automatically(in)) {
+        status->needs_update = true;
+    }
+}
+
 static int assess_replica(struct sql *sql, const struct subject *in, struct replica_status *status, struct error *err)
 {
     const struct replica *replica = status->replica;
@@ -115,6 +148,7 @@ static int assess_replica(struct sql *sql, const struct subject *in, struct repl
         return (int)err->code;
     }
     status->needs_update = fault != NULL || replica->state == REPLICA_OUTDATED || (can_be_exact && !exact);
+    assess_age(in, status);
     /* A failover does not resume a machine's saved state. */
     status->final =
         in->shutdown.stopped_ns != 0 && replica->taken_ns > in->shutdown.stopped_ns && !in->instance->stateful;
@@ -122,6 +156,7 @@ static int assess_replica(struct sql *sql, const struct subject *in, struct repl
         find_pool_fault(sql, in, replica->member, &fault, err) != STATUS_OK) {
         return (int)err->code;
     }
+    status->faulty = fault != NULL;
     if (fault != NULL) {
         status->problem = arena_printf(in->arena, "%s: %s", replica->location, fault);
     } else if (placement_member_of(&in->out->place, replica->member)->verdict >= VERDICT_REFUSED) {
@@ -151,19 +186,45 @@ static int describe_left_behind(struct sql *sql, const struct subject *in, struc
     return STATUS_OK;
 }
 
+static int load_power(struct sql *sql, struct subject *in, struct error *err)
+{
+    bool start_is_due = false;
+    if (replica_evidence_known(sql, &in->knows_stops, err) != STATUS_OK ||
+        power_read(sql, in->instance->id, in->arena, &in->power, err) != STATUS_OK ||
+        due_start_exists(sql, in->instance->id, &start_is_due, err) != STATUS_OK) {
+        return (int)err->code;
+    }
+    in->stopped_by_user = in->knows_stops && power_stopped_by_user(in->power.state) && !start_is_due;
+    return STATUS_OK;
+}
+
+/* `newest` is the newest usable replica, or NULL. */
+static void decide_suspension(const struct subject *in, const struct replica_status *newest)
+{
+    struct replica_assessment *out = in->out;
+    const struct replica_status *best = newest != NULL ? newest : &out->items[0];
+    if (in->shutdown.planned && (newest == NULL || !newest->final)) {
+        out->suspension = FAILOVER_SUSPENDED_TEXT;
+    } else if (in->stopped_by_user && !best->has_stop && !best->final) {
+        out->suspension = MISSES_STOP_TEXT;
+    }
+    out->suspended = out->suspension != NULL;
+}
+
 static void summarize(const struct subject *in)
 {
     struct replica_assessment *out = in->out;
-    out->suspended = in->shutdown.planned;
+    const struct replica_status *newest = NULL;
     for (const struct replica_status *one = out->items; one < out->items + out->count; one++) {
         if (one->problem != NULL) {
             out->problems =
                 out->problems != NULL ? arena_printf(in->arena, "%s; %s", out->problems, one->problem) : one->problem;
         } else if (out->usable++ == 0) {
-            out->newest_usable_ns = one->replica->taken_ns;
-            out->suspended = out->suspended && !one->final;
+            newest = one;
+            out->newest_usable_ns = one->date_ns;
         }
     }
+    decide_suspension(in, newest);
 }
 
 int replicas_assess(struct sql *sql, const struct instance *instance, const struct online_members *online,
@@ -186,7 +247,7 @@ int replicas_assess(struct sql *sql, const struct instance *instance, const stru
         return STATUS_OK;
     }
     if (followers_load(sql, instance, arena, &in.followers, err) != STATUS_OK ||
-        describe_left_behind(sql, &in, err) != STATUS_OK ||
+        load_power(sql, &in, err) != STATUS_OK || describe_left_behind(sql, &in, err) != STATUS_OK ||
         replica_parts_load(sql, instance->id, arena, &out->parts, err) != STATUS_OK ||
         planned_shutdown_load(sql, instance->member, &in.shutdown, err) != STATUS_OK ||
         failover_query_load(sql, instance, &in.followers, online, assumed, &out->place, arena, err) != STATUS_OK) {

@@ -15,6 +15,10 @@ struct replica_status {
     const struct replica *replica; /* of the root volume */
     const char *problem;           /* "MEMBER: why the instance could not start there"; NULL if it could */
     bool needs_update;             /* it should not wait for the schedule; it may still be usable */
+    bool faulty;                   /* the problem lies in its data or its pool */
+    bool has_stop;                 /* it was taken after the instance's last stop, and the instance has not run since */
+    bool in_future;                /* the clock was ahead when it was taken */
+    int64_t date_ns;               /* when it was taken; with `in_future`, the earliest possible time */
     bool final;                    /* it was taken after a planned shutdown had stopped the instance */
     size_t missing_snapshots;      /* of the instance and its volumes; they would stay with the lost copy */
 };
@@ -22,9 +26,10 @@ struct replica_status {
 struct replica_assessment {
     struct replica_status *items; /* on other members, newest first */
     size_t count, usable;
-    int64_t newest_usable_ns; /* 0 if none is usable */
+    int64_t newest_usable_ns; /* its `date_ns`; 0 if none is usable */
     const char *problems;     /* of all unusable replicas; NULL if there is no such replica */
-    bool suspended;           /* a planned shutdown forbids an automatic failover, because no usable replica is final */
+    bool suspended;           /* the instance waits for its member, because a failover would lose data needlessly */
+    const char *suspension;   /* then, the reason as a sentence */
     const char *left_behind;  /* a sentence about attached local volumes that no replica has, after a space; or "" */
 
     struct replica *rows; /* including those of snapshots */

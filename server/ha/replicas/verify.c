@@ -6,10 +6,12 @@
 
 #include "covey/internal/v1/replica_copies.call.h"
 #include "replicas.h"
+#include "send_volumes.h"
 #include "server/cluster/agents.h"
 #include "server/cluster/members.h"
 #include "server/core/base/names.h"
 #include "server/core/scheduler/self_request.h"
+#include "server/core/warnings/warnings.h"
 #include "server/services/transfer/transfer.h"
 #include "usability.h"
 
@@ -24,6 +26,7 @@ struct comparison {
     const struct replica *replica; /* that the copy belongs to */
     const char *name;
     bool is_snapshot, is_missing;
+    bool is_replaced; /* it differs, and the sweep sends it again */
     VolumeSpec *copy;
     VolumeSpec *source;   /* NULL if it was not kept */
     const char *expected; /* the source's digest, once it is known */
@@ -73,12 +76,7 @@ static int plan_volume(struct sql *sql, struct verification *in, struct comparis
         " ON s.id = r.snapshot_id WHERE r.instance_id = ?1 AND r.node_id = ?2 AND s.storage_volume_id = ?3"
         " ORDER BY s.id";
     const struct replica *replica = one.replica;
-    for (size_t i = 0; i < in->assessment.parts.count; i++) {
-        const struct replica_part *part = &in->assessment.parts.items[i];
-        if (part->kind == PART_SOURCE && part->of == of && part->taken_ns == replica->taken_ns) {
-            one.source = sibling(live, part->volume, true, in->arena);
-        }
-    }
+    one.source = replica_source_spec(&in->assessment.parts, live, of, replica->taken_ns, in->arena);
     struct sql_stmt *s = sql_query(sql,
                                    "SELECT digest FROM instances_replicas_digests WHERE instance_id = ?1"
                                    " AND taken_date = ?2 AND storage_volume_id = ?3",
@@ -107,17 +105,15 @@ static int plan_custom(struct sql *sql, struct verification *in, const struct re
     const struct replica_part *part = replica_parts_find(&in->assessment.parts, replica->member, volume->id, 0);
     struct comparison one = {.replica = replica,
                              .name = arena_printf(in->arena, "volume %s/%s", volume->pool, volume->name)};
-    struct volume there = *volume;
     VolumeSpec *live = NULL;
     if (part == NULL) {
         one.reason = "the replica lacks it";
         add_comparison(in, one);
         return STATUS_OK;
     }
-    there.member = replica->member;
-    there.volume = part->volume;
     if (volume_spec(sql, volume, in->arena, &live, err) != STATUS_OK ||
-        volume_spec(sql, &there, in->arena, &one.copy, err) != STATUS_OK) {
+        replica_copy_spec(sql, live, volume->pool_id, replica->member, part->volume, in->arena, &one.copy, err) !=
+            STATUS_OK) {
         return (int)err->code;
     }
     return plan_volume(sql, in, one, volume->id, live, err);
@@ -127,22 +123,17 @@ static int plan_replica(struct sql *sql, struct verification *in, const struct r
                         const struct followers *followers, struct error *err)
 {
     struct comparison one = {.replica = replica, .name = "root disk"};
-    struct instance there = *in->instance;
-    Covey__Internal__V1__InstanceSpec *spec = NULL;
-    there.member = replica->member;
-    there.volume = replica->volume;
-    if (replica->pool_id != there.pool_id) {
+    const VolumeSpec *live = root_volume(in->spec, in->arena);
+    if (replica->pool_id != in->instance->pool_id) {
         one.reason = "it is in the instance's former storage pool";
         add_comparison(in, one);
         return STATUS_OK;
     }
-    if (instance_agent_spec(sql, &there, in->arena, &spec, err) != STATUS_OK) {
+    if (replica_copy_spec(sql, live, replica->pool_id, replica->member, replica->volume, in->arena, &one.copy, err) !=
+        STATUS_OK) {
         return (int)err->code;
     }
-    spec->project = (char *)default_project;
-    spec->name = arena_printf(in->arena, REPLICA_NAME_PREFIX "%s", replica->volume);
-    one.copy = root_volume(spec, in->arena);
-    int status = plan_volume(sql, in, one, 0, root_volume(in->spec, in->arena), err);
+    int status = plan_volume(sql, in, one, 0, live, err);
     for (size_t i = 0; i < followers->count && status == STATUS_OK; i++) {
         status = plan_custom(sql, in, replica, &followers->volumes[i], err);
     }
@@ -263,6 +254,7 @@ static int compare(struct verification *in, struct comparison *one, struct error
         return (int)err->code;
     }
     one->outcome = OUTCOME_DIFFERENT;
+    one->is_replaced = true;
     one->reason = one->is_missing ? "it is missing, and will be sent again"
                                   : "it differs from its source, and will be sent again";
     return STATUS_OK;
@@ -388,6 +380,25 @@ static void update_if_unknown(struct verification *in)
     }
 }
 
+/* Whatever no repair will settle remains a warning until a verification succeeds. */
+static void update_warning(const struct verification *in)
+{
+    const struct instance *instance = in->instance;
+    struct warning warning = {.kind = WARNING_REPLICA_UNVERIFIED,
+                              .project = instance->project,
+                              .entity_url = instance_url(in->arena, "instances", instance->project, instance->name)};
+    for (const struct comparison *one = in->items; one < in->items + in->count; one++) {
+        if (one->outcome != OUTCOME_EQUAL && !one->is_replaced) {
+            warning.message =
+                arena_printf(in->arena, "Instance \"%s\" failed the verification of its replicas: %s on %s: %s",
+                             instance->name, one->name, one->replica->location, one->reason);
+            warnings_raise(the_daemon, &warning);
+            return;
+        }
+    }
+    warnings_resolve(the_daemon, &warning);
+}
+
 static int report(struct verification *in, struct error *err)
 {
     static const char *const names[] = {
@@ -429,6 +440,7 @@ static int verify_run(struct op *op, struct error *err)
     if (!compared || compare_all(&in, true, err) != STATUS_OK) {
         return (int)err->code;
     }
+    update_warning(&in);
     return report(&in, err);
 }
 

@@ -23,6 +23,20 @@ int replica_is_exact(struct sql *sql, const struct replica *root, bool *exact, s
     return STATUS_OK;
 }
 
+static int store_evidence(struct sql *sql, const struct replica *row, struct error *err)
+{
+    bool known = false;
+    const int status = replica_evidence_known(sql, &known, err);
+    if (status != STATUS_OK || !known || row->snapshot != 0) {
+        return status;
+    }
+    return sql_exec(sql, err,
+                    "UPDATE instances_replicas SET ahead = ?2, rest_mark = ?3, fingerprint = ?4, empty_parts = ?5"
+                    " WHERE volume = ?1",
+                    "siiss", row->volume, row->ahead_ns, row->rest_mark,
+                    row->fingerprint != NULL ? row->fingerprint : "", row->empty_parts != NULL ? row->empty_parts : "");
+}
+
 int replica_insert(struct sql *sql, const struct replica *row, bool exact, struct error *err)
 {
     const int status = sql_exec(sql, err,
@@ -31,7 +45,8 @@ int replica_insert(struct sql *sql, const struct replica *row, bool exact, struc
                                 "iiiisi", row->instance, row->snapshot, (int64_t)row->member, row->pool_id, row->volume,
                                 row->taken_ns);
     bool known = false;
-    if (status != STATUS_OK || db_schema_has(sql, CONSISTENCY_SCHEMA_STEP, &known, err) != STATUS_OK ||
+    if (status != STATUS_OK || store_evidence(sql, row, err) != STATUS_OK ||
+        db_schema_has(sql, CONSISTENCY_SCHEMA_STEP, &known, err) != STATUS_OK ||
         (known && !str_empty(row->consistency) &&
          sql_exec(sql, err, "UPDATE instances_replicas SET consistency = ?2 WHERE volume = ?1", "ss", row->volume,
                   row->consistency) != STATUS_OK)) {

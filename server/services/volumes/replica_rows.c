@@ -24,6 +24,12 @@ int replica_states_require(struct sql *sql, struct error *err)
                : error_set(err, STATUS_FAILED_PRECONDITION, "Wait for other cluster nodes to upgrade their versions");
 }
 
+int replica_evidence_known(struct sql *sql, bool *known, struct error *err)
+{
+    enum { STEP = 46 }; /* storage/schema/046_replica_evidence.sql */
+    return db_schema_has(sql, STEP, known, err);
+}
+
 /* The condition for a struct replica_filter. The range lets SQLite use the index. */
 #define CHOSEN                                                                                                         \
     "(?1 = 0 OR r.id = ?1) AND r.instance_id BETWEEN ?2 AND coalesce(nullif(?2, 0), 1 << 62)"                          \
@@ -32,6 +38,7 @@ int replica_states_require(struct sql *sql, struct error *err)
     "SELECT r.id, r.instance_id, r.snapshot_id, r.storage_pool_id, r.taken_date, r.node_id, r.volume, n.name, " later  \
     " FROM instances_replicas r JOIN nodes n ON n.id = r.node_id WHERE " CHOSEN                                        \
     " ORDER BY r.taken_date DESC, r.node_id, r.id"
+#define NO_EVIDENCE ", 0, 0, '', ''"
 #define ORPHAN                                                                                                         \
     "(r.instance_id NOT IN (SELECT id FROM instances)"                                                                 \
     " OR (r.snapshot_id <> 0 AND NOT EXISTS (SELECT 1 FROM instances_snapshots s WHERE s.id = r.snapshot_id"           \
@@ -48,12 +55,16 @@ int replicas_load(struct sql *sql, const struct replica_filter *filter, struct a
     if (status != STATUS_OK || !known) {
         return status;
     }
-    bool has_consistency = false;
-    if (replica_states_known(sql, &known, err) != STATUS_OK ||
+    bool has_consistency = false, has_evidence = false;
+    if (replica_evidence_known(sql, &has_evidence, err) != STATUS_OK ||
+        replica_states_known(sql, &known, err) != STATUS_OK ||
         db_schema_has(sql, CONSISTENCY_SCHEMA_STEP, &has_consistency, err) != STATUS_OK) {
         return (int)err->code;
     }
-    const char *text = has_consistency ? LOAD("r.state, r.consistency") : known ? LOAD("r.state, ''") : LOAD("0, ''");
+    const char *text = has_evidence ? LOAD("r.state, r.consistency, r.ahead, r.rest_mark, r.fingerprint, r.empty_parts")
+                       : has_consistency ? LOAD("r.state, r.consistency" NO_EVIDENCE)
+                       : known           ? LOAD("r.state, ''" NO_EVIDENCE)
+                                         : LOAD("0, ''" NO_EVIDENCE);
     struct sql_stmt *s = sql_query(sql, text, "iii", filter->id, filter->instance, (int64_t)filter->member);
     while (sql_next(s)) {
         *out = arena_grow(arena, *out, *count, sizeof **out);
@@ -66,7 +77,11 @@ int replicas_load(struct sql *sql, const struct replica_filter *filter, struct a
                                               .state = (enum replica_state)sql_int(s, 8),
                                               .volume = arena_strdup(arena, sql_text(s, 6)),
                                               .location = arena_strdup(arena, sql_text(s, 7)),
-                                              .consistency = consistency_named(sql_text(s, 9))};
+                                              .consistency = consistency_named(sql_text(s, 9)),
+                                              .ahead_ns = sql_int(s, 10),
+                                              .rest_mark = sql_int(s, 11),
+                                              .fingerprint = arena_strdup(arena, sql_text(s, 12)),
+                                              .empty_parts = arena_strdup(arena, sql_text(s, 13))};
     }
     return sql_done(s, err);
 }

@@ -18,7 +18,20 @@ struct replica {
     enum replica_state state;
     const char *volume, *location; /* location: the member's name */
     const char *consistency;       /* of a root (server/model/consistency.h); NULL counts as "" */
+
+    /* Of a root, once replica_evidence_known(). `taken_ns` orders an instance's replicas, so it grows even if the clock
+     * is set back. `ahead_ns` is its lead over the clock of that moment. */
+    int64_t ahead_ns;
+    int64_t rest_mark;       /* see server/services/instances/policy/rest_mark.h */
+    const char *fingerprint; /* of its source (server/ha/replicas/idle.h); NULL counts as "" */
+    const char *empty_parts; /* " ROW " for each custom volume that is empty, " 0 " for the root; NULL counts as "" */
 };
+/* The time at which the clock stood when the replica was taken. */
+static inline int64_t replica_date_ns(const struct replica *replica)
+{
+    return replica->taken_ns - replica->ahead_ns;
+}
+
 struct replica_filter { /* 0 = all */
     int64_t id, instance;
     uint64_t member;
@@ -28,6 +41,7 @@ int replicas_known(struct sql *sql, bool *known, struct error *err); /* whether 
 /* The same for states, digests and shutdowns. The second fails with FAILED_PRECONDITION instead. */
 int replica_states_known(struct sql *sql, bool *known, struct error *err);
 int replica_states_require(struct sql *sql, struct error *err);
+int replica_evidence_known(struct sql *sql, bool *known, struct error *err);
 /* Newest first, then by member. Empty until all members have the table. */
 int replicas_load(struct sql *sql, const struct replica_filter *filter, struct arena *arena, struct replica **out,
                   size_t *count, struct error *err);

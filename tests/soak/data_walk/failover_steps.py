@@ -64,6 +64,7 @@ class Outage:
         self.walk, self.name, self.host = walk, name, walk.hosts.named(name)
         self.residents = walk.model.on(name)
         self.moved, self.lost = [], Model()
+        self.waiting = set()  # stopped instances whose replicas are older than the stop
         walk.away.add(name)
         checks.wait_for_operations(walk)
         self.replicas = self.list_replicas()
@@ -78,6 +79,7 @@ class Outage:
         fates = self.walk.rest.get(f"/1.0/cluster/what-if?members={self.name}")["instances"]
         for one in fates:
             self.walk.note(f"  what-if: {one['name']} on {one['target'] or self.name}: {one['reason']}")
+        self.waiting = {one["name"] for one in fates if "replica promote" in one["reason"]}
         return {one["name"]: one["target"] or self.name for one in fates}
 
     def locations(self):
@@ -141,6 +143,8 @@ class Outage:
             if member == self.name:
                 if instance.running:
                     checks.check_doctor_names(walk, instance.name, "instance-down")
+                if instance.name in self.waiting:
+                    checks.check_doctor_names(walk, instance.name, "failover-suspended")
                 continue
             taken = math.inf if lossless or instance.shared else self.replicas[instance.name, member]
             if not instance.shared:

@@ -1,7 +1,7 @@
 """Instances that have replicas, and still would not fail over."""
 from faults import Finding, fault, run_fix
 from harness import wait_until
-from replicated import SECONDS, create, locations, settle
+from replicated import SECONDS, create, locations, replicas, settle
 
 
 def expect_usable(cluster, count):
@@ -45,3 +45,40 @@ def forced_shutdown_suspends_the_failover(cluster):
     wait_until(lambda: "db-lost" in locations(first, "Stopped"), SECONDS, "the old copy")
     first.covey("delete", "db", "db-lost")
     first.covey("cluster", "restore", home.name, "--force")
+
+
+@fault("replica-emptied")
+def replicated_volume_is_emptied(cluster):
+    first = cluster[1]
+    first.covey("config", "set", "cluster.healing_threshold=60")
+    first.covey("storage", "volume", "create", "default", "data", "--target", first.name)
+    first.covey("storage", "volume", "file", "push", "-", "default", "data/order", stdin="paid")
+    create(first, "shop", "-c", "volumes.follow=true", count=1)
+    first.covey("storage", "volume", "attach", "default", "data", "shop", "/srv")
+    settle(first)
+    first.covey("storage", "volume", "file", "delete", "default", "data/order")
+    first.covey("replica", "update", "shop")
+    run_fix(first, (yield Finding("replica-emptied", "volume default/data", url="/1.0/instances/shop")))
+    assert first.covey("storage", "volume", "file", "pull", "default", "data/order", "-").stdout == "paid"
+    first.covey("replica", "update", "shop")
+    yield
+    first.covey("delete", "shop")
+    first.covey("storage", "volume", "delete", "default", "data")
+    first.covey("config", "unset", "cluster.healing_threshold")
+
+
+@fault("replica-unverified")
+def replica_cannot_be_read(cluster):
+    first = cluster[1]
+    first.covey("config", "set", "cluster.healing_threshold=60")
+    create(first, "shop", count=1)
+    settle(first)
+    holder = next(member for member in cluster if member.name in replicas(first, "shop"))
+    holder.kill()
+    assert first.covey("replica", "verify", "shop", check=False).returncode != 0
+    holder.start()
+    cluster.wait_online()
+    run_fix(first, (yield Finding("replica-unverified", "was not compared", url="/1.0/instances/shop")))
+    yield
+    first.covey("delete", "shop")
+    first.covey("config", "unset", "cluster.healing_threshold")

@@ -1,0 +1,94 @@
+/* The request for an update of an instance's replicas, and its operation. send.c does the work. */
+#include "replicas.h"
+
+#include "server/core/base/names.h"
+
+enum { TURN_MS = 24 * 3600 * 1000 };
+
+int replicas_lock(const char *url, struct error *err)
+{
+    const int64_t until_ms = time_mono_ms() + TURN_MS;
+    while (name_lock(REPLICAS_LOCK, url, ERROR_IGNORED) != STATUS_OK) { /* each try waits */
+        if (!daemon_leads(the_daemon)) {
+            return error_set(err, STATUS_UNAVAILABLE, "This member is no longer the leader");
+        }
+        if (time_mono_ms() >= until_ms) {
+            return error_set(err, STATUS_FAILED_PRECONDITION,
+                             "Another update or verification of the instance's replicas has run for more than a day");
+        }
+    }
+    return STATUS_OK;
+}
+
+static int replicate_run(struct op *op, struct error *err)
+{
+    const Covey__V1__InstanceReplicasRequest *request = (const Covey__V1__InstanceReplicasRequest *)op_request(
+        op, &covey__v1__instance_replicas_request__descriptor, err);
+    if (request == NULL) {
+        return (int)err->code;
+    }
+    const char *url = instance_url(op_arena(op), "instances", project_or_default(request->project), request->instance);
+    if (replicas_lock(url, err) != STATUS_OK) { /* scheduled and requested runs take turns */
+        return (int)err->code;
+    }
+    const int status = replicas_send(op, request, err);
+    name_unlock(REPLICAS_LOCK, url);
+    return status;
+}
+
+static const struct op_kind replicate_kind = {.type = KIND_REPLICATE,
+                                              .description = "Replicating instance",
+                                              .class = OP_TASK,
+                                              .ends_at_stop = true,
+                                              .run = replicate_run};
+
+/* ---- the request ---- */
+
+struct replication_request {
+    const Covey__V1__InstanceReplicasRequest *request;
+    const char *project;
+    struct arena *arena;
+    struct instance *instance;
+};
+
+static int check_request(struct sql *sql, void *ud, struct error *err)
+{
+    struct replication_request *in = ud;
+    bool known = false;
+    if (instance_load(sql, in->project, in->request->instance, in->arena, &in->instance, err) != STATUS_OK ||
+        replicas_known(sql, &known, err) != STATUS_OK) {
+        return (int)err->code;
+    }
+    if (!known) {
+        return error_set(err, STATUS_FAILED_PRECONDITION, "Wait for other cluster nodes to upgrade their versions");
+    }
+    if (in->instance->phase != PHASE_CREATED) {
+        return error_set(err, STATUS_FAILED_PRECONDITION, "The instance is being created or deleted");
+    }
+    return replicas_wanted(in->instance) > 0
+               ? STATUS_OK
+               : error_set(err, STATUS_FAILED_PRECONDITION,
+                           "The instance has no replicas: " REPLICA_MEMBERS " is not set");
+}
+
+int update_instance_replicas(struct rpc_call *call, const Covey__V1__InstanceReplicasRequest *request,
+                             Covey__V1__Operation **response, struct error *err, void *ud)
+{
+    struct replication_request in = {
+        .request = request, .project = project_or_default(request->project), .arena = rpc_arena(call)};
+    int checks = daemon_read(the_daemon, DB_LINEARIZABLE, check_request, &in, NULL, err);
+    if (checks == STATUS_OK) {
+        checks = instance_reachable(in.instance, err);
+    }
+    const struct op_spec op = {.kind = &replicate_kind,
+                               .project = in.project,
+                               .member = in.instance != NULL ? in.instance->member : 0,
+                               .resources_json = instance_resources(in.arena, in.project, request->instance),
+                               .request = &request->base};
+    return op_create_checked(call, &op, checks, response, err);
+}
+
+void replicas_send_register(void)
+{
+    op_register(&replicate_kind);
+}
