@@ -5,6 +5,7 @@
 
 #include "backups.h"
 #include "maintenance.h"
+#include "exclusions.h"
 #include "rehearse.h"
 #include "server/cluster/backup_identity.h"
 #include "server/core/base/cluster_calls.h"
@@ -161,7 +162,7 @@ static int read_rows(struct sql *sql, void *ud, struct error *err)
     const int status = backup_identity_read(sql, &arena, &identity, err);
     json_object_set_new(ud, "former_cluster", json_string(identity.former));
     arena_clear(&arena);
-    return status;
+    return status == STATUS_OK ? backup_exclusions_record(sql, ud, err) : status;
 }
 
 /* Identities without groups are left out, unless they are blocked, because every first login adds one. */
