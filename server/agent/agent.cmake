@@ -2,7 +2,7 @@
 file(GLOB_RECURSE host_sources CONFIGURE_DEPENDS ${CMAKE_CURRENT_LIST_DIR}/*.c
   ${PROJECT_SOURCE_DIR}/server/lib/migration/*.c ${PROJECT_SOURCE_DIR}/server/lib/ovsdb/*.c)
 add_library(covey_host STATIC ${host_sources} ${PROJECT_SOURCE_DIR}/server/helpers/common/own_groups.c
-  ${PROJECT_SOURCE_DIR}/server/helpers/common/socket_states.c)
+  ${PROJECT_SOURCE_DIR}/server/helpers/common/socket_states.c ${PROJECT_SOURCE_DIR}/server/helpers/common/file_locks.c)
 target_link_libraries(covey_host PUBLIC covey_model covey_rpc covey_core PkgConfig::JANSSON PkgConfig::BTRFSUTIL PkgConfig::SSL
   ${WSLAY_LIBRARY})
 

@@ -20,6 +20,18 @@ static inline const char *consistency_named(const char *text)
                                                  : "";
 }
 
+/* Returns the value of a copy that consists of two others. */
+static inline const char *consistency_combine(const char *a, const char *b)
+{
+    const char *const worst_first[] = {CONSISTENCY_NONE, CONSISTENCY_CRASH, CONSISTENCY_FILE_SYSTEM};
+    for (size_t i = 0; i < sizeof worst_first / sizeof *worst_first; i++) {
+        if (str_eq(a, worst_first[i]) || str_eq(b, worst_first[i])) {
+            return worst_first[i];
+        }
+    }
+    return "";
+}
+
 /* Returns the remark that lists show for a value, or "". */
 static inline const char *consistency_remark(const char *text)
 {

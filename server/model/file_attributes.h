@@ -14,10 +14,28 @@ static inline bool attribute_is_host_label(const char *name)
            str_prefix(name, "security.bpf.");
 }
 
-/* Whether only the host's root can set it, so that only privileged containers keep it. */
+/* Whether only the host's root can set it. */
 static inline bool attribute_needs_privilege(const char *name)
 {
     return str_prefix(name, "trusted.") || (str_prefix(name, "security.") && !str_eq(name, ATTRIBUTE_CAPABILITY));
+}
+
+/* Whether XFS shows an ACL under this name a second time, with the host's IDs. Removing it would remove the ACL. */
+static inline bool attribute_is_acl_alias(const char *name)
+{
+    return str_prefix(name, "trusted.SGI_ACL_");
+}
+
+/* Whether it needs that privilege, and belongs to the file's data like Samba's security.NTACL. */
+static inline bool attribute_is_privileged(const char *name)
+{
+    return attribute_needs_privilege(name) && !attribute_is_host_label(name) && !attribute_is_acl_alias(name);
+}
+
+/* Whether it is such an attribute, and only the host's root can see it. */
+static inline bool attribute_is_hidden(const char *name)
+{
+    return str_prefix(name, "trusted.") && !attribute_is_acl_alias(name);
 }
 
 #endif

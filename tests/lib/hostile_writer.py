@@ -23,7 +23,7 @@ FILE_BYTES = 64
 OLD_NS = 1_000_000_000_123_456_789
 NO_ID = 0xFFFFFFFF
 GET_FLAGS = 0x80086601
-KEPT_FLAGS = 0x100C8  # S, d, A and D of chattr
+KEPT_FLAGS = 0x100F8  # S, i, a, d, A and D of chattr
 
 
 def flags_of(path: str) -> int:

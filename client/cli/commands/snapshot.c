@@ -6,6 +6,7 @@
 #include "client/cli/core/remote.h"
 #include "noun.h"
 
+#include "server/model/consistency.h"
 #include <stdlib.h>
 #include <string.h>
 
@@ -198,10 +199,14 @@ static bool has_volumes(const json_t *snapshot)
 
 static const char *note_of(const json_t *snapshot)
 {
-    if (str_eq(json_text(snapshot, "consistency"), "crash")) {
-        return has_volumes(snapshot) ? "with volumes, crash-consistent" : "crash-consistent";
+    const char *consistency = json_text(snapshot, "consistency");
+    if (!has_volumes(snapshot)) {
+        return consistency_remark(consistency);
     }
-    return has_volumes(snapshot) ? "with volumes" : "";
+    if (str_eq(consistency, CONSISTENCY_NONE)) {
+        return "with volumes, inconsistent";
+    }
+    return str_eq(consistency, CONSISTENCY_CRASH) ? "with volumes, crash-consistent" : "with volumes";
 }
 
 /* The last column appears only if a snapshot needs it. */

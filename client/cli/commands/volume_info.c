@@ -3,6 +3,7 @@
 #include "client/cli/core/output.h"
 #include "noun.h"
 
+#include "server/model/consistency.h"
 #include <stdlib.h>
 #include <string.h>
 
@@ -41,16 +42,24 @@ static void print_table(const char *title, struct table *table)
     table_free(table);
 }
 
-static const char *note_of(const json_t *copy)
+enum { NOTE_BYTES_MAX = 256 };
+
+static const char *note_of(const json_t *copy, char note[NOTE_BYTES_MAX])
 {
-    return str_eq(json_text(copy, "consistency"), "crash") ? "crash-consistent" : "";
+    const char *remark = consistency_remark(json_text(copy, "consistency")), *omitted = json_text(copy, "omitted");
+    if (str_empty(omitted)) {
+        return remark;
+    }
+    snprintf(note, NOTE_BYTES_MAX, "%s%swithout %s", remark, str_empty(remark) ? "" : ", ", omitted);
+    return note;
 }
 
 /* The last column appears only if a snapshot or a backup needs it. */
 static size_t count_columns(const json_t *copies, size_t all)
 {
     for (size_t i = 0; i < json_array_size(copies); i++) {
-        if (!str_empty(note_of(json_array_get(copies, i)))) {
+        char note[NOTE_BYTES_MAX];
+        if (!str_empty(note_of(json_array_get(copies, i), note))) {
             return all;
         }
     }
@@ -66,10 +75,10 @@ static void print_snapshots(const json_t *snapshots)
     table_init(&table, headers, count_columns(snapshots, sizeof headers / sizeof *headers));
     json_array_foreach(snapshots, index, one)
     {
-        char expires[CLI_SHORT_TIME_SIZE];
+        char expires[CLI_SHORT_TIME_SIZE], note[NOTE_BYTES_MAX];
         const char *name = json_text(one, "name"), *slash = strchr(name, '/');
         cli_local_time(json_text(one, "expires_at"), expires);
-        table_add(&table, slash != NULL ? slash + 1 : name, json_text(one, "description"), expires, note_of(one));
+        table_add(&table, slash != NULL ? slash + 1 : name, json_text(one, "description"), expires, note_of(one, note));
     }
     print_table("Snapshots", &table);
 }
@@ -83,12 +92,12 @@ static void print_backups(const json_t *backups)
     table_init(&table, headers, count_columns(backups, sizeof headers / sizeof *headers));
     json_array_foreach(backups, index, one)
     {
-        char taken[CLI_SHORT_TIME_SIZE], expires[CLI_SHORT_TIME_SIZE];
+        char taken[CLI_SHORT_TIME_SIZE], expires[CLI_SHORT_TIME_SIZE], note[NOTE_BYTES_MAX];
         cli_local_time(json_text(one, "created_at"), taken);
         cli_local_time(json_text(one, "expires_at"), expires);
         table_add(&table, json_text(one, "name"), taken, expires,
                   json_is_true(json_object_get(one, "volume_only")) ? "YES" : "NO",
-                  json_is_true(json_object_get(one, "optimized_storage")) ? "YES" : "NO", note_of(one));
+                  json_is_true(json_object_get(one, "optimized_storage")) ? "YES" : "NO", note_of(one, note));
     }
     print_table("Backups", &table);
 }

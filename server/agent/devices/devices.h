@@ -98,6 +98,8 @@ bool disks__root_is_read_only(const struct device_view *view);
 int disks__validate(const struct device *device, struct error *err); /* checks that the source of a disk exists */
 /* Returns the name of a running instance that has attached the custom volume at this path, or NULL. */
 const char *disks__user(struct host *host, const char *volume, struct arena *arena);
+/* Whether a recorded part attaches `source`, or a directory in the custom volume with this root. */
+bool disks__part_uses(const json_t *part, const char *source);
 /* Returns the name of another running instance that has a part with this "source", or NULL. */
 const char *disks__find_user(const struct device_view *view, const char *source);
 /* Returns the custom volume of a disk, or NULL. */

@@ -28,7 +28,14 @@ struct attached_volume {
     const Covey__Internal__V1__VolumeSpec *volume;
     char *folder;
     json_t *ids; /* the map of an idmapped mount, or NULL */
+    bool writable;
 };
+
+bool disks__part_uses(const json_t *part, const char *source)
+{
+    const bool is_subpath = json_object_get(part, "volume") != NULL && json_object_get(part, "beneath") != NULL;
+    return str_eq(part_text(part, is_subpath ? "beneath" : "source"), source);
+}
 
 const char *disks__find_user(const struct device_view *view, const char *source)
 {
@@ -43,8 +50,7 @@ const char *disks__find_user(const struct device_view *view, const char *source)
         size_t k = 0;
         json_array_foreach(parts, k, part)
         {
-            const bool is_subpath = json_object_get(part, "volume") != NULL && json_object_get(part, "beneath") != NULL;
-            user = str_eq(part_text(part, is_subpath ? "beneath" : "source"), source) ? list[i]->name : user;
+            user = disks__part_uses(part, source) ? list[i]->name : user;
         }
         json_decref(parts);
         free(key);
@@ -92,6 +98,9 @@ static int prepare_volume(void *ud, const char *path, struct error *err)
 {
     struct attached_volume *found = ud;
     found->folder = arena_printf(found->view->arena, "%s/rootfs", path);
+    if (found->writable && !found->view->dry_run) {
+        volumes__note_attachment(path);
+    }
     if (volume_ids__need_change(found->view->host, found->volume, path, found->view->ids) &&
         shift_volume(found, path, err) != STATUS_OK) {
         return (int)err->code;
@@ -144,6 +153,7 @@ static int find_volume(const struct device_view *view, const struct device *devi
 {
     const Covey__Internal__V1__DeviceVolume *attached = disks__volume(view, device);
     struct attached_volume found = {.view = view, .volume = attached != NULL ? attached->volume : NULL};
+    found.writable = !devices__flag(device, "readonly", false);
     if (disks__use_volume(view, device, prepare_volume, &found, err) != STATUS_OK) {
         return (int)err->code;
     }

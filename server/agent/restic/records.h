@@ -62,7 +62,9 @@ struct restic_filling {
     const char *base;   /* the ID of the volume, from the same upload, of which `folder` is a clone; or NULL */
     const char *folder;
     const struct id_ranges *ids;
-    bool block; /* a block volume, which takes only the disk of a machine */
+    bool block;        /* a block volume, which takes only the disk of a machine */
+    bool privileged;   /* the files may get the metadata that only the host's root can set */
+    unsigned *omitted; /* collects the metadata that was not restored (server/model/omissions.h) */
 };
 int restic_fill(struct host *host, const struct restic_filling *filling, struct error *err);
 

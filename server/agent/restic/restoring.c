@@ -2,6 +2,7 @@
 #include "records.h"
 
 #include "server/agent/system/host_context.h"
+#include "server/helpers/common/file_locks.h"
 #include "server/model/compression.h"
 #include <stdlib.h>
 
@@ -42,8 +43,15 @@ static int fill_from(struct host *host, const struct restic_upload *upload, cons
                         filling->block && json_is_true(json_object_get(volume, "machine"))),
         .watch = count_bytes,
         .ud = &(struct counting){filling->id, 0}};
-    return job.in != NULL ? restic_run(host, &job, NULL, err)
-                          : error_set(err, STATUS_INVALID_ARGUMENT, "Path is not UTF-8: %s", filling->folder);
+    if (job.in == NULL) {
+        return error_set(err, STATUS_INVALID_ARGUMENT, "Path is not UTF-8: %s", filling->folder);
+    }
+    json_t *answer = NULL;
+    json_object_set_new(job.in, "privileged", json_boolean(filling->privileged));
+    const int status = restic_run(host, &job, &answer, err);
+    *filling->omitted |= (unsigned)json_integer_value(json_object_get(answer, "omitted"));
+    json_decref(answer);
+    return status;
 }
 
 int restic_fill(struct host *host, const struct restic_filling *filling, struct error *err)
@@ -111,7 +119,7 @@ int restic_export(struct host *host, const struct restic_export *export, struct 
                                        .ud = (void *)export};
         status = restic_run(host, &job, NULL, err);
     }
-    if (dir_remove_all(scratch, &cleaning) != STATUS_OK) {
+    if (file_locks_remove_all(scratch, &cleaning) != STATUS_OK) {
         log_warn("restic.export", "error=\"%s\"", cleaning.text); /* the next start removes it */
     }
     free(scratch);

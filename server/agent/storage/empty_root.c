@@ -8,6 +8,8 @@
 #include <sys/stat.h>
 #include <unistd.h>
 
+#define ROOTFS_MARK VOLUME_MARKS "rootfs"
+
 enum { OPEN_DIRECTORY = O_RDONLY | O_DIRECTORY | O_CLOEXEC | O_NOFOLLOW };
 
 /* A privileged container has no map, and its directories keep their owner. */
@@ -59,12 +61,28 @@ static bool lacks(const char *folder, const char *name)
     return is_missing;
 }
 
-bool empty_root__is_missing(const char *folder)
+int empty_root__mark(const char *folder, struct error *err)
+{
+    if (!lacks(folder, "metadata.yaml") || !lacks(folder, ROOTFS_MARK) || lacks(folder, "rootfs")) {
+        return STATUS_OK;
+    }
+    char *path = xasprintf("%s/" ROOTFS_MARK, folder);
+    const int status = file_write_atomic(path, "", 0, 0600, err);
+    free(path);
+    return status;
+}
+
+static bool has_no_files(const char *folder)
 {
     return lacks(folder, "rootfs") && lacks(folder, "metadata.yaml");
 }
 
+bool empty_root__is_missing(const char *folder)
+{
+    return has_no_files(folder) && lacks(folder, ROOTFS_MARK);
+}
+
 int empty_root__complete(const char *folder, const struct id_ranges *ids, struct error *err)
 {
-    return empty_root__is_missing(folder) ? empty_root__create(folder, ids, 0755, err) : STATUS_OK;
+    return has_no_files(folder) ? empty_root__create(folder, ids, 0755, err) : STATUS_OK;
 }

@@ -9,7 +9,10 @@
 /* Creates the directory `rootfs` with `mode` in the unfinished volume `folder`, gives both to the root user of `ids`,
  * and writes both to disk. */
 int empty_root__create(const char *folder, const struct id_ranges *ids, mode_t mode, struct error *err);
-/* Whether `folder` has neither `rootfs` nor an image's metadata, like a container without an image in LXD and Incus. */
+/* For a complete root. If it has no image's metadata, records that it has `rootfs`, so that a loss is recognized. */
+int empty_root__mark(const char *folder, struct error *err);
+/* Whether `folder` has neither `rootfs`, nor an image's metadata, nor that record. Version 0.2 stored a container
+ * without an image like this if it came from LXD or Incus. */
 bool empty_root__is_missing(const char *folder);
 /* For the received files of a container. Creates `rootfs` in that case, because the volume would otherwise count as
  * having lost its files. */

@@ -122,6 +122,9 @@ int volume__check_files(const struct opened_volume *volume, struct error *err)
     if (volume->spec->may_be_empty && empty_root__is_missing(volume->path)) {
         return STATUS_OK;
     }
+    if (volume->spec->may_be_empty && volume__is_root(volume->spec)) { /* an earlier version may have created it */
+        (void)empty_root__mark(volume->path, ERROR_IGNORED);
+    }
     char *root = xasprintf("%s/rootfs", volume->path);
     const int status = access(root, F_OK) != 0 && errno == ENOENT
                            ? error_set(err, STATUS_DATA_LOSS, "The volume has lost its files: %s is missing", root)

@@ -3,6 +3,7 @@
 
 #include "bases.h"
 #include "deltas.h"
+#include "empty_root.h"
 #include "image_volumes.h"
 #include "links.h"
 #include "machine_volume.h"
@@ -290,7 +291,7 @@ int volumes__read_begin(const char *path, struct volume_reading *reading, struct
     pthread_mutex_lock(&removed.lock);
     int status = is_present(path) ? STATUS_OK : error_set(err, STATUS_NOT_FOUND, "The volume was removed meanwhile");
     if (!status) {
-        *reading = (struct volume_reading){removed.readings, hash_path(path)};
+        *reading = (struct volume_reading){.next = removed.readings, .place = hash_path(path)};
         removed.readings = reading;
     }
     pthread_mutex_unlock(&removed.lock);
@@ -306,6 +307,25 @@ void volumes__read_end(struct volume_reading *reading)
     if (*at)
         *at = reading->next;
     pthread_mutex_unlock(&removed.lock);
+}
+
+void volumes__note_attachment(const char *path)
+{
+    const uint64_t number = hash_path(path);
+    pthread_mutex_lock(&removed.lock);
+    for (struct volume_reading *reading = removed.readings; reading != NULL; reading = reading->next) {
+        reading->attached |= reading->place == number;
+    }
+    pthread_mutex_unlock(&removed.lock);
+}
+
+bool volumes__take_attachment(struct volume_reading *reading)
+{
+    pthread_mutex_lock(&removed.lock);
+    const bool attached = reading->attached;
+    reading->attached = false;
+    pthread_mutex_unlock(&removed.lock);
+    return attached;
 }
 
 void volumes__read_wait(const char *path)
@@ -434,6 +454,9 @@ static int complete_directory(const struct volume_plan *plan, const char *folder
     /* An unmodified clone of the same instance has the mark, and writing it again would cost two commits. */
     const bool is_marked = plan->content->fill == NULL && volumes__owner(folder, plan->uuid) == OWNER_SAME;
     if (!str_empty(plan->uuid) && !is_marked && write_owner(folder, plan->uuid, err) != STATUS_OK) {
+        return (int)err->code;
+    }
+    if (!str_empty(plan->uuid) && !plan->machine && empty_root__mark(folder, err) != STATUS_OK) {
         return (int)err->code;
     }
     /* Only the container's root may enter, so that other users of the host cannot reach set-user-ID programs. */

@@ -85,10 +85,15 @@ int volumes__exchange(const char *next, const char *path, struct error *err);
 struct volume_reading {
     struct volume_reading *next;
     uint64_t place; /* a hash of the path; 0 before the read begins */
+    bool attached;  /* see volumes__note_attachment() */
 };
 /* NOT_FOUND if the volume is gone. `reading` must stay valid until volumes__read_end(), which may follow a failure. */
 int volumes__read_begin(const char *path, struct volume_reading *reading, struct error *err);
 void volumes__read_end(struct volume_reading *reading);
+/* Notifies the volume's readers that an instance is about to get write access. */
+void volumes__note_attachment(const char *path);
+/* Whether that has happened since the read began, or since the last call. */
+bool volumes__take_attachment(struct volume_reading *reading);
 /* Waits briefly for the volume's readers to finish. */
 void volumes__read_wait(const char *path);
 

@@ -17,6 +17,7 @@
 #include <stdlib.h>
 #include <string.h>
 #include <sys/stat.h>
+#include <sys/xattr.h>
 #include <unistd.h>
 
 enum { ANSWER_MS = 1000 }; /* a call returns after this time, even if the backup is not done */
@@ -24,10 +25,12 @@ enum { ANSWER_MS = 1000 }; /* a call returns after this time, even if the backup
 typedef Covey__Internal__V1__MakeBackupRequest Request;
 
 struct file_facts { /* see MakeBackupResponse */
-    const char *consistency;
-    enum contents contents;
-    unsigned omitted;
+    char consistency[16];
+    uint32_t contents, omitted, in_use;
 };
+
+/* The file keeps its facts in this attribute, for a leader that asks again or after a restart. */
+#define FACTS_ATTRIBUTE "user.covey.facts"
 
 struct backup_job { /* protected by the transfers lock */
     struct backup_job *next;
@@ -77,9 +80,12 @@ static int write_archive(struct backup_work *in, struct error *err)
     if (streams.header != NULL) {
         json_object_set(args, "header", streams.header);
     }
+    json_t *answer = NULL;
     int status = args != NULL
-                     ? host__helper(in->host, "backup", args, HELPER_TRANSFER_MS_MAX, NULL, err)
+                     ? host__helper(in->host, "backup", args, HELPER_TRANSFER_MS_MAX, &answer, err)
                      : error_set(err, STATUS_INVALID_ARGUMENT, "The index of the backup is not JSON: %s", why.text);
+    in->facts.omitted = streams.omitted | (unsigned)json_integer_value(json_object_get(answer, "omitted"));
+    json_decref(answer);
     backup_streams__free(&streams);
     return status;
 }
@@ -117,11 +123,10 @@ static int write_record(struct backup_work *in, struct error *err)
     return status;
 }
 
-static int write_views(void *ud, const char *const *paths, const char *consistency, struct error *err)
+static int write_views(void *ud, const char *const *paths, struct error *err)
 {
     struct backup_work *in = ud;
     const size_t count = in->request->n_volumes;
-    in->facts.consistency = consistency;
     if (count > 0) {
         const bool has_disk = volume_has_disk(in->request->volumes[count - 1]->volume);
         in->facts.contents = emptiness__examine(paths[count - 1], has_disk);
@@ -139,9 +144,10 @@ static int write_views(void *ud, const char *const *paths, const char *consisten
     return str_empty(in->request->restic) ? write_archive(in, err) : write_record(in, err);
 }
 
-static int finish_file(struct host *host, const char *id, struct error *err)
+static int finish_file(struct host *host, const char *id, const struct file_facts *facts, struct error *err)
 {
     char *from = backups__path(host, id, false), *to = backups__path(host, id, true);
+    (void)setxattr(from, FACTS_ATTRIBUTE, facts, sizeof *facts, 0); /* see recall_facts() */
     int status = rename(from, to) == 0 ? STATUS_OK : error_errno(err, errno, "Failed to move the backup into place");
     *strrchr(to, '/') = '\0';
     if (status == STATUS_OK) {
@@ -156,10 +162,13 @@ static void backup_main(struct host *host, void *arg)
 {
     struct backup_work *in = arg;
     struct error err = ERROR_INIT;
-    int status = backup_views_hold(host, in->request, write_views, in, &err);
+    struct backup_read last;
+    int status = backup_views_hold(host, in->request, write_views, in, &last, &err);
+    snprintf(in->facts.consistency, sizeof in->facts.consistency, "%s", last.consistency);
+    in->facts.in_use = last.in_use;
     crash_point("backup:packed");
     if (status == STATUS_OK) {
-        status = finish_file(host, in->request->id, &err);
+        status = finish_file(host, in->request->id, &in->facts, &err);
     }
     if (status != STATUS_OK) {
         host_backup_remove(host, in->request->id);
@@ -259,12 +268,23 @@ static int64_t backup_size(const struct host *host, const char *id, bool finishe
     return size;
 }
 
-/* For a file whose job has been reported already, or belonged to an earlier daemon. */
-static const char *assume_consistency(const Request *request)
+/* For a file whose job has been reported already, or belonged to an earlier daemon. Some file systems have no
+ * attributes; the contents are then unknown. */
+static struct file_facts recall_facts(const struct host *host, const Request *request)
 {
+    struct file_facts facts = {0};
+    char *path = backups__path(host, request->id, true);
+    const bool is_stored = getxattr(path, FACTS_ATTRIBUTE, &facts, sizeof facts) == (ssize_t)sizeof facts;
+    free(path);
+    if (is_stored) {
+        facts.consistency[sizeof facts.consistency - 1] = '\0';
+        return facts;
+    }
     const VolumeSpec *last = request->n_volumes > 0 ? request->volumes[request->n_volumes - 1]->volume : NULL;
-    const bool is_disk = last != NULL && (last->machine || (last->block && !last->iso));
-    return is_disk && last->kind != COVEY__INTERNAL__V1__VOLUME_KIND__VOLUME_SNAPSHOT ? CONSISTENCY_CRASH : "";
+    if (last != NULL && volume_has_disk(last) && last->kind != COVEY__INTERNAL__V1__VOLUME_KIND__VOLUME_SNAPSHOT) {
+        return (struct file_facts){.consistency = CONSISTENCY_CRASH};
+    }
+    return (struct file_facts){0};
 }
 
 int backups__make(struct host *host, const Request *request, Covey__Internal__V1__MakeBackupResponse *out,
@@ -274,7 +294,7 @@ int backups__make(struct host *host, const Request *request, Covey__Internal__V1
     if (!host__name_ok(request->id)) {
         return error_set(err, STATUS_INVALID_ARGUMENT, "Invalid backup ID");
     }
-    struct file_facts facts = {.consistency = assume_consistency(request)};
+    struct file_facts facts = recall_facts(host, request);
     if (backup_size(host, request->id, true) < 0 && start_job(host, request, err) != STATUS_OK) {
         return (int)err->code;
     }
@@ -284,7 +304,8 @@ int backups__make(struct host *host, const Request *request, Covey__Internal__V1
     }
     out->size = backup_size(host, request->id, true);
     out->done = ended && out->size >= 0;
-    out->consistency = (char *)(out->done && facts.consistency != NULL ? facts.consistency : "");
+    out->consistency = (char *)(out->done ? consistency_named(facts.consistency) : "");
+    out->in_use = facts.in_use != 0;
     out->contents = facts.contents;
     out->omitted = facts.omitted;
     out->size = out->done ? out->size : backup_size(host, request->id, false);

@@ -10,6 +10,8 @@
 #include "server/agent/storage/volumes.h"
 #include "server/agent/system/helper.h"
 #include "server/agent/system/host_context.h"
+#include "server/helpers/common/file_locks.h"
+#include "server/model/omissions.h"
 #include <dirent.h>
 #include <errno.h>
 #include <fcntl.h>
@@ -224,6 +226,7 @@ struct backup_sender {
     char hex[17];
     struct stream_part *sent; /* the parts sent so far, which later ones can use as their base */
     size_t count;
+    struct stream_copy previous; /* the volume before the current one, and the copy that was sent; borrowed */
     struct backup_streams *out;
 };
 
@@ -324,6 +327,30 @@ static int send_inner(struct backup_sender *in, const char *path, const char *sh
     return status;
 }
 
+/* LXD's format has no place for the flags of chattr. Locked files could not be moved into its layout. */
+static int drop_flags(struct backup_sender *in, const char *path, const char *shaped, struct error *err)
+{
+    const struct storage_driver *driver = in->pool.driver;
+    int status = STATUS_OK;
+    if (in->out->omitted == 0 && driver->stream_list_flags != NULL) {
+        char *records = NULL;
+        size_t size = 0;
+        FILE *list = open_memstream(&records, &size);
+        if (list == NULL) {
+            core_oom();
+        }
+        status = driver->stream_list_flags(in->previous.still != NULL ? &in->previous : NULL,
+                                           &(struct stream_copy){path, shaped}, list, err);
+        (void)fclose(list); /* the driver has flushed it */
+        free(records);
+        in->out->omitted = size > 0 ? OMITTED_FLAGS : 0;
+    }
+    if (status == STATUS_OK && in->out->omitted != 0) {
+        (void)file_locks_clear(shaped); /* the flags may be other ones */
+    }
+    return status;
+}
+
 /* Clones the volume at `path` to `shaped` and converts the clone. `snapshot` is NULL for the volume itself. */
 static int prepare_copy(struct backup_sender *in, const char *path, const char *shaped,
                         const Covey__Internal__V1__BackupVolume *asked, const char *snapshot, struct error *err)
@@ -342,6 +369,9 @@ static int prepare_copy(struct backup_sender *in, const char *path, const char *
         return (int)err->code;
     }
     if (driver->volume_open != NULL && driver->volume_open(path, shaped, true, err) != STATUS_OK) {
+        return (int)err->code;
+    }
+    if (drop_flags(in, path, shaped, err) != STATUS_OK) {
         return (int)err->code;
     }
     if (machine && flatten_machine(in->host, shaped, err) != STATUS_OK) {
@@ -368,6 +398,7 @@ static int send_volume(struct backup_sender *in, size_t i, const json_t *volume,
         status = send_part(in, shaped,
                            (struct stream_part){xstrdup(""), xstrdup(path), temporary_path(in, in->count, "sent")},
                            made, err);
+        in->previous = (struct stream_copy){path, in->sent[in->count - 1].still};
         json_decref(made);
     }
     if (!status)

@@ -165,6 +165,12 @@ static int shift_clone(struct host *host, const char *folder, const struct id_ra
     return host__helper(host, "shift", request, HELPER_SHIFT_MS_MAX, NULL, err);
 }
 
+/* Whoever may create a privileged container gains nothing from the metadata that only such a container can set. */
+static bool is_trusted(const struct unpacking *in)
+{
+    return in->spec != NULL ? in->spec->allows_privileged : in->volume->allows_privileged;
+}
+
 static int fill_from_restic(const struct unpacking *in, const char *folder, const struct id_ranges *ids,
                             struct error *err)
 {
@@ -175,7 +181,9 @@ static int fill_from_restic(const struct unpacking *in, const char *folder, cons
                                            .base = in->base != NULL ? in->base_id : NULL,
                                            .folder = folder,
                                            .ids = ids,
-                                           .block = in->disk && !in->machine};
+                                           .block = in->disk && !in->machine,
+                                           .privileged = is_trusted(in),
+                                           .omitted = in->omitted};
     const int status = restic_fill(in->host, &filling, err);
     free(prefix);
     if (status != STATUS_OK) {
@@ -205,9 +213,13 @@ static int unpack_volume(const struct unpacking *in, const char *folder, const s
         json_decref(request);
         return (int)err->code;
     }
-    if (host__helper(in->host, "restore", request, HELPER_TRANSFER_MS_MAX, NULL, err) != STATUS_OK) {
+    json_t *answer = NULL;
+    json_object_set_new(request, "privileged", json_boolean(is_trusted(in)));
+    if (host__helper(in->host, "restore", request, HELPER_TRANSFER_MS_MAX, &answer, err) != STATUS_OK) {
         return (int)err->code;
     }
+    *in->omitted |= (unsigned)json_integer_value(json_object_get(answer, "omitted"));
+    json_decref(answer);
     if (*inside == '\0' && empty_root__complete(folder, ids, err) != STATUS_OK) {
         return (int)err->code;
     }
@@ -328,13 +340,14 @@ static int open_backup(struct host *host, const char *id, char **file, json_t **
 }
 
 int backups__restore_instance(struct host *host, const char *id, const InstanceSpec *spec, const VolumeSpec *like,
-                              struct error *err)
+                              unsigned *omitted, struct error *err)
 {
     char *file = NULL;
     json_t *index = NULL;
     int status = open_backup(host, id, &file, &index, err);
     if (status == STATUS_OK) {
         struct unpacking in = {.host = host, .id = id, .spec = spec, .file = file, .index = index};
+        in.omitted = omitted;
         in.machine = instance_type_is_machine(spec->type);
         status = create_sharing(&in, like, err);
     }
@@ -382,7 +395,7 @@ static int restore_volumes(const struct unpacking *backup, const Request *reques
     return status;
 }
 
-int backups__restore_volume(struct host *host, const Request *request, struct error *err)
+int backups__restore_volume(struct host *host, const Request *request, unsigned *omitted, struct error *err)
 {
     if (request->raw) {
         return iso_volume__create(host, request->id, request->target, err);
@@ -391,8 +404,9 @@ int backups__restore_volume(struct host *host, const Request *request, struct er
     json_t *index = NULL;
     int status = open_backup(host, request->id, &file, &index, err);
     if (status == STATUS_OK) {
-        const struct unpacking backup = {
+        struct unpacking backup = {
             .host = host, .id = request->id, .custom = request->custom, .file = file, .index = index};
+        backup.omitted = omitted;
         status = restore_volumes(&backup, request, err);
     }
     json_decref(index);

@@ -1,7 +1,6 @@
 /* See backup_views.h. */
 #include "backup_views.h"
 
-#include "volume_copies.h"
 #include <stdlib.h>
 
 enum { VOLUME_STACK_BYTES = 8192 };
@@ -13,7 +12,7 @@ struct held_views {
     void *ud;
     const char **paths;
     size_t count;
-    const char *consistency;
+    struct backup_read *last;
 };
 
 static int hold_rest(struct held_views *views, struct error *err);
@@ -27,17 +26,21 @@ static int add_view(void *ud, const char *path, struct error *err)
 
 static int hold_rest(struct held_views *views, struct error *err)
 {
-    return views->count < views->request->n_volumes
-               ? volumes__still_as(views->host, views->request->volumes[views->count]->volume, &views->consistency,
-                                   add_view, views, err)
-               : views->use(views->ud, views->paths, views->consistency, err);
+    const size_t total = views->request->n_volumes;
+    struct backup_read snapshot = {0};
+    if (views->count == total) {
+        return views->use(views->ud, views->paths, err);
+    }
+    return stable_read__for_backup(views->host, views->request->volumes[views->count]->volume,
+                                   views->count + 1 == total ? views->last : &snapshot, add_view, views, err);
 }
 
 int backup_views_hold(struct host *host, const Covey__Internal__V1__MakeBackupRequest *request, backup_views_fn *use,
-                      void *ud, struct error *err)
+                      void *ud, struct backup_read *last, struct error *err)
 {
     const char **paths = xcalloc(request->n_volumes + 1, sizeof *paths);
-    const int status = hold_rest(&(struct held_views){host, request, use, ud, paths, 0, ""}, err);
+    *last = (struct backup_read){.without_freeze = request->without_freeze, .consistency = ""};
+    const int status = hold_rest(&(struct held_views){host, request, use, ud, paths, 0, last}, err);
     free(paths);
     return status;
 }

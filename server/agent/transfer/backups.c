@@ -9,6 +9,7 @@
 #include "server/agent/system/files.h"
 #include "server/agent/system/helper.h"
 #include "server/agent/system/host_context.h"
+#include "server/helpers/common/file_locks.h"
 #include <dirent.h>
 #include <errno.h>
 #include <fcntl.h>
@@ -109,13 +110,13 @@ void backups__clean(struct host *host, bool all)
 {
     struct error err = ERROR_INIT;
     char *folder = xasprintf("%s/" FOLDER, host->state_dir);
-    if (all && dir_remove_all(folder, &err) != STATUS_OK) {
+    if (all && file_locks_remove_all(folder, &err) != STATUS_OK) {
         log_warn("backup.clean", "error=\"%s\"", err.text);
     }
     DIR *dir = opendir(folder);
     for (struct dirent *entry; dir != NULL && (entry = readdir(dir)) != NULL;) {
         char *path = xasprintf("%s/%s", folder, entry->d_name); /* the export of a restic backup has a directory */
-        if (str_prefix(entry->d_name, BACKUP_UNFINISHED) && dir_remove_all(path, &err) != STATUS_OK) {
+        if (str_prefix(entry->d_name, BACKUP_UNFINISHED) && file_locks_remove_all(path, &err) != STATUS_OK) {
             log_warn("backup.clean", "error=\"%s\"", err.text);
         }
         free(path);

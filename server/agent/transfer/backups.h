@@ -19,6 +19,7 @@ struct unpacking { /* one volume of a backup */
     struct backup_pass *pass; /* shared by snapshots that are unpacked together; NULL reads the file separately */
     const char *base;         /* the path of the volume whose clone is being updated; NULL if the target is empty */
     const char *base_id;
+    unsigned *omitted; /* collects the metadata that was not restored (server/model/omissions.h) */
 };
 
 /* ---- backups.c ---- */
@@ -41,11 +42,11 @@ int backups__upload_part(struct host *host, const Covey__Internal__V1__UploadBac
                          struct arena *arena, Covey__Internal__V1__UploadBackupPartResponse *out, struct error *err);
 
 /* ---- backup_unpack.c ---- */
-/* `like` is the preceding snapshot, or NULL. */
+/* `like` is the preceding snapshot, or NULL. For *omitted, see struct unpacking. */
 int backups__restore_instance(struct host *host, const char *id, const InstanceSpec *spec, const VolumeSpec *like,
-                              struct error *err);
+                              unsigned *omitted, struct error *err);
 int backups__restore_volume(struct host *host, const Covey__Internal__V1__UnpackBackupRequest *request,
-                            struct error *err);
+                            unsigned *omitted, struct error *err);
 /* Returns the path in the archive of a volume or, unless `snapshot` is empty, of a snapshot, followed by `suffix`. The
  * caller frees it. */
 char *backups__archive_path(const struct unpacking *in, const char *snapshot, const char *suffix);
@@ -58,6 +59,7 @@ struct backup_streams {
     json_t *header; /* for the archive */
     int *files;     /* the descriptors that the volumes' "stream" fields refer to */
     size_t count;
+    unsigned omitted; /* see server/model/omissions.h */
 };
 /* Writes the streams, and completes the index and the list of volumes. Free *out after writing the archive, and after a
  * failure. */

@@ -8,6 +8,7 @@
 #include "server/agent/storage/disk.h"
 #include "server/agent/storage/idmaps.h"
 #include "server/agent/storage/volume_scan.h"
+#include "server/model/consistency.h"
 #include <errno.h>
 #include <fcntl.h>
 #include <stdlib.h>
@@ -17,6 +18,7 @@ enum { OPEN_DIRECTORY = O_RDONLY | O_DIRECTORY | O_NOFOLLOW | O_CLOEXEC };
 enum {
     PASSES_MAX = 4,      /* before the pause */
     BRIEF_PASS_MS = 250, /* the next one, in the pause, will hardly take longer */
+    GROWTH_PERCENT = 10, /* of a volume between its measurement and its copy */
 };
 
 static int copy_all(struct capture *capture, struct error *err);
@@ -211,6 +213,7 @@ static int copy_at_instant(void *ud, struct error *err)
 {
     struct capture *capture = ud;
     capture->has_copied = true;
+    writers__pause(&capture->writers);
     for (size_t i = 0; i < capture->count; i++) {
         struct capture_part *part = &capture->parts[i];
         if (part->method == CAPTURE_UNUSED_DISK) {
@@ -250,6 +253,7 @@ static int pass_instant(struct capture *capture, struct error *err)
     if (quiesce__await_copies(quiesce, capture->call, err) != STATUS_OK || catch_up(capture, err) != STATUS_OK) {
         return (int)err->code;
     }
+    writers__hold(&capture->writers);
     if (capture->count > 1 || quiesce->capture != NULL) { /* this keeps the freeze short */
         flush_clones(capture);
     }
@@ -268,7 +272,7 @@ static int pass_instant(struct capture *capture, struct error *err)
 static int begin_volumes(struct capture *capture, struct error *err)
 {
     for (int passes = 0; passes <= 1; passes++) {
-        for (size_t i = 1; i < capture->count; i++) {
+        for (size_t i = passes ? 0 : 1; i < capture->count; i++) {
             struct capture_part *part = &capture->parts[i];
             if (part->method == (passes ? CAPTURE_PASSES : CAPTURE_MIRROR) &&
                 volumes__make_begin(&part->plan, &part->unfinished, err) != STATUS_OK) {
@@ -294,7 +298,9 @@ static int end_volume(struct capture_part *part, int status, struct error *err)
 static int copy_all(struct capture *capture, struct error *err)
 {
     int status = begin_volumes(capture, err) == STATUS_OK ? pass_instant(capture, err) : (int)err->code;
+    const char *shared = writers__resume(&capture->writers);
     quiesce__resume(&capture->quiesce);
+    capture->consistency = consistency_combine(capture->quiesce.consistency, shared);
     for (size_t i = 0; i < capture->count; i++) {
         struct capture_part *part = &capture->parts[i];
         if (status == STATUS_OK && part->method == CAPTURE_UNUSED_DISK) {
@@ -322,11 +328,50 @@ bool capture__has_snapshots(const struct opened_volume *source)
            source->spec->kind == COVEY__INTERNAL__V1__VOLUME_KIND__VOLUME_CUSTOM;
 }
 
-static bool becomes_snapshot(struct capture *capture, const struct capture_part *part)
+static bool becomes_snapshot(const struct capture_part *part)
 {
-    const char *snapshots = arena_printf(&capture->arena, "%s/%s/", part->source->pool.folder,
-                                         volumes__folder(COVEY__INTERNAL__V1__VOLUME_KIND__VOLUME_SNAPSHOT));
-    return capture__has_snapshots(part->source) && part->plan.path != NULL && str_prefix(part->plan.path, snapshots);
+    char *snapshots = xasprintf("%s/%s/", part->source->pool.folder,
+                                volumes__folder(COVEY__INTERNAL__V1__VOLUME_KIND__VOLUME_SNAPSHOT));
+    const bool becomes =
+        capture__has_snapshots(part->source) && part->plan.path != NULL && str_prefix(part->plan.path, snapshots);
+    free(snapshots);
+    return becomes;
+}
+
+static bool is_atomic(const struct capture_part *part)
+{
+    const struct pool *pool = &part->source->pool;
+    return becomes_snapshot(part) || (pool__clones(pool) && str_eq(pool->folder, part->plan.pool->folder));
+}
+
+bool capture__copies_data(const struct capture *capture)
+{
+    for (size_t i = 0; i < capture->count; i++) {
+        if (!is_atomic(&capture->parts[i])) {
+            return true;
+        }
+    }
+    return false;
+}
+
+bool capture__fits(const struct capture *capture)
+{
+    int64_t *bytes = xcalloc(capture->count, sizeof *bytes);
+    bool fits = true;
+    for (size_t i = 0; i < capture->count && fits; i++) {
+        const struct capture_part *part = &capture->parts[i];
+        if (is_atomic(part)) {
+            continue;
+        }
+        int64_t total = 0;
+        bytes[i] = volume_scan__copy_bytes(&part->source->pool, part->source->path);
+        for (size_t k = 0; k <= i; k++) {
+            total += str_eq(capture->parts[k].plan.pool->folder, part->plan.pool->folder) ? bytes[k] : 0;
+        }
+        fits = volume_scan__fits(part->plan.pool, total, GROWTH_PERCENT);
+    }
+    free(bytes);
+    return fits;
 }
 
 static void choose_method(struct capture *capture, struct capture_part *part)
@@ -336,11 +381,11 @@ static void choose_method(struct capture *capture, struct capture_part *part)
     part->content =
         (struct volume_content){offer_clone, fill_with_files, part, .is_volume = true, .measure = measure_disk};
     part->plan.content = &part->content;
-    part->content.snapshot_of = becomes_snapshot(capture, part) ? source->path : NULL;
-    if (part->content.snapshot_of != NULL ||
-        (pool__clones(&source->pool) && str_eq(source->pool.folder, part->plan.pool->folder))) {
+    part->content.snapshot_of = becomes_snapshot(part) ? source->path : NULL;
+    if (is_atomic(part)) {
         part->method = CAPTURE_CLONE;
-    } else if (capture->quiesce.capture != NULL && part != capture->parts && !source->spec->block) {
+    } else if (writers__exist(capture->host, source) ||
+               (capture->quiesce.capture != NULL && part != capture->parts && !source->spec->block)) {
         part->method = CAPTURE_PASSES;
         part->content.fill = start_passes;
     } else if (!is_own_disk(capture, source)) {
@@ -399,23 +444,36 @@ int capture__run(struct capture *capture, struct error *err)
     return (int)err->code;
 }
 
+static int hold_user(struct capture *capture, const InstanceSpec *user, struct error *err)
+{
+    char *key = instances__key(user->project, user->name);
+    capture->writers.own = arena_strdup(&capture->arena, key);
+    free(key);
+    writers__hold_preceding(&capture->writers);
+    return quiesce__begin(capture->host, user, &capture->quiesce, err);
+}
+
 int capture__begin(struct capture *capture, struct error *err)
 {
     const struct opened_volume *first = capture->parts[0].source;
+    capture->consistency = "";
     capture->quiesce = (struct quiesce){.consistency = ""};
+    capture->writers = (struct writers){.host = capture->host};
     arena_init(&capture->arena);
     for (size_t i = 0; i < capture->count; i++) {
-        if (volume__check_files(capture->parts[i].source, err) != STATUS_OK) {
+        const struct capture_part *part = &capture->parts[i];
+        if (volume__check_files(part->source, err) != STATUS_OK ||
+            (!is_atomic(part) && writers__watch(&capture->writers, part->source, err) != STATUS_OK)) {
             return (int)err->code;
         }
     }
     const InstanceSpec *user = volume__is_root(first->spec)
                                    ? &first->instance
                                    : disk_users__find_writer(capture->host, first->spec, first->path, &capture->arena);
-    if (user != NULL && !capture->is_paused &&
-        quiesce__begin(capture->host, user, &capture->quiesce, err) != STATUS_OK) {
+    if (user != NULL && !capture->is_paused && hold_user(capture, user, err) != STATUS_OK) {
         return (int)err->code;
     }
+    capture->consistency = capture->quiesce.consistency;
     for (size_t i = 0; i < capture->count; i++) {
         if (volumes__read_begin(capture->parts[i].source->path, &capture->parts[i].reading, err) != STATUS_OK) {
             return (int)err->code;
@@ -429,6 +487,16 @@ void capture__end(struct capture *capture)
     for (size_t i = 0; i < capture->count; i++) {
         volumes__read_end(&capture->parts[i].reading);
     }
+    writers__end(&capture->writers);
     quiesce__end(&capture->quiesce);
     arena_clear(&capture->arena);
+}
+
+int capture__one(struct capture_part part, const char **consistency, struct error *err)
+{
+    struct capture capture = {.host = part.source->pool.host, .parts = &part, .count = 1};
+    const int status = capture__begin(&capture, err) == STATUS_OK ? capture__run(&capture, err) : (int)err->code;
+    *consistency = capture.consistency;
+    capture__end(&capture);
+    return status;
 }

@@ -1,14 +1,15 @@
 /* Creates volumes on this member as copies of others, all at one instant. Every snapshot, backup, copy and replica
  * update of a volume that may be in use gets its data here. Any thread; blocks.
  *
- * A pool that can clone does so at that instant. Otherwise a running machine's disks are mirrored beforehand, and its
- * shared directories are copied in passes, so that its pause covers only their last changes. A container's files are
- * copied while it is paused. */
+ * A pool that can clone does so at that instant. Otherwise a running machine's disks are mirrored beforehand, and file
+ * system volumes that are in use are copied in passes, so that the pause of their writers covers only the last changes.
+ * A container's root is copied while it is paused. */
 #ifndef COVEY_SERVER_AGENT_TRANSFER_CAPTURE_H
 #define COVEY_SERVER_AGENT_TRANSFER_CAPTURE_H
 
 #include "server/agent/storage/quiesce.h"
 #include "server/agent/storage/volume_access.h"
+#include "writers.h"
 #include <sys/stat.h>
 
 struct capture;
@@ -41,7 +42,11 @@ struct capture {
     const char *run;
     bool is_paused; /* the caller has paused the instance, so all parts must be clones */
 
-    struct quiesce quiesce; /* has the consistency after capture__run() */
+    const char *consistency; /* the result of capture__run() (server/model/consistency.h) */
+
+    /* Private. */
+    struct quiesce quiesce; /* the instance that uses the first source, unless that is a file system volume */
+    struct writers writers; /* all other instances that write to sources which are copied file by file */
     struct arena arena;
     bool has_copied; /* the instant has passed */
 };
@@ -49,10 +54,17 @@ struct capture {
 /* Whether the volume's pool can take a snapshot of it, although it cannot clone. */
 bool capture__has_snapshots(const struct opened_volume *source);
 
+/* Whether a driver has to copy one of the sources, so that the capture takes time and space. */
+bool capture__copies_data(const struct capture *capture);
+/* Whether the pools have the space for those copies, and can still take the writes of their instances. */
+bool capture__fits(const struct capture *capture);
+
 /* Marks the instance that uses the first source as busy. Call capture__end() after a failure too. */
 int capture__begin(struct capture *capture, struct error *err);
 /* After a failure, some of the volumes may exist. */
 int capture__run(struct capture *capture, struct error *err);
 void capture__end(struct capture *capture);
+/* All three steps for one part. */
+int capture__one(struct capture_part part, const char **consistency, struct error *err);
 
 #endif

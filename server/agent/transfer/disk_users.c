@@ -29,32 +29,38 @@ static bool can_write_to(const struct host *host, const InstanceStatus *instance
     bool found = false;
     for (size_t i = 0; i < json_array_size(parts) && !found; i++) {
         const json_t *part = json_array_get(parts, i);
-        found = str_eq(part_text(part, "source"), source) && !json_is_true(json_object_get(part, "readonly"));
+        found = disks__part_uses(part, source) && !json_is_true(json_object_get(part, "readonly"));
     }
     json_decref(parts);
     free(key);
     return found;
 }
 
-const InstanceSpec *disk_users__find_writer(struct host *host, const VolumeSpec *volume, const char *path,
-                                            struct arena *arena)
+size_t disk_users__list(struct host *host, const char *path, struct arena *arena, const InstanceSpec ***out)
 {
-    InstanceStatus **list = NULL;
-    size_t count = 0;
-    if (disk_users__can_write(volume)) {
-        host_instances(host, arena, &list, &count);
-    }
     const char *source = arena_printf(arena, "%s/rootfs", path);
+    InstanceStatus **list = NULL;
+    size_t count = 0, found = 0;
+    *out = NULL;
+    host_instances(host, arena, &list, &count);
     for (size_t i = 0; i < count; i++) {
         if (can_write_to(host, list[i], source)) {
             InstanceSpec *writer = arena_alloc(arena, sizeof *writer);
             covey__internal__v1__instance_spec__init(writer);
             writer->project = list[i]->project;
             writer->name = list[i]->name;
-            return writer;
+            *out = arena_grow(arena, *out, found, sizeof(void *));
+            (*out)[found++] = writer;
         }
     }
-    return NULL;
+    return found;
+}
+
+const InstanceSpec *disk_users__find_writer(struct host *host, const VolumeSpec *volume, const char *path,
+                                            struct arena *arena)
+{
+    const InstanceSpec **writers = NULL;
+    return disk_users__can_write(volume) && disk_users__list(host, path, arena, &writers) > 0 ? writers[0] : NULL;
 }
 
 static struct timespec modified_at(const char *disk)

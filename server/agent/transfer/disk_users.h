@@ -5,6 +5,9 @@
 
 #include "server/agent/system/specs.h"
 
+/* Lists the names of the running instances that can write to the custom volume of any type whose directory is `path`,
+ * and returns their number. */
+size_t disk_users__list(struct host *host, const char *path, struct arena *arena, const InstanceSpec ***out);
 /* Whether machines can write to the volume: a custom block volume, but no snapshot and no ISO. */
 bool disk_users__can_write(const VolumeSpec *volume);
 /* Returns the names of the running machine that can write to such a volume, whose directory is `path`, or NULL. Only

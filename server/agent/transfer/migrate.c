@@ -17,12 +17,14 @@
 #include "server/agent/storage/empty_root.h"
 #include "server/agent/storage/idmaps.h"
 #include "server/agent/storage/inner.h"
+#include "server/agent/storage/metadata_scan.h"
 #include "server/agent/storage/volume_access.h"
 #include "server/agent/storage/volumes.h"
 #include "server/lib/migration/index.h"
 #include "server/lib/migration/offer.h"
 #include "server/lib/migration/watch.h"
 #include "server/model/instance_type.h"
+#include "server/model/omissions.h"
 #include "transfers_state.h"
 #include "volume_copies.h"
 #include <malloc.h>
@@ -309,6 +311,7 @@ struct migration_sender {
     const PoolSpec *pool;
     const char *name; /* the snapshot that is being inspected; "" for the volume */
     bool custom, machine;
+    unsigned omitted;
     int64_t disk_bytes; /* of a machine */
 };
 
@@ -341,9 +344,18 @@ static int inspect_volume(void *ud, const char *path, struct error *err)
     return STATUS_OK;
 }
 
+/* rsync sends no flags, and privileged attributes only for the root of a privileged container. */
+static void note_omissions(struct migration_sender *in, const char *path)
+{
+    const bool is_privileged_root = !in->custom && json_array_size(in->ids) == 0;
+    const unsigned lost = OMITTED_FLAGS | (is_privileged_root ? 0 : OMITTED_ATTRIBUTES);
+    in->omitted |= metadata_scan__find(path, lost & ~in->omitted);
+}
+
 static int send_folder(void *ud, const char *path, struct error *err)
 {
-    const struct migration_sender *in = ud;
+    struct migration_sender *in = ud;
+    note_omissions(in, path);
     const struct migration_offer *offer = &in->session->offer;
     const struct rsync_lane lane = lane_of(in->session);
     if (in->custom) {
@@ -412,12 +424,13 @@ static int send_all(struct migration_sender *in, const Covey__Internal__V1__Send
             return err->code;
         }
     }
-    /* A container is frozen while it is read. A custom volume is not, so a clone is sent where possible. */
+    /* A container is frozen while it is read. A custom volume is sent from a temporary copy where possible. */
     return in->custom ? volumes__still(in->host, request->volume, send_folder, in, err)
                       : volumes__read_stable(in->host, request->volume, send_folder, in, err);
 }
 
-int migrate__send(struct host *host, const Covey__Internal__V1__SendMigrationRequest *request, struct error *err)
+int migrate__send(struct host *host, const Covey__Internal__V1__SendMigrationRequest *request, unsigned *omitted,
+                  struct error *err)
 {
     struct migration_sender in = {.host = host, .name = "", .custom = request->custom};
     if (request->session == NULL || request->volume == NULL) {
@@ -435,6 +448,7 @@ int migrate__send(struct host *host, const Covey__Internal__V1__SendMigrationReq
         migration_outcome_send(in.session->streams[CONTROL], err, ERROR_IGNORED);
     }
     status = migration_watch_end(&in.session->watch, status, err);
+    *omitted = in.omitted;
     json_decref(in.ids);
     json_decref(in.inner);
     session_end(host, in.session);

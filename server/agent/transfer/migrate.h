@@ -6,7 +6,9 @@
 #include "server/lib/migration/stream.h"
 
 /* These implement the methods in agent.proto, and block. */
-int migrate__send(struct host *host, const Covey__Internal__V1__SendMigrationRequest *request, struct error *err);
+/* Sets *omitted to the metadata that LXD's protocol cannot carry (server/model/omissions.h). */
+int migrate__send(struct host *host, const Covey__Internal__V1__SendMigrationRequest *request, unsigned *omitted,
+                  struct error *err);
 int migrate__open(struct host *host, const Covey__Internal__V1__MigrationSession *request, struct arena *arena,
                   Covey__Internal__V1__MigrationOffer **out, struct error *err);
 int migrate__take(struct host *host, const Covey__Internal__V1__TakeMigrationRequest *request, struct arena *arena,

@@ -130,6 +130,19 @@ static int send_volume(struct host *host, const char *volume, struct rpc_call *c
     return rc;
 }
 
+static Covey__Internal__V1__VolumeSpec root_of(const InstanceSpec *spec)
+{
+    Covey__Internal__V1__VolumeSpec out = COVEY__INTERNAL__V1__VOLUME_SPEC__INIT;
+    out.pool = spec->pool;
+    out.id = spec->volume;
+    out.project = spec->project;
+    out.instance = spec->name;
+    out.uuid = spec->uuid;
+    out.machine = instance_type_is_machine(spec->type);
+    out.may_be_empty = spec->may_be_empty;
+    return out;
+}
+
 int transfer__fetch(struct host *host, const InstanceSpec *spec, struct rpc_call *call, struct error *err)
 {
     struct instance *one = NULL;
@@ -141,6 +154,10 @@ int transfer__fetch(struct host *host, const InstanceSpec *spec, struct rpc_call
     rc = volumes__root(host, spec, &volume, err);
     if (!rc && access(volume, F_OK) < 0)
         rc = error_set(err, STATUS_NOT_FOUND, "This member has no volume of instance \"%s\"", spec->name);
+    if (rc == STATUS_OK && spec->may_be_empty) { /* the target could not tell this root from an empty one */
+        const VolumeSpec root = root_of(spec);
+        rc = volume__check_files(&(struct opened_volume){.spec = &root, .path = volume}, err);
+    }
     rc = rc ? rc : owners__finish(host, one, spec, err);
     logs__adopt(host, spec);
     struct error why = ERROR_INIT; /* a move must not fail for a log */
@@ -539,19 +556,6 @@ int transfer__pull_logs(struct host *host, const Covey__Internal__V1__PullInstan
     if (instances__check_spec(request->spec, err) || instances__check_spec(request->source, err))
         return err->code;
     return pull_logs(&in, request->address, request->source, err);
-}
-
-static Covey__Internal__V1__VolumeSpec root_of(const InstanceSpec *spec)
-{
-    Covey__Internal__V1__VolumeSpec out = COVEY__INTERNAL__V1__VOLUME_SPEC__INIT;
-    out.pool = spec->pool;
-    out.id = spec->volume;
-    out.project = spec->project;
-    out.instance = spec->name;
-    out.uuid = spec->uuid;
-    out.machine = instance_type_is_machine(spec->type);
-    out.may_be_empty = spec->may_be_empty;
-    return out;
 }
 
 static int pull_instance(struct host *host, const Covey__Internal__V1__PullInstanceRequest *request, struct rpc_call *call, struct error *err)

@@ -34,7 +34,8 @@ static int check_cgroups(const struct host *host, const InstanceSpec *spec, stru
                      "The image has requirements.cgroup=%s, but this host has cgroup %s", required, own);
 }
 
-static int create_root(struct host *host, const Covey__Internal__V1__CreateInstanceRequest *request, struct error *err)
+static int create_root(struct host *host, const Covey__Internal__V1__CreateInstanceRequest *request, unsigned *omitted,
+                       struct error *err)
 {
     if (request->source != NULL) {
         return volumes__copy_instance(host, request->source, request->like, request->spec, err);
@@ -43,7 +44,7 @@ static int create_root(struct host *host, const Covey__Internal__V1__CreateInsta
         return machine_roots__import(host, request->spec, &(struct uploaded_disk){request->backup, request->disk}, err);
     }
     if (!str_empty(request->backup)) {
-        return backups__restore_instance(host, request->backup, request->spec, request->like, err);
+        return backups__restore_instance(host, request->backup, request->spec, request->like, omitted, err);
     }
     if (instance_type_is_machine(request->spec->type)) {
         return machine_roots__create(host, request->spec, request->image, err);
@@ -58,12 +59,14 @@ static int create_instance(struct rpc_call *call, const Covey__Internal__V1__Cre
                            Covey__Internal__V1__InstanceKeys **response, struct error *err, void *ud)
 {
     const InstanceSpec *spec = request->spec;
+    unsigned omitted = 0;
     if (instances__check_spec(spec, err) != STATUS_OK || instances__validate(ud, spec, err) != STATUS_OK ||
-        create_root(ud, request, err) != STATUS_OK) {
+        create_root(ud, request, &omitted, err) != STATUS_OK) {
         return (int)err->code;
     }
     idmap__next(ud, spec, rpc_arena(call), response);
     application__add_key(ud, spec, rpc_arena(call), *response);
+    (*response)->omitted = omitted;
     return STATUS_OK;
 }
 
@@ -115,12 +118,8 @@ static int get_volume_usage(struct rpc_call *call, const VolumeSpec *request,
 static int snapshot_volume(struct rpc_call *call, const Covey__Internal__V1__SnapshotVolumeRequest *request,
                            Covey__Internal__V1__SnapshotVolumeResponse **response, struct error *err, void *ud)
 {
-    const char *consistency = "";
-    const int status = volumes__snapshot(ud, request, call, &consistency, err);
     *response = arena_alloc(rpc_arena(call), sizeof **response);
-    covey__internal__v1__snapshot_volume_response__init(*response);
-    (*response)->consistency = (char *)consistency;
-    return status;
+    return volumes__snapshot(ud, request, call, *response, err);
 }
 
 static int snapshot_machine(struct rpc_call *call, const Covey__Internal__V1__SnapshotMachineRequest *request,
@@ -209,13 +208,17 @@ static int unpack_backup(struct rpc_call *call, const Covey__Internal__V1__Unpac
         return uploaded_disk__create_volume(ud, &(struct uploaded_disk){request->id, request->disk}, request->target,
                                             err);
     }
-    return backups__restore_volume(ud, request, err);
+    *response = arena_alloc(rpc_arena(call), sizeof **response);
+    covey__internal__v1__unpack_backup_response__init(*response);
+    return backups__restore_volume(ud, request, &(*response)->omitted, err);
 }
 
 static int send_migration(struct rpc_call *call, const Covey__Internal__V1__SendMigrationRequest *request,
                           Covey__Internal__V1__SendMigrationResponse **response, struct error *err, void *ud)
 {
-    return migrate__send(ud, request, err);
+    *response = arena_alloc(rpc_arena(call), sizeof **response);
+    covey__internal__v1__send_migration_response__init(*response);
+    return migrate__send(ud, request, &(*response)->omitted, err);
 }
 
 static int open_migration(struct rpc_call *call, const Covey__Internal__V1__MigrationSession *request,

@@ -2,150 +2,29 @@
 #include "volume_copies.h"
 
 #include "capture.h"
-#include "disk_users.h"
 #include "server/agent/instance/instance.h"
 #include "server/agent/registry/registry.h"
 #include "server/agent/storage/disk.h"
 #include "server/agent/storage/volume_descriptions.h"
 #include "server/agent/storage/volume_ids.h"
-#include "server/agent/storage/volume_scan.h"
 #include "server/model/consistency.h"
 #include <stdlib.h>
 #include <unistd.h>
 
 typedef Covey__Internal__V1__SnapshotVolumeRequest SnapshotRequest;
+typedef Covey__Internal__V1__SnapshotVolumeResponse SnapshotResponse;
 
-/* `consistency` may be NULL. */
-static int capture_one(struct capture_part part, const char **consistency, struct error *err)
-{
-    struct capture capture = {.host = part.source->pool.host, .parts = &part, .count = 1};
-    const int status = capture__begin(&capture, err) == STATUS_OK ? capture__run(&capture, err) : (int)err->code;
-    if (consistency != NULL) {
-        *consistency = capture.quiesce.consistency;
-    }
-    capture__end(&capture);
-    return status;
-}
-
+/* An existing target counts as complete, so an inconsistent one must not stay. */
 static int copy_to_plan(const struct opened_volume *source, const struct volume_plan *plan, struct error *err)
 {
-    return capture_one((struct capture_part){.source = source, .plan = *plan}, NULL, err);
-}
-
-/* ---- temporary copies ---- */
-
-/* Returns the instance that writes to a root or a block volume, or NULL. */
-static const InstanceSpec *find_writer(struct host *host, const struct opened_volume *volume, struct arena *arena)
-{
-    return volume__is_root(volume->spec) ? &volume->instance
-                                         : disk_users__find_writer(host, volume->spec, volume->path, arena);
-}
-
-static int find_writer_status(struct host *host, const struct opened_volume *volume)
-{
-    struct arena arena;
-    arena_init(&arena);
-    const InstanceSpec *writer = find_writer(host, volume, &arena);
-    const int status = writer != NULL ? instances__status(host, writer, NULL) : INSTANCE_STOPPED;
-    arena_clear(&arena);
-    return status;
-}
-
-static bool needs_temporary_copy(struct host *host, const struct opened_volume *volume)
-{
-    return volume->spec->kind != COVEY__INTERNAL__V1__VOLUME_KIND__VOLUME_SNAPSHOT &&
-           (pool__clones(&volume->pool) || instances__alive(find_writer_status(host, volume)));
-}
-
-static bool is_running_disk(struct host *host, const struct opened_volume *volume)
-{
-    const int status =
-        volume->spec->machine || volume->spec->block ? find_writer_status(host, volume) : INSTANCE_STOPPED;
-    return instances__alive(status) && status != INSTANCE_FROZEN;
-}
-
-static bool avoids_long_pause(struct host *host, const struct opened_volume *volume)
-{
-    const struct pool *pool = &volume->pool;
-    return is_running_disk(host, volume) &&
-           (pool__clones(pool) || volume_scan__fits(pool, volume_scan__copy_bytes(pool, volume->path), 0));
-}
-
-struct stable_read {
-    bool (*wants_copy)(struct host *host, const struct opened_volume *volume);
-    const char **consistency;
-    int (*use)(void *ud, const char *path, struct error *err);
-    void *ud;
-};
-
-static int read_temporary_copy(const struct opened_volume *volume, const struct stable_read *read, struct error *err)
-{
-    char hex[17];
-    random_hex(hex, 8);
-    char *path = xasprintf("%s/%s/" VOLUME_UNFINISHED "still-%s", volume->pool.folder,
-                           volumes__folder(COVEY__INTERNAL__V1__VOLUME_KIND__VOLUME_SNAPSHOT), hex);
-    struct volume_plan plan = volume__plan(volume);
-    plan.path = path;
-    plan.size = volume->spec->block ? plan.size : 0; /* files need no limit, but a disk needs enough space */
-    int status = capture_one((struct capture_part){.source = volume, .plan = plan}, read->consistency, err);
-    if (status == STATUS_OK) {
-        status = read->use(read->ud, path, err);
+    const char *consistency = "";
+    if (capture__one((struct capture_part){.source = source, .plan = *plan}, &consistency, err) != STATUS_OK) {
+        return (int)err->code;
     }
-    struct error why = ERROR_INIT;
-    if (volumes__drop(volume->pool.host, path, &why) != STATUS_OK) {
-        log_warn("volume.clean", "path=%s text=\"%s\"", path, why.text);
+    if (!str_eq(consistency, CONSISTENCY_NONE)) {
+        return STATUS_OK;
     }
-    free(path);
-    return status;
-}
-
-static int read_in_long_pause(struct host *host, const struct opened_volume *volume, const struct stable_read *read,
-                              struct error *err)
-{
-    struct arena arena;
-    arena_init(&arena);
-    const InstanceSpec *writer = find_writer(host, volume, &arena); /* it may have stopped meanwhile */
-    if (writer != NULL) {
-        disk_users__report_long_pause(writer, volume->spec->pool->name, true);
-    }
-    const int status = disk_users__read(host, volume->spec, read->use, read->ud, err);
-    if (writer != NULL) {
-        disk_users__report_long_pause(writer, volume->spec->pool->name, false);
-    }
-    arena_clear(&arena);
-    return status;
-}
-
-static int read_stable(struct host *host, const VolumeSpec *spec, const struct stable_read *read, struct error *err)
-{
-    struct opened_volume volume;
-    int status = volume__open_existing(host, spec, VOLUME_FILES, &volume, err);
-    const bool copies = status == STATUS_OK && (capture__has_snapshots(&volume) || read->wants_copy(host, &volume));
-    const bool pauses = status == STATUS_OK && !copies && is_running_disk(host, &volume);
-    if (copies || pauses) {
-        status = copies ? read_temporary_copy(&volume, read, err) : read_in_long_pause(host, &volume, read, err);
-    }
-    volume__close(&volume);
-    return status != STATUS_OK || copies || pauses ? status : disk_users__read(host, spec, read->use, read->ud, err);
-}
-
-int volumes__still_as(struct host *host, const VolumeSpec *spec, const char **consistency,
-                      int (*use)(void *ud, const char *path, struct error *err), void *ud, struct error *err)
-{
-    *consistency = "";
-    return read_stable(host, spec, &(struct stable_read){needs_temporary_copy, consistency, use, ud}, err);
-}
-
-int volumes__still(struct host *host, const VolumeSpec *spec, int (*use)(void *ud, const char *path, struct error *err),
-                   void *ud, struct error *err)
-{
-    return read_stable(host, spec, &(struct stable_read){needs_temporary_copy, NULL, use, ud}, err);
-}
-
-int volumes__read_stable(struct host *host, const VolumeSpec *spec,
-                         int (*use)(void *ud, const char *path, struct error *err), void *ud, struct error *err)
-{
-    return read_stable(host, spec, &(struct stable_read){avoids_long_pause, NULL, use, ud}, err);
+    return volumes__drop(source->pool.host, plan->path, err) == STATUS_OK ? writers__refuse(err) : (int)err->code;
 }
 
 /* ---- snapshots and copies of volumes ---- */
@@ -191,13 +70,17 @@ static int copy_view(void *ud, const char *path, struct error *err)
     return copy_to_plan(&view, &plan, err);
 }
 
-/* Instances on other members may be writing to the source, so the files come from a temporary snapshot. */
+/* A snapshot pauses no instance, and also excludes the writes of instances on other members. */
 static int copy_pair(struct volume_pair *pair, struct error *err)
 {
-    return capture__has_snapshots(&pair->source) &&
-                   pair->target.spec->kind == COVEY__INTERNAL__V1__VOLUME_KIND__VOLUME_CUSTOM
-               ? read_temporary_copy(&pair->source, &(struct stable_read){.use = copy_view, .ud = pair}, err)
-               : copy_view(pair, pair->source.path, err);
+    const struct opened_volume *source = &pair->source;
+    const bool leaves_pool = !str_eq(source->pool.folder, pair->target.pool.folder);
+    const bool uses_snapshot =
+        capture__has_snapshots(source)
+            ? pair->target.spec->kind == COVEY__INTERNAL__V1__VOLUME_KIND__VOLUME_CUSTOM
+            : leaves_pool && pool__clones(&source->pool) && writers__exist(source->pool.host, source);
+    return uses_snapshot ? volumes__still(source->pool.host, source->spec, copy_view, pair, err)
+                         : copy_view(pair, source->path, err);
 }
 
 int volumes__copy(struct host *host, const Covey__Internal__V1__CopyVolumeRequest *request, struct error *err)
@@ -266,27 +149,40 @@ static int take_missing(struct capture *capture, struct error *err)
 }
 
 /* Nothing records whether the guest was frozen for the snapshots of an earlier call. */
-static const char *assume_consistency(struct host *host, const struct opened_volume *source)
+static const char *assume_consistency(const struct opened_volume *source)
 {
     const bool is_disk = source->spec->machine || source->spec->block;
-    return is_disk && instances__alive(find_writer_status(host, source)) ? CONSISTENCY_CRASH : "";
+    return is_disk && stable_read__is_in_use(source) ? CONSISTENCY_CRASH : "";
+}
+
+static bool should_skip(const struct capture *capture, bool *in_use)
+{
+    for (size_t i = 0; i < capture->count && !*in_use; i++) {
+        *in_use = stable_read__is_in_use(capture->parts[i].source);
+    }
+    return capture__copies_data(capture) && (!*in_use || !capture__fits(capture));
 }
 
 /* `capture` has everything but the parts. */
-static int take_snapshots(struct capture capture, const SnapshotRequest *request, size_t count,
-                          const char **consistency, struct error *err)
+static int take_snapshots(struct capture capture, const SnapshotRequest *request, size_t count, SnapshotResponse *out,
+                          struct error *err)
 {
     struct volume_pair *pairs = xcalloc(count, sizeof *pairs);
-    bool complete = false;
+    bool complete = false, in_use = false;
+    covey__internal__v1__snapshot_volume_response__init(out);
     capture.parts = xcalloc(count, sizeof *capture.parts);
     capture.count = count;
     int status = open_snapshots(&capture, request, pairs, &complete, err);
-    *consistency = status == STATUS_OK && complete ? assume_consistency(capture.host, &pairs[0].source) : "";
-    if (status == STATUS_OK && !complete) {
+    if (status == STATUS_OK && complete) {
+        out->consistency = (char *)assume_consistency(&pairs[0].source);
+    } else if (status == STATUS_OK && request->may_skip && should_skip(&capture, &in_use)) {
+        out->skipped = true;
+    } else if (status == STATUS_OK) {
         status = capture__begin(&capture, err) == STATUS_OK ? take_missing(&capture, err) : (int)err->code;
-        *consistency = status == STATUS_OK ? capture.quiesce.consistency : "";
+        out->consistency = (char *)capture.consistency;
         capture__end(&capture);
     }
+    out->in_use = in_use;
     for (size_t i = 0; i < count; i++) {
         close_pair(&pairs[i]);
     }
@@ -295,23 +191,22 @@ static int take_snapshots(struct capture capture, const SnapshotRequest *request
     return status;
 }
 
-int volumes__snapshot(struct host *host, const SnapshotRequest *request, struct rpc_call *call,
-                      const char **consistency, struct error *err)
+int volumes__snapshot(struct host *host, const SnapshotRequest *request, struct rpc_call *call, SnapshotResponse *out,
+                      struct error *err)
 {
-    return take_snapshots((struct capture){.host = host, .call = call}, request, 1 + request->n_others, consistency,
-                          err);
+    return take_snapshots((struct capture){.host = host, .call = call}, request, 1 + request->n_others, out, err);
 }
 
 int volumes__snapshot_frozen(struct host *host, const SnapshotRequest *request, struct error *err)
 {
-    const char *unused = NULL;
+    SnapshotResponse unused;
     return take_snapshots((struct capture){.host = host, .is_paused = true}, request, 1, &unused, err);
 }
 
 int volumes__snapshot_machine(struct host *host, const Covey__Internal__V1__SnapshotMachineRequest *request,
                               struct rpc_call *call, struct error *err)
 {
-    const char *unused = NULL;
+    SnapshotResponse unused;
     if (request->snapshot == NULL || request->snapshot->volume == NULL || request->spec == NULL ||
         !volume__is_root(request->snapshot->volume)) {
         return error_set(err, STATUS_INVALID_ARGUMENT, "The request names no machine, or no snapshot of its root");
@@ -426,7 +321,7 @@ int volumes__copy_instance(struct host *host, const VolumeSpec *from, const Volu
                                                                                                     : make_instance,
                                           .ud = &(struct new_instance){host, spec},
                                           .owner = spec};
-        status = capture_one(part, NULL, err);
+        status = capture__one(part, &(const char *){NULL}, err);
     }
     pool__close(&pool);
     volume__close(&source);

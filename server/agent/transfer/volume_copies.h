@@ -4,12 +4,13 @@
 #define COVEY_SERVER_AGENT_TRANSFER_VOLUME_COPIES_H
 
 #include "server/agent/system/specs.h"
+#include "stable_read.h"
 
 struct rpc_call;
 
-/* `call` may be NULL; its end cancels the copy of a machine's disk. For *consistency, see model/consistency.h. */
+/* `call` may be NULL; its end cancels the copy of a machine's disk. */
 int volumes__snapshot(struct host *host, const Covey__Internal__V1__SnapshotVolumeRequest *request,
-                      struct rpc_call *call, const char **consistency, struct error *err);
+                      struct rpc_call *call, Covey__Internal__V1__SnapshotVolumeResponse *out, struct error *err);
 /* The same without `others`, in a pool that clones, while the caller keeps the instance paused. */
 int volumes__snapshot_frozen(struct host *host, const Covey__Internal__V1__SnapshotVolumeRequest *request,
                              struct error *err);
@@ -21,16 +22,5 @@ int volumes__copy(struct host *host, const Covey__Internal__V1__CopyVolumeReques
  * new or moving instance. */
 int volumes__copy_instance(struct host *host, const VolumeSpec *from, const VolumeSpec *like, const InstanceSpec *spec,
                            struct error *err);
-/* Calls `use` with a consistent state of the volume. Uses a temporary copy if the pool clones or the instance is
- * running. */
-int volumes__still(struct host *host, const VolumeSpec *spec, int (*use)(void *ud, const char *path, struct error *err),
-                   void *ud, struct error *err);
-/* The same, and sets *consistency before it calls `use`. */
-int volumes__still_as(struct host *host, const VolumeSpec *spec, const char **consistency,
-                      int (*use)(void *ud, const char *path, struct error *err), void *ud, struct error *err);
-/* For a transfer: like disk_users__read(), but a running machine's disk is read from a temporary copy. The machine is
- * paused instead only if its pool has no space for that. */
-int volumes__read_stable(struct host *host, const VolumeSpec *spec,
-                         int (*use)(void *ud, const char *path, struct error *err), void *ud, struct error *err);
 
 #endif

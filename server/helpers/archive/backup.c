@@ -150,6 +150,7 @@ static int write_all(const json_t *in, int stream, struct confined_result *resul
         status = write_volume(volume, helper__number(in, "size", 0), stream, &one, err);
         result->entries += one.entries;
         result->bytes += one.bytes;
+        result->omitted |= one.omitted;
     }
     if (!status && write(stream, end, sizeof(end)) != (ssize_t)sizeof(end)) {
         status = error_set(err, STATUS_UNAVAILABLE, "Failed to finish the backup");
@@ -160,7 +161,7 @@ static int write_all(const json_t *in, int stream, struct confined_result *resul
 /* Input: "file" (an existing file to fill), "compression" (compressor.c), "index" (as JSON), "config" (the path in the
  * archive at which the index's "config" is repeated), "volumes" (each with "volume", "prefix", "folder", "disk",
  * "machine" and "stream"), "header" (for streams) and "size" (of UID/GID maps). With the input of `restic-restore`,
- * each volume is first restored into its directory. Output: "entries" and "bytes". */
+ * each volume is first restored into its directory. Output: "entries", "bytes" and "omitted". */
 int helper__backup(const json_t *in, json_t *out, struct error *err)
 {
     struct compressor compressor = {0};
@@ -179,5 +180,6 @@ int helper__backup(const json_t *in, json_t *out, struct error *err)
     status = helper__compressor_end(&compressor, status, err);
     json_object_set_new(out, "entries", json_integer(result.entries));
     json_object_set_new(out, "bytes", json_integer(result.bytes));
+    json_object_set_new(out, "omitted", json_integer(result.omitted));
     return status;
 }

@@ -3,6 +3,7 @@
 #ifndef COVEY_HELPERS_ARCHIVE_CHANGES_H
 #define COVEY_HELPERS_ARCHIVE_CHANGES_H
 
+#include "server/helpers/common/broker.h"
 #include "server/helpers/common/command.h"
 #include "server/model/copy_scope.h"
 #include <limits.h>
@@ -84,14 +85,18 @@ struct file_metadata {
     struct file_attribute *attributes; /* including ACLs and capabilities */
     size_t attribute_count;
 };
-/* An open file or directory. If `fd` is -1, the file `name` in the working directory. */
-struct file_reference {
-    int fd;
-    const char *name;
+/* `with_hidden` also reads the attributes that need a request to the broker. Returns false and sets errno after a
+ * failure. */
+bool metadata__read(struct file_reference file, const struct stat *st, bool with_hidden, struct arena *arena,
+                    struct file_metadata *out);
+struct metadata_target {
+    struct file_reference file; /* which must not be locked (FILE_FLAGS_LOCKS) */
+    const char *path;           /* for errors */
+    bool btrfs;                 /* it can have the properties of btrfs */
+    bool with_hidden;           /* it may have hidden attributes that must be removed */
 };
-/* These two return false and set errno after a failure. `btrfs` says whether the file can have btrfs properties. */
-bool metadata__read(struct file_reference file, const struct stat *st, struct arena *arena, struct file_metadata *out);
-bool metadata__apply(struct file_reference file, const struct file_metadata *wanted, bool btrfs, struct arena *arena);
+int metadata__apply(struct metadata_target target, const struct file_metadata *wanted, struct arena *arena,
+                    struct error *err);
 void metadata__put(FILE *out, const struct file_metadata *metadata);
 bool metadata__get(FILE *in, struct arena *arena, struct file_metadata *out);
 

@@ -7,6 +7,7 @@
 #include "entries.h"
 #include "server/helpers/common/confine.h"
 #include "server/helpers/common/writeback.h"
+#include "server/model/file_flags.h"
 #include "server/model/machine_files.h"
 #include "tree_update.h"
 #include <errno.h>
@@ -52,15 +53,66 @@ static int read_metadata(struct receiver *receiver, struct file_metadata *out, s
     return metadata__receive(receiver->in, &receiver->to, receiver->path, &receiver->scratch, out, err);
 }
 
-static int finish_file(struct receiver *receiver, int fd, struct error *err)
+/* `with_hidden`: the file may have hidden attributes that the source's file has lost. */
+static int finish_file(struct receiver *receiver, int fd, bool with_hidden, struct error *err)
 {
+    const struct metadata_target target = {{fd, NULL}, receiver->path, receiver->btrfs, with_hidden};
     struct file_metadata metadata;
     if (read_metadata(receiver, &metadata, err) != STATUS_OK) {
         return (int)err->code;
     }
-    return metadata__apply((struct file_reference){fd, NULL}, &metadata, receiver->btrfs, &receiver->scratch)
-               ? STATUS_OK
-               : write_failed(receiver, err);
+    if (receiver->path[0] == '\0') { /* the host must be able to rename the volume */
+        metadata.flags &= ~(unsigned)FILE_FLAGS_LOCKS;
+    }
+    return metadata__apply(target, &metadata, &receiver->scratch, err);
+}
+
+/* ---- locked files (FILE_FLAGS_LOCKS); the metadata that follows a change locks them again ---- */
+
+static bool unlock_open(int fd)
+{
+    const unsigned flags = file_flags_get(fd);
+    return (flags & FILE_FLAGS_LOCKS) == 0 || broker__set_flags(fd, flags & ~(unsigned)FILE_FLAGS_LOCKS);
+}
+
+struct unlocked_file {
+    int fd;
+    unsigned flags; /* that it had */
+};
+
+/* Call this after a failure. Returns false, and keeps errno, unless a lock may have been its cause and is gone now. */
+static bool unlock_refusing(int parent, const char *name, struct unlocked_file *out)
+{
+    struct stat st;
+    if (errno != EPERM) {
+        return false;
+    }
+    const bool has_flags =
+        fstatat(parent, name, &st, AT_SYMLINK_NOFOLLOW) == 0 && (S_ISREG(st.st_mode) || S_ISDIR(st.st_mode));
+    out->fd = has_flags ? openat(parent, name, O_RDONLY | O_NOFOLLOW | O_NONBLOCK | O_CLOEXEC) : -1;
+    out->flags = out->fd >= 0 ? file_flags_get(out->fd) : 0;
+    if ((out->flags & FILE_FLAGS_LOCKS) != 0 && unlock_open(out->fd)) {
+        return true;
+    }
+    if (out->fd >= 0) {
+        close(out->fd);
+    }
+    errno = EPERM;
+    return false;
+}
+
+/* For the file's other names, whose metadata may have been set already. Passes on the `result` of a system call. */
+static int lock_again(const struct unlocked_file *file, int result)
+{
+    struct stat st;
+    int why = errno;
+    if (fstat(file->fd, &st) < 0 || (st.st_nlink > 0 && !broker__set_flags(file->fd, file->flags))) {
+        result = -1;
+        why = errno;
+    }
+    close(file->fd);
+    errno = why;
+    return result;
 }
 
 /* ---- regular files ---- */
@@ -98,7 +150,7 @@ static int apply_piece(struct receiver *receiver, int fd, uint64_t change, struc
     return write_data(receiver, fd, offset, size, err);
 }
 
-static int apply_content(struct receiver *receiver, int fd, struct error *err)
+static int apply_content(struct receiver *receiver, int fd, bool existed, struct error *err)
 {
     for (uint64_t change = 0; change != CHANGE_CLOSE;) {
         if (read_change(receiver, &change, err) != STATUS_OK ||
@@ -113,7 +165,7 @@ static int apply_content(struct receiver *receiver, int fd, struct error *err)
     if (lseek(fd, 0, SEEK_END) != size && ftruncate(fd, size) < 0) {
         return write_failed(receiver, err);
     }
-    return finish_file(receiver, fd, err);
+    return finish_file(receiver, fd, existed, err);
 }
 
 /* Guests change small blocks all over a disk. The other blocks of each piece stay shared with its snapshots. */
@@ -121,13 +173,18 @@ static int apply_regular(struct receiver *receiver, int parent, const char *name
 {
     const int creates = changes__get_number(receiver->in) != 0 ? O_CREAT | O_EXCL : 0;
     const bool compares = creates == 0 && !receiver->recorded && str_eq(receiver->path, "/rootfs/" MACHINE_DISK_NAME);
-    const int mode = compares ? O_RDWR : O_WRONLY;
-    const int fd = openat(parent, name, mode | O_NOFOLLOW | O_NONBLOCK | O_CLOEXEC | creates, 0600);
+    const int flags = (compares ? O_RDWR : O_WRONLY) | O_NOFOLLOW | O_NONBLOCK | O_CLOEXEC | creates;
+    struct unlocked_file unlocked;
+    int fd = openat(parent, name, flags, 0600);
+    if (fd < 0 && unlock_refusing(parent, name, &unlocked)) {
+        close(unlocked.fd);
+        fd = openat(parent, name, flags, 0600);
+    }
     if (fd < 0) {
         return write_failed(receiver, err);
     }
     receiver->disk_bytes = compares ? lseek(fd, 0, SEEK_END) : 0;
-    const int status = apply_content(receiver, fd, err);
+    const int status = apply_content(receiver, fd, creates == 0, err);
     return close(fd) == 0 || status != STATUS_OK ? status : write_failed(receiver, err);
 }
 
@@ -148,11 +205,11 @@ static int apply_special(struct receiver *receiver, int parent, const char *name
     }
     const int created = S_ISLNK(metadata.mode) ? symlinkat(receiver->data, parent, name)
                                                : mknodat(parent, name, metadata.mode & S_IFMT, device);
-    if (created < 0 || fchdir(parent) < 0 ||
-        !metadata__apply((struct file_reference){-1, name}, &metadata, receiver->btrfs, &receiver->scratch)) {
+    if (created < 0 || fchdir(parent) < 0) {
         return write_failed(receiver, err);
     }
-    return STATUS_OK;
+    return metadata__apply((struct metadata_target){{-1, name}, receiver->path, receiver->btrfs, false}, &metadata,
+                           &receiver->scratch, err);
 }
 
 static int apply_link(struct receiver *receiver, int parent, const char *name, struct error *err)
@@ -164,19 +221,46 @@ static int apply_link(struct receiver *receiver, int parent, const char *name, s
     if (device && receiver->to.uid >= 0) {
         return STATUS_OK;
     }
-    return linkat(AT_FDCWD, receiver->data, parent, name, 0) == 0 ? STATUS_OK : write_failed(receiver, err);
+    struct unlocked_file first;
+    int result = linkat(AT_FDCWD, receiver->data, parent, name, 0);
+    if (result < 0 && unlock_refusing(AT_FDCWD, receiver->data, &first)) {
+        result = lock_again(&first, linkat(AT_FDCWD, receiver->data, parent, name, 0));
+    }
+    return result == 0 ? STATUS_OK : write_failed(receiver, err);
+}
+
+static int unlock_directory(const char *path, const struct stat *st, int type, struct FTW *position)
+{
+    const int fd = type == FTW_D ? open(path, O_RDONLY | O_DIRECTORY | O_NOFOLLOW | O_CLOEXEC) : -1;
+    if (fd >= 0) {
+        (void)unlock_open(fd); /* the removal reports what stays locked */
+        close(fd);
+    }
+    return 0;
 }
 
 static int remove_one(const char *path, const struct stat *st, int type, struct FTW *position)
 {
-    return remove(path);
+    struct unlocked_file file;
+    const int result = remove(path);
+    if (result == 0 || type == FTW_DP || !unlock_refusing(AT_FDCWD, path, &file)) {
+        return result;
+    }
+    return lock_again(&file, remove(path));
+}
+
+static bool remove_tree(const char *path)
+{
+    return nftw(path, remove_one, REMOVE_FDS_MAX, FTW_DEPTH | FTW_PHYS) == 0;
 }
 
 /* ENOENT: a device node that was left out. */
 static int apply_removal(const struct receiver *receiver, int parent, const char *name, struct error *err)
 {
+    const char *path = receiver->path;
     if (unlinkat(parent, name, 0) == 0 || errno == ENOENT ||
-        (errno == EISDIR && nftw(receiver->path, remove_one, REMOVE_FDS_MAX, FTW_DEPTH | FTW_PHYS) == 0)) {
+        ((errno == EISDIR || errno == EPERM) && remove_tree(path)) ||
+        (errno == EPERM && nftw(path, unlock_directory, REMOVE_FDS_MAX, FTW_PHYS) == 0 && remove_tree(path))) {
         return STATUS_OK;
     }
     return write_failed(receiver, err);
@@ -186,7 +270,7 @@ static int apply_removal(const struct receiver *receiver, int parent, const char
 
 static int apply_changes(struct receiver *receiver, int directory, uint64_t end, struct error *err);
 
-static int fill_directory(struct receiver *receiver, int fd, struct error *err)
+static int fill_directory(struct receiver *receiver, int fd, bool existed, struct error *err)
 {
     struct stat st;
     bool read_only = false;
@@ -194,7 +278,8 @@ static int fill_directory(struct receiver *receiver, int fd, struct error *err)
     if (status != STATUS_OK || receiver->skips) {
         return status;
     }
-    if (finish_file(receiver, fd, err) != STATUS_OK) {
+    /* The last pass lacks the hidden attributes of most directories (changes_send.c). */
+    if (finish_file(receiver, fd, existed && receiver->manifest >= 0, err) != STATUS_OK) {
         return (int)err->code;
     }
     if (changes__get_number(receiver->in) != 0 &&
@@ -209,6 +294,7 @@ static int apply_directory(struct receiver *receiver, int parent, const char *na
     const int flags = O_RDONLY | O_DIRECTORY | O_NOFOLLOW | O_CLOEXEC;
     const bool subvolume = changes__get_number(receiver->in) != 0;
     int fd = openat(parent, name, flags);
+    const bool existed = fd >= 0;
     if (fd < 0 && errno == ENOENT &&
         ((subvolume && helper__subvolume_create(parent, name)) || mkdirat(parent, name, 0700) == 0)) {
         fd = openat(parent, name, flags);
@@ -216,7 +302,8 @@ static int apply_directory(struct receiver *receiver, int parent, const char *na
     if (fd < 0) {
         return write_failed(receiver, err);
     }
-    const int status = fill_directory(receiver, fd, err);
+    const int status =
+        !existed || unlock_open(fd) ? fill_directory(receiver, fd, existed, err) : write_failed(receiver, err);
     close(fd);
     return status;
 }
@@ -278,7 +365,7 @@ static int apply_confined(void *ud, struct confined_result *result, struct error
     }
     int status = apply_changes(receiver, top, CHANGE_END, err);
     if (status == STATUS_OK && !receiver->skips && receiver->scope != COPY_MAPPED) {
-        status = finish_file(receiver, top, err);
+        status = finish_file(receiver, top, false, err);
     }
     close(top);
     return status;

@@ -3,6 +3,7 @@
 #include "changes.h"
 
 #include "entries.h"
+#include "server/model/file_attributes.h"
 #include "server/model/file_flags.h"
 #include <errno.h>
 #include <fcntl.h>
@@ -23,29 +24,43 @@ static void add_attribute(struct file_metadata *to, const char *name, size_t siz
         (struct file_attribute){arena_strdup(arena, name), memcpy(value, attribute_value, size), size};
 }
 
-bool metadata__read(struct file_reference file, const struct stat *st, struct arena *arena, struct file_metadata *out)
+static bool read_attribute(struct file_reference file, const char *name, struct arena *arena, struct file_metadata *to)
 {
-    static char names[XATTR_LIST_MAX];
+    ssize_t size = 0;
+    if (attribute_is_hidden(name) && broker__handles(name)) {
+        size = broker__get(file, name, attribute_value, sizeof attribute_value);
+    } else {
+        size = file.fd >= 0 ? fgetxattr(file.fd, name, attribute_value, sizeof attribute_value)
+                            : lgetxattr(file.name, name, attribute_value, sizeof attribute_value);
+    }
+    if (size >= 0) {
+        add_attribute(to, name, (size_t)size, arena);
+    }
+    return size >= 0 || errno == ENODATA; /* removed meanwhile */
+}
+
+bool metadata__read(struct file_reference file, const struct stat *st, bool with_hidden, struct arena *arena,
+                    struct file_metadata *out)
+{
+    static char names[2 * XATTR_LIST_MAX];
     *out = (struct file_metadata){
         .mode = st->st_mode, .uid = st->st_uid, .gid = st->st_gid, .times = {st->st_atim, st->st_mtim}};
     out->flags = file.fd >= 0 ? file_flags_get(file.fd) : 0;
     ssize_t length = file.fd >= 0 ? flistxattr(file.fd, NULL, 0) : llistxattr(file.name, NULL, 0);
     if (length > 0) { /* most files have none, and the kernel allocates a buffer of the given size */
-        length = file.fd >= 0 ? flistxattr(file.fd, names, sizeof names) : llistxattr(file.name, names, sizeof names);
+        length =
+            file.fd >= 0 ? flistxattr(file.fd, names, XATTR_LIST_MAX) : llistxattr(file.name, names, XATTR_LIST_MAX);
     }
     if (length < 0) {
         return errno == ENOTSUP;
     }
-    for (const char *name = names; name < names + length; name += strlen(name) + 1) {
-        /* XFS lists each ACL again under this prefix, and removing that name would remove the ACL. */
-        if (!helper__is_portable_attribute(name, true, true) || str_prefix(name, "trusted.SGI_ACL_")) {
-            continue;
-        }
-        const ssize_t size = file.fd >= 0 ? fgetxattr(file.fd, name, attribute_value, sizeof attribute_value)
-                                          : lgetxattr(file.name, name, attribute_value, sizeof attribute_value);
-        if (size >= 0) {
-            add_attribute(out, name, (size_t)size, arena);
-        } else if (errno != ENODATA) { /* removed meanwhile */
+    const ssize_t hidden = with_hidden ? broker__list(file, names + length, XATTR_LIST_MAX) : 0;
+    if (hidden < 0) {
+        return false;
+    }
+    for (const char *name = names; name < names + length + hidden; name += strlen(name) + 1) {
+        if (helper__is_portable_attribute(name, true, true) && !attribute_is_acl_alias(name) &&
+            !read_attribute(file, name, arena, out)) {
             return false;
         }
     }
@@ -63,57 +78,77 @@ static const struct file_attribute *find_attribute(const struct file_metadata *i
 }
 
 /* Also removes what a new file has inherited from its directory. */
-static bool apply_attributes(struct file_reference file, const struct file_metadata *now,
-                             const struct file_metadata *wanted, bool btrfs)
+static int apply_attributes(const struct metadata_target *target, const struct file_metadata *now,
+                            const struct file_metadata *wanted, struct error *err)
 {
     for (size_t i = 0; i < now->attribute_count; i++) {
         const char *name = now->attributes[i].name;
-        if (find_attribute(wanted, name) == NULL &&
-            (file.fd >= 0 ? fremovexattr(file.fd, name) : lremovexattr(file.name, name)) < 0) {
-            return false;
+        if (find_attribute(wanted, name) == NULL && broker__remove(target->file, name) < 0) {
+            return error_errno(err, errno, "Failed to remove the attribute %.255s of \"%.200s\"", name, target->path);
         }
     }
     for (size_t i = 0; i < wanted->attribute_count; i++) {
         const struct file_attribute *one = &wanted->attributes[i], *present = find_attribute(now, one->name);
-        if (!helper__is_portable_attribute(one->name, true, btrfs) ||
+        if (!helper__is_portable_attribute(one->name, true, target->btrfs) || attribute_is_acl_alias(one->name) ||
             (present != NULL && present->size == one->size && memcmp(present->value, one->value, one->size) == 0)) {
             continue;
         }
-        if ((file.fd >= 0 ? fsetxattr(file.fd, one->name, one->value, one->size, 0)
-                          : lsetxattr(file.name, one->name, one->value, one->size, 0)) < 0) {
-            return false;
+        if (broker__set(target->file, one->name, one->value, one->size) < 0) {
+            return error_errno(err, errno, "Failed to set the attribute %.255s of \"%.200s\"", one->name, target->path);
         }
     }
-    return true;
+    return STATUS_OK;
 }
 
-/* The order matters: a new owner clears capabilities and set-ID bits, and an ACL changes the mode. */
-bool metadata__apply(struct file_reference file, const struct file_metadata *wanted, bool btrfs, struct arena *arena)
+static bool apply_mode_and_times(struct file_reference file, const struct stat *st, bool other_owner,
+                                 const struct file_metadata *wanted)
 {
-    struct stat st;
-    struct file_metadata now;
-    if ((file.fd >= 0 ? fstat(file.fd, &st) : lstat(file.name, &st)) < 0) {
-        return false;
-    }
-    const bool other_owner = st.st_uid != wanted->uid || st.st_gid != wanted->gid;
-    if (other_owner &&
-        (file.fd >= 0 ? fchown(file.fd, wanted->uid, wanted->gid) : lchown(file.name, wanted->uid, wanted->gid)) < 0) {
-        return false;
-    }
-    if (!metadata__read(file, &st, arena, &now) || !apply_attributes(file, &now, wanted, btrfs) ||
-        (file.fd >= 0 && now.flags != wanted->flags && !file_flags_set(file.fd, wanted->flags))) {
-        return false;
-    }
     const mode_t mode = wanted->mode & ALLPERMS;
-    if (!S_ISLNK(st.st_mode) && (other_owner || wanted->attribute_count > 0 || (st.st_mode & ALLPERMS) != mode) &&
+    if (!S_ISLNK(st->st_mode) && (other_owner || wanted->attribute_count > 0 || (st->st_mode & ALLPERMS) != mode) &&
         (file.fd >= 0 ? fchmod(file.fd, mode) : chmod(file.name, mode)) < 0) {
         return false;
     }
-    if (st.st_mtim.tv_sec == wanted->times[1].tv_sec && st.st_mtim.tv_nsec == wanted->times[1].tv_nsec) {
+    if (st->st_mtim.tv_sec == wanted->times[1].tv_sec && st->st_mtim.tv_nsec == wanted->times[1].tv_nsec) {
         return true;
     }
     return (file.fd >= 0 ? futimens(file.fd, wanted->times)
                          : utimensat(AT_FDCWD, file.name, wanted->times, AT_SYMLINK_NOFOLLOW)) == 0;
+}
+
+static int update_failed(const struct metadata_target *target, struct error *err)
+{
+    return error_errno(err, errno, "Failed to update \"%.200s\"", target->path);
+}
+
+/* The order matters: a new owner clears capabilities and set-ID bits, an ACL changes the mode, and flags can lock the
+ * file. */
+int metadata__apply(struct metadata_target target, const struct file_metadata *wanted, struct arena *arena,
+                    struct error *err)
+{
+    const struct file_reference file = target.file;
+    struct stat st;
+    struct file_metadata now;
+    if ((file.fd >= 0 ? fstat(file.fd, &st) : lstat(file.name, &st)) < 0) {
+        return update_failed(&target, err);
+    }
+    const bool other_owner = st.st_uid != wanted->uid || st.st_gid != wanted->gid;
+    if (other_owner &&
+        (file.fd >= 0 ? fchown(file.fd, wanted->uid, wanted->gid) : lchown(file.name, wanted->uid, wanted->gid)) < 0) {
+        return update_failed(&target, err);
+    }
+    if (!metadata__read(file, &st, target.with_hidden, arena, &now)) {
+        return update_failed(&target, err);
+    }
+    if (apply_attributes(&target, &now, wanted, err) != STATUS_OK) {
+        return (int)err->code;
+    }
+    if (!apply_mode_and_times(file, &st, other_owner, wanted)) {
+        return update_failed(&target, err);
+    }
+    if (file.fd >= 0 && now.flags != wanted->flags && !broker__set_flags(file.fd, wanted->flags)) {
+        return error_errno(err, errno, "Failed to set the chattr flags of \"%.200s\"", target.path);
+    }
+    return STATUS_OK;
 }
 
 void metadata__put(FILE *out, const struct file_metadata *metadata)

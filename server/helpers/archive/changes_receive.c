@@ -21,6 +21,7 @@ int changes__open_receiver(const json_t *in, struct confined *to, FILE **stream,
         return (int)err->code;
     }
     to->attributes = true;
+    to->broker = BROKER_WRITE;
     to->folder = open(helper__text(in, "target"), O_RDONLY | O_DIRECTORY | O_CLOEXEC | O_NOFOLLOW);
     if (to->folder < 0) {
         return error_errno(err, errno, "Failed to open the target directory");

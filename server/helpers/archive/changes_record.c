@@ -10,6 +10,7 @@
 #include "entries.h"
 #include "server/helpers/common/confine.h"
 #include "server/helpers/common/writeback.h"
+#include "server/model/file_flags.h"
 #include <errno.h>
 #include <fcntl.h>
 #include <string.h>
@@ -122,10 +123,11 @@ static int try_metadata(struct recorder *recorder, const struct file_metadata *m
     if (fd < 0) {
         return write_failed(err);
     }
-    const int status =
-        metadata__apply((struct file_reference){fd, NULL}, metadata, helper__is_btrfs(fd), &recorder->scratch)
-            ? STATUS_OK
-            : error_errno(err, errno, "Failed to set the attributes of \"%.200s\"", recorder->path);
+    const struct metadata_target target = {
+        .file.fd = fd, .path = recorder->path, .btrfs = helper__is_btrfs(fd), .with_hidden = true};
+    struct file_metadata unlocked = *metadata; /* the trial file is used again, and then removed */
+    unlocked.flags &= ~(unsigned)FILE_FLAGS_LOCKS;
+    const int status = metadata__apply(target, &unlocked, &recorder->scratch, err);
     close(fd);
     return status;
 }

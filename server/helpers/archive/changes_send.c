@@ -30,6 +30,7 @@ enum {
     SETTLE_S = 2, /* more than the coarsest change times, which have whole seconds */
     HASH_KEY_BYTES = 16,
     LEASE_WAIT_S = 60, /* the kernel breaks a lease after 45 seconds by default */
+    RECENT_S = 3600,   /* more than the time between the last two passes */
     NS_PER_S = 1000000000,
 };
 
@@ -229,7 +230,7 @@ static int send_regular(struct sender *sender, struct visit *visit, struct manif
     static const struct manifest_piece none;
     struct manifest_piece old = none;
     struct file_metadata metadata;
-    if (!metadata__read((struct file_reference){visit->fd, NULL}, &visit->st, &sender->scratch, &metadata)) {
+    if (!metadata__read((struct file_reference){visit->fd, NULL}, &visit->st, true, &sender->scratch, &metadata)) {
         return vanish_or_fail(sender, visit, errno, err);
     }
     const bool patches = can_patch(visit->old, entry);
@@ -260,7 +261,7 @@ static int send_special(struct sender *sender, struct visit *visit, const struct
     struct file_metadata metadata;
     const ssize_t length = S_ISLNK(visit->st.st_mode) ? readlinkat(visit->parent, visit->name, target, PATH_MAX) : 0;
     if (length < 0 || fchdir(visit->parent) < 0 ||
-        !metadata__read((struct file_reference){-1, visit->name}, &visit->st, &sender->scratch, &metadata)) {
+        !metadata__read((struct file_reference){-1, visit->name}, &visit->st, true, &sender->scratch, &metadata)) {
         return vanish_or_fail(sender, visit, errno == EINVAL ? ENOENT : errno, err); /* no longer a link */
     }
     remove_old(sender, visit->old);
@@ -435,7 +436,11 @@ static int visit_directory(struct sender *sender, struct visit *visit, struct er
         STATUS_OK) {
         return (int)err->code;
     }
-    if (!metadata__read((struct file_reference){visit->fd, NULL}, &visit->st, &sender->scratch, &metadata) &&
+    /* The instance waits for the last pass, which therefore asks the broker only about directories that may have
+     * changed. The receiver then removes no hidden attribute of a directory. */
+    const bool with_hidden = !sender->last || !exists || visit->st.st_ctim.tv_sec > time(NULL) - RECENT_S;
+    if (!metadata__read((struct file_reference){visit->fd, NULL}, &visit->st, with_hidden, &sender->scratch,
+                        &metadata) &&
         (!sender->in_use || !helper__has_vanished(errno))) {
         return read_failed(sender, errno, err);
     }
@@ -512,7 +517,7 @@ static int send_confined(void *ud, struct confined_result *result, struct error 
     struct stat st;
     struct file_metadata metadata;
     if (top < 0 || fstat(top, &st) < 0 ||
-        !metadata__read((struct file_reference){top, NULL}, &st, &sender->names, &metadata)) {
+        !metadata__read((struct file_reference){top, NULL}, &st, false, &sender->names, &metadata)) {
         return read_failed(sender, errno, err);
     }
     if (sender->next != NULL) {
@@ -629,5 +634,7 @@ int helper__send_changes(const json_t *in, json_t *out, struct error *err)
         sender.in = (struct confined){.uid = -1, .gid = -1, .folder = sender.in.folder};
     }
     sender.in.attributes = true;
+    sender.in.broker = json_is_true(json_object_get(in, "only_manifest")) ? BROKER_NONE : BROKER_READ;
+    sender.in.scans = sender.old == NULL;
     return helper__confined(&sender.in, send_confined, &sender, &result, err);
 }

@@ -2,6 +2,7 @@
 #ifndef COVEY_HELPERS_ARCHIVE_ENTRIES_H
 #define COVEY_HELPERS_ARCHIVE_ENTRIES_H
 
+#include "server/helpers/common/broker.h"
 #include "server/helpers/common/command.h"
 #include "server/helpers/common/portable_files.h"
 #include <archive.h>
@@ -20,12 +21,23 @@ static inline bool helper__is_device(struct archive_entry *entry)
 }
 
 /* ---- attributes.c ---- */
-/* Removes the extended attributes that the target cannot or must not have. `trusted` keeps those that only the host's
- * root can set, and `btrfs` keeps the properties of btrfs. */
-void helper__filter_attributes(struct archive_entry *entry, bool trusted, bool btrfs);
+/* Removes the extended attributes that the target cannot or must not have, and returns these omissions
+ * (server/model/omissions.h). `trusted` keeps those that only the host's root can set, and `btrfs` keeps the properties
+ * of btrfs. */
+unsigned helper__filter_attributes(struct archive_entry *entry, bool trusted, bool btrfs);
 bool helper__is_portable_attribute(const char *name, bool trusted, bool btrfs);
+/* Adds the attributes that only the broker can see (broker.h). Returns false and sets errno after a failure. */
+bool helper__add_hidden_attributes(struct archive_entry *entry, struct file_reference file);
+/* Removes the attributes that only the broker can set, and returns them in a new entry, or NULL if there are none. */
+struct archive_entry *helper__split_attributes(struct archive_entry *entry);
+/* Sets those attributes, once the file exists. Takes `split`. With `omitted`, a host that is itself unprivileged leaves
+ * them out instead of failing. */
+int helper__set_split_attributes(struct archive_entry *split, const char *path, unsigned *omitted, struct error *err);
 /* The flags of chattr are set after the last file, because new files would inherit those of their directory. */
 struct deferred_flags {
+    bool locks;       /* also set FILE_FLAGS_LOCKS */
+    bool may_omit;    /* as `omitted` above */
+    unsigned omitted; /* the result */
     struct flagged_file *first;
 };
 void helper__flags_defer(struct deferred_flags *list, struct archive_entry *entry);

@@ -116,10 +116,13 @@ int restic__punch_disk(struct error *err);
 
 /* ---- restic_flags.c ---- */
 #define RESTIC_FLAGS "/backup/flags"
-/* Writes the volume's list to `file` if it has any flags. */
+/* Writes the volume's list to `file` if it has any flags or privileged attributes. */
 int restic__list_flags(const char *volume, const char *file, bool *found, struct error *err);
-/* Gives the volume in the working directory the flags of this volume of the snapshot, or for NULL, none. */
-int restic__set_flags(struct restic_session *session, const char *prefix, struct error *err);
+/* These two work on the volume in the working directory, with the list of this volume of the snapshot. The first undoes
+ * the second. Without `privileged`, what only the host's root can set is added to *omitted (model/omissions.h). */
+int restic__clear_flags(struct restic_session *session, const char *prefix, struct error *err);
+int restic__set_flags(struct restic_session *session, const char *prefix, bool privileged, unsigned *omitted,
+                      struct error *err);
 
 /* ---- restic_restore.c ---- */
 /* For `backup`: fills the directory "volume" from the repository, before it is packed. */

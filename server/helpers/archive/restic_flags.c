@@ -1,39 +1,95 @@
-/* The flags of chattr that archives keep (file_flags.h), and restic does not. If a volume has any, the snapshot has the
- * file /backup/flags/PREFIX, with a line "FLAGS PATH" for each such file. Paths are escaped as in URLs. */
+/* The metadata that restic does not save or restore: the flags of chattr, and in a user namespace the attributes that
+ * only the host's root can set. If a volume has any, the snapshot has the file /backup/flags/PREFIX, with a line
+ * "FLAGS PATH" or "x NAME VALUE PATH" for each. Names and paths are escaped as in URLs, and values are in base64.
+ * Version 0.3 ignores the lines of attributes. */
 #include "restic.h"
 
 #include "entries.h"
 #include "proto/core/url.h"
 #include "server/helpers/common/confine.h"
+#include "server/model/file_attributes.h"
 #include "server/model/file_flags.h"
+#include "server/model/omissions.h"
 #include <dirent.h>
 #include <errno.h>
 #include <fcntl.h>
+#include <linux/limits.h>
 #include <linux/openat2.h>
 #include <stdio.h>
 #include <stdlib.h>
 #include <string.h>
 #include <sys/stat.h>
+#include <sys/xattr.h>
 #include <unistd.h>
 
 enum { OPEN_FLAGS = O_RDONLY | O_NOFOLLOW | O_NONBLOCK | O_NOCTTY | O_NOATIME | O_CLOEXEC };
 
+#define ATTRIBUTE_LINE "x "
+
 struct walk {
-    struct buf path;  /* of the current file, escaped */
-    struct buf lines; /* receives the flags, */
-    json_t *wanted;   /* unless this has those to set, by path */
+    struct buf path;   /* of the current file, escaped */
+    FILE *list;        /* receives the lines, */
+    json_t *wanted;    /* unless this has the flags to set, by path */
+    bool privileged;   /* may set FILE_FLAGS_LOCKS and the attributes */
+    bool removes;      /* the attributes of the lines are removed instead */
+    unsigned omitted;  /* see omissions.h */
+    struct error line; /* the first failure of a line */
 };
+
+/* ---- the walk ---- */
 
 static int walk_file(struct walk *walk, int fd, bool is_directory, struct error *err);
 
+static void put_attribute(const struct walk *walk, const char *name, const char *value, size_t size)
+{
+    struct buf line = {0};
+    buf_puts(&line, ATTRIBUTE_LINE);
+    url_escape(&line, name);
+    buf_puts(&line, " ");
+    buf_base64(&line, value, size);
+    (void)fprintf(walk->list, "%s %s\n", line.data, walk->path.data); /* a failure stays in the FILE */
+    buf_free(&line);
+}
+
+static int list_attributes(const struct walk *walk, struct file_reference file, struct error *err)
+{
+    static char names[XATTR_LIST_MAX], value[XATTR_SIZE_MAX];
+    ssize_t length = file.fd >= 0 ? flistxattr(file.fd, NULL, 0) : llistxattr(file.name, NULL, 0), size = 0;
+    if (length > 0) {
+        length = file.fd >= 0 ? flistxattr(file.fd, names, sizeof names) : llistxattr(file.name, names, sizeof names);
+    }
+    for (ssize_t at = 0; at < length && (size >= 0 || errno == ENODATA); at += (ssize_t)strlen(names + at) + 1) {
+        if (!attribute_is_privileged(names + at)) {
+            continue;
+        }
+        size = file.fd >= 0 ? fgetxattr(file.fd, names + at, value, sizeof value)
+                            : lgetxattr(file.name, names + at, value, sizeof value);
+        if (size >= 0) {
+            put_attribute(walk, names + at, value, (size_t)size);
+        }
+    }
+    return (length >= 0 && size >= 0) || errno == ENODATA || errno == ENOTSUP || helper__has_vanished(errno)
+               ? STATUS_OK
+               : error_errno(err, errno, "Failed to read the attributes of \"%.200s\"", walk->path.data);
+}
+
+/* Only regular files and directories have flags. */
+static int walk_special(const struct walk *walk, int parent, const char *name, struct error *err)
+{
+    char path[sizeof "/proc/self/fd/2147483647/" + NAME_MAX];
+    snprintf(path, sizeof path, "/proc/self/fd/%d/%s", parent, name);
+    return walk->list != NULL ? list_attributes(walk, (struct file_reference){-1, path}, err) : STATUS_OK;
+}
+
 /* The volume may be in use. What the host has mounted in it is not part of it. */
-static int walk_entry(struct walk *walk, int parent, const struct dirent *entry, struct error *err)
+static int walk_name(struct walk *walk, int parent, const struct dirent *entry, struct error *err)
 {
     struct stat st = {.st_mode = DTTOIF(entry->d_type)};
-    if (str_eq(entry->d_name, ".") || str_eq(entry->d_name, "..") ||
-        (entry->d_type == DT_UNKNOWN && fstatat(parent, entry->d_name, &st, AT_SYMLINK_NOFOLLOW) < 0) ||
-        (!S_ISREG(st.st_mode) && !S_ISDIR(st.st_mode))) {
+    if (entry->d_type == DT_UNKNOWN && fstatat(parent, entry->d_name, &st, AT_SYMLINK_NOFOLLOW) < 0) {
         return STATUS_OK;
+    }
+    if (!S_ISREG(st.st_mode) && !S_ISDIR(st.st_mode)) {
+        return walk_special(walk, parent, entry->d_name, err);
     }
     const int fd = helper__open_within(parent, entry->d_name, OPEN_FLAGS | (S_ISDIR(st.st_mode) ? O_DIRECTORY : 0), 0,
                                        RESOLVE_NO_XDEV);
@@ -42,25 +98,48 @@ static int walk_entry(struct walk *walk, int parent, const struct dirent *entry,
                    ? STATUS_OK
                    : error_errno(err, errno, "Failed to read \"%.200s\"", entry->d_name);
     }
+    return walk_file(walk, fd, S_ISDIR(st.st_mode), err);
+}
+
+static int walk_entry(struct walk *walk, int parent, const struct dirent *entry, struct error *err)
+{
+    if (str_eq(entry->d_name, ".") || str_eq(entry->d_name, "..")) {
+        return STATUS_OK;
+    }
     const size_t length = walk->path.len;
     buf_puts(&walk->path, "/");
     url_escape(&walk->path, entry->d_name);
-    const int status = walk_file(walk, fd, S_ISDIR(st.st_mode), err);
+    const int status = walk_name(walk, parent, entry, err);
     walk->path.data[walk->path.len = length] = '\0';
     return status;
+}
+
+static int list_file(const struct walk *walk, int fd, struct error *err)
+{
+    const unsigned flags = file_flags_get(fd);
+    if (flags != 0) {
+        (void)fprintf(walk->list, "%u %s\n", flags, walk->path.data); /* a failure stays in the FILE */
+    }
+    return list_attributes(walk, (struct file_reference){fd, NULL}, err);
+}
+
+/* EPERM: the host is itself unprivileged. */
+static int set_flags(struct walk *walk, int fd, struct error *err)
+{
+    const unsigned flags = (unsigned)helper__number(walk->wanted, walk->path.data, 0) & FILE_FLAGS_KEPT;
+    if (!file_flags_set(fd, walk->privileged ? flags : flags & ~(unsigned)FILE_FLAGS_LOCKS) && errno != EPERM) {
+        return error_errno(err, errno, "Failed to set the chattr flags of \"%.200s\"", walk->path.data);
+    }
+    if (flags != 0 && file_flags_get(fd) != flags) {
+        walk->omitted |= OMITTED_FLAGS;
+    }
+    return STATUS_OK;
 }
 
 /* Takes `fd`. Each level holds a descriptor, so their limit is also that of the depth. */
 static int walk_file(struct walk *walk, int fd, bool is_directory, struct error *err)
 {
-    int status = STATUS_OK;
-    const unsigned flags = walk->wanted == NULL ? file_flags_get(fd) : 0;
-    if (flags != 0) {
-        buf_printf(&walk->lines, "%u %s\n", flags, walk->path.data);
-    }
-    if (walk->wanted != NULL && !file_flags_set(fd, (unsigned)helper__number(walk->wanted, walk->path.data, 0))) {
-        status = error_errno(err, errno, "Failed to set the flags of \"%.200s\"", walk->path.data);
-    }
+    int status = walk->list != NULL ? list_file(walk, fd, err) : set_flags(walk, fd, err);
     if (!is_directory) {
         close(fd);
         return status;
@@ -87,37 +166,124 @@ static int walk_volume(struct walk *walk, const char *volume, struct error *err)
     return status;
 }
 
-int restic__list_flags(const char *volume, const char *file, bool *found, struct error *err)
+/* ---- saving ---- */
+
+static int write_list(const char *volume, const char *file, bool *found, struct error *err)
 {
-    struct walk walk = {0};
-    char *directory = xasprintf("%.*s", (int)(strrchr(file, '/') - file), file);
-    int status = walk_volume(&walk, volume, err);
-    *found = walk.lines.len > 0;
-    if (status == STATUS_OK && *found) {
-        status = dir_make(directory, 0700, err) == STATUS_OK
-                     ? file_write_atomic(file, walk.lines.data, walk.lines.len, 0600, err)
-                     : (int)err->code;
+    struct walk walk = {.list = fopen(file, "we")};
+    if (walk.list == NULL) {
+        return error_errno(err, errno, "Failed to create %s", file);
     }
-    buf_free(&walk.lines);
-    free(directory);
+    int status = walk_volume(&walk, volume, err);
+    const bool has_failed = ferror(walk.list) != 0;
+    *found = ftello(walk.list) > 0;
+    if ((fclose(walk.list) != 0 || has_failed || (!*found && unlink(file) < 0)) && status == STATUS_OK) {
+        status = error_errno(err, errno, "Failed to write %s", file);
+    }
     return status;
 }
 
-static void read_flags(void *wanted, const char *line)
+int restic__list_flags(const char *volume, const char *file, bool *found, struct error *err)
 {
-    char *path = NULL;
-    const long flags = strtol(line, &path, 10);
-    json_object_set_new(wanted, path + (*path == ' '), json_integer(flags));
+    char *directory = xasprintf("%.*s", (int)(strrchr(file, '/') - file), file);
+    const int status = dir_make(directory, 0700, err);
+    free(directory);
+    if (status != STATUS_OK) {
+        return status;
+    }
+    return write_list(volume, file, found, err);
 }
 
-int restic__set_flags(struct restic_session *session, const char *prefix, struct error *err)
+/* ---- restoring ---- */
+
+/* The volume may lack the file, if that is a socket or a device node. */
+static void apply_attribute(struct walk *walk, const char *path, const char *name, const uint8_t *value, size_t size)
 {
-    struct walk walk = {.wanted = json_object()};
-    struct restic_run run = {.on_output = read_flags, .ud = walk.wanted};
+    char open_file[sizeof "/proc/self/fd/2147483647"];
+    const int fd = helper__open_within(AT_FDCWD, path, O_PATH | O_NOFOLLOW, 0, RESOLVE_BENEATH | RESOLVE_NO_SYMLINKS);
+    snprintf(open_file, sizeof open_file, "/proc/self/fd/%d", fd);
+    if (fd < 0 || (walk->removes ? removexattr(open_file, name) : setxattr(open_file, name, value, size, 0)) < 0) {
+        if (errno == EPERM || errno == EOPNOTSUPP) {
+            walk->omitted |= OMITTED_ATTRIBUTES;
+        } else if (errno != ENOENT && errno != ENODATA) {
+            error_errno(&walk->line, errno, "Failed to set the attribute %.255s of \"%.200s\"", name, path);
+        }
+    }
+    if (fd >= 0) {
+        close(fd);
+    }
+}
+
+/* `fields` is "NAME VALUE PATH". */
+static void read_attribute(struct walk *walk, const char *fields)
+{
+    const char *second = strchr(fields, ' '), *third = second != NULL ? strchr(second + 1, ' ') : NULL;
+    if (third == NULL) {
+        error_set(&walk->line, STATUS_DATA_LOSS, "The backup's list of attributes is damaged");
+        return;
+    }
+    struct arena arena;
+    size_t size = 0;
+    arena_init(&arena);
+    const char *name = url_decode(&arena, fields, (size_t)(second - fields));
+    const char *path = url_decode(&arena, third + 1, strlen(third + 1));
+    uint8_t *value = base64_decode(arena_strndup(&arena, second + 1, (size_t)(third - second - 1)), &size);
+    if (name == NULL || path == NULL || value == NULL || !attribute_is_privileged(name) || !helper__in_rootfs(path)) {
+        error_set(&walk->line, STATUS_DATA_LOSS, "The backup's list of attributes is damaged");
+    } else {
+        apply_attribute(walk, path, name, value, size);
+    }
+    free(value);
+    arena_clear(&arena);
+}
+
+static void read_line(void *ud, const char *line)
+{
+    struct walk *walk = ud;
+    if (!str_prefix(line, ATTRIBUTE_LINE)) {
+        char *path = NULL;
+        const long flags = strtol(line, &path, 10);
+        json_object_set_new(walk->wanted, path + (*path == ' '), json_integer(flags));
+    } else if (!walk->privileged) {
+        walk->omitted |= OMITTED_ATTRIBUTES;
+    } else if (walk->line.code == STATUS_OK) {
+        read_attribute(walk, line + strlen(ATTRIBUTE_LINE));
+    }
+}
+
+static int read_list(struct restic_session *session, const char *prefix, struct walk *walk, struct error *err)
+{
+    struct restic_run run = {.on_output = read_line, .ud = walk};
     RESTIC_ADD(session, &run, "dump", "--json", helper__text(session->in, "snapshot"),
-               arena_printf(&session->arena, RESTIC_FLAGS "/%s", prefix != NULL ? prefix : ""));
+               arena_printf(&session->arena, RESTIC_FLAGS "/%s", prefix));
+    if (restic__run(session, &run, err) != STATUS_OK) {
+        return (int)err->code;
+    }
+    if (walk->line.code != STATUS_OK) {
+        *err = walk->line;
+        return (int)err->code;
+    }
+    return STATUS_OK;
+}
+
+int restic__clear_flags(struct restic_session *session, const char *prefix, struct error *err)
+{
+    struct walk walk = {.wanted = json_object(), .privileged = true, .removes = true, .line = ERROR_INIT};
     const int status =
-        prefix == NULL || restic__run(session, &run, err) == STATUS_OK ? walk_volume(&walk, ".", err) : (int)err->code;
+        walk_volume(&walk, ".", err) == STATUS_OK ? read_list(session, prefix, &walk, err) : (int)err->code;
+    json_decref(walk.wanted);
+    return status;
+}
+
+int restic__set_flags(struct restic_session *session, const char *prefix, bool privileged, unsigned *omitted,
+                      struct error *err)
+{
+    struct walk walk = {.wanted = json_object(), .privileged = privileged, .line = ERROR_INIT};
+    int status = read_list(session, prefix, &walk, err);
+    if (status == STATUS_OK && json_object_size(walk.wanted) > 0) {
+        status = walk_volume(&walk, ".", err);
+    }
+    *omitted |= walk.omitted;
     json_decref(walk.wanted);
     return status;
 }

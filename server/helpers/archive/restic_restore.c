@@ -8,6 +8,7 @@
 #include "server/helpers/common/writeback.h"
 #include "server/model/machine_files.h"
 #include "server/model/oci_rules.h"
+#include "server/model/omissions.h"
 #include <errno.h>
 #include <fcntl.h>
 #include <fts.h>
@@ -25,7 +26,8 @@ struct restoring {
     int64_t disk_bytes; /* 0 unless the volume has a disk */
     bool only_disk;
     struct restic_selection selection;
-    bool finished; /* restic has reached the end of the snapshot */
+    unsigned omitted; /* see omissions.h */
+    bool finished;    /* restic has reached the end of the snapshot */
 };
 
 /* ---- the run ---- */
@@ -43,9 +45,11 @@ static void read_status(void *ud, const char *line)
 static bool is_refused_device(void *ud, const char *message)
 {
     static const char end[] = ": operation not permitted";
-    const struct restoring *in = ud;
-    return in->ids.count > 0 && str_prefix(message, "mknod ") && strlen(message) > strlen(end) &&
-           str_eq(message + strlen(message) - strlen(end), end);
+    struct restoring *in = ud;
+    const bool is_refused = in->ids.count > 0 && str_prefix(message, "mknod ") && strlen(message) > strlen(end) &&
+                            str_eq(message + strlen(message) - strlen(end), end);
+    in->omitted |= is_refused ? OMITTED_DEVICES : 0;
+    return is_refused;
 }
 
 static const char *include_literally(const char *path, struct arena *arena)
@@ -173,11 +177,26 @@ static int enter_volume(struct restoring *in, struct error *err)
     return STATUS_OK;
 }
 
+static bool has_flags(const struct restoring *in, const char *prefix)
+{
+    return json_object_get(json_object_get(in->session.in, "flagged"), prefix) != NULL;
+}
+
+/* The last step, because flags can lock files. The host still has to change a disk. */
+static int restore_flags(struct restoring *in, struct error *err)
+{
+    const bool is_trusted = in->ids.count == 0 || json_is_true(json_object_get(in->session.in, "privileged"));
+    return has_flags(in, in->prefix)
+               ? restic__set_flags(&in->session, in->prefix, is_trusted && in->disk_bytes == 0, &in->omitted, err)
+               : STATUS_OK;
+}
+
 static int restore_volume(struct restoring *in, struct error *err)
 {
     const bool updates = *in->base != '\0', updates_disk = updates && in->disk_bytes > 0;
     in->selection.all = in->selection.all || !updates;
     if (enter_volume(in, err) != STATUS_OK ||
+        (has_flags(in, in->base) && restic__clear_flags(&in->session, in->base, err) != STATUS_OK) ||
         (updates && restic__compare(&in->session, in->base, in->prefix, &in->selection, err) != STATUS_OK) ||
         (updates_disk && restic__resize_disk(in->disk_bytes, err) != STATUS_OK) ||
         ((in->selection.all || in->selection.count > 0) && restore_files(in, err) != STATUS_OK) ||
@@ -186,12 +205,6 @@ static int restore_volume(struct restoring *in, struct error *err)
     }
     if (access("rootfs", F_OK) < 0) {
         return error_set(err, STATUS_DATA_LOSS, "The backup lacks %s", in->prefix);
-    }
-    const json_t *flagged = json_object_get(in->session.in, "flagged");
-    const bool has_flags = json_object_get(flagged, in->prefix) != NULL;
-    if ((has_flags || json_object_get(flagged, in->base) != NULL) &&
-        restic__set_flags(&in->session, has_flags ? in->prefix : NULL, err) != STATUS_OK) {
-        return (int)err->code;
     }
     return updates_disk && in->selection.disk_differs ? restic__punch_disk(err) : STATUS_OK;
 }
@@ -210,7 +223,8 @@ static int prepare(const json_t *in, const json_t *volume, struct restoring *out
 }
 
 /* Input: "snapshot", "prefix" (of the volume in it), "volume" (the directory), "base" (the prefix of what that has
- * now), "flagged", "ids", "disk_bytes" and "only_disk" (of a machine, for a block volume). */
+ * now), "flagged", "privileged" (as for `restore`), "ids", "disk_bytes" and "only_disk" (of a machine, for a
+ * block volume). Output: "omitted". */
 int helper__restic_restore(const json_t *in, json_t *out, struct error *err)
 {
     struct confined to = helper__map(in, err);
@@ -221,9 +235,11 @@ int helper__restic_restore(const json_t *in, json_t *out, struct error *err)
         return (int)err->code;
     }
     to.folder = restoring.directory;
-    if (helper__give_folder(&to, err) != STATUS_OK || restore_volume(&restoring, err) != STATUS_OK) {
+    if (helper__give_folder(&to, err) != STATUS_OK || restore_volume(&restoring, err) != STATUS_OK ||
+        restore_flags(&restoring, err) != STATUS_OK) {
         return (int)err->code;
     }
+    json_object_set_new(out, "omitted", json_integer(restoring.omitted));
     return helper__sync_volume(to.folder, err);
 }
 
@@ -250,7 +266,8 @@ int restic__restore_for_export(const json_t *in, const json_t *volume, struct er
     }
     restoring.session.guarded = restoring.directory;
     restoring.session.free_bytes_min = helper__number(in, "free_bytes_min", 0);
-    if (restore_volume(&restoring, err) != STATUS_OK || visit_entries(&restoring, give_to_nobody, err) != STATUS_OK) {
+    if (restore_volume(&restoring, err) != STATUS_OK || visit_entries(&restoring, give_to_nobody, err) != STATUS_OK ||
+        restore_flags(&restoring, err) != STATUS_OK) {
         return (int)err->code;
     }
     close(restoring.directory);

@@ -143,8 +143,8 @@ static int write_result(const struct trigger_pass *pass, const struct rendered_f
         return status;
     }
     int file = open_in_root(pass, result->path, O_WRONLY | O_CREAT | O_TRUNC | O_NOCTTY);
-    if (file < 0) {
-        return error_errno(err, errno, "Failed to open the file");
+    if (file < 0) { /* EPERM: chattr has locked the file, in order to keep its content */
+        return errno == EPERM ? STATUS_OK : error_errno(err, errno, "Failed to open the file");
     }
     for (size_t done = 0; status == STATUS_OK && done < result->text.len;) {
         ssize_t n = write(file, result->text.data + done, result->text.len - done);

@@ -7,7 +7,9 @@
 #include "backup_format.h"
 #include "commands.h"
 #include "entries.h"
+#include "server/helpers/common/file_locks.h"
 #include "server/helpers/common/writeback.h"
+#include "server/model/omissions.h"
 #include "shifted_backup.h"
 #include "tar_part.h"
 #include "tree_update.h"
@@ -34,6 +36,7 @@ struct transfer {
     struct archive_span span;         /* of the volume in a backup; length 0: all of the stream is read */
     bool btrfs;                       /* the target is on btrfs */
     bool updates;                     /* the target has the files of a similar volume */
+    bool privileged;                  /* the files may get the metadata that only the host's root can set */
     struct part *part;                /* writes into the stream; NULL: somebody else does */
     bool without_disk;                /* the disk of a machine or a block volume is left out */
 };
@@ -48,6 +51,7 @@ static void tell(json_t *out, const struct confined_result *result)
 {
     json_object_set_new(out, "entries", json_integer(result->entries));
     json_object_set_new(out, "bytes", json_integer(result->bytes));
+    json_object_set_new(out, "omitted", json_integer(result->omitted));
 }
 
 /* ---- pack ---- */
@@ -125,7 +129,7 @@ static int pack_entry(void *ud, struct archive_entry *entry, int file, struct er
         return error_set(err, STATUS_INTERNAL, "A file of the instance has no usable name");
     if (str_eq(path, ".") && !transfer->place)
         return STATUS_OK;
-    helper__filter_attributes(entry, true, true);
+    result->omitted |= helper__filter_attributes(entry, true, true);
     if (!transfer->place)
         helper__subvolume_mark(entry);
     if (transfer->place && !helper__place_entry(entry, transfer->place))
@@ -216,7 +220,8 @@ int helper__pack_place(const char *volume, int64_t size, const struct backup_pla
     int status = helper__open_volume(volume, size, &transfer.in, err);
     if (status)
         return status;
-    transfer.in.attributes = true;
+    transfer.in.attributes = transfer.in.scans = true;
+    transfer.in.broker = BROKER_READ;
     status = helper__confined(&transfer.in, pack_work, &transfer, result, err);
     helper__close_volume(&transfer.in);
     return status;
@@ -231,7 +236,8 @@ int helper__pack(const json_t *in, json_t *out, struct error *err)
     if (status)
         return status;
     status = helper__open_volume(helper__text(in, "volume"), helper__number(in, "size", 0), &transfer.in, err);
-    transfer.in.attributes = true;
+    transfer.in.attributes = transfer.in.scans = true;
+    transfer.in.broker = BROKER_READ;
     if (!status) {
         status = helper__confined(&transfer.in, pack_work, &transfer, &result, err);
         helper__close_volume(&transfer.in);
@@ -264,6 +270,20 @@ static bool is_socket(struct archive_entry *entry)
     return false;
 }
 
+static int write_entry(struct archive *in, struct incoming_volume *arriving, struct archive *disk, struct archive_entry *entry, int64_t size, int64_t *unchecked,
+                       struct error *err)
+{
+    const char *path = archive_entry_pathname(entry);
+    if (archive_write_header(disk, entry) != ARCHIVE_OK)
+        return error_set(err, archive_errno(disk) == ENOSPC ? STATUS_RESOURCE_EXHAUSTED : STATUS_INTERNAL, "Failed to restore \"%.200s\": %s", path,
+                         archive_error_string(disk));
+    if (size && (arriving ? incoming_volume_copy(arriving, disk, entry, path, unchecked, err) : helper__copy_data(in, disk, path, INT64_MAX, unchecked, err)))
+        return err->code;
+    if (archive_write_finish_entry(disk) != ARCHIVE_OK)
+        return error_set(err, STATUS_INTERNAL, "Failed to restore \"%.200s\": %s", path, archive_error_string(disk));
+    return STATUS_OK;
+}
+
 /* `arriving`: what `in` belongs to, unless that is a backup. */
 static int restore_entry(struct archive *in, struct incoming_volume *arriving, struct archive *disk, struct archive_entry *entry, const struct confined *to, int64_t *unchecked,
                          struct subvolumes *closed, struct tree_update *update, struct confined_result *result, struct error *err)
@@ -278,8 +298,10 @@ static int restore_entry(struct archive *in, struct incoming_volume *arriving, s
     int64_t size = target || archive_entry_filetype(entry) != AE_IFREG ? 0 : archive_entry_size(entry);
     result->entries++;
     result->bytes += size;
-    if (to->uid >= 0 && helper__is_device(entry))
+    if (to->uid >= 0 && helper__is_device(entry)) {
+        result->omitted |= OMITTED_DEVICES;
         return STATUS_OK;
+    }
     if (!helper__has_owner(to, archive_entry_uid(entry), archive_entry_gid(entry)))
         return error_set(err, STATUS_FAILED_PRECONDITION, "\"%.200s\" belongs to %lld:%lld, which is outside the instance's UID/GID map on this member", path,
                          (long long)archive_entry_uid(entry), (long long)archive_entry_gid(entry));
@@ -290,14 +312,13 @@ static int restore_entry(struct archive *in, struct incoming_volume *arriving, s
     if (!target && is_socket(entry))
         return make_socket(entry, path, err);
     helper__subvolume_make(entry, path, closed);
-    if (archive_write_header(disk, entry) != ARCHIVE_OK)
-        return error_set(err, archive_errno(disk) == ENOSPC ? STATUS_RESOURCE_EXHAUSTED : STATUS_INTERNAL, "Failed to restore \"%.200s\": %s", path,
-                         archive_error_string(disk));
-    if (size && (arriving ? incoming_volume_copy(arriving, disk, entry, path, unchecked, err) : helper__copy_data(in, disk, path, INT64_MAX, unchecked, err)))
-        return err->code;
-    if (archive_write_finish_entry(disk) != ARCHIVE_OK)
-        return error_set(err, STATUS_INTERNAL, "Failed to restore \"%.200s\": %s", path, archive_error_string(disk));
-    return STATUS_OK;
+    struct archive_entry *split = helper__split_attributes(entry);
+    const int status = write_entry(in, arriving, disk, entry, size, unchecked, err);
+    if (split == NULL || status != STATUS_OK) {
+        archive_entry_free(split);
+        return status;
+    }
+    return helper__set_split_attributes(split, path, arriving == NULL ? &result->omitted : NULL, err);
 }
 
 static struct archive *open_backup(struct transfer *transfer, struct gunzip **gunzip, struct shifted_backup *shifted, struct error *err)
@@ -316,7 +337,8 @@ static int restore_work(void *ud, struct confined_result *result, struct error *
 {
     struct transfer *transfer = ud;
     struct subvolumes closed = {0};
-    struct deferred_flags flags = {0};
+    /* The host still has to rearrange the files of a machine's backup. */
+    struct deferred_flags flags = {.locks = transfer->privileged && !(transfer->place && transfer->place->machine), .may_omit = transfer->place != NULL};
     int64_t unchecked = 0;
     int status = helper__enter_root(&transfer->in, err);
     struct incoming_volume arriving = {0};
@@ -346,7 +368,7 @@ static int restore_work(void *ud, struct confined_result *result, struct error *
         if (!status && transfer->place)
             status = helper__adopt_entry(entry, transfer->place, &transfer->owners, &taken, err);
         if (!status && taken)
-            helper__filter_attributes(entry, !transfer->place || transfer->in.uid < 0, transfer->btrfs);
+            result->omitted |= helper__filter_attributes(entry, transfer->privileged, transfer->btrfs);
         if (!status && taken)
             status = restore_entry(in, arrives ? &arriving : NULL, disk, entry, &transfer->in, &unchecked, &closed, update, result, err);
         if (!status && taken)
@@ -360,6 +382,7 @@ static int restore_work(void *ud, struct confined_result *result, struct error *
     archive_write_free(disk);
     if (helper__flags_finish(&flags, !status, err))
         status = err->code;
+    result->omitted |= flags.omitted;
     if (arrives)
         incoming_volume_close(&arriving);
     else if (shifted.tar)
@@ -386,7 +409,8 @@ static int restore_confined(void *ud, int archive, struct error *err)
 
 /* "stream" (a pipe to read from), "target" (an existing empty folder), the id map -> "entries", "bytes". "open": no subvolume is made read-only. With "prefix" the stream is a backup, of which
  * the volume below that folder is restored; "owners": the ids that its files have, "folder": where in the target they go, "machine": see backup_format.h,
- * "skip" and "length": where they are in the stream, if that is uncompressed and goes on behind them, "update": the target is not empty (tree_update.h). */
+ * "skip" and "length": where they are in the stream, if that is uncompressed and goes on behind them, "update": the target is not empty (tree_update.h),
+ * "privileged": the backup is trusted with the metadata that only the host's root can set. -> "omitted" (omissions.h). */
 int helper__restore(const json_t *in, json_t *out, struct error *err)
 {
     const struct backup_place place = {helper__text(in, "prefix"), helper__text(in, "folder"), .machine = json_is_true(json_object_get(in, "machine"))};
@@ -400,7 +424,14 @@ int helper__restore(const json_t *in, json_t *out, struct error *err)
         return status;
     transfer.span = (struct archive_span){.skip = helper__number(in, "skip", 0), .length = helper__number(in, "length", 0)};
     transfer.updates = transfer.place && json_is_true(json_object_get(in, "update"));
-    transfer.in.attributes = true;
+    transfer.privileged = !transfer.place || transfer.in.uid < 0 || json_is_true(json_object_get(in, "privileged"));
+    transfer.in.attributes = transfer.in.scans = true;
+    transfer.in.broker = transfer.privileged ? BROKER_WRITE : BROKER_NONE;
+    if (transfer.updates) {
+        char *root = xasprintf("%s/rootfs", helper__text(in, "target"));
+        (void)file_locks_clear(root); /* the flags are set again after the last file */
+        free(root);
+    }
     transfer.in.folder = open(helper__text(in, "target"), O_RDONLY | O_DIRECTORY | O_CLOEXEC | O_NOFOLLOW);
     if (transfer.in.folder < 0)
         status = error_errno(err, errno, "Failed to open the target directory");

@@ -127,7 +127,7 @@ static struct file_metadata *metadata_of(struct archive_entry *entry, struct are
     *out = (struct file_metadata){.mode = archive_entry_mode(entry),
                                   .uid = (uid_t)archive_entry_uid(entry),
                                   .gid = (gid_t)archive_entry_gid(entry),
-                                  .flags = (unsigned)flags & FILE_FLAGS_KEPT,
+                                  .flags = (unsigned)flags & FILE_FLAGS_KEPT & ~(unsigned)FILE_FLAGS_LOCKS,
                                   .times = {archive_entry_atime_is_set(entry) ? accessed : modified, modified}};
     archive_entry_xattr_reset(entry);
     while (archive_entry_xattr_next(entry, &name, &value, &size) == ARCHIVE_OK) {
@@ -138,6 +138,13 @@ static struct file_metadata *metadata_of(struct archive_entry *entry, struct are
     add_acl(out, entry, ARCHIVE_ENTRY_ACL_TYPE_ACCESS, arena);
     add_acl(out, entry, ARCHIVE_ENTRY_ACL_TYPE_DEFAULT, arena);
     return out;
+}
+
+static int apply_metadata(struct tree_update *update, int fd, const char *path, const struct file_metadata *metadata,
+                          struct error *err)
+{
+    return metadata__apply((struct metadata_target){{fd, path}, path, update->btrfs, true}, metadata, &update->scratch,
+                           err);
 }
 
 /* ---- paths ---- */
@@ -247,9 +254,8 @@ static int update_regular(struct tree_update *update, struct archive *in, struct
         return update_failed(path, err);
     }
     int status = file_update_content(fd, in, entry, &update->unchecked, err);
-    if (status == STATUS_OK && !metadata__apply((struct file_reference){fd, NULL}, metadata_of(entry, &update->scratch),
-                                                update->btrfs, &update->scratch)) {
-        status = update_failed(path, err);
+    if (status == STATUS_OK) {
+        status = apply_metadata(update, fd, path, metadata_of(entry, &update->scratch), err);
     }
     return close(fd) == 0 || status != STATUS_OK ? status : update_failed(path, err);
 }
@@ -281,10 +287,7 @@ static int update_special(struct tree_update *update, struct archive_entry *entr
             return update_failed(path, err);
         }
     }
-    return metadata__apply((struct file_reference){-1, path}, metadata_of(entry, &update->scratch), update->btrfs,
-                           &update->scratch)
-               ? STATUS_OK
-               : update_failed(path, err);
+    return apply_metadata(update, -1, path, metadata_of(entry, &update->scratch), err);
 }
 
 int tree_update_entry(struct tree_update *update, struct archive *in, struct archive_entry *entry, struct error *err)
@@ -348,9 +351,8 @@ static int finish_directory(struct tree_update *update, const char *path, const 
     arena_clear(&update->scratch);
     int status =
         remove_unknown(update, directory, *path != '\0' ? arena_printf(&update->scratch, "%s/", path) : "", err);
-    if (status == STATUS_OK && metadata != NULL &&
-        !metadata__apply((struct file_reference){fd, NULL}, metadata, update->btrfs, &update->scratch)) {
-        status = update_failed(path, err);
+    if (status == STATUS_OK && metadata != NULL) {
+        status = apply_metadata(update, fd, path, metadata, err);
     }
     closedir(directory);
     return status;

@@ -59,8 +59,10 @@ static int visit_file(struct walk *walk, int fd, const struct stat *st, struct e
     int status = STATUS_OK;
     if (fd >= 0 && (S_ISREG(st->st_mode) || S_ISDIR(st->st_mode)))
         archive_entry_set_fflags(entry, file_flags_get(fd), 0);
-    /* ENODATA: an extended attribute was removed meanwhile. */
-    if (rc == ARCHIVE_OK || (rc == ARCHIVE_WARN && (why == ENODATA || (fd >= 0 && helper__has_vanished(why)))))
+    /* ENODATA below: an extended attribute was removed meanwhile. */
+    if (!helper__add_hidden_attributes(entry, (struct file_reference){fd, walk->path}))
+        status = skip_or_fail(walk, errno, err);
+    else if (rc == ARCHIVE_OK || (rc == ARCHIVE_WARN && (why == ENODATA || (fd >= 0 && helper__has_vanished(why)))))
         status = walk->visit(walk->ud, entry, S_ISREG(st->st_mode) ? fd : -1, err);
     else if (!helper__has_vanished(why))
         status = error_set(err, STATUS_INTERNAL, "Failed to read \"%.200s\": %s", walk->path,

@@ -17,6 +17,7 @@
 #include <sys/mount.h>
 #include <sys/prctl.h>
 #include <sys/resource.h>
+#include <sys/socket.h>
 #include <sys/stat.h>
 #include <sys/syscall.h>
 #include <sys/wait.h>
@@ -164,7 +165,7 @@ int helper__enter_root(const struct confined *in, struct error *err)
     }
     if (chroot(".") < 0 || chdir("/") < 0)
         return error_errno(err, errno, "Failed to enter the target directory");
-    if (in->uid < 0 && keep_capabilities(1u << CAP_MKNOD | (in->attributes ? 1u << CAP_SYS_ADMIN : 0)) < 0)
+    if (in->uid < 0 && keep_capabilities(1u << CAP_MKNOD | (in->attributes ? 1u << CAP_SYS_ADMIN | 1u << CAP_LINUX_IMMUTABLE : 0)) < 0)
         return error_errno(err, errno, "Failed to drop capabilities");
     return STATUS_OK;
 }
@@ -265,7 +266,12 @@ static int write_maps(const struct confined *in, pid_t pid, struct error *err)
 
 int helper__confined(const struct confined *in, helper_confined_work work, void *ud, struct confined_result *out, struct error *err)
 {
-    int ready[2], go[2], result[2];
+    int ready[2], go[2], result[2], broker[2];
+    const bool brokers = in->uid >= 0 && in->broker != BROKER_NONE;
+    const bool has_hidden = brokers && (!in->scans || broker__finds_hidden(in->folder));
+    if (brokers && socketpair(AF_UNIX, SOCK_SEQPACKET | SOCK_CLOEXEC, 0, broker) < 0) {
+        return error_errno(err, errno, "Failed to create a socket");
+    }
     if (pipe2(ready, O_CLOEXEC) < 0 || pipe2(go, O_CLOEXEC) < 0 || pipe2(result, O_CLOEXEC) < 0)
         return error_errno(err, errno, "Failed to create a pipe");
     pid_t pid = fork();
@@ -276,6 +282,10 @@ int helper__confined(const struct confined *in, helper_confined_work work, void 
         close(ready[0]);
         close(go[1]); /* else it would wait for itself when the parent cannot write the map */
         close(result[0]);
+        if (brokers) {
+            close(broker[0]);
+            broker__connect(broker[1], has_hidden);
+        }
         mine.status = child_begin(in, ready[1], go[0], &mine.err);
         if (!mine.status)
             mine.status = work(ud, &mine.result, &mine.err);
@@ -293,6 +303,11 @@ int helper__confined(const struct confined *in, helper_confined_work work, void 
         mapped = error_errno(&map_error, errno, "Failed to synchronize with the helper process");
     close(ready[0]);
     close(go[1]);
+    if (brokers) {
+        close(broker[1]);
+        broker__serve(broker[0], &in->ids, in->broker);
+        close(broker[0]);
+    }
     ssize_t n = read(result[0], &told, sizeof(told));
     close(result[0]);
     int wait_status = 0;

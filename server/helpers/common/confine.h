@@ -2,6 +2,7 @@
 #ifndef COVEY_HELPERS_COMMON_CONFINE_H
 #define COVEY_HELPERS_COMMON_CONFINE_H
 
+#include "broker.h"
 #include "command.h"
 #include "server/model/id_ranges.h"
 
@@ -9,11 +10,14 @@ struct confined {
     int64_t uid, gid;     /* of the container's root; uid < 0 if the container is privileged or there is none */
     struct id_ranges ids; /* the container's UID/GID map */
     int folder;           /* the directory that becomes the child's root, or -1 if it only reads open descriptors */
-    bool attributes;      /* whether a privileged child may set every kind of extended attribute */
+    bool attributes;      /* whether a privileged child may set every kind of extended attribute and flag */
+    enum broker_access broker; /* what a child with a map may ask of its parent */
+    bool scans;                /* the child reads all files, so a scan for hidden attributes saves time */
 };
 struct confined_result {
     int64_t entries, bytes;
-    bool rootfs; /* whether there is a root directory */
+    unsigned omitted; /* see server/model/omissions.h */
+    bool rootfs;      /* whether there is a root directory */
 };
 
 /* Reads the field "ids" (id_ranges.h). The caller frees them with id_ranges_free. */

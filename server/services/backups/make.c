@@ -5,6 +5,7 @@
 
 #include "server/cluster/agents.h"
 #include "server/cluster/members.h"
+#include "server/core/operations/warn.h"
 #include "server/model/consistency.h"
 #include "server/model/omissions.h"
 #include "server/services/transfer/route.h"
@@ -55,6 +56,11 @@ static int write_stored(struct sql *sql, void *ud, struct buf *result, struct er
     return sql_exec(sql, err, "UPDATE backups SET size = ?2 WHERE id = ?1", "ii", row->id, row->size);
 }
 
+static int write_inconsistent(struct sql *sql, void *ud, struct buf *result, struct error *err)
+{
+    return backup_store_consistency(sql, ud, err);
+}
+
 static int write_dropped(struct sql *sql, void *ud, struct buf *result, struct error *err)
 {
     return backup_set_drop(sql, op_uuid(ud), err);
@@ -92,6 +98,21 @@ static int write_followed(struct sql *sql, void *ud, struct buf *result, struct 
 
 /* ---- one part ---- */
 
+static void note_result(struct op *op, struct backup_part *part, const Covey__Internal__V1__MakeBackupResponse *made)
+{
+    const bool has_started = part->was_idle && made->in_use;
+    part->row.consistency =
+        consistency_combine(part->row.consistency, has_started ? CONSISTENCY_NONE : made->consistency);
+    part->row.contents = made->contents <= CONTENTS_EMPTY ? (enum contents)made->contents : CONTENTS_UNKNOWN;
+    part->row.omitted = omissions_words(made->omitted, op_arena(op));
+    part->in_use = made->in_use;
+    if (made->omitted != 0) {
+        const char *subject = arena_printf(op_arena(op), "The backup of %s \"%s\"",
+                                           part->row.volume != 0 ? "volume" : "instance", part->name.name);
+        op_warn(op, "%s", omissions_explain(subject, made->omitted, op_arena(op)));
+    }
+}
+
 int backup_part_write(struct op *op, struct backup_part *part, int64_t *size, struct error *err)
 {
     const int64_t since = time_mono_ms();
@@ -109,12 +130,8 @@ int backup_part_write(struct op *op, struct backup_part *part, int64_t *size, st
         const bool done = status != STATUS_OK || made->done;
         const bool waits = !done && made->waiting;
         *size = status == STATUS_OK ? made->size : 0;
-        if (status == STATUS_OK && !part->is_captured) {
-            part->row.consistency = consistency_named(made->consistency);
-        }
         if (status == STATUS_OK && done) {
-            part->row.contents = made->contents <= CONTENTS_EMPTY ? (enum contents)made->contents : CONTENTS_UNKNOWN;
-            part->row.omitted = omissions_words(made->omitted, op_arena(op));
+            note_result(op, part, made);
         }
         arena_clear(&arena);
         if (done) {
@@ -151,10 +168,22 @@ static int send_to_target(struct backup_run *run, struct backup_part *part, stru
     return STATUS_OK;
 }
 
+/* The row keeps this for a later run, which does not read the stored parts again. */
+static int mark_inconsistent(struct backup_run *run, struct error *err)
+{
+    struct backup *row = &last_part(run)->row;
+    row->consistency = CONSISTENCY_NONE;
+    return op_write(run->op, "inconsistent", write_inconsistent, row, NULL, err);
+}
+
+/* A volume that is in use, and is not read from the capture, shows another instant than the instance. */
 static int send_volume(struct backup_run *run, struct backup_part *part, struct error *err)
 {
     if (send_to_target(run, part, err) != STATUS_OK) {
         return error_prefix(err, "Volume \"%s/%s\"", part->name.pool, part->name.name);
+    }
+    if ((part->in_use || str_eq(part->row.consistency, CONSISTENCY_NONE)) && mark_inconsistent(run, err) != STATUS_OK) {
+        return (int)err->code;
     }
     const char *step = arena_printf(run->arena, "stored-%s", part->row.file);
     if (op_write(run->op, step, write_stored, &part->row, NULL, err) != STATUS_OK) {
@@ -167,6 +196,19 @@ static int send_volume(struct backup_run *run, struct backup_part *part, struct 
 
 /* ---- the set ---- */
 
+/* A later run must not capture the remaining parts, which would then show another instant than the stored ones. */
+static int skip_capture(struct backup_run *run, bool in_use, struct error *err)
+{
+    const char *step = arena_printf(run->arena, "skipped-%llu", (unsigned long long)last_part(run)->row.member);
+    backup_set_skip_capture(&run->set);
+    last_part(run)->was_idle = !in_use;
+    if (op_write(run->op, step, copies_write_give_up, (void *)op_uuid(run->op), NULL, err) != STATUS_OK) {
+        return (int)err->code;
+    }
+    copies_remove(op_uuid(run->op)); /* a failed capture may have left some, which take the space of the backup */
+    return STATUS_OK;
+}
+
 static int capture(struct backup_run *run, struct error *err)
 {
     if (run->set.capture == NULL) {
@@ -175,15 +217,26 @@ static int capture(struct backup_run *run, struct error *err)
     const struct agent_route route = to_agent_until_cancelled(run->op, last_part(run)->row.member, TRANSFER_MS);
     Covey__Internal__V1__SnapshotVolumeResponse *taken = NULL;
     const int status = agent_snapshot_volume(route, run->set.capture, &taken, err);
-    for (size_t i = 0; i < run->set.count && status == STATUS_OK; i++) {
-        struct backup_part *part = &run->set.parts[i];
-        if (part->is_captured && (part->owner.volume == NULL || part->owner.volume->block)) {
-            part->row.consistency = consistency_named(taken->consistency);
-        }
-    }
     run->is_missing = status == STATUS_NOT_FOUND;
     crash_point("backup:captured");
-    return status;
+    if (status == STATUS_RESOURCE_EXHAUSTED && run->set.capture->may_skip) {
+        *err = (struct error)ERROR_INIT;
+        return skip_capture(run, true, err);
+    }
+    if (status != STATUS_OK) {
+        return status;
+    }
+    if (taken->skipped) {
+        return skip_capture(run, taken->in_use, err);
+    }
+    const bool is_torn = str_eq(taken->consistency, CONSISTENCY_NONE);
+    for (size_t i = 0; i < run->set.count; i++) {
+        struct backup_part *part = &run->set.parts[i];
+        if (part->is_captured && (is_torn || part->owner.volume == NULL || part->owner.volume->block)) {
+            part->row.consistency = consistency_combine(part->row.consistency, taken->consistency);
+        }
+    }
+    return is_torn ? mark_inconsistent(run, err) : STATUS_OK;
 }
 
 /* The instance is stored last, so a target that lists its backup has the whole set. */
@@ -270,6 +323,12 @@ static int complete_set(struct backup_run *run, struct error *err)
 {
     if (!str_empty(last_part(run)->row.consistency)) {
         op_set_metadata(run->op, "consistency", json_string(last_part(run)->row.consistency));
+    }
+    if (str_eq(last_part(run)->row.consistency, CONSISTENCY_NONE)) {
+        op_warn(run->op,
+                "The backup of \"%s\" is inconsistent: volumes that were in use could not be copied at one instant. "
+                "That needs space for a temporary copy in their pools, and backups.freeze must not be false.",
+                last_part(run)->name.name);
     }
     if (has_named_target(run)) {
         report_keys(run);

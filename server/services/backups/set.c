@@ -13,6 +13,17 @@ typedef Covey__Internal__V1__SnapshotVolumeRequest SnapshotRequest;
 
 enum { NS_PER_MS = 1000000 };
 
+enum freeze { FREEZE_IF_POSSIBLE, FREEZE_ALWAYS, FREEZE_NEVER };
+
+static enum freeze freeze_of(const struct instance *instance)
+{
+    const char *value = settings_get(&instance->expanded.config, "backups.freeze");
+    if (str_empty(value)) {
+        return FREEZE_IF_POSSIBLE;
+    }
+    return key_bool(&instance_keys, "backups.freeze", value) ? FREEZE_ALWAYS : FREEZE_NEVER;
+}
+
 /* The ID of a part's temporary snapshot. */
 static const char *view_id(const struct backup *row, struct arena *arena)
 {
@@ -107,8 +118,7 @@ static int plan_capture(struct sql *sql, const char *operation, struct arena *ar
         backup_pool_has_snapshots(sql, instance->pool_id, instance->member, arena, &can, err) != STATUS_OK) {
         return (int)err->code;
     }
-    const bool freezes =
-        key_bool(&instance_keys, "backups.freeze", settings_get(&instance->expanded.config, "backups.freeze"));
+    const bool freezes = freeze_of(instance) != FREEZE_NEVER;
     if (!can && !freezes) {
         return STATUS_OK;
     }
@@ -295,6 +305,31 @@ static void add_to_capture(struct backup_set *set, struct backup_part *part, Vol
     first->others[first->n_others++] = request;
 }
 
+void backup_set_skip_capture(struct backup_set *set)
+{
+    size_t next = 0;
+    for (size_t i = 0; i < set->count; i++) {
+        struct backup_part *part = &set->parts[i];
+        if (part->is_captured) {
+            const SnapshotRequest *request = part->row.instance != 0 ? set->capture : set->capture->others[next++];
+            part->request.volumes[part->request.n_volumes - 1]->volume = request->volume;
+            part->is_captured = false;
+        }
+    }
+    set->capture = NULL;
+}
+
+static void apply_freeze_key(struct backup_set *set, const struct instance *instance)
+{
+    const enum freeze freeze = freeze_of(instance);
+    for (size_t i = 0; i < set->count; i++) {
+        set->parts[i].request.without_freeze = freeze == FREEZE_NEVER;
+    }
+    if (set->capture != NULL) {
+        set->capture->may_skip = freeze == FREEZE_IF_POSSIBLE;
+    }
+}
+
 static int load_part(struct sql *sql, struct backup_set *set, struct backup_part *part, const ProtobufCMessage *asked,
                      struct arena *arena, struct error *err)
 {
@@ -346,6 +381,7 @@ int backup_set_load(struct sql *sql, const char *operation, const ProtobufCMessa
     if (instance == NULL) {
         return STATUS_OK;
     }
+    apply_freeze_key(out, instance);
     return volumes_attached(sql, instance->project_id, instance->member, &instance->expanded.devices, arena,
                             &out->attached, &out->attached_count, err);
 }

@@ -12,6 +12,8 @@ struct backup_part {
     struct stored_name name; /* complete once backup_set_prepare() has run */
     struct backup_plan plan;
     struct backup_facts facts; /* for a named target; see facts.h */
+    bool in_use;               /* set by backup_part_write(): a running instance could write to it */
+    bool was_idle;             /* for an instance: its volumes were read in place because nothing was running */
     bool is_captured;          /* it is read from a temporary snapshot */
     /* Its last volume is the owner's own, or the temporary snapshot that stands for it. */
     Covey__Internal__V1__MakeBackupRequest request;
@@ -42,6 +44,8 @@ int backup_set_follow(struct sql *sql, const char *operation, struct arena *aren
 /* The set is empty if the operation has no rows any more, or if its instance was deleted. `asked` is its request. */
 int backup_set_load(struct sql *sql, const char *operation, const ProtobufCMessage *asked, struct arena *arena,
                     struct backup_set *out, struct error *err);
+/* Makes each part read its own volume, after the capture was skipped. Needs no transaction. */
+void backup_set_skip_capture(struct backup_set *set);
 /* Deletes the rows, and marks the temporary snapshots for copies_remove(operation). */
 int backup_set_drop(struct sql *sql, const char *operation, struct error *err);
 

@@ -1,6 +1,51 @@
 /* An uploaded backup as the source of a transfer. The destination has the file and unpacks it. */
 #include "route.h"
+#include "server/core/base/restrictions.h"
+#include "server/core/operations/warn.h"
+#include "server/model/omissions.h"
 #include "source.h"
+
+static int read_trust(struct sql *sql, void *ud, struct error *err)
+{
+    const struct transfer *transfer = ud;
+    int64_t project = 0;
+    bool is_blocked = true;
+    if (sql_get_int(sql, &project, err, "SELECT coalesce((SELECT id FROM projects WHERE name = ?1), 0)", "s",
+                    op_project(transfer->op)) != STATUS_OK ||
+        (project != 0 &&
+         project_blocks(sql, project, "restricted.containers.privilege", &is_blocked, err) != STATUS_OK)) {
+        return (int)err->code;
+    }
+    transfer->volume.target->allows_privileged = !is_blocked;
+    return STATUS_OK;
+}
+
+/* An upload is untrusted, so the project of the request decides which metadata it may set. */
+static int load_trust(struct transfer *transfer, struct error *err)
+{
+    return daemon_read(the_daemon, DB_LINEARIZABLE, read_trust, transfer, NULL, err);
+}
+
+static void warn_of_omissions(const struct transfer *transfer, unsigned omitted)
+{
+    const bool is_refused =
+        !transfer->volume.target->allows_privileged && (omitted & (OMITTED_ATTRIBUTES | OMITTED_FLAGS)) != 0;
+    if (omitted != 0) {
+        op_warn(transfer->op, "%s%s", omissions_explain("The restore", omitted, op_arena(transfer->op)),
+                is_refused ? " Only a project that allows privileged containers can restore all metadata." : "");
+    }
+}
+
+static int request_unpacking(struct transfer *transfer, const Covey__Internal__V1__UnpackBackupRequest *request,
+                             struct error *err)
+{
+    Covey__Internal__V1__UnpackBackupResponse *response = NULL;
+    if (agent_unpack_backup(transfer__route(transfer), request, &response, err) != STATUS_OK) {
+        return (int)err->code;
+    }
+    warn_of_omissions(transfer, response->omitted);
+    return STATUS_OK;
+}
 
 static Covey__Internal__V1__UnpackBackupRequest *unpack_request(const struct transfer *transfer,
                                                                 const struct transfer_part *part)
@@ -11,6 +56,7 @@ static Covey__Internal__V1__UnpackBackupRequest *unpack_request(const struct tra
     request->custom = transfer->instance == NULL;
     request->snapshot = (char *)(part->name != NULL ? part->name : "");
     request->target = part->target;
+    request->target->allows_privileged = transfer->volume.target->allows_privileged;
     request->disk = transfer->disk;
     return request;
 }
@@ -21,13 +67,16 @@ static int unpack_snapshots(struct transfer *transfer, struct error *err)
 {
     const size_t count = transfer->snapshot_count;
     Covey__Internal__V1__UnpackBackupRequest **requests = arena_alloc(op_arena(transfer->op), count * sizeof(void *));
+    if (load_trust(transfer, err) != STATUS_OK) {
+        return (int)err->code;
+    }
     for (size_t i = 0; i < count; i++) {
         requests[i] = unpack_request(transfer, &transfer->snapshots[i]);
     }
     requests[0]->others = requests + 1;
     requests[0]->n_others = count - 1;
     for (size_t i = 0; i < count; i++) {
-        if (agent_unpack_backup(transfer__route(transfer), requests[i], NULL, err) != STATUS_OK) {
+        if (request_unpacking(transfer, requests[i], err) != STATUS_OK) {
             return (int)err->code;
         }
         const Covey__Internal__V1__VolumeSpec *last = requests[count - 1]->target;
@@ -42,16 +91,24 @@ static int unpack_volume(struct transfer *transfer, struct error *err)
 {
     const size_t count = transfer->snapshot_count;
     Covey__Internal__V1__VolumeSpec *newest = count > 0 ? transfer->snapshots[count - 1].target : NULL;
+    if (load_trust(transfer, err) != STATUS_OK) {
+        return (int)err->code;
+    }
     if (transfer->instance == NULL) {
         Covey__Internal__V1__UnpackBackupRequest *request = unpack_request(transfer, &transfer->volume);
         request->like = newest;
-        return agent_unpack_backup(transfer__route(transfer), request, NULL, err);
+        return request_unpacking(transfer, request, err);
     }
     Covey__Internal__V1__CreateInstanceRequest request = COVEY__INTERNAL__V1__CREATE_INSTANCE_REQUEST__INIT;
     request.backup = (char *)transfer->upload;
     request.like = newest;
     request.disk = transfer->disk;
-    return transfer__create_root(transfer, &request, err);
+    transfer->instance->allows_privileged = transfer->volume.target->allows_privileged;
+    if (transfer__create_root(transfer, &request, err) != STATUS_OK) {
+        return (int)err->code;
+    }
+    warn_of_omissions(transfer, transfer->keys->omitted);
+    return STATUS_OK;
 }
 
 void transfer_from_backup(struct transfer *transfer, const char *upload)

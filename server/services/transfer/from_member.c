@@ -13,6 +13,11 @@ int transfer__check_source_online(const struct transfer *transfer, struct error 
     return STATUS_OK;
 }
 
+int transfer__name_failure(const struct transfer *transfer, struct error *err)
+{
+    return transfer->subject != NULL ? error_prefix(err, "%s", transfer->subject) : (int)err->code;
+}
+
 /* Fetches a snapshot or a custom volume. `like` may be NULL. */
 static int fetch_part(struct transfer *transfer, const struct transfer_part *part,
                       Covey__Internal__V1__VolumeSpec *like, struct error *err)
@@ -37,7 +42,9 @@ static int fetch_part(struct transfer *transfer, const struct transfer_part *par
     request.compare = transfer->compare;
     request.after = transfer__preceding(transfer, part);
     request.keep_base = transfer->keep_base && part == &transfer->volume;
-    return agent_pull_volume(transfer__route(transfer), &request, NULL, err);
+    return agent_pull_volume(transfer__route(transfer), &request, NULL, err) == STATUS_OK
+               ? STATUS_OK
+               : transfer__name_failure(transfer, err);
 }
 
 static int fetch_root(struct transfer *transfer, struct error *err)

@@ -5,6 +5,8 @@
 
 #include "server/cluster/agents.h"
 #include "server/cluster/members.h"
+#include "server/core/operations/warn.h"
+#include "server/model/omissions.h"
 #include <string.h>
 
 typedef Covey__Internal__V1__MigrationSession MigrationSession;
@@ -285,5 +287,13 @@ int migration_send(const struct transfer *transfer, const Covey__V1__MigrationTa
     for (size_t i = 0; i < transfer->snapshot_count; i++) {
         request.snapshots[request.n_snapshots++] = offer_snapshot(&transfer->snapshots[i], arena);
     }
-    return agent_send_migration(to_agent_as_leader(transfer->from, arena, TRANSFER_MS), &request, NULL, err);
+    Covey__Internal__V1__SendMigrationResponse *sent = NULL;
+    if (agent_send_migration(to_agent_as_leader(transfer->from, arena, TRANSFER_MS), &request, &sent, err) !=
+        STATUS_OK) {
+        return (int)err->code;
+    }
+    if (sent->omitted != 0) {
+        op_warn(transfer->op, "%s", omissions_explain("The transfer to the other server", sent->omitted, arena));
+    }
+    return STATUS_OK;
 }

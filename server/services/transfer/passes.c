@@ -53,7 +53,7 @@ static int request_pass(const struct transfer *transfer, const struct transfer_p
         /* These are about a file. Callers would take them for a deleted instance or an evacuated member. */
         err->code = STATUS_FAILED_PRECONDITION;
     }
-    return status == STATUS_OK ? STATUS_OK : (int)err->code;
+    return status == STATUS_OK ? STATUS_OK : transfer__name_failure(transfer, err);
 }
 
 static int run_pass(struct transfer *transfer, enum pass_kind kind, struct error *err)

@@ -33,5 +33,7 @@ int transfer__check_source_online(const struct transfer *transfer, struct error 
 /* Has the destination create the root volume as `request` describes, and sets transfer->keys. */
 int transfer__create_root(struct transfer *transfer, Covey__Internal__V1__CreateInstanceRequest *request,
                           struct error *err);
+/* Adds the transfer's subject to the error, and returns its code. */
+int transfer__name_failure(const struct transfer *transfer, struct error *err);
 
 #endif

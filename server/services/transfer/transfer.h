@@ -46,7 +46,8 @@ struct transfer {
     size_t snapshot_count;
     struct transfer_part *kept; /* see transfer_keep_snapshots() */
     size_t kept_count;
-    bool may_cancel; /* its calls end when the operation is cancelled, or the destination goes offline */
+    const char *subject; /* optional: precedes the errors of its copy, if the operation has several volumes */
+    bool may_cancel;     /* its calls end when the operation is cancelled, or the destination goes offline */
 
     /* The destination. */
     uint64_t member;

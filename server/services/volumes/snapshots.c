@@ -1,5 +1,7 @@
 /* The rows of custom volumes' snapshots, and the form in which rows store a volume's settings. */
 #include "snapshots.h"
+
+#include "server/model/consistency.h"
 #include "volumes.h"
 
 typedef Covey__Internal__V1__VolumeSettings VolumeSettings;
@@ -151,7 +153,8 @@ int volume_snapshot_store_consistency(struct sql *sql, const struct snapshot_tar
     size_t count = 0, len = 0;
     const int status = volume_snapshots_load(sql, &(struct volume_snapshot_filter){.id = target->row.id}, target->arena,
                                              &found, &count, err);
-    if (status != STATUS_OK || count == 0 || !volume->block) { /* a guest cannot freeze a shared directory */
+    /* A guest cannot freeze a shared directory, so the other values say nothing about one. */
+    if (status != STATUS_OK || count == 0 || (!volume->block && !str_eq(consistency, CONSISTENCY_NONE))) {
         return status;
     }
     const void *settings = pack_snapshot(&found->config, consistency, target->arena, &len);

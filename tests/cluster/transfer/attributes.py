@@ -98,6 +98,9 @@ def check_trusted(cluster):
     lxc("copy", "here:p1", "there:privileged")
     lxc("copy", "here:p1", "there:unprivileged", "-c", "security.privileged=false")
     assert (marks("privileged", other), marks("unprivileged", other)) == (wanted, [])
+    os.setxattr(f"{root_of(cluster, 'unprivileged')}/root", *wanted[0])
+    cluster[1].covey("remote", "add", "there", other.core_address, "--accept-certificate", "--password", PASSWORD)
+    assert "security.NTACL" in cluster[1].covey("copy", "unprivileged", "there:warned").stderr
 
 
 @test(240)

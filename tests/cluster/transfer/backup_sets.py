@@ -104,6 +104,8 @@ def backup_sets_show_one_instant():
     assert service.states_with_change() == b"old old old"
     check_crashes(service)
     service = Service(server, bucket, "c2", "default")
+    assert service.states_with_change() == b"old old old"
+    server.covey("config", "set", "c2", "backups.freeze=false")
     assert service.states_with_change() == b"new old new"
     server.covey("config", "set", "c2", "backups.freeze=true")
     assert service.states_with_change() == b"old old old"

@@ -4,6 +4,7 @@
 #include "cephfs.h"
 #include "disks.h"
 #include "drivers.h"
+#include "server/helpers/common/file_locks.h"
 #include "server/model/storage_keys.h"
 #include <errno.h>
 #include <pthread.h>
@@ -48,15 +49,25 @@ void inner_volumes_free(struct inner_volumes *inner)
     *inner = (struct inner_volumes){0};
 }
 
+static int remove_with_driver(struct host *host, const char *path, struct error *err)
+{
+    int status = STATUS_UNIMPLEMENTED;
+    for (size_t i = 0; i < DRIVERS && status == STATUS_UNIMPLEMENTED; i++)
+        status = drivers[i]->volume_remove(host, path, err);
+    return status;
+}
+
 int driver__remove_volume(struct host *host, const char *path, struct error *err)
 {
     struct stat file;
     if (lstat(path, &file) == 0 && S_ISLNK(file.st_mode)) { /* 0.2 could drop a link to a volume that is in use */
         return unlink(path) == 0 ? STATUS_OK : error_errno(err, errno, "Failed to remove %s", path);
     }
-    int status = STATUS_UNIMPLEMENTED;
-    for (size_t i = 0; i < DRIVERS && status == STATUS_UNIMPLEMENTED; i++)
-        status = drivers[i]->volume_remove(host, path, err);
+    int status = remove_with_driver(host, path, err);
+    while (status != STATUS_OK && status != STATUS_DEADLINE_EXCEEDED && file_locks_clear(path)) {
+        *err = (struct error)ERROR_INIT;
+        status = remove_with_driver(host, path, err);
+    }
     return status;
 }
 

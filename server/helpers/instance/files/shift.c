@@ -6,6 +6,7 @@
 #include "commands.h"
 #include "server/helpers/common/portable_files.h"
 #include "server/helpers/common/writeback.h"
+#include "server/model/file_flags.h"
 #include "shift_plan.h"
 #include <dirent.h>
 #include <endian.h>
@@ -167,6 +168,33 @@ static int shift_file(struct shift *shift, int fd, const struct stat *st, struct
     return caps_size > 0 ? restore_capabilities(shift, path, &caps, err) : STATUS_OK;
 }
 
+/* A file that chattr has locked refuses the first change, so the second attempt repeats none. */
+static int shift_locked_file(struct shift *shift, int fd, const struct stat *st, struct error *err)
+{
+    struct error why = ERROR_INIT;
+    if (shift_file(shift, fd, st, &why) == STATUS_OK) {
+        return STATUS_OK;
+    }
+    char path[32];
+    snprintf(path, sizeof(path), "/proc/self/fd/%d", fd);
+    const int file = S_ISREG(st->st_mode) || S_ISDIR(st->st_mode) ? open(path, O_RDONLY | O_CLOEXEC) : -1;
+    const unsigned flags = file >= 0 ? file_flags_get(file) : 0;
+    int status = STATUS_OK;
+    if ((flags & FILE_FLAGS_LOCKS) == 0 || !file_flags_set(file, flags & ~(unsigned)FILE_FLAGS_LOCKS)) {
+        *err = why;
+        status = (int)why.code;
+    } else {
+        status = shift_file(shift, fd, st, err);
+        if (!file_flags_set(file, flags) && status == STATUS_OK) {
+            status = error_errno(err, errno, "Failed to restore the chattr flags of a file");
+        }
+    }
+    if (file >= 0) {
+        close(file);
+    }
+    return status;
+}
+
 static int record_owners(struct shift *shift, int fd, const char *name, const struct stat *st, struct error *err)
 {
     char path[32];
@@ -190,7 +218,7 @@ static int shift_entry(struct shift *shift, int parent, const char *name, int de
     else if (S_ISDIR(st.st_mode))
         status = shift_folder(shift, fd, depth + 1, err);
     if (!status)
-        status = shift->scan_only ? record_owners(shift, fd, name, &st, err) : shift_file(shift, fd, &st, err);
+        status = shift->scan_only ? record_owners(shift, fd, name, &st, err) : shift_locked_file(shift, fd, &st, err);
     if (!status)
         status = count_file(shift, err);
     if (fd >= 0)

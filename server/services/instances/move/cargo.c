@@ -122,6 +122,7 @@ static int plan_follower(struct sql *sql, struct cargo *cargo, struct follower *
         return (int)err->code;
     }
     transfer_to_custom(transfer, there->member, owner_of(there, &moved), target);
+    transfer->subject = arena_printf(arena, "Storage volume \"%s/%s\"", moved.pool, moved.name);
     if (volume_task_add_snapshots(sql, transfer, &all, err) != STATUS_OK) {
         return (int)err->code;
     }

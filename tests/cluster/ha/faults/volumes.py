@@ -16,24 +16,25 @@ def set_immutable(path, flag):
 
 
 @fault("recovery-file", "volume")
-def immutable_files(cluster):
+def unchangeable_files(cluster):
     member = cluster[2]
     custom, directories = f"{member.dir}/storage-pools/default/custom", {}
     for name in ("described", "deleted"):
         member.rest.post(f"{VOLUMES}?target={member.name}", {"name": name})
         directories[name] = os.path.dirname(os.path.realpath(f"{custom}/default_{name}"))
     stuck = f"{custom}/.tmp-gone-*/rootfs/stuck"
-    with open(f"{directories['deleted']}/rootfs/stuck", "w", encoding="ascii") as file:
-        set_immutable(file.name, "+i")
+    os.mkdir(f"{directories['deleted']}/rootfs/stuck")
+    member.run(["mount", "-t", "tmpfs", "none", f"{directories['deleted']}/rootfs/stuck"])
     set_immutable(directories["described"], "+i")
     try:
         member.rest.patch(f"{VOLUMES}/described", {"config": {"user.note": "new"}})
         member.rest.delete(f"{VOLUMES}/deleted")
         yield (Finding("recovery-file", "described", "Operation not permitted", member=member),
-               Finding("volume", "default", "Operation not permitted", member=member))
+               Finding("volume", "default", "is a mount point", member=member))
     finally:
-        for path in (directories["described"], *glob.glob(stuck)):
-            set_immutable(path, "-i")
+        set_immutable(directories["described"], "-i")
+        for path in glob.glob(stuck):
+            member.run(["umount", path])
     yield
     description = pathlib.Path(directories["described"], "backup.yaml")
     wait_until(lambda: json.loads(description.read_bytes())["volume"]["config"]["user.note"] == "new", SECONDS,

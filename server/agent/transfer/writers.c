@@ -1,0 +1,199 @@
+/* See writers.h. A writer that cannot be paused is no error: the caller learns that the read was inconsistent. */
+#include "writers.h"
+
+#include "disk_users.h"
+#include "server/agent/registry/registry.h"
+#include "server/agent/storage/quiesce.h"
+#include "server/model/consistency.h"
+#include <stdlib.h>
+#include <string.h>
+
+enum { HOLD_WAIT_MS_MAX = 30 * 60 * 1000 }; /* a writer may be busy with a copy of its own root */
+
+struct watched_volume {
+    struct watched_volume *next;
+    const struct opened_volume *volume;
+    struct volume_reading reading;
+};
+
+struct held_writer {
+    struct held_writer *next;
+    struct quiesce quiesce;
+};
+
+struct writer {
+    const char *key;
+    const InstanceSpec *spec;
+};
+
+bool writers__apply_to(const VolumeSpec *volume)
+{
+    return volume->kind == COVEY__INTERNAL__V1__VOLUME_KIND__VOLUME_CUSTOM && !volume->block;
+}
+
+bool writers__exist(struct host *host, const struct opened_volume *volume)
+{
+    struct arena arena;
+    const InstanceSpec **unused = NULL;
+    arena_init(&arena);
+    const bool exist = writers__apply_to(volume->spec) && disk_users__list(host, volume->path, &arena, &unused) > 0;
+    arena_clear(&arena);
+    return exist;
+}
+
+int writers__watch(struct writers *writers, const struct opened_volume *volume, struct error *err)
+{
+    if (!writers__apply_to(volume->spec)) {
+        return STATUS_OK;
+    }
+    struct watched_volume *watched = xmalloc(sizeof *watched);
+    *watched = (struct watched_volume){.next = writers->volumes, .volume = volume};
+    writers->volumes = watched;
+    return volumes__read_begin(volume->path, &watched->reading, err);
+}
+
+static bool is_held(const struct writers *writers, const char *key)
+{
+    const struct held_writer *held = writers->held;
+    while (held != NULL && !str_eq(held->quiesce.one->key, key)) {
+        held = held->next;
+    }
+    return held != NULL || str_eq(key, writers->own);
+}
+
+static int compare_keys(const void *a, const void *b)
+{
+    return strcmp(((const struct writer *)a)->key, ((const struct writer *)b)->key);
+}
+
+/* Lists the writers that are not marked as busy, by key. One that attaches several of the volumes is repeated. */
+static size_t list_free(const struct writers *writers, struct arena *arena, struct writer **out)
+{
+    size_t count = 0;
+    *out = NULL;
+    for (const struct watched_volume *watched = writers->volumes; watched != NULL; watched = watched->next) {
+        const InstanceSpec **specs = NULL;
+        for (size_t i = disk_users__list(writers->host, watched->volume->path, arena, &specs); i-- > 0;) {
+            char *key = instances__key(specs[i]->project, specs[i]->name);
+            if (!is_held(writers, key)) {
+                *out = arena_grow(arena, *out, count, sizeof **out);
+                (*out)[count++] = (struct writer){arena_strdup(arena, key), specs[i]};
+            }
+            free(key);
+        }
+    }
+    if (count > 0) {
+        qsort(*out, count, sizeof **out, compare_keys);
+    }
+    return count;
+}
+
+static void hold_writer(struct writers *writers, const struct writer *writer, int64_t until_ms)
+{
+    struct held_writer *held = xmalloc(sizeof *held);
+    struct error err = ERROR_INIT;
+    if (instances__await_idle(writers->host, writer->key, until_ms, &err) != STATUS_OK ||
+        quiesce__begin(writers->host, writer->spec, &held->quiesce, &err) != STATUS_OK) {
+        log_warn("volume.writer", "instance=%s text=\"%s\"", writer->key, err.text);
+        free(held);
+        return;
+    }
+    held->next = writers->held;
+    writers->held = held;
+}
+
+/* `end` is the first key that is left out, or NULL. */
+static void hold_until(struct writers *writers, const char *end)
+{
+    const int64_t until_ms = time_mono_ms() + HOLD_WAIT_MS_MAX;
+    struct arena arena;
+    struct writer *list = NULL;
+    arena_init(&arena);
+    const size_t count = list_free(writers, &arena, &list);
+    for (size_t i = 0; i < count && (end == NULL || strcmp(list[i].key, end) < 0); i++) {
+        if (i == 0 || !str_eq(list[i].key, list[i - 1].key)) {
+            hold_writer(writers, &list[i], until_ms);
+        }
+    }
+    arena_clear(&arena);
+}
+
+void writers__hold_preceding(struct writers *writers)
+{
+    if (writers->own != NULL) {
+        hold_until(writers, writers->own);
+    }
+}
+
+void writers__hold(struct writers *writers)
+{
+    hold_until(writers, NULL);
+}
+
+/* Also finds an instance that has attached a volume since the last call, and has stopped again. */
+static bool find_free_writer(struct writers *writers)
+{
+    struct arena arena;
+    struct writer *unused = NULL;
+    bool found = false;
+    for (struct watched_volume *watched = writers->volumes; watched != NULL; watched = watched->next) {
+        found |= volumes__take_attachment(&watched->reading);
+    }
+    arena_init(&arena);
+    found |= list_free(writers, &arena, &unused) > 0;
+    arena_clear(&arena);
+    return found;
+}
+
+void writers__pause(struct writers *writers)
+{
+    for (struct watched_volume *watched = writers->volumes; watched != NULL; watched = watched->next) {
+        (void)volumes__take_attachment(&watched->reading); /* an attachment before the read does no harm */
+    }
+    writers->may_write = find_free_writer(writers);
+    for (struct held_writer *held = writers->held; held != NULL; held = held->next) {
+        struct error err = ERROR_INIT;
+        if (quiesce__pause(&held->quiesce, &err) != STATUS_OK && !quiesce__notice_stop(&held->quiesce)) {
+            log_warn("volume.writer", "instance=%s text=\"%s\"", held->quiesce.one->key, err.text);
+            writers->may_write = true;
+        }
+    }
+    if (writers->volumes != NULL) {
+        crash_point("writers:paused");
+    }
+}
+
+static void release_writers(struct writers *writers)
+{
+    while (writers->held != NULL) {
+        struct held_writer *held = writers->held;
+        writers->held = held->next;
+        quiesce__end(&held->quiesce);
+        free(held);
+    }
+}
+
+const char *writers__resume(struct writers *writers)
+{
+    const bool is_torn = writers->may_write || find_free_writer(writers);
+    release_writers(writers);
+    return is_torn ? CONSISTENCY_NONE : "";
+}
+
+void writers__end(struct writers *writers)
+{
+    release_writers(writers);
+    while (writers->volumes != NULL) {
+        struct watched_volume *watched = writers->volumes;
+        writers->volumes = watched->next;
+        volumes__read_end(&watched->reading);
+        free(watched);
+    }
+}
+
+int writers__refuse(struct error *err)
+{
+    return error_set(
+        err, STATUS_UNAVAILABLE,
+        "An instance began to use the volume while it was being copied, or could not be paused: try again");
+}

@@ -1,0 +1,161 @@
+"""Copies keep the attributes and flags that only the host's root can set, or say that they do not."""
+import contextlib
+import os
+import shutil
+import subprocess
+from collections.abc import Iterator
+
+import harness
+import restic_targets
+from exact_copies import State, Subject, check_copies, check_moves, check_replicas
+from harness import Cluster, Member, main, needs_covey, test, volumes_in, wait_until
+from hostile_writer import describe, flags_of
+from moving import create_pool
+from restic_program import use_restic
+
+LOCKS = 0x30  # i and a of chattr
+
+
+def chattr(top: str, *arguments: str) -> None:
+    subprocess.run(["chattr", *arguments], cwd=top, check=True)
+
+
+class LockedSubject(Subject):
+    """Each change rewrites, extends, renames and removes locked files."""
+
+    def change(self) -> State:
+        if self.changes > 0:
+            for top in self.places():
+                chattr(top, "-R", "-i", "-a", "locked", "log", "sealed")
+        super().change()
+        for top in self.places():
+            self.write_locked_files(top)
+        return [describe(top) for top in self.places()]
+
+    def write_locked_files(self, top: str) -> None:
+        owner, old, new = os.stat(top).st_uid, f"{top}/sealed/{self.changes - 1}", f"{top}/sealed/{self.changes}"
+        os.makedirs(f"{new}/inner")
+        if self.changes == 1:
+            os.mknod(f"{top}/constant")
+            os.symlink("locked", f"{top}/pointer")
+        else:
+            shutil.rmtree(old)
+        for path, mode in ((f"{top}/locked", "w"), (f"{top}/log", "a")):
+            with open(path, mode, encoding="ascii") as file:
+                file.write(f"{self.changes}\n")
+        os.link(f"{top}/locked", f"{new}/inner/twin")
+        for name in ("locked", "log", "sealed", "pointer", new, f"{new}/inner"):
+            path = os.path.join(top, name)
+            os.lchown(path, owner, owner)
+            for attribute in ("security.NTACL", "trusted.mark"):
+                os.setxattr(path, attribute, b"%d" % self.changes, follow_symlinks=False)
+        if self.changes % 2:
+            os.setxattr(f"{top}/log", "trusted.odd", b"")
+        else:
+            os.removexattr(f"{top}/log", "trusted.odd")
+        if self.changes == 1:
+            os.chown(f"{top}/constant", owner, owner)
+        chattr(top, "+a", "log")
+        chattr(top, "-R", "+i", "locked", "sealed", "constant")
+
+
+@contextlib.contextmanager
+def locked_subject(driver: str, members: int) -> Iterator[LockedSubject]:
+    """Ends with the deletion of everything, which locked files must not prevent."""
+    needs_covey("LXD's copies lose them")
+    cluster = Cluster(members)
+    cluster.import_image()
+    create_pool(cluster, "own", driver, "1GiB")
+    try:
+        yield LockedSubject(cluster, "own")
+        rest = cluster[1].rest
+        cluster[1].covey("delete", "--force", *(one["name"] for one in rest.get("/1.0/instances?recursion=1")))
+        for volume in rest.get("/1.0/storage-pools/own/volumes/custom?recursion=1"):
+            if "/" not in volume["name"]:
+                cluster[1].covey("storage", "volume", "delete", "own", volume["name"], "--target", volume["location"])
+        folders = [f"{member.dir}/storage-pools/own/{kind}" for member in cluster for kind in ("containers", "custom")]
+        wait_until(lambda: not any(os.listdir(folder) for folder in folders if os.path.exists(folder)), 60,
+                   "the removal of all files")
+    except BaseException:
+        subprocess.run(["chattr", "-R", "-f", "-i", "-a", *(f"{member.dir}/storage-pools" for member in cluster)],
+                       check=False, stderr=subprocess.DEVNULL)
+        raise
+
+
+def check_transfers(subject: LockedSubject) -> None:
+    check_copies(subject)
+    check_moves(subject, replicas=False)
+    check_replicas(subject)
+    check_moves(subject, replicas=True)
+    for member in subject.cluster:
+        with open(member.logfile, encoding="utf-8") as log:
+            fallbacks = [line for line in log if "transfer.whole" in line or "not permitted" in line]
+        assert not fallbacks, fallbacks
+
+
+@test(400)
+def privileged_metadata_travels_on_dir() -> None:
+    with locked_subject("dir", 2) as subject:
+        check_transfers(subject)
+
+
+@test(400)
+def privileged_metadata_travels_on_btrfs() -> None:
+    with locked_subject("btrfs", 2) as subject:
+        check_transfers(subject)
+
+
+def check_restricted_import(member: Member, file: str) -> None:
+    member.covey("project", "create", "tenant", "-c", "restricted=true")
+    warnings = member.covey("storage", "volume", "import", "own", file, "data", "--project", "tenant").stderr
+    assert "security.NTACL" in warnings and "chattr" in warnings and "privileged containers" in warnings, warnings
+    path = harness.on_host(f"{member.dir}/storage-pools/own/custom/tenant_data/files/locked")
+    assert not os.listxattr(path) and not flags_of(path) & LOCKS
+    member.covey("storage", "volume", "delete", "own", "data", "--project", "tenant")
+
+
+def check_archive(subject: LockedSubject, wanted: State) -> None:
+    member, file = subject.asked, f"{harness.CURRENT.dir}/backup"
+    for command in (f"storage volume export own data {file}-data.tar.gz", f"export c1 {file}.tar.gz",
+                    f"storage volume import own {file}-data.tar.gz imported", f"import {file}.tar.gz imported"):
+        assert "Warning" not in member.covey(*command.split()).stderr, command
+    subject.check_copy(wanted, "imported", "imported")
+    check_restricted_import(member, f"{file}-data.tar.gz")
+    warnings = member.covey("storage", "volume", "export", "own", "data", f"{file}.bin", "--optimized-storage").stderr
+    assert "chattr" in warnings, warnings
+
+
+def check_restic(subject: LockedSubject, wanted: State) -> None:
+    member, file = subject.asked, f"{harness.CURRENT.dir}/exported.tar.gz"
+    member.rest.patch("/1.0", {"config": restic_targets.directory_config()})
+    _, volume_key = subject.covey("backup", "create", "off", "c1").split()
+    subject.covey("backup", "recover", "off", "c1", "recovered")
+    subject.check_copy(wanted, "recovered", "recovered-data")
+    subject.covey("backup", "export", "off", volume_key, file)
+    subject.covey("storage", "volume", "import", "own", file, "exported")
+    subject.check_copy(wanted, "recovered", "exported")
+    assert not volumes_in(f"{member.dir}/backups")
+
+
+@test(400)
+def privileged_metadata_in_backups() -> None:
+    use_restic()
+    with locked_subject("btrfs", 1) as subject:
+        subject.snapshot("early")
+        wanted = subject.change()
+        os.setxattr(f"{subject.places()[1]}/odd", "security.SMACK64", b"label")
+        subject.asked.rest.post("/1.0/storage-pools/own/volumes/custom/data/backups", {"name": "labelled"})
+        assert "without security-labels" in subject.covey("storage", "volume", "info", "own", "data")
+        subject.asked.rest.delete("/1.0/storage-pools/own/volumes/custom/data/backups/labelled")
+        os.removexattr(f"{subject.places()[1]}/odd", "security.SMACK64")
+        check_archive(subject, wanted)
+        check_restic(subject, wanted)
+
+        # The files get other owners, although they are locked.
+        subject.covey("config", "set", "c1", "security.privileged=true")
+        subject.covey("restart", "--force", "c1")
+        for top in subject.places():
+            assert os.stat(f"{top}/locked").st_uid == 0 and flags_of(f"{top}/locked") & LOCKS
+
+
+main()

@@ -1,0 +1,126 @@
+"""A copy of a volume on `dir` pauses whoever writes to it at that moment, or says that it is inconsistent."""
+import os
+import pathlib
+import subprocess
+import tarfile
+from typing import Any
+
+import harness
+import restic_targets
+from crashes import allow_crashes, waiting_at
+from harness import Cluster, Member, busybox_image, main, needs_covey, test
+
+VOLUME = "/1.0/storage-pools/default/volumes/custom/data"
+LAST_PAGE = 1_000_000  # in units of 8 bytes
+# Like a database, this changes the first page of a file and then the last.
+WRITER = ("cd /data; dd if=/dev/urandom of=$0 bs=8000 count=1000; echo 1000000 1<>$0; "
+          f"echo 1000000 | dd of=$0 bs=8 seek={LAST_PAGE} conv=notrunc; "
+          "setsid sh -c 'i=1000000; while :; do i=$((i + 1)); echo $i 1<>$0; "
+          f"echo $i | dd of=$0 bs=8 seek={LAST_PAGE} conv=notrunc; usleep 2000; done' $0 >/dev/null 2>&1 </dev/null &")
+
+
+def start_server(pool_size: str = "") -> Member:
+    needs_covey("LXD reads volumes while they are in use")
+    server: Member = allow_crashes(Cluster(0, formed=False).add(start=False))
+    server.start()
+    source = pathlib.Path(harness.CURRENT.dir, "disk")
+    source.mkdir()
+    if pool_size:
+        subprocess.run(["mount", "-t", "tmpfs", "-o", f"size={pool_size}", "none", source], check=True)
+    server.covey("storage", "create", "default", "dir", f"source={source}")
+    server.covey("profile", "device", "add", "default", "root", "disk", "path=/", "pool=default")
+    server.covey("image", "import", busybox_image(), "--alias", "busybox")
+    server.rest.patch("/1.0", {"config": restic_targets.directory_config(format="archive", encryption_key="") |
+                               {"backups.compression_algorithm": "none"}})
+    server.covey("storage", "volume", "create", "default", "data")
+    return server
+
+
+def launch(server: Member, name: str, *options: str) -> None:
+    server.covey("launch", "busybox", name)
+    server.covey("config", "device", "add", name, "data", "disk", "pool=default", "source=data", "path=/data", *options)
+
+
+def assert_whole(data: bytes) -> None:
+    first, last = int(data[:7]), int(data[LAST_PAGE * 8:][:7])
+    assert first - last in (0, 1), f"this state never existed: the first page has {first}, the last {last}"
+
+
+def assert_whole_archive(path: pathlib.Path) -> None:
+    with tarfile.open(path) as archive:
+        for name in ("a", "b"):
+            file = archive.extractfile(f"backup/volume/{name}")
+            assert file is not None
+            assert_whole(file.read())
+
+
+def newest_stored(server: Member, kind: str) -> Any:
+    return [one for one in server.rest.get(f"{restic_targets.TARGET}/backups") if one["kind"] == kind][-1]
+
+
+def wait_for(server: Member, operation: dict[str, Any]) -> Any:
+    return server.rest.wait(f"/1.0/operations/{operation['id']}")
+
+
+def frozen(server: Member) -> list[str]:
+    return [one["name"] for one in server.rest.get("/1.0/instances?recursion=1") if one["status"] == "Frozen"]
+
+
+@test(240)
+def copies_pause_all_writers() -> None:
+    server, top = start_server(), pathlib.Path(harness.CURRENT.dir)
+    for name in ("a", "b"):
+        launch(server, name)
+        server.covey("exec", name, "--", "sh", "-c", WRITER, name)
+    server.covey("storage", "volume", "export", "default", "data", str(top / "export.tar"))
+    assert_whole_archive(top / "export.tar")
+
+    # The two sets need each other's instance.
+    operations = [server.rest.post(f"/1.0/instances/{name}/backups", {"target": {"name": "off"}}, wait=False)
+                  for name in ("a", "b")]
+    for operation in operations:
+        metadata = wait_for(server, operation)["metadata"]
+        assert "consistency" not in metadata, metadata
+        assert_whole_archive(top / "backups" / metadata["volumes"][0])
+
+    server.covey("storage", "volume", "snapshot", "default", "data", "early")
+    for source, name in (("data", "live"), ("data/early", "early")):
+        server.covey("storage", "volume", "copy", f"default/{source}", f"default/{name}")
+        for file in ("a", "b"):
+            server.covey("storage", "volume", "file", "pull", "default", f"{name}/{file}", str(top / "pulled"))
+            assert_whole((top / "pulled").read_bytes())
+    assert not frozen(server)
+
+
+@test(240)
+def inconsistent_copies_say_so() -> None:
+    server = start_server("400M")
+    launch(server, "reader", "readonly=true")
+    launch(server, "late")
+    server.covey("stop", "--force", "late")
+    server.rest.post(f"{VOLUME}/backups", {"name": "idle"})
+    assert "consistency" not in server.rest.get(f"{VOLUME}/backups/idle")
+
+    for kind in ("backups", "snapshots"):
+        with waiting_at(server, "writers:paused",
+                        lambda: server.rest.post(f"{VOLUME}/{kind}", {"name": "raced"}, wait=False)) as operation:
+            server.covey("start", "late")
+            server.covey("stop", "--force", "late")
+        wait_for(server, operation)
+        assert server.rest.get(f"{VOLUME}/{kind}/raced")["consistency"] == "none"
+    assert server.covey("storage", "volume", "info", "default", "data").stdout.count("inconsistent") == 2
+
+    server.covey("start", "late")
+    for value, megabytes, wanted in (("false", 1, "none"), ("", 1, ""), ("", 180, "none")):
+        server.rest.patch("/1.0/instances/late", {"config": {"backups.freeze": value}})
+        server.covey("exec", "late", "--", "dd", "if=/dev/zero", "of=/data/bulk", "bs=1M", f"count={megabytes}")
+        warnings = server.covey("backup", "create", "off", "late").stderr
+        assert ("is inconsistent" in warnings) == bool(wanted), (value, megabytes, warnings)
+        for kind in ("instance", "volume"):
+            assert newest_stored(server, kind).get("consistency", "") == wanted, (value, megabytes, kind)
+    server.covey("delete", "--force", "late", "reader")
+    server.stop()
+    subprocess.run(["umount", "--lazy", os.path.join(harness.CURRENT.dir, "disk")], check=True)
+
+
+main()
