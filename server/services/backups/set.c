@@ -3,6 +3,7 @@
  * uses the same snapshots, and the sweep removes them after a crash. See set.h. */
 #include "set.h"
 
+#include "policy.h"
 #include "server/model/compression.h"
 #include "server/model/key_table.h"
 #include "server/services/pools/pools.h"
@@ -134,24 +135,17 @@ static int plan_capture(struct sql *sql, const char *operation, struct arena *ar
     return any ? record_view(sql, &rows[0], instance->pool_id, arena, err) : STATUS_OK;
 }
 
-static int add_volume_row(struct sql *sql, const struct backup *first, struct volume *volume, const char *target,
-                          struct arena *arena, struct error *err)
+static int add_volume_row(struct sql *sql, const struct backup *first, const struct volume_policy *policy,
+                          struct error *err)
 {
-    struct backup_plan plan = {0};
+    const struct volume *volume = policy->volume;
     char file[37];
-    if (first->scheduled &&
-        backup_plan_of(sql, &(struct backup_owner){.volume = volume}, arena, &plan, err) != STATUS_OK) {
-        return (int)err->code;
-    }
-    if (first->scheduled && (plan.with_instance != first->instance || !str_eq(plan.target, target))) {
-        return STATUS_OK;
-    }
     uuid_new(file);
     return sql_exec(sql, err,
                     "INSERT INTO backups (storage_volume_id, node_id, file, name, creation_date, without_snapshots,"
                     " optimized_storage, scheduled, operation) VALUES (?1, ?2, ?3, ?3, ?4, ?5, 0, ?6, ?7)",
                     "iisioos", volume->id, (int64_t)volume->member, file, first->created_ns,
-                    first->scheduled ? plan.without_snapshots : first->without_snapshots, first->scheduled,
+                    first->scheduled ? policy->plan.without_snapshots : first->without_snapshots, first->scheduled,
                     first->operation);
 }
 
@@ -159,16 +153,17 @@ int backup_set_add_volumes(struct sql *sql, const struct instance *instance, con
                            struct arena *arena, struct error *err)
 {
     struct backup *first = NULL;
-    struct volume *volumes = NULL;
-    size_t rows = 0, count = 0;
+    struct backup_policy policy;
+    size_t rows = 0;
     if (backups_load(sql, &(struct backup_filter){.operation = operation}, arena, &first, &rows, err) != STATUS_OK ||
-        volumes_attached(sql, instance->project_id, instance->member, &instance->expanded.devices, arena, &volumes,
-                         &count, err) != STATUS_OK) {
+        backup_policy_load(sql, instance, arena, &policy, err) != STATUS_OK) {
         return (int)err->code;
     }
     covey_assert(rows == 1);
-    for (size_t i = 0; i < count; i++) {
-        if (add_volume_row(sql, first, &volumes[i], target, arena, err) != STATUS_OK) {
+    for (size_t i = 0; i < policy.volume_count; i++) {
+        const struct volume_policy *volume = &policy.volumes[i];
+        const bool is_included = !first->scheduled || (volume->in_set && str_eq(volume->plan.target, target));
+        if (is_included && add_volume_row(sql, first, volume, err) != STATUS_OK) {
             return (int)err->code;
         }
     }
