@@ -2,6 +2,7 @@
  * take constant time. Any thread. */
 #include "btrfs.h"
 
+#include "btrfs_locks.h"
 #include "layout.h"
 #include "server/agent/system/kernel_modules.h"
 #include "server/agent/system/limits.h"
@@ -172,7 +173,7 @@ const struct storage_driver driver_btrfs = {
     .stream_related = btrfs__related,
     .stream_same_ancestor = btrfs__same_ancestor,
     .stream_send = btrfs__send,
-    .stream_receive = btrfs__receive,
+    .stream_receive = btrfs__receive_unlocking,
     .stream_identity = btrfs__identity,
     .stream_adopt = btrfs__adopt,
     .stream_list_flags = btrfs__list_flags,
