@@ -33,7 +33,7 @@ struct stored {
     int64_t size;
     struct stored_name name;
 
-    /* From its marks; see catalog_read_listing(). */
+    /* From its marks; see catalog_read_marks(). */
     struct backup_facts facts;
     bool passed_rehearsal, failed_rehearsal; /* if both are set, the failure came last */
     const char **marks;                      /* their keys */
@@ -64,20 +64,23 @@ struct backup_catalog {
 };
 
 /* ---- catalog_marks.c ----
- * A list of a target has only names, so facts are the names of small objects beside their backup: its marks. */
+ * A list of a target has only names, so facts are the names of small objects: the marks of a backup. */
 
-#define MARK_CRASH_CONSISTENT ".crash-consistent" /* the only one that version 0.3 knows */
+#define CATALOG_MARKS "marks/"                    /* below the ID of a cluster */
+#define MARK_CRASH_CONSISTENT ".crash-consistent" /* follows the backup's own key, where version 0.3 expects it */
 #define MARK_REHEARSAL_PASSED ".rehearsal-passed"
 #define MARK_REHEARSAL_FAILED ".rehearsal-failed"
 
-/* Returns what follows a backup's key in the name of the mark with these facts, or "" if it needs none. Crash
- * consistency is left to MARK_CRASH_CONSISTENT. */
+/* The directory with the marks of all backups of the object. `name` must have the cluster's ID that its key has. */
+const char *catalog_mark_directory(const struct stored_name *name, struct arena *arena);
+/* The key of the backup's mark with this ending. "." gives the beginning that all of them share. */
+const char *catalog_mark_key(const struct stored_name *name, const char *ending, struct arena *arena);
+/* Returns the ending of the mark with these facts, or "" if they need none. Crash consistency is not among them. */
 const char *catalog_facts_mark(const struct backup_facts *facts, struct arena *arena);
-/* Whether this can follow a backup's key in the name of a mark. */
-bool catalog_is_mark(const char *suffix, struct arena *arena);
-/* `objects` has keys and sizes, and is ordered by key. Moves the backups to its beginning, with their names and all
- * that their marks say, and returns their number. */
-size_t catalog_read_listing(struct stored *objects, size_t count, struct arena *arena);
+/* `objects` has keys and sizes, and is ordered by key. Sets *backups to those that are backups, with their names. */
+size_t catalog_find_backups(const struct stored *objects, size_t count, struct arena *arena, struct stored **backups);
+/* Adds what the marks among such objects say to a backup. */
+void catalog_read_marks(struct stored *backup, const struct stored *objects, size_t count, struct arena *arena);
 
 /* ---- backup_catalog.c ---- */
 

@@ -29,6 +29,19 @@ static bool *flag_at(struct backup_facts *facts, size_t index)
     return (bool *)((char *)facts + flags[index].offset);
 }
 
+/* Marks are kept apart, so a script that takes the last file in the directory of a backup still gets a backup. */
+const char *catalog_mark_directory(const struct stored_name *name, struct arena *arena)
+{
+    const char *own = stored_directory(name, arena);
+    return arena_printf(arena, "%.*s/" CATALOG_MARKS "%s_%" PRIu64 "_%" PRId64 "/", (int)strcspn(own, "/"), own,
+                        stored_kind_name(name->kind), name->epoch, name->id);
+}
+
+const char *catalog_mark_key(const struct stored_name *name, const char *ending, struct arena *arena)
+{
+    return arena_printf(arena, "%s%" PRId64 "%s", catalog_mark_directory(name, arena), name->created_ms, ending);
+}
+
 const char *catalog_facts_mark(const struct backup_facts *facts, struct arena *arena)
 {
     struct backup_facts copy = *facts;
@@ -79,9 +92,7 @@ static void read_fact(const char *word, struct backup_facts *facts, struct arena
 /* Returns false if `suffix` is not that of a mark. An unfinished upload in a directory has a "+" in its name. */
 static bool read_mark(const char *suffix, struct stored *backup, struct arena *arena)
 {
-    if (str_eq(suffix, MARK_CRASH_CONSISTENT)) {
-        backup->facts.consistency = CONSISTENCY_CRASH;
-    } else if (str_eq(suffix, MARK_REHEARSAL_PASSED)) {
+    if (str_eq(suffix, MARK_REHEARSAL_PASSED)) {
         backup->passed_rehearsal = true;
     } else if (str_eq(suffix, MARK_REHEARSAL_FAILED)) {
         backup->failed_rehearsal = true;
@@ -96,26 +107,56 @@ static bool read_mark(const char *suffix, struct stored *backup, struct arena *a
     return true;
 }
 
-bool catalog_is_mark(const char *suffix, struct arena *arena)
+static void add_mark(struct stored *backup, const char *key, struct arena *arena)
 {
-    return read_mark(suffix, &(struct stored){0}, arena);
+    backup->marks = arena_grow(arena, backup->marks, backup->mark_count, sizeof key);
+    backup->marks[backup->mark_count++] = key;
 }
 
-size_t catalog_read_listing(struct stored *objects, size_t count, struct arena *arena)
+/* The index of the first object whose key is not less than `key`. */
+static size_t first_from(const struct stored *objects, size_t count, const char *key)
+{
+    size_t first = 0;
+    while (first < count) {
+        const size_t middle = first + (count - first) / 2;
+        if (strcmp(objects[middle].key, key) < 0) {
+            first = middle + 1;
+        } else {
+            count = middle;
+        }
+    }
+    return first;
+}
+
+void catalog_read_marks(struct stored *backup, const struct stored *objects, size_t count, struct arena *arena)
+{
+    struct arena scratch;
+    arena_init(&scratch);
+    const char *start = catalog_mark_key(&backup->name, ".", &scratch);
+    for (size_t i = first_from(objects, count, start); i < count && str_prefix(objects[i].key, start); i++) {
+        if (read_mark(objects[i].key + strlen(start) - 1, backup, arena)) {
+            add_mark(backup, objects[i].key, arena);
+        }
+    }
+    arena_clear(&scratch);
+}
+
+size_t catalog_find_backups(const struct stored *objects, size_t count, struct arena *arena, struct stored **backups)
 {
     size_t found = 0;
+    *backups = arena_alloc(arena, (count + 1) * sizeof **backups);
     for (size_t i = 0; i < count; i++) {
         struct stored backup = {.key = objects[i].key, .size = objects[i].size};
         if (!stored_parse(backup.key, arena, &backup.name)) {
             continue;
         }
         for (size_t k = i + 1; k < count && str_prefix(objects[k].key, backup.key); k++) {
-            if (read_mark(objects[k].key + strlen(backup.key), &backup, arena)) {
-                backup.marks = arena_grow(arena, backup.marks, backup.mark_count, sizeof *backup.marks);
-                backup.marks[backup.mark_count++] = objects[k].key;
+            if (str_eq(objects[k].key + strlen(backup.key), MARK_CRASH_CONSISTENT)) {
+                backup.facts.consistency = CONSISTENCY_CRASH;
+                add_mark(&backup, objects[k].key, arena);
             }
         }
-        objects[found++] = backup;
+        (*backups)[found++] = backup;
     }
     return found;
 }

@@ -9,7 +9,10 @@
 #include <string.h>
 #include <sys/stat.h>
 
-enum { LIST_PAGES_MAX = 1000 }; /* of up to 1,000 objects each */
+enum {
+    LIST_PAGES_MAX = 1000, /* of up to 1,000 objects each */
+    MARK_LISTS_MAX = 4,    /* for more objects in one list, all marks of their cluster are listed at once */
+};
 
 /* ---- settings ---- */
 
@@ -262,15 +265,64 @@ static int list_objects(const struct bucket *bucket, const char *prefix, struct 
     return STATUS_OK;
 }
 
+/* Sets *out to the prefixes below which the backups have their marks. They are all of one cluster. */
+static size_t find_mark_prefixes(const struct stored *backups, size_t count, struct arena *arena, const char ***out)
+{
+    size_t found = 0;
+    *out = arena_alloc(arena, MARK_LISTS_MAX * sizeof **out);
+    for (size_t i = 0; i < count; i++) {
+        const char *directory = catalog_mark_directory(&backups[i].name, arena);
+        size_t k = 0;
+        while (k < found && !str_eq((*out)[k], directory)) {
+            k++;
+        }
+        if (k == MARK_LISTS_MAX) {
+            (*out)[0] = arena_printf(arena, "%.*s/" CATALOG_MARKS, (int)strcspn(directory, "/"), directory);
+            return 1;
+        }
+        if (k == found && backups[i].name.kind != STORED_CONFIGURATION) {
+            (*out)[found++] = directory;
+        }
+    }
+    return found;
+}
+
+static int list_marks(const struct bucket *bucket, struct stored *backups, size_t count, struct arena *arena,
+                      struct error *err)
+{
+    const char **prefixes = NULL;
+    const size_t prefix_count = find_mark_prefixes(backups, count, arena, &prefixes);
+    for (size_t i = 0; i < prefix_count; i++) {
+        struct stored *marks = NULL;
+        size_t mark_count = 0;
+        if (list_objects(bucket, prefixes[i], arena, &marks, &mark_count, err) != STATUS_OK) {
+            return (int)err->code;
+        }
+        for (size_t k = 0; k < count; k++) {
+            catalog_read_marks(&backups[k], marks, mark_count, arena);
+        }
+    }
+    return STATUS_OK;
+}
+
 int bucket_list(const struct bucket *bucket, const char *prefix, struct arena *arena, struct stored **out,
                 size_t *count, struct error *err)
 {
+    struct stored *objects = NULL;
     size_t all = 0;
+    *out = NULL;
     *count = 0;
-    if (list_objects(bucket, prefix, arena, out, &all, err) != STATUS_OK) {
+    if (list_objects(bucket, prefix, arena, &objects, &all, err) != STATUS_OK) {
         return (int)err->code;
     }
-    *count = catalog_read_listing(*out, all, arena);
+    *count = catalog_find_backups(objects, all, arena, out);
+    const char *slash = strchr(prefix, '/');
+    if (slash != NULL && slash[1] != '\0') { /* less than a whole cluster */
+        return list_marks(bucket, *out, *count, arena, err);
+    }
+    for (size_t i = 0; i < *count; i++) {
+        catalog_read_marks(&(*out)[i], objects, all, arena);
+    }
     return STATUS_OK;
 }
 
@@ -328,20 +380,29 @@ int bucket_get(const struct bucket *bucket, const char *key, struct buf *out, st
 int bucket_find(const struct bucket *bucket, const char *key, struct arena *arena, struct stored *out,
                 struct error *err)
 {
-    struct stored *list = NULL;
+    struct stored *objects = NULL, *list = NULL;
     size_t count = 0;
     if (!stored_parse(key, arena, &out->name)) {
         return error_set(err, STATUS_INVALID_ARGUMENT,
                          "key: must be the key of a backup, as the target's list shows it");
     }
-    if (bucket_list(bucket, key, arena, &list, &count, err) != STATUS_OK) {
+    if (list_objects(bucket, key, arena, &objects, &count, err) != STATUS_OK) {
         return (int)err->code;
     }
-    if (count == 0 || !str_eq(list[0].key, key)) {
+    if (catalog_find_backups(objects, count, arena, &list) == 0 || !str_eq(list[0].key, key)) {
         return error_set(err, STATUS_NOT_FOUND, "%s has no backup \"%s\"", bucket->label, key);
     }
     *out = list[0];
     return STATUS_OK;
+}
+
+int bucket_find_marked(const struct bucket *bucket, const char *key, struct arena *arena, struct stored *out,
+                       struct error *err)
+{
+    if (bucket_find(bucket, key, arena, out, err) != STATUS_OK) {
+        return (int)err->code;
+    }
+    return list_marks(bucket, out, 1, arena, err);
 }
 
 int bucket_delete_backup(const struct bucket *bucket, const struct stored *backup, struct arena *arena,

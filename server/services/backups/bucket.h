@@ -60,6 +60,9 @@ int bucket_put(const struct bucket *bucket, const char *key, const void *data, s
 int bucket_get(const struct bucket *bucket, const char *key, struct buf *out, struct error *err);
 int bucket_find(const struct bucket *bucket, const char *key, struct arena *arena, struct stored *out,
                 struct error *err);
+/* The same with its marks, which takes a second request. */
+int bucket_find_marked(const struct bucket *bucket, const char *key, struct arena *arena, struct stored *out,
+                       struct error *err);
 int bucket_delete(const struct bucket *bucket, const char *key, struct arena *arena, struct error *err);
 /* Deletes a listed backup and its marks. */
 int bucket_delete_backup(const struct bucket *bucket, const struct stored *backup, struct arena *arena,

@@ -107,15 +107,14 @@ static int note_contents(struct backup_part *part, struct error *err)
 int facts_store(struct op *op, const struct bucket *bucket, struct backup_part *part, struct error *err)
 {
     struct arena *arena = op_arena(op);
-    const char *key = stored_key(&part->name, arena);
     part->facts.consistency = part->row.consistency;
     part->facts.omitted = part->row.omitted;
     if (note_contents(part, err) != STATUS_OK) {
         return (int)err->code;
     }
     /* An interrupted run may have found other facts. */
-    if (op_taken_up(op) && marks_delete_unused(bucket, key, arena, err) != STATUS_OK) {
+    if (op_taken_up(op) && marks_delete_unused(bucket, &part->name, arena, err) != STATUS_OK) {
         return (int)err->code;
     }
-    return marks_store_facts(bucket, key, &part->facts, arena, err);
+    return marks_store_facts(bucket, &part->name, &part->facts, arena, err);
 }

@@ -15,8 +15,8 @@ static void read_verdicts(const struct bucket *bucket, struct stored *backups, s
     }
 }
 
-int listing_read(const struct bucket *bucket, const char *prefix, struct arena *arena, struct backup_catalog *out,
-                 struct error *err)
+int listing_read_below(const struct bucket *bucket, const char *prefix, struct arena *arena, struct backup_catalog *out,
+                       struct error *err)
 {
     struct stored *backups = NULL;
     size_t count = 0;
@@ -30,7 +30,7 @@ int listing_read(const struct bucket *bucket, const char *prefix, struct arena *
 
 int listing_read_all(const struct bucket *bucket, struct arena *arena, struct backup_catalog *out, struct error *err)
 {
-    return listing_read(bucket, "", arena, out, err);
+    return listing_read_below(bucket, "", arena, out, err);
 }
 
 int listing_read_own(const struct bucket *bucket, struct arena *arena, struct backup_catalog *out, struct error *err)

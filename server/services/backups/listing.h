@@ -9,8 +9,8 @@
 /* All backups in the target, of all clusters, under the IDs in their keys. Works on any member. */
 int listing_read_all(const struct bucket *bucket, struct arena *arena, struct backup_catalog *out, struct error *err);
 /* The same for the keys that begin with `prefix`. */
-int listing_read(const struct bucket *bucket, const char *prefix, struct arena *arena, struct backup_catalog *out,
-                 struct error *err);
+int listing_read_below(const struct bucket *bucket, const char *prefix, struct arena *arena, struct backup_catalog *out,
+                       struct error *err);
 /* The backups of this cluster. Those under its former ID have the present one in `name`. */
 int listing_read_own(const struct bucket *bucket, struct arena *arena, struct backup_catalog *out, struct error *err);
 
@@ -41,11 +41,12 @@ int marks_next_order(const struct bucket *bucket, int64_t created_ms, struct are
 /* The same, but sets facts->order, and only if that differs from the time. */
 int marks_choose_order(const struct bucket *bucket, int64_t created_ms, struct arena *arena, struct backup_facts *facts,
                        struct error *err);
-/* Stores the facts of the backup with this key, before the backup itself. */
-int marks_store_facts(const struct bucket *bucket, const char *key, const struct backup_facts *facts,
+/* Stores the facts of a backup, before the backup itself. */
+int marks_store_facts(const struct bucket *bucket, const struct stored_name *name, const struct backup_facts *facts,
                       struct arena *arena, struct error *err);
-/* Deletes the marks of a key, unless its backup exists. */
-int marks_delete_unused(const struct bucket *bucket, const char *key, struct arena *arena, struct error *err);
+/* Deletes the marks of a backup, unless it exists. */
+int marks_delete_unused(const struct bucket *bucket, const struct stored_name *name, struct arena *arena,
+                        struct error *err);
 int marks_store_rehearsal(const struct bucket *bucket, const char *key, bool passed, struct arena *arena,
                           struct error *err);
 

@@ -89,59 +89,75 @@ int marks_choose_order(const struct bucket *bucket, int64_t created_ms, struct a
 /* ---- marks ---- */
 
 /* Only the name counts. The text is for those who look into the target. */
-static int store_mark(const struct bucket *bucket, const char *key, const char *suffix, struct arena *arena,
-                      struct error *err)
+static int store_mark(const struct bucket *bucket, const char *key, struct error *err)
 {
-    static const char text[] = "The name of this object describes the backup with whose name it begins.\n";
+    static const char text[] = "The name of this object describes a backup.\n";
     struct bucket patient = *bucket;
     patient.patient = true;
-    return bucket_put(&patient, arena_printf(arena, "%s%s", key, suffix), text, sizeof text - 1, err);
+    return bucket_put(&patient, key, text, sizeof text - 1, err);
 }
 
-int marks_store_facts(const struct bucket *bucket, const char *key, const struct backup_facts *facts,
+static const char *crash_mark(const struct stored_name *name, struct arena *arena)
+{
+    return arena_printf(arena, "%s" MARK_CRASH_CONSISTENT, stored_key(name, arena));
+}
+
+int marks_store_facts(const struct bucket *bucket, const struct stored_name *name, const struct backup_facts *facts,
                       struct arena *arena, struct error *err)
 {
-    const char *suffix = catalog_facts_mark(facts, arena);
-    if (*suffix != '\0' && store_mark(bucket, key, suffix, arena, err) != STATUS_OK) {
+    const char *ending = catalog_facts_mark(facts, arena);
+    if (*ending != '\0' && store_mark(bucket, catalog_mark_key(name, ending, arena), err) != STATUS_OK) {
         return (int)err->code;
     }
-    return str_eq(facts->consistency, CONSISTENCY_CRASH) ? store_mark(bucket, key, MARK_CRASH_CONSISTENT, arena, err)
-                                                         : STATUS_OK;
+    return str_eq(facts->consistency, CONSISTENCY_CRASH) ? store_mark(bucket, crash_mark(name, arena), err) : STATUS_OK;
 }
 
-int marks_delete_unused(const struct bucket *bucket, const char *key, struct arena *arena, struct error *err)
+static int delete_all(const struct bucket *bucket, const char *prefix, struct arena *arena, struct error *err)
 {
-    const char **names = NULL;
+    const char **keys = NULL;
     size_t count = 0;
-    if (bucket_list_names(bucket, key, arena, &names, &count, err) != STATUS_OK) {
+    if (bucket_list_names(bucket, prefix, arena, &keys, &count, err) != STATUS_OK) {
         return (int)err->code;
     }
-    if (count > 0 && str_eq(names[0], key)) {
-        return STATUS_OK;
-    }
     for (size_t i = 0; i < count; i++) {
-        if (catalog_is_mark(names[i] + strlen(key), arena) &&
-            bucket_delete(bucket, names[i], arena, err) != STATUS_OK) {
+        if (bucket_delete(bucket, keys[i], arena, err) != STATUS_OK) {
             return (int)err->code;
         }
     }
     return STATUS_OK;
 }
 
+int marks_delete_unused(const struct bucket *bucket, const struct stored_name *name, struct arena *arena,
+                        struct error *err)
+{
+    const char *key = stored_key(name, arena), **keys = NULL;
+    size_t count = 0;
+    if (bucket_list_names(bucket, key, arena, &keys, &count, err) != STATUS_OK) {
+        return (int)err->code;
+    }
+    if (count > 0 && str_eq(keys[0], key)) {
+        return STATUS_OK;
+    }
+    if (count > 0 && delete_all(bucket, crash_mark(name, arena), arena, err) != STATUS_OK) {
+        return (int)err->code;
+    }
+    return delete_all(bucket, catalog_mark_key(name, ".", arena), arena, err);
+}
+
 int marks_store_rehearsal(const struct bucket *bucket, const char *key, bool passed, struct arena *arena,
                           struct error *err)
 {
     struct stored backup = {0};
-    if (bucket_find(bucket, key, arena, &backup, err) != STATUS_OK) {
+    if (bucket_find_marked(bucket, key, arena, &backup, err) != STATUS_OK) {
         return (int)err->code;
     }
-    const bool has_mark = passed ? backup.passed_rehearsal : backup.failed_rehearsal;
-    const char *suffix = passed ? MARK_REHEARSAL_PASSED : MARK_REHEARSAL_FAILED;
-    if (!has_mark && store_mark(bucket, key, suffix, arena, err) != STATUS_OK) {
+    const char *failure = catalog_mark_key(&backup.name, MARK_REHEARSAL_FAILED, arena);
+    if (!passed) {
+        return backup.failed_rehearsal ? STATUS_OK : store_mark(bucket, failure, err);
+    }
+    if (!backup.passed_rehearsal &&
+        store_mark(bucket, catalog_mark_key(&backup.name, MARK_REHEARSAL_PASSED, arena), err) != STATUS_OK) {
         return (int)err->code;
     }
-    if (!passed || !backup.failed_rehearsal) {
-        return STATUS_OK;
-    }
-    return bucket_delete(bucket, arena_printf(arena, "%s" MARK_REHEARSAL_FAILED, key), arena, err);
+    return backup.failed_rehearsal ? bucket_delete(bucket, failure, arena, err) : STATUS_OK;
 }

@@ -16,7 +16,7 @@
 static int read_catalog(struct recovery *recovery, const char *prefix, struct error *err)
 {
     struct backup_catalog *catalog = &recovery->catalog;
-    if (listing_read(&recovery->bucket, prefix, recovery->arena, catalog, err) != STATUS_OK) {
+    if (listing_read_below(&recovery->bucket, prefix, recovery->arena, catalog, err) != STATUS_OK) {
         return (int)err->code;
     }
     recovery->has_all = *prefix == '\0';

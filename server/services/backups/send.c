@@ -70,7 +70,7 @@ int backup_send_to_target(const struct upload *upload, const char *target, struc
     struct backup_facts facts = {0};
     if (upload_identify(name, arena, err) != STATUS_OK ||
         marks_choose_order(upload->bucket, name->created_ms, arena, &facts, err) != STATUS_OK ||
-        marks_store_facts(upload->bucket, stored_key(name, arena), &facts, arena, err) != STATUS_OK ||
+        marks_store_facts(upload->bucket, name, &facts, arena, err) != STATUS_OK ||
         upload_named(upload, name, err) != STATUS_OK) {
         return (int)err->code;
     }
@@ -171,7 +171,7 @@ static void abandon(struct op *op, const struct bucket *bucket, const struct bac
     if (part->name.restic) {
         restic_abandon(bucket, key);
     }
-    if (may_have_marks && marks_delete_unused(bucket, key, op_arena(op), &err) != STATUS_OK) {
+    if (may_have_marks && marks_delete_unused(bucket, &part->name, op_arena(op), &err) != STATUS_OK) {
         log_warn("backup.abandon", "key=%s error=\"%s\"", key, err.text);
     }
 }

@@ -265,7 +265,8 @@ int delete_stored_backup(struct rpc_call *call, const Covey__V1__StoredBackupReq
 {
     struct bucket bucket;
     struct stored backup = {0};
-    if (find_stored(call, request->backup_target, request->key, &bucket, &backup, err) != STATUS_OK) {
+    if (bucket_of_target(request->backup_target, rpc_arena(call), &bucket, err) != STATUS_OK ||
+        bucket_find_marked(&bucket, request->key, rpc_arena(call), &backup, err) != STATUS_OK) {
         return (int)err->code;
     }
     const int status = bucket_delete_backup(&bucket, &backup, rpc_arena(call), err);

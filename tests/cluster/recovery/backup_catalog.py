@@ -18,6 +18,7 @@ def start(clock: Clock | None = None) -> Member:
     member.extra_environment |= {"COVEY_TEST_CLOCK_OFFSET_S": f"@{clock.path}"} if clock else {}
     member.start()
     cluster.form(config=directory_config(format="archive"))
+    cluster.import_image()
     return member
 
 
@@ -50,7 +51,9 @@ def nightly(member: Member) -> str:
 def plan_of(member: Member, **fields: Any) -> tuple[str, str]:
     """The backup that a recovery of web would take, and its notes."""
     request = {"source": "web", "name": "copy", "dry_run": True} | fields
-    plan = member.rest.request("POST", f"{TARGET}/recover", request).json["metadata"]["metadata"]["plan"]
+    reply = member.rest.request("POST", f"{TARGET}/recover", request)
+    assert reply.code < 300, reply.body
+    plan = reply.json["metadata"]["plan"]
     return plan["objects"][0]["key"], "\n".join(one["text"] for one in plan["notes"])
 
 

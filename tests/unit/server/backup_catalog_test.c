@@ -65,6 +65,18 @@ static void put(const char *key, const char *suffix)
     target.keys[target.count++] = arena_printf(&target.arena, "%s%s", key, suffix);
 }
 
+static const char *mark_key(const char *key, const char *ending)
+{
+    struct stored_name name = {0};
+    assert_true(stored_parse(key, &target.arena, &name));
+    return catalog_mark_key(&name, ending, &target.arena);
+}
+
+static void mark(const char *key, const char *ending)
+{
+    put(mark_key(key, ending), "");
+}
+
 static const char *store(struct stored_name name, struct backup_facts facts)
 {
     const char *key = stored_key(&name, &target.arena);
@@ -72,9 +84,9 @@ static const char *store(struct stored_name name, struct backup_facts facts)
     target.highest = order > target.highest ? order : target.highest;
     facts.order = order != name.created_ms ? order : 0;
     put(key, "");
-    const char *mark = catalog_facts_mark(&facts, &target.arena);
-    if (*mark != '\0') {
-        put(key, mark);
+    const char *ending = catalog_facts_mark(&facts, &target.arena);
+    if (*ending != '\0') {
+        mark(key, ending);
     }
     return key;
 }
@@ -112,7 +124,7 @@ static void remove_key(const char *key)
 {
     size_t kept = 0;
     for (size_t i = 0; i < target.count; i++) {
-        if (!str_prefix(target.keys[i], key)) {
+        if (!str_eq(target.keys[i], key) && !str_prefix(target.keys[i], mark_key(key, "."))) {
             target.keys[kept++] = target.keys[i];
         }
     }
@@ -131,13 +143,14 @@ static int compare_keys(const void *a, const void *b)
 
 static struct backup_catalog *list(void)
 {
-    struct stored *objects = arena_alloc(&target.arena, (target.count + 1) * sizeof *objects);
+    struct stored *all = arena_alloc(&target.arena, (target.count + 1) * sizeof *all), *objects = NULL;
     for (size_t i = 0; i < target.count; i++) {
-        objects[i].key = target.keys[i];
+        all[i].key = target.keys[i];
     }
-    qsort(objects, target.count, sizeof *objects, compare_keys);
-    const size_t count = catalog_read_listing(objects, target.count, &target.arena);
+    qsort(all, target.count, sizeof *all, compare_keys);
+    const size_t count = catalog_find_backups(all, target.count, &target.arena, &objects);
     for (size_t i = 0; i < count; i++) {
+        catalog_read_marks(&objects[i], all, target.count, &target.arena);
         for (size_t k = 0; k < target.damaged_count; k++) {
             if (str_eq(objects[i].key, target.damaged[k])) {
                 objects[i].verdict.kind = VERDICT_DAMAGED;
@@ -234,7 +247,7 @@ static void marks_carry_all_facts(void **state)
     const char *omitted = "security-labels,privileged-attributes,file-flags,device-nodes";
     plain(9);
     const char *key = web(0, (struct backup_facts){0, 64, 64, true, true, true, true, "none", omitted});
-    put(key, MARK_REHEARSAL_PASSED);
+    mark(key, MARK_REHEARSAL_PASSED);
     const struct stored *read = entry(key);
     assert_int_equal(read->order, at(9) + 1);
     assert_true(read->facts.volumes == 64 && read->facts.other_volumes == 64);
@@ -249,15 +262,16 @@ static void marks_carry_all_facts(void **state)
 static void other_objects_are_no_marks(void **state)
 {
     struct stored_name unused;
-    const char *key = plain(0), *encrypted = arena_printf(&target.arena, "%s.enc", key);
-    put(encrypted, "");
-    put(encrypted, ".facts_empty_of-a-later-version");
-    put(key, ".facts_empty+partial-1");
-    put(key, ".facts_order-x");
-    put(key_of(STORED_INSTANCE, "web", WEB, 1), MARK_CRASH_CONSISTENT);
+    const char *key = plain(0), *empty = plain(1);
+    mark(empty, ".facts_empty_of-a-later-version");
+    put(empty, MARK_CRASH_CONSISTENT);
+    mark(key, ".facts_empty+partial-1");
+    mark(key, ".facts_order-x");
+    mark(key_of(STORED_VOLUME, "web", WEB, 0), ".facts_empty");
     assert_int_equal(list()->count, 2);
-    assert_true(!entry(key)->facts.empty && entry(key)->order == at(0) && entry(encrypted)->facts.empty);
-    assert_false(stored_parse(entry(encrypted)->marks[0], &target.arena, &unused)); /* earlier versions skip it */
+    assert_true(!entry(key)->facts.empty && entry(key)->order == at(0) && entry(empty)->facts.empty);
+    assert_string_equal(entry(empty)->facts.consistency, "crash");
+    assert_false(stored_parse(mark_key(empty, ".facts_empty"), &target.arena, &unused)); /* version 0.3 skips it */
 }
 
 /* ---- clocks ---- */
@@ -458,9 +472,9 @@ static void the_last_rehearsed_set_stays_until_a_success(void **state)
     const struct backup_facts failing = {.holds_rehearsed = true};
     struct catalog_notes notes = {0};
     const char *passed = set(0, (struct backup_facts){0}), *failed = plain(1);
-    put(passed, MARK_REHEARSAL_PASSED);
+    mark(passed, MARK_REHEARSAL_PASSED);
     assert_int_equal(entry(passed)->hold, HOLD_NONE);
-    put(failed, MARK_REHEARSAL_FAILED);
+    mark(failed, MARK_REHEARSAL_FAILED);
     assert_int_equal(entry(key_of(STORED_VOLUME, "wal", WAL, 0))->hold, HOLD_LAST_REHEARSED);
     catalog_explain_backup(&target.catalog, entry(failed), &notes, &target.arena);
     assert_note(&notes, "has passed is of 2026-01-01T03:00:00Z", false);
@@ -468,7 +482,7 @@ static void the_last_rehearsed_set_stays_until_a_success(void **state)
     const char *repaired = web(3, failing);
     prune(repaired, (struct retention){1});
     assert_string_equal(days("web"), "0 3");
-    put(repaired, MARK_REHEARSAL_PASSED);
+    mark(repaired, MARK_REHEARSAL_PASSED);
     prune(plain(4), (struct retention){1});
     assert_string_equal(days("web"), "4");
 }
