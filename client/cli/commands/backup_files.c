@@ -1,4 +1,4 @@
-/* The commands for the contents of restic backups: single files, verification, and freeing space. */
+/* The commands for the contents of backups: single files, verification, and freeing space. */
 #include "client/cli/commands/backup.h"
 #include "client/cli/commands/commands.h"
 #include "client/cli/core/call.h"
@@ -67,6 +67,9 @@ int run_backup_files(struct cli *cli, struct error *err)
     do {
         json_t *page = NULL;
         status = client_call(client, "BackupRepositories/ListBackupFiles", json_incref(request), &page, err);
+        if (*json_text(page, "volume") != '\0' && *json_text(request, "after") == '\0' && !cli->quiet) {
+            fprintf(stderr, "These files are in the backup of the volume %s.\n", json_text(page, "volume"));
+        }
         json_array_extend(files, json_object_get(page, "files"));
         json_object_set_new(request, "after", json_string(json_text(page, "next")));
         json_decref(page);
@@ -181,6 +184,10 @@ static int run_maintenance(struct cli *cli, struct covey_client *client, const c
     {
         printf("Damaged: %s\n", json_string_value(key));
     }
+    json_array_foreach(json_object_get(json_object_get(final, "metadata"), "unchecked"), i, key)
+    {
+        printf("Not checked: %s: %s\n", json_text(key, "key"), json_text(key, "reason"));
+    }
     const json_t *faulty = json_object_get(json_object_get(final, "metadata"), "damaged_repositories");
     for (size_t k = 0; k < json_array_size(faulty); k++) {
         fprintf(stderr, "Warning: the storage has damaged or lost files in the repository of project %s\n",
@@ -210,7 +217,7 @@ int run_backup_verify(struct cli *cli, struct error *err)
     }
     json_object_set_new(request, "percent", json_integer(percent));
     return run_maintenance(cli, client, "BackupRepositories/VerifyBackups", request,
-                           "No damage was found in the restic backups", err);
+                           "No damage was found in the backups", err);
 }
 
 int run_backup_prune(struct cli *cli, struct error *err)

@@ -1,10 +1,13 @@
 /* Lists the backups in a target, and finds the one that an argument names. */
 #include "client/cli/commands/backup.h"
+#include "client/cli/commands/backup_choice.h"
 #include "client/cli/commands/commands.h"
 #include "client/cli/core/call.h"
 #include "client/cli/core/output.h"
 #include "client/cli/core/remote.h"
+#include "client/cli/core/terminal.h"
 #include "server/model/bucket_rules.h"
+#include "server/model/consistency.h"
 
 #include <stdlib.h>
 #include <string.h>
@@ -35,86 +38,47 @@ static bool is_named(const json_t *backup, const char *name)
     return same;
 }
 
-/* The caller releases *backups. */
-static int fetch_backups(struct covey_client *client, const char *target, json_t **backups, struct error *err)
-{
-    json_t *response = NULL;
-    if (client_call(client, "BackupTargets/ListStoredBackups", json_pack("{s:s}", "backup_target", target), &response,
-                    err) != STATUS_OK) {
-        return (int)err->code;
-    }
-    *backups = json_incref(json_object_get(response, "backups"));
-    json_decref(response);
-    return STATUS_OK;
-}
-
-struct scope {
-    const char *project, *of_volumes;
-};
-
-/* A project may use the volumes of the default project. One that no longer exists counts as having its own. */
-static struct scope scope_of(struct covey_client *client, const char *project)
-{
-    json_t *record = NULL;
-    bool own = true;
-    if (!str_empty(project) && !str_eq(project, "default") &&
-        client_call(client, "Projects/GetProject", json_pack("{s:s}", "name", project), &record, ERROR_IGNORED) ==
-            STATUS_OK) {
-        const char *value = json_text(json_object_get(record, "config"), "features.storage.volumes");
-        own = *value == '\0' || parse_bool(value, &own) != 0 || own;
-    }
-    json_decref(record);
-    return (struct scope){project, own ? project : "default"};
-}
-
-static bool is_in(const json_t *backup, struct scope scope)
-{
-    const char *project = json_text(backup, "project");
-    return str_eq(project, scope.project) ||
-           (str_eq(json_text(backup, "kind"), "volume") && str_eq(project, scope.of_volumes));
-}
-
 /* ---- finding one ---- */
 
-static const char *time_in_key(const json_t *backup)
+/* Sets the request's key if a backup has this ID. */
+static int find_by_id(struct covey_client *client, const char *text, json_t *request, bool *found, struct error *err)
 {
-    return strrchr(json_text(backup, "key"), '/'); /* the rest sorts by time */
-}
-
-static int choose_backup(const json_t *backups, const char *text, struct scope scope, const json_t **out,
-                         struct error *err)
-{
-    const char *project = scope.project;
-    const json_t *one = NULL, *newest = NULL;
-    bool has_several_clusters = false;
+    json_t *backups = NULL, *one = NULL;
     size_t i = 0;
+    *found = false;
+    if (strlen(text) != ID_DIGITS || strspn(text, "0123456789abcdef") != ID_DIGITS) {
+        return STATUS_OK;
+    }
+    if (backup_fetch_list(client, json_text(request, "backup_target"), &backups, err) != STATUS_OK) {
+        return (int)err->code;
+    }
     json_array_foreach(backups, i, one)
     {
         char id[DIGEST_SIZE];
-        if (str_eq(id_of(one, id), text)) {
-            *out = one;
-            return STATUS_OK;
-        }
-        if (project != NULL && is_in(one, scope) && is_named(one, text)) {
-            has_several_clusters = has_several_clusters ||
-                                   (newest != NULL && !str_eq(json_text(one, "cluster"), json_text(newest, "cluster")));
-            newest = newest == NULL || strcmp(time_in_key(one), time_in_key(newest)) > 0 ? one : newest;
+        if (!*found && str_eq(id_of(one, id), text)) {
+            json_object_set(request, "key", json_object_get(one, "key"));
+            *found = true;
         }
     }
-    if (has_several_clusters) {
-        return error_set(err, STATUS_INVALID_ARGUMENT,
-                         "Several clusters have backups of \"%s\"; give an ID from \"covey backup list\"", text);
+    json_decref(backups);
+    return STATUS_OK;
+}
+
+static int find_by_name(struct cli *cli, struct covey_client *client, json_t *request, struct error *err)
+{
+    const char *project = *cli_project(cli, client) != '\0' ? cli_project(cli, client) : "default";
+    json_t *chosen = NULL, *note = NULL;
+    size_t i = 0;
+    if (backup_choose(client, json_text(request, "backup_target"), project, cli->argv[1], &chosen, err) != STATUS_OK) {
+        return (int)err->code;
     }
-    *out = newest;
-    if (newest != NULL) {
-        return STATUS_OK;
+    json_array_foreach(json_object_get(chosen, "notes"), i, note)
+    {
+        fprintf(stderr, "Warning: %s\n", json_text(note, "text"));
     }
-    return project != NULL
-               ? error_set(err, STATUS_NOT_FOUND,
-                           "The target has no backup with the ID \"%s\", and none of that name in the project \"%s\"",
-                           text, project)
-               : error_set(err, STATUS_NOT_FOUND,
-                           "The target has no backup with the ID or key \"%s\"; see \"covey backup list\"", text);
+    json_object_set(request, "key", json_object_get(json_object_get(chosen, "backup"), "key"));
+    json_decref(chosen);
+    return STATUS_OK;
 }
 
 static int resolve_key(struct cli *cli, struct covey_client *client, enum backup_argument kind, json_t *request,
@@ -123,30 +87,19 @@ static int resolve_key(struct cli *cli, struct covey_client *client, enum backup
     struct arena arena;
     struct stored_name unused;
     arena_init(&arena);
-    const bool is_key = stored_parse(cli->argv[1], &arena, &unused);
+    bool found = stored_parse(cli->argv[1], &arena, &unused);
     arena_clear(&arena);
-    const bool may_be_id = strlen(cli->argv[1]) == ID_DIGITS && strspn(cli->argv[1], "0123456789abcdef") == ID_DIGITS;
-    if (is_key || (kind == BACKUP_OR_ANY_TEXT && !may_be_id)) {
-        return STATUS_OK;
-    }
-    json_t *backups = NULL;
-    const json_t *found = NULL;
-    const char *project = *cli_project(cli, client) != '\0' ? cli_project(cli, client) : "default";
-    if (fetch_backups(client, json_text(request, "backup_target"), &backups, err) != STATUS_OK) {
+    if (!found && find_by_id(client, cli->argv[1], request, &found, err) != STATUS_OK) {
         return (int)err->code;
     }
-    struct error missing = ERROR_INIT;
-    int status = choose_backup(backups, cli->argv[1], scope_of(client, kind == BACKUP_OR_NEWEST ? project : NULL),
-                               &found, &missing);
-    if (status == STATUS_OK) {
-        json_object_set(request, "key", json_object_get(found, "key"));
-    } else if (kind == BACKUP_OR_ANY_TEXT) {
-        status = STATUS_OK;
-    } else {
-        *err = missing;
+    if (found || kind == BACKUP_OR_ANY_TEXT) {
+        return STATUS_OK;
     }
-    json_decref(backups);
-    return status;
+    if (kind == BACKUP_OR_NEWEST) {
+        return find_by_name(cli, client, request, err);
+    }
+    return error_set(err, STATUS_NOT_FOUND,
+                     "The target has no backup with the ID or key \"%s\"; see \"covey backup list\"", cli->argv[1]);
 }
 
 json_t *backup_request(struct cli *cli, enum backup_argument second, struct covey_client **client, struct error *err)
@@ -192,35 +145,47 @@ static void fill_with_keys(struct table *table, const json_t *backups)
     }
 }
 
-/* Returns the keys that the last verification found to be damaged, as the keys of a new object. */
-static json_t *fetch_damaged(struct covey_client *client, const char *target, const json_t *backups)
+static bool is_set(const json_t *backup, const char *field)
 {
-    json_t *damaged = json_object(), *response = NULL, *one = NULL, *key = NULL;
-    struct error err = ERROR_INIT;
-    bool has_restic = false;
-    size_t i = 0, k = 0;
-    json_array_foreach(backups, i, one)
-    {
-        has_restic = has_restic || str_eq(json_text(one, "format"), "restic");
-    }
-    if (has_restic && client_call(client, "BackupRepositories/ListBackupRepositories",
-                                  json_pack("{s:s}", "backup_target", target), &response, &err) != STATUS_OK) {
-        fprintf(stderr, "Damaged backups are not marked: %s\n", err.text);
-    }
-    json_array_foreach(json_object_get(response, "repositories"), i, one)
-    {
-        json_array_foreach(json_object_get(one, "damaged"), k, key)
-        {
-            json_object_set_new(damaged, json_string_value(key), json_true());
-        }
-    }
-    json_decref(response);
-    return damaged;
+    return json_is_true(json_object_get(backup, field));
 }
 
-static void fill_for_people(struct table *table, const json_t *backups, const json_t *damaged)
+static bool is_damaged(const json_t *backup)
 {
-    static const char *const headers[] = {"ID", "KIND", "PROJECT", "NAME", "CREATED AT", "SIZE", "NOTE", "CLUSTER"};
+    return str_eq(json_text(backup, "verdict"), "damaged");
+}
+
+static const char *verdict_of(const json_t *backup)
+{
+    const char *verdict = json_text(backup, "verdict"); /* empty from servers before 0.4 */
+    return is_damaged(backup) ? "DAMAGED" : str_eq(verdict, "unchecked") ? "not checked" : verdict;
+}
+
+static void add_remark(struct buf *remarks, bool applies, const char *text)
+{
+    if (applies && *text != '\0') {
+        buf_printf(remarks, "%s%s", remarks->len > 0 ? ", " : "", text);
+    }
+}
+
+/* Appends the reservations about a backup, in a few words each. */
+static void add_remarks(struct buf *remarks, const json_t *backup)
+{
+    add_remark(remarks, is_set(backup, "future"), "time in the future");
+    add_remark(remarks, json_integer_value(json_object_get(backup, "missing_volumes")) > 0, "incomplete set");
+    add_remark(remarks, is_set(backup, "damaged_volumes"), "damaged volume");
+    add_remark(remarks, str_eq(json_text(backup, "rehearsal"), "failed"), "failed its rehearsal");
+    add_remark(remarks, true, consistency_remark(json_text(backup, "consistency")));
+    if (*json_text(backup, "omitted") != '\0') {
+        add_remark(remarks, true, "without ");
+        buf_puts(remarks, json_text(backup, "omitted"));
+    }
+}
+
+static void fill_for_people(struct table *table, const json_t *backups)
+{
+    static const char *const headers[] = {"ID",   "KIND", "PROJECT", "NAME",   "CREATED AT",
+                                          "SIZE", "NOTE", "VERDICT", "CLUSTER"};
     const char *first = json_text(json_array_get(backups, 0), "cluster");
     const bool has_one_cluster =
         str_eq(first, json_text(json_array_get(backups, json_array_size(backups) - 1), "cluster"));
@@ -229,16 +194,16 @@ static void fill_for_people(struct table *table, const json_t *backups, const js
     table_init(table, headers, sizeof headers / sizeof *headers - has_one_cluster);
     json_array_foreach(backups, i, one)
     {
-        if (str_eq(json_text(one, "kind"), "configuration")) {
+        if (str_eq(json_text(one, "kind"), "configuration") && !is_damaged(one)) {
             continue;
         }
         char id[DIGEST_SIZE], created[CLI_SHORT_TIME_SIZE], size[CLI_DECIMAL_SIZE];
         char *name = name_of(one), *cluster = xasprintf("%.8s", json_text(one, "cluster"));
-        const bool scheduled = json_is_true(json_object_get(one, "scheduled"));
-        const char *note = scheduled ? "scheduled" : "manual";
-        if (str_eq(json_text(one, "consistency"), "crash")) {
-            note = scheduled ? "scheduled, crash-consistent" : "manual, crash-consistent";
-        }
+        struct buf note = {0};
+        add_remark(&note, true, is_set(one, "scheduled") ? "scheduled" : "manual");
+        add_remark(&note, *json_text(one, "hold") != '\0', "held");
+        add_remark(&note, is_set(one, "empty"), "empty");
+        add_remarks(&note, one);
         cli_minute_time(json_text(one, "created_at"), created);
         const char *const cells[] = {id_of(one, id),
                                      json_text(one, "kind"),
@@ -246,21 +211,73 @@ static void fill_for_people(struct table *table, const json_t *backups, const js
                                      name,
                                      created,
                                      size_of(one, size),
-                                     json_object_get(damaged, json_text(one, "key")) != NULL ? "DAMAGED" : note,
+                                     note.data,
+                                     verdict_of(one),
                                      cluster};
         table_add_row(table, cells);
+        buf_free(&note);
         free(cluster);
         free(name);
     }
 }
 
-static json_t *filter_backups(const json_t *backups, struct scope scope, const char *name)
+static void print_reason(const char *label, const char *subject, const char *reason)
 {
+    char *shown = terminal_escaped(reason);
+    fprintf(stderr, "%s: %s%s%s\n", label, subject, *subject != '\0' && *shown != '\0' ? ": " : "", shown);
+    free(shown);
+}
+
+/* Prints what the table has no space for. The table with keys has fixed columns, which lack the remarks too. */
+static void print_reasons(const json_t *backups, bool for_people)
+{
+    json_t *unchecked = json_object(); /* many backups share one reason */
+    const json_t *one = NULL;
+    size_t i = 0;
+    fflush(stdout);
+    json_array_foreach(backups, i, one)
+    {
+        char id[DIGEST_SIZE];
+        const char *label = for_people ? id_of(one, id) : json_text(one, "key");
+        const char *reason = json_text(one, "verdict_reason");
+        struct buf remarks = {0};
+        add_remarks(&remarks, one);
+        if (!for_people && remarks.len > 0) {
+            print_reason(label, "", remarks.data);
+        }
+        buf_free(&remarks);
+        if (is_damaged(one)) {
+            print_reason(label, "Damaged", reason);
+        } else if (is_set(one, "verdict_failed") || (for_people && str_eq(json_text(one, "verdict"), "unchecked") &&
+                                                     !str_eq(json_text(one, "kind"), "configuration"))) {
+            const json_int_t count = json_integer_value(json_object_get(unchecked, reason));
+            json_object_set_new(unchecked, reason, json_integer(count + 1));
+        }
+        if (*json_text(one, "hold_reason") != '\0') {
+            print_reason(label, "Held", json_text(one, "hold_reason"));
+        }
+    }
+    const char *reason = NULL;
+    json_object_foreach(unchecked, reason, one)
+    {
+        char *label = xasprintf("Not checked (%" JSON_INTEGER_FORMAT ")", json_integer_value(one));
+        print_reason(label, "", reason);
+        free(label);
+    }
+    json_decref(unchecked);
+}
+
+static json_t *filter_backups(struct covey_client *client, const json_t *backups, const char *project, const char *name)
+{
+    const char *of_volumes = backup_project_of_volumes(client, project);
     json_t *kept = json_array(), *one = NULL;
     size_t i = 0;
     json_array_foreach(backups, i, one)
     {
-        if ((str_empty(scope.project) || is_in(one, scope)) && (name == NULL || is_named(one, name))) {
+        const char *own = json_text(one, "project");
+        const bool is_in_project = str_empty(project) || str_eq(own, project) ||
+                                   (str_eq(json_text(one, "kind"), "volume") && str_eq(own, of_volumes));
+        if (is_in_project && (name == NULL || is_named(one, name))) {
             json_array_append(kept, one);
         }
     }
@@ -274,21 +291,23 @@ int run_backup_list(struct cli *cli, struct error *err)
         cli_check_format(cli, err) == STATUS_OK ? backup_request(cli, BACKUP_UNNAMED, &client, err) : NULL;
     const char *target = json_text(request, "backup_target"), *format = cli_flag(cli, "format");
     json_t *all = NULL;
-    if (request == NULL || fetch_backups(client, target, &all, err) != STATUS_OK) {
+    if (request == NULL || backup_fetch_list(client, target, &all, err) != STATUS_OK) {
         json_decref(request);
         return (int)err->code;
     }
-    json_t *backups =
-        filter_backups(all, scope_of(client, cli_flag(cli, "project")), cli->argc > 1 ? cli->argv[1] : NULL);
+    json_t *backups = filter_backups(client, all, cli_flag(cli, "project"), cli->argc > 1 ? cli->argv[1] : NULL);
+    const bool is_table = format == NULL || str_eq(format, "table");
+    const bool for_people = is_table && isatty(STDOUT_FILENO); /* scripts read the keys */
     struct table table;
-    if (isatty(STDOUT_FILENO) && (format == NULL || str_eq(format, "table"))) { /* scripts read the keys */
-        json_t *damaged = fetch_damaged(client, target, backups);
-        fill_for_people(&table, backups, damaged);
-        json_decref(damaged);
+    if (for_people) {
+        fill_for_people(&table, backups);
     } else {
         fill_with_keys(&table, backups);
     }
     const int status = cli_print(cli, &table, backups, err);
+    if (status == STATUS_OK && is_table) {
+        print_reasons(backups, for_people);
+    }
     table_free(&table);
     json_decref(backups);
     json_decref(all);
@@ -306,7 +325,7 @@ static char *find_set(struct covey_client *client, const json_t *request)
     char *set = NULL;
     size_t i = 0;
     if (!str_prefix(key + strcspn(key, "/"), "/volume/") ||
-        fetch_backups(client, json_text(request, "backup_target"), &backups, ERROR_IGNORED) != STATUS_OK) {
+        backup_fetch_list(client, json_text(request, "backup_target"), &backups, ERROR_IGNORED) != STATUS_OK) {
         return NULL;
     }
     json_array_foreach(backups, i, one)

@@ -42,9 +42,37 @@ static int check_dependencies(struct restore *run, const json_t *request, struct
     return STATUS_OK;
 }
 
+/* An earlier run may have restored a volume from another set than the one that the instance gets now. */
+static int check_same_set(struct restore *run, const json_t *backup, struct error *err)
+{
+    const json_t *volume = NULL;
+    size_t i = 0;
+    json_array_foreach(run->outdated, i, volume)
+    {
+        if (str_eq(json_text(json_object_get(volume, "backup"), "set"), json_text(backup, "key"))) {
+            return error_set(err, STATUS_FAILED_PRECONDITION,
+                             "Its backup is of %s, but an earlier run has restored the %s from that of %s. Delete the "
+                             "volume, so that the next run restores both from one backup",
+                             json_text(backup, "created_at"), restore_label(run, "volume", volume),
+                             json_text(volume, "restored_from"));
+        }
+    }
+    return STATUS_OK;
+}
+
+static void note_all(struct restore *run, const char *label, const json_t *notes)
+{
+    const json_t *note = NULL;
+    size_t i = 0;
+    json_array_foreach(notes, i, note)
+    {
+        restore_note(run, label, note);
+    }
+}
+
 static int recover_object(struct restore *run, const json_t *object, const char *label, struct error *err)
 {
-    const json_t *backup = json_object_get(object, "backup"), *note = NULL;
+    const json_t *backup = json_object_get(object, "backup");
     const bool is_instance = str_eq(json_text(backup, "kind"), "instance");
     json_t *request = restore_own(run, json_pack("{s:s, s:s, s:s, s:s, s:s, s:s, s:O*, s:b, s:b, s:b}", "backup_target",
                                                  run->target, "key", json_text(backup, "key"), "to_project",
@@ -53,12 +81,15 @@ static int recover_object(struct restore *run, const json_t *object, const char 
                                                  "profiles", json_object_get(object, "profiles"), "keep_volumes",
                                                  is_instance, "allow_incomplete", true, "dry_run", run->calls != NULL));
     json_t *plan = NULL;
-    size_t i = 0;
     if (is_instance) {
         json_object_set_new(request, "renamed_volumes", restore_renamed_volumes(run, object));
     }
+    if (check_same_set(run, backup, err) != STATUS_OK) {
+        return (int)err->code;
+    }
     if (run->calls != NULL) {
         run->label = label;
+        note_all(run, label, json_object_get(object, "notes"));
         return restore_change(run, "BackupRecovery/RecoverBackup", json_incref(request), err);
     }
     cli_say(run->cli, "Restoring %s\n", label);
@@ -67,10 +98,8 @@ static int recover_object(struct restore *run, const json_t *object, const char 
         return (int)err->code;
     }
     const size_t omitted = json_object_size(json_object_get(run->state, "omitted"));
-    json_array_foreach(json_object_get(restore_own(run, plan), "notes"), i, note)
-    {
-        restore_note(run, label, note);
-    }
+    note_all(run, label, json_object_get(object, "notes"));
+    note_all(run, label, json_object_get(restore_own(run, plan), "notes"));
     return json_object_size(json_object_get(run->state, "omitted")) > omitted ? restore_save(run, err) : STATUS_OK;
 }
 
@@ -180,6 +209,7 @@ static int restore_all(struct restore *run, struct error *err)
     run->publish = restore_own(run, json_array());
     run->unreplaced = restore_own(run, json_object());
     json_object_del(run->state, "complete");
+    note_all(run, "configuration", json_object_get(run->chosen, "notes"));
     if (restore_save(run, err) != STATUS_OK) { /* this pauses the cluster before it has anything to start */
         return (int)err->code;
     }
@@ -242,6 +272,7 @@ static int restore(struct restore *run, struct error *err)
         return (int)err->code;
     }
     const size_t missing = restore_print_plan(run);
+    restore_warn_of_receivers(run);
     if (cli_switch(run->cli, "dry-run")) {
         return check_only(run, err);
     }

@@ -1,10 +1,12 @@
 /* `covey backup restore` and `covey backup confirm`: rebuild a cluster from a bucket, with ordinary requests.
  *
- * The bucket's catalog (server/services/backups/catalog.c) says what the old cluster had. Each of its records has
+ * The bucket's configuration object, here called catalog, says what the old cluster had. Each of its records has
  * "project", "parent" (its pool, network or zone) and "name" or "listen_address". Everything that a repetition or the
  * confirmation needs is one JSON object in the server's key RESTORE_KEY, which also pauses the cluster:
  *
  *   configuration, before, members   the catalog's key in the bucket, --before, and new members by old name
+ *   volume_times the time of the backup that each volume gets, or has got
+ *   receivers    the names of the old cluster's alert receivers
  *   unreplaced   after a whole run: the labels of existing objects that still have to be replaced
  *   complete     the last run has restored everything
  *   omitted      what the restored instances lack, as an object whose keys are the texts
@@ -27,8 +29,11 @@ struct restore {
     json_t *server, *state;
     bool clustered, resumed;
     const char *target;
-    json_t *members;              /* the names of this cluster's; "" on a standalone server */
-    json_t *catalog;              /* the plan adds "backup" and "member" to its volumes and instances */
+    json_t *members;  /* the names of this cluster's; "" on a standalone server */
+    json_t *catalog;  /* the plan adds "backup" and "member" to its volumes and instances */
+    json_t *chosen;   /* the server's ChosenClusterBackups */
+    json_t *outdated; /* the catalog's volumes that exist with another backup, of the time "restored_from" */
+    json_t *warned;   /* an object whose keys are the warnings that were printed */
     json_t *publish, *unreplaced; /* of this run */
     size_t failures;
     json_t *failed;              /* their labels */
@@ -53,20 +58,28 @@ int restore_change(struct restore *run, const char *method, json_t *request, str
 const char *restore_label(struct restore *run, const char *kind, const json_t *record);
 /* Prints and counts the failure of one object, and clears `err`. */
 void restore_report(struct restore *run, const char *label, struct error *err);
+/* Prints the notes that do not make the restore incomplete. Each is printed once. */
+void restore_warn(struct restore *run, const char *label, const json_t *notes);
 /* Prints a RecoveryNote about an object, and remembers one that makes the restore incomplete. */
 void restore_note(struct restore *run, const char *label, const json_t *note);
 /* This cluster's member for one of the old cluster; "" for none, and on a standalone server. */
 const char *restore_member(const struct restore *run, const char *old);
 
 /* ---- restore_plan.c ---- */
-/* Reads the catalog, chooses members and backups, and checks that this cluster can take them. Changes nothing. */
+/* Reads the catalog and the choice of backups, maps the members, and checks this cluster. Changes nothing. */
 int restore_plan(struct restore *run, struct error *err);
 /* A new GetStorageVolume request for a volume of the plan. */
 json_t *restore_volume_request(const json_t *volume);
 /* A new object with today's POOL/NAME by the former one, for the volumes that an instance of the plan can attach. */
 json_t *restore_renamed_volumes(struct restore *run, const json_t *instance);
-/* Prints the plan, and returns how many instances and volumes have no backup. */
+/* Prints the plan, and returns how many instances and volumes lack a backup without being excluded. */
 size_t restore_print_plan(struct restore *run);
+
+/* ---- restore_omissions.c ---- */
+/* Returns why an instance or a volume of the catalog needs no backup, or NULL. */
+const char *restore_exclusion(const struct restore *run, const json_t *object);
+/* Warns if this cluster lacks alert receivers. */
+void restore_warn_of_receivers(struct restore *run);
 
 /* ---- restore_objects.c: these report their failures and go on ---- */
 /* Cluster groups, projects without their restrictions, zones, ACLs and networks. Fills `publish`. */

@@ -118,6 +118,7 @@ static int confirm(struct restore *run, struct error *err)
                          "accept them with --force",
                          run->failures);
     }
+    restore_warn_of_receivers(run);
     json_object_clear(run->state);
     if (restore_save(run, err) != STATUS_OK) {
         return (int)err->code;

@@ -1,109 +1,43 @@
-/* Decides what a restore takes from the bucket, and on which members. See restore.h. */
+/* Asks the server which backups a restore takes, and decides on which members they go. See restore.h. */
 #include "client/cli/commands/restore.h"
 
+#include "client/cli/commands/backup_choice.h"
 #include "client/cli/core/call.h"
 #include "client/cli/core/output.h"
 #include "proto/core/hint.h"
 #include <string.h>
 
-enum {
-    CATALOG_FORMAT = 1,
-    SERVER_ID_DIGITS = 16, /* the ID of a cluster is a UUID, unless it has kept that of its first member */
-};
+/* ---- the backups ---- */
 
-static json_int_t number_of(const json_t *object, const char *key)
+/* A repetition keeps the time and the configuration with which it has begun. */
+static int choose_backups(struct restore *run, struct error *err)
 {
-    return json_integer_value(json_object_get(object, key));
-}
-
-static int64_t created_ns(const json_t *backup)
-{
-    int64_t ns = 0;
-    return time_parse_rfc3339(json_text(backup, "created_at"), &ns) == 0 ? ns : 0;
-}
-
-/* ---- the catalog ---- */
-
-static int read_before(struct restore *run, int64_t *before_ns, struct error *err)
-{
-    const char *flag = cli_flag(run->cli, "backup-before"),
-               *text = flag != NULL ? flag : json_text(run->state, "before");
-    *before_ns = INT64_MAX;
-    if ((flag != NULL || *text != '\0') && time_parse_rfc3339(text, before_ns) != 0) {
+    const char *flag = cli_flag(run->cli, "backup-before"), *begun = json_text(run->state, "configuration");
+    const char *before = arena_strdup(&run->arena, flag != NULL ? flag : json_text(run->state, "before"));
+    int64_t before_ns = 0;
+    if ((flag != NULL || *before != '\0') && time_parse_rfc3339(before, &before_ns) != 0) {
         return error_set(err, STATUS_INVALID_ARGUMENT, "--before must be a time such as 2026-03-01T12:00:00Z");
     }
-    json_object_set_new(run->state, "before", json_string(text));
+    json_t *request =
+        restore_own(run, json_pack("{s:s, s:s*, s:s*, s:s*}", "backup_target", run->target, "cluster",
+                                   cli_flag(run->cli, "backup-cluster"), "before", *before != '\0' ? before : NULL,
+                                   "configuration", run->resumed ? begun : NULL));
+    if (request == NULL) {
+        return error_set(err, STATUS_INVALID_ARGUMENT, "The arguments must be valid UTF-8");
+    }
+    const int status = backup_choose_cluster(run->cli, run->client, request, &run->chosen, &run->catalog, err);
+    restore_own(run, run->chosen);
+    restore_own(run, run->catalog);
+    if (status == STATUS_NOT_FOUND && run->resumed) {
+        return error_hint(err, "this cluster has an unconfirmed restore of it. To abandon that, unset " RESTORE_KEY);
+    }
+    if (status != STATUS_OK) {
+        return status;
+    }
+    json_object_set_new(run->state, "before", json_string(before));
+    json_object_set(run->state, "configuration", json_object_get(json_object_get(run->chosen, "configuration"), "key"));
+    json_object_set(run->state, "receivers", json_object_get(run->catalog, "alert_receivers"));
     return STATUS_OK;
-}
-
-static bool is_server_id(const char *cluster)
-{
-    return strlen(cluster) == SERVER_ID_DIGITS;
-}
-
-static int refuse_several(const char *one, const char *other, struct error *err)
-{
-    return error_set(err, STATUS_INVALID_ARGUMENT,
-                     "The target has backups of several clusters, such as %s and %s: choose one with --cluster", one,
-                     other);
-}
-
-/* Returns the catalog's entry in the list, or NULL. A repetition stays with the catalog that it has begun with. *rival
- * is a second ID in the target that may be the cluster's former one. */
-static const json_t *choose_catalog(struct restore *run, const json_t *backups, int64_t before_ns, const char **rival,
-                                    struct error *err)
-{
-    const char *flag = cli_flag(run->cli, "backup-cluster"), *begun = json_text(run->state, "configuration");
-    const json_t *chosen = NULL, *one = NULL;
-    size_t i = 0;
-    json_array_foreach(backups, i, one)
-    {
-        const char *cluster = json_text(one, "cluster");
-        if (!str_eq(json_text(one, "kind"), "configuration") || (flag != NULL && !str_prefix(cluster, flag)) ||
-            (run->resumed ? !str_eq(json_text(one, "key"), begun) : created_ns(one) >= before_ns)) {
-            continue;
-        }
-        const char *before = chosen != NULL ? json_text(chosen, "cluster") : cluster;
-        if (!str_eq(cluster, before) && !str_eq(cluster, *rival)) {
-            if (*rival != NULL || is_server_id(cluster) == is_server_id(before)) {
-                refuse_several(before, cluster, err);
-                return NULL;
-            }
-            *rival = is_server_id(cluster) ? cluster : before;
-        }
-        if (str_eq(cluster, *rival)) {
-            continue;
-        }
-        chosen = one; /* the keys of a cluster's catalogs are ordered by time */
-    }
-    if (chosen == NULL && run->resumed) {
-        error_set(err, STATUS_FAILED_PRECONDITION,
-                  "This cluster has an unconfirmed restore of another backup: %s. To abandon it, unset " RESTORE_KEY,
-                  begun);
-    } else if (chosen == NULL) {
-        error_set(err, STATUS_NOT_FOUND, "The target has no %sbackup of a cluster's configuration",
-                  flag != NULL || before_ns != INT64_MAX ? "matching " : "");
-    }
-    return chosen;
-}
-
-static int read_catalog(struct restore *run, const json_t *entry, struct error *err)
-{
-    const char *key = json_text(entry, "key");
-    struct buf text = {0};
-    const int status = cli_read_file(run->cli, run->client, "BackupTargets/ExportStoredBackup",
-                                     json_pack("{s:s, s:s}", "backup_target", run->target, "key", key), &text, err);
-    run->catalog = restore_own(run, json_loadb(text.len > 0 ? text.data : "", text.len, 0, NULL));
-    buf_free(&text);
-    if (status == STATUS_OK && number_of(run->catalog, "format") != CATALOG_FORMAT) {
-        return error_set(err, STATUS_DATA_LOSS, "The backup %s is damaged, or needs a newer version of covey", key);
-    }
-    if (status == STATUS_FAILED_PRECONDITION || status == STATUS_DATA_LOSS) {
-        error_prefix(err, "The configuration %s cannot be read", key);
-        return error_hint(err, "to use an earlier one, give --before %s", json_text(entry, "created_at"));
-    }
-    json_object_set_new(run->state, "configuration", json_string(key));
-    return status;
 }
 
 /* ---- this cluster ---- */
@@ -230,144 +164,59 @@ static int map_members(struct restore *run, struct error *err)
 
 /* ---- instances and volumes ---- */
 
-static const char *id_key(struct restore *run, json_int_t id)
+static const char *id_key(struct restore *run, const char *kind, const json_t *object)
 {
-    return arena_printf(&run->arena, "%" JSON_INTEGER_FORMAT, id);
+    return arena_printf(&run->arena, "%s %" JSON_INTEGER_FORMAT, kind,
+                        json_integer_value(json_object_get(object, "id")));
 }
 
-static const char *name_key(struct restore *run, const json_t *object, const char *pool_field)
+static void apply_choice(struct restore *run, json_t *object, const json_t *choice)
 {
-    return arena_printf(&run->arena, "%s/%s/%s", json_text(object, "project"), json_text(object, pool_field),
-                        json_text(object, "name"));
-}
-
-static void keep_newest(json_t *newest, const char *key, json_t *backup)
-{
-    const json_t *known = json_object_get(newest, key);
-    if (known == NULL || created_ns(backup) > created_ns(known)) {
-        json_object_set(newest, key, backup);
-    }
-}
-
-static bool is_listed_object(struct restore *run, const json_t *backup)
-{
-    const bool is_volume = str_eq(json_text(backup, "kind"), "volume");
-    const json_t *one = NULL;
+    json_t *backup = json_object_get(choice, "backup"), *former_names = json_object(), *name = NULL;
+    const char *now = arena_printf(&run->arena, "%s/%s", json_text(object, "parent"), json_text(object, "name"));
     size_t i = 0;
-    json_array_foreach(json_object_get(run->catalog, is_volume ? "volumes" : "instances"), i, one)
+    json_array_foreach(json_object_get(choice, "former_names"), i, name)
     {
-        if (number_of(one, "id") == number_of(backup, "source_id") &&
-            str_eq(name_key(run, one, "parent"), name_key(run, backup, "pool"))) {
-            return true;
-        }
+        json_object_set_new(former_names, json_string_value(name), json_string(now));
     }
-    return false;
+    if (*json_text(backup, "key") != '\0') {
+        json_object_set(object, "backup", backup);
+    }
+    json_object_set_new(object, "former_names", former_names);
+    json_object_set(object, "is_predecessor", json_object_get(choice, "predecessor"));
+    json_object_set(object, "notes", json_object_get(choice, "notes"));
+    json_object_set_new(object, "member", json_string(restore_member(run, json_text(object, "location"))));
 }
 
-/* Version 0.2 did not record the former ID. It is that of the last server whose backups end before the cluster's begin,
- * and that has backed up one of the cluster's instances or volumes under the same row and name. */
-static const char *find_former(struct restore *run, const json_t *backups, const char *cluster)
+static void apply_choices(struct restore *run, const char *list, const char *kind)
 {
-    json_t *newest = restore_own(run, json_object()), *related = restore_own(run, json_object()), *one = NULL;
-    const json_t *best = NULL;
-    const char *id = NULL;
-    int64_t first_ns = INT64_MAX;
+    json_t *by_id = restore_own(run, json_object()), *one = NULL;
     size_t i = 0;
-    json_array_foreach(backups, i, one)
+    json_array_foreach(json_object_get(run->chosen, "objects"), i, one)
     {
-        id = json_text(one, "cluster");
-        if (str_eq(id, cluster)) {
-            first_ns = created_ns(one) < first_ns ? created_ns(one) : first_ns;
-        } else if (is_server_id(id) && !is_server_id(cluster)) {
-            keep_newest(newest, id, one);
-            if (json_object_get(related, id) == NULL && is_listed_object(run, one)) {
-                json_object_set(related, id, one);
-            }
-        }
+        json_object_set(by_id, id_key(run, json_text(one, "kind"), one), one);
     }
-    json_object_foreach(newest, id, one)
+    json_array_foreach(json_object_get(run->catalog, list), i, one)
     {
-        if (json_object_get(related, id) != NULL && created_ns(one) < first_ns &&
-            (best == NULL || created_ns(one) > created_ns(best))) {
-            best = one;
-        }
-    }
-    return best != NULL ? json_text(best, "cluster") : "";
-}
-
-/* Whether a clone of the first member has used the former ID after the cluster's first backup. */
-static bool is_shared(const json_t *backups, const char *former, const char *cluster)
-{
-    const json_t *one = NULL;
-    int64_t first_ns = INT64_MAX, last_ns = 0;
-    size_t i = 0;
-    json_array_foreach(backups, i, one)
-    {
-        const int64_t ns = created_ns(one);
-        first_ns = str_eq(json_text(one, "cluster"), cluster) && ns < first_ns ? ns : first_ns;
-        last_ns = str_eq(json_text(one, "cluster"), former) && ns > last_ns ? ns : last_ns;
-    }
-    return last_ns >= first_ns;
-}
-
-/* Completes the catalog's "former_cluster": the ID that the cluster had before `cluster enable`, or "". */
-static int settle_former(struct restore *run, const json_t *backups, const char *cluster, const char *rival,
-                         struct error *err)
-{
-    if (json_object_get(run->catalog, "former_cluster") == NULL) {
-        json_object_set_new(run->catalog, "former_cluster", json_string(find_former(run, backups, cluster)));
-    }
-    if (is_shared(backups, json_text(run->catalog, "former_cluster"), cluster)) {
-        json_object_set_new(run->catalog, "former_cluster", json_string(""));
-    }
-    return rival == NULL || str_eq(rival, json_text(run->catalog, "former_cluster"))
-               ? STATUS_OK
-               : refuse_several(rival, cluster, err);
-}
-
-/* Remembers another name, under which older backups of instances may attach the volume. */
-static void note_former_name(struct restore *run, json_t *volume, const json_t *backup)
-{
-    const char *former = arena_printf(&run->arena, "%s/%s", json_text(backup, "pool"), json_text(backup, "name"));
-    const char *now = arena_printf(&run->arena, "%s/%s", json_text(volume, "parent"), json_text(volume, "name"));
-    if (!str_eq(former, now)) {
-        json_object_update_recursive(volume, restore_own(run, json_pack("{s:{s:s}}", "former_names", former, now)));
+        apply_choice(run, one, json_object_get(by_id, id_key(run, kind, one)));
     }
 }
 
-/* An object is found by its ID, which survives a rename. IDs of an earlier copy of the database may have been used
- * again, so they count only together with the name. The last resort is a deleted object of the same name. */
-static void choose_backups(struct restore *run, json_t *objects, const char *kind, const json_t *backups,
-                           const json_t *catalog, int64_t before_ns)
+/* A repetition may choose another backup than the one that an existing volume has, for example after a verification. */
+static void record_volume_time(struct restore *run, json_t *volume, const char *place)
 {
-    json_t *by_id = restore_own(run, json_object()), *newest = restore_own(run, json_object()), *one = NULL;
-    size_t i = 0;
-    json_array_foreach(objects, i, one)
-    {
-        json_object_set(by_id, id_key(run, number_of(one, "id")), one);
+    if (json_object_get(run->state, "volume_times") == NULL) {
+        json_object_set_new(run->state, "volume_times", json_object());
     }
-    json_array_foreach(backups, i, one)
-    {
-        if (!str_eq(json_text(one, "kind"), kind) || created_ns(one) >= before_ns ||
-            (!str_eq(json_text(one, "cluster"), json_text(catalog, "cluster")) &&
-             !str_eq(json_text(one, "cluster"), json_text(run->catalog, "former_cluster")))) {
-            continue;
-        }
-        const char *id = id_key(run, number_of(one, "source_id")), *name = name_key(run, one, "pool");
-        json_t *object = json_object_get(by_id, id);
-        const bool is_its = object != NULL && (number_of(one, "epoch") == number_of(catalog, "epoch") ||
-                                               str_eq(name, name_key(run, object, "parent")));
-        keep_newest(newest, is_its ? id : name, one);
-        if (is_its && str_eq(kind, "volume")) {
-            note_former_name(run, object, one);
-        }
-    }
-    json_array_foreach(objects, i, one)
-    {
-        json_t *own = json_object_get(newest, id_key(run, number_of(one, "id")));
-        json_object_set(one, "backup", own != NULL ? own : json_object_get(newest, name_key(run, one, "parent")));
-        json_object_set_new(one, "is_predecessor", json_boolean(own == NULL));
-        json_object_set_new(one, "member", json_string(restore_member(run, json_text(one, "location"))));
+    json_t *times = json_object_get(run->state, "volume_times"), *earlier = json_object_get(times, place);
+    json_t *chosen = json_object_get(json_object_get(volume, "backup"), "created_at");
+    struct error absent = ERROR_INIT;
+    if (earlier != NULL && !json_equal(earlier, chosen) &&
+        restore_call(run, "StorageVolumes/GetStorageVolume", restore_volume_request(volume), &absent) != NULL) {
+        json_object_set(volume, "restored_from", earlier);
+        json_array_append(run->outdated, volume);
+    } else {
+        json_object_set(times, place, chosen);
     }
 }
 
@@ -395,6 +244,7 @@ static int check_volumes(struct restore *run, struct error *err)
             return error_set(err, STATUS_FAILED_PRECONDITION, "This cluster already has a %s; delete or rename it",
                              label);
         }
+        record_volume_time(run, one, place);
     }
     return STATUS_OK;
 }
@@ -447,23 +297,13 @@ json_t *restore_volume_request(const json_t *volume)
 
 int restore_plan(struct restore *run, struct error *err)
 {
-    int64_t before_ns = 0;
-    if (read_before(run, &before_ns, err) != STATUS_OK) {
+    run->outdated = restore_own(run, json_array());
+    if (choose_backups(run, err) != STATUS_OK || (!run->resumed && check_empty(run, err) != STATUS_OK) ||
+        check_pools(run, err) != STATUS_OK || map_members(run, err) != STATUS_OK) {
         return (int)err->code;
     }
-    const json_t *list =
-        restore_call(run, "BackupTargets/ListStoredBackups", json_pack("{s:s}", "backup_target", run->target), err);
-    const json_t *backups = json_object_get(list, "backups");
-    const char *rival = NULL;
-    const json_t *catalog = list != NULL ? choose_catalog(run, backups, before_ns, &rival, err) : NULL;
-    if (catalog == NULL || read_catalog(run, catalog, err) != STATUS_OK ||
-        settle_former(run, backups, json_text(catalog, "cluster"), rival, err) != STATUS_OK ||
-        (!run->resumed && check_empty(run, err) != STATUS_OK) || check_pools(run, err) != STATUS_OK ||
-        map_members(run, err) != STATUS_OK) {
-        return (int)err->code;
-    }
-    choose_backups(run, json_object_get(run->catalog, "volumes"), "volume", backups, catalog, before_ns);
-    choose_backups(run, json_object_get(run->catalog, "instances"), "instance", backups, catalog, before_ns);
+    apply_choices(run, "volumes", "volume");
+    apply_choices(run, "instances", "instance");
     return check_volumes(run, err);
 }
 
@@ -475,15 +315,19 @@ static size_t print_objects(struct restore *run, const char *field, const char *
     {
         const json_t *backup = json_object_get(one, "backup");
         const char *member = json_text(one, "member"), *label = restore_label(run, kind, one);
+        const char *exclusion = backup == NULL ? restore_exclusion(run, one) : NULL;
         char created[CLI_SHORT_TIME_SIZE];
-        if (backup == NULL) {
+        if (exclusion != NULL) {
+            cli_say(run->cli, "  %s: left out (%s)\n", label, exclusion);
+        } else if (backup == NULL) {
             cli_say(run->cli, "  %s: NO BACKUP\n", label);
             missing++;
-            continue;
+        } else {
+            cli_minute_time(json_text(backup, "created_at"), created);
+            cli_say(run->cli, "  %s: backup of %s%s%s%s\n", label, created, *member != '\0' ? ", on " : "", member,
+                    json_is_true(json_object_get(one, "is_predecessor")) ? " (of an earlier one with this name)" : "");
         }
-        cli_minute_time(json_text(backup, "created_at"), created);
-        cli_say(run->cli, "  %s: backup of %s%s%s%s\n", label, created, *member != '\0' ? ", on " : "", member,
-                json_is_true(json_object_get(one, "is_predecessor")) ? " (of an earlier one with this name)" : "");
+        restore_warn(run, label, json_object_get(one, "notes"));
     }
     return missing;
 }
@@ -499,6 +343,7 @@ size_t restore_print_plan(struct restore *run)
                                            {"load_balancers", "Load balancers"},
                                            {"auth_groups", "Groups with roles"}};
     cli_say(run->cli, "Configuration: %s\n", json_text(run->state, "configuration"));
+    restore_warn(run, "configuration", json_object_get(run->chosen, "notes"));
     for (size_t i = 0; i < sizeof lists / sizeof *lists; i++) {
         const json_t *list = json_object_get(run->catalog, lists[i][0]);
         if (list != NULL) {

@@ -37,6 +37,7 @@ int restore_open(struct cli *cli, struct restore *run, struct error *err)
     *run = (struct restore){.cli = cli, .owned = json_array()};
     arena_init(&run->arena);
     run->failed = restore_own(run, json_array());
+    run->warned = restore_own(run, json_object());
     if (cli_resolve(cli, cli->argc > 0 ? cli->argv[0] : NULL, &run->client, &target, err) != STATUS_OK) {
         return (int)err->code;
     }
@@ -90,13 +91,28 @@ void restore_note(struct restore *run, const char *label, const json_t *note)
 {
     const char *text = arena_printf(&run->arena, "%s: %s", label, json_text(note, "text"));
     if (!json_is_true(json_object_get(note, "incomplete"))) {
-        fprintf(stderr, "Warning: %s\n", text);
+        if (json_object_get(run->warned, text) == NULL) {
+            fprintf(stderr, "Warning: %s\n", text);
+        }
+        json_object_set_new(run->warned, text, json_true());
         return;
     }
     if (json_object_get(run->state, "omitted") == NULL) {
         json_object_set_new(run->state, "omitted", json_object());
     }
     json_object_set_new(json_object_get(run->state, "omitted"), text, json_true());
+}
+
+void restore_warn(struct restore *run, const char *label, const json_t *notes)
+{
+    const json_t *note = NULL;
+    size_t i = 0;
+    json_array_foreach(notes, i, note)
+    {
+        if (!json_is_true(json_object_get(note, "incomplete"))) {
+            restore_note(run, label, note);
+        }
+    }
 }
 
 const char *restore_member(const struct restore *run, const char *old)

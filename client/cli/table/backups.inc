@@ -46,8 +46,9 @@
  "List the backups in a target", run_backup_list,
  .description = "The list has the backups of all clusters that use the target, and of all projects unless --project is "
                 "given. The name is an instance or a POOL/VOLUME.\n"
-                "A table on a terminal has a short ID for each backup. All other output has the keys instead, and also "
-                "the stored configurations.",
+                "A table on a terminal has a short ID for each backup, and the verdict of its last verification. All "
+                "other output has the keys instead, and also the stored configurations.\n"
+                "After a table, standard error explains why backups are damaged, not checked, or held by retention.",
  .examples = "covey backup list offsite\n"
              "covey backup list offsite web --project shop"},
 {"backup files", "", "[<remote>:]<backup-target> <backup> [<path>]", 2, 3, "format,backup-snapshot",
@@ -60,9 +61,9 @@
                 "is written to the current directory. The file - is standard output.",
  .examples = "covey backup pull offsite web /etc/hosts hosts.old"},
 {"backup verify", "", "[<remote>:]<backup-target>", 1, 1, "backup-percent",
- "Check that the restic backups in a target are intact", run_backup_verify,
- .description = "Reads the data back, and names the damaged backups. The target's verify_schedule does the same for a "
-                "part of the data.",
+ "Check that the backups in a target are intact", run_backup_verify,
+ .description = "Reads the data back, and names the backups that are damaged or cannot be read. The target's "
+                "verify_schedule does the same for a part of the data.",
  .examples = "covey backup verify offsite --percent 25"},
 {"backup prune", "", "[<remote>:]<backup-target>", 1, 1, "",
  "Free the space of deleted restic backups", run_backup_prune,
@@ -72,8 +73,7 @@
  "backup-database,backup-no-snapshots,backup-no-volumes,target,compression",
  "Send backups to a target now", run_backup_create,
  .description = "Each name is an instance, or POOL/VOLUME for a custom volume. The custom volumes that an instance "
-                "attaches are backed up with it, at one instant if their pools have snapshots or the instance has "
-                "backups.freeze. Retention never deletes these backups.",
+                "attaches are backed up with it, at one instant. Retention never deletes these backups.",
  .examples = "covey backup create offsite web local/uploads --database"},
 {"backup export", "", "[<remote>:]<backup-target> <backup> <file>", 3, 3, "",
  "Download and decrypt a backup", run_backup_export,
