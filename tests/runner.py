@@ -239,6 +239,7 @@ def run(options, report):
 
 def main():
     options = parse_options()
+    os.environ["COVEY_CI_SHARE"] = str(options.ci or "")  # for tests/lint
     compileall.compile_dir(MODULES, quiet=1)  # otherwise every test would compile the harness again
     if options.list:
         print(*sorted(test.name for test in select(options)), sep="\n")

@@ -13,6 +13,8 @@ DIRECTORY = pathlib.Path(__file__).resolve().parents[1] / "suites"
 OWN_BUILDS = ("debian13", "asan", "tsan")
 WORLDS = ("single", "timers", "names", *OWN_BUILDS)
 SHARES = (1, 2, 3, 4)
+# The rotating tests are spread over these slots. Shares 1 and 2 get fewer, because each has another complete build.
+SLOTS = (1,) * 3 + (2,) * 3 + (3,) * 5 + (4,) * 5
 ALWAYS = "always"
 ROTATING_SHARD = "ordinary"  # CI rotates through the tests of this shard
 
@@ -110,7 +112,7 @@ def ci_share(name):
         return int(title.removeprefix("share "))
     if title == "rotating" or _first_section(name, shards()) == ROTATING_SHARD and suite_of(name) != "main":
         # A test keeps its share when others are added, so a new test cannot postpone an old one.
-        return SHARES[zlib.crc32(name.encode()) % len(SHARES)]
+        return SLOTS[zlib.crc32(name.encode()) % len(SLOTS)]
     return ALWAYS if suite_of(name) == "main" else None
 
 

@@ -1,6 +1,6 @@
 """Scenarios that need a kernel as distributions build it. Each runs scripts of this directory in a virtual machine.
 
-Those whose names begin with ci_ run in every CI run, and `tests/run --vm` runs all. See README.md.
+Those whose names begin with ci_ run in one share of CI, and `tests/run --vm` runs all. See README.md.
 """
 import contextlib
 import os
