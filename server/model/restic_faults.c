@@ -79,11 +79,20 @@ bool restic_cause_is_lack_of_space(const char *cause)
 /* The texts of Go's network errors, and those with which S3 servers and proxies ask for patience. */
 static bool is_outage(const char *cause)
 {
-    static const char *const parts[] = {
-        "dial tcp",      "connection",  "timeout",      "timed out",   "deadline",       "EOF",
-        "broken pipe",   "unreachable", "host is down", "unavailable", "try again",      "request rate",
-        "slow down",     "SlowDown",    "too many req", "bad gateway", "internal error", "internal server",
-        "InternalError", "http2",       "stream error", NULL};
+    static const char *const parts[] = {"dial tcp",       "connection",
+                                        "timeout",        "timed out",
+                                        "deadline",       "EOF",
+                                        "broken pipe",    "unreachable",
+                                        "host is down",   "unavailable",
+                                        "try again",      "request rate",
+                                        "slow down",      "SlowDown",
+                                        "too many req",   "bad gateway",
+                                        "internal error", "internal server",
+                                        "InternalError",  "http2",
+                                        "stream error",   "unable to handle",
+                                        "retry",          "busy",
+                                        "temporar",       "overload",
+                                        "throttl",        NULL};
     return has_any(cause, parts);
 }
 

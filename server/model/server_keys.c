@@ -412,7 +412,7 @@ static const struct config_key server_rows[] = {
     {"backups.target.*.verify_percent", &backup_percent, "10", KEY_LIVE,
      "Percentage of the data that each scheduled verification reads.", .later = true},
     {"backups.target.*.verify_schedule", &backup_schedule, "@weekly", KEY_LIVE,
-     "When restic verifies the backups: an alias, a five-field cron expression, or `@never`.", .later = true},
+     "When the backups are verified: an alias, a five-field cron expression, or `@never`.", .later = true},
     {"backups.unconfirmed_restore", &any_string, NULL, KEY_LIVE,
      "What `covey backup restore` has left for `covey backup confirm`. While it is set, no schedule runs and restored "
      "instances do not start automatically.",

@@ -3,6 +3,7 @@
 #include "archive_io.h"
 #include "backup_format.h"
 #include "commands.h"
+#include "compression.h"
 #include "server/lib/templates/yaml_text.h"
 #include <errno.h>
 #include <fcntl.h>
@@ -282,8 +283,10 @@ static int copy_decompressed(void *ud, json_t *out, struct error *err)
     static char block[BLOCK_BYTES];
     const struct read_job *reading = ud;
     struct archive_entry *entry;
-    struct archive *archive = helper__archive_open_raw(reading->archive, NULL, err);
+    struct gunzip *gunzip = NULL; /* verifies the checksum */
+    struct archive *archive = helper__archive_open_raw(reading->archive, &gunzip, err);
     if (!archive) {
+        helper__gunzip_close(gunzip, false, ERROR_IGNORED);
         return (int)err->code;
     }
     la_ssize_t n = archive_read_next_header(archive, &entry) == ARCHIVE_OK ? 1 : -1;
@@ -297,6 +300,7 @@ static int copy_decompressed(void *ud, json_t *out, struct error *err)
         status = error_set(err, STATUS_DATA_LOSS, "The backup is damaged: %s", archive_error_string(archive));
     }
     archive_read_free(archive);
+    helper__gunzip_close(gunzip, false, ERROR_IGNORED); /* cannot fail without reading the rest */
     return status;
 }
 

@@ -111,7 +111,8 @@ json_t *restic_snapshots_by_key(const json_t *answer);
 const json_t *restic_recorded_snapshot(const struct restic_upload *record, const json_t *snapshots);
 
 /* ---- verify.c ---- */
-/* Sets the verdicts of the current group, and stores them. A backup that cannot be read is no error here. */
+/* Sets the verdicts of the current group, and stores them. An object that cannot be read is no error here, but
+ * a repository is. */
 int verify_group(struct maintenance *in, struct error *err);
 /* Fails if a cluster has backups, but no configuration. Never blocks. */
 int verify_configurations(const struct maintenance *in, struct error *err);

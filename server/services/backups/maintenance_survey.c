@@ -93,11 +93,13 @@ bool group_is_scheduled(const struct backup_group *group, enum maintenance_task 
 {
     const int64_t done_ms = group->state.done_ms[task];
     *since_ms = done_ms != 0 ? done_ms : group->oldest_ms;
+    /* A time from a wrong clock must not suspend the schedule. Unconfirmed damage may only be a lack of the index. */
+    if (done_ms > time_unix_ns() / 1000000 + CATALOG_CLOCK_TOLERANCE_MS ||
+        (task == TASK_VERIFY && group->state.is_unconfirmed)) {
+        *since_ms = 1;
+    }
     if (task == TASK_PRUNE) {
         return group_is_repository(group) && (group->is_own || group->deleted_count > 0);
-    }
-    if (group->state.is_unconfirmed) {
-        *since_ms = 1; /* at once, because the backups may only lack their index */
     }
     return group->is_own && group->backup_count > 0;
 }

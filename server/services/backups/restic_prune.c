@@ -70,8 +70,8 @@ static bool has_all_snapshots(const struct backup_group *repository, const json_
     return repository->backup_count > 0 || repository->deleted_count > 0;
 }
 
-/* restic can neither forget a snapshot whose file is damaged nor prune beside it. `files` were listed before restic read
- * them all, so one that its answer lacks has wrong bytes. It goes when its backup has been deleted. */
+/* restic can neither forget a snapshot whose file is damaged nor prune beside it. `files` were listed before restic
+ * read them all, so one that its answer lacks has wrong bytes. It goes when its backup has been deleted. */
 static int remove_damaged_snapshots(const struct maintenance *in, const char **files, size_t count,
                                     const json_t *answer, struct error *err)
 {

@@ -9,9 +9,10 @@
 struct verification {
     struct maintenance *run;
     struct backup_group *group;
-    int64_t parts;      /* of which this verification reads one */
-    json_t *snapshots;  /* see restic_snapshots_by_key() */
-    const char *outage; /* why no further object is tried, or NULL */
+    int64_t parts;       /* of which this verification reads one */
+    json_t *snapshots;   /* see restic_snapshots_by_key() */
+    const char *outage;  /* why no further object is tried, or NULL */
+    const char *failure; /* why the repository could not be checked, or NULL */
     bool has_read_any;
 };
 
@@ -227,9 +228,11 @@ static int check_repository(struct verification *in, struct error *err)
         state->unrepaired = arena_strdup(run->arena, restic_text(answer, "unrepaired"));
     }
     const bool is_complete = status == STATUS_OK && *state->unrepaired == '\0';
-    const char *reason = status != STATUS_OK ? maintenance_cause(&run->bucket, &why, run->arena) : state->unrepaired;
+    if (!is_complete) {
+        in->failure = status != STATUS_OK ? maintenance_cause(&run->bucket, &why, run->arena) : state->unrepaired;
+    }
     for (size_t i = 0; i < in->group->backup_count && !is_complete; i++) {
-        set_verdict(in, i, failed_verdict(reason));
+        set_verdict(in, i, failed_verdict(in->failure));
     }
     state->failed_parts = is_complete ? 0 : in->parts;
     in->has_read_any = status == STATUS_OK;
@@ -307,8 +310,10 @@ int verify_group(struct maintenance *in, struct error *err)
     }
     /* Another cluster, with a key of its own, would lose its verdicts. So would this one to a passing fault. */
     const bool keeps_other = !group->is_own && !verification.has_read_any && state->source != STATE_READ;
-    if (keeps_other || (state->source == STATE_UNREADABLE && !is_complete)) {
-        return STATUS_OK;
+    const bool keeps_own = state->source == STATE_UNREADABLE && !is_complete;
+    if (!keeps_other && !keeps_own && group_store_state(&in->bucket, group, err) != STATUS_OK) {
+        return (int)err->code;
     }
-    return group_store_state(&in->bucket, group, err);
+    return verification.failure != NULL ? error_set(err, STATUS_FAILED_PRECONDITION, "%s", verification.failure)
+                                        : STATUS_OK;
 }

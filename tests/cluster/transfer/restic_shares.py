@@ -50,6 +50,10 @@ def restic_reads_files_in_the_volumes_of_an_instance() -> None:
     assert pull(member, key, "/srv2/file") == b"root\n"
     listed = member.rest.get(query("files", key, path="/srv"))
     assert (listed["volume"], [one["name"] for one in listed["files"]]) == ("default/store", ["a"]), listed
+    record, = pathlib.Path(member.test.dir, "backups").glob("*/volume/default/default/store/*.restic")
+    record.unlink()
+    refused(404, "lies in the volume default/store", member.rest.get, query("files", key, path="/srv"))
+    refused(400, "has lost the file", member.rest.post, f"{TARGET}/verify", {}, timeout=SECONDS)
     alone = member.covey("backup", "create", "off", "web", "--no-volumes").stdout.strip()
     refused(400, "lies in the volume default/store", member.rest.get, query("files", alone, path="/srv/a"))
 

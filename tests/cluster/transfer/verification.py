@@ -1,12 +1,15 @@
 """A verification tells damage apart from what it could not read, and repairs only on evidence."""
+import base64
+import json
 import os
 import pathlib
 import shutil
 import subprocess
+import time
 from typing import Any
 
 import s3_relay
-from harness import Cluster, Member, RestError, main, refused, test, wait_until
+from harness import Cluster, Member, RestError, main, program, refused, test, wait_until
 from restic_program import RESTIC, use_restic
 from restic_targets import SECONDS, TARGET, back_up, configure, directory_config, files_in, pull, query, repository
 from s3_server import ENCRYPTION_KEY, S3Server
@@ -87,17 +90,32 @@ def restic_verification_repairs_nothing_that_it_cannot_read() -> None:
     assert not server.objects("covey-test-")
 
 
+def store_state_of_0_3(member: Member, damaged: str) -> None:
+    name = f"restic/state/{damaged.split('/')[0]}/default"
+    state = {"verified_ms": int(time.time() * 1000), "verifications": 0, "damaged": [damaged], "unrepaired": ""}
+    command = {"directory": f"{member.test.dir}/backups", "object": name, "name": name, "salt": "0" * 64,
+               "encryption_keys": ENCRYPTION_KEY, "data": base64.b64encode(json.dumps(state).encode()).decode()}
+    subprocess.run([program("covey-download"), "s3-put"], input=json.dumps(command).encode(), check=True,
+                   stdout=subprocess.DEVNULL)
+
+
 @test(600)
 def restic_verification_rebuilds_a_lost_index() -> None:
-    """An empty index is what a read error has made of it in version 0.3."""
+    """After a read error, version 0.3 has emptied the index and called the backups damaged."""
     use_restic()
     member, data = start(directory_config())
     key = back_up(member, VOLUME)
-    for lose in (pathlib.Path.unlink, spoil):
-        for path in files_in(repository() / "index"):
-            lose(path)
-        result = verify(member, percent=10)
-        assert (result["err"], result["damaged_repositories"]) == ("", ["default"]), result
+    for path in files_in(repository() / "index"):
+        path.unlink()
+    store_state_of_0_3(member, key)
+    assert member.rest.get(f"{TARGET}/repositories")[0]["damaged"] == [key]
+    configure(member, verify_schedule="@weekly")
+    wait_until(lambda: not member.rest.get(f"{TARGET}/repositories")[0]["damaged"], SECONDS, "the verification")
+    assert not member.rest.get(f"{TARGET}/repositories")[0]["unchecked"]
+    for path in files_in(repository() / "index"):
+        spoil(path)
+    result = verify(member, percent=10)
+    assert (result["err"], result["damaged_repositories"]) == ("", ["default"]), result
     assert pull(member, key, "data") == data
     subprocess.run([RESTIC, "--no-cache", "--quiet", "--repo", repository(), "check"], check=True,
                    env={"RESTIC_PASSWORD": ENCRYPTION_KEY})

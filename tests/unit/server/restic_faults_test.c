@@ -54,6 +54,7 @@ static void an_outage_never_lasts(void **state)
     assert_false(is_lasting("1m3.2s", "Put \"https://a/disabled/b\": dial tcp 127.0.0.1:9000: connection refused"));
     assert_false(is_lasting("48s", "client.PutObject: 503 Service Unavailable"));
     assert_false(is_lasting("48s", "client.PutObject: Please reduce your request rate."));
+    assert_false(is_lasting("48s", "Service is unable to handle request."));
     assert_false(is_lasting("48s", "unexpected EOF"));
 }
 
