@@ -13,7 +13,12 @@
 #include <stdlib.h>
 #include <uthash.h>
 
-enum { NAMES_SHOWN_MAX = 5 }; /* in one warning; the other instances are counted */
+enum {
+    NAMES_SHOWN_MAX = 5, /* in one warning; the other instances are counted */
+    /* All other writes wait for a review. It therefore ends after this time, but not before so many instances. */
+    REVIEW_MS = 1000,
+    REVIEWED_MIN = 200,
+};
 
 struct reviewed_instance {
     int64_t id;
@@ -26,6 +31,7 @@ struct review {
     struct touch *touches; /* of the running write */
     size_t touch_count;
     struct reviewed_instance *instances;
+    size_t skipped;  /* instances for which the time did not suffice */
     bool incomplete; /* a state could not be read */
 };
 
@@ -107,11 +113,16 @@ static int review_instance(struct review *review, struct sql *before, struct sql
 static int review_touched(struct review *review, struct sql *before, struct sql *after, struct error *err)
 {
     struct id_list ids;
+    const int64_t until_ms = time_mono_ms() + REVIEW_MS;
     if (touched_instances(before, after, review->touches, review->touch_count, &review->arena, &ids, err) !=
         STATUS_OK) {
         return (int)err->code;
     }
     for (size_t i = 0; i < ids.count; i++) {
+        if (i >= REVIEWED_MIN && time_mono_ms() >= until_ms) {
+            review->skipped += ids.count - i;
+            break;
+        }
         if (review_instance(review, before, after, ids.items[i], err) != STATUS_OK) {
             return (int)err->code;
         }
@@ -196,6 +207,12 @@ static void conclude(struct review *review, const struct review_audience *audien
     }
     if (has_hidden) {
         warning_texts_add(out, "This change weakens the protection of an instance in another project.");
+    }
+    if (review->skipped > 0) {
+        warning_texts_add(
+            out, arena_printf(arena,
+                              "The protection of %zu more instances may have changed; there were too many to compare.",
+                              review->skipped));
     }
     if (review->incomplete) {
         warning_texts_add(out, "The effect of this change on the protection of instances could not be determined.");

@@ -132,7 +132,8 @@ struct search {
     struct sql *before, *after;
     struct arena *arena;
     struct id_list instances;
-    struct id_list attached; /* volumes that may have gained or lost a user */
+    struct id_list attaching; /* further instances, whose volumes may have changed too */
+    struct id_list attached;  /* volumes that may have gained or lost a user */
 };
 
 static void add_id(struct id_list *list, int64_t id, struct arena *arena)
@@ -169,44 +170,47 @@ static int add_rows(struct id_list *list, struct sql_stmt *rows, struct arena *a
     return sql_done(rows, err);
 }
 
-/* Appends the part of a profile that protection depends on. */
-static void describe_profile(const struct spec *spec, struct buf *out)
+static bool same_relevant_keys(const struct settings *one, const struct settings *other)
+{
+    for (size_t i = 0; i < one->count; i++) {
+        if (is_relevant_key(one->items[i].key) &&
+            !str_eq(one->items[i].value, settings_get(other, one->items[i].key))) {
+            return false;
+        }
+    }
+    return true;
+}
+
+static bool same_relevant_devices(const struct device_set *before, const struct device_set *after)
 {
     static const char *const options[] = {"type", "source", "pool", "path", "readonly", "network"};
-    for (size_t i = 0; i < spec->config.count; i++) {
-        if (is_relevant_key(spec->config.items[i].key)) {
-            buf_printf(out, "%s=%s\n", spec->config.items[i].key, spec->config.items[i].value);
+    bool same = before->count == after->count;
+    for (size_t i = 0; i < before->count && same; i++) {
+        const struct device_settings *old = &before->items[i], *now = devices_find(after, old->name);
+        same = now != NULL;
+        for (size_t k = 0; k < sizeof options / sizeof *options && same; k++) {
+            same = str_eq(settings_get(&old->options, options[k]), settings_get(&now->options, options[k]));
         }
     }
-    for (size_t i = 0; i < spec->devices.count; i++) {
-        for (size_t k = 0; k < sizeof options / sizeof *options; k++) {
-            const char *value = settings_get(&spec->devices.items[i].options, options[k]);
-            buf_printf(out, "%s %s=%s\n", spec->devices.items[i].name, options[k], value != NULL ? value : "");
-        }
-    }
+    return same;
 }
 
 /* A new limit on a disk must not load the thousands of instances that use its profile. */
 static int add_users_of_profile(struct search *in, int64_t profile, struct error *err)
 {
     struct spec before = {0}, after = {0};
-    struct buf old = {0}, new = {0};
     if (spec_load(in->before, "profile", profile, &before, in->arena, err) != STATUS_OK ||
         spec_load(in->after, "profile", profile, &after, in->arena, err) != STATUS_OK) {
         return (int)err->code;
     }
-    describe_profile(&before, &old);
-    describe_profile(&after, &new);
-    const bool same = old.len == new.len && (old.len == 0 || memcmp(old.data, new.data, old.len) == 0);
-    buf_free(&old);
-    buf_free(&new);
-    if (same) {
+    const bool same_devices = same_relevant_devices(&before.devices, &after.devices);
+    if (same_devices && same_relevant_keys(&before.config, &after.config) &&
+        same_relevant_keys(&after.config, &before.config)) {
         return STATUS_OK;
     }
-    return add_rows(
-        &in->instances,
-        sql_query(in->before, "SELECT instance_id FROM instances_profiles WHERE profile_id = ?1", "i", profile),
-        in->arena, err);
+    struct sql_stmt *users =
+        sql_query(in->before, "SELECT instance_id FROM instances_profiles WHERE profile_id = ?1", "i", profile);
+    return add_rows(same_devices ? &in->instances : &in->attaching, users, in->arena, err);
 }
 
 /* Lists the instances that attach the volume, or with `anywhere` a volume of its name on any member. */
@@ -302,10 +306,11 @@ static int note_attached(struct search *in, struct sql *sql, int64_t id, struct 
 
 static int add_sharers(struct search *in, struct error *err)
 {
-    make_unique(&in->instances);
-    for (size_t i = 0; i < in->instances.count; i++) {
-        if (note_attached(in, in->before, in->instances.items[i], err) != STATUS_OK ||
-            note_attached(in, in->after, in->instances.items[i], err) != STATUS_OK) {
+    make_unique(&in->attaching);
+    for (size_t i = 0; i < in->attaching.count; i++) {
+        const int64_t id = in->attaching.items[i];
+        add_id(&in->instances, id, in->arena);
+        if (note_attached(in, in->before, id, err) != STATUS_OK || note_attached(in, in->after, id, err) != STATUS_OK) {
             return (int)err->code;
         }
     }
@@ -334,7 +339,7 @@ static int add_touched(struct search *in, struct touch touch, struct error *err)
         " UNION ALL SELECT i.id FROM instances i JOIN storage_pools o ON o.id = i.storage_pool_id WHERE o." POOL_REMOTE;
     switch (touch.kind) {
     case TOUCH_INSTANCE:
-        add_id(&in->instances, touch.id, in->arena);
+        add_id(&in->attaching, touch.id, in->arena);
         break;
     case TOUCH_PROFILE:
         return add_users_of_profile(in, touch.id, err);
