@@ -51,4 +51,4 @@ target_link_options(test_server_health_checks PRIVATE
   "LINKER:--wrap=checks_run,--wrap=daemon_leads,--wrap=daemon_name,--wrap=rpc_arena")
 target_link_options(test_server_scheduler PRIVATE
   "LINKER:--wrap=background_start,--wrap=daemon_read,--wrap=self_request_send"
-  "LINKER:--wrap=schedule_refusal_store,--wrap=time_mono_ms")
+  "LINKER:--wrap=schedule_refusal_store,--wrap=time_mono_ms,--wrap=failure_store,--wrap=failure_is_stored")

@@ -71,6 +71,15 @@ int failure_store(const struct lasting_failure *failure, struct error *err)
     return daemon_write(the_daemon, NULL, write_update, &update, NULL, NULL, NULL, err);
 }
 
+int failure_is_stored(const struct lasting_failure *failure, bool *stored, struct error *err)
+{
+    const struct lasting_failure success = {failure->work, failure->object, failure->part};
+    struct update update = {.failure = &success};
+    const int status = daemon_read(the_daemon, DB_LOCAL, read_update, &update, NULL, err);
+    *stored = update.changes;
+    return status;
+}
+
 int failures_load(struct sql *sql, const char *work, struct arena *arena, struct lasting_failure **out, size_t *count,
                   struct error *err)
 {

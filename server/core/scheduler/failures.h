@@ -19,6 +19,9 @@ int failure_write(struct sql *sql, const struct lasting_failure *failure, struct
 /* On the leader: the same in a write of its own, unless nothing would change. Blocks. */
 int failure_store(const struct lasting_failure *failure, struct error *err);
 
+/* Whether the work of `failure` has failed on its object and part, by this member's replica. Blocks. */
+int failure_is_stored(const struct lasting_failure *failure, bool *stored, struct error *err);
+
 /* Inside a transaction: lists the failures of one kind of work, sorted by object and part, in `arena`. */
 int failures_load(struct sql *sql, const char *work, struct arena *arena, struct lasting_failure **out, size_t *count,
                   struct error *err);

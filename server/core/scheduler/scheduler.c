@@ -1,6 +1,7 @@
 /* See scheduler.h. */
 #include "scheduler.h"
 
+#include "failures.h"
 #include "proto/core/speedup.h"
 #include "server/agent/system/conditions.h"
 #include "server/core/base/background_task.h"
@@ -9,15 +10,16 @@
 
 #include <stdlib.h>
 
-/* Only the controller thread uses these fields, except `job`, `task` and the last two. */
+/* Only the controller thread uses these fields, except `job`, `task` and the last three. */
 struct job_state {
     const struct scheduler_job *job;
     struct background_task task;
     bool requested; /* by is_due(), and not started since */
     bool has_started;
     int64_t started_ms;
-    _Atomic bool failing; /* the last run has failed */
-    int64_t failing_ms;   /* when the first run of that series ended; only the job's thread uses it */
+    _Atomic bool may_be_stored; /* failures.h may have the job, perhaps from a former leader */
+    _Atomic bool failing;       /* the last run has failed */
+    int64_t failing_ms;         /* when the first run of that series ended; only the job's thread uses it */
 };
 
 static struct job_state jobs[SCHEDULER_JOBS_MAX];
@@ -52,6 +54,31 @@ int scheduler_read(enum db_consistency consistency, db_read_fn fn, void *ud)
     return status;
 }
 
+static struct lasting_failure stored_failure(const struct job_state *state, const char *text)
+{
+    return (struct lasting_failure){.work = "job", .part = state->job->name, .text = text};
+}
+
+/* If this fails, the next leader only needs longer to report the job. */
+static void store_result(struct job_state *state, const char *text)
+{
+    const struct lasting_failure failure = stored_failure(state, text);
+    const int status = failure_store(&failure, ERROR_IGNORED);
+    state->may_be_stored = text != NULL || status != STATUS_OK;
+}
+
+/* One failed run is no condition yet, unless it continues a series under a former leader. */
+static bool keeps_failing(struct job_state *state)
+{
+    const struct lasting_failure failure = stored_failure(state, NULL);
+    bool stored = false;
+    if (!state->failing) {
+        state->failing_ms = time_mono_ms();
+    }
+    return time_mono_ms() - state->failing_ms >= SCHEDULER_RETRY_MS ||
+           (state->may_be_stored && failure_is_stored(&failure, &stored, ERROR_IGNORED) == STATUS_OK && stored);
+}
+
 static void report_run(struct job_state *state, const struct error *failure)
 {
     struct condition condition = {.kind = WARNING_SCHEDULE,
@@ -60,12 +87,14 @@ static void report_run(struct job_state *state, const struct error *failure)
                                   .fix = "Remove the cause. The job is repeated automatically."};
     if (failure->code == STATUS_OK) {
         condition_clear(&condition);
-    } else if (!state->failing) {
-        state->failing_ms = time_mono_ms();
-    } else if (time_mono_ms() - state->failing_ms >= SCHEDULER_RETRY_MS) {
+        if (state->may_be_stored) {
+            store_result(state, NULL);
+        }
+    } else if (keeps_failing(state)) {
         char *cause = xasprintf("The periodic job \"%s\" keeps failing: %s", state->job->name, failure->text);
         condition.cause = cause;
         condition_set(&condition);
+        store_result(state, "It keeps failing."); /* a text that changes would cause a write for each run */
         free(cause);
     }
     state->failing = failure->code != STATUS_OK;
@@ -119,6 +148,9 @@ void scheduler_tick(uint64_t term, bool serves, int64_t now_ms)
     if (term != leading_term || phase == DAEMON_STARTING) {
         leading_term = term;
         settled_ms = now_ms + SCHEDULER_SETTLE_MS;
+        for (size_t i = 0; i < job_count; i++) {
+            jobs[i].may_be_stored = true;
+        }
     }
     for (size_t i = 0; i < job_count; i++) {
         const struct scheduler_job *job = jobs[i].job;

@@ -1,6 +1,7 @@
 /* When periodic jobs run, and which requests a timetable sends. Threads, the database and requests are simulated. */
 #include "server/agent/system/conditions.h"
 #include "server/core/base/phase.h"
+#include "server/core/scheduler/failures.h"
 #include "server/core/scheduler/scheduler.h"
 #include "server/core/scheduler/self_request.h"
 #include "server/core/scheduler/timetable.h"
@@ -22,6 +23,8 @@ int __wrap_daemon_read(struct daemon *daemon, enum db_consistency consistency, d
 
 void __wrap_schedule_refusal_store(const ProtobufCMessage *request, const char *failure);
 int64_t __wrap_time_mono_ms(void);
+int __wrap_failure_store(const struct lasting_failure *failure, struct error *err);
+int __wrap_failure_is_stored(const struct lasting_failure *failure, bool *stored, struct error *err);
 
 static int64_t clock_ms;
 
@@ -116,6 +119,22 @@ static void jobs_run_when_due_and_never_twice_at_once(void **state)
 
 static bool fails = true;
 
+static bool hourly_is_stored;
+
+int __wrap_failure_store(const struct lasting_failure *failure, struct error *err)
+{
+    if (str_eq(failure->part, "hourly")) {
+        hourly_is_stored = failure->text != NULL;
+    }
+    return STATUS_OK;
+}
+
+int __wrap_failure_is_stored(const struct lasting_failure *failure, bool *stored, struct error *err)
+{
+    *stored = hourly_is_stored && str_eq(failure->part, "hourly");
+    return STATUS_OK;
+}
+
 /* Some functions leave an error that they have handled in `err`. */
 static int read_failing(struct sql *sql, void *ud, struct error *err)
 {
@@ -139,8 +158,20 @@ static void a_job_that_keeps_failing_is_a_condition(void **state)
         expect_tick(1, false, clock_ms, "hourly;");
         finish_threads();
         assert_int_equal(conditions_exist(), run == 1);
+        assert_int_equal(hourly_is_stored, run == 1);
     }
     expect_tick(1, false, clock_ms, "");
+
+    /* The next leader reports the first failure, if the former one has stored the series. */
+    hourly_is_stored = fails = true;
+    clock_ms += 3600000;
+    expect_tick(2, false, clock_ms, "hourly;");
+    finish_threads();
+    assert_true(conditions_exist());
+    fails = false;
+    expect_tick(2, false, clock_ms + SCHEDULER_RETRY_MS, "hourly;");
+    finish_threads();
+    assert_false(conditions_exist() || hourly_is_stored);
 }
 
 /* ---- timetables ---- */
