@@ -12,7 +12,6 @@
 #include <inttypes.h>
 
 enum {
-    NS_PER_S = 1000000000,
     BYTES_PER_MB = 1000000,
     ASSUMED_BYTES_PER_SECOND = 100 * BYTES_PER_MB, /* a gigabit link */
 };
@@ -45,6 +44,8 @@ static int read_report(struct sql *sql, void *ud, struct error *err)
     bool on_members = false;
     if (protection__load(sql, in->request->project, in->request->instance, in->arena, &in->now, err) != STATUS_OK ||
         protection__count_members(sql, &in->member_count, err) != STATUS_OK ||
+        backup_last_failure(sql, STORED_INSTANCE, in->now.instance->id, in->now.backups.plan.target, in->arena,
+                            &in->failure, err) != STATUS_OK ||
         (in->now.shared && ceph_holds_pool(sql, in->now.instance->pool_id, &on_members, err) != STATUS_OK)) {
         return (int)err->code;
     }
@@ -52,17 +53,13 @@ static int read_report(struct sql *sql, void *ud, struct error *err)
     return replicas_assess(sql, in->now.instance, &in->online, NULL, in->arena, &in->replicas, err);
 }
 
-/* Sets the age of the copy in `cost`, and returns the changes that the copy lacks in words. */
-static const char *state_age(const struct report *in, Covey__V1__LossCost *cost, int64_t copy_ns)
+/* Returns the changes that the copy lacks, in words. */
+static const char *describe_age(const Covey__V1__LossCost *cost, struct arena *arena)
 {
-    const int64_t now_ns = time_unix_ns();
-    cost->age_unknown = copy_is_future(copy_ns, now_ns);
-    cost->data_loss_seconds = copy_age_s(copy_ns, in->now.instance->created_ns, now_ns);
     if (cost->age_unknown) {
         return "an unknown amount of changes, because the copy is dated in the future";
     }
-    return arena_printf(in->arena, "the last %s of changes",
-                        protection__duration_text(cost->data_loss_seconds, in->arena));
+    return arena_printf(arena, "the last %s of changes", protection__duration_text(cost->data_loss_seconds, arena));
 }
 
 static Covey__V1__LossCost *new_cost(const char *outcome, struct arena *arena)
@@ -80,7 +77,7 @@ static bool is_better(const struct usable_backup *found, const struct usable_bac
     if (found->created_ns == 0 || known->created_ns == 0) {
         return found->created_ns != 0;
     }
-    return found->created_ns > known->created_ns;
+    return found->is_future != known->is_future ? known->is_future : found->created_ns > known->created_ns;
 }
 
 static void try_target(struct report *in, const char *target)
@@ -103,7 +100,7 @@ static void find_backup(struct report *in)
     if (!str_empty(own)) {
         try_target(in, own);
     }
-    if (in->backup.created_ns > 0 || backup_newest_stored_ns(STORED_INSTANCE, in->now.instance->id) == 0) {
+    if (in->backup.created_ns > 0 || !backup_is_stored(STORED_INSTANCE, in->now.instance->id)) {
         return;
     }
     const size_t count = bucket_target_names(in->arena, &names);
@@ -158,18 +155,37 @@ static Covey__V1__LossCost *judge_total_loss(const struct report *in)
     const int64_t limit = backup->bytes_per_second,
                   rate = limit > 0 && limit < ASSUMED_BYTES_PER_SECOND ? limit : ASSUMED_BYTES_PER_SECOND;
     cost = new_cost("manual", arena);
-    const char *lacks = state_age(in, cost, backup->oldest_ns);
+    cost->age_unknown = backup->is_future;
+    cost->data_loss_seconds = copy_age_s(backup->is_future ? backup->created_ns : backup->oldest_ns,
+                                         in->now.instance->created_ns, time_unix_ns());
     cost->downtime_seconds = backup->bytes / rate + 1;
-    cost->summary = arena_printf(
-        arena,
-        "Its backup in %s lacks %s. It would be down until you have set up a new host and restored "
-        "%" PRId64 " MB, which takes about %s at %g MB/s. %s",
-        in->target, lacks, backup->bytes / BYTES_PER_MB + 1, protection__duration_text(cost->downtime_seconds, arena),
-        (double)rate / BYTES_PER_MB, describe_backup_schedule(in));
+    cost->summary =
+        arena_printf(arena,
+                     "Its backup in %s lacks %s. It would be down until you have set up a new host and restored "
+                     "%" PRId64 " MB, which takes about %s at %g MB/s. %s",
+                     in->target, describe_age(cost, arena), backup->bytes / BYTES_PER_MB + 1,
+                     protection__duration_text(cost->downtime_seconds, arena), (double)rate / BYTES_PER_MB,
+                     describe_backup_schedule(in));
     return cost;
 }
 
 /* ---- its own host ---- */
+
+/* Sets the age of the usable replica on `member`, or with NULL the newest, and returns describe_age(). */
+static const char *state_replica_age(const struct report *in, Covey__V1__LossCost *cost, const char *member,
+                                     int64_t age_s)
+{
+    const struct replica_status *found = NULL;
+    for (size_t i = 0; i < in->replicas.count && found == NULL; i++) {
+        const struct replica_status *one = &in->replicas.items[i];
+        if (one->problem == NULL && (member == NULL || str_eq(one->replica->location, member))) {
+            found = one;
+        }
+    }
+    cost->age_unknown = found != NULL && found->in_future;
+    cost->data_loss_seconds = age_s;
+    return describe_age(cost, in->arena);
+}
 
 static Covey__V1__LossCost *judge_failover(const struct report *in, const Covey__V1__InstanceForecast *forecast)
 {
@@ -182,13 +198,7 @@ static Covey__V1__LossCost *judge_failover(const struct report *in, const Covey_
             arena_printf(arena, "It would fail over after about %s, and lose no data that it has synced.", after);
         return cost;
     }
-    const struct replica_status *chosen = NULL;
-    for (size_t i = 0; i < in->replicas.count; i++) {
-        chosen = str_eq(in->replicas.items[i].replica->location, forecast->target) ? &in->replicas.items[i] : chosen;
-    }
-    const bool is_future = chosen != NULL && copy_is_future(chosen->replica->taken_ns, time_unix_ns());
-    const char *loses = state_age(
-        in, cost, is_future ? chosen->replica->taken_ns : time_unix_ns() - forecast->data_loss_seconds * NS_PER_S);
+    const char *loses = state_replica_age(in, cost, forecast->target, forecast->data_loss_seconds);
     cost->summary = arena_printf(arena, "It would fail over after about %s, and lose %s. Its replicas are updated %s.",
                                  after, loses, protection__schedule_text(in->now.replica_schedule, arena));
     return cost;
@@ -204,7 +214,8 @@ static Covey__V1__LossCost *judge_outage(const struct report *in, const char *re
     if (in->now.shared) {
         data = "Its shared pool would keep its data.";
     } else if (in->replicas.usable > 0) {
-        data = arena_printf(arena, "Its newest replica lacks %s.", state_age(in, cost, in->replicas.newest_usable_ns));
+        const int64_t age_s = copy_age_s(in->replicas.newest_usable_ns, in->now.instance->created_ns, time_unix_ns());
+        data = arena_printf(arena, "Its newest replica lacks %s.", state_replica_age(in, cost, NULL, age_s));
     } else {
         *cost = *total;
         data = str_eq(total->outcome, "lost") ? "All its data would be lost with the host's disks."
@@ -222,6 +233,9 @@ static void add_warnings(const struct report *in)
     if (in->backup.lacking_count > 0) {
         ADD_TEXT(in->out, warnings, in->arena, "The backup in %s lacks %s.", in->target,
                  protection__volumes_text(in->backup.lacking, in->backup.lacking_count, in->arena));
+    }
+    for (size_t i = 0; i < in->backup.reservation_count; i++) {
+        ADD_TEXT(in->out, warnings, in->arena, "%s", in->backup.reservations[i]);
     }
     if (in->failure != NULL && protection__has_backups(&in->now)) {
         ADD_TEXT(in->out, warnings, in->arena, "The last scheduled backup has failed: %s", in->failure);

@@ -306,7 +306,7 @@ static int await_backup(struct task *task, struct error *err)
             return (int)err->code;
         }
         if ((find_backup(task, &backup, ERROR_IGNORED) == STATUS_OK && is_complete(task, &backup) &&
-             backup.created_ns >= since_ns) ||
+             !backup.is_future && backup.created_ns >= since_ns) ||
             create_backups(task, &failure) == STATUS_OK) {
             return STATUS_OK;
         }

@@ -110,7 +110,7 @@ int rehearse__admit_scheduled(struct sql *sql, struct rpc_call *call, const Cove
     }
     /* The queue repeats the request, and the condition `backup` says if that backup is late. */
     if (!str_empty(request->backup_target) && schedule_of(instance, "backups.schedule") != NULL &&
-        backup_newest_stored_ns(STORED_INSTANCE, instance->id) == 0) {
+        !backup_is_stored(STORED_INSTANCE, instance->id)) {
         return error_set(err, STATUS_UNAVAILABLE, "The instance waits for its first backup");
     }
     return run_queue_claim(sql, rpc_caller(call), &backup_rehearsal_timetable, instance->id, operation, err);

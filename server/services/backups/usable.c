@@ -25,7 +25,7 @@ static int list_object(struct listing *listing, const struct stored_name *object
     if (listing_add(listing, stored_directory(object, listing->arena), err) != STATUS_OK) {
         return (int)err->code;
     }
-    if (!lists_object(listing, object) && backup_newest_stored_ns(object->kind, object->id) != 0) {
+    if (!lists_object(listing, object) && backup_is_stored(object->kind, object->id)) {
         *is_elsewhere = true;
     }
     return STATUS_OK;

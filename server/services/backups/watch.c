@@ -1,115 +1,95 @@
-/* The leader's check that scheduled backups reach their buckets. The bucket is the truth: the check lists it now and
- * then, and in between hears from the operations. Nothing is stored, so a new leader starts from the list. */
-#include "backups.h"
+/* The leader's check that scheduled backups reach their targets. It compares what policy.h asks for with the inventory
+ * of the targets. Failures and missed times are stored, so that only a backup ends their condition. */
+#include "watch.h"
 
 #include "ages.h"
-#include "former.h"
+#include "bucket.h"
 #include "policy.h"
-#include "proto/core/speedup.h"
 #include "server/agent/system/conditions.h"
 #include "server/core/base/keys.h"
 #include "server/core/scheduler/scheduler.h"
 #include "server/core/scheduler/timetable.h"
-#include <inttypes.h>
-#include <stdatomic.h>
 #include <stdlib.h>
 #include <string.h>
 
 enum {
     ROUND_MS = 60 * 1000,
     ROUND_GAP_MS = 2000,              /* between rounds that backups or settings ask for */
-    LIST_MS = 15 * 60 * 1000,         /* between the lists of a bucket that works */
     LOOK_BACK_MINUTES = 32 * 24 * 60, /* a new leader looks this far for a missed time; each minute costs a check */
+    UPDATES_PER_WRITE = 500,          /* keeps a log entry small when a target of many objects fails */
     NS_PER_MS = 1000000,
     MS_PER_MINUTE = 60 * 1000,
 };
 
-/* Objects are named "KIND/ID/TARGET" in the maps below. */
-static struct {
-    pthread_mutex_t lock; /* protects the rest */
-    json_t *results;      /* of operations: {"term", "created_ms" and "at_ms" of the last success, "failure"} */
-    json_t *newest;       /* by "KIND/ID/": the time of the newest backup in any target */
-    struct arena arena;
-    struct backup_age *ages;
-    size_t age_count;
-} shared = {.lock = PTHREAD_MUTEX_INITIALIZER};
-static atomic_bool round_is_due;
-static _Atomic int64_t deleted_ms = -1; /* when a user last deleted a backup; earlier lists are outdated */
+#define NS_PER_MINUTE ((int64_t)MS_PER_MINUTE * NS_PER_MS)
 
-/* What one round passes to the next, within a term. */
-static struct {
-    uint64_t term;
-    json_t *lists;    /* by target: {"settings", "at_ms", "failure", "newest": the time of each object's backup} */
-    json_t *progress; /* by object: {"schedule", "since", "checked", "missed"}, in Unix minutes */
-} before;
+static const struct watched_kind {
+    enum stored_kind kind;
+    enum condition_object object;
+    const char *missed_work; /* in failures.h: the text is the schedule, and the time is the one that was missed */
+} kinds[] = {{STORED_INSTANCE, CONDITION_INSTANCE, "backups.instance.missed"},
+             {STORED_VOLUME, CONDITION_VOLUME, "backups.volume.missed"},
+             {STORED_DATABASE, CONDITION_HOST, "backups.database.missed"}};
+enum { OF_INSTANCE, OF_VOLUME, OF_DATABASE, KIND_COUNT };
 
-static int64_t number_of(const json_t *object, const char *key)
-{
-    return json_integer_value(json_object_get(object, key));
-}
+struct progress {    /* of the search for missed times, in Unix minutes */
+    int64_t since;   /* when this leader first saw the schedule */
+    int64_t covered; /* by the newest backup */
+    int64_t checked, missed;
+};
 
-static const char *object_name(const char *target, enum stored_kind kind, int64_t id, struct arena *arena)
-{
-    return arena_printf(arena, "%s/%" PRId64 "/%s", stored_kind_name(kind), id, target);
-}
-
-/* ---- what the operations report ---- */
-
-/* Takes `news`. */
-static void record_result(const char *target, enum stored_kind kind, int64_t id, json_t *news)
-{
-    struct arena arena;
-    arena_init(&arena);
-    const char *name = object_name(target, kind, id, &arena);
-    json_object_set_new(news, "term", json_integer((json_int_t)daemon_term(the_daemon)));
-    pthread_mutex_lock(&shared.lock);
-    json_object_update_missing(news, json_object_get(shared.results, name));
-    json_object_set_new(shared.results, name, news);
-    pthread_mutex_unlock(&shared.lock);
-    atomic_store(&round_is_due, true);
-    arena_clear(&arena);
-}
-
-void backup_watch_failure(const char *target, enum stored_kind kind, int64_t id, const struct error *failure)
-{
-    if (failure->code != STATUS_UNKNOWN && !failure->not_leader) { /* otherwise the operation runs again */
-        record_result(target, kind, id, json_pack("{s:o}", "failure", json_string_nocheck(failure->text)));
-    }
-}
-
-void backup_watch_success(const char *target, const struct stored_name *name)
-{
-    record_result(target, name->kind, name->id,
-                  json_pack("{s:I, s:I, s:s}", "created_ms", (json_int_t)name->created_ms, "at_ms",
-                            (json_int_t)time_mono_ms(), "failure", ""));
-}
-
-void backup_watch_deletion(void)
-{
-    atomic_store(&deleted_ms, time_mono_ms());
-    atomic_store(&round_is_due, true);
-}
-
-/* ---- the objects with scheduled backups to a target ---- */
-
-struct watched {
-    struct backup_age age; /* `newest_ns` is the object's creation at first */
+struct watched { /* an object with scheduled backups to a target */
+    const struct watched_kind *kind;
     int64_t id;
     struct backup_plan plan;
+    struct backup_age age; /* `newest_ns` is the object's creation at first */
+    bool is_forbidden;     /* by its project */
+    struct progress progress;
+    bool is_late;
+};
+
+struct failure_list {
+    struct lasting_failure *items;
+    size_t count;
 };
 
 struct round {
-    struct arena *arena;
-    struct watched *objects;
+    struct arena arena;
+    uint64_t term;
+    struct watched *objects; /* sorted */
     size_t count;
-    json_t *lists, *progress; /* the next values of `before` */
+    struct failure_list failed[KIND_COUNT], missed[KIND_COUNT];
+    struct failure_list updates; /* to be stored */
 };
+
+static pthread_mutex_t lock = PTHREAD_MUTEX_INITIALIZER; /* protects `last` against other threads than the watch's */
+static struct round *last;                               /* NULL before the first round */
+
+/* ---- the objects ---- */
+
+static int by_object(const void *a, const void *b)
+{
+    const struct watched *x = a, *y = b;
+    if (x->kind != y->kind) {
+        return x->kind < y->kind ? -1 : 1;
+    }
+    if (x->id != y->id) {
+        return x->id < y->id ? -1 : 1;
+    }
+    return strcmp(x->plan.target, y->plan.target);
+}
+
+static const struct watched *find_object(const struct round *round, const struct watched *wanted)
+{
+    return round->count > 0 ? bsearch(wanted, round->objects, round->count, sizeof *wanted, by_object) : NULL;
+}
 
 static void add_object(struct round *round, struct watched one)
 {
-    if (!str_empty(one.plan.target) && !str_empty(one.plan.schedule) && !str_eq(one.plan.schedule, "@never")) {
+    if (!str_empty(one.plan.target) && backup_schedule_is_active(one.plan.schedule)) {
+        one.age.kind = one.kind->kind;
         one.age.target = one.plan.target;
-        round->objects = arena_grow(round->arena, round->objects, round->count, sizeof one);
+        round->objects = arena_grow(&round->arena, round->objects, round->count, sizeof one);
         round->objects[round->count++] = one;
     }
 }
@@ -123,290 +103,316 @@ static int read_instances(struct sql *sql, struct round *round, struct error *er
                     "SELECT EXISTS (SELECT 1 FROM instances_config WHERE key = ?1)"
                     " OR EXISTS (SELECT 1 FROM profiles_config WHERE key = ?1)",
                     "s", "backups.target") != STATUS_OK ||
-        (used != 0 &&
-         instances_load(sql, &(struct instance_filter){0}, true, round->arena, &instances, &count, err) != STATUS_OK)) {
+        (used != 0 && instances_load(sql, &(struct instance_filter){0}, true, &round->arena, &instances, &count, err) !=
+                          STATUS_OK)) {
         return (int)err->code;
     }
-    for (size_t i = 0; i < count; i++) {
-        const struct instance *one = &instances[i];
-        if (one->phase == PHASE_CREATED) {
-            const struct backup_age age = {STORED_INSTANCE, NULL, one->project, "", one->name, "", one->created_ns};
-            add_object(round, (struct watched){age, one->id, backup_plan_of_instance(one)});
+    for (const struct instance *one = instances; one < instances + count; one++) {
+        struct backup_policy policy;
+        if (one->phase != PHASE_CREATED) {
+            continue;
         }
+        if (backup_policy_load_own(sql, one, &policy, err) != STATUS_OK) {
+            return (int)err->code;
+        }
+        const struct backup_age age = {
+            .project = one->project, .pool = "", .name = one->name, .member = "", .newest_ns = one->created_ns};
+        add_object(round, (struct watched){&kinds[OF_INSTANCE], one->id, policy.plan, age,
+                                           .is_forbidden = policy.obstacle == BACKUP_OBSTACLE_PROJECT});
     }
     return STATUS_OK;
 }
 
-static int read_objects(struct sql *sql, void *ud, struct error *err)
+/* A shared volume is watched once for each target, by the most frequent of its schedules. */
+static void add_volume(struct round *round, const struct scheduled_volume *one)
+{
+    const struct volume *volume = one->volume;
+    const struct backup_age age = {.project = volume->project,
+                                   .pool = volume->pool,
+                                   .name = volume->name,
+                                   .member = volume->member_name,
+                                   .newest_ns = volume->created_ns};
+    const size_t first = round->count;
+    for (const struct volume_policy *way = one->ways; way < one->ways + one->way_count; way++) {
+        size_t same = first;
+        while (same < round->count && !str_eq(round->objects[same].plan.target, way->plan.target)) {
+            same++;
+        }
+        if (same == round->count) {
+            add_object(round, (struct watched){&kinds[OF_VOLUME], volume->id, way->plan, age});
+        } else if (backup_schedule_is_rarer(round->objects[same].plan.schedule, way->plan.schedule)) {
+            round->objects[same].plan = way->plan;
+        }
+    }
+}
+
+static int read_round(struct sql *sql, void *ud, struct error *err)
 {
     struct round *round = ud;
+    struct arena *arena = &round->arena;
     struct scheduled_volume *volumes = NULL;
     size_t count = 0;
-    round->objects = NULL;
-    round->count = 0;
     if (read_instances(sql, round, err) != STATUS_OK ||
-        backup_scheduled_volumes(sql, round->arena, &volumes, &count, err) != STATUS_OK) {
+        backup_scheduled_volumes(sql, arena, &volumes, &count, err) != STATUS_OK) {
         return (int)err->code;
     }
     for (size_t i = 0; i < count; i++) {
-        const struct volume *one = volumes[i].volume;
-        const struct backup_age age = {STORED_VOLUME,    NULL,           one->project, one->pool, one->name,
-                                       one->member_name, one->created_ns};
-        add_object(round, (struct watched){age, one->id, volumes[i].ways[0].plan});
+        add_volume(round, &volumes[i]);
     }
-    const struct backup_plan database = {.schedule = bucket_server_setting("backups.database.schedule", round->arena),
-                                         .target = bucket_server_setting("backups.database.target", round->arena)};
-    add_object(round, (struct watched){{STORED_DATABASE, NULL, "", "", "", "", 0}, 0, database});
+    const struct backup_plan database = {.schedule = bucket_server_setting("backups.database.schedule", arena),
+                                         .target = bucket_server_setting("backups.database.target", arena)};
+    add_object(round, (struct watched){&kinds[OF_DATABASE], 0, database, {STORED_DATABASE, NULL, "", "", "", "", 0}});
+    if (round->count > 0) {
+        qsort(round->objects, round->count, sizeof *round->objects, by_object);
+    }
+    for (size_t i = 0; i < KIND_COUNT; i++) {
+        struct failure_list *failed = &round->failed[i], *missed = &round->missed[i];
+        if (failures_load(sql, watch_failure_work(kinds[i].kind), arena, &failed->items, &failed->count, err) !=
+                STATUS_OK ||
+            failures_load(sql, kinds[i].missed_work, arena, &missed->items, &missed->count, err) != STATUS_OK) {
+            return (int)err->code;
+        }
+    }
     return STATUS_OK;
 }
 
-/* ---- the buckets ---- */
-
-static int list_newest(const char *target, const struct bucket *bucket, json_t *list, struct error *err)
+static const struct lasting_failure *find_failure(const struct failure_list lists[KIND_COUNT],
+                                                  const struct watched *one)
 {
-    struct arena arena;
-    struct stored_name own = {0};
-    struct stored *stored = NULL;
-    size_t count = 0;
-    const int64_t began_ms = time_mono_ms();
-    arena_init(&arena);
-    int status = upload_identify(&own, &arena, err);
-    if (status == STATUS_OK) {
-        status = former_list_all(bucket, arena_printf(&arena, "%s/", own.cluster), &arena, &stored, &count, err);
-    }
-    if (status == STATUS_OK) {
-        json_t *newest = json_object();
-        for (size_t i = 0; i < count; i++) {
-            const char *name = object_name(target, stored[i].name.kind, stored[i].name.id, &arena);
-            if (stored[i].name.created_ms > number_of(newest, name)) {
-                json_object_set_new(newest, name, json_integer(stored[i].name.created_ms));
-            }
-        }
-        json_object_update_new(list, json_pack("{s:o, s:I}", "newest", newest, "at_ms", (json_int_t)began_ms));
-    }
-    arena_clear(&arena);
-    return status;
+    const struct failure_list *list = &lists[one->kind - kinds];
+    return failures_find(list->items, list->count, one->id, one->plan.target);
 }
 
-/* Returns the target's entry in round->lists. After a failure it keeps what the bucket had before. */
-static const json_t *list_of(struct round *round, const char *target, const struct bucket *bucket)
+/* ---- missed times ---- */
+
+/* Continues where the last round, or a former leader, has stopped. Progress from a clock that was ahead is void. */
+static struct progress resume_progress(const struct round *round, const struct watched *one, int64_t now)
 {
-    json_t *list = json_object_get(round->lists, target);
-    if (list != NULL) {
-        return list;
+    const struct watched *known = last != NULL && last->term == round->term ? find_object(last, one) : NULL;
+    if (known != NULL && str_eq(known->plan.schedule, one->plan.schedule) && known->progress.since != 0 &&
+        known->progress.since <= now && known->progress.checked <= now) {
+        return known->progress;
     }
-    list = json_pack("{s:{}}", "newest");
-    json_object_update(list, json_object_get(before.lists, target));
-    json_object_set_new(round->lists, target, list);
-    json_t *settings = bucket_command(bucket, "", round->arena);
-    if (!json_equal(settings, json_object_get(list, "settings")) || *backup_text(list, "failure") != '\0' ||
-        number_of(list, "at_ms") <= atomic_load(&deleted_ms) ||
-        time_mono_ms() - number_of(list, "at_ms") >= speedup_shorten(LIST_MS)) {
-        struct error err = ERROR_INIT;
-        list_newest(target, bucket, list, &err);
-        json_object_set_new(list, "failure", json_string_nocheck(err.text));
+    const struct lasting_failure *stored = find_failure(round->missed, one);
+    const int64_t missed = stored != NULL ? stored->since_ns / NS_PER_MINUTE : 0;
+    if (stored != NULL && str_eq(stored->text, one->plan.schedule) && missed <= now) {
+        return (struct progress){.since = missed - 1, .missed = missed};
     }
-    json_object_set_new(list, "settings", settings);
-    return list;
+    return (struct progress){.since = now};
 }
 
-/* Users also send backups to targets that no schedule names. */
-static void list_all_targets(struct round *round)
+/* Finds a scheduled time after the newest backup. Without any backup, times before the schedule was first seen do not
+ * count, because the schedule may be new. Returns the time since which backups are missing. */
+static int64_t check_lateness(const struct round *round, struct watched *one, int64_t grace_minutes, int64_t newest_ms)
 {
-    const char **names = NULL;
-    const size_t count = bucket_target_names(round->arena, &names);
-    for (size_t i = 0; i < count; i++) {
-        struct bucket bucket;
-        if (bucket_of_target(names[i], round->arena, &bucket, ERROR_IGNORED) == STATUS_OK) {
-            list_of(round, names[i], &bucket);
-        }
+    const int64_t now = time_unix_ns() / NS_PER_MINUTE, until = now - grace_minutes - 1;
+    struct progress progress = resume_progress(round, one, now);
+    const int64_t since_ms = newest_ms != 0 ? newest_ms : progress.since * MS_PER_MINUTE;
+    const int64_t covered = since_ms / MS_PER_MINUTE;
+    if (covered < progress.covered) { /* the newest backup has been deleted, or was found to be damaged */
+        progress.checked = 0;
     }
-}
-
-static void keep_newer(json_t *times, const char *name, int64_t created_ms)
-{
-    if (created_ms > number_of(times, name)) {
-        json_object_set_new(times, name, json_integer(created_ms));
+    struct timetable_round minutes = {.first_minute = (progress.checked > covered ? progress.checked : covered) + 1,
+                                      .last_minute = until};
+    if (minutes.first_minute < until - LOOK_BACK_MINUTES) {
+        minutes.first_minute = until - LOOK_BACK_MINUTES;
     }
-}
-
-/* Adds the backups that were stored since their bucket was listed. The caller holds the lock. */
-static void add_results_to_lists(const struct round *round)
-{
-    const char *name = NULL;
-    const json_t *result = NULL;
-    json_object_foreach(shared.results, name, result)
-    {
-        const json_t *list = json_object_get(round->lists, strrchr(name, '/') + 1);
-        if (list != NULL && number_of(result, "at_ms") >= number_of(list, "at_ms")) {
-            keep_newer(json_object_get(list, "newest"), name, number_of(result, "created_ms"));
-        }
-    }
-}
-
-static json_t *newest_of_all_targets(const struct round *round)
-{
-    json_t *newest = json_object();
-    const char *target = NULL, *name = NULL;
-    const json_t *list = NULL, *created_ms = NULL;
-    json_object_foreach(round->lists, target, list)
-    {
-        json_object_foreach(json_object_get(list, "newest"), name, created_ms)
-        {
-            keep_newer(newest, arena_strndup(round->arena, name, strlen(name) - strlen(target)),
-                       json_integer_value(created_ms));
-        }
-    }
-    return newest;
-}
-
-int64_t backup_newest_stored_ns(enum stored_kind kind, int64_t id)
-{
-    struct arena arena;
-    arena_init(&arena);
-    pthread_mutex_lock(&shared.lock);
-    const int64_t created_ms = number_of(shared.newest, object_name("", kind, id, &arena));
-    pthread_mutex_unlock(&shared.lock);
-    arena_clear(&arena);
-    return created_ms * NS_PER_MS;
+    const int64_t due = timetable_due(&minutes, one->plan.schedule, one->plan.timing, one->age.newest_ns);
+    progress.missed = due != 0 ? due : progress.missed;
+    progress.checked = until;
+    progress.covered = covered;
+    one->progress = progress;
+    one->is_late = progress.missed > covered && progress.missed <= until;
+    return since_ms;
 }
 
 /* ---- the check ---- */
 
-/* Whether a scheduled time after the newest backup has passed. Without any backup, times before this leader first saw
- * the schedule do not count, because the schedule may be new. Updates *since_ms from 0 to that time. */
-static bool is_late(struct round *round, const struct watched *one, const char *name, int64_t grace_minutes,
-                    int64_t *since_ms)
-{
-    const int64_t now = time_unix_ns() / NS_PER_MS / MS_PER_MINUTE, last = now - grace_minutes - 1;
-    const json_t *known = json_object_get(before.progress, name);
-    if (!str_eq(backup_text(known, "schedule"), one->plan.schedule)) {
-        known = NULL;
-    }
-    const int64_t since = known != NULL ? number_of(known, "since") : now;
-    *since_ms = *since_ms != 0 ? *since_ms : since * MS_PER_MINUTE;
-    const int64_t covered = *since_ms / MS_PER_MINUTE, checked = number_of(known, "checked");
-    struct timetable_round minutes = {.first_minute = (checked > covered ? checked : covered) + 1, .last_minute = last};
-    if (minutes.first_minute < last - LOOK_BACK_MINUTES) {
-        minutes.first_minute = last - LOOK_BACK_MINUTES;
-    }
-    const int64_t due = timetable_due(&minutes, one->plan.schedule, one->plan.timing, one->age.newest_ns);
-    const int64_t missed = due != 0 ? due : number_of(known, "missed");
-    json_object_set_new(round->progress, name,
-                        json_pack("{s:s, s:I, s:I, s:I}", "schedule", one->plan.schedule, "since", (json_int_t)since,
-                                  "checked", (json_int_t)last, "missed", (json_int_t)missed));
-    return missed > covered && missed <= last;
-}
-
 /* Returns what is wrong, or NULL. Sets one->age.newest_ns. */
-static const char *check_object(struct round *round, struct watched *one, const json_t *results)
+static const char *check_object(struct round *round, struct watched *one)
 {
-    struct arena *arena = round->arena;
-    const char *target = one->age.target, *name = object_name(target, one->age.kind, one->id, arena);
-    const bool is_database = one->age.kind == STORED_DATABASE;
+    struct arena *arena = &round->arena;
+    const bool is_database = one->kind->kind == STORED_DATABASE;
     struct error err = ERROR_INIT;
     struct bucket bucket;
-    if ((is_database ? backup_database_bucket : bucket_of_target)(target, arena, &bucket, &err) != STATUS_OK) {
+    if ((is_database ? backup_database_bucket : bucket_of_target)(one->plan.target, arena, &bucket, &err) !=
+        STATUS_OK) {
         return arena_strdup(arena, err.text);
     }
-    const json_t *list = list_of(round, target, &bucket), *result = json_object_get(results, name);
-    int64_t newest_ms = number_of(json_object_get(list, "newest"), name);
-    const bool has_backup = newest_ms != 0, late = is_late(round, one, name, bucket.grace_minutes, &newest_ms);
-    if (has_backup || is_database) {
-        one->age.newest_ns = newest_ms * NS_PER_MS;
+    const struct object_state state =
+        inventory_state_of(&(struct stored_object){one->plan.target, one->kind->kind, one->id}, arena);
+    const int64_t since_ms = check_lateness(round, one, bucket.grace_minutes, state.newest_ms);
+    if (state.newest_ms != 0 || is_database) {
+        one->age.newest_ns = since_ms * NS_PER_MS;
     }
-    const char *failure =
-        *backup_text(result, "failure") != '\0' ? backup_text(result, "failure") : backup_text(list, "failure");
-    if (*failure != '\0') {
-        return arena_strdup(arena, failure);
+    const struct lasting_failure *stored = find_failure(round->failed, one);
+    if (one->is_forbidden) {
+        return "Its project doesn't allow for backup creation; that needs restricted.backups=allow.";
+    }
+    if (state.failure != NULL || stored != NULL) {
+        return state.failure != NULL ? state.failure : stored->text;
+    }
+    if (state.unlisted != NULL) {
+        char leader[256];
+        daemon_location(the_daemon, leader, sizeof leader);
+        return daemon_clustered(the_daemon) ? arena_printf(arena, "%s (on %s)", state.unlisted, leader)
+                                            : state.unlisted;
     }
     char date[40];
-    time_rfc3339_parts(newest_ms / 1000, 0, date, sizeof date);
-    return late ? arena_printf(arena, "%s has received no backup since %s.", bucket.label, date) : NULL;
-}
-
-/* Returns a copy of the results that still matter, and forgets the others. */
-static json_t *current_results(const struct round *round)
-{
-    json_t *kept = json_object();
-    pthread_mutex_lock(&shared.lock);
-    add_results_to_lists(round);
-    for (size_t i = 0; i < round->count; i++) {
-        const struct watched *one = &round->objects[i];
-        const char *name = object_name(one->age.target, one->age.kind, one->id, round->arena);
-        json_t *result = json_object_get(shared.results, name);
-        if (result != NULL && (uint64_t)number_of(result, "term") == before.term) {
-            json_object_set(kept, name, result);
-        }
-    }
-    json_decref(shared.results);
-    shared.results = kept;
-    json_t *copy = json_deep_copy(kept);
-    pthread_mutex_unlock(&shared.lock);
-    return copy;
-}
-
-static struct backup_age copy_age(const struct backup_age *age, struct arena *arena)
-{
-    return (struct backup_age){age->kind,
-                               arena_strdup(arena, age->target),
-                               arena_strdup(arena, age->project),
-                               arena_strdup(arena, age->pool),
-                               arena_strdup(arena, age->name),
-                               arena_strdup(arena, age->member),
-                               age->newest_ns};
-}
-
-static void publish_ages(const struct round *round)
-{
-    pthread_mutex_lock(&shared.lock);
-    json_decref(shared.newest);
-    shared.newest = newest_of_all_targets(round);
-    arena_clear(&shared.arena);
-    shared.ages = arena_alloc(&shared.arena, (round->count + 1) * sizeof *shared.ages);
-    for (shared.age_count = 0; shared.age_count < round->count; shared.age_count++) {
-        shared.ages[shared.age_count] = copy_age(&round->objects[shared.age_count].age, &shared.arena);
-    }
-    pthread_mutex_unlock(&shared.lock);
-}
-
-size_t backup_ages(struct arena *arena, struct backup_age **out)
-{
-    pthread_mutex_lock(&shared.lock);
-    const size_t count = shared.age_count;
-    *out = arena_alloc(arena, (count + 1) * sizeof **out);
-    for (size_t i = 0; i < count; i++) {
-        (*out)[i] = copy_age(&shared.ages[i], arena);
-    }
-    pthread_mutex_unlock(&shared.lock);
-    return count;
+    time_rfc3339_parts(since_ms / 1000, 0, date, sizeof date);
+    return one->is_late ? arena_printf(arena, "%s has received no backup since %s.", bucket.label, date) : NULL;
 }
 
 static void check_objects(struct round *round)
 {
-    static const enum condition_object objects[] = {
-        [STORED_INSTANCE] = CONDITION_INSTANCE, [STORED_VOLUME] = CONDITION_VOLUME, [STORED_DATABASE] = CONDITION_HOST};
-    struct condition *found = arena_alloc(round->arena, (round->count + 1) * sizeof *found);
-    json_t *results = current_results(round);
+    struct condition *found = arena_alloc(&round->arena, (round->count + 1) * sizeof *found);
     size_t count = 0;
-    for (size_t i = 0; i < round->count; i++) {
-        const struct backup_age *age = &round->objects[i].age;
-        const char *cause = check_object(round, &round->objects[i], results);
+    for (struct watched *one = round->objects; one < round->objects + round->count; one++) {
+        const char *cause = check_object(round, one);
         if (cause != NULL) {
             found[count++] = (struct condition){
                 .kind = WARNING_BACKUP_LATE,
-                .object = objects[age->kind],
-                .project = age->project,
-                .pool = age->pool,
-                .name = age->name,
-                .part = age->member,
-                .cause = age->kind == STORED_DATABASE ? arena_printf(round->arena, "Database: %s", cause) : cause};
+                .object = one->kind->object,
+                .project = one->age.project,
+                .pool = one->age.pool,
+                .name = one->age.name,
+                .part = one->age.member,
+                .cause = one->age.kind == STORED_DATABASE ? arena_printf(&round->arena, "Database: %s", cause) : cause};
         }
     }
-    json_decref(results);
     if (daemon_leads(the_daemon)) { /* a list can take longer than a leadership */
         conditions_replace(WARNING_BACKUP_LATE, true, found, count);
     }
+}
+
+/* ---- what the next leader must know ---- */
+
+static void add_update(struct round *round, struct lasting_failure update)
+{
+    round->updates.items = arena_grow(&round->arena, round->updates.items, round->updates.count, sizeof update);
+    round->updates.items[round->updates.count++] = update;
+}
+
+static const struct watched *owner_of(const struct round *round, size_t kind, const struct lasting_failure *failure)
+{
+    return find_object(round, &(struct watched){&kinds[kind], failure->object, {.target = failure->part}});
+}
+
+static bool describes_lateness(const struct lasting_failure *missed, const struct watched *one)
+{
+    return one != NULL && one->is_late && str_eq(missed->text, one->plan.schedule) &&
+           missed->since_ns > one->progress.covered * NS_PER_MINUTE && missed->since_ns <= time_unix_ns();
+}
+
+static void plan_updates(struct round *round)
+{
+    for (size_t kind = 0; kind < KIND_COUNT; kind++) {
+        for (size_t i = 0; i < round->failed[kind].count; i++) {
+            const struct lasting_failure *failure = &round->failed[kind].items[i];
+            if (owner_of(round, kind, failure) == NULL) { /* the object or its schedule is gone */
+                add_update(round, (struct lasting_failure){failure->work, failure->object, failure->part});
+            }
+        }
+        for (size_t i = 0; i < round->missed[kind].count; i++) {
+            const struct lasting_failure *missed = &round->missed[kind].items[i];
+            if (!describes_lateness(missed, owner_of(round, kind, missed))) {
+                add_update(round, (struct lasting_failure){missed->work, missed->object, missed->part});
+            }
+        }
+    }
+    for (const struct watched *one = round->objects; one < round->objects + round->count; one++) {
+        const struct lasting_failure *missed = find_failure(round->missed, one);
+        if (one->is_late && (missed == NULL || !describes_lateness(missed, one))) {
+            add_update(round, (struct lasting_failure){one->kind->missed_work, one->id, one->plan.target,
+                                                       one->plan.schedule, one->progress.missed * NS_PER_MINUTE});
+        }
+    }
+}
+
+static int write_updates(struct sql *sql, void *ud, struct buf *result, struct error *err)
+{
+    const struct failure_list *updates = ud;
+    for (size_t i = 0; i < updates->count; i++) {
+        if (failure_write(sql, &updates->items[i], err) != STATUS_OK) {
+            return (int)err->code;
+        }
+    }
+    return STATUS_OK;
+}
+
+static int store_updates(struct round *round, struct error *err)
+{
+    plan_updates(round);
+    for (size_t first = 0; first < round->updates.count; first += UPDATES_PER_WRITE) {
+        const size_t left = round->updates.count - first;
+        struct failure_list some = {round->updates.items + first, left < UPDATES_PER_WRITE ? left : UPDATES_PER_WRITE};
+        if (daemon_write(the_daemon, NULL, write_updates, &some, NULL, NULL, NULL, err) != STATUS_OK) {
+            return (int)err->code;
+        }
+    }
+    return STATUS_OK;
+}
+
+/* ---- rounds ---- */
+
+size_t backup_ages(struct arena *arena, struct backup_age **out)
+{
+    pthread_mutex_lock(&lock);
+    const size_t count = last != NULL ? last->count : 0;
+    size_t kept = 0;
+    *out = arena_alloc(arena, (count + 1) * sizeof **out);
+    for (size_t i = 0; i < count; i++) {
+        const struct watched *one = &last->objects[i];
+        const struct backup_age *age = &one->age;
+        /* The series of a volume has no label for the target, so its oldest value counts. */
+        if (i > 0 && one[-1].kind == one->kind && one[-1].id == one->id) {
+            int64_t *newest_ns = &(*out)[kept - 1].newest_ns;
+            *newest_ns = age->newest_ns < *newest_ns ? age->newest_ns : *newest_ns;
+            continue;
+        }
+        (*out)[kept++] = (struct backup_age){age->kind,
+                                             arena_strdup(arena, age->target),
+                                             arena_strdup(arena, age->project),
+                                             arena_strdup(arena, age->pool),
+                                             arena_strdup(arena, age->name),
+                                             arena_strdup(arena, age->member),
+                                             age->newest_ns};
+    }
+    pthread_mutex_unlock(&lock);
+    return kept;
+}
+
+static void round_destroy(struct round *round)
+{
+    if (round != NULL) {
+        arena_clear(&round->arena);
+        free(round);
+    }
+}
+
+/* Takes the round. */
+static void keep_round(struct round *round)
+{
+    pthread_mutex_lock(&lock);
+    struct round *former = last;
+    last = round;
+    pthread_mutex_unlock(&lock);
+    round_destroy(former);
+}
+
+static int check_schedules(bool is_paused, struct error *err)
+{
+    struct round *round = xcalloc(1, sizeof *round);
+    round->term = daemon_term(the_daemon);
+    arena_init(&round->arena);
+    if (!is_paused && daemon_read(the_daemon, DB_LOCAL, read_round, round, NULL, err) != STATUS_OK) {
+        round_destroy(round);
+        return (int)err->code;
+    }
+    check_objects(round);
+    const int status = store_updates(round, err);
+    keep_round(round);
+    return status;
 }
 
 static void run_round(void)
@@ -414,27 +420,12 @@ static void run_round(void)
     const struct condition paused = {.kind = WARNING_RESTORE_UNCONFIRMED,
                                      .cause = "Schedules, automatic starts and published addresses are paused."};
     const bool is_paused = config_restore_unconfirmed();
-    conditions_replace(paused.kind, true, &paused, is_paused);
-    if (before.term != daemon_term(the_daemon)) {
-        before.term = daemon_term(the_daemon);
-        json_object_clear(before.lists);
-        json_object_clear(before.progress);
-    }
     struct arena arena;
     struct error err = ERROR_INIT;
-    struct round round = {.arena = &arena};
+    conditions_replace(paused.kind, true, &paused, is_paused);
+    inventory_refresh();
     arena_init(&arena);
-    if (is_paused || daemon_read(the_daemon, DB_LOCAL, read_objects, &round, NULL, &err) == STATUS_OK) {
-        round.lists = json_object();
-        round.progress = json_object();
-        list_all_targets(&round);
-        check_objects(&round);
-        publish_ages(&round);
-        json_decref(before.lists);
-        json_decref(before.progress);
-        before.lists = round.lists;
-        before.progress = round.progress;
-    } else {
+    if (check_schedules(is_paused, &err) != STATUS_OK || watch_check_contents(&arena, &err) != STATUS_OK) {
         log_info("backups.watch", "error=\"%s\"", err.text); /* the next round tries again */
         scheduler_fail(&err);
     }
@@ -445,20 +436,21 @@ static void run_round(void)
 static bool is_round_due(int64_t elapsed_ms)
 {
     static uint64_t seen_revision;
+    static bool is_wanted;
     const struct view *view = view_get();
-    if (view->message->revision != seen_revision) {
-        seen_revision = view->message->revision;
-        atomic_store(&round_is_due, true);
-    }
+    is_wanted = inventory_take_news() || is_wanted || view->message->revision != seen_revision;
+    seen_revision = view->message->revision;
     view_unref(view);
-    return elapsed_ms >= ROUND_GAP_MS && atomic_exchange(&round_is_due, false);
+    if (elapsed_ms < ROUND_GAP_MS || !is_wanted) {
+        return false;
+    }
+    is_wanted = false;
+    return true;
 }
 
 void backup_watch_register(void)
 {
     static const struct scheduler_job job = {
         .name = "backups.watch", .interval_ms = ROUND_MS, .is_due = is_round_due, .run = run_round};
-    shared.results = json_object();
-    arena_init(&shared.arena);
     scheduler_add(&job);
 }

@@ -46,3 +46,29 @@ def repository_is_damaged_or_missing(cluster):
     away.rename(top)
     member.covey("backup", "prune", "off")
     member.covey("storage", "volume", "delete", "default", "v")
+
+
+@fault("backup-clock", lab="restic")
+def backup_is_dated_in_the_future(cluster):
+    member = cluster[1]
+    member.covey("storage", "volume", "create", "default", "early")
+    cluster.clock.set(50)
+    key = back_up(member, "/1.0/storage-pools/default/volumes/custom/early")
+    cluster.clock.set(20)
+    yield Finding("backup-clock", key, "clock")
+    member.rest.delete(query("backups", key))
+    member.covey("storage", "volume", "delete", "default", "early")
+
+
+@fault("backup-emptied", lab="restic")
+def volume_has_become_empty(cluster):
+    member, url = cluster[1], "/1.0/storage-pools/default/volumes/custom/spool"
+    member.covey("storage", "volume", "create", "default", "spool")
+    member.covey("storage", "volume", "file", "push", "-", "default", "spool/job", stdin="data")
+    key = back_up(member, url)
+    member.covey("storage", "volume", "file", "delete", "default", "spool/job")
+    back_up(member, url)
+    yield Finding("backup-emptied", key, "protection.keep_last_contents=false")
+    member.covey("storage", "volume", "set", "default", "spool", "protection.keep_last_contents=false")
+    yield
+    member.covey("storage", "volume", "delete", "default", "spool")

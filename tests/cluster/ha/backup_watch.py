@@ -1,0 +1,107 @@
+"""What covey reports of scheduled backups stays true through changes of the leader and wrong clocks."""
+import pathlib
+import re
+import subprocess
+
+import harness
+from background import speed_up
+from clock import Clock
+from exact_copies import sql
+from harness import Cluster, Member, main, needs_covey, test, wait_until
+from replicated import problems
+
+SECONDS = 90
+HOURLY = ("-c", "backups.schedule=0 * * * *", "-c", "backups.target=off")
+
+
+def start(count: int) -> tuple[Cluster, Clock, pathlib.Path]:
+    needs_covey("conditions of backups")
+    speed_up(10)
+    cluster, clock, target = Cluster(0, formed=False), Clock(), pathlib.Path(harness.CURRENT.dir, "off")
+    target.mkdir()
+    for _ in range(count):
+        member = cluster.add(start=False)
+        member.extra_environment["COVEY_TEST_CLOCK_OFFSET_S"] = f"@{clock.path}"
+        member.start()
+    cluster.form()
+    cluster[1].covey("backup", "target", "add", "off", str(target), "format=archive", stdin="")
+    return cluster, clock, target
+
+
+def stored(member: Member, name: str) -> int:
+    return sum(one["name"] == name for one in member.rest.get("/1.0/backup-targets/off/backups?recursion=1"))
+
+
+def wait_for_backups(member: Member, counts: dict[str, int]) -> None:
+    wait_until(lambda: {name: stored(member, name) for name in counts} == counts and not sql(
+        member, "SELECT id FROM scheduled_runs WHERE start_at > 0 OR operation <> ''"), SECONDS, str(counts), every=0.5)
+
+
+@test(240)
+def failed_backup_lasts_until_a_success() -> None:
+    """The target can be listed, but takes no backup. No repetition follows the change of the leader."""
+    cluster, clock, target = start(3)
+    leader, (holder, _) = cluster.leader(), cluster.followers()
+    holder.covey("init", "--empty", "db", "--target", holder.name, *HOURLY)
+    holder.covey("backup", "create", "off", "db")
+    directory = next(target.glob("*/instance/default/db"))
+    subprocess.run(["chattr", "+i", directory], check=True, timeout=SECONDS)
+    try:
+        clock.next_hour()
+        failure, = wait_until(lambda: problems(holder, "backup"), SECONDS, "the failure", every=0.5)
+        assert f"on {holder.name}" in failure, failure
+        holder.covey("config", "set", "db", "backups.schedule=@yearly")
+        holder.covey("admin", "sql", "global", "UPDATE scheduled_runs SET start_at = 0")
+        wait_until(lambda: not sql(holder, "SELECT id FROM backups"), SECONDS, "the end of the attempts")
+    finally:
+        subprocess.run(["chattr", "-i", directory], check=True, timeout=SECONDS)
+    holder.covey("admin", "sql", "global", "DELETE FROM scheduled_runs")
+    holder.covey("rename", "db", "renamed")
+    leader.stop()
+    wait_until(lambda: any("renamed" in text for text in problems(holder, "backup")), SECONDS,
+               "the next leader's condition", every=0.5)
+    assert "The last scheduled backup has failed" in " ".join(holder.covey("info", "renamed").stdout.split())
+    holder.covey("backup", "create", "off", "renamed")
+    wait_until(lambda: not problems(holder, "backup"), SECONDS, "the end of the condition", every=0.5)
+
+
+@test(180)
+def shared_volume_goes_with_each_instance() -> None:
+    cluster, clock, _ = start(1)
+    member = cluster[1]
+    member.covey("init", "--empty", "app", "--volume", "files:/files", "-c", "backups.schedule=0 0 29 2 *",
+                 "-c", "backups.target=off", "-c", "backups.keep=1")
+    member.covey("init", "--empty", "db", "--volume", "files:/files", *HOURLY)
+    for count in (1, 2):
+        clock.next_hour()
+        wait_for_backups(member, {"app": 0, "db": count, "files": count})
+
+
+def age_s(member: Member) -> int:
+    metrics = member.rest.request("GET", "/1.0/metrics").body.decode()
+    found = re.search(r"^covey_backup_age_seconds\{.*\} (\d+)", metrics, re.M)
+    return int(found[1]) if found else -1
+
+
+@test(180)
+def backup_from_the_future_is_not_fresh() -> None:
+    """The clock is a day ahead for one scheduled backup, and an instance is created meanwhile."""
+    cluster, clock, _ = start(1)
+    member = cluster[1]
+    member.covey("init", "--empty", "db", *HOURLY)
+    clock.hour += 23
+    clock.next_hour()
+    wait_for_backups(member, {"db": 1})
+    member.covey("init", "--empty", "young", *HOURLY)
+    clock.hour -= 24
+    clock.set(50)
+    wait_until(lambda: problems(member, "backup-clock"), SECONDS, "the condition", every=0.5)
+    loss = member.rest.get("/1.0/instances/db/protection")["total_loss"]
+    assert loss["age_unknown"] and "dated in the future" in loss["summary"] and loss["data_loss_seconds"] > 1500, loss
+    wait_until(lambda: age_s(member) > 1500, SECONDS, "an age that counts from the creation", every=0.5)
+    clock.next_hour()
+    wait_for_backups(member, {"db": 2, "young": 1})
+    assert "age_unknown" not in member.rest.get("/1.0/instances/db/protection")["total_loss"]
+
+
+main()
