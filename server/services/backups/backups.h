@@ -76,7 +76,6 @@ struct backup_plan {               /* the backups.* keys that apply to an instan
     const char *schedule, *target; /* NULL if not set */
     struct retention keep;
     int64_t timing; /* the ID from which timetable_due() derives the time of "@daily" */
-    int64_t with_instance;
     bool without_snapshots;
 };
 struct backup_plan backup_plan_of_instance(const struct instance *instance);

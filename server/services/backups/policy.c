@@ -208,7 +208,6 @@ static int64_t larger(int64_t a, int64_t b)
 static struct backup_plan merge_ways(const struct scheduled_volume *one)
 {
     struct backup_plan plan = one->ways[0].plan;
-    plan.with_instance = one->ways[0].in_set ? plan.timing : 0;
     for (size_t i = 1; i < one->way_count; i++) {
         const struct retention *other = &one->ways[i].plan.keep;
         plan.keep.last = larger(plan.keep.last, other->last);
