@@ -98,11 +98,12 @@ int upload_identify(struct stored_name *name, struct arena *arena, struct error 
 /* Sends the file under this name, and checks that the bucket lists it. */
 int upload_named(const struct upload *upload, const struct stored_name *name, struct error *err);
 
-/* ---- catalog.c: on the leader ---- */
+/* ---- configuration.c: on the leader ---- */
+enum { CONFIGURATION_FORMAT = 1 };
 /* Makes sure that the bucket has the cluster's configuration as of `since_ns` or later. */
-int catalog_store(struct op *op, const struct bucket *bucket, int64_t since_ns, struct error *err);
+int configuration_store(struct op *op, const struct bucket *bucket, int64_t since_ns, struct error *err);
 /* After that: returns a copy of the configuration, with its key as "key". The caller releases it. */
-json_t *catalog_copy(const struct bucket *bucket);
+json_t *configuration_copy(const struct bucket *bucket);
 
 /* ---- send.c: on the leader ---- */
 /* The `target` of a request for a backup of an instance or a volume, or NULL. */
@@ -120,7 +121,7 @@ int backup_send_to_target(const struct upload *upload, const char *target, struc
 /* bucket_of_target(), unless the database must not be sent there. */
 int backup_database_bucket(const char *target, struct arena *arena, struct bucket *out, struct error *err);
 
-/* ---- watch.c: the results of backups to named targets; never block ---- */
+/* ---- watch_results.c: the results of backups to named targets; storing a success or a failure blocks ---- */
 void backup_watch_success(const char *target, const struct stored_name *name);
 void backup_watch_deletion(void);
 void backup_watch_failure(const char *target, enum stored_kind kind, int64_t id, const struct error *failure);

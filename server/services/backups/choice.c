@@ -8,10 +8,7 @@
 #include "server/model/catalog_restore.h"
 #include <stdlib.h>
 
-enum {
-    NS_PER_MS = 1000000,
-    CONFIGURATION_FORMAT = 1,
-};
+enum { NS_PER_MS = 1000000 };
 
 static const char *rehearsal_result(const struct stored *backup)
 {

@@ -86,7 +86,7 @@ static int send_database(struct op *op, const Request *request, struct error *er
     struct bucket bucket;
     if (daemon_read(the_daemon, DB_LINEARIZABLE, read_creation, &run, NULL, err) != STATUS_OK ||
         backup_database_bucket(request->backup_target, op_arena(op), &bucket, err) != STATUS_OK ||
-        catalog_store(op, &bucket, run.created_ns, err) != STATUS_OK) {
+        configuration_store(op, &bucket, run.created_ns, err) != STATUS_OK) {
         return (int)err->code;
     }
     struct host_backup_upload file;

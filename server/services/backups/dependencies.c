@@ -5,7 +5,7 @@
 #include <string.h>
 
 struct selection {
-    const json_t *catalog;
+    const json_t *configuration;
     json_t *out;
     struct arena arena;
 };
@@ -47,7 +47,7 @@ static const json_t *find_record(const json_t *records, const char *project, con
 /* Returns the record if it is new in the selection. A project without objects of its own uses the default project's. */
 static const json_t *select_record(struct selection *in, const char *field, const char *project, const char *name)
 {
-    const json_t *all = json_object_get(in->catalog, field), *record = find_record(all, project, name);
+    const json_t *all = json_object_get(in->configuration, field), *record = find_record(all, project, name);
     json_t *selected = json_object_get(in->out, field);
     record = record != NULL ? record : find_record(all, "default", name);
     if (record == NULL || find_record(selected, backup_text(record, "project"), name) != NULL) {
@@ -71,7 +71,7 @@ static void select_member_config(struct selection *in, const json_t *network)
 {
     const json_t *row = NULL;
     size_t i = 0;
-    json_array_foreach(json_object_get(in->catalog, "network_member_config"), i, row)
+    json_array_foreach(json_object_get(in->configuration, "network_member_config"), i, row)
     {
         if (str_eq(backup_text(row, "project"), backup_text(network, "project")) &&
             str_eq(backup_text(row, "network"), backup_text(network, "name"))) {
@@ -140,13 +140,13 @@ static void select_named_acls(struct selection *in)
     }
 }
 
-json_t *backup_dependencies(const json_t *catalog, const char *project, const json_t *index)
+json_t *backup_dependencies(const json_t *configuration, const char *project, const json_t *index)
 {
     const json_t *config = json_object_get(index, "config"), *snapshot = NULL;
-    struct selection in = {.catalog = catalog,
+    struct selection in = {.configuration = configuration,
                            .out = json_pack("{s:[], s:[], s:[], s:[], s:[], s:[], s:o*}", "projects", "profiles",
                                             "networks", "acls", "zones", "network_member_config", "pools",
-                                            json_deep_copy(json_object_get(catalog, "pools")))};
+                                            json_deep_copy(json_object_get(configuration, "pools")))};
     size_t i = 0;
     arena_init(&in.arena);
     select_record(&in, "projects", "default", project);

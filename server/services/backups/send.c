@@ -118,16 +118,16 @@ static char *dump_json(json_t *value, struct arena *arena)
 }
 
 /* They are one string, because the reader of an index turns all other values into strings. */
-static void add_dependencies(const struct backup_set *set, struct backup_part *part, const json_t *catalog,
+static void add_dependencies(const struct backup_set *set, struct backup_part *part, const json_t *configuration,
                              struct arena *arena)
 {
     json_t *index = json_loads(part->request.index, 0, NULL), *volumes = json_array();
-    json_t *dependencies = backup_dependencies(catalog, part->owner.project, index);
+    json_t *dependencies = backup_dependencies(configuration, part->owner.project, index);
     for (size_t i = 0; i < set->attached_count && part->owner.instance != NULL; i++) {
         json_array_append_new(volumes, describe_volume(set, &set->attached[i], arena));
     }
     json_object_set_new(dependencies, "volumes", volumes);
-    json_object_set_new(dependencies, "configuration", json_string(backup_text(catalog, "key")));
+    json_object_set_new(dependencies, "configuration", json_string(backup_text(configuration, "key")));
     json_object_set_new(index, "dependencies", json_string(dump_json(dependencies, arena)));
     part->request.index = dump_json(index, arena);
 }
@@ -135,7 +135,7 @@ static void add_dependencies(const struct backup_set *set, struct backup_part *p
 /* Every run of the operation gives the same names, so the next leader finds the parts of an interrupted upload. */
 int backup_set_prepare(struct op *op, const struct bucket *bucket, struct backup_set *set, struct error *err)
 {
-    if (catalog_store(op, bucket, set->parts[0].row.created_ns, err) != STATUS_OK) {
+    if (configuration_store(op, bucket, set->parts[0].row.created_ns, err) != STATUS_OK) {
         return (int)err->code;
     }
     for (size_t i = 0; i < set->count; i++) {
@@ -146,11 +146,11 @@ int backup_set_prepare(struct op *op, const struct bucket *bucket, struct backup
             return (int)err->code;
         }
     }
-    json_t *catalog = catalog_copy(bucket);
+    json_t *configuration = configuration_copy(bucket);
     for (size_t i = 0; i < set->count; i++) {
-        add_dependencies(set, &set->parts[i], catalog, op_arena(op));
+        add_dependencies(set, &set->parts[i], configuration, op_arena(op));
     }
-    json_decref(catalog);
+    json_decref(configuration);
     return facts_begin(bucket, set, op_arena(op), err);
 }
 

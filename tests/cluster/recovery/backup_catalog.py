@@ -109,7 +109,7 @@ def retention_keeps_the_last_contents() -> None:
     last = nightly(member)
     member.rest.post(f"{DATA}/backups", {"name": "spool", "scheduled": True})
     assert keys_of(member, "web") == [last] and len(listed(member, "data")) == 1
-    assert member.rest.get(f"{DATA}/backups") == [f"{DATA}/backups/spool"]
+    assert [one["name"] for one in member.rest.get(f"{DATA}/backups?recursion=1")] == ["spool"]
     stored = [path for path in files_in(pathlib.Path(harness.CURRENT.dir, "backups")) if ".facts" in path.name]
     assert len(stored) == 2, f"the marks of deleted backups have stayed: {stored}"
 

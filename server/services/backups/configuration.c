@@ -4,8 +4,9 @@
 #include "bucket.h"
 
 #include "backups.h"
-#include "maintenance.h"
 #include "exclusions.h"
+#include "listing.h"
+#include "maintenance.h"
 #include "rehearse.h"
 #include "server/cluster/backup_identity.h"
 #include "server/core/base/cluster_calls.h"
@@ -17,14 +18,13 @@
 #include <string.h>
 
 enum {
-    CATALOG_FORMAT = 1,
-    CATALOGS_KEPT = 100,
+    CONFIGURATIONS_KEPT = 100,
 };
 
 /* ---- the records ---- */
 
 static const struct listed {
-    const char *field; /* of the response and of the catalog */
+    const char *field; /* of the response and of the configuration */
     const char *service, *method;
     const char *features[2]; /* any of these gives a project its own objects */
     const char *parents;     /* the earlier field with the objects that contain these, or NULL */
@@ -92,12 +92,12 @@ static bool means_none(int status)
     return status == STATUS_NOT_FOUND || status == STATUS_INVALID_ARGUMENT || status == STATUS_FAILED_PRECONDITION;
 }
 
-static int read_lists(const struct listed *list, json_t *catalog, struct error *err)
+static int read_lists(const struct listed *list, json_t *configuration, struct error *err)
 {
     json_t *out = json_array(), *owner = NULL;
     size_t i = 0;
-    json_object_set_new(catalog, list->field, out);
-    json_array_foreach(json_object_get(catalog, list->parents != NULL ? list->parents : "projects"), i, owner)
+    json_object_set_new(configuration, list->field, out);
+    json_array_foreach(json_object_get(configuration, list->parents != NULL ? list->parents : "projects"), i, owner)
     {
         const char *name = backup_text(owner, "name");
         int status = STATUS_OK;
@@ -162,11 +162,14 @@ static int read_rows(struct sql *sql, void *ud, struct error *err)
     const int status = backup_identity_read(sql, &arena, &identity, err);
     json_object_set_new(ud, "former_cluster", json_string(identity.former));
     arena_clear(&arena);
-    return status == STATUS_OK ? backup_exclusions_record(sql, ud, err) : status;
+    if (status != STATUS_OK) {
+        return status;
+    }
+    return backup_exclusions_record(sql, ud, err);
 }
 
 /* Identities without groups are left out, unless they are blocked, because every first login adds one. */
-static int read_roles(json_t *catalog, struct error *err)
+static int read_roles(json_t *configuration, struct error *err)
 {
     static const struct {
         const char *field;
@@ -176,14 +179,14 @@ static int read_roles(json_t *catalog, struct error *err)
                  {"identities", {"identities", "covey.v1.Identities", "ListIdentities"}}};
     for (size_t i = 0; i < sizeof kinds / sizeof *kinds; i++) {
         json_t *records = json_array();
-        json_object_set_new(catalog, kinds[i].field, records);
+        json_object_set_new(configuration, kinds[i].field, records);
         const int status = read_list(&kinds[i].list, "default", "", records, err);
         if (status != STATUS_OK && status != STATUS_FAILED_PRECONDITION) { /* a member does not know roles yet */
             return status;
         }
         *err = (struct error)ERROR_INIT;
     }
-    json_t *all = json_object_get(catalog, "identities"), *kept = json_array(), *one = NULL;
+    json_t *all = json_object_get(configuration, "identities"), *kept = json_array(), *one = NULL;
     size_t i = 0;
     json_array_foreach(all, i, one)
     {
@@ -191,18 +194,18 @@ static int read_roles(json_t *catalog, struct error *err)
             json_array_append(kept, one);
         }
     }
-    json_object_set_new(catalog, "identities", kept);
+    json_object_set_new(configuration, "identities", kept);
     return STATUS_OK;
 }
 
 /* The other lists are read for each project that remains. */
-static int remove_rehearsals(json_t *catalog, struct error *err)
+static int remove_rehearsals(json_t *configuration, struct error *err)
 {
     static const struct {
         const char *list, *project_field;
     } lists_by_project[] = {{"projects", "name"}, {"instances", "project"}, {"volumes", "project"}};
     for (size_t i = 0; i < sizeof lists_by_project / sizeof *lists_by_project; i++) {
-        json_t *records = json_object_get(catalog, lists_by_project[i].list);
+        json_t *records = json_object_get(configuration, lists_by_project[i].list);
         for (size_t k = json_array_size(records); k-- > 0;) {
             const char *project = backup_text(json_array_get(records, k), lists_by_project[i].project_field);
             bool temporary = false;
@@ -217,49 +220,51 @@ static int remove_rehearsals(json_t *catalog, struct error *err)
     return STATUS_OK;
 }
 
-static int build_catalog(json_t *catalog, struct error *err)
+static int build_configuration(json_t *configuration, struct error *err)
 {
     static const struct listed projects = {"projects", "covey.v1.Projects", "ListProjects"};
     static const struct listed groups = {"groups", "covey.v1.ClusterGroups", "ListClusterGroups"};
-    json_object_update_new(catalog, json_pack("{s:i, s:[], s:[]}", "format", CATALOG_FORMAT, "projects", "groups"));
-    int status = daemon_read(the_daemon, DB_LINEARIZABLE, read_rows, catalog, NULL, err);
+    json_object_update_new(configuration,
+                           json_pack("{s:i, s:[], s:[]}", "format", CONFIGURATION_FORMAT, "projects", "groups"));
+    int status = daemon_read(the_daemon, DB_LINEARIZABLE, read_rows, configuration, NULL, err);
     if (status == STATUS_OK) {
-        status = read_list(&projects, "default", "", json_object_get(catalog, "projects"), err);
+        status = read_list(&projects, "default", "", json_object_get(configuration, "projects"), err);
     }
     if (status == STATUS_OK) {
-        status = remove_rehearsals(catalog, err);
+        status = remove_rehearsals(configuration, err);
     }
     if (status == STATUS_OK && daemon_clustered(the_daemon)) {
-        status = read_list(&groups, "default", "", json_object_get(catalog, "groups"), err);
+        status = read_list(&groups, "default", "", json_object_get(configuration, "groups"), err);
     }
     for (size_t i = 0; i < sizeof lists / sizeof *lists && status == STATUS_OK; i++) {
-        status = read_lists(&lists[i], catalog, err);
+        status = read_lists(&lists[i], configuration, err);
     }
     if (status == STATUS_OK) {
-        status = read_roles(catalog, err);
+        status = read_roles(configuration, err);
     }
     return status == STATUS_OK ? STATUS_OK : error_prefix(err, "Failed to read the cluster's configuration");
 }
 
 /* ---- storing ---- */
 
-static int compare_times(const void *a, const void *b)
+static int compare_orders(const void *a, const void *b)
 {
-    const struct stored_name *x = &((const struct stored *)a)->name, *y = &((const struct stored *)b)->name;
-    return (x->created_ms > y->created_ms) - (x->created_ms < y->created_ms);
+    const int64_t x = stored_order(a), y = stored_order(b);
+    return (x > y) - (x < y);
 }
 
-/* A backup's time is that of its request, so its catalog is the last one before it or the first one after it. */
-static bool is_beside_backup(const struct stored *by_time, size_t count, size_t i)
+/* A backup's order is usually the time of its request, so its configuration is the last one before it or the first one
+ * after it. */
+static bool is_beside_backup(const struct stored *by_order, size_t count, size_t i)
 {
-    return (i > 0 && by_time[i - 1].name.kind != STORED_CONFIGURATION) ||
-           (i + 1 < count && by_time[i + 1].name.kind != STORED_CONFIGURATION);
+    return (i > 0 && by_order[i - 1].name.kind != STORED_CONFIGURATION) ||
+           (i + 1 < count && by_order[i + 1].name.kind != STORED_CONFIGURATION);
 }
 
-/* Any client that may change a profile and request a backup can add catalogs. Their number alone must therefore not
- * remove one that a backup needs. */
-static int prune_catalogs(const struct bucket *bucket, const struct stored_name *fresh, struct arena *arena,
-                          struct error *err)
+/* Any client that may change a profile and request a backup can add configurations. Their number alone must therefore
+ * not remove one that a backup needs. */
+static int prune_configurations(const struct bucket *bucket, const struct stored_name *fresh, struct arena *arena,
+                                struct error *err)
 {
     struct stored *list = NULL;
     size_t count = 0, newer = 1;
@@ -267,13 +272,13 @@ static int prune_catalogs(const struct bucket *bucket, const struct stored_name 
         return (int)err->code;
     }
     if (count > 0) {
-        qsort(list, count, sizeof *list, compare_times);
+        qsort(list, count, sizeof *list, compare_orders);
     }
     for (size_t i = count; i-- > 0;) {
         const struct stored_name *name = &list[i].name;
         if (name->kind == STORED_CONFIGURATION && stored_competes(fresh, name) &&
-            name->created_ms < fresh->created_ms && ++newer > CATALOGS_KEPT && !is_beside_backup(list, count, i) &&
-            bucket_delete(bucket, list[i].key, arena, err) != STATUS_OK) {
+            name->created_ms < fresh->created_ms && ++newer > CONFIGURATIONS_KEPT &&
+            !is_beside_backup(list, count, i) && bucket_delete(bucket, list[i].key, arena, err) != STATUS_OK) {
             return (int)err->code;
         }
     }
@@ -312,7 +317,7 @@ static int check_new_key(const struct bucket *bucket, const struct stored *previ
         return (int)err->code;
     }
     for (size_t i = 0; i < count; i++) {
-        if (list[i].name.restic && (record == NULL || list[i].name.created_ms > record->name.created_ms)) {
+        if (list[i].name.restic && (record == NULL || stored_order(&list[i]) > stored_order(record))) {
             record = &list[i];
         }
     }
@@ -346,8 +351,21 @@ static int reuse_stored(struct op *op, const struct bucket *bucket, const struct
     return STATUS_OK;
 }
 
-/* Fills the empty `catalog`, and adds its key. */
-static int store_if_changed(struct op *op, const struct bucket *bucket, json_t *catalog, struct error *err)
+/* The time in the key is the order, because earlier versions take the last key for the newest. `newest` may be NULL. */
+static int store_new(struct op *op, const struct bucket *bucket, const struct stored_name *newest,
+                     struct stored_name *name, const char *text, struct error *err)
+{
+    if (newest != NULL && newest->created_ms >= name->created_ms) {
+        name->created_ms = newest->created_ms + 1;
+    }
+    if (marks_next_order(bucket, name->created_ms, op_arena(op), &name->created_ms, err) != STATUS_OK) {
+        return (int)err->code;
+    }
+    return upload_text(op, bucket, name, text, err);
+}
+
+/* Fills the empty `configuration`, and adds its key. */
+static int store_if_changed(struct op *op, const struct bucket *bucket, json_t *configuration, struct error *err)
 {
     struct arena *arena = op_arena(op);
     struct stored_name name = {.kind = STORED_CONFIGURATION,
@@ -358,27 +376,24 @@ static int store_if_changed(struct op *op, const struct bucket *bucket, json_t *
     size_t count = 0;
     if (upload_identify(&name, arena, err) != STATUS_OK ||
         bucket_list(bucket, stored_directory(&name, arena), arena, &list, &count, err) != STATUS_OK ||
-        build_catalog(catalog, err) != STATUS_OK) {
+        build_configuration(configuration, err) != STATUS_OK) {
         return (int)err->code;
     }
-    char *text = json_dumps(catalog, JSON_INDENT(1) | JSON_SORT_KEYS);
+    char *text = json_dumps(configuration, JSON_INDENT(1) | JSON_SORT_KEYS);
     name.id = configuration_digest(bucket, text);
     const struct stored_name *newest = count > 0 ? &list[count - 1].name : NULL;
-    if (newest != NULL && newest->created_ms >= name.created_ms) { /* a clock has gone back */
-        name.created_ms = newest->created_ms + 1;
-    }
     bool same = newest != NULL && newest->id == name.id && newest->epoch == name.epoch;
     if (newest != NULL && (same ? reuse_stored(op, bucket, &list[count - 1], text, &same, err)
                                 : check_new_key(bucket, &list[count - 1], arena, err)) != STATUS_OK) {
         free(text);
         return (int)err->code;
     }
-    const int status = same ? STATUS_OK : upload_text(op, bucket, &name, text, err);
-    json_object_set_new(catalog, "key", json_string(stored_key(same ? newest : &name, arena)));
+    const int status = same ? STATUS_OK : store_new(op, bucket, newest, &name, text, err);
+    json_object_set_new(configuration, "key", json_string(stored_key(same ? newest : &name, arena)));
     free(text);
     struct error pruning = ERROR_INIT;
-    if (status == STATUS_OK && !same && count >= CATALOGS_KEPT &&
-        prune_catalogs(bucket, &name, arena, &pruning) != STATUS_OK) {
+    if (status == STATUS_OK && !same && count >= CONFIGURATIONS_KEPT &&
+        prune_configurations(bucket, &name, arena, &pruning) != STATUS_OK) {
         log_warn("backup.prune", "error=\"%s\"", pruning.text); /* that must not prevent the backup itself */
     }
     return status;
@@ -391,7 +406,7 @@ struct attempt {
     pthread_mutex_t lock; /* protects the rest, and is held during an attempt */
     int64_t began_ns;
     struct error result;
-    json_t *catalog; /* of the last success */
+    json_t *configuration; /* of the last success */
 };
 
 static struct attempt *attempt_for(const struct bucket *bucket)
@@ -412,7 +427,7 @@ static struct attempt *attempt_for(const struct bucket *bucket)
     return attempt;
 }
 
-int catalog_store(struct op *op, const struct bucket *bucket, int64_t since_ns, struct error *err)
+int configuration_store(struct op *op, const struct bucket *bucket, int64_t since_ns, struct error *err)
 {
     struct attempt *attempt = attempt_for(bucket);
     pthread_mutex_lock(&attempt->lock);
@@ -422,12 +437,12 @@ int catalog_store(struct op *op, const struct bucket *bucket, int64_t since_ns, 
     if (attempt->began_ns <= since_ns || attempt->began_ns > now_ns || concerned_its_run) {
         attempt->began_ns = now_ns;
         attempt->result = (struct error)ERROR_INIT;
-        json_t *catalog = json_object();
-        if (store_if_changed(op, bucket, catalog, &attempt->result) == STATUS_OK) {
-            json_decref(attempt->catalog);
-            attempt->catalog = json_incref(catalog);
+        json_t *configuration = json_object();
+        if (store_if_changed(op, bucket, configuration, &attempt->result) == STATUS_OK) {
+            json_decref(attempt->configuration);
+            attempt->configuration = json_incref(configuration);
         }
-        json_decref(catalog);
+        json_decref(configuration);
     }
     const int status = (int)last->code;
     if (status != STATUS_OK) {
@@ -437,11 +452,11 @@ int catalog_store(struct op *op, const struct bucket *bucket, int64_t since_ns, 
     return status;
 }
 
-json_t *catalog_copy(const struct bucket *bucket)
+json_t *configuration_copy(const struct bucket *bucket)
 {
     struct attempt *attempt = attempt_for(bucket);
     pthread_mutex_lock(&attempt->lock);
-    json_t *copy = json_deep_copy(attempt->catalog);
+    json_t *copy = json_deep_copy(attempt->configuration);
     pthread_mutex_unlock(&attempt->lock);
     return copy;
 }
