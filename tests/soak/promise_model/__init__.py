@@ -1,0 +1,1 @@
+"""The model test of the promises about backups and replicas; see ../README.md."""

@@ -1,0 +1,203 @@
+"""Wrong clocks, leader changes, broken targets, and the loss of one host or of all."""
+import contextlib
+
+from harness import Member
+from overlay_cluster import OUTSIDE
+from random_session import require
+
+from . import checks, steps, targets
+from .world import DAY, SECONDS, attached_volumes, read_contents, step
+
+
+@step(1.5)
+def wrong_clock(world, instance):
+    """One night or one manual backup under the wrong clock, which is then corrected."""
+    require(not world.faults)
+    youngest = max(disk.history[0].begin for disk in world.instances + world.volumes)
+    days = world.dice.choice([400, 400, 3] + [-10] * 2 * (world.clock.now() - youngest > 11 * DAY))
+    steps.write(world, instance)
+    world.wait_for_operations()
+    world.clock.set_error(days * DAY)
+    if world.dice.random() < 0.6:
+        steps.night(world, days=1)
+    else:
+        steps.back_up(world, instance)
+    world.observe_backups()
+    world.clock.set_error(0)
+    steps.write(world, instance)
+
+
+def wait_for_members(world):
+    for member in world.hosts:
+        member.wait_ready()
+    world.eventually("members are missing", lambda: world.problems("member", "quorum"))
+
+
+@step(1.5)
+def change_leader(world, _=None):
+    """A failure that the doctor has reported lasts until a success."""
+    def failures():
+        return {(one["check"], one["entity_url"]) for one in world.problems("backup", "rehearsal")
+                if one["entity_url"] and (world.faults or one["check"] == "rehearsal")}
+    before, leader = failures(), world.hosts.leader()
+    world.note(f"  the daemon of {leader.name} restarts")
+    world.dice.choice([leader.stop, leader.kill])().start()
+    wait_for_members(world)
+    world.eventually("forgotten failures", lambda: before - failures(), seconds=10)
+
+
+def verify(world, target):
+    return world.attempt(f"backup verify {target.name}")
+
+
+def has_backups(world, target):
+    return any(key[0] == target.name and record["kind"] == "instance" for key, record in world.listed.items())
+
+
+@step(3)
+def break_target(world, instance):
+    """The fault passes, and must then have cost nothing."""
+    target = world.targets[instance.keys["backups.target"]]
+    require(not world.faults and not world.damaged)
+    fault = world.dice.choice(target.faults)
+    world.wait_for_operations()
+    world.note(f"  {target.name} ({target.format}) is {fault}")
+    with target.broken(fault):
+        world.faults[target.name] = fault
+        world.target_changes += 1
+        if fault in ("unreadable", "archived") and has_backups(world, target):
+            assert verify(world, target).returncode, "a verification that could not read the data has passed"
+        for name in ["night", *world.dice.sample(["write", "back_up", "change_leader", "night"], 2)]:
+            world.take(name, instance)
+            checks.check_all(world)
+        world.wait_for_operations()
+    del world.faults[target.name]
+    world.target_changes += 1
+    result = verify(world, target)
+    assert result.returncode == 0, f"after the fault: {result.stdout}{result.stderr}"
+    steps.night(world, days=1)
+
+
+@step(1.5)
+def damage_target(world, instance):
+    """An object is damaged, and an administrator later puts a good copy back, unless covey has replaced it."""
+    target = world.targets[instance.keys["backups.target"]]
+    require(not world.faults and not world.damaged and has_backups(world, target))
+    world.wait_for_operations()
+    path = world.dice.choice(targets.objects(target))
+    world.note(f"  {path.relative_to(target.files)} is damaged")
+    targets.flip_bytes(path)
+    world.damaged.add(target.name)
+    world.target_changes += 1
+    world.note(verify(world, target).stdout)
+    checks.check_all(world)
+    for one in world.instances:  # as the manual says
+        if one.keys["backups.target"] == target.name:
+            world.attempt(f"backup create {target.name} {one}")
+    for _ in range(2):
+        if verify(world, target).returncode:
+            delete_damaged(world, target)
+    result = verify(world, target)
+    assert result.returncode == 0, f"after the advice was followed: {result.stdout}{result.stderr}"
+    world.damaged.clear()
+    world.target_changes += 1
+
+
+def delete_damaged(world, target):
+    world.observe_backups()
+    for key, record in list(world.listed.items()):
+        if key[0] == target.name and record["verdict"] == "damaged":
+            world.delete_backup(world.backups[key])
+
+
+@step(1.5)
+def delete_part(world, instance):
+    """The newest set loses its root, as if the host had died during the backup, or it loses a volume."""
+    target = instance.keys["backups.target"]
+    require(instance.volumes and target not in world.faults)
+    steps.write(world, instance)
+    steps.back_up(world, instance)
+    world.observe_backups()
+    world.delete_backup(require(world.backups_of(world.dice.choice(list(instance.disks.values())), target))[-1])
+
+
+def delete_lost_copies(world):
+    for record in world.records():
+        if record["name"].endswith("-lost"):
+            world.covey(f"delete {record['name']} --project {record['project']} --force")
+    for pool in world.hosts.file_pools:
+        for one in world.rest.get(f"/1.0/storage-pools/{pool}/volumes/custom?recursion=1"):
+            if one["name"].endswith("-lost"):
+                world.covey(f"storage volume delete {pool} {one['name']} --target {one['location']}")
+
+
+@step(1)
+def lose_host(world, instance):
+    """Each instance that was promised a failover gets one, with data as recent as promised. No other one moves."""
+    require(not world.faults)
+    name = instance.member
+    host, residents = world.hosts.named(name), [one for one in world.instances if one.member == name]
+    world.wait_for_operations()
+    host.run(["sync", "--file-system", *host.pool_paths.values()])  # those that stay keep their last writes
+    promises = {one: checks.read_promises(world, one)[0] for one in residents}
+    for one, promise in promises.items():
+        world.note(f"  {one.name}: {promise.summary}")
+    begin = world.clock.now()
+    world.away.add(name)
+    world.hosts.power_off(host)
+
+    def waiting():
+        world.locate()
+        return world.rest.get(f"/1.0/cluster/members/{name}")["status"] != "Evacuated" or [
+            one.name for one in residents if promises[one].outcome == "automatic" and one.member == name]
+    world.eventually("the failover", waiting)
+    world.wait_for_operations()
+    world.locate()
+    for one in [one for one in residents if one.member != name]:
+        wrong = checks.broken_promise(one, promises[one], read_contents(world.rest, world.rest.get(one.url())))
+        assert not wrong or promises[one].outcome != "automatic", f"the failover of {one.name}: {wrong}"
+        steps.adopt_contents(world, one, begin)
+    world.hosts.boot(host)
+    wait_for_members(world)
+    world.away.clear()
+    world.covey(f"cluster restore {name} --force")
+    delete_lost_copies(world)
+
+
+@contextlib.contextmanager
+def new_server(world, target):
+    """A single server that reaches both targets, and has pools of the old names."""
+    server = Member(next(world.numbers) + 100, OUTSIDE)
+    server.launcher = ("nsenter", f"--net=/run/netns/{world.hosts.switch}")
+    server.start()
+    for pool in world.hosts.file_pools:
+        server.rest.post("/1.0/storage-pools", {"name": pool, "driver": "dir"})
+    server.rest.patch("/1.0", {"config": target.config()})
+    yield server
+    server.stop()
+
+
+@step(1)
+def lose_all_hosts(world, instance):
+    """A new server restores everything from one target. The cluster is not touched, so the test goes on."""
+    target = world.targets[instance.keys["backups.target"]]
+    require(not world.faults and has_backups(world, target))
+    world.wait_for_operations()
+    promises = {one: checks.read_promises(world, one)[1] for one in world.instances}
+    with new_server(world, target) as server:
+        result = server.covey("backup", "restore", target.name, check=False, seconds=2 * SECONDS)
+        world.note(result.stdout + result.stderr)
+        records = {one["config"].get("user.model"): one
+                   for one in server.rest.get("/1.0/instances?recursion=1&all-projects=true")}
+        for one, promise in promises.items():
+            if promise.outcome != "manual" or promise.target != target.name:
+                continue
+            assert one.uid in records, f"{one.name} was not restored: {promise.summary}"
+            contents = read_contents(server.rest, records[one.uid], clustered=False)
+            shared = [volume for volume in one.volumes if volume.uid in attached_volumes(records[one.uid])
+                      and sum(volume.uid in attached_volumes(other) for other in records.values()) > 1]
+            promise.warnings += [f"The restore lacks a copy of its own of {volume.name}" for volume in shared]
+            chosen = world.backups[target.name, checks.recover(world, one, target.name, name="check", dry_run=True)
+                                   ["objects"][0]["key"]]
+            wrong = checks.broken_promise(one, promise, contents, chosen.clock_error)
+            assert not wrong or chosen.clock_error > 0, f"the restore of {one.name} into a new server: {wrong}"
