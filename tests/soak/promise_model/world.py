@@ -91,7 +91,7 @@ class World(Session):
         self.listed = {}  # the records of those that they list now
         self.faults = {}  # by the name of the target that has one now
         self.damaged = set()  # the names of targets with a damaged object
-        self.target_changes = 0  # counts what may have changed the result of a restore without changing its promise
+        self.target_changes = 0  # counts faults and damage, which can change a restore but not its promise
         self.clock = Clock()
         background.speed_up(SPEEDUP)
         use_restic()
@@ -204,7 +204,6 @@ class World(Session):
         self.harm(backup)
 
     def harm(self, backup):
-        self.target_changes += 1
         for one in self.backups.values():
             one.harmed |= (one.target, one.stamp) == (backup.target, backup.stamp)
 
