@@ -50,7 +50,7 @@ def select(options):
     if not prefixes and options.suite == "quick":
         prefixes = ("unit/", *(f"{name}$" for name in read_patterns("quick")))
     prefixes = prefixes or ("",)
-    tests = find_tests(options.build, options.world, [prefix.removesuffix("$") for prefix in prefixes], options.list)
+    tests = find_tests(options.build, options.world, prefixes, options.list)
     for prefix in prefixes:
         if not any(f"{test.name}$".startswith(prefix) for test in tests):
             sys.exit(f"runner: no test has a name that begins with {prefix}")

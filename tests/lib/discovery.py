@@ -52,7 +52,7 @@ def scenarios_of_file(path, prefixes):
         source = file.read()
     functions = re.findall(r"^def (\w+)", source, re.MULTILINE)
     runs_tests = re.search(r"^\s*(harness\.)?main\(\)$", source, re.MULTILINE)
-    if not runs_tests or not any(f"{directory}/{name}".startswith(prefixes) for name in functions):
+    if not runs_tests or not any(f"{directory}/{name}$".startswith(prefixes) for name in functions):
         return []
     command = [sys.executable, path]
     listing = subprocess.run([*command, "--list"], capture_output=True, text=True, check=False, env=environment(),
@@ -96,10 +96,11 @@ def world_tests(world, build, scenarios, named, for_listing):
             if f"{world}/{test.name}" in named or is_in_world(world, test.name)]
 
 
-def find_tests(build, worlds, names, for_listing=False):
-    """At least the tests whose names begin with one of `names`. Listing a file's scenarios starts a process, so other
-    files are left out. With `for_listing`, the unit tests of `build` stand in for those of an unbuilt world."""
-    scenarios = scenario_tests(tuple(map(without_world, names)))
+def find_tests(build, worlds, prefixes, for_listing=False):
+    """At least the tests whose names, followed by `$`, begin with a prefix. Other files are not loaded, as they may
+    need further packages. With `for_listing`, the unit tests of `build` stand in for those of an unbuilt world."""
+    names = [prefix.removesuffix("$") for prefix in prefixes]
+    scenarios = scenario_tests(tuple(map(without_world, prefixes)))
     tests = unit_tests(build) + lint_tests(build) + scenarios
     for test in tests:
         test.seconds *= TIME_FACTOR.get(os.path.basename(build), 1)
