@@ -60,11 +60,20 @@ async function editTarget(page, key) {
   await sees(page, /^Saved$/);
   assert.equal((await api("/backup-targets/nas")).config.verify_schedule, "@hourly");
   assert.equal(await storedKey(), key);
+
+  await fill(page, { "backups.target.nas.verify_schedule": "0 0 31 4 *" });
+  await button(page, "Save").click();
+  await sees(page.locator(".toasts"), "never fires");
+  await screenshot(page, "server-warning");
+  await button(page.locator(".toasts .warn"), "Dismiss").click();
+  await covey("config", "set", "backups.target.nas.verify_schedule=@never");
 }
 
 async function readBackup(page) {
   await covey("backup", "create", "nas", "web");
   await follow(page, "Backups");
+  await sees(row(page, "web"), "Not checked");
+  await sees(row(page, "web"), "newest");
   await button(row(page, "web"), "Files").click();
   await button(page, "root/").click();
   const link = row(page.locator("dialog"), "a & b.txt").getByRole("link");
@@ -78,6 +87,7 @@ async function readBackup(page) {
 
   await act(page, page, "Verify");
   await sees(page, "No damage was found");
+  await sees(row(page, "web"), "Good");
   await host("damage");
   await button(page, "Verify").click();
   await fillDialog(page);

@@ -2,7 +2,7 @@
 import type { ComponentChildren, JSX } from "preact";
 import { useState } from "preact/hooks";
 
-import { messageOf } from "../data/api";
+import { messageOf, serverWarnings } from "../data/api";
 import { localWrites } from "../data/resource";
 import { route } from "../data/route";
 import { Store, useStore } from "../data/store";
@@ -12,7 +12,7 @@ const SUCCESS_SHOWN_MS = 4000;
 
 interface Toast {
   text: string;
-  tone: "good" | "bad";
+  tone: "good" | "warn" | "bad";
 }
 
 const toasts = new Store<Toast[]>([]);
@@ -21,7 +21,7 @@ function dismiss(toast: Toast): void {
   toasts.set(toasts.value.filter((other) => other !== toast));
 }
 
-/** An error stays until it is dismissed, or the user opens another screen. */
+/** A warning stays until it is dismissed. An error also ends when the user opens another screen. */
 export function notify(text: string, tone: Toast["tone"] = "good"): void {
   const toast = { text, tone };
   toasts.set([...toasts.value, toast]);
@@ -46,7 +46,11 @@ export function Toasts(): JSX.Element {
 }
 
 /** Errors concern the screen on which they occurred. */
-route.subscribe(() => toasts.set(toasts.value.filter(({ tone }) => tone === "good")));
+route.subscribe(() => toasts.set(toasts.value.filter(({ tone }) => tone !== "bad")));
+
+serverWarnings.subscribe((texts) => {
+  texts.filter((text) => !toasts.value.some((toast) => toast.text === text)).forEach((text) => notify(text, "warn"));
+});
 
 export function wroteSomething(): void {
   localWrites.set(localWrites.value + 1);

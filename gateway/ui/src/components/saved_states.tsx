@@ -37,13 +37,29 @@ function hasVolumes(snapshot: Snapshot): boolean {
   return devicesInSnapshot(snapshot).length > 0;
 }
 
-/** Marks a snapshot, a backup or a replica. */
-export function ConsistencyTag({ consistency }: { consistency?: string }): JSX.Element | null {
-  return consistency === "crash" ? (
-    <span class="tag" title="The guest had not frozen its file systems, so the disks are as after a power loss.">
-      crash-consistent
-    </span>
-  ) : null;
+const CONSISTENCY_REMARKS: Record<string, [remark: string, explanation: string]> = {
+  crash: ["crash-consistent", "The guest had not frozen its file systems, so the disks are as after a power loss."],
+  none: ["inconsistent", "The data was read while it could change, so it may not show a single instant."],
+};
+
+/** The reservations about a snapshot, a backup or a replica. */
+export function CopyTags({ copy }: { copy: { consistency?: string; omitted?: string; empty?: boolean } }): JSX.Element {
+  const [remark, explanation] = CONSISTENCY_REMARKS[copy.consistency ?? ""] ?? [];
+  return (
+    <>
+      {copy.empty && <span class="tag">empty</span>}{" "}
+      {remark && (
+        <span class="tag" title={explanation}>
+          {remark}
+        </span>
+      )}{" "}
+      {copy.omitted && (
+        <span class="tag" title="The source had this metadata, but the copy does not.">
+          without {copy.omitted.replaceAll(",", ", ")}
+        </span>
+      )}
+    </>
+  );
 }
 
 const COLUMNS: Column<Snapshot | Backup>[] = [
@@ -52,8 +68,8 @@ const COLUMNS: Column<Snapshot | Backup>[] = [
     (state) => (
       <>
         {nameOf(state)} {"stateful" in state && state.stateful && <span class="tag">with memory</span>}{" "}
-        {"config" in state && hasVolumes(state) && <span class="tag">with volumes</span>}{" "}
-        <ConsistencyTag consistency={state.consistency} />
+        {"config" in state && hasVolumes(state) && <span class="tag">with volumes</span>} <CopyTags copy={state} />
+        {"hold_reason" in state && state.hold_reason && <div class="muted">{state.hold_reason}</div>}
       </>
     ),
   ],

@@ -1,4 +1,5 @@
 /** Requests to the REST API, on the origin that served the page. */
+import { Store } from "./store";
 import type { Input, Operation, QueryParameter } from "./types";
 
 export type Query = Partial<Record<QueryParameter, string | number>>;
@@ -10,6 +11,15 @@ type HeaderFields = Record<string, string>;
 const READ_TIMEOUT_MS = 30_000;
 const WAIT_SLICE_S = 30;
 export const OPERATION_SUCCESS = 200;
+
+/** The warnings of the last write that had any. */
+export const serverWarnings = new Store<string[]>([]);
+
+function reportWarnings(warnings: unknown): void {
+  if (Array.isArray(warnings) && warnings.length > 0) {
+    serverWarnings.set(warnings.map(String));
+  }
+}
 
 export class ApiError extends Error {
   /** `status` is 0 if the server did not respond. */
@@ -77,7 +87,11 @@ async function submit<T>(method: string, url: string, body: unknown, extra: Head
     ...Object.fromEntries(Object.entries(extra).filter(([, value]) => value)),
   };
   const response = await request(url, { method, headers, body: raw ? body : JSON.stringify(body) });
-  const envelope = (await response.json()) as { type: string; metadata: T };
+  const envelope = (await response.json()) as { type: string; metadata: T; warnings?: string[] };
+  // Forms repeat their dry run while the user types.
+  if (!(body as { dry_run?: boolean } | undefined)?.dry_run) {
+    reportWarnings(envelope.warnings);
+  }
   return [envelope.type, envelope.metadata];
 }
 
@@ -98,6 +112,9 @@ export async function change<Message = never>(
   while (type === "async" && operation.status_code < OPERATION_SUCCESS) {
     const response = await request(apiUrl(segments`/operations/${operation.id}/wait`, { timeout: WAIT_SLICE_S }));
     operation = ((await response.json()) as { metadata: Operation }).metadata;
+  }
+  if (type === "async") {
+    reportWarnings(operation.metadata?.operation_warnings);
   }
   if (type === "async" && operation.status_code !== OPERATION_SUCCESS) {
     throw new ApiError(operation.err || operation.status, operation.status_code);

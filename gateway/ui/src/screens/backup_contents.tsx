@@ -1,4 +1,4 @@
-/** The dialogs for the contents of restic backups: their files, and their verification. */
+/** The dialogs for the contents of backups: the files of restic backups, and verification. */
 import type { JSX } from "preact";
 import { useState } from "preact/hooks";
 
@@ -133,11 +133,12 @@ function FilesDialog({ path, backup }: FilesProps): JSX.Element {
         ))}
       </nav>
       <Loaded from={listing}>
-        {({ files, next }) => (
+        {({ files, next, volume }) => (
           <>
+            {volume && <p class="muted">These files are in the backup of the volume {volume}.</p>}
             <Table
               rows={files}
-              empty={["This directory is empty", "Attached volumes have their own backups."]}
+              empty={["This directory is empty", ""]}
               columns={[
                 ["Name", nameOf],
                 ["Size", ({ type, size }) => (type === "file" ? formatBytes(size) : "")],
@@ -179,7 +180,7 @@ function VerifyDialog({ name }: { name: string }): JSX.Element {
     await change<VerifyBackupsRequest>("POST", apiUrl(segments`/backup-targets/${name}/verify`), {
       percent: Number(percent),
     });
-    notify(`No damage was found in the restic backups of ${name}.`);
+    notify(`No damage was found in the backups of ${name}.`);
   };
   return (
     <Dialog
@@ -188,7 +189,7 @@ function VerifyDialog({ name }: { name: string }): JSX.Element {
       command={command`backup verify ${name} --percent ${percent}`}
       submit={submit}
     >
-      <p>Reads the data of the restic backups back. The verification continues if you close this dialog.</p>
+      <p>Reads the data of the backups back. The verification continues if you close this dialog.</p>
       <Field label="Percentage of the data" names={["percent"]} digits required value={percent} onChange={setPercent} />
       {isSent && running && <Progress operation={running} />}
     </Dialog>

@@ -5,12 +5,12 @@ import { useState } from "preact/hooks";
 import { Card, Empty, Facts, Loaded, Notice, Page, Search, Table, Tabs } from "../components/basics";
 import { DeleteButton } from "../components/dialog";
 import { Action } from "../components/feedback";
-import { ConsistencyTag } from "../components/saved_states";
 import { apiUrl, change, segments } from "../data/api";
 import { formatBytes, formatSize, formatTime, plural } from "../data/format";
 import { type Resource, useResource } from "../data/resource";
 import type { BackupRepository, BackupTarget, CreateDatabaseBackupRequest, StoredBackup } from "../data/types";
 import { FilesButton, VerifyButton } from "./backup_contents";
+import { BackupNotes, BackupVerdict } from "./backup_notes";
 import { BackupSchedules } from "./backup_schedules";
 import { AddTargetButton, TargetButtons } from "./backup_target";
 import { RecoverButton } from "./recover";
@@ -31,7 +31,7 @@ function BackupActions({ target, backup }: { target: string; backup: StoredBacku
       {(kind === "instance" || kind === "volume") && <RecoverButton target={target} backup={backup} />}
       {backup.format === "restic" && <FilesButton path={path} backup={backup} />}
       <DeleteButton
-        what={`the backup of ${nameOf(backup) || "the database"} from ${formatTime(backup.created_at)}`}
+        what={`the backup of ${nameOf(backup) || `the ${kind}`} from ${formatTime(backup.created_at)}`}
         url={apiUrl(`${path}/backups`, { key })}
       />
     </>
@@ -44,31 +44,25 @@ function lastVerified(repositories: BackupRepository[]): string {
   return Date.parse(oldest) > 0 ? formatTime(oldest) : "Never";
 }
 
-interface Contents {
-  stored: Resource<StoredBackup[]>;
-  repositories: Resource<BackupRepository[]>;
-  /** The keys of the backups. */
-  damaged: Set<string>;
+export function useStoredBackups(target: string): Resource<StoredBackup[]> {
+  return useResource<StoredBackup[]>(target && apiUrl(segments`/backup-targets/${target}/backups`), /^config-|backup/);
 }
 
-export function useContents(target: string): Contents {
-  const path = segments`/backup-targets/${target}`;
-  const stored = useResource<StoredBackup[]>(target && apiUrl(`${path}/backups`), /^config-|backup/);
-  const hasRestic = stored.value?.some(({ format }) => format === "restic");
-  const repositories = useResource<BackupRepository[]>(hasRestic ? apiUrl(`${path}/repositories`) : "");
-  return { stored, repositories, damaged: new Set(repositories.value?.flatMap((repository) => repository.damaged)) };
+/** Later backups first. Only servers before 0.4 leave the order to the clocks. */
+function byOrder(a: StoredBackup, b: StoredBackup): number {
+  return (b.order ?? 0) - (a.order ?? 0) || Date.parse(b.created_at) - Date.parse(a.created_at);
 }
 
 interface TableProps {
   target: string;
-  contents: Contents;
+  stored: Resource<StoredBackup[]>;
   matches: (backup: StoredBackup) => boolean;
   empty: [title: string, hint: string];
 }
 
-export function StoredBackups({ target, contents: { stored, damaged }, matches, empty }: TableProps): JSX.Element {
+export function StoredBackups({ target, stored, matches, empty }: TableProps): JSX.Element {
   const [limit, setLimit] = useState(ROWS_PER_PAGE);
-  const rows = (stored.value ?? []).filter(matches).sort((a, b) => Date.parse(b.created_at) - Date.parse(a.created_at));
+  const rows = (stored.value ?? []).filter(matches).sort(byOrder);
   const hasSeveralClusters = new Set(stored.value?.map(({ cluster }) => cluster)).size > 1;
   return (
     <>
@@ -84,16 +78,8 @@ export function StoredBackups({ target, contents: { stored, damaged }, matches, 
               ["Project", (backup) => backup.project],
               hasSeveralClusters && ["Cluster", (backup) => backup.cluster.slice(0, 8)],
               ["Size", (backup) => (backup.format === "restic" ? "Incremental" : formatBytes(backup.size))],
-              [
-                "Note",
-                ({ key, scheduled, consistency }) => (
-                  <>
-                    {damaged.has(key) && <span class="status bad">Damaged</span>}
-                    {!damaged.has(key) && (scheduled ? "Scheduled" : "Manual")}{" "}
-                    <ConsistencyTag consistency={consistency} />
-                  </>
-                ),
-              ],
+              ["Note", (backup) => <BackupNotes backup={backup} />],
+              ["Verdict", (backup) => <BackupVerdict backup={backup} />],
             ]}
             actions={(backup) => <BackupActions target={target} backup={backup} />}
           />
@@ -108,9 +94,10 @@ export function StoredBackups({ target, contents: { stored, damaged }, matches, 
 
 function Target({ target }: { target: BackupTarget }): JSX.Element {
   const { name } = target;
-  const contents = useContents(name);
-  const { stored, repositories, damaged } = contents;
+  const stored = useStoredBackups(name);
   const hasRestic = stored.value?.some(({ format }) => format === "restic");
+  const repositoriesUrl = apiUrl(segments`/backup-targets/${name}/repositories`);
+  const repositories = useResource<BackupRepository[]>(hasRestic ? repositoriesUrl : "");
   const [filter, setFilter] = useState("");
   const limit = target.config.bandwidth_limit?.replace(/\/s$/, "");
   const facts: [string, string][] = [
@@ -122,7 +109,8 @@ function Target({ target }: { target: BackupTarget }): JSX.Element {
   if (repositories.value) {
     facts.push(["Last verified", lastVerified(repositories.value)]);
   }
-  const damagedCount = stored.value?.filter(({ key }) => damaged.has(key)).length ?? 0;
+  const damagedCount = stored.value?.filter(({ verdict }) => verdict === "damaged").length ?? 0;
+  const unreadCount = stored.value?.filter(({ verdict_failed }) => verdict_failed).length ?? 0;
   return (
     <Card
       title={name}
@@ -130,7 +118,7 @@ function Target({ target }: { target: BackupTarget }): JSX.Element {
         <>
           <Search label={`Search ${name}`} value={filter} onChange={setFilter} />
           <Action run={() => backUpDatabase(name)}>Back up the database</Action>
-          {hasRestic && <VerifyButton name={name} />}
+          {Boolean(stored.value?.length) && <VerifyButton name={name} />}
           <TargetButtons target={target} />
         </>
       }
@@ -138,10 +126,15 @@ function Target({ target }: { target: BackupTarget }): JSX.Element {
       <Facts rows={facts} />
       {repositories.error && <Notice>{repositories.error}</Notice>}
       {damagedCount > 0 && <Notice>The last verification found {plural(damagedCount, "damaged backup")}.</Notice>}
+      {unreadCount > 0 && (
+        <Notice tone="warn">The last verification could not read {plural(unreadCount, "backup")}.</Notice>
+      )}
       <StoredBackups
         target={name}
-        contents={contents}
-        matches={({ key, kind }) => kind !== "configuration" && key.includes(filter)}
+        stored={stored}
+        matches={({ key, kind, verdict }) =>
+          (kind !== "configuration" || verdict === "damaged") && key.includes(filter)
+        }
         empty={filter ? ["No backups match", ""] : ["No backups", "Select instances, and choose Protect or Back up."]}
       />
     </Card>

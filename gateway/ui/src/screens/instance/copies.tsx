@@ -4,7 +4,7 @@ import type { JSX } from "preact";
 import { Card, ResourceTable, Tags } from "../../components/basics";
 import { AskButton } from "../../components/dialog";
 import { Action } from "../../components/feedback";
-import { ALL_VOLUMES, ConsistencyTag, LocalBackups, Snapshots } from "../../components/saved_states";
+import { ALL_VOLUMES, CopyTags, LocalBackups, Snapshots } from "../../components/saved_states";
 import {
   INSTANCE_BACKUP_KEYS,
   SNAPSHOT_KEYS,
@@ -27,7 +27,7 @@ import type {
   UpdateInstanceRequest,
 } from "../../data/types";
 import { attachesVolumes } from "../../data/volumes";
-import { StoredBackups, useContents } from "../backups";
+import { StoredBackups, useStoredBackups } from "../backups";
 import { RecoverButton } from "../recover";
 import { backUp } from "./bulk";
 import { CopyButton } from "./copy";
@@ -86,11 +86,11 @@ export function SnapshotsTab({ instance }: Props): JSX.Element {
 }
 
 function TargetBackups({ instance, target }: Props & { target: string }): JSX.Element {
-  const contents = useContents(viewsServer() ? target : "");
+  const stored = useStoredBackups(viewsServer() ? target : "");
   const { project, name } = instance;
   const isOwn = (backup: StoredBackup): boolean =>
     backup.kind === "instance" && backup.project === project && backup.name === name;
-  const own = new Set(contents.stored.value?.filter(isOwn).map(({ key }) => key));
+  const own = new Set(stored.value?.filter(isOwn).map(({ key }) => key));
   return (
     <Card
       title={`Backups in ${target}`}
@@ -107,7 +107,7 @@ function TargetBackups({ instance, target }: Props & { target: string }): JSX.El
         <Writable value={isAdministrator()}>
           <StoredBackups
             target={target}
-            contents={contents}
+            stored={stored}
             matches={({ key, set }) => own.has(key) || own.has(set)}
             empty={["No backups under this name", "Each backup includes the attached volumes."]}
           />
@@ -150,6 +150,13 @@ export async function updateReplicas(instance: Instance): Promise<void> {
   }
 }
 
+/** The browser's clock may differ a little from the cluster's. */
+function ageOf({ taken_at }: InstanceReplica): string {
+  const CLOCK_TOLERANCE_S = 300;
+  const seconds = (Date.now() - Date.parse(taken_at)) / 1000;
+  return seconds < -CLOCK_TOLERANCE_S ? "Unknown: its time is in the future" : formatDuration(Math.max(0, seconds));
+}
+
 export function ReplicasTab({ instance }: Props): JSX.Element {
   const replicas = useResource<InstanceReplica[]>(instanceUrl(instance, "/replicas"), /^instance-/, REPLICAS_POLL_MS);
   const wanted = Number(instance.expanded_config["replica.members"] ?? 0) > 0;
@@ -189,11 +196,11 @@ export function ReplicasTab({ instance }: Props): JSX.Element {
               "Taken",
               (replica) => (
                 <>
-                  {formatTime(replica.taken_at)} <ConsistencyTag consistency={replica.consistency} />
+                  {formatTime(replica.taken_at)} <CopyTags copy={replica} />
                 </>
               ),
             ],
-            ["Age", (replica) => formatDuration(Math.max(0, Date.now() - Date.parse(replica.taken_at)) / 1000)],
+            ["Age", ageOf],
             ["Volumes", (replica) => <Tags names={replica.volumes} />],
             ["State", (replica) => (replica.problem ? `Unusable (${replica.problem})` : "Usable")],
           ]}
