@@ -7,15 +7,19 @@ import select
 import shutil
 import signal
 import socket
+import subprocess
 from unittest import mock
 
 import machines
 from crashes import allow_crashes, crash_during
 from frozen_guests import freeze_problems, take_snapshot
 from harness import Cluster, Member, Skip, execute, main, refused, test, wait_until
+from restic_program import use_restic
+from restic_targets import back_up, directory_config
 
 EARLIER, CURRENT = os.environ["COVEY_EARLIER_PREFIX"], os.environ["COVEY_PREFIX"]
 BEFORE_0_2 = not os.path.exists(f"{EARLIER}/libexec/covey/covey-machine")
+BEFORE_0_3 = BEFORE_0_2 or subprocess.check_output([f"{EARLIER}/bin/covey", "--version"]).startswith(b"0.2.")
 LEASES = {"cluster.offline_threshold": "10", "cluster.healing_threshold": "10"}
 SECONDS = 60
 
@@ -231,7 +235,8 @@ def new_keys_wait_for_the_last_member():
     cluster.wait_online()
     cluster[2].restart()  # hands the leadership to the upgraded member
     cluster.wait_online()
-    keys = ["security.protection.state", *(("volumes.follow", "backups.target") if BEFORE_0_2 else ())]
+    keys = ["protection.keep_last_contents", *(("security.protection.state",) if BEFORE_0_3 else ()),
+            *(("volumes.follow", "backups.target") if BEFORE_0_2 else ())]
     for key in keys:  # node2 would start no container that has them
         refused(400, f"Cannot set {key} yet", cluster[1].rest.patch, "/1.0/profiles/default", {"config": {key: "true"}})
 
@@ -281,6 +286,8 @@ def read_if_there(path):
 @test(300)
 def wrong_replica_is_corrected():
     """Version 0.2 and earlier skip a file with the same size and time, in the replica and in its new snapshot."""
+    if not BEFORE_0_3:
+        raise Skip("the earlier version copies such files")
     first, second = cluster = Hosts(2)
     cluster.import_image()
     launch(first, "c1", {"replica.members": "1", "replica.schedule": "0 0 1 1 *"})
@@ -396,7 +403,11 @@ def describe_guest(member, name):
 
 
 def check_earlier_guest_is_copied(member, name, reason):
-    """Its supervisor or its agent cannot freeze it."""
+    """Before version 0.3, its supervisor or its agent cannot freeze it."""
+    if not BEFORE_0_3:
+        assert take_snapshot(member, name, "plain") == "filesystem"
+        member.covey("delete", f"{name}/plain")
+        return
     assert take_snapshot(member, name, "plain") == "crash"
     assert reason in freeze_problems(member), freeze_problems(member)
     member.covey("delete", f"{name}/plain")
@@ -404,7 +415,7 @@ def check_earlier_guest_is_copied(member, name, reason):
 
 @test(1800)
 def earlier_machines_keep_their_hardware():
-    """One machine runs through the upgrade from version 0.2, and the other one is saved."""
+    """One machine runs through the upgrade, and the other one is saved."""
     if BEFORE_0_2:
         raise Skip("the earlier version has no virtual machines")
     first, second = cluster = Hosts(2)
@@ -442,12 +453,14 @@ def earlier_machines_keep_their_hardware():
     first.covey("restart", "runs", "--force")
     drives, hardware, _ = describe_guest(first, "runs")
     assert drives == before["runs"][0]
-    assert "org.qemu.guest_agent.0" in hardware and "org.qemu.guest_agent.0" not in before["runs"][1]
+    assert "org.qemu.guest_agent.0" in hardware and ("org.qemu.guest_agent.0" not in before["runs"][1]) == BEFORE_0_3
     assert take_snapshot(first, "runs", "frozen") == "filesystem" and not freeze_problems(first)
 
 
 @test()
 def new_features_wait_for_the_last_member():
+    if not BEFORE_0_3:
+        raise Skip("the earlier version has these features")
     cluster = Hosts(2)
     cluster[1].upgrade()
     cluster.wait_online()
@@ -469,6 +482,28 @@ def new_features_wait_for_the_last_member():
         refused((400, 501, 503), "upgrade", getattr(rest, method.lower()), path, body)
     assert rest.get("/1.0/instances/c/history")["unread"] == []
     assert [one["location"] for one in rest.get("/1.0/audit")["unread"]] == ["node2"]
+
+
+@test(300)
+def client_chooses_backups_of_earlier_server():
+    """That server has no catalog, so the client runs the catalog's rules. The last backup lacks its instance."""
+    if BEFORE_0_3:
+        raise Skip("the earlier version cannot restore a cluster")
+    use_restic()
+    old, new = Hosts(2, formed=False)
+    old.bootstrap(directory_config())
+    for command in "init --empty db", "storage volume create default data", "storage volume attach default data db /d":
+        old.covey(*command.split())
+    for text in ("complete", "interrupted"):
+        old.covey("storage", "volume", "file", "push", "-", "default", "data/note", stdin=text)
+        key = back_up(old, "/1.0/instances/db")
+    old.covey("backup", "delete", "off", key)
+    assert old.covey("backup", "pull", "off", "default/data", "/note", "-").stdout == "interrupted"
+    assert "no backup" in old.covey("backup", "files", "off", "absent", check=False).stderr
+    old.stop()
+    new.bootstrap(directory_config())
+    new.covey("backup", "restore", "off", seconds=SECONDS)
+    assert new.covey("storage", "volume", "file", "pull", "default", "data/note", "-").stdout == "complete"
 
 
 main()

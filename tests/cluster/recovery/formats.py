@@ -16,6 +16,7 @@ WITH_BACKUPS = 4  # and these a kept backup of c1, and a snapshot of the volume
 WITH_RULES = 5  # and these an ACL, a network that uses it and has a forward, and replicas of c1
 WITH_SERVICES = 6  # and these an overlay, an OVN network, a zone, a device in MAAS and a browser's login
 WITH_ROLES = 7  # and these a group with a role
+WITH_ALERTS = 8  # and these a receiver of alerts
 LOGIN = {"Cookie": "__Host-covey-login=1b900334da2ee1721d6e99036aec79c8fb094df5a42f43bdbcc90e420711e231"}
 LOGIN_TIME = 1798378264  # it is valid for a day
 
@@ -82,9 +83,11 @@ def services_hold(member):
     central.kill()
 
 
-def roles_hold(member, folder):
+def roles_and_alerts_hold(member, folder):
     if int(folder.rsplit("-", 1)[1]) >= WITH_ROLES:
         assert [one["entitlement"] for one in member.rest.get("/1.0/auth/groups/watchers")["permissions"]] == ["viewer"]
+    if int(folder.rsplit("-", 1)[1]) >= WITH_ALERTS:
+        assert member.rest.get("/1.0")["config"]["alerts.receiver.ops.type"] == "webhook"
 
 
 def state_opens(member, folder):
@@ -105,7 +108,7 @@ def state_opens(member, folder):
     if has_services:
         services_hold(member)
     assert member.rest.get("/1.0")["config"]["user.colour"] == "red"
-    roles_hold(member, folder)
+    roles_and_alerts_hold(member, folder)
     web = member.rest.get("/1.0/profiles/web")
     assert web["config"] == {"limits.memory": "128MiB", "user.a": "1"} and web["description"] == "sites", web
     assert [one["name"] for one in member.rest.get("/1.0/certificates?recursion=1")] == ["laptop.crt"]
@@ -144,7 +147,7 @@ def backup_opens(member, folder):
     )
     assert "/1.0/profiles/kept" in member.rest.get("/1.0/profiles")
     member.rest.post("/1.0/profiles", {"name": "later"})
-    roles_hold(member, folder)
+    roles_and_alerts_hold(member, folder)
     if int(folder.rsplit("-", 1)[1]) >= WITH_RULES:
         rules_hold(member)
     if int(folder.rsplit("-", 1)[1]) >= WITH_SERVICES:
@@ -176,6 +179,11 @@ def formats():
 @test(120)
 def formats_of_0_2():
     formats_open("format-7")
+
+
+@test(120)
+def formats_of_0_3():
+    formats_open("format-8")
 
 
 main()

@@ -1,0 +1,129 @@
+"""The protected cluster and the restic target that version 0.3 stored (tests/data/format-8) open completely."""
+import lzma
+import os
+import pathlib
+import subprocess
+import time
+
+import harness
+import leftovers
+from alert_receivers import WebReceiver
+from harness import ROOT, Cluster, Member, Skip, main, needs_covey, test, wait_until
+from restic_program import use_restic
+from restic_targets import TARGET, directory_config
+
+DATA = pathlib.Path(ROOT, "tests", "data", "format-8")
+STORED_TIME = 1798801875
+SECONDS = 120
+
+
+def unpack(*names: str) -> None:
+    use_restic()
+    if os.uname().machine != "x86_64":
+        raise Skip("the stored instances are for x86-64")
+    for name in names:
+        subprocess.run(["tar", "-C", harness.CURRENT.dir, "--numeric-owner", "--xattrs", "-xpf", DATA / name],
+                       check=True, timeout=SECONDS)
+
+
+def add_member(cluster: Cluster) -> Member:
+    """Its clock continues where that of the stored cluster has stopped."""
+    member = cluster.add(start=False)
+    member.extra_environment["COVEY_TEST_CLOCK_OFFSET_S"] = str(STORED_TIME + 60 - int(time.time()))
+    return member
+
+
+class StoredCluster(Cluster):
+    def __init__(self, receiver: WebReceiver) -> None:
+        super().__init__(0, formed=False)
+        unpack("members.tar.xz", "target.tar.xz")
+        top = harness.CURRENT.dir
+        for _ in range(3):
+            member = add_member(self)
+            pathlib.Path(member.dir, "database", "patch.global.sql").write_text(  # the state had other paths and ports
+                f"UPDATE storage_pools_config SET value = '{top}/' || node_id || '/storage-pools/default' "
+                "WHERE key = 'source';\n"
+                f"UPDATE config SET value = '{top}/backups' WHERE key = 'backups.target.off.directory';\n"
+                f"UPDATE config SET value = '{receiver.url}/ops' WHERE key = 'alerts.receiver.ops.url';\n")
+            member.start(wait=False)
+        for member in self:
+            member.wait_ready()
+        self.wait_online()
+
+    def network(self, count: int) -> str:
+        return "127.0.7"
+
+
+def notes(member: Member, instance: str = "db") -> list[str]:
+    return [member.covey("file", "pull", f"{instance}{path}", "-").stdout.strip() for path in ("/note", "/data/note")]
+
+
+def await_running(member: Member, name: str, other_than: str = "") -> str:
+    """Returns the instance's member."""
+    def location() -> str:
+        found = member.rest.get(f"/1.0/instances/{name}")
+        return found["location"] if found["status"] == "Running" and found["location"] != other_than else ""
+    return str(wait_until(location, SECONDS, f"{name} to run", every=0.5))
+
+
+def stored_files() -> dict[pathlib.Path, bytes]:
+    return {path: path.read_bytes() for path in pathlib.Path(harness.CURRENT.dir, "backups").rglob("*")
+            if path.is_file()}
+
+
+@test(420)
+def released_protection_continues() -> None:
+    """The due start, the queued alert, the backups and the failover."""
+    receiver = WebReceiver()
+    cluster = StoredCluster(receiver)
+    await_running(cluster[1], "web")
+    holder = await_running(cluster[1], "db")
+    member = next(one for one in cluster if one.name != holder)
+    wait_until(lambda: any("db-lost" in str(one) for one in receiver.messages("/ops")), SECONDS, "the queued alert")
+    member.covey("backup", "recover", "off", "db", "copy", "--start", seconds=SECONDS)
+    assert notes(member, "copy") == ["second root", "second volume"]
+    member.covey("delete", "copy", "--force")
+    member.covey("backup", "create", "off", "db", seconds=SECONDS)
+    member.covey("backup", "verify", "off", seconds=SECONDS)
+    assert {one["verdict"] for one in member.rest.get(f"{TARGET}/backups")} == {"good"}
+
+    wait_until(lambda: cluster.role_counts() == (3, 0, 0), SECONDS, "three voters")
+    leftovers.power_off(next(one for one in cluster if one.name == holder))
+    member.covey("cluster", "remove", holder, "--force", "--yes", seconds=SECONDS)
+    await_running(member, "db", other_than=holder)
+    assert notes(member) == ["second root", "second volume"]
+
+
+@test(300)
+def released_restic_target_restores() -> None:
+    """Reading the target changes nothing in it."""
+    unpack("target.tar.xz")
+    member = add_member(Cluster(0, formed=False)).start().bootstrap(directory_config())
+    before = stored_files()
+    first, second = (one for one in member.rest.get(f"{TARGET}/backups") if one["kind"] == "instance")
+    assert second["newest"] and not first["newest"] and second["missing_volumes"] == 0, (first, second)
+    assert member.covey("backup", "pull", "off", first["key"], "/note", "-").stdout == "first root\n"
+    assert member.covey("backup", "pull", "off", "default/data", "/note", "-").stdout == "second volume\n"
+    result = member.covey("backup", "restore", "off", seconds=SECONDS)
+    for text in ("instance db-lost: left out", "volume default/data-lost: left out"):
+        assert text in result.stdout, result
+    assert "no alert receiver" in result.stderr, result
+    assert stored_files() == before
+    member.covey("start", "db")
+    assert notes(member) == ["second root", "second volume"]
+
+
+@test(120)
+def released_standalone_backup_restores() -> None:
+    needs_covey("its own data")
+    subprocess.run(["ip", "link", "add", "keptup", "type", "veth"], check=True, timeout=SECONDS)  # an uplink's parent
+    member = Cluster(0, formed=False).add(start=False)
+    file = pathlib.Path(member.test.dir, "standalone.backup")
+    file.write_bytes(lzma.decompress((DATA / "standalone.backup.xz").read_bytes()))
+    member.admin("cluster", "restore", str(file), "--quiet")
+    member.start()
+    assert member.rest.get("/1.0")["config"]["user.colour"] == "red"
+    assert member.rest.get("/1.0/instances/c1")["profiles"] == ["default", "web"]
+
+
+main()
