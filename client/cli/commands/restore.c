@@ -181,7 +181,7 @@ static void restore_each(struct restore *run, const char *list, const char *kind
 {
     const json_t *object = NULL;
     size_t i = 0;
-    json_array_foreach(json_object_get(run->catalog, list), i, object)
+    json_array_foreach(json_object_get(run->configuration, list), i, object)
     {
         struct error err = ERROR_INIT;
         const char *label = restore_label(run, kind, object);
@@ -195,7 +195,7 @@ static json_t *instances_to_start(const struct restore *run)
 {
     json_t *list = json_array(), *one = NULL;
     size_t i = 0;
-    json_array_foreach(json_object_get(run->catalog, "instances"), i, one)
+    json_array_foreach(json_object_get(run->configuration, "instances"), i, one)
     {
         if (json_object_get(one, "backup") != NULL && json_integer_value(json_object_get(one, "runs")) != 0) {
             json_array_append_new(list, instance_request(one));

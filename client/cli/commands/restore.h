@@ -1,10 +1,11 @@
 /* `covey backup restore` and `covey backup confirm`: rebuild a cluster from a bucket, with ordinary requests.
  *
- * The bucket's configuration object, here called catalog, says what the old cluster had. Each of its records has
- * "project", "parent" (its pool, network or zone) and "name" or "listen_address". Everything that a repetition or the
- * confirmation needs is one JSON object in the server's key RESTORE_KEY, which also pauses the cluster:
+ * The bucket's configuration (server/services/backups/configuration.c) says what the old cluster had. Each of its
+ * records has "project", "parent" (its pool, network or zone) and "name" or "listen_address". Everything that a
+ * repetition or the confirmation needs is one JSON object in the server's key RESTORE_KEY, which also pauses the
+ * cluster:
  *
- *   configuration, before, members   the catalog's key in the bucket, --before, and new members by old name
+ *   configuration, before, members   the key in the bucket, --before, and new members by old name
  *   volume_times the time of the backup that each volume gets, or has got
  *   receivers    the names of the old cluster's alert receivers
  *   unreplaced   after a whole run: the labels of existing objects that still have to be replaced
@@ -29,11 +30,11 @@ struct restore {
     json_t *server, *state;
     bool clustered, resumed;
     const char *target;
-    json_t *members;  /* the names of this cluster's; "" on a standalone server */
-    json_t *catalog;  /* the plan adds "backup" and "member" to its volumes and instances */
-    json_t *chosen;   /* the server's ChosenClusterBackups */
-    json_t *outdated; /* the catalog's volumes that exist with another backup, of the time "restored_from" */
-    json_t *warned;   /* an object whose keys are the warnings that were printed */
+    json_t *members;              /* the names of this cluster's; "" on a standalone server */
+    json_t *configuration;        /* the plan adds "backup" and "member" to its volumes and instances */
+    json_t *chosen;               /* the server's ChosenClusterBackups */
+    json_t *outdated;             /* the volumes that exist with another backup, of the time "restored_from" */
+    json_t *warned;               /* an object whose keys are the warnings that were printed */
     json_t *publish, *unreplaced; /* of this run */
     size_t failures;
     json_t *failed;              /* their labels */
@@ -66,7 +67,7 @@ void restore_note(struct restore *run, const char *label, const json_t *note);
 const char *restore_member(const struct restore *run, const char *old);
 
 /* ---- restore_plan.c ---- */
-/* Reads the catalog and the choice of backups, maps the members, and checks this cluster. Changes nothing. */
+/* Reads the configuration and the choice of backups, maps the members, and checks this cluster. Changes nothing. */
 int restore_plan(struct restore *run, struct error *err);
 /* A new GetStorageVolume request for a volume of the plan. */
 json_t *restore_volume_request(const json_t *volume);
@@ -76,7 +77,7 @@ json_t *restore_renamed_volumes(struct restore *run, const json_t *instance);
 size_t restore_print_plan(struct restore *run);
 
 /* ---- restore_omissions.c ---- */
-/* Returns why an instance or a volume of the catalog needs no backup, or NULL. */
+/* Returns why an instance or a volume of the configuration needs no backup, or NULL. */
 const char *restore_exclusion(const struct restore *run, const json_t *object);
 /* Warns if this cluster lacks alert receivers. */
 void restore_warn_of_receivers(struct restore *run);

@@ -7,7 +7,7 @@
 #include <string.h>
 
 struct kind {
-    const char *name, *list; /* for labels; in the catalog */
+    const char *name, *list; /* for labels; in the configuration */
     const char *service, *noun, *parent_field;
     /* Optional: adapts a copy of the record as the request. `present` is the existing object, or NULL. Returns false if
      * that is to stay as it is. */
@@ -90,7 +90,7 @@ static void write_objects(struct restore *run, const struct kind *kind, bool (*s
 {
     const json_t *record = NULL;
     size_t i = 0;
-    json_array_foreach(json_object_get(run->catalog, kind->list), i, record)
+    json_array_foreach(json_object_get(run->configuration, kind->list), i, record)
     {
         struct error err = ERROR_INIT;
         const char *label = restore_label(run, kind->name, record);
@@ -181,7 +181,7 @@ static json_t *member_request(struct restore *run, const json_t *network, const 
     {
         has_own |= str_eq(json_string_value(row), member);
     }
-    json_array_foreach(json_object_get(run->catalog, "network_member_config"), i, row)
+    json_array_foreach(json_object_get(run->configuration, "network_member_config"), i, row)
     {
         const bool is_own = str_eq(restore_member(run, json_text(row, "member")), member);
         if (str_eq(json_text(row, "project"), json_text(network, "project")) &&
@@ -284,7 +284,7 @@ static void defer_network_keys(struct restore *run)
 {
     const json_t *network = NULL, *member = NULL;
     size_t i = 0, k = 0;
-    json_array_foreach(json_object_get(run->catalog, "networks"), i, network)
+    json_array_foreach(json_object_get(run->configuration, "networks"), i, network)
     {
         json_t *shared = json_deep_copy(network);
         json_decref(take_keys(shared, belongs_to_cluster));
@@ -305,7 +305,7 @@ static void defer_addresses(struct restore *run, const char *list, const char *k
 {
     const json_t *record = NULL;
     size_t i = 0;
-    json_array_foreach(json_object_get(run->catalog, list), i, record)
+    json_array_foreach(json_object_get(run->configuration, list), i, record)
     {
         json_t *request = request_of(record, "network");
         json_decref(take_keys(request, is_volatile));
@@ -363,7 +363,7 @@ void restore_settings(struct restore *run)
     struct error err = ERROR_INIT;
     size_t i = 0;
     write_objects(run, &projects, NULL);
-    json_array_foreach(json_object_get(run->catalog, "settings"), i, setting)
+    json_array_foreach(json_object_get(run->configuration, "settings"), i, setting)
     {
         if (json_object_get(json_object_get(run->server, "config"), json_text(setting, "key")) == NULL) {
             json_object_set(config, json_text(setting, "key"), json_object_get(setting, "value"));
@@ -415,7 +415,7 @@ void restore_roles(struct restore *run)
     size_t i = 0;
     write_objects(run, &groups, NULL);
     write_objects(run, &provider_groups, NULL);
-    json_array_foreach(json_object_get(run->catalog, "identities"), i, identity)
+    json_array_foreach(json_object_get(run->configuration, "identities"), i, identity)
     {
         struct error err = ERROR_INIT;
         const char *method = json_text(identity, "authentication_method");

@@ -16,7 +16,7 @@ static bool is_named_like_lost_copy(const struct restore *run, const json_t *ins
     }
     const json_t *other = NULL;
     size_t i = 0;
-    json_array_foreach(json_object_get(run->catalog, "instances"), i, other)
+    json_array_foreach(json_object_get(run->configuration, "instances"), i, other)
     {
         if (other != instance && str_eq(json_text(other, "project"), json_text(instance, "project")) &&
             strlen(json_text(other, "name")) == (size_t)(end - name) && str_prefix(name, json_text(other, "name"))) {
@@ -28,7 +28,7 @@ static bool is_named_like_lost_copy(const struct restore *run, const json_t *ins
 
 const char *restore_exclusion(const struct restore *run, const json_t *object)
 {
-    if (json_object_get(run->catalog, "alert_receivers") != NULL) {
+    if (json_object_get(run->configuration, "alert_receivers") != NULL) {
         return json_string_value(json_object_get(object, "excluded"));
     }
     /* Versions before 0.4 did not record the exclusions. */

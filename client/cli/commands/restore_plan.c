@@ -25,9 +25,9 @@ static int choose_backups(struct restore *run, struct error *err)
     if (request == NULL) {
         return error_set(err, STATUS_INVALID_ARGUMENT, "The arguments must be valid UTF-8");
     }
-    const int status = backup_choose_cluster(run->cli, run->client, request, &run->chosen, &run->catalog, err);
+    const int status = backup_choose_cluster(run->cli, run->client, request, &run->chosen, &run->configuration, err);
     restore_own(run, run->chosen);
-    restore_own(run, run->catalog);
+    restore_own(run, run->configuration);
     if (status == STATUS_NOT_FOUND && run->resumed) {
         return error_hint(err, "this cluster has an unconfirmed restore of it. To abandon that, unset " RESTORE_KEY);
     }
@@ -36,7 +36,7 @@ static int choose_backups(struct restore *run, struct error *err)
     }
     json_object_set_new(run->state, "before", json_string(before));
     json_object_set(run->state, "configuration", json_object_get(json_object_get(run->chosen, "configuration"), "key"));
-    json_object_set(run->state, "receivers", json_object_get(run->catalog, "alert_receivers"));
+    json_object_set(run->state, "receivers", json_object_get(run->configuration, "alert_receivers"));
     return STATUS_OK;
 }
 
@@ -74,7 +74,7 @@ static int check_pools(struct restore *run, struct error *err)
     if (pools == NULL) {
         return (int)err->code;
     }
-    json_array_foreach(json_object_get(run->catalog, "pools"), i, one)
+    json_array_foreach(json_object_get(run->configuration, "pools"), i, one)
     {
         if (!has_named(json_object_get(pools, "pools"), "name", json_text(one, "name"))) {
             missing = arena_printf(&run->arena, "%s%s%s (was %s)", missing, *missing != '\0' ? ", " : "",
@@ -108,7 +108,7 @@ static int apply_member_flags(struct restore *run, json_t *mapping, struct error
     for (size_t i = 0; i < count; i++) {
         const size_t len = strcspn(flags[i], "=");
         const char *old = arena_strndup(&run->arena, flags[i], len);
-        if (flags[i][len] == '\0' || !has_named(json_object_get(run->catalog, "members"), "name", old) ||
+        if (flags[i][len] == '\0' || !has_named(json_object_get(run->configuration, "members"), "name", old) ||
             !has_named(run->members, NULL, flags[i] + len + 1)) {
             return error_set(err, STATUS_INVALID_ARGUMENT,
                              "--member %s: must be OLD=NEW, with a member of the old cluster and one of this cluster",
@@ -151,7 +151,7 @@ static int map_members(struct restore *run, struct error *err)
         return (int)err->code;
     }
     for (int by_name = 1; by_name >= 0; by_name--) {
-        json_array_foreach(json_object_get(run->catalog, "members"), i, one)
+        json_array_foreach(json_object_get(run->configuration, "members"), i, one)
         {
             const char *old = json_text(one, "name");
             if (json_object_get(mapping, old) == NULL && (!by_name || has_named(run->members, NULL, old))) {
@@ -196,7 +196,7 @@ static void apply_choices(struct restore *run, const char *list, const char *kin
     {
         json_object_set(by_id, id_key(run, json_text(one, "kind"), one), one);
     }
-    json_array_foreach(json_object_get(run->catalog, list), i, one)
+    json_array_foreach(json_object_get(run->configuration, list), i, one)
     {
         apply_choice(run, one, json_object_get(by_id, id_key(run, kind, one)));
     }
@@ -225,7 +225,7 @@ static int check_volumes(struct restore *run, struct error *err)
 {
     json_t *seen = restore_own(run, json_object()), *one = NULL;
     size_t i = 0;
-    json_array_foreach(json_object_get(run->catalog, "volumes"), i, one)
+    json_array_foreach(json_object_get(run->configuration, "volumes"), i, one)
     {
         const char *label = restore_label(run, "volume", one), *member = json_text(one, "member");
         const char *place = arena_printf(&run->arena, "%s %s", label, member);
@@ -254,7 +254,7 @@ static const char *project_of_volumes(const struct restore *run, const char *nam
     const json_t *project = NULL;
     size_t i = 0;
     bool own = false;
-    json_array_foreach(json_object_get(run->catalog, "projects"), i, project)
+    json_array_foreach(json_object_get(run->configuration, "projects"), i, project)
     {
         if (str_eq(json_text(project, "name"), name)) {
             parse_bool(json_text(json_object_get(project, "config"), "features.storage.volumes"), &own);
@@ -270,7 +270,7 @@ json_t *restore_renamed_volumes(struct restore *run, const json_t *instance)
     size_t i = 0;
     /* The second pass removes the names that other volumes have taken since. */
     for (int pass = 0; pass == 0 || (pass == 1 && json_object_size(renamed) > 0); pass++) {
-        json_array_foreach(json_object_get(run->catalog, "volumes"), i, one)
+        json_array_foreach(json_object_get(run->configuration, "volumes"), i, one)
         {
             const char *location = json_text(one, "location");
             if (!str_eq(json_text(one, "project"), project) ||
@@ -311,7 +311,7 @@ static size_t print_objects(struct restore *run, const char *field, const char *
 {
     const json_t *one = NULL;
     size_t i = 0, missing = 0;
-    json_array_foreach(json_object_get(run->catalog, field), i, one)
+    json_array_foreach(json_object_get(run->configuration, field), i, one)
     {
         const json_t *backup = json_object_get(one, "backup");
         const char *member = json_text(one, "member"), *label = restore_label(run, kind, one);
@@ -345,12 +345,12 @@ size_t restore_print_plan(struct restore *run)
     cli_say(run->cli, "Configuration: %s\n", json_text(run->state, "configuration"));
     restore_warn(run, "configuration", json_object_get(run->chosen, "notes"));
     for (size_t i = 0; i < sizeof lists / sizeof *lists; i++) {
-        const json_t *list = json_object_get(run->catalog, lists[i][0]);
+        const json_t *list = json_object_get(run->configuration, lists[i][0]);
         if (list != NULL) {
             cli_say(run->cli, "  %s: %zu\n", lists[i][1], json_array_size(list));
         }
     }
-    if (json_object_get(run->catalog, "auth_groups") == NULL) {
+    if (json_object_get(run->configuration, "auth_groups") == NULL) {
         fprintf(stderr,
                 "Warning: version 0.2 has stored this configuration without groups and roles; create them again\n");
     }
