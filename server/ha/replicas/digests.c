@@ -44,30 +44,27 @@ static int write_record(struct sql *sql, void *ud, struct buf *result, struct er
                     "iiis", in->instance, in->taken_ns, in->volume, in->digest);
 }
 
-static bool record_digest(uint64_t member, const VolumeSpec *source, struct record record, struct arena *arena)
+static void record_digest(uint64_t member, const VolumeSpec *source, struct record record, struct arena *arena)
 {
     struct error err = ERROR_INIT;
     bool known = false;
     if (replica_keeps_base(source->pool->driver)) {
-        return true;
+        return;
     }
     if (daemon_read(the_daemon, DB_LOCAL, read_known, &known, NULL, &err) != STATUS_OK ||
         (known && (replica_digest(member, source, &record.digest, arena, &err) != STATUS_OK ||
                    daemon_write(the_daemon, NULL, write_record, &record, NULL, NULL, NULL, &err) != STATUS_OK))) {
         log_warn("replicas.digest", "volume=%s error=\"%s\"", source->id, err.text);
-        return false;
     }
-    return true;
 }
 
-bool replica_digests_record(uint64_t member, const VolumeSpec *root, const struct sent_volumes *volumes,
+void replica_digests_record(uint64_t member, const VolumeSpec *root, const struct sent_volumes *volumes,
                             int64_t taken_ns)
 {
     struct record record = {.instance = volumes->instance, .taken_ns = taken_ns};
-    bool recorded = record_digest(member, root, record, op_arena(volumes->op));
+    record_digest(member, root, record, op_arena(volumes->op));
     for (size_t i = 0; i < volumes->count; i++) {
         record.volume = volumes->items[i].volume->id;
-        recorded = record_digest(member, volumes->items[i].source, record, op_arena(volumes->op)) && recorded;
+        record_digest(member, volumes->items[i].source, record, op_arena(volumes->op));
     }
-    return recorded;
 }

@@ -50,6 +50,21 @@ static void add_to_settings(struct loading *in, const ProtobufCMessage *message)
     sha256_hex(bytes, length + protobuf_c_message_pack(message, bytes + length), settings);
 }
 
+/* A replica whose source has neither a snapshot nor a digest cannot be verified until it is sent again. */
+static int find_source(struct sql *sql, struct loading *in, Source *source, int64_t of, struct error *err)
+{
+    struct idle_check *check = in->check;
+    const int64_t taken_ns = check->replicas[0]->taken_ns;
+    int64_t digests = 0;
+    const int status = sql_get_int(sql, &digests, err,
+                                   "SELECT count(*) FROM instances_replicas_digests WHERE instance_id = ?1"
+                                   " AND taken_date = ?2 AND storage_volume_id = ?3",
+                                   "iii", check->instance->id, taken_ns, of);
+    source->snapshot = replica_source_spec(&in->assessment.parts, source->volume, of, taken_ns, in->arena);
+    check->possible = source->snapshot != NULL || digests > 0;
+    return status;
+}
+
 /* `of` is the row of a custom volume, or 0 for the root. */
 static int add_volume(struct sql *sql, struct loading *in, VolumeSpec *live, int64_t of, int64_t pool, Source **out,
                       struct error *err)
@@ -60,8 +75,8 @@ static int add_volume(struct sql *sql, struct loading *in, VolumeSpec *live, int
     covey__internal__v1__snapshot_volume_request__init(source);
     source->volume = live;
     add_to_settings(in, &live->base);
-    if (check->possible) {
-        source->snapshot = replica_source_spec(parts, live, of, check->replicas[0]->taken_ns, in->arena);
+    if (check->possible && find_source(sql, in, source, of, err) != STATUS_OK) {
+        return (int)err->code;
     }
     for (size_t i = 0; i < check->replica_count; i++) {
         const struct replica *replica = check->replicas[i];

@@ -220,9 +220,8 @@ static int snapshot_source(struct sending *in, struct error *err)
     if (in->hold.call == NULL) {
         instance_leave(id);
     }
-    if (status == STATUS_OK &&
-        !replica_digests_record(in->instance->member, in->snapshot.snapshot, &in->volumes, in->date.taken_ns)) {
-        in->idle.fingerprint = ""; /* the next update tries again */
+    if (status == STATUS_OK) {
+        replica_digests_record(in->instance->member, in->snapshot.snapshot, &in->volumes, in->date.taken_ns);
     }
     return status;
 }

@@ -20,8 +20,8 @@ void replicas_probe_all(void);
 int replica_digest(uint64_t member, const Covey__Internal__V1__VolumeSpec *volume, const char **digest,
                    struct arena *arena, struct error *err);
 /* In an update: stores the digests of the hidden snapshots that will not be kept. `root` is the one of the root volume.
- * Returns false after a failure, which is only logged: a replica that cannot be verified is better than none. */
-bool replica_digests_record(uint64_t member, const Covey__Internal__V1__VolumeSpec *root,
+ * A failure is only logged, because a replica that cannot be verified is better than none. */
+void replica_digests_record(uint64_t member, const Covey__Internal__V1__VolumeSpec *root,
                             const struct sent_volumes *volumes, int64_t taken_ns);
 
 #endif

@@ -101,6 +101,8 @@ def idle_replica_misses_no_change() -> None:
     notices(holder, "a snapshot")
     home.covey("storage", "volume", "set", "default", "data", "size=50MiB")
     notices(holder, "the size of the volume")
+    home.admin("sql", "global", "DELETE FROM instances_replicas_digests")
+    notices(holder, "that the replica cannot be verified")
     nested = on_host(home, "fast", "containers", "in-root").with_name("nested")
     home.run(["btrfs", "subvolume", "create", str(nested)])
     notices(holder, "a nested subvolume")

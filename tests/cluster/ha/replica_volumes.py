@@ -117,6 +117,7 @@ def one_fails_alone(member, others):
         folder = f"{broken.dir}/storage-pools/default/custom"
         broken.run(["chattr", "+i", folder])
         try:
+            run(member, "date >>/root/changed")
             member.covey("replica", "update", "db", check=False)  # waits for an automatic retry that is under way
             before = {one["location"]: one["taken_at"] for one in listed(member)}
             result = member.covey("replica", "update", "db", check=False)

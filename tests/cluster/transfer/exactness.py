@@ -228,6 +228,7 @@ def replica_requests_wait_for_a_long_update():
     first, second = cluster = start_cluster("dir")
     subject = Subject(cluster, "own")
     subject.replicate()
+    subject.change()
     with concurrent.futures.ThreadPoolExecutor() as threads:
         with waiting_at(first, "replica:fetched", lambda: start_update(first)):
             wanted = subject.change()
