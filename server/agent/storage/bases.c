@@ -68,6 +68,17 @@ int bases__keep(struct host *host, const char *pool, enum base_side side, const 
     return status;
 }
 
+/* Startup drops a base that a power loss has brought back. Its removal therefore needs no commit of its own, which
+ * volumes__drop() skips for an unfinished volume. */
+static int drop_orphan(struct host *host, const char *path, struct error *err)
+{
+    const char *name = strrchr(path, '/') + 1;
+    char *unfinished = xasprintf("%.*s" VOLUME_UNFINISHED "%s", (int)(name - path), path, name);
+    const int status = volumes__drop(host, rename(path, unfinished) == 0 ? unfinished : path, err);
+    free(unfinished);
+    return status;
+}
+
 int bases__drop(struct host *host, const char *volume, struct error *err)
 {
     const char *id = strrchr(volume, '/') + 1;
@@ -76,7 +87,7 @@ int bases__drop(struct host *host, const char *volume, struct error *err)
     int status = STATUS_OK;
     for (enum base_side side = 0; side < BASE_SIDES && status == STATUS_OK; side++) {
         char *path = bases__path(pool, side, id);
-        status = access(path, F_OK) == 0 ? volumes__drop(host, path, err) : STATUS_OK;
+        status = access(path, F_OK) == 0 ? drop_orphan(host, path, err) : STATUS_OK;
         free(path);
     }
     free(pool);
