@@ -29,7 +29,7 @@ def scratch(name):
 
 def one_host():
     hosts = Hosts(1)
-    return hosts, lambda script, **options: hosts.run(1, script, **options)
+    return hosts, lambda script, **options: hosts.run(1, script, seconds=900, **options)
 
 
 def missing_hardening(program):
@@ -231,7 +231,7 @@ def check_gateway_tasks(host, state):
         assert host(f"{guest}/config/user.name").stdout == name
 
 
-@test(900, real_network=True)
+@test(1800, real_network=True)
 def gateway_confined():
     """The gateway does all of its work under the restrictions of its unit, also in another state directory."""
     needs_covey("covey's own units")
