@@ -241,7 +241,7 @@ def gateway_confined():
     def host(script, **options):
         return run(f"export COVEY_DIR={state} LXD_DIR={state}\n{script}", **options)
 
-    hosts.mirror(make_packages(), ["curl", "lxd-client"])
+    hosts.mirror([path for path in make_packages() if "covey-compat_" not in path], ["curl", "lxd-client"])
     host(f"echo COVEY_DIR={state} >/etc/default/covey; apt-get install --no-install-recommends covey curl lxd-client")
     exposure = re.search(r"level for \S+ ([\d.]+)", host("systemd-analyze security covey-gateway").stdout)[1]
     print("exposure", exposure)
