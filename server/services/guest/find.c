@@ -12,8 +12,20 @@
 
 enum { UID_MAP_BYTES_MAX = 64 << 10 };
 
+static bool shares_user_namespace(int64_t pid)
+{
+    char path[64];
+    struct stat own, other;
+    snprintf(path, sizeof path, "/proc/%" PRId64 "/ns/user", pid);
+    return stat("/proc/self/ns/user", &own) == 0 && stat(path, &other) == 0 && own.st_ino == other.st_ino;
+}
+
 static bool is_root_of(int64_t pid, uint32_t uid)
 {
+    /* A privileged container. If this host is itself a container, its map would show the outer host's UIDs. */
+    if (shares_user_namespace(pid)) {
+        return uid == 0;
+    }
     char path[64];
     struct buf map = {0};
     uint32_t root = 0;
