@@ -218,12 +218,12 @@ bool schedule_never_due(const char *schedule)
 
 static bool is_schedule_key(const char *key)
 {
-    static const struct key_table *const tables[] = {&instance_keys, &volume_keys, &server_keys};
+    static const struct key_table *const tables[] = {&instance_keys, &volume_keys, &server_keys, NULL};
     if (strstr(key, "schedule") == NULL) { /* every key of every write comes here */
         return false;
     }
     const char *name = str_prefix(key, "volume.") ? key + strlen("volume.") : key; /* a pool's default */
-    for (size_t i = 0; i < sizeof tables / sizeof *tables; i++) {
+    for (size_t i = 0; tables[i] != NULL; i++) {
         const struct config_key *row = key_find(tables[i], NULL, name);
         if (row != NULL && str_eq(strstr(row->name, "schedule"), "schedule")) {
             return true;
