@@ -42,15 +42,23 @@ static void print_table(const char *title, struct table *table)
     table_free(table);
 }
 
-enum { NOTE_BYTES_MAX = 256 };
+enum { NOTE_BYTES_MAX = 1024 };
+
+static void add_remark(char note[NOTE_BYTES_MAX], const char *prefix, const char *text)
+{
+    const size_t length = strlen(note);
+    if (!str_empty(text)) {
+        snprintf(note + length, NOTE_BYTES_MAX - length, "%s%s%s", length > 0 ? "; " : "", prefix, text);
+    }
+}
 
 static const char *note_of(const json_t *copy, char note[NOTE_BYTES_MAX])
 {
-    const char *remark = consistency_remark(json_text(copy, "consistency")), *omitted = json_text(copy, "omitted");
-    if (str_empty(omitted)) {
-        return remark;
-    }
-    snprintf(note, NOTE_BYTES_MAX, "%s%swithout %s", remark, str_empty(remark) ? "" : ", ", omitted);
+    *note = '\0';
+    add_remark(note, "", consistency_remark(json_text(copy, "consistency")));
+    add_remark(note, "without ", json_text(copy, "omitted"));
+    add_remark(note, "", json_is_true(json_object_get(copy, "empty")) ? "empty" : "");
+    add_remark(note, "", json_text(copy, "hold_reason"));
     return note;
 }
 
