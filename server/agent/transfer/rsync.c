@@ -8,6 +8,7 @@
 #include "server/agent/system/host_context.h"
 #include "server/agent/system/limits.h"
 #include "server/agent/system/worker.h"
+#include "server/helpers/common/file_locks.h"
 #include <errno.h>
 #include <fcntl.h>
 #include <stdio.h>
@@ -148,8 +149,15 @@ static int open_pipes(struct rsync_run *exchange, struct error *err)
 
 int rsync__exchange(struct host *host, const struct rsync_job *job, const struct rsync_lane *lane, struct error *err)
 {
-    if (copy_former(host, job, err) != STATUS_OK ||
-        (job->links != NULL && hard_links__separate(job->links, job->volume, err) != STATUS_OK)) {
+    if (copy_former(host, job, err) != STATUS_OK) {
+        return (int)err->code;
+    }
+    if (job->receives) { /* the former files may be locked, and rsync sends no flags */
+        char *root = xasprintf("%s/rootfs", job->volume);
+        (void)file_locks_clear(root);
+        free(root);
+    }
+    if (job->links != NULL && hard_links__separate(job->links, job->volume, err) != STATUS_OK) {
         return (int)err->code;
     }
     struct rsync_run exchange = {

@@ -4,6 +4,7 @@ Capabilities, ACLs, extended attributes, links and holes, through copies, refres
 images."""
 import os
 import struct
+import subprocess
 
 from harness import PASSWORD, Cluster, main, needs_covey, test, volumes_in, wait_until
 
@@ -101,6 +102,12 @@ def check_trusted(cluster):
     os.setxattr(f"{root_of(cluster, 'unprivileged')}/root", *wanted[0])
     cluster[1].covey("remote", "add", "there", other.core_address, "--accept-certificate", "--password", PASSWORD)
     assert "security.NTACL" in cluster[1].covey("copy", "unprivileged", "there:warned").stderr
+    stale = f"{root_of(cluster, 'warned', other)}/root/stale"
+    os.mknod(stale)
+    os.chown(stale, owner := os.stat(os.path.dirname(stale)).st_uid, owner)
+    subprocess.run(["chattr", "+i", stale], check=True)
+    cluster[1].covey("copy", "unprivileged", "there:warned", "--refresh")
+    assert not os.path.exists(f"{root_of(cluster, 'warned', other)}/root/stale")
 
 
 @test(240)
