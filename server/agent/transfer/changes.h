@@ -10,6 +10,9 @@
 #include "server/model/id_ranges.h"
 
 #define CHANGES_MANIFEST VOLUME_MARKS "manifest" /* in a volume that expects another pass */
+/* In the metadata of a call: its target can set the trusted.* attributes of an unprivileged container's files. A member
+ * of version 0.3 or earlier would fail, so it does not get them. */
+#define HIDDEN_ATTRIBUTES_KEY "covey-hidden-attributes"
 
 struct change_target {
     struct host *host;

@@ -3,6 +3,7 @@
  * totals and all agree: until then it is a folder that the next start removes. Thread: the call's, and one more that waits for the helper. */
 #include "transfer.h"
 
+#include "changes.h"
 #include "volume_copies.h"
 #include "streams.h"
 #include "sync.h"
@@ -107,7 +108,9 @@ static int send_digested(struct rpc_call *call, int fd, EVP_MD_CTX *digest, size
 static int send_volume(struct host *host, const char *volume, struct rpc_call *call, struct error *err)
 {
     struct worker worker;
-    int rc = worker__start(&worker, host, "pack", json_pack("{s:s, s:I}", "volume", volume, "size", (json_int_t)host->map.size), true, err);
+    json_t *arguments = json_pack("{s:s, s:I, s:b}", "volume", volume, "size", (json_int_t)host->map.size,
+                                  "without_hidden", rpc_metadata(call, HIDDEN_ATTRIBUTES_KEY) == NULL);
+    int rc = worker__start(&worker, host, "pack", arguments, true, err);
     if (rc)
         return rc;
     const bool digests = !rpc_metadata(call, UNDIGESTED_KEY);
@@ -392,7 +395,7 @@ static int pull_from(struct pull *in, const char *address, const char *method, c
     struct rpc_channel *channel = config->channel ? config->channel(config->ud, address) : NULL;
     if (!channel)
         return error_set(err, STATUS_UNAVAILABLE, "Cluster member at %s cannot be reached", address);
-    static const char *const metadata[] = {UNDIGESTED_KEY, "1", NULL};
+    static const char *const metadata[] = {UNDIGESTED_KEY, "1", HIDDEN_ATTRIBUTES_KEY, "1", NULL};
     struct rpc_options options = {.timeout_ms = HELPER_TRANSFER_MS_MAX, .metadata = metadata};
     const bool asks = str_eq(method, "SyncVolume") || str_eq(method, "FetchChanges"); /* both sides talk: its first message is the question */
     in->stream = rpc_open(channel, "covey.internal.v1.Agent", method, asks ? NULL : source, &options, err);

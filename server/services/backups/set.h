@@ -70,7 +70,7 @@ int backup_run_of_volume(struct op *op, struct error *err);
 
 /* ---- dependencies.c: pure ---- */
 
-/* Returns the records of the catalog that the backup with this index needs. The caller releases the result. */
-json_t *backup_dependencies(const json_t *catalog, const char *project, const json_t *index);
+/* Returns the records of the configuration that the backup with this index needs. The caller releases them. */
+json_t *backup_dependencies(const json_t *configuration, const char *project, const json_t *index);
 
 #endif
