@@ -7,6 +7,7 @@ import subprocess
 
 from faults import SECONDS, Finding, fault
 from harness import wait_until
+from hidden_files import in_mounts_of
 
 VOLUMES = "/1.0/storage-pools/default/volumes/custom"
 
@@ -24,7 +25,7 @@ def unchangeable_files(cluster):
         directories[name] = os.path.dirname(os.path.realpath(f"{custom}/default_{name}"))
     stuck = f"{custom}/.tmp-gone-*/rootfs/stuck"
     os.mkdir(f"{directories['deleted']}/rootfs/stuck")
-    member.run(["mount", "-t", "tmpfs", "none", f"{directories['deleted']}/rootfs/stuck"])
+    in_mounts_of(member, "mount", "-t", "tmpfs", "none", f"{directories['deleted']}/rootfs/stuck")
     set_immutable(directories["described"], "+i")
     try:
         member.rest.patch(f"{VOLUMES}/described", {"config": {"user.note": "new"}})
@@ -34,7 +35,7 @@ def unchangeable_files(cluster):
     finally:
         set_immutable(directories["described"], "-i")
         for path in glob.glob(stuck):
-            member.run(["umount", path])
+            in_mounts_of(member, "umount", path)
     yield
     description = pathlib.Path(directories["described"], "backup.yaml")
     wait_until(lambda: json.loads(description.read_bytes())["volume"]["config"]["user.note"] == "new", SECONDS,
