@@ -63,17 +63,30 @@ static ssize_t list_hidden(const char *path, bool follows)
     return kept;
 }
 
+/* `ud` is the descriptor of the working directory. Entering each directory is much faster than paths through
+ * /proc. A number is reused only after a visit in the parent directory. */
 static bool lacks_hidden(void *ud, int directory, const char *name, unsigned char type)
 {
-    char path[sizeof "/proc/self/fd/2147483647/" + NAME_MAX];
-    snprintf(path, sizeof path, "/proc/self/fd/%d/%s", directory, name);
-    const ssize_t length = list_hidden(path, false);
+    int *entered = ud;
+    if (directory != *entered && fchdir(directory) < 0) {
+        return false;
+    }
+    *entered = directory;
+    const ssize_t length = list_hidden(name, false);
     return length == 0 || (length < 0 && errno == ENOENT);
 }
 
 bool broker__finds_hidden(int volume)
 {
-    return !file_tree_visit(volume, "rootfs", lacks_hidden, NULL);
+    const int former = open(".", O_PATH | O_DIRECTORY | O_CLOEXEC);
+    if (former < 0) {
+        return true;
+    }
+    const bool finds = !file_tree_visit(volume, "rootfs", lacks_hidden, &(int){-1});
+    const int returned = fchdir(former);
+    covey_assert(returned == 0); /* root can enter any directory that it has open */
+    close(former);
+    return finds;
 }
 
 /* Returns the size of the answer's value, or -1 with errno. */
