@@ -46,17 +46,16 @@ static int assess_shared(struct sql *sql, struct protection *out, struct arena *
     return STATUS_OK;
 }
 
-int protection__count_possible(struct sql *sql, const struct instance *instance, size_t *count, const char **refusal,
-                               struct arena *arena, struct error *err)
+int protection__count_possible(struct sql *sql, const struct instance *instance, const struct online_members *online,
+                               size_t *count, const char **refusal, struct arena *arena, struct error *err)
 {
-    const struct online_members nobody = {0}; /* a lasting shortage does not depend on who is online */
     struct instance trial = *instance;
     trial.expanded.config = (struct settings){0};
     settings_overlay(&trial.expanded.config, &instance->expanded.config, arena);
     for (*refusal = NULL; *count > 0; --*count) {
         struct replica_shortage shortage;
         settings_set(&trial.expanded.config, REPLICA_MEMBERS, arena_printf(arena, "%zu", *count), arena);
-        if (replicas_shortage(sql, &trial, &nobody, &shortage, arena, err) != STATUS_OK) {
+        if (replicas_shortage(sql, &trial, online, &shortage, arena, err) != STATUS_OK) {
             return (int)err->code;
         }
         if (!shortage.lasting) {
@@ -67,7 +66,8 @@ int protection__count_possible(struct sql *sql, const struct instance *instance,
     return STATUS_OK;
 }
 
-static int assess_replicas(struct sql *sql, struct protection *out, struct arena *arena, struct error *err)
+static int assess_replicas(struct sql *sql, const struct online_members *online, struct protection *out,
+                           struct arena *arena, struct error *err)
 {
     const struct instance *instance = out->instance;
     out->wanted_replicas = out->possible_replicas = replicas_wanted(instance);
@@ -79,10 +79,11 @@ static int assess_replicas(struct sql *sql, struct protection *out, struct arena
     if (followers_load(sql, instance, arena, &out->followers, err) != STATUS_OK) {
         return (int)err->code;
     }
-    return protection__count_possible(sql, instance, &out->possible_replicas, &out->obstacle, arena, err);
+    return protection__count_possible(sql, instance, online, &out->possible_replicas, &out->obstacle, arena, err);
 }
 
-static int assess_failover(struct sql *sql, struct protection *out, struct arena *arena, struct error *err)
+static int assess_failover(struct sql *sql, const struct online_members *online, struct protection *out,
+                           struct arena *arena, struct error *err)
 {
     int64_t shared = 0, threshold_s = 0, members = 0;
     if (sql_get_int(sql, &shared, err, "SELECT count(*) FROM storage_pools o WHERE o.id = ?1 AND o." POOL_REMOTE, "i",
@@ -95,7 +96,7 @@ static int assess_failover(struct sql *sql, struct protection *out, struct arena
     }
     out->shared = shared > 0;
     out->automatic = threshold_s > 0 && members >= HEALING_MEMBERS_MIN;
-    return out->shared ? assess_shared(sql, out, arena, err) : assess_replicas(sql, out, arena, err);
+    return out->shared ? assess_shared(sql, out, arena, err) : assess_replicas(sql, online, out, arena, err);
 }
 
 /* ---- gaps ---- */
@@ -190,12 +191,12 @@ static void find_host_paths(struct protection *out, struct arena *arena)
     }
 }
 
-int protection__assess(struct sql *sql, const struct instance *instance, struct arena *arena, struct protection *out,
-                       struct error *err)
+int protection__assess(struct sql *sql, const struct instance *instance, const struct online_members *online,
+                       struct arena *arena, struct protection *out, struct error *err)
 {
     *out = (struct protection){.instance = instance};
     if (backup_policy_load(sql, instance, arena, &out->backups, err) != STATUS_OK ||
-        assess_failover(sql, out, arena, err) != STATUS_OK ||
+        assess_failover(sql, online, out, arena, err) != STATUS_OK ||
         (protection__has_backups(out) && find_freeze_gap(sql, out, arena, err) != STATUS_OK)) {
         return (int)err->code;
     }

@@ -34,9 +34,10 @@ struct protection {
     size_t gap_count;
 };
 
-/* Inside a transaction, and from nothing but the database. `instance` may have keys that are not stored yet. */
-int protection__assess(struct sql *sql, const struct instance *instance, struct arena *arena, struct protection *out,
-                       struct error *err);
+/* Inside a transaction. `instance` may have keys that are not stored yet. `online` only adds which members cannot run
+ * virtual machines; if it is all zero, the answer depends on nothing but the database. */
+int protection__assess(struct sql *sql, const struct instance *instance, const struct online_members *online,
+                       struct arena *arena, struct protection *out, struct error *err);
 
 /* Whether scheduled backups reach a target. */
 bool protection__has_backups(const struct protection *protection);

@@ -84,14 +84,14 @@ void protection__revert(struct protection_plan *plan, struct protection_step *st
 
 /* ---- loading ---- */
 
-int protection__load(struct sql *sql, const char *project, const char *name, struct arena *arena,
-                     struct protection *out, struct error *err)
+int protection__load(struct sql *sql, const char *project, const char *name, const struct online_members *online,
+                     struct arena *arena, struct protection *out, struct error *err)
 {
     struct instance *instance = NULL;
     if (instance_load(sql, project, name, arena, &instance, err) != STATUS_OK) {
         return (int)err->code;
     }
-    return protection__assess(sql, instance, arena, out, err);
+    return protection__assess(sql, instance, online, arena, out, err);
 }
 
 int protection__count_members(struct sql *sql, int64_t *count, struct error *err)
@@ -121,7 +121,7 @@ static bool member_answers(const struct online_members *online, uint64_t member)
 static int load_step(struct sql *sql, const struct protection_plan *plan, const char *name,
                      struct protection_step *step, struct error *err)
 {
-    if (protection__load(sql, plan->project, name, plan->arena, &step->now, err) != STATUS_OK) {
+    if (protection__load(sql, plan->project, name, &plan->online, plan->arena, &step->now, err) != STATUS_OK) {
         return (int)err->code;
     }
     const struct instance *now = step->now.instance;

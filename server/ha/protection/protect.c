@@ -79,7 +79,7 @@ static int choose_count(struct sql *sql, struct protection_plan *plan, struct pr
     size_t count = requested > 0 ? requested : REPLICAS_DEFAULT;
     const char *refusal = NULL;
     struct replica_shortage shortage;
-    if (protection__count_possible(sql, &step->next, &count, &refusal, plan->arena, err) != STATUS_OK) {
+    if (protection__count_possible(sql, &step->next, &plan->online, &count, &refusal, plan->arena, err) != STATUS_OK) {
         return (int)err->code;
     }
     if (count == 0 || count < requested) {
@@ -300,7 +300,7 @@ static int describe_step(struct sql *sql, struct protection_plan *plan, struct p
 {
     const unsigned scope = (plan->shown->failover ? GAP_FAILOVER : 0) | (plan->shown->backups ? GAP_BACKUPS : 0);
     struct protection next;
-    if (protection__assess(sql, &step->next, plan->arena, &next, err) != STATUS_OK ||
+    if (protection__assess(sql, &step->next, &plan->online, plan->arena, &next, err) != STATUS_OK ||
         (plan->shown->failover && describe_failover(sql, plan, step, &next, err) != STATUS_OK) ||
         (plan->shown->backups && describe_backups(sql, plan, step, &next, err) != STATUS_OK)) {
         return (int)err->code;

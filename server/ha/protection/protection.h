@@ -37,8 +37,8 @@ struct protection_plan {
 /* ---- assess.c: inside transactions ---- */
 /* Lowers *count to the number of replicas that could be placed if all members were in service. *refusal says why, or is
  * NULL. */
-int protection__count_possible(struct sql *sql, const struct instance *instance, size_t *count, const char **refusal,
-                               struct arena *arena, struct error *err);
+int protection__count_possible(struct sql *sql, const struct instance *instance, const struct online_members *online,
+                               size_t *count, const char **refusal, struct arena *arena, struct error *err);
 
 /* Returns the instance with its volumes, for usable.h. */
 struct backup_subject protection__subject(const struct protection *protection, struct arena *arena);
@@ -47,8 +47,8 @@ struct backup_subject protection__subject(const struct protection *protection, s
 void protection__review_register(void);
 
 /* ---- plan.c: inside transactions ---- */
-int protection__load(struct sql *sql, const char *project, const char *name, struct arena *arena,
-                     struct protection *out, struct error *err);
+int protection__load(struct sql *sql, const char *project, const char *name, const struct online_members *online,
+                     struct arena *arena, struct protection *out, struct error *err);
 int protection__count_members(struct sql *sql, int64_t *count, struct error *err);
 /* May be repeated. Writes nothing. */
 int protection__plan(struct sql *sql, struct protection_plan *plan, struct error *err);

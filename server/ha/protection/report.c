@@ -42,7 +42,8 @@ static int read_report(struct sql *sql, void *ud, struct error *err)
 {
     struct report *in = ud;
     bool on_members = false;
-    if (protection__load(sql, in->request->project, in->request->instance, in->arena, &in->now, err) != STATUS_OK ||
+    if (protection__load(sql, in->request->project, in->request->instance, &in->online, in->arena, &in->now, err) !=
+            STATUS_OK ||
         protection__count_members(sql, &in->member_count, err) != STATUS_OK ||
         backup_last_failure(sql, STORED_INSTANCE, in->now.instance->id, in->now.backups.plan.target, in->arena,
                             &in->failure, err) != STATUS_OK ||

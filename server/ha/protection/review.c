@@ -77,6 +77,7 @@ static int may_be_protected(struct sql *sql, int64_t id, bool *may, struct error
 
 static int assess_state(struct sql *sql, int64_t id, struct arena *arena, struct protection *out, struct error *err)
 {
+    const struct online_members unknown = {0}; /* a write may take no lock, and both states must be judged alike */
     struct instance *instance = NULL;
     int64_t exists = 0;
     *out = (struct protection){0};
@@ -86,7 +87,7 @@ static int assess_state(struct sql *sql, int64_t id, struct arena *arena, struct
         return status;
     }
     if (instance_load_id(sql, id, arena, &instance, err) != STATUS_OK ||
-        protection__assess(sql, instance, arena, out, err) != STATUS_OK) {
+        protection__assess(sql, instance, &unknown, arena, out, err) != STATUS_OK) {
         *out = (struct protection){0};
         return (int)err->code;
     }

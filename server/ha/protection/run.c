@@ -38,7 +38,8 @@ static int read_task(struct sql *sql, void *ud, struct error *err)
 {
     struct task *task = ud;
     struct arena *arena = &task->arena;
-    if (protection__load(sql, op_project(task->op), task->step->instance, arena, &task->now, err) != STATUS_OK) {
+    if (protection__load(sql, op_project(task->op), task->step->instance, &task->online, arena, &task->now, err) !=
+        STATUS_OK) {
         return (int)err->code;
     }
     const struct instance *instance = task->now.instance;

@@ -8,7 +8,7 @@ static int describe_step(struct sql *sql, struct protection_plan *plan, const st
                          struct error *err)
 {
     struct protection next;
-    if (protection__assess(sql, &step->next, plan->arena, &next, err) != STATUS_OK) {
+    if (protection__assess(sql, &step->next, &plan->online, plan->arena, &next, err) != STATUS_OK) {
         return (int)err->code;
     }
     if (next.wanted_replicas > 0) {
