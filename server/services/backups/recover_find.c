@@ -182,6 +182,7 @@ static int ask_catalog(struct recovery *recovery, bool rehearses, struct catalog
 static void explain(struct recovery *recovery, const struct catalog_choice *choice)
 {
     struct catalog_choice taken = *choice;
+    covey_assert(choice->backup != NULL && recovery->backup != NULL);
     taken.backup = recovery->backup;
     catalog_explain_choice(&taken, &recovery->reservations, recovery->arena);
     if (choice->backup != recovery->backup) {
