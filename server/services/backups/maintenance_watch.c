@@ -127,6 +127,9 @@ void maintenance_watch_end(const char *name, enum maintenance_task task, bool sc
     pthread_cond_broadcast(&lock.changed);
     pthread_mutex_unlock(&lock.mutex);
     atomic_store(&round_is_due, true);
+    if (task == TASK_VERIFY) {
+        backup_watch_deletion(); /* a damaged backup no longer counts as an object's newest */
+    }
 }
 
 void restic_watch_deletion(void)

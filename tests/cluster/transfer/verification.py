@@ -90,6 +90,36 @@ def restic_verification_repairs_nothing_that_it_cannot_read() -> None:
     assert not server.objects("covey-test-")
 
 
+@test(600)
+def restic_verification_stops_a_repair_that_cannot_read() -> None:
+    """The bucket refuses downloads of packs from the moment at which a repair has taken its lock."""
+    use_restic()
+    cluster = Cluster(1)
+    server = S3Server(f"{cluster.prefix}.50", tls=False)
+    relay = s3_relay.S3Relay(server)
+    member, data = start(server.config("off", url=relay.url, format="restic", verify_schedule="@never"), cluster)
+    key, top = back_up(member, VOLUME), repository(server.bucket)
+
+    def refuses(method: str, name: str) -> bool:
+        return method == "GET" and "/data/" in name and bool(files_in(top / "locks"))
+    server.stop()
+    shutil.rmtree(top / "index")
+    server.start()
+    relay.refuses = refuses
+    expect_unchecked(verify(member), [key], "Access Denied")
+    relay.allow_all()
+    assert verify(member)["good"] == 2 and pull(member, key, "data") == data
+    pack = max(files_in(top / "data"), key=os.path.getsize)
+    server.stop()
+    spoil(pack)
+    server.start()
+    relay.refuses = refuses
+    result = verify(member)
+    assert "damage of unknown extent" in result["err"] and result["damaged"] == [] and pack.exists(), result
+    relay.allow_all()
+    assert verify(member)["damaged"] == [key]
+
+
 def store_state_of_0_3(member: Member, damaged: str) -> None:
     name = f"restic/state/{damaged.split('/')[0]}/default"
     state = {"verified_ms": int(time.time() * 1000), "verifications": 0, "damaged": [damaged], "unrepaired": ""}
