@@ -15,12 +15,6 @@ bool maintenance_is_interrupted(const struct error *err)
     return err->code == STATUS_CANCELLED || err->code == STATUS_UNKNOWN || err->not_leader;
 }
 
-const char *maintenance_cause(const struct bucket *bucket, const struct error *err, struct arena *arena)
-{
-    const char *label = arena_printf(arena, "%s: ", bucket->label);
-    return arena_strdup(arena, err->text + (str_prefix(err->text, label) ? strlen(label) : 0));
-}
-
 /* ---- running restic ---- */
 
 static const char *describe_group(const struct maintenance *in)
@@ -50,6 +44,9 @@ int maintenance_run_restic(struct maintenance *in, const char *command, json_t *
                            struct error *err)
 {
     json_t *repository = restic_repository(&in->bucket, in->current->path);
+    if (in->task == TASK_VERIFY) { /* errors become the reasons of verdicts, which do not depend on the target's name */
+        json_object_set_new(repository, "label", json_string("Its repository"));
+    }
     const struct restic_job job = {repository, command, arguments, .watch = watch_run, .ud = in};
     const int status = restic_run(the_daemon->host, &job, out, err);
     json_decref(repository);
@@ -196,7 +193,7 @@ static int maintain_target(struct maintenance *in, struct error *err)
     } else {
         in->survey.count = 0;
     }
-    maintenance_watch_end(in->bucket.name, in->task, in->scheduled, status == STATUS_OK ? NULL : err);
+    maintenance_watch_end(in->bucket.name, in->task, in->scheduled, status, err);
     if (is_empty && !in->scheduled) {
         const bool needs_restic = in->task == TASK_PRUNE || in->bucket.format == BACKUP_FORMAT_RESTIC;
         return error_set(err, STATUS_FAILED_PRECONDITION, "%s has no backups%s", in->bucket.label,

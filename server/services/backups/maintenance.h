@@ -99,8 +99,6 @@ struct maintenance {
 };
 /* Whether the error ends the operation, and says nothing about the target. Never blocks. */
 bool maintenance_is_interrupted(const struct error *err);
-/* The error's text without the name of the target, which the reports have already. Never blocks. */
-const char *maintenance_cause(const struct bucket *bucket, const struct error *err, struct arena *arena);
 /* Runs a command of the helper on the current repository. Takes `arguments`; the caller releases *out. */
 int maintenance_run_restic(struct maintenance *in, const char *command, json_t *arguments, json_t **out,
                            struct error *err);
@@ -136,7 +134,8 @@ int restic_prune_repository(struct maintenance *in, struct error *err);
 /* ---- maintenance_watch.c: on the leader ---- */
 /* Waits until no other task runs on the named target. After success, call maintenance_watch_end(). */
 int maintenance_watch_begin(struct op *op, const char *name, struct error *err);
-/* `failure` is NULL after a success. That of a verification or of a scheduled prune lasts until the next success. */
-void maintenance_watch_end(const char *name, enum maintenance_task task, bool scheduled, const struct error *failure);
+/* `failure` counts unless `status` is STATUS_OK. That of a verification or a scheduled prune lasts until a success. */
+void maintenance_watch_end(const char *name, enum maintenance_task task, bool scheduled, int status,
+                           const struct error *failure);
 
 #endif

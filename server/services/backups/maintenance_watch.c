@@ -103,13 +103,14 @@ static void store_failure(const char *name, enum maintenance_task task, const ch
     }
 }
 
-void maintenance_watch_end(const char *name, enum maintenance_task task, bool scheduled, const struct error *failure)
+void maintenance_watch_end(const char *name, enum maintenance_task task, bool scheduled, int status,
+                           const struct error *failure)
 {
     /* A scheduled task that an administrator has cancelled must not begin again at once. */
-    const bool is_cancelled = failure != NULL && failure->code == STATUS_CANCELLED;
-    const bool has_failed = failure != NULL && (is_cancelled ? scheduled : !maintenance_is_interrupted(failure)) &&
+    const bool is_cancelled = status == STATUS_CANCELLED;
+    const bool has_failed = status != STATUS_OK && (is_cancelled ? scheduled : !maintenance_is_interrupted(failure)) &&
                             (scheduled || task == TASK_VERIFY);
-    if (failure == NULL || has_failed) {
+    if (status == STATUS_OK || has_failed) {
         store_failure(name, task, has_failed ? failure->text : NULL);
     }
     pthread_mutex_lock(&lock.mutex);
@@ -117,7 +118,7 @@ void maintenance_watch_end(const char *name, enum maintenance_task task, bool sc
     struct task *ended = &target->tasks[task];
     target->busy = false;
     target->changed = true;
-    if (failure == NULL) {
+    if (status == STATUS_OK) {
         ended->not_before_ms = 0;
         ended->failures = 0;
     } else if (has_failed && scheduled) {

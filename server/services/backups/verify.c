@@ -229,7 +229,7 @@ static int check_repository(struct verification *in, struct error *err)
     }
     const bool is_complete = status == STATUS_OK && *state->unrepaired == '\0';
     if (!is_complete) {
-        in->failure = status != STATUS_OK ? maintenance_cause(&run->bucket, &why, run->arena) : state->unrepaired;
+        in->failure = status != STATUS_OK ? arena_strdup(run->arena, why.text) : state->unrepaired;
     }
     for (size_t i = 0; i < in->group->backup_count && !is_complete; i++) {
         set_verdict(in, i, failed_verdict(in->failure));

@@ -89,14 +89,16 @@ int verify_object(struct op *op, const struct bucket *bucket, const struct store
                   struct error *err)
 {
     struct error why = ERROR_INIT;
+    struct bucket unnamed = *bucket;
+    unnamed.label = "Its file"; /* errors become the reason, which does not depend on the target's name */
     *out = (struct object_check){0};
     if (restic_check_operation(op, err) != STATUS_OK) {
         return (int)err->code;
     }
-    int status = read_object(op, bucket, backup, out, &why);
+    int status = read_object(op, &unnamed, backup, out, &why);
     if (status == STATUS_DATA_LOSS) { /* the fault may have been in the transfer */
         why = (struct error)ERROR_INIT;
-        status = read_object(op, bucket, backup, out, &why);
+        status = read_object(op, &unnamed, backup, out, &why);
     }
     if (status == STATUS_OK) {
         return STATUS_OK;
@@ -112,7 +114,7 @@ int verify_object(struct op *op, const struct bucket *bucket, const struct store
     out->needs_other_key = has_other_key || backup->name.encrypted != has_key;
     out->verdict = (struct verdict){.kind = is_damaged ? VERDICT_DAMAGED : VERDICT_NOT_CHECKED,
                                     .reason = has_other_key ? "It needs an earlier encryption_key; set NEW,OLD"
-                                                            : maintenance_cause(bucket, &why, op_arena(op)),
+                                                            : arena_strdup(op_arena(op), why.text),
                                     .failed = !is_damaged,
                                     .attempted = true};
     return STATUS_OK;
