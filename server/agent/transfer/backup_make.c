@@ -25,8 +25,8 @@ enum { ANSWER_MS = 1000 }; /* a call returns after this time, even if the backup
 typedef Covey__Internal__V1__MakeBackupRequest Request;
 
 struct file_facts { /* see MakeBackupResponse */
-    char consistency[16];
     uint32_t contents, omitted, in_use;
+    char consistency[16];
 };
 
 /* The file keeps its facts in this attribute, for a leader that asks again or after a restart. */
