@@ -60,10 +60,11 @@ static const struct {
                                 "gauge",
                                 {"project", "name"},
                                 "Replicas from which the instance could start. Leader only."},
-    [METRIC_FAILOVER_SUSPENDED] = {"failover_suspended",
-                                   "gauge",
-                                   {"project", "name"},
-                                   "1 while a planned shutdown suspends the instance's failover. Leader only."},
+    [METRIC_FAILOVER_SUSPENDED] =
+        {"failover_suspended",
+         "gauge",
+         {"project", "name"},
+         "1 while a planned shutdown or a stop suspends the instance's failover. Leader only."},
     [METRIC_SNAPSHOT_AGE] =
         {"snapshot_age_seconds",
          "gauge",

@@ -16,6 +16,11 @@ def stopped_instance_waits_unless_its_replicas_are_current() -> None:
     create(home, "current")
     for name in ("behind", "promoted"):
         create(home, name, "-c", "replica.schedule=@never")
+    create(first, "moved", "-c", "replica.schedule=@never")
+    first.covey("start", "moved")
+    first.covey("replica", "update", "moved")
+    first.covey("stop", "--force", "moved")
+    first.covey("move", "moved", "--target", home.name)  # its former root becomes a current replica
     names = ("current", "behind", "promoted")
     first.covey("start", *names)
     first.covey("replica", "update", *names)
@@ -24,6 +29,7 @@ def stopped_instance_waits_unless_its_replicas_are_current() -> None:
     first.covey("stop", "--force", *names)
     settle(first)
     wait_until(lambda: forecast(first, home)["current"]["fails_over"], SECONDS, "a limited lease")
+    assert forecast(first, home)["moved"]["target"] == first.name
     fate = forecast(first, home)["behind"]
     assert not fate["fails_over"] and "replica promote" in fate["reason"], fate
     assert "replica promote" in first.covey("info", "behind").stdout

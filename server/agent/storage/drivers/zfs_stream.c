@@ -117,7 +117,7 @@ bool zfs__equals_clone(const char *path, const char *clone)
     }
     char *pool = xasprintf("%.*s", (int)strcspn(mount.device, "/"), mount.device);
     char *own_snapshots = xasprintf("%s@", mount.device);
-    const bool equal = snapshot_of_still(clone, &snapshot, ERROR_IGNORED) == STATUS_OK &&
+    const bool equal = snapshot_of_still(clone, &snapshot, ERROR_IGNORED) == STATUS_OK && snapshot != NULL &&
                        str_prefix(snapshot, own_snapshots) && is_unwritten_since(mount.device, snapshot) &&
                        RUN(NULL, ERROR_IGNORED, "zpool", "sync", pool) == STATUS_OK &&
                        is_unwritten_since(mount.device, snapshot);

@@ -4,7 +4,6 @@
 #include "covey/internal/v1/replica_copies.call.h"
 #include "server/cluster/agents.h"
 #include "server/services/instances/policy/rest_mark.h"
-#include "server/services/instances/run/power.h"
 #include "server/services/transfer/route.h"
 #include "server/services/volumes/replica_exact.h"
 #include "server/services/volumes/volumes.h"
@@ -51,7 +50,7 @@ int replica_swap_plan_root(struct sql *sql, struct replica_swap *swap, const str
     struct replica *rows = NULL;
     size_t count = 0;
     bool known = false;
-    *swap = (struct replica_swap){.instance = now->id};
+    *swap = (struct replica_swap){.instance = now->id, .rest_mark = rest_mark(&now->power)};
     if (replicas_exact_known(sql, &known, err) != STATUS_OK ||
         replicas_load(sql, &filter, arena, &rows, &count, err) != STATUS_OK) {
         return (int)err->code;
@@ -255,16 +254,14 @@ int replica_swap_switch(struct sql *sql, const struct replica_swap *swap, struct
     const struct transfer *root = swap->volumes[0].transfer;
     struct replica kept = {.instance = swap->instance, .member = root->from};
     const int64_t now_ns = time_unix_ns();
-    struct power power = {0};
     /* An earlier version may have left a replica beside the instance. */
     if (replicas_drop(sql, &(struct replica_filter){.instance = swap->instance, .member = root->from}, err) !=
             STATUS_OK ||
-        sql_get_int(sql, &kept.taken_ns, err, newest, "ii", swap->instance, now_ns) != STATUS_OK ||
-        power_read(sql, swap->instance, op_arena(root->op), &power, err) != STATUS_OK) {
+        sql_get_int(sql, &kept.taken_ns, err, newest, "ii", swap->instance, now_ns) != STATUS_OK) {
         return (int)err->code;
     }
     kept.ahead_ns = kept.taken_ns - now_ns;
-    kept.rest_mark = rest_mark(&power);
+    kept.rest_mark = swap->rest_mark;
     for (size_t i = 0; i < swap->count; i++) {
         if (swap_volume(sql, &swap->volumes[i], &kept, err) != STATUS_OK) {
             return (int)err->code;

@@ -10,7 +10,8 @@
 
 struct replica_swap { /* starts zeroed; its memory belongs to the operation's arena */
     int64_t instance;
-    bool exact; /* see replica_exact.h */
+    int64_t rest_mark; /* before the copy */
+    bool exact;        /* see replica_exact.h */
     struct replica_parts parts;
     struct swapped_volume *volumes; /* the root first */
     size_t count;                   /* 0 if the move does not start from a replica */
