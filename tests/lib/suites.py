@@ -13,8 +13,8 @@ DIRECTORY = pathlib.Path(__file__).resolve().parents[1] / "suites"
 OWN_BUILDS = ("debian13", "asan", "tsan")
 WORLDS = ("single", "timers", "names", *OWN_BUILDS)
 SHARES = (1, 2, 3, 4)
-# The rotating tests are spread over these slots. Shares 1 and 2 get fewer, because each has another complete build.
-SLOTS = (1,) * 3 + (2,) * 3 + (3,) * 5 + (4,) * 5
+# The rotating tests are spread over these slots. Shares 1 and 2 get fewer, because each has another build.
+SLOTS = (1,) * 2 + (2,) * 4 + (3,) * 5 + (4,) * 5
 ALWAYS = "always"
 ROTATING_SHARD = "ordinary"  # CI rotates through the tests of this shard
 
