@@ -280,7 +280,7 @@ static int write_begin(struct sql *sql, void *ud, struct buf *result, struct err
     const struct copy_owner owner = {instance_uuid(&to->there), spec->project, spec->name, to->there.pool_id};
     transfer_to_root(transfer, to->there.member, owner, spec, root_volume(spec, arena));
     transfer->like = to->former != NULL ? replica_volume(transfer, to->former->volume) : NULL;
-    transfer->compare = to->repairs = to->exact && !trusted;
+    transfer->compare = to->repairs = to->exact && (!trusted || replica_predates_evidence(to->former));
     transfer->keep_base = replica_keeps_base(spec->pool->driver) ? in->has_parts : to->exact;
     for (size_t i = 0; i < in->snapshot_count; i++) {
         if (replica_on(in, to->there.member, in->snapshots[i].id) == NULL) {

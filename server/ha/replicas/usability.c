@@ -17,6 +17,11 @@
     "It was stopped after its replicas were last updated, so it waits for its host. \"covey replica promote\" fails "  \
     "it over without its last changes."
 
+#define MAY_MISS_STOP_TEXT                                                                                             \
+    "It is stopped, and its replicas are from a version that did not record whether they have its last changes, so "   \
+    "it "                                                                                                              \
+    "waits for its host. \"covey replica promote\" fails it over nevertheless."
+
 struct subject {
     const struct instance *instance;
     struct followers followers;
@@ -206,7 +211,7 @@ static void decide_suspension(const struct subject *in, const struct replica_sta
     if (in->shutdown.planned && (newest == NULL || !newest->final)) {
         out->suspension = FAILOVER_SUSPENDED_TEXT;
     } else if (in->stopped_by_user && !best->has_stop && !best->final) {
-        out->suspension = MISSES_STOP_TEXT;
+        out->suspension = replica_predates_evidence(best->replica) ? MAY_MISS_STOP_TEXT : MISSES_STOP_TEXT;
     }
     out->suspended = out->suspension != NULL;
 }

@@ -10,6 +10,12 @@
 int replicas_exact_known(struct sql *sql, bool *known, struct error *err);
 /* The answer covers the snapshots and volumes on the member of `root`. It is false if `root` is NULL. */
 int replica_is_exact(struct sql *sql, const struct replica *root, bool *exact, struct error *err);
+/* Whether the root's replica dates from before replica_evidence_known(). It may then lack the flags of chattr and
+ * privileged attributes, which no difference would add, and its order to a stop is unknown. */
+static inline bool replica_predates_evidence(const struct replica *root)
+{
+    return root != NULL && root->rest_mark < 0;
+}
 /* Inserts the row of a root or a snapshot. `exact` needs replicas_exact_known(). */
 int replica_insert(struct sql *sql, const struct replica *row, bool exact, struct error *err);
 /* Describes the replica `id` of the transfer's volume, as its destination knows it. */

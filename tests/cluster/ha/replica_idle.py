@@ -103,6 +103,10 @@ def idle_replica_misses_no_change() -> None:
     notices(holder, "the size of the volume")
     home.admin("sql", "global", "DELETE FROM instances_replicas_digests")
     notices(holder, "that the replica cannot be verified")
+    home.admin("sql", "global", "UPDATE instances_replicas SET rest_mark = -1, fingerprint = ''")  # as from 0.3
+    snapshots = set(volumes_in(f"{holder.dir}/storage-pools/default/snapshots"))
+    notices(holder, "that the replica is from an earlier version")
+    assert set(volumes_in(f"{holder.dir}/storage-pools/default/snapshots")) - snapshots, "the snapshot is compared too"
     nested = on_host(home, "fast", "containers", "in-root").with_name("nested")
     home.run(["btrfs", "subvolume", "create", str(nested)])
     notices(holder, "a nested subvolume")

@@ -21,6 +21,7 @@ def stopped_instance_waits_unless_its_replicas_are_current() -> None:
     first.covey("replica", "update", "moved")
     first.covey("stop", "--force", "moved")
     first.covey("move", "moved", "--target", home.name)  # its former root becomes a current replica
+    first.covey("stop", "--force", "moved", check=False)  # a repeated stop changes nothing
     names = ("current", "behind", "promoted")
     first.covey("start", *names)
     first.covey("replica", "update", *names)

@@ -63,6 +63,7 @@ int replica_swap_plan_root(struct sql *sql, struct replica_swap *swap, const str
         replica_parts_load(sql, now->id, arena, &swap->parts, err) != STATUS_OK) {
         return (int)err->code;
     }
+    swap->exact = swap->exact && !replica_predates_evidence(replica);
     add_volume(swap, 0, root, replica->volume);
     for (size_t i = 0; i < root->snapshot_count && swap->exact; i++) {
         const struct replica *copy = find_replica(rows, count, now->pool_id, root->snapshots[i].row);

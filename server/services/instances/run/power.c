@@ -5,9 +5,11 @@
 #include "server/cluster/agents.h"
 #include "server/cluster/members.h"
 #include "server/services/instances/instance.h"
+#include "server/services/instances/policy/rest_mark.h"
 #include "server/services/networks/addresses/backends.h"
 #include "server/services/networks/addresses/ovn_drain.h"
 #include "server/services/networks/delivery/drain.h"
+#include "server/services/volumes/replica_rows.h"
 #include "unhealthy.h"
 #include <inttypes.h>
 
@@ -64,6 +66,21 @@ int power_read(struct sql *sql, int64_t instance, struct arena *arena, struct po
     return found ? STATUS_OK : error_set(err, STATUS_NOT_FOUND, "Instance not found");
 }
 
+/* A stop of an instance that is at rest begins a generation too, but its current replicas stay current. */
+static int carry_rest_mark(struct sql *sql, int64_t instance, int64_t before, int64_t after, struct error *err)
+{
+    bool known = false;
+    if (before == 0 || after == 0 || before == after) {
+        return STATUS_OK;
+    }
+    const int status = replica_evidence_known(sql, &known, err);
+    if (status != STATUS_OK || !known) {
+        return status;
+    }
+    return sql_exec(sql, err, "UPDATE instances_replicas SET rest_mark = ?3 WHERE instance_id = ?1 AND rest_mark = ?2",
+                    "iii", instance, before, after);
+}
+
 static int apply_to(struct sql *sql, struct power_change *change, const struct power *now, struct error *err)
 {
     const bool is_request = power_is_request(change->event);
@@ -80,7 +97,9 @@ static int apply_to(struct sql *sql, struct power_change *change, const struct p
         change->generation++;
         operation = change->operation != NULL ? change->operation : "";
     }
-    if (sql_exec(sql, err,
+    const struct power after = {.state = next, .generation = change->generation, .stored = true};
+    if (carry_rest_mark(sql, change->instance, rest_mark(now), rest_mark(&after), err) != STATUS_OK ||
+        sql_exec(sql, err,
                  "UPDATE instances SET power = ?2, power_generation = ?3, power_operation = ?4, power_error = ?5"
                  " WHERE id = ?1",
                  "isiss", change->instance, power_state_name(next), change->generation, operation,
