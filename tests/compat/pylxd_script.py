@@ -1,7 +1,7 @@
 """pylxd: create with a target, start, execute, stop, delete; profiles and cluster members."""
 import os
 
-from harness import PASSWORD, Cluster, client_certificate, main, test, wait_until
+from harness import PASSWORD, Cluster, Skip, client_certificate, main, test, wait_until
 
 try:
     import pylxd
@@ -47,7 +47,8 @@ def script(client, cluster, target):
 
 @test(150)
 def pylxd_script():
-    assert pylxd, "python3-pylxd is not installed"
+    if not pylxd:
+        raise Skip("python3-pylxd is not installed; only Debian 12 has it")
     cluster = Cluster(3)
     cluster.import_image()
     os.environ["LXD_DIR"] = cluster[1].dir

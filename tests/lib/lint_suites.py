@@ -11,7 +11,7 @@ from discovery import SCENARIO_DIRECTORIES, find_tests
 
 TESTS = suites.DIRECTORY.parent
 PROGRAM_DIRECTORIES = ("fuzz", "history", "portability", "sim", "soak", "upgrade")
-SCENARIO = re.compile(r"^@(?:test|scenario)\(.*\)\n(?:@.*\n)*def (\w+)", re.MULTILINE)
+SCENARIO = re.compile(r"^@(?:test|scenario)\(.*\n(?:@.*\n)*def (\w+)", re.MULTILINE)
 
 
 def programs():

@@ -14,7 +14,7 @@ OWN_BUILDS = ("debian13", "asan", "tsan")
 WORLDS = ("single", "timers", "names", *OWN_BUILDS)
 SHARES = (1, 2, 3, 4)
 # The rotating tests are spread over these slots. Shares 1 and 2 get fewer, because each has another build.
-SLOTS = (1,) * 2 + (2,) * 4 + (3,) * 5 + (4,) * 5
+SLOTS = (1, 1, 3, 2, 2, 2, 3, 3, 3, 3, 3, 4, 4, 4, 4, 4)
 ALWAYS = "always"
 ROTATING_SHARD = "ordinary"  # CI rotates through the tests of this shard
 
