@@ -209,13 +209,18 @@ static int copy_part_at_instant(struct capture_part *part, struct error *err)
     return part->method == CAPTURE_PASSES ? update_copy(part, true, err) : create_volume(part, err);
 }
 
+/* The other writers do not wait for the copy of a root. Its instance stays paused, so the root still has the same
+ * content at their instant. */
 static int copy_at_instant(void *ud, struct error *err)
 {
     struct capture *capture = ud;
+    const size_t first_shared = volume__is_root(capture->parts[0].source->spec) ? 1 : 0;
     capture->has_copied = true;
-    writers__pause(&capture->writers);
     for (size_t i = 0; i < capture->count; i++) {
         struct capture_part *part = &capture->parts[i];
+        if (i == first_shared) {
+            writers__pause(&capture->writers);
+        }
         if (part->method == CAPTURE_UNUSED_DISK) {
             continue;
         }
@@ -250,10 +255,10 @@ static void flush_clones(struct capture *capture)
 static int pass_instant(struct capture *capture, struct error *err)
 {
     struct quiesce *quiesce = &capture->quiesce;
-    if (quiesce__await_copies(quiesce, capture->call, err) != STATUS_OK || catch_up(capture, err) != STATUS_OK) {
+    if (quiesce__await_copies(quiesce, capture->call, err) != STATUS_OK || catch_up(capture, err) != STATUS_OK ||
+        writers__hold(&capture->writers, err) != STATUS_OK) {
         return (int)err->code;
     }
-    writers__hold(&capture->writers);
     if (capture->count > 1 || quiesce->capture != NULL) { /* this keeps the freeze short */
         flush_clones(capture);
     }
@@ -444,21 +449,12 @@ int capture__run(struct capture *capture, struct error *err)
     return (int)err->code;
 }
 
-static int hold_user(struct capture *capture, const InstanceSpec *user, struct error *err)
-{
-    char *key = instances__key(user->project, user->name);
-    capture->writers.own = arena_strdup(&capture->arena, key);
-    free(key);
-    writers__hold_preceding(&capture->writers);
-    return quiesce__begin(capture->host, user, &capture->quiesce, err);
-}
-
 int capture__begin(struct capture *capture, struct error *err)
 {
     const struct opened_volume *first = capture->parts[0].source;
     capture->consistency = "";
     capture->quiesce = (struct quiesce){.consistency = ""};
-    capture->writers = (struct writers){.host = capture->host};
+    capture->writers = (struct writers){.host = capture->host, .call = capture->call};
     arena_init(&capture->arena);
     for (size_t i = 0; i < capture->count; i++) {
         const struct capture_part *part = &capture->parts[i];
@@ -470,7 +466,8 @@ int capture__begin(struct capture *capture, struct error *err)
     const InstanceSpec *user = volume__is_root(first->spec)
                                    ? &first->instance
                                    : disk_users__find_writer(capture->host, first->spec, first->path, &capture->arena);
-    if (user != NULL && !capture->is_paused && hold_user(capture, user, err) != STATUS_OK) {
+    if (user != NULL && !capture->is_paused &&
+        writers__hold_own(&capture->writers, user, &capture->quiesce, err) != STATUS_OK) {
         return (int)err->code;
     }
     capture->consistency = capture->quiesce.consistency;

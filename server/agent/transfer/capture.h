@@ -3,7 +3,7 @@
  *
  * A pool that can clone does so at that instant. Otherwise a running machine's disks are mirrored beforehand, and file
  * system volumes that are in use are copied in passes, so that the pause of their writers covers only the last changes.
- * A container's root is copied while it is paused. */
+ * A container's root is copied while it is paused, and before the other writers are. */
 #ifndef COVEY_SERVER_AGENT_TRANSFER_CAPTURE_H
 #define COVEY_SERVER_AGENT_TRANSFER_CAPTURE_H
 

@@ -124,10 +124,10 @@ static int read_files_in_place(const struct stable_read *read, struct error *err
 {
     struct writers writers = {.host = read->host};
     int status = writers__watch(&writers, &read->volume, err);
+    if (status == STATUS_OK && read->backup == NULL) {
+        status = writers__hold(&writers, err);
+    }
     if (status == STATUS_OK) {
-        if (read->backup == NULL) {
-            writers__hold(&writers);
-        }
         writers__pause(&writers);
         status = volumes__read(read->host, read->volume.spec, read->use, read->ud, err);
     }

@@ -2,13 +2,17 @@
 #include "writers.h"
 
 #include "disk_users.h"
+#include "proto/rpc/rpc.h"
 #include "server/agent/registry/registry.h"
 #include "server/agent/storage/quiesce.h"
 #include "server/model/consistency.h"
 #include <stdlib.h>
 #include <string.h>
 
-enum { HOLD_WAIT_MS_MAX = 30 * 60 * 1000 }; /* a writer may be busy with a copy of its own root */
+enum {
+    HOLD_WAIT_MS_MAX = 30 * 60 * 1000, /* an instance may be busy with another copy */
+    CANCEL_CHECK_MS = 1000,
+};
 
 struct watched_volume {
     struct watched_volume *next;
@@ -88,18 +92,54 @@ static size_t list_free(const struct writers *writers, struct arena *arena, stru
     return count;
 }
 
+static int check_call(const struct writers *writers, struct error *err)
+{
+    return writers->call != NULL && rpc_call_cancelled(writers->call)
+               ? error_set(err, STATUS_CANCELLED, "The copy was cancelled")
+               : STATUS_OK;
+}
+
+/* Another operation can take the instance between the two steps. */
+static int await_and_mark(const struct writers *writers, const struct writer *writer, int64_t until_ms,
+                          struct quiesce *out, struct error *err)
+{
+    while (check_call(writers, err) == STATUS_OK) {
+        struct error why = ERROR_INIT;
+        const int64_t check_ms = time_mono_ms() + CANCEL_CHECK_MS;
+        if (instances__await_idle(writers->host, writer->key, check_ms < until_ms ? check_ms : until_ms, &why) ==
+                STATUS_OK &&
+            quiesce__begin(writers->host, writer->spec, out, &why) == STATUS_OK) {
+            return STATUS_OK;
+        }
+        if (why.cause != CAUSE_BUSY || time_mono_ms() >= until_ms) {
+            *err = why;
+            break;
+        }
+    }
+    return (int)err->code;
+}
+
 static void hold_writer(struct writers *writers, const struct writer *writer, int64_t until_ms)
 {
     struct held_writer *held = xmalloc(sizeof *held);
     struct error err = ERROR_INIT;
-    if (instances__await_idle(writers->host, writer->key, until_ms, &err) != STATUS_OK ||
-        quiesce__begin(writers->host, writer->spec, &held->quiesce, &err) != STATUS_OK) {
+    if (await_and_mark(writers, writer, until_ms, &held->quiesce, &err) != STATUS_OK) {
         log_warn("volume.writer", "instance=%s text=\"%s\"", writer->key, err.text);
         free(held);
         return;
     }
     held->next = writers->held;
     writers->held = held;
+}
+
+/* Whoever has marked this instance may be waiting for one that this copy has marked. */
+static bool is_out_of_order(const struct writers *writers, const char *key)
+{
+    const struct held_writer *held = writers->held;
+    while (held != NULL && strcmp(held->quiesce.one->key, key) < 0) {
+        held = held->next;
+    }
+    return held != NULL || (writers->own != NULL && strcmp(key, writers->own) < 0);
 }
 
 /* `end` is the first key that is left out, or NULL. */
@@ -112,22 +152,24 @@ static void hold_until(struct writers *writers, const char *end)
     const size_t count = list_free(writers, &arena, &list);
     for (size_t i = 0; i < count && (end == NULL || strcmp(list[i].key, end) < 0); i++) {
         if (i == 0 || !str_eq(list[i].key, list[i - 1].key)) {
-            hold_writer(writers, &list[i], until_ms);
+            hold_writer(writers, &list[i], is_out_of_order(writers, list[i].key) ? 0 : until_ms);
         }
     }
     arena_clear(&arena);
 }
 
-void writers__hold_preceding(struct writers *writers)
+int writers__hold_own(struct writers *writers, const InstanceSpec *spec, struct quiesce *out, struct error *err)
 {
-    if (writers->own != NULL) {
-        hold_until(writers, writers->own);
-    }
+    char *key = instances__key(spec->project, spec->name);
+    hold_until(writers, key);
+    writers->own = key;
+    return await_and_mark(writers, &(struct writer){key, spec}, time_mono_ms() + HOLD_WAIT_MS_MAX, out, err);
 }
 
-void writers__hold(struct writers *writers)
+int writers__hold(struct writers *writers, struct error *err)
 {
     hold_until(writers, NULL);
+    return check_call(writers, err);
 }
 
 /* Also finds an instance that has attached a volume since the last call, and has stopped again. */
@@ -183,6 +225,8 @@ const char *writers__resume(struct writers *writers)
 void writers__end(struct writers *writers)
 {
     release_writers(writers);
+    free(writers->own);
+    writers->own = NULL;
     while (writers->volumes != NULL) {
         struct watched_volume *watched = writers->volumes;
         writers->volumes = watched->next;

@@ -46,8 +46,9 @@ uint64_t changes__get_number(FILE *in);
 bool changes__get_bytes(FILE *in, void *data, size_t capacity, size_t *size);
 bool changes__get_text(FILE *in, char *text, size_t capacity);
 
-/* The manifest describes what the copy contains: the entries of each directory, sorted by name, and then ENTRY_NONE. A
- * directory is followed by its entries. A file is followed by its pieces, and then by a piece of length 0. */
+/* The manifest describes what the copy contains. After a header (changes_send.c), it has the entries of each directory,
+ * sorted by name, and then ENTRY_NONE. A directory is followed by its entries. A file is followed by its pieces, and
+ * then by a piece of length 0. */
 enum entry_kind { ENTRY_NONE, ENTRY_FILE, ENTRY_DIRECTORY, ENTRY_SUBVOLUME };
 struct manifest_entry {
     enum entry_kind kind;
@@ -84,6 +85,7 @@ struct file_metadata {
     struct timespec times[2];          /* of the last access and modification */
     struct file_attribute *attributes; /* including ACLs and capabilities */
     size_t attribute_count;
+    bool keeps_hidden; /* `attributes` lacks the hidden ones, because the copy has them already */
 };
 /* `with_hidden` also reads the attributes that need a request to the broker. Returns false and sets errno after a
  * failure. */

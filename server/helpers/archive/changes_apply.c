@@ -56,7 +56,6 @@ static int read_metadata(struct receiver *receiver, struct file_metadata *out, s
 /* `with_hidden`: the file may have hidden attributes that the source's file has lost. */
 static int finish_file(struct receiver *receiver, int fd, bool with_hidden, struct error *err)
 {
-    const struct metadata_target target = {{fd, NULL}, receiver->path, receiver->btrfs, with_hidden};
     struct file_metadata metadata;
     if (read_metadata(receiver, &metadata, err) != STATUS_OK) {
         return (int)err->code;
@@ -64,6 +63,8 @@ static int finish_file(struct receiver *receiver, int fd, bool with_hidden, stru
     if (receiver->path[0] == '\0') { /* the host must be able to rename the volume */
         metadata.flags &= ~(unsigned)FILE_FLAGS_LOCKS;
     }
+    const struct metadata_target target = {
+        {fd, NULL}, receiver->path, receiver->btrfs, with_hidden && !metadata.keeps_hidden};
     return metadata__apply(target, &metadata, &receiver->scratch, err);
 }
 
@@ -278,8 +279,7 @@ static int fill_directory(struct receiver *receiver, int fd, bool existed, struc
     if (status != STATUS_OK || receiver->skips) {
         return status;
     }
-    /* The last pass lacks the hidden attributes of most directories (changes_send.c). */
-    if (finish_file(receiver, fd, existed && receiver->manifest >= 0, err) != STATUS_OK) {
+    if (finish_file(receiver, fd, existed, err) != STATUS_OK) {
         return (int)err->code;
     }
     if (changes__get_number(receiver->in) != 0 &&

@@ -12,7 +12,8 @@
 #include <sys/xattr.h>
 #include <unistd.h>
 
-enum { FLAGS_SHIFT = 32 }; /* the flags share a number with the mode, above the bits that version 0.2 reads */
+enum { FLAGS_SHIFT = 32 };       /* the flags share a number with the mode, above the bits that version 0.2 reads */
+enum { KEEPS_HIDDEN = 1 << 16 }; /* in that number too, above the file's type */
 
 static char attribute_value[XATTR_SIZE_MAX];
 
@@ -153,7 +154,8 @@ int metadata__apply(struct metadata_target target, const struct file_metadata *w
 
 void metadata__put(FILE *out, const struct file_metadata *metadata)
 {
-    changes__put_number(out, metadata->mode | (uint64_t)metadata->flags << FLAGS_SHIFT);
+    changes__put_number(out, metadata->mode | (metadata->keeps_hidden ? KEEPS_HIDDEN : 0U) |
+                                 (uint64_t)metadata->flags << FLAGS_SHIFT);
     changes__put_number(out, metadata->uid);
     changes__put_number(out, metadata->gid);
     for (size_t i = 0; i < 2; i++) {
@@ -170,7 +172,9 @@ void metadata__put(FILE *out, const struct file_metadata *metadata)
 bool metadata__get(FILE *in, struct arena *arena, struct file_metadata *out)
 {
     const uint64_t mode = changes__get_number(in);
-    *out = (struct file_metadata){.mode = (mode_t)mode, .flags = (unsigned)(mode >> FLAGS_SHIFT)};
+    *out = (struct file_metadata){.mode = (mode_t)mode & ~(mode_t)KEEPS_HIDDEN,
+                                  .flags = (unsigned)(mode >> FLAGS_SHIFT),
+                                  .keeps_hidden = (mode & KEEPS_HIDDEN) != 0};
     out->uid = (uid_t)changes__get_number(in);
     out->gid = (gid_t)changes__get_number(in);
     for (size_t i = 0; i < 2; i++) {

@@ -30,8 +30,14 @@ enum {
     SETTLE_S = 2, /* more than the coarsest change times, which have whole seconds */
     HASH_KEY_BYTES = 16,
     LEASE_WAIT_S = 60, /* the kernel breaks a lease after 45 seconds by default */
-    RECENT_S = 3600,   /* more than the time between the last two passes */
     NS_PER_S = 1000000000,
+};
+
+/* The start of a manifest. Only a manifest that a pass has written has more than the key, and only the member that ran
+ * that pass reads it. */
+struct manifest_header {
+    uint8_t key[HASH_KEY_BYTES]; /* of the hashes */
+    int64_t copied_before;       /* the copy has the hidden attributes of directories with an earlier change time */
 };
 
 /* The first name under which this pass has seen a file with several. */
@@ -51,9 +57,11 @@ struct sender {
     bool last;
     bool in_use; /* files may vanish */
     enum copy_scope scope;
-    bool without_disk;           /* a machine's disk is sent as a hole, and no further pass follows */
-    time_t settled_before;       /* 0 if change times do not reveal every write */
-    uint8_t key[HASH_KEY_BYTES]; /* of the hashes; a manifest begins with it */
+    bool without_disk;             /* a machine's disk is sent as a hole, and no further pass follows */
+    time_t settled_before;         /* 0 if change times do not reveal every write */
+    struct manifest_header header; /* of the next manifest */
+    int64_t copied_before;         /* from the old manifest; 0 if the copy is not from an earlier pass */
+    bool is_below_change;          /* the current directory, or one above it, has changed since then */
     EVP_CIPHER_CTX *hasher;
     struct first_name *first_names;
     struct arena names;               /* for first_names */
@@ -432,18 +440,22 @@ static int visit_directory(struct sender *sender, struct visit *visit, struct er
     manifest__put_entry(sender->next, &entry);
     put_change(sender, CHANGE_ENTER, visit->name);
     changes__put_number(sender->out, entry.kind == ENTRY_SUBVOLUME);
+    /* The instance waits for the last pass, which therefore asks the broker only about directories that may have
+     * changed since the previous pass. A rename alters no change times below the directory. */
+    const bool was_below_change = sender->is_below_change;
+    sender->is_below_change = was_below_change || visit->st.st_ctim.tv_sec >= sender->copied_before;
+    const bool with_hidden = !sender->last || !exists || sender->copied_before == 0 || sender->is_below_change;
     if (send_directory(sender, visit->fd, exists ? sender->old : NULL, is_foreign_mount(sender, visit->fd), err) !=
         STATUS_OK) {
         return (int)err->code;
     }
-    /* The instance waits for the last pass, which therefore asks the broker only about directories that may have
-     * changed. The receiver then removes no hidden attribute of a directory. */
-    const bool with_hidden = !sender->last || !exists || visit->st.st_ctim.tv_sec > time(NULL) - RECENT_S;
+    sender->is_below_change = was_below_change;
     if (!metadata__read((struct file_reference){visit->fd, NULL}, &visit->st, with_hidden, &sender->scratch,
                         &metadata) &&
         (!sender->in_use || !helper__has_vanished(errno))) {
         return read_failed(sender, errno, err);
     }
+    metadata.keeps_hidden = !with_hidden && sender->in.broker != BROKER_NONE;
     changes__put_number(sender->out, CHANGE_LEAVE);
     metadata__put(sender->out, &metadata);
     changes__put_number(sender->out, read_only && sender->last);
@@ -521,7 +533,8 @@ static int send_confined(void *ud, struct confined_result *result, struct error 
         return read_failed(sender, errno, err);
     }
     if (sender->next != NULL) {
-        changes__put_bytes(sender->next, sender->key, sizeof sender->key);
+        changes__put_bytes(sender->next, &sender->header,
+                           sender->header.copied_before != 0 ? sizeof sender->header : HASH_KEY_BYTES);
     }
     const int status = send_directory(sender, top, sender->old, false, err);
     close(top);
@@ -573,16 +586,27 @@ static int write_only_manifest(struct sender *sender, struct error *err)
     return sender->out != NULL ? STATUS_OK : error_errno(err, errno, "Failed to open /dev/null");
 }
 
+/* The time is ignored if the clock has been set back since. */
+static bool read_header(struct sender *sender)
+{
+    struct manifest_header old = {0};
+    size_t size = 0;
+    if (!changes__get_bytes(sender->old, &old, sizeof old, &size) || (size != HASH_KEY_BYTES && size != sizeof old)) {
+        return false;
+    }
+    memcpy(sender->header.key, old.key, sizeof old.key);
+    sender->copied_before = old.copied_before <= time(NULL) - SETTLE_S ? old.copied_before : 0;
+    return true;
+}
+
 static int open_manifests(struct sender *sender, const json_t *in, struct error *err)
 {
     const char *old = helper__text(in, "manifest");
-    uint8_t *key = sender->key;
-    size_t size = 0;
+    uint8_t *key = sender->header.key;
     if (*old != '\0' && (sender->old = fopen(old, "re")) == NULL) {
         return error_errno(err, errno, "Failed to open the manifest");
     }
-    if (sender->old != NULL ? !changes__get_bytes(sender->old, key, HASH_KEY_BYTES, &size) || size != HASH_KEY_BYTES
-                            : getrandom(key, HASH_KEY_BYTES, 0) != HASH_KEY_BYTES) {
+    if (sender->old != NULL ? !read_header(sender) : getrandom(key, HASH_KEY_BYTES, 0) != HASH_KEY_BYTES) {
         return error_set(err, STATUS_DATA_LOSS, "The manifest of the volume's copy has no key");
     }
     sender->hasher = EVP_CIPHER_CTX_new();
@@ -599,6 +623,7 @@ static int open_manifests(struct sender *sender, const json_t *in, struct error 
     if (sender->next == NULL) {
         core_oom();
     }
+    sender->header.copied_before = time(NULL) - SETTLE_S;
     if (!has_exact_change_times(sender->in.folder)) {
         return STATUS_OK;
     }

@@ -4,7 +4,9 @@
 #include "set.h"
 
 #include "policy.h"
+#include "server/core/base/daemon.h"
 #include "server/model/compression.h"
+#include "server/model/consistency.h"
 #include "server/model/key_table.h"
 #include "server/services/pools/pools.h"
 #include "server/services/volumes/devices.h"
@@ -23,6 +25,17 @@ static enum freeze freeze_of(const struct instance *instance)
         return FREEZE_IF_POSSIBLE;
     }
     return key_bool(&instance_keys, "backups.freeze", value) ? FREEZE_ALWAYS : FREEZE_NEVER;
+}
+
+/* A member before version 0.4 freezes an instance for the whole copy of its volumes. It pauses no other writers, and
+ * does not report that a volume was in use. */
+static int is_older_member(struct sql *sql, uint64_t member, bool *is_older, struct error *err)
+{
+    int64_t count = 0;
+    const int status = sql_get_int(sql, &count, err, "SELECT count(*) FROM nodes WHERE id = ?1 AND api_extensions < ?2",
+                                   "ii", (int64_t)member, (int64_t)COVEY_API_0_4);
+    *is_older = count > 0;
+    return status;
 }
 
 /* The ID of a part's temporary snapshot. */
@@ -110,16 +123,17 @@ static int plan_capture(struct sql *sql, const char *operation, struct arena *ar
     struct backup *rows = NULL;
     struct instance *instance = NULL;
     size_t count = 0;
-    bool can = false, any = false;
+    bool can = false, any = false, is_older = false;
     int status = backups_load(sql, &(struct backup_filter){.operation = operation}, arena, &rows, &count, err);
     if (status != STATUS_OK || count < 2 || rows[0].instance == 0) {
         return status;
     }
     if (instance_load_id(sql, rows[0].instance, arena, &instance, err) != STATUS_OK ||
+        is_older_member(sql, instance->member, &is_older, err) != STATUS_OK ||
         backup_pool_has_snapshots(sql, instance->pool_id, instance->member, arena, &can, err) != STATUS_OK) {
         return (int)err->code;
     }
-    const bool freezes = freeze_of(instance) != FREEZE_NEVER;
+    const bool freezes = is_older ? freeze_of(instance) == FREEZE_ALWAYS : freeze_of(instance) != FREEZE_NEVER;
     if (!can && !freezes) {
         return STATUS_OK;
     }
@@ -325,6 +339,47 @@ static void apply_freeze_key(struct backup_set *set, const struct instance *inst
     }
 }
 
+/* Sets *runs if an instance that attaches the volume should be running. `paused` is left out; 0 is no instance. */
+static int find_running_user(struct sql *sql, const struct volume *volume, int64_t paused, struct arena *arena,
+                             bool *runs, struct error *err)
+{
+    struct volume_user *users = NULL;
+    size_t count = 0;
+    int64_t found = 0;
+    int status = volume_users(sql, volume, arena, &users, &count, err);
+    for (size_t i = 0; i < count && status == STATUS_OK && found == 0; i++) {
+        status = sql_get_int(sql, &found, err,
+                             "SELECT count(*) FROM instances WHERE id = ?1 AND id <> ?2"
+                             " AND power IN ('starting', 'running', 'overdue')",
+                             "ii", users[i].instance, paused);
+    }
+    *runs = found > 0;
+    return status;
+}
+
+/* Marks the backup of a file system volume that an older member reads file by file while it may be in use. */
+static int judge_for_older_member(struct sql *sql, struct backup_part *part, int64_t instance, struct arena *arena,
+                                  struct error *err)
+{
+    const struct volume *volume = part->owner.volume;
+    bool is_older = false, has_snapshots = false, runs = false;
+    if (volume == NULL || volume->block || volume->iso) {
+        return STATUS_OK;
+    }
+    const int status = is_older_member(sql, part->row.member, &is_older, err);
+    if (status != STATUS_OK || !is_older) {
+        return status;
+    }
+    if (backup_pool_has_snapshots(sql, volume->pool_id, part->row.member, arena, &has_snapshots, err) != STATUS_OK ||
+        find_running_user(sql, volume, part->is_captured ? instance : 0, arena, &runs, err) != STATUS_OK) {
+        return (int)err->code;
+    }
+    if (runs && !has_snapshots) {
+        part->row.consistency = CONSISTENCY_NONE;
+    }
+    return STATUS_OK;
+}
+
 static int load_part(struct sql *sql, struct backup_set *set, struct backup_part *part, const ProtobufCMessage *asked,
                      struct arena *arena, struct error *err)
 {
@@ -367,7 +422,8 @@ int backup_set_load(struct sql *sql, const char *operation, const ProtobufCMessa
     for (size_t i = 0; i < count; i++) {
         struct backup_part *part = &out->parts[(i + count - 1) % count];
         part->row = rows[i];
-        if (load_part(sql, out, part, asked, arena, err) != STATUS_OK) {
+        if (load_part(sql, out, part, asked, arena, err) != STATUS_OK ||
+            judge_for_older_member(sql, part, rows[0].instance, arena, err) != STATUS_OK) {
             return (int)err->code;
         }
     }

@@ -49,10 +49,11 @@ class LockedSubject(Subject):
             os.lchown(path, owner, owner)
             for attribute in ("security.NTACL", "trusted.mark"):
                 os.setxattr(path, attribute, b"%d" % self.changes, follow_symlinks=False)
-        if self.changes % 2:
-            os.setxattr(f"{top}/log", "trusted.odd", b"")
-        else:
-            os.removexattr(f"{top}/log", "trusted.odd")
+        for name in ("log", "sealed"):
+            if self.changes % 2:
+                os.setxattr(f"{top}/{name}", "trusted.odd", b"")
+            else:
+                os.removexattr(f"{top}/{name}", "trusted.odd")
         if self.changes == 1:
             os.chown(f"{top}/constant", owner, owner)
         chattr(top, "+a", "log")

@@ -8,7 +8,7 @@ from typing import Any
 import harness
 import restic_targets
 from crashes import allow_crashes, waiting_at
-from harness import Cluster, Member, busybox_image, main, needs_covey, test
+from harness import Cluster, Member, busybox_image, main, needs_covey, test, wait_until
 
 VOLUME = "/1.0/storage-pools/default/volumes/custom/data"
 LAST_PAGE = 1_000_000  # in units of 8 bytes
@@ -54,6 +54,12 @@ def assert_whole_archive(path: pathlib.Path) -> None:
             assert_whole(file.read())
 
 
+def first_page(server: Member, name: str) -> bytes:
+    pid = server.rest.get(f"/1.0/instances/{name}/state")["pid"]
+    with open(f"/proc/{pid}/root/data/{name}", "rb") as file:
+        return file.read(8)
+
+
 def newest_stored(server: Member, kind: str) -> Any:
     return [one for one in server.rest.get(f"{restic_targets.TARGET}/backups") if one["kind"] == kind][-1]
 
@@ -82,6 +88,15 @@ def copies_pause_all_writers() -> None:
         metadata = wait_for(server, operation)["metadata"]
         assert "consistency" not in metadata, metadata
         assert_whole_archive(top / "backups" / metadata["volumes"][0])
+
+    # Only its own instance waits for the copy of a root.
+    with waiting_at(server, "snapshot:one-of-several", lambda: server.rest.post(
+            "/1.0/instances/a/backups", {"target": {"name": "off"}}, wait=False)) as operation:
+        before = first_page(server, "b")
+        wait_until(lambda: first_page(server, "b") != before, 60, "a write of the other instance")
+    metadata = wait_for(server, operation)["metadata"]
+    assert "consistency" not in metadata, metadata
+    assert_whole_archive(top / "backups" / metadata["volumes"][0])
 
     server.covey("storage", "volume", "snapshot", "default", "data", "early")
     for source, name in (("data", "live"), ("data/early", "early")):
