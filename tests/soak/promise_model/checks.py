@@ -59,17 +59,35 @@ def broken_promise(instance, promise, contents, clock_error=0):
 
 
 def recover(world, instance, target, **fields):
-    """Returns the plan. As a user would, the request names the instance and lets covey choose the backup."""
-    body = {"source": instance.name, "allow_incomplete": True} | fields
+    """Returns the plan. Unless `fields` has a key, covey chooses the backup."""
+    body = {"allow_incomplete": True} | ({} if "key" in fields else {"source": instance.name}) | fields
     done = world.rest.post(f"/1.0/backup-targets/{target}/recover?project={instance.project}", body, timeout=SECONDS)
     return done.get("metadata", done)["plan"]  # a dry run is no operation
 
 
-def restored_contents(world, instance, target):
+def choose(world, instance, promise):
+    """The backup that a user gets. A recovery by name may differ from the catalog's choice only if the recovery is
+    refused or incomplete, and if the promise has a warning."""
+    target = promise.target
+    key = world.rest.get(f"/1.0/backup-targets/{target}/choice?project={instance.project}&source={instance.name}",
+                         timeout=SECONDS)["backup"]["key"]
+    world.observe_backups()
+    try:
+        plan = recover(world, instance, target, name="check", dry_run=True)
+    except RestError:
+        if not promise.warnings:
+            raise
+    else:
+        is_announced = promise.warnings and any(one["incomplete"] for one in plan["notes"])
+        assert plan["objects"][0]["key"] == key or is_announced, f"{key} is promised, but the recovery is {plan}"
+    return world.backups[target, key]
+
+
+def restored_contents(world, instance, backup):
     """Restores a copy, reads it, and deletes it."""
     copy = Instance("", name=world.new_name("check"), project=instance.project)
-    world.note(f"  restoring {instance.name} from {target} as {copy.name}")
-    plan = recover(world, instance, target, name=copy.name)
+    world.note(f"  restoring {instance.name} from {backup.target} as {copy.name}")
+    plan = recover(world, instance, backup.target, key=backup.key, name=copy.name, to_project=instance.project)
     record = world.rest.get(copy.url())
     contents = read_contents(world.rest, record)
     world.eventually(f"the deletion of {copy.name}", lambda: not world.rest.delete(copy.url()))
@@ -103,12 +121,10 @@ def wrong_total_loss(world, instance, promise):
         return usable and f"{promise.summary} But these exist: {usable}"
     target = promise.target
     try:
-        plan = recover(world, instance, target, name="check", dry_run=True)
-        world.observe_backups()
-        chosen = world.backups[target, plan["objects"][0]["key"]]
+        chosen = choose(world, instance, promise)
         state = (chosen.key, tuple(instance.disks), tuple(promise.warnings), world.target_changes)
         if instance.proven[:1] != (state,):
-            instance.proven = (state, restored_contents(world, instance, target))
+            instance.proven = (state, restored_contents(world, instance, chosen))
     except RestError as error:
         return not has_known_cause(world, target) and f"{promise.summary} But the restore fails: {error}"
     wrong = broken_promise(instance, promise, instance.proven[1], chosen.clock_error)

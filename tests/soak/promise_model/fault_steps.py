@@ -73,6 +73,7 @@ def break_target(world, instance):
         world.wait_for_operations()
     del world.faults[target.name]
     world.target_changes += 1
+    delete_flawed(world, target, lambda record: record["missing_volumes"])  # the step delete_part leaves such sets
     result = verify(world, target)
     assert result.returncode == 0, f"after the fault: {result.stdout}{result.stderr}"
     steps.night(world, days=1)
@@ -96,17 +97,18 @@ def damage_target(world, instance):
             world.attempt(f"backup create {target.name} {one}")
     for _ in range(2):
         if verify(world, target).returncode:
-            delete_damaged(world, target)
+            delete_flawed(world, target, lambda record: record["verdict"] == "damaged")
+            delete_flawed(world, target, lambda record: record["missing_volumes"])
     result = verify(world, target)
     assert result.returncode == 0, f"after the advice was followed: {result.stdout}{result.stderr}"
     world.damaged.clear()
     world.target_changes += 1
 
 
-def delete_damaged(world, target):
+def delete_flawed(world, target, is_flawed):
     world.observe_backups()
     for key, record in list(world.listed.items()):
-        if key[0] == target.name and record["verdict"] == "damaged":
+        if key[0] == target.name and is_flawed(record):
             world.delete_backup(world.backups[key])
 
 
@@ -197,7 +199,6 @@ def lose_all_hosts(world, instance):
             shared = [volume for volume in one.volumes if volume.uid in attached_volumes(records[one.uid])
                       and sum(volume.uid in attached_volumes(other) for other in records.values()) > 1]
             promise.warnings += [f"The restore lacks a copy of its own of {volume.name}" for volume in shared]
-            chosen = world.backups[target.name, checks.recover(world, one, target.name, name="check", dry_run=True)
-                                   ["objects"][0]["key"]]
+            chosen = checks.choose(world, one, promise)
             wrong = checks.broken_promise(one, promise, contents, chosen.clock_error)
             assert not wrong or chosen.clock_error > 0, f"the restore of {one.name} into a new server: {wrong}"
