@@ -22,6 +22,7 @@ def wrong_clock(world, instance):
         steps.night(world, days=1)
     else:
         steps.back_up(world, instance)
+    world.wait_for_operations()
     world.observe_backups()
     world.clock.set_error(0)
     steps.write(world, instance)

@@ -1,5 +1,6 @@
 """One seed's cluster, targets, clock and model; and the table of steps."""
 import contextlib
+import datetime
 import os
 import pathlib
 import struct
@@ -41,6 +42,7 @@ class Clock:
     def __init__(self):
         self.path, self.offset, self.error = pathlib.Path(harness.CURRENT.dir, "clock"), 0, 0
         self.went_back = False  # since the last night
+        self.last_error = 0
         self.path.write_bytes(bytes(8))
         # Ahead of the real time, so that no error leads to a time before the certificates; and far from any night.
         self.go_to(40, 12 * 3600)
@@ -50,9 +52,14 @@ class Clock:
 
     def set_error(self, seconds):
         self.went_back |= seconds < self.error
-        self.error = seconds
+        self.error, self.last_error = seconds, seconds or self.last_error
         with self.path.open("r+b") as file:
             file.write(struct.pack("q", self.offset + self.error))
+
+    def error_at(self, stamp):
+        """Of a backup that has just appeared. It may have begun before the clock was corrected."""
+        shown = datetime.datetime.fromisoformat(stamp).timestamp()
+        return self.error or self.last_error * (abs(shown - self.now() - self.last_error) < 3600)
 
     def go_to(self, days, second_of_day):
         self.offset += (int(self.now()) // DAY + days) * DAY + second_of_day - int(self.now())
@@ -189,8 +196,8 @@ class World(Session):
             return (record["kind"], record["pool"], record["name"]) == ("volume", disk.pool, disk.name)
         disk = next(filter(is_owner, self.instances + self.volumes), None)
         self.note(f"  {target} has gained {record['key']}")
-        return Backup(record["key"], target, disk, bool(disk and disk.content), len(self.backups), self.clock.error,
-                      record["scheduled"], record["created_at"])
+        return Backup(record["key"], target, disk, bool(disk and disk.content), len(self.backups),
+                      self.clock.error_at(record["created_at"]), record["scheduled"], record["created_at"])
 
     def backups_of(self, disk, target=None):
         """Those that are listed, oldest first."""
