@@ -168,7 +168,7 @@ static int shift_clone(struct host *host, const char *folder, const struct id_ra
 /* Whoever may create a privileged container gains nothing from the metadata that only such a container can set. */
 static bool is_trusted(const struct unpacking *in)
 {
-    return in->spec != NULL ? in->spec->allows_privileged : in->volume->allows_privileged;
+    return in->spec != NULL ? in->spec->allows_privileged : in->volume != NULL && in->volume->allows_privileged;
 }
 
 static int fill_from_restic(const struct unpacking *in, const char *folder, const struct id_ranges *ids,

@@ -190,6 +190,7 @@ static ssize_t exchange(int fd, size_t value_bytes)
 /* Sends the request, whose value has `value_bytes`. Returns the size of the answer's value, or -1 with errno. */
 static ssize_t ask(struct file_reference file, enum action action, const char *name, size_t value_bytes)
 {
+    covey_assert(file.fd >= 0 || file.name != NULL);
     const int fd = file.fd >= 0 ? file.fd : open(file.name, O_PATH | O_NOFOLLOW | O_CLOEXEC);
     if (fd < 0) {
         return -1;
