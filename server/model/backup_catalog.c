@@ -1,6 +1,7 @@
 /* Orders the backups, finds their sets, and decides which ones are held. See backup_catalog.h. */
 #include "backup_catalog.h"
 
+#include "catalog_private.h"
 #include <stdlib.h>
 #include <string.h>
 
@@ -141,6 +142,35 @@ const struct stored *catalog_damaged_part(const struct stored *backup)
     return NULL;
 }
 
+const struct stored *catalog__unread_part(const struct stored *backup)
+{
+    if (backup->verdict.failed) {
+        return backup;
+    }
+    for (size_t i = 0; i < backup->volume_count; i++) {
+        if (backup->volumes[i]->verdict.failed) {
+            return backup->volumes[i];
+        }
+    }
+    return NULL;
+}
+
+static bool is_sound(const struct stored *backup)
+{
+    return backup->is_whole && catalog__unread_part(backup) == NULL;
+}
+
+bool catalog__is_verified(const struct stored *backup)
+{
+    return backup->verdict.kind == VERDICT_GOOD && is_sound(backup);
+}
+
+/* A verification of a share of the data finds no backup good. */
+static bool has_no_finding(const struct stored *backup)
+{
+    return backup->verdict.attempted && is_sound(backup);
+}
+
 /* ---- holds ---- */
 
 static void hold_part(struct stored *part, enum backup_hold hold, const struct stored *cause)
@@ -180,9 +210,37 @@ static struct stored *last_with(struct stored *const *history, size_t count, boo
     return flawed;
 }
 
-static bool has_passed(const struct stored *backup)
+/* Holds and returns the result of last_with(). If that is unreadable, the last sound one is held as well. */
+static struct stored *hold_last(struct stored *const *history, size_t count, bool (*has_quality)(const struct stored *),
+                                enum backup_hold hold)
+{
+    struct stored *last = last_with(history, count, has_quality);
+    if (last == NULL) {
+        return NULL;
+    }
+    hold_set(last, hold);
+    for (size_t i = 0; i < count; i++) {
+        if (has_quality(history[i]) && is_sound(history[i])) {
+            hold_set(history[i], hold);
+            break;
+        }
+    }
+    return last;
+}
+
+bool catalog__has_passed(const struct stored *backup)
+{
+    return backup->passed_rehearsal && !backup->failed_rehearsal;
+}
+
+static bool has_ever_passed(const struct stored *backup)
 {
     return backup->passed_rehearsal;
+}
+
+static bool has_contents(const struct stored *backup)
+{
+    return !backup->facts.empty && !backup->facts.unmeasured;
 }
 
 static bool may_have_contents(const struct stored *backup)
@@ -204,6 +262,42 @@ static bool needs_rehearsed(struct stored *const *history, size_t count)
     return false;
 }
 
+struct hold_causes catalog__hold_causes(struct stored *const *history, size_t count)
+{
+    struct hold_causes causes = {0};
+    for (size_t i = 0; i < count && causes.unread == NULL && !has_no_finding(history[i]); i++) {
+        causes.unread = catalog__unread_part(history[i]) != NULL ? history[i] : NULL;
+    }
+    size_t measured = 0;
+    while (measured < count && history[measured]->facts.unmeasured) {
+        measured++;
+    }
+    if (measured < count && history[measured]->facts.empty && !history[0]->facts.is_spool) {
+        causes.empty = history[measured];
+    }
+    return causes;
+}
+
+/* An unmeasured backup before the empty one may have the last contents, but it replaces none that is known to have
+ * some. If there is no such backup, the first unmeasured one is the most likely to precede the loss. */
+static void hold_contents(struct stored *const *history, size_t count, const struct stored *empty)
+{
+    for (; history[0] != empty; count--) {
+        history++;
+    }
+    struct stored *possible = hold_last(history, count, may_have_contents, HOLD_LAST_CONTENTS);
+    struct stored *filled = hold_last(history, count, has_contents, HOLD_LAST_CONTENTS);
+    for (size_t i = count; filled == NULL && i-- > 0;) {
+        if (history[i]->facts.unmeasured) {
+            hold_set(history[i], HOLD_LAST_CONTENTS);
+            filled = possible;
+        }
+    }
+    if (filled != NULL) {
+        filled->is_last_contents = empty->facts.emptied;
+    }
+}
+
 static void decide_history(struct stored *const *history, size_t count)
 {
     const struct stored *last = history[0];
@@ -214,15 +308,17 @@ static void decide_history(struct stored *const *history, size_t count)
             hold_set(history[i], HOLD_LAST_WHOLE);
         }
     }
-    struct stored *rehearsed = needs_rehearsed(history, count) ? last_with(history, count, has_passed) : NULL;
-    if (rehearsed != NULL) {
-        hold_set(rehearsed, HOLD_LAST_REHEARSED);
+    const struct hold_causes causes = catalog__hold_causes(history, count);
+    if (causes.unread != NULL && last->name.kind != STORED_CONFIGURATION &&
+        hold_last(history, count, catalog__is_verified, HOLD_LAST_WHOLE) == NULL) {
+        hold_last(history, count, has_no_finding, HOLD_LAST_WHOLE);
     }
-    const bool needs_contents = last->facts.empty && !last->facts.is_spool;
-    struct stored *filled = needs_contents ? last_with(history, count, may_have_contents) : NULL;
-    if (filled != NULL) {
-        hold_set(filled, HOLD_LAST_CONTENTS);
-        filled->is_last_contents = last->facts.emptied;
+    if (needs_rehearsed(history, count) &&
+        hold_last(history, count, catalog__has_passed, HOLD_LAST_REHEARSED) == NULL) {
+        hold_last(history, count, has_ever_passed, HOLD_LAST_REHEARSED);
+    }
+    if (causes.empty != NULL) {
+        hold_contents(history, count, causes.empty);
     }
 }
 
@@ -286,6 +382,9 @@ const char *catalog_explain_hold(const struct stored *backup, struct arena *aren
     if (backup->hold == HOLD_NONE) {
         return "";
     }
+    const bool awaits_verification = backup->hold == HOLD_LAST_WHOLE && !backup->held_for->is_newest;
+    const char *reason = awaits_verification ? "that has passed a verification, because a later one could not be read"
+                                             : reasons[backup->hold];
     return arena_printf(arena, "Kept %s the last backup of %s %s.", backup->held_for == backup ? "as" : "with",
-                        stored_subject(&backup->held_for->name, arena), reasons[backup->hold]);
+                        stored_subject(&backup->held_for->name, arena), reason);
 }

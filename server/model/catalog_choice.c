@@ -230,9 +230,18 @@ static bool is_last_contents(const struct stored *backup)
     return backup->is_last_contents;
 }
 
-static bool has_passed(const struct stored *backup)
+void catalog__explain_unread(const struct backup_catalog *catalog, const struct stored *part,
+                             struct catalog_notes *notes, struct arena *arena)
 {
-    return backup->passed_rehearsal;
+    if (!part->verdict.failed) {
+        return;
+    }
+    const struct stored *good = find_earlier(catalog, part, catalog__is_verified);
+    catalog_note(notes, false, arena,
+                 arena_printf(arena, "The last verification could not read the backup of %s (%s)%s%s",
+                              stored_subject(&part->name, arena), part->verdict.reason,
+                              good != NULL ? "; the last one that was found good is of " : "",
+                              good != NULL ? stored_time_text(good, arena) : ""));
 }
 
 void catalog_explain_part(const struct backup_catalog *catalog, const struct stored *part, struct catalog_notes *notes,
@@ -240,6 +249,7 @@ void catalog_explain_part(const struct backup_catalog *catalog, const struct sto
 {
     const char *subject = stored_subject(&part->name, arena);
     const struct stored *filled = part->facts.empty ? find_earlier(catalog, part, is_last_contents) : NULL;
+    catalog__explain_unread(catalog, part, notes, arena);
     if (filled != NULL) {
         catalog_note(notes, false, arena,
                      arena_printf(arena, "The backup of %s is empty; the last one with contents is of %s", subject,
@@ -265,7 +275,7 @@ void catalog_explain_backup(const struct backup_catalog *catalog, const struct s
                                   stored_time_text(backup, arena)));
     }
     if (backup->failed_rehearsal) {
-        const struct stored *passed = find_earlier(catalog, backup, has_passed);
+        const struct stored *passed = find_earlier(catalog, backup, catalog__has_passed);
         catalog_note(notes, false, arena,
                      arena_printf(arena, "The backup has failed its last rehearsal%s%s",
                                   passed != NULL ? "; the last one that has passed is of " : "",

@@ -16,6 +16,7 @@ static const struct {
                {"others-", offsetof(struct backup_facts, other_volumes)}},
   flags[] = {{"empty", offsetof(struct backup_facts, empty)},
              {"emptied", offsetof(struct backup_facts, emptied)},
+             {"unmeasured", offsetof(struct backup_facts, unmeasured)},
              {"spool", offsetof(struct backup_facts, is_spool)},
              {"rehearses", offsetof(struct backup_facts, holds_rehearsed)}};
 

@@ -128,6 +128,7 @@ struct restoring {
     struct restore_choice *choice;
     struct arena *arena;
     int64_t before_ms;
+    const json_t *volumes, *instances; /* the records of the configuration */
     struct restored_object **by_id, **by_name;
     struct candidates *candidates; /* one for each object */
 };
@@ -356,6 +357,37 @@ static void note_flaw(struct restored_object *object, struct arena *arena)
     }
 }
 
+/* Versions before 0.4 did not record the disks of instances. The volume has evidently left the instance's sets if it
+ * has a schedule of its own, or a later backup with another instance. */
+static bool has_left_sets(const struct restoring *in, const struct restored_object *volume, const struct stored *part)
+{
+    const json_t *record = json_array_get(in->volumes, (size_t)(volume - in->choice->objects));
+    const struct candidates *list = candidates_of(in, volume);
+    bool has_left = *text_of(json_object_get(record, "config"), "backups.schedule") != '\0';
+    for (size_t i = 0; i < list->own_count && !has_left; i++) {
+        const struct stored *other = list->own[i];
+        has_left = other->order > part->order && other->name.created_ms < in->before_ms && other->instance != NULL &&
+                   owner_of(in, other->instance) == NULL;
+    }
+    return has_left;
+}
+
+/* Whether the instance attaches the volume in the configuration. `part` is the volume's backup in the chosen set. */
+static bool still_attaches(const struct restoring *in, const struct restored_object *instance,
+                           const struct restored_object *volume, const struct stored *part)
+{
+    const size_t index = (size_t)(instance - in->choice->objects) - json_array_size(in->volumes);
+    const json_t *disks = json_object_get(json_array_get(in->instances, index), "disks");
+    const char *wanted = arena_printf(in->arena, "%s/%s", volume->name.pool, volume->name.name);
+    for (size_t i = 0; i < json_array_size(disks); i++) {
+        const char *disk = json_string_value(json_array_get(disks, i));
+        if (disk != NULL && str_prefix(disk, wanted) && strchr("/", disk[strlen(wanted)]) != NULL) {
+            return true; /* the source is the volume, or a directory in it */
+        }
+    }
+    return disks == NULL && !has_left_sets(in, volume, part);
+}
+
 /* A volume that several instances share gets the latest of their sets. */
 static void choose_instance(const struct restoring *in, struct restored_object *object)
 {
@@ -375,7 +407,8 @@ static void choose_instance(const struct restoring *in, struct restored_object *
     for (size_t i = 0; i < choice.backup->volume_count && !object->is_predecessor; i++) {
         const struct stored *part = choice.backup->volumes[i];
         struct restored_object *volume = owner_of(in, part);
-        if (volume != NULL && part->is_whole && (volume->backup == NULL || part->order > volume->backup->order)) {
+        if (volume != NULL && part->is_whole && still_attaches(in, object, volume, part) &&
+            (volume->backup == NULL || part->order > volume->backup->order)) {
             volume->backup = part;
         }
     }
@@ -411,6 +444,13 @@ static void note_other_instants(const struct restoring *in, struct restored_obje
     }
 }
 
+static void note_unread(const struct restoring *in, struct restored_object *object)
+{
+    if (object->backup != NULL) {
+        catalog__explain_unread(in->catalog, object->backup, &object->notes, in->arena);
+    }
+}
+
 static void for_each(const struct restoring *in, enum stored_kind kind,
                      void (*step)(const struct restoring *, struct restored_object *))
 {
@@ -426,8 +466,10 @@ int catalog_choose_objects(struct backup_catalog *catalog, const struct restore_
                            struct error *err)
 {
     struct restoring in = {.catalog = catalog, .choice = choice, .arena = arena, .before_ms = query->before_ms};
-    read_objects(json_object_get(configuration, "volumes"), STORED_VOLUME, choice, arena);
-    read_objects(json_object_get(configuration, "instances"), STORED_INSTANCE, choice, arena);
+    in.volumes = json_object_get(configuration, "volumes");
+    in.instances = json_object_get(configuration, "instances");
+    read_objects(in.volumes, STORED_VOLUME, choice, arena);
+    read_objects(in.instances, STORED_INSTANCE, choice, arena);
     in.by_id = sort_objects(&in, compare_ids);
     in.by_name = sort_objects(&in, compare_names);
     in.candidates = arena_alloc(arena, (choice->object_count + 1) * sizeof *in.candidates);
@@ -438,5 +480,7 @@ int catalog_choose_objects(struct backup_catalog *catalog, const struct restore_
     for_each(&in, STORED_INSTANCE, choose_instance);
     for_each(&in, STORED_VOLUME, choose_volume);
     for_each(&in, STORED_INSTANCE, note_other_instants);
+    for_each(&in, STORED_VOLUME, note_unread);
+    for_each(&in, STORED_INSTANCE, note_unread);
     return STATUS_OK;
 }

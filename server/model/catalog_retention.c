@@ -1,6 +1,8 @@
 /* Decides which scheduled backups retention deletes. See backup_catalog.h. */
 #include "backup_catalog.h"
 
+#include "catalog_private.h"
+
 /* Later backups neither count nor are deleted, so two overlapping runs cannot delete each other's. */
 static bool competes(const struct stored *fresh, const struct stored *other)
 {
@@ -24,17 +26,19 @@ static bool has_living_set(const struct catalog_rule *rule, const struct stored 
     return volume->instance != NULL && !volume->instance->is_expired;
 }
 
-static void expire_unless_needed(const struct catalog_rule *rule, struct stored *backup)
+static void expire_unless_needed(const struct catalog_rule *rule, const struct hold_causes *causes,
+                                 struct stored *backup)
 {
     const bool stays_with_set = backup->name.kind == STORED_VOLUME && has_living_set(rule, backup);
-    backup->is_expired = backup->hold == HOLD_NONE && !stays_with_set;
+    backup->is_expired =
+        backup->hold == HOLD_NONE && !stays_with_set && backup != causes->unread && backup != causes->empty;
 }
 
 static struct retained retained_of(const struct catalog_rule *rule, const struct stored *backup)
 {
     return (struct retained){.created_ms = backup->name.created_ms,
                              .east_s = rule->east_s(backup->name.created_ms),
-                             .is_flawed = !backup->is_whole,
+                             .is_flawed = !backup->is_whole || catalog__unread_part(backup) != NULL,
                              .is_future = backup->is_future};
 }
 
@@ -48,6 +52,7 @@ void catalog_expire(const struct backup_catalog *catalog, const struct catalog_r
     const size_t length = catalog_history(catalog, &fresh->name, &history);
     struct stored **ruled = arena_alloc(arena, (length + 1) * sizeof(void *));
     struct retained *results = arena_alloc(arena, (length + 1) * sizeof *results);
+    const struct hold_causes causes = catalog__hold_causes(history, length);
     size_t count = 1;
     results[0] = retained_of(rule, fresh);
     for (size_t i = 0; i < length; i++) {
@@ -55,7 +60,7 @@ void catalog_expire(const struct backup_catalog *catalog, const struct catalog_r
             continue;
         }
         if (is_attempt(rule, fresh, history[i])) {
-            expire_unless_needed(rule, history[i]);
+            expire_unless_needed(rule, &causes, history[i]);
         } else {
             ruled[count] = history[i];
             results[count++] = retained_of(rule, history[i]);
@@ -64,7 +69,7 @@ void catalog_expire(const struct backup_catalog *catalog, const struct catalog_r
     retention_select(&rule->keep, results, count);
     for (size_t i = 1; i < count; i++) {
         if (!results[i].keep) {
-            expire_unless_needed(rule, ruled[i]);
+            expire_unless_needed(rule, &causes, ruled[i]);
         }
     }
 }

@@ -4,6 +4,7 @@
 #include "protection.h"
 #include "server/model/volume_contents.h"
 #include <inttypes.h>
+#include <string.h>
 
 struct comparison {
     const struct protection *before, *after;
@@ -38,23 +39,23 @@ static const char *explain_obstacle(enum backup_obstacle obstacle)
     return "";
 }
 
-static void compare_retention(const struct comparison *in)
+enum { RETENTION_RULES = 4 };
+
+static int64_t kept_by(const struct retention *keep, size_t rule)
 {
-    const struct retention *before = &in->before->backups.plan.keep, *after = &in->after->backups.plan.keep;
-    const struct {
-        const char *unit;
-        int64_t before, after;
-    } rules[] = {{"", before->last, after->last},
-                 {" daily backups", before->daily, after->daily},
-                 {" weekly backups", before->weekly, after->weekly},
-                 {" monthly backups", before->monthly, after->monthly}};
-    for (size_t i = 0; i < sizeof rules / sizeof *rules; i++) {
-        if (rules[i].after < rules[i].before) {
-            WARN(in,
-                 "Retention keeps %s%" PRId64 "%s instead of %" PRId64
-                 ", so the next scheduled backup can delete older ones.",
-                 i == 0 ? "the newest " : "", rules[i].after, rules[i].unit, rules[i].before);
-        }
+    const int64_t numbers[RETENTION_RULES] = {keep->last, keep->daily, keep->weekly, keep->monthly};
+    return numbers[rule];
+}
+
+/* `subject` is "" for the instance. */
+static void compare_rule(const struct comparison *in, const char *subject, size_t rule, int64_t before, int64_t after)
+{
+    static const char *const units[RETENTION_RULES] = {"", " daily backups", " weekly backups", " monthly backups"};
+    if (after < before) {
+        WARN(in,
+             "Retention%s keeps %s%" PRId64 "%s instead of %" PRId64
+             ", so the next scheduled backup can delete older ones.",
+             subject, rule == 0 ? "the newest " : "", after, units[rule], before);
     }
 }
 
@@ -78,7 +79,9 @@ static void compare_backups(const struct comparison *in)
     if (after->plan.without_snapshots && !before->plan.without_snapshots) {
         WARN(in, "Its scheduled backups no longer contain its snapshots.");
     }
-    compare_retention(in);
+    for (size_t rule = 0; rule < RETENTION_RULES; rule++) {
+        compare_rule(in, "", rule, kept_by(&before->plan.keep, rule), kept_by(&after->plan.keep, rule));
+    }
 }
 
 /* ---- failover ---- */
@@ -168,13 +171,108 @@ static bool keeps_last_contents(const struct protection *protection)
     return config_flag(&protection->instance->expanded.config, KEEP_LAST_CONTENTS_KEY, true) != 0;
 }
 
+/* ---- volumes: only what the sentences about the instance and its gaps leave out ---- */
+
+struct volume_change {
+    const struct volume_policy *before, *after;
+    const char *name; /* POOL/NAME */
+};
+
+static bool has_new_backup_gap(const struct comparison *in, const struct volume *volume)
+{
+    const char *key = arena_printf(in->arena, "backup %" PRId64, volume->id);
+    for (size_t i = 0; i < in->after->gap_count && protection__has_backups(in->before); i++) {
+        const struct protection_gap *gap = &in->after->gaps[i];
+        if (str_prefix(gap->key, key) && strchr(" ", gap->key[strlen(key)]) != NULL && !has_gap(in->before, gap)) {
+            return true;
+        }
+    }
+    return false;
+}
+
+static bool has_own_schedule(const struct volume_policy *policy)
+{
+    return !str_empty(settings_get(&policy->volume->config, "backups.schedule"));
+}
+
+static void compare_volume_schedule(const struct comparison *in, const struct volume_change *volume)
+{
+    const struct backup_plan *before = &volume->before->plan, *after = &volume->after->plan;
+    if ((!has_own_schedule(volume->before) && !has_own_schedule(volume->after)) ||
+        has_new_backup_gap(in, volume->after->volume)) {
+        return;
+    }
+    if (!backup_schedule_is_active(after->schedule)) {
+        WARN(in, "The volume %s is no longer backed up, because %s.", volume->name,
+             explain_obstacle(BACKUP_OBSTACLE_NO_SCHEDULE));
+    } else if (!str_empty(before->target) && str_empty(after->target)) {
+        WARN(in, "The volume %s is no longer backed up to %s, because %s.", volume->name, before->target,
+             explain_obstacle(BACKUP_OBSTACLE_NO_TARGET));
+    } else if (backup_schedule_is_rarer(after->schedule, before->schedule)) {
+        WARN(in, "The volume %s is backed up less often: %s instead of %s.", volume->name,
+             protection__schedule_text(after->schedule, in->arena),
+             protection__schedule_text(before->schedule, in->arena));
+    }
+}
+
+static void compare_volume_backups(const struct comparison *in, const struct volume_change *volume)
+{
+    const struct backup_plan *before = &volume->before->plan, *after = &volume->after->plan;
+    const struct backup_plan *root_before = &in->before->backups.plan, *root_after = &in->after->backups.plan;
+    if (after->without_snapshots && !before->without_snapshots &&
+        (root_before->without_snapshots || !root_after->without_snapshots)) {
+        WARN(in, "The scheduled backups of the volume %s no longer contain its snapshots.", volume->name);
+    }
+    for (size_t rule = 0; rule < RETENTION_RULES; rule++) {
+        const int64_t old = kept_by(&before->keep, rule), now = kept_by(&after->keep, rule);
+        if (old != kept_by(&root_before->keep, rule) || now != kept_by(&root_after->keep, rule)) {
+            compare_rule(in, arena_printf(in->arena, " of the volume %s", volume->name), rule, old, now);
+        }
+    }
+}
+
+static void compare_volume(const struct comparison *in, const struct volume_policy *before,
+                           const struct volume_policy *after)
+{
+    const struct volume_change volume = {before, after,
+                                         arena_printf(in->arena, "%s/%s", after->volume->pool, after->volume->name)};
+    const bool was_backed_up = backup_schedule_is_active(before->plan.schedule);
+    const bool stays_backed_up = was_backed_up && backup_schedule_is_active(after->plan.schedule);
+    const bool stays_replicated = (scope_of(in->before) & scope_of(in->after) & GAP_FAILOVER) != 0;
+    if (was_backed_up) {
+        compare_volume_schedule(in, &volume);
+    }
+    if (stays_backed_up) {
+        compare_volume_backups(in, &volume);
+    }
+    if ((stays_backed_up || stays_replicated) &&
+        config_flag(&before->volume->config, KEEP_LAST_CONTENTS_KEY, true) != 0 &&
+        config_flag(&after->volume->config, KEEP_LAST_CONTENTS_KEY, true) == 0) {
+        WARN(in, "If the volume %s becomes empty, the last copy with contents is no longer kept.", volume.name);
+    }
+}
+
+static void compare_volumes(const struct comparison *in)
+{
+    const struct backup_policy *before = &in->before->backups, *after = &in->after->backups;
+    for (size_t i = 0; i < after->volume_count; i++) {
+        for (size_t k = 0; k < before->volume_count; k++) {
+            if (before->volumes[k].volume->id == after->volumes[i].volume->id) {
+                compare_volume(in, &before->volumes[k], &after->volumes[i]);
+            }
+        }
+    }
+}
+
 void protection__compare(const struct protection *before, const struct protection *after, char ***list, size_t *count,
                          struct arena *arena)
 {
-    const struct comparison in = {before, after, list, count, arena};
+    struct comparison in = {.before = before, .after = after, .list = list, .arena = arena};
+    in.count = count;
     const unsigned lasting = scope_of(before) & scope_of(after);
     compare_backups(&in);
     compare_failover(&in);
+    compare_volumes(&in);
     for (const struct protection_gap *gap = after->gaps; gap < after->gaps + after->gap_count; gap++) {
         if ((gap->scope & lasting) != 0 && !has_gap(before, gap)) {
             WARN(&in, "%s", gap->text);

@@ -32,7 +32,7 @@ struct review {
     size_t touch_count;
     struct reviewed_instance *instances;
     size_t skipped;  /* instances for which the time did not suffice */
-    bool incomplete; /* a state could not be read */
+    bool incomplete; /* a state could not be read, or the search for instances took too long */
 };
 
 static void note_row(struct review **slot, const struct changed_row *row)
@@ -115,10 +115,12 @@ static int review_touched(struct review *review, struct sql *before, struct sql 
 {
     struct id_list ids;
     const int64_t until_ms = time_mono_ms() + REVIEW_MS;
-    if (touched_instances(before, after, review->touches, review->touch_count, &review->arena, &ids, err) !=
+    struct search_limit limit = {.until_ms = until_ms, .steps_min = REVIEWED_MIN};
+    if (touched_instances(before, after, review->touches, review->touch_count, &limit, &review->arena, &ids, err) !=
         STATUS_OK) {
         return (int)err->code;
     }
+    review->incomplete = review->incomplete || limit.is_reached;
     for (size_t i = 0; i < ids.count; i++) {
         if (i >= REVIEWED_MIN && time_mono_ms() >= until_ms) {
             review->skipped += ids.count - i;

@@ -131,10 +131,18 @@ struct touch touch_of_row(const struct changed_row *row)
 struct search {
     struct sql *before, *after;
     struct arena *arena;
+    struct search_limit *limit;
     struct id_list instances;
     struct id_list attaching; /* further instances, whose volumes may have changed too */
     struct id_list attached;  /* volumes that may have gained or lost a user */
 };
+
+static bool has_time(const struct search *in, size_t step)
+{
+    const bool is_late = step >= in->limit->steps_min && time_mono_ms() >= in->limit->until_ms;
+    in->limit->is_reached = in->limit->is_reached || is_late;
+    return !is_late;
+}
 
 static void add_id(struct id_list *list, int64_t id, struct arena *arena)
 {
@@ -310,12 +318,13 @@ static int add_sharers(struct search *in, struct error *err)
     for (size_t i = 0; i < in->attaching.count; i++) {
         const int64_t id = in->attaching.items[i];
         add_id(&in->instances, id, in->arena);
-        if (note_attached(in, in->before, id, err) != STATUS_OK || note_attached(in, in->after, id, err) != STATUS_OK) {
+        if (has_time(in, i) && (note_attached(in, in->before, id, err) != STATUS_OK ||
+                                note_attached(in, in->after, id, err) != STATUS_OK)) {
             return (int)err->code;
         }
     }
     make_unique(&in->attached);
-    for (size_t i = 0; i < in->attached.count; i++) {
+    for (size_t i = 0; i < in->attached.count && has_time(in, i); i++) {
         if (add_sole_user(in, in->before, in->attached.items[i], err) != STATUS_OK ||
             add_sole_user(in, in->after, in->attached.items[i], err) != STATUS_OK) {
             return (int)err->code;
@@ -366,14 +375,14 @@ static int by_kind_and_id(const void *a, const void *b)
     return x->kind != y->kind ? (int)x->kind - (int)y->kind : by_id(&x->id, &y->id);
 }
 
-int touched_instances(struct sql *before, struct sql *after, struct touch *touches, size_t count, struct arena *arena,
-                      struct id_list *out, struct error *err)
+int touched_instances(struct sql *before, struct sql *after, struct touch *touches, size_t count,
+                      struct search_limit *limit, struct arena *arena, struct id_list *out, struct error *err)
 {
-    struct search in = {.before = before, .after = after, .arena = arena};
+    struct search in = {.before = before, .after = after, .arena = arena, .limit = limit};
     qsort(touches, count, sizeof *touches, by_kind_and_id);
-    for (size_t i = 0; i < count; i++) {
+    for (size_t i = 0, steps = 0; i < count; i++) {
         const bool repeated = i > 0 && by_kind_and_id(&touches[i - 1], &touches[i]) == 0;
-        if (!repeated && add_touched(&in, touches[i], err) != STATUS_OK) {
+        if (!repeated && has_time(&in, steps++) && add_touched(&in, touches[i], err) != STATUS_OK) {
             return (int)err->code;
         }
     }

@@ -27,8 +27,15 @@ struct id_list {
     size_t count;
 };
 
+/* All other writes wait for the search. It therefore ends at a time, but not before so many steps. */
+struct search_limit {
+    int64_t until_ms; /* of time_mono_ms() */
+    size_t steps_min;
+    bool is_reached; /* the result: the list may lack instances */
+};
+
 /* Lists the IDs of the instances, each once, in `arena`. Some may exist in only one of the states. Sorts `touches`. */
-int touched_instances(struct sql *before, struct sql *after, struct touch *touches, size_t count, struct arena *arena,
-                      struct id_list *out, struct error *err);
+int touched_instances(struct sql *before, struct sql *after, struct touch *touches, size_t count,
+                      struct search_limit *limit, struct arena *arena, struct id_list *out, struct error *err);
 
 #endif

@@ -7,12 +7,15 @@
 
 enum { NS_PER_MS = 1000000 };
 
-static void read_verdicts(const struct bucket *bucket, struct stored *backups, size_t count, struct arena *arena)
+/* Returns why verdicts are unknown, or NULL. */
+static const char *read_verdicts(const struct bucket *bucket, struct stored *backups, size_t count, struct arena *arena)
 {
-    const struct verdict *verdicts = verdicts_read(bucket, backups, count, arena);
+    const char *obstacle = NULL;
+    const struct verdict *verdicts = verdicts_read(bucket, backups, count, arena, &obstacle);
     for (size_t i = 0; i < count; i++) {
         backups[i].verdict = verdicts[i];
     }
+    return obstacle;
 }
 
 int listing_read_below(const struct bucket *bucket, const char *prefix, struct arena *arena, struct backup_catalog *out,
@@ -90,6 +93,6 @@ struct backup_catalog listing_preview(const struct listing *listing)
 
 struct backup_catalog listing_finish(struct listing *listing)
 {
-    read_verdicts(listing->bucket, listing->backups, listing->count, listing->arena);
+    listing->obstacle = read_verdicts(listing->bucket, listing->backups, listing->count, listing->arena);
     return listing_preview(listing);
 }

@@ -21,6 +21,7 @@ struct listing {
     const char *cluster;
     struct stored *backups;
     size_t count;
+    const char *obstacle; /* from listing_finish(): why verdicts are unknown, or NULL */
 };
 /* Adds this cluster's backups whose keys begin with `prefix`, which begins with its ID and a slash. They replace those
  * that the listing has below that prefix. */

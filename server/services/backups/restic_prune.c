@@ -67,11 +67,33 @@ static bool has_all_snapshots(const struct backup_group *repository, const json_
             return false;
         }
     }
-    return repository->backup_count > 0 || repository->deleted_count > 0;
+    return repository->state.source != STATE_UNREADABLE &&
+           (repository->backup_count > 0 || repository->deleted_count > 0);
+}
+
+/* The name of each file in a repository is the SHA-256 of its bytes. */
+static int remove_if_damaged(const struct maintenance *in, const char *file, const char *id, struct error *err)
+{
+    struct bucket raw = in->bucket;
+    struct error why = ERROR_INIT;
+    struct buf data = {0};
+    char digest[ID_DIGITS + 1];
+    raw.encryption_keys = "";
+    const int status = bucket_get(&raw, file, &data, &why);
+    sha256_hex(data.len > 0 ? data.data : "", data.len, digest);
+    buf_free(&data);
+    if (status == STATUS_NOT_FOUND) {
+        return STATUS_OK;
+    }
+    if (status != STATUS_OK) {
+        *err = why;
+        return status;
+    }
+    return str_eq(digest, id) ? STATUS_OK : bucket_delete(&in->bucket, file, in->arena, err);
 }
 
 /* restic can neither forget a snapshot whose file is damaged nor prune beside it. `files` were listed before restic
- * read them all, so one that its answer lacks has wrong bytes. It goes when its backup has been deleted. */
+ * read them all, so one that its answer lacks may have wrong bytes. It then goes when its backup has been deleted. */
 static int remove_damaged_snapshots(const struct maintenance *in, const char **files, size_t count,
                                     const json_t *answer, struct error *err)
 {
@@ -84,7 +106,7 @@ static int remove_damaged_snapshots(const struct maintenance *in, const char **f
     for (size_t i = 0; i < count && status == STATUS_OK; i++) {
         const char *id = strrchr(files[i], '/') + 1;
         if (strlen(id) == ID_DIGITS && json_object_get(ids, id) == NULL) {
-            status = bucket_delete(&in->bucket, files[i], in->arena, err);
+            status = remove_if_damaged(in, files[i], id, err);
         }
     }
     json_decref(ids);

@@ -206,6 +206,9 @@ static int delete_expired(const struct pruning *in, const struct retention_task 
         if (one->is_expired && (may_have_set || !is_own(in->listing.bucket, task->fresh, one, in->listing.arena))) {
             one->is_expired = false;
         }
+        if (one->is_expired && in->listing.obstacle != NULL) { /* the backups that would stay may be damaged */
+            return error_set(err, STATUS_FAILED_PRECONDITION, "%s", in->listing.obstacle);
+        }
         if (one->is_expired && bucket_delete_backup(in->listing.bucket, one, in->listing.arena, err) != STATUS_OK) {
             return (int)err->code;
         }
@@ -263,16 +266,19 @@ static struct backup_catalog build_of_rows(const struct backup *rows, size_t cou
     for (size_t i = 0; i < count; i++) {
         const struct backup *row = &rows[i];
         const bool empty = row->contents == CONTENTS_EMPTY;
-        backups[i] = (struct stored){
-            .key = row->name,
-            .name = {.cluster = "",
-                     .kind = row->volume != 0 ? STORED_VOLUME : STORED_INSTANCE,
-                     .project = "",
-                     .pool = "",
-                     .name = name,
-                     .created_ms = row->created_ns / NS_PER_MS,
-                     .scheduled = row->scheduled},
-            .facts = {.order = row->id, .empty = empty, .emptied = empty && had_contents, .is_spool = !keeps_contents}};
+        backups[i] = (struct stored){.key = row->name,
+                                     .name = {.cluster = "",
+                                              .kind = row->volume != 0 ? STORED_VOLUME : STORED_INSTANCE,
+                                              .project = "",
+                                              .pool = "",
+                                              .name = name,
+                                              .created_ms = row->created_ns / NS_PER_MS,
+                                              .scheduled = row->scheduled},
+                                     .facts = {.order = row->id,
+                                               .empty = empty,
+                                               .emptied = empty && had_contents,
+                                               .is_spool = !keeps_contents,
+                                               .unmeasured = row->contents == CONTENTS_UNKNOWN}};
     }
     return catalog_build(backups, count, time_unix_ns() / NS_PER_MS, arena);
 }

@@ -153,8 +153,25 @@ int group_load_state(const struct bucket *bucket, struct backup_group *group, st
     return STATUS_OK;
 }
 
+/* A state under a lost key is no obstacle, because the backups that it describes need that key too. */
+static const char *find_obstacle(const struct bucket *bucket, const struct target_survey *survey, struct arena *arena)
+{
+    for (size_t i = 0; i < survey->count; i++) {
+        const struct group_state *state = &survey->groups[i].state;
+        if (state->source == STATE_UNREADABLE) {
+            return state->obstacle;
+        }
+        if (state->source == STATE_DAMAGED) {
+            return arena_printf(arena,
+                                "The results of the last verification are damaged; run \"covey backup verify %s\"",
+                                bucket->name);
+        }
+    }
+    return NULL;
+}
+
 const struct verdict *verdicts_read(const struct bucket *bucket, const struct stored *backups, size_t count,
-                                    struct arena *arena)
+                                    struct arena *arena, const char **obstacle)
 {
     struct verdict *verdicts = arena_alloc(arena, (count + 1) * sizeof *verdicts);
     struct place {
@@ -178,6 +195,7 @@ const struct verdict *verdicts_read(const struct bucket *bucket, const struct st
     for (size_t i = 0; i < count; i++) {
         verdicts[i] = survey.groups[places[i].group].state.verdicts[places[i].backup];
     }
+    *obstacle = find_obstacle(bucket, &survey, arena);
     return verdicts;
 }
 

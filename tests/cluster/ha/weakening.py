@@ -8,10 +8,10 @@ from harness import Cluster, Member, main, needs_covey, test
 BACKED_UP = ("backups.schedule=@daily", "backups.target=off")
 
 
-def add_target(member: Member) -> None:
-    directory = pathlib.Path(harness.CURRENT.dir, "off")
+def add_target(member: Member, name: str = "off") -> None:
+    directory = pathlib.Path(harness.CURRENT.dir, name)
     directory.mkdir()
-    member.covey("config", "set", f"backups.target.off.directory={directory}")
+    member.covey("config", "set", f"backups.target.{name}.directory={directory}")
 
 
 def warns(member: Member, command: str, *texts: str) -> None:
@@ -34,9 +34,24 @@ def check_keys(member: Member) -> None:
     warns(member, "profile set saved backups.target=off")
 
 
+def check_volume_keys(member: Member) -> None:
+    change = "storage volume set default data"
+    warns(member, f"{change} protection.keep_last_contents=false", "If the volume default/data becomes empty")
+    warns(member, f"{change} backups.snapshots=false", "volume default/data no longer contain its snapshots")
+    warns(member, f"{change} backups.schedule=@hourly backups.target=off backups.keep=9", "of another time")
+    warns(member, f"{change} backups.keep=8", "volume default/data keeps the newest 8 instead of 9")
+    add_target(member, "far")
+    warns(member, f"{change} backups.target=far", "default/data is not backed up to off")
+    warns(member, f"{change} backups.schedule=@daily", "default/data is backed up less often")
+    warns(member, f"{change} backups.schedule=@never", "default/data is no longer backed up")
+    for key in ("target", "keep", "schedule"):
+        warns(member, f"storage volume unset default data backups.{key}")
+
+
 def check_volumes(member: Member) -> None:
     warns(member, "storage volume create default data")
     warns(member, "storage volume attach default data a /data")
+    check_volume_keys(member)
     warns(member, "storage volume set default data backups.schedule=@never", "default/data is not backed up to off")
     warns(member, "storage volume attach default data b /data", 'Instance "b": The volume default/data is not backed')
     warns(member, "storage volume unset default data backups.schedule")

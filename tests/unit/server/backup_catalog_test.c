@@ -18,8 +18,9 @@ enum { OBJECTS_MAX = 256, WEB = 1, DB = 2, DATA = 1, WAL = 2 };
 
 static struct target {
     struct arena arena;
-    const char *keys[OBJECTS_MAX], *damaged[OBJECTS_MAX];
-    size_t count, damaged_count;
+    const char *keys[OBJECTS_MAX], *judged[OBJECTS_MAX];
+    struct verdict verdicts[OBJECTS_MAX];
+    size_t count, judged_count;
     const char *cluster;
     uint64_t epoch;
     int64_t highest, today;
@@ -131,9 +132,18 @@ static void remove_key(const char *key)
     target.count = kept;
 }
 
+static const struct verdict good = {VERDICT_GOOD, "", .attempted = true};
+static const struct verdict unread = {VERDICT_NOT_CHECKED, "Access Denied", .failed = true, .attempted = true};
+
+static void judge(const char *key, struct verdict verdict)
+{
+    target.verdicts[target.judged_count] = verdict;
+    target.judged[target.judged_count++] = key;
+}
+
 static void damage(const char *key)
 {
-    target.damaged[target.damaged_count++] = key;
+    judge(key, (struct verdict){VERDICT_DAMAGED, "", .attempted = true});
 }
 
 static int compare_keys(const void *a, const void *b)
@@ -151,9 +161,9 @@ static struct backup_catalog *list(void)
     const size_t count = catalog_find_backups(all, target.count, &target.arena, &objects);
     for (size_t i = 0; i < count; i++) {
         catalog_read_marks(&objects[i], all, target.count, &target.arena);
-        for (size_t k = 0; k < target.damaged_count; k++) {
-            if (str_eq(objects[i].key, target.damaged[k])) {
-                objects[i].verdict.kind = VERDICT_DAMAGED;
+        for (size_t k = 0; k < target.judged_count; k++) {
+            if (str_eq(objects[i].key, target.judged[k])) {
+                objects[i].verdict = target.verdicts[k];
             }
         }
     }
@@ -514,6 +524,59 @@ static void unknown_contents_stay_without_a_condition(void **state)
     assert_true(entry(unknown)->hold == HOLD_LAST_CONTENTS && !entry(unknown)->is_last_contents);
 }
 
+static void an_unreadable_set_displaces_no_verified_one(void **state)
+{
+    struct catalog_notes notes = {0};
+    const char *verified = set(0, (struct backup_facts){0}), *doubtful = set(1, (struct backup_facts){0});
+    judge(verified, good);
+    judge(key_of(STORED_VOLUME, "wal", WAL, 1), unread);
+    catalog_explain_backup(&target.catalog, entry(doubtful), &notes, &target.arena);
+    assert_note(&notes, "could not read the backup of volume local/wal (Access Denied)", false);
+    assert_non_null(strstr(catalog_explain_hold(entry(verified), &target.arena), "has passed a verification"));
+    for (int64_t day = 2; day < 5; day++) {
+        nightly_set(day, (struct backup_facts){0}, 1);
+    }
+    assert_string_equal(days("web"), "0 1 4");
+    assert_string_equal(days("data"), "0 1 4");
+    judge(key_of(STORED_INSTANCE, "web", WEB, 4), good);
+    nightly_set(5, (struct backup_facts){0}, 1);
+    assert_string_equal(days("web"), "5");
+}
+
+static void an_unreadable_backup_fills_no_place(void **state)
+{
+    plain(0);
+    judge(plain(1), unread);
+    prune(plain(2), (struct retention){2});
+    assert_string_equal(days("web"), "0 1 2");
+}
+
+static void a_later_failure_takes_back_a_passed_rehearsal(void **state)
+{
+    const char *passed = plain(0), *both = plain(1);
+    mark(passed, MARK_REHEARSAL_PASSED);
+    mark(both, MARK_REHEARSAL_PASSED);
+    mark(both, MARK_REHEARSAL_FAILED);
+    prune(web(2, (struct backup_facts){.holds_rehearsed = true}), (struct retention){1});
+    assert_string_equal(days("web"), "0 2");
+}
+
+static void unmeasured_backups_do_not_end_the_hold_on_contents(void **state)
+{
+    const struct backup_facts emptied = {.empty = true, .emptied = true}, unmeasured = {.unmeasured = true};
+    const char *filled = plain(0);
+    prune(web(1, emptied), (struct retention){1});
+    prune(web(2, unmeasured), (struct retention){1});
+    prune(web(3, unmeasured), (struct retention){1});
+    assert_string_equal(days("web"), "0 1 3");
+    prune(web(4, emptied), (struct retention){1});
+    assert_string_equal(days("web"), "0 3 4");
+    assert_true(entry(filled)->is_last_contents);
+    prune(plain(5), (struct retention){1});
+    prune(web(6, unmeasured), (struct retention){1});
+    assert_string_equal(days("web"), "6");
+}
+
 /* ---- whole clusters ---- */
 
 #define RECORD(id, pool, name) "{\"id\": " #id ", \"project\": \"default\", " pool "\"name\": \"" name "\"}"
@@ -592,6 +655,31 @@ static void a_shared_volume_gets_the_later_set(void **state)
     assert_days(&choice, 1, 0, 0);
     assert_note(&choice.objects[OF_WEB].notes, "volume local/data is restored from the backup of 2026-01-02", false);
     assert_note(&choice.objects[OF_DB].notes, "1 of its volumes did not go", false);
+}
+
+static int64_t day_of_data_with(const char *fields_of_web, const char *config_of_data)
+{
+    struct restore_choice choice;
+    const char *text = arena_printf(&target.arena,
+                                    "{\"volumes\": [" RECORD(1, "\"config\": {%s}, \"parent\": \"local\", ",
+                                                             "data") "], \"instances\": [" RECORD(1, "%s", "web") "]}",
+                                    config_of_data, fields_of_web);
+    assert_int_equal(plan(text, (struct restore_query){0}, &choice), STATUS_OK);
+    return (choice.objects[OF_DATA].backup->name.created_ms - FIRST_MS) / DAY_MS;
+}
+
+static void a_detached_volume_gets_its_last_backup(void **state)
+{
+    configuration(0);
+    set(0, (struct backup_facts){0});
+    volume(DATA, 90, (struct backup_facts){0});
+    assert_int_equal(day_of_data_with("\"disks\": [\"local/data\"], ", ""), 0);
+    assert_int_equal(day_of_data_with("\"disks\": [\"local/data/part\"], ", ""), 0);
+    assert_int_equal(day_of_data_with("\"disks\": [\"local/data2\"], ", ""), 90);
+    assert_int_equal(day_of_data_with("", ""), 0); /* as version 0.3 wrote it */
+    assert_int_equal(day_of_data_with("", "\"backups.schedule\": \"@daily\""), 90);
+    store(name_of(STORED_INSTANCE, "deleted", 7, 90), (struct backup_facts){.volumes = 1});
+    assert_int_equal(day_of_data_with("", ""), 90);
 }
 
 static void objects_are_found_across_renames_and_epochs(void **state)
@@ -675,6 +763,11 @@ int main(void)
                                        TEST(the_last_rehearsed_set_stays_until_a_success),
                                        TEST(the_last_contents_stay_with_their_set),
                                        TEST(unknown_contents_stay_without_a_condition),
+                                       TEST(an_unreadable_set_displaces_no_verified_one),
+                                       TEST(an_unreadable_backup_fills_no_place),
+                                       TEST(a_later_failure_takes_back_a_passed_rehearsal),
+                                       TEST(unmeasured_backups_do_not_end_the_hold_on_contents),
+                                       TEST(a_detached_volume_gets_its_last_backup),
                                        TEST(an_interrupted_set_is_not_restored),
                                        TEST(a_shared_volume_gets_the_later_set),
                                        TEST(objects_are_found_across_renames_and_epochs),
