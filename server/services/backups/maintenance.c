@@ -180,7 +180,7 @@ static int verify_target(struct maintenance *in, struct error *err)
     if (status != STATUS_OK) {
         return status;
     }
-    return verify_configurations(in, err);
+    return verify_configurations(in, err) == STATUS_OK ? verify_sets(in, err) : (int)err->code;
 }
 
 /* Takes the turn that maintenance_watch_begin() has given, and ends it. */

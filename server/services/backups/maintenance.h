@@ -114,6 +114,8 @@ const json_t *restic_recorded_snapshot(const struct restic_upload *record, const
 int verify_group(struct maintenance *in, struct error *err);
 /* Fails if a cluster has backups, but no configuration. Never blocks. */
 int verify_configurations(const struct maintenance *in, struct error *err);
+/* Fails if the backup of an instance has lost that of a volume. */
+int verify_sets(const struct maintenance *in, struct error *err);
 
 /* ---- verify_object.c ---- */
 struct object_check {

@@ -2,6 +2,7 @@
  * an earlier one has failed on, so that a finding ends only with a success. See maintenance.h. */
 #include "maintenance.h"
 
+#include "listing.h"
 #include <inttypes.h>
 #include <stdlib.h>
 #include <string.h>
@@ -113,6 +114,63 @@ int verify_configurations(const struct maintenance *in, struct error *err)
                              "%s lacks the configuration of cluster %s, which \"covey backup restore\" needs. That "
                              "cluster's next backup stores it again",
                              in->bucket.label, group->cluster);
+        }
+    }
+    return STATUS_OK;
+}
+
+/* ---- sets ---- */
+
+static struct backup_catalog catalog_of_survey(const struct maintenance *in)
+{
+    struct stored *backups = NULL;
+    size_t count = 0;
+    for (size_t k = 0; k < in->survey.count; k++) {
+        const struct backup_group *group = &in->survey.groups[k];
+        for (size_t i = 0; i < group->backup_count && (group->is_own || !in->scheduled); i++) {
+            backups = arena_grow(in->arena, backups, count, sizeof *backups);
+            backups[count++] = group->backups[i];
+        }
+    }
+    return catalog_build(backups, count, 0, in->arena);
+}
+
+/* A list is no snapshot of the target. The backup of an instance is stored after those of its volumes and deleted
+ * before them, so a list proves a loss only if that backup exists both before and after it. */
+static int confirm_loss(const struct maintenance *in, const struct backup_catalog *later, const char *key,
+                        struct error *err)
+{
+    const struct stored *backup = catalog_entry(later, key);
+    struct error why = ERROR_INIT;
+    struct stored found;
+    if (backup == NULL || catalog_missing_volumes(backup) == 0) {
+        return STATUS_OK;
+    }
+    const int status = bucket_find(&in->bucket, key, in->arena, &found, &why);
+    if (status == STATUS_NOT_FOUND) {
+        return STATUS_OK;
+    }
+    if (status != STATUS_OK) {
+        *err = why;
+        return status;
+    }
+    return error_set(err, STATUS_FAILED_PRECONDITION,
+                     "%s has an incomplete set: the backup %s %s. Put the missing files back, or delete that backup. "
+                     "\"covey backup list\" shows all incomplete sets",
+                     in->bucket.label, key, catalog_flaw(backup, in->arena));
+}
+
+int verify_sets(const struct maintenance *in, struct error *err)
+{
+    const struct backup_catalog surveyed = catalog_of_survey(in);
+    struct backup_catalog later = {0};
+    for (size_t i = 0; i < surveyed.count; i++) {
+        if (catalog_missing_volumes(&surveyed.backups[i]) == 0) {
+            continue;
+        }
+        if ((later.by_object == NULL && listing_read_all(&in->bucket, in->arena, &later, err) != STATUS_OK) ||
+            confirm_loss(in, &later, surveyed.backups[i].key, err) != STATUS_OK) {
+            return (int)err->code;
         }
     }
     return STATUS_OK;

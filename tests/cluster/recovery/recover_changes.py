@@ -99,6 +99,7 @@ def check_incomplete_set(member):
     key, of_volume = backup(member, "create off absent web", fails="1 of 2 backups have failed").stdout.split()
     assert f"{key} now lacks this volume" in backup(member, f"delete off {of_volume}").stderr
     backup(member, "recover off web copy --dry-run", fails="Incomplete: Volume default/renamed has lost the backup")
+    backup(member, "verify off", fails=f"{key} has lost 1 of its volumes")
     backup(member, f"delete off {key}")
 
 

@@ -48,6 +48,11 @@ def change_leader(world, _=None):
 
 
 def verify(world, target):
+    """Follows the advice about sets that have lost a volume, and then verifies again."""
+    result = world.attempt(f"backup verify {target.name}")
+    if "has an incomplete set" not in result.stderr:
+        return result
+    delete_flawed(world, target, lambda record: record["missing_volumes"])
     return world.attempt(f"backup verify {target.name}")
 
 
@@ -74,7 +79,6 @@ def break_target(world, instance):
         world.wait_for_operations()
     del world.faults[target.name]
     world.target_changes += 1
-    delete_flawed(world, target, lambda record: record["missing_volumes"])  # the step delete_part leaves such sets
     result = verify(world, target)
     assert result.returncode == 0, f"after the fault: {result.stdout}{result.stderr}"
     steps.night(world, days=1)
@@ -99,7 +103,6 @@ def damage_target(world, instance):
     for _ in range(2):
         if verify(world, target).returncode:
             delete_flawed(world, target, lambda record: record["verdict"] == "damaged")
-            delete_flawed(world, target, lambda record: record["missing_volumes"])
     result = verify(world, target)
     assert result.returncode == 0, f"after the advice was followed: {result.stdout}{result.stderr}"
     world.damaged.clear()
