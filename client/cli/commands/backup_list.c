@@ -155,10 +155,16 @@ static bool is_damaged(const json_t *backup)
     return str_eq(json_text(backup, "verdict"), "damaged");
 }
 
+/* Most backups are not checked yet. A line after the table counts them, which keeps the table narrow. */
 static const char *verdict_of(const json_t *backup)
 {
-    const char *verdict = json_text(backup, "verdict"); /* empty from servers before 0.4 */
-    return is_damaged(backup) ? "DAMAGED" : str_eq(verdict, "unchecked") ? "not checked" : verdict;
+    if (is_damaged(backup)) {
+        return "DAMAGED";
+    }
+    if (is_set(backup, "verdict_failed")) {
+        return "UNREADABLE";
+    }
+    return str_eq(json_text(backup, "verdict"), "good") ? "good" : "";
 }
 
 static void add_remark(struct buf *remarks, bool applies, const char *text)
@@ -184,8 +190,7 @@ static void add_remarks(struct buf *remarks, const json_t *backup)
 
 static void fill_for_people(struct table *table, const json_t *backups)
 {
-    static const char *const headers[] = {"ID",   "KIND", "PROJECT", "NAME",   "CREATED AT",
-                                          "SIZE", "NOTE", "VERDICT", "CLUSTER"};
+    static const char *const headers[] = {"ID", "KIND", "PROJECT", "NAME", "CREATED AT", "SIZE", "NOTE", "CLUSTER"};
     const char *first = json_text(json_array_get(backups, 0), "cluster");
     const bool has_one_cluster =
         str_eq(first, json_text(json_array_get(backups, json_array_size(backups) - 1), "cluster"));
@@ -201,8 +206,9 @@ static void fill_for_people(struct table *table, const json_t *backups)
         char *name = name_of(one), *cluster = xasprintf("%.8s", json_text(one, "cluster"));
         struct buf note = {0};
         add_remark(&note, true, is_set(one, "scheduled") ? "scheduled" : "manual");
+        add_remark(&note, true, verdict_of(one));
         add_remark(&note, *json_text(one, "hold") != '\0', "held");
-        add_remark(&note, is_set(one, "empty"), "empty");
+
         add_remarks(&note, one);
         cli_minute_time(json_text(one, "created_at"), created);
         const char *const cells[] = {id_of(one, id),
@@ -212,7 +218,6 @@ static void fill_for_people(struct table *table, const json_t *backups)
                                      created,
                                      size_of(one, size),
                                      note.data,
-                                     verdict_of(one),
                                      cluster};
         table_add_row(table, cells);
         buf_free(&note);
