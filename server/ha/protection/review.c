@@ -77,7 +77,7 @@ static int may_be_protected(struct sql *sql, int64_t id, bool *may, struct error
 
 static int assess_state(struct sql *sql, int64_t id, struct arena *arena, struct protection *out, struct error *err)
 {
-    const struct online_members unknown = {0}; /* a write may take no lock, and both states must be judged alike */
+    const struct online_members unknown = {0}; /* a write may take no lock, and both states must be assessed alike */
     struct instance *instance = NULL;
     int64_t exists = 0;
     *out = (struct protection){0};

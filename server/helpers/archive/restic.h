@@ -90,7 +90,7 @@ void restic__send(const struct restic_session *session, json_t *message);
 const char *restic__subtree(struct restic_session *session, const char *path);
 
 /* ---- restic_maintenance.c ---- */
-/* Sends the list of snapshots to the daemon. With `damaged`, which has short IDs as keys, the list is read anew. */
+/* Sends the list of snapshots to the daemon. With `damaged`, which has short IDs as keys, the list is read again. */
 int restic__send_snapshots(struct restic_session *session, const json_t *damaged, struct error *err);
 
 /* ---- restic_sandbox.c ---- */

@@ -18,9 +18,9 @@ enum { OBJECTS_MAX = 256, WEB = 1, DB = 2, DATA = 1, WAL = 2 };
 
 static struct target {
     struct arena arena;
-    const char *keys[OBJECTS_MAX], *judged[OBJECTS_MAX];
+    const char *keys[OBJECTS_MAX], *with_verdict[OBJECTS_MAX];
     struct verdict verdicts[OBJECTS_MAX];
-    size_t count, judged_count;
+    size_t count, verdict_count;
     const char *cluster;
     uint64_t epoch;
     int64_t highest, today;
@@ -135,15 +135,15 @@ static void remove_key(const char *key)
 static const struct verdict good = {VERDICT_GOOD, "", .attempted = true};
 static const struct verdict unread = {VERDICT_NOT_CHECKED, "Access Denied", .failed = true, .attempted = true};
 
-static void judge(const char *key, struct verdict verdict)
+static void set_verdict(const char *key, struct verdict verdict)
 {
-    target.verdicts[target.judged_count] = verdict;
-    target.judged[target.judged_count++] = key;
+    target.verdicts[target.verdict_count] = verdict;
+    target.with_verdict[target.verdict_count++] = key;
 }
 
 static void damage(const char *key)
 {
-    judge(key, (struct verdict){VERDICT_DAMAGED, "", .attempted = true});
+    set_verdict(key, (struct verdict){VERDICT_DAMAGED, "", .attempted = true});
 }
 
 static int compare_keys(const void *a, const void *b)
@@ -161,8 +161,8 @@ static struct backup_catalog *list(void)
     const size_t count = catalog_find_backups(all, target.count, &target.arena, &objects);
     for (size_t i = 0; i < count; i++) {
         catalog_read_marks(&objects[i], all, target.count, &target.arena);
-        for (size_t k = 0; k < target.judged_count; k++) {
-            if (str_eq(objects[i].key, target.judged[k])) {
+        for (size_t k = 0; k < target.verdict_count; k++) {
+            if (str_eq(objects[i].key, target.with_verdict[k])) {
                 objects[i].verdict = target.verdicts[k];
             }
         }
@@ -528,8 +528,8 @@ static void an_unreadable_set_displaces_no_verified_one(void **state)
 {
     struct catalog_notes notes = {0};
     const char *verified = set(0, (struct backup_facts){0}), *doubtful = set(1, (struct backup_facts){0});
-    judge(verified, good);
-    judge(key_of(STORED_VOLUME, "wal", WAL, 1), unread);
+    set_verdict(verified, good);
+    set_verdict(key_of(STORED_VOLUME, "wal", WAL, 1), unread);
     catalog_explain_backup(&target.catalog, entry(doubtful), &notes, &target.arena);
     assert_note(&notes, "could not read the backup of volume local/wal (Access Denied)", false);
     assert_non_null(strstr(catalog_explain_hold(entry(verified), &target.arena), "has passed a verification"));
@@ -538,7 +538,7 @@ static void an_unreadable_set_displaces_no_verified_one(void **state)
     }
     assert_string_equal(days("web"), "0 1 4");
     assert_string_equal(days("data"), "0 1 4");
-    judge(key_of(STORED_INSTANCE, "web", WEB, 4), good);
+    set_verdict(key_of(STORED_INSTANCE, "web", WEB, 4), good);
     nightly_set(5, (struct backup_facts){0}, 1);
     assert_string_equal(days("web"), "5");
 }
@@ -546,7 +546,7 @@ static void an_unreadable_set_displaces_no_verified_one(void **state)
 static void an_unreadable_backup_fills_no_place(void **state)
 {
     plain(0);
-    judge(plain(1), unread);
+    set_verdict(plain(1), unread);
     prune(plain(2), (struct retention){2});
     assert_string_equal(days("web"), "0 1 2");
 }
