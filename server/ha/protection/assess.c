@@ -5,6 +5,7 @@
 #include "server/ha/evacuation/rules.h"
 #include "server/ha/replicas/replicas.h"
 #include "server/model/storage_keys.h"
+#include "server/services/backups/bucket.h"
 #include "server/services/backups/set.h"
 #include "server/services/pools/remote.h"
 #include "server/services/pools/rules.h"
@@ -29,6 +30,30 @@ struct backup_subject protection__subject(const struct protection *protection, s
         volumes[i] = *protection->backups.volumes[i].volume;
     }
     return (struct backup_subject){protection->instance, volumes, count};
+}
+
+/* ---- the target ---- */
+
+static int assess_target(struct sql *sql, struct protection *out, struct arena *arena, struct error *err)
+{
+    const char *name = out->backups.plan.target;
+    struct settings keys = {0};
+    struct bucket bucket;
+    struct error problem = ERROR_INIT;
+    struct sql_stmt *rows =
+        sql_query(sql,
+                  "SELECT substr(key, length('backups.target.' || ?1 || '.') + 1), value FROM config"
+                  " WHERE key > 'backups.target.' || ?1 || '.'"
+                  " AND key < 'backups.target.' || ?1 || '/'",
+                  "s", name);
+    while (sql_next(rows)) {
+        settings_set(&keys, arena_strdup(arena, sql_text(rows, 0)), arena_strdup(arena, sql_text(rows, 1)), arena);
+    }
+    out->encryption_keys = settings_get(&keys, "encryption_key");
+    if (bucket_of_settings(name, &keys, arena, &bucket, &problem) != STATUS_OK) {
+        out->target_problem = arena_strdup(arena, problem.text);
+    }
+    return sql_done(rows, err);
 }
 
 /* ---- failover ---- */
@@ -197,7 +222,8 @@ int protection__assess(struct sql *sql, const struct instance *instance, const s
     *out = (struct protection){.instance = instance};
     if (backup_policy_load(sql, instance, arena, &out->backups, err) != STATUS_OK ||
         assess_failover(sql, online, out, arena, err) != STATUS_OK ||
-        (protection__has_backups(out) && find_freeze_gap(sql, out, arena, err) != STATUS_OK)) {
+        (protection__has_backups(out) &&
+         (assess_target(sql, out, arena, err) != STATUS_OK || find_freeze_gap(sql, out, arena, err) != STATUS_OK))) {
         return (int)err->code;
     }
     for (size_t i = 0; i < out->backups.volume_count; i++) {

@@ -21,6 +21,8 @@ struct protection_gap { /* something that the copies of a protected instance lac
 struct protection {
     const struct instance *instance;
     struct backup_policy backups;
+    const char *target_problem;  /* why the keys of the backups' target do not work; otherwise NULL */
+    const char *encryption_keys; /* of that target, and secret; NULL if it has none */
 
     bool shared;                  /* its root disk is in a pool that all members see */
     size_t wanted_replicas;       /* 0 if it is shared */

@@ -3,6 +3,7 @@
 
 #include "protection.h"
 #include "server/model/volume_contents.h"
+#include "server/services/backups/target.h"
 #include <inttypes.h>
 #include <string.h>
 
@@ -59,6 +60,24 @@ static void compare_rule(const struct comparison *in, const char *subject, size_
     }
 }
 
+static void compare_targets(const struct comparison *in)
+{
+    const struct protection *before = in->before, *after = in->after;
+    const char *target = after->backups.plan.target;
+    if (after->target_problem != NULL && before->target_problem == NULL) {
+        WARN(in, "Its backups fail from now on. %s.", after->target_problem);
+    }
+    if (after->target_problem == NULL && !str_empty(before->encryption_keys) && str_empty(after->encryption_keys)) {
+        WARN(in, "Its next backups are stored unencrypted, because %s has no encryption_key.", target);
+    }
+    if (str_eq(target, before->backups.plan.target) && !str_empty(before->encryption_keys) &&
+        backup_target_drops_key(before->encryption_keys, after->encryption_keys, in->arena)) {
+        WARN(in,
+             "Its earlier backups in %s may need the encryption_key that was dropped. To change a key, set NEW,OLD.",
+             target);
+    }
+}
+
 static void compare_backups(const struct comparison *in)
 {
     const struct backup_policy *before = &in->before->backups, *after = &in->after->backups;
@@ -67,6 +86,11 @@ static void compare_backups(const struct comparison *in)
              explain_obstacle(after->obstacle));
     } else if (makes_backups(in->before) && !makes_backups(in->after)) {
         WARN(in, "It is no longer backed up on its member, because %s.", explain_obstacle(after->obstacle));
+    } else if (after->obstacle == BACKUP_OBSTACLE_PROJECT && before->obstacle != BACKUP_OBSTACLE_PROJECT) {
+        WARN(in, "Its scheduled backups fail, because %s.", explain_obstacle(after->obstacle));
+    }
+    if (protection__has_backups(in->before) && protection__has_backups(in->after)) {
+        compare_targets(in);
     }
     if (!makes_backups(in->before) || !makes_backups(in->after)) {
         return;

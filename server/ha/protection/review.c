@@ -75,6 +75,19 @@ static int may_be_protected(struct sql *sql, int64_t id, bool *may, struct error
     return status;
 }
 
+/* An unprotected instance deserves a warning too if it gets a schedule that its project forbids. */
+static int may_be_forbidden(struct sql *sql, int64_t id, bool *may, struct error *err)
+{
+    int64_t found = 0;
+    const int status = sql_get_int(sql, &found, err,
+                                   "SELECT count(*) FROM instances i JOIN projects_config c USING (project_id)"
+                                   " WHERE i.id = ?1 AND c.key = 'restricted' AND NOT EXISTS (SELECT 1"
+                                   "  FROM projects_config WHERE project_id = i.project_id"
+                                   "  AND key = 'restricted.backups' AND value = 'allow')",
+                                   "i", id);
+    return status != STATUS_OK || found == 0 ? status : may_be_protected(sql, id, may, err);
+}
+
 static int assess_state(struct sql *sql, int64_t id, struct arena *arena, struct protection *out, struct error *err)
 {
     const struct online_members unknown = {0}; /* a write may take no lock, and both states must be assessed alike */
@@ -104,6 +117,7 @@ static int review_instance(struct review *review, struct sql *before, struct sql
         *one = (struct reviewed_instance){.id = id};
         HASH_ADD(hh, review->instances, id, sizeof one->id, one);
         if (may_be_protected(before, id, &may, err) != STATUS_OK ||
+            (!may && may_be_forbidden(after, id, &may, err) != STATUS_OK) ||
             (may && assess_state(before, id, &review->arena, &one->before, err) != STATUS_OK)) {
             return (int)err->code;
         }

@@ -87,6 +87,22 @@ static bool removes_target_key(const struct changed_row *row)
     return is_deletion(row) && str_prefix(changed_row_text(row, ROW_SIDE_OLD, 1), "backups.target.");
 }
 
+static bool changes_target_access(const struct changed_row *row)
+{
+    static const char *const needed[] = {".directory", ".url", ".bucket", ".access_key", ".secret_key"};
+    const char *key = row->has_old ? changed_row_text(row, ROW_SIDE_OLD, 1) : "";
+    if (!str_prefix(key, "backups.target.")) {
+        return false;
+    }
+    const char *field = strrchr(key, '.');
+    for (size_t i = 0; i < sizeof needed / sizeof *needed; i++) {
+        if (str_eq(field, needed[i])) {
+            return is_deletion(row);
+        }
+    }
+    return str_eq(field, ".encryption_key");
+}
+
 static bool changes_healing(const struct changed_row *row)
 {
     return str_eq(changed_row_text(row, ROW_SIDE_OLD, 1), HEALING_THRESHOLD_KEY);
@@ -108,6 +124,7 @@ static const struct row_rule {
     {"storage_volumes", changes_volume, TOUCH_VOLUME, 0},
     {"storage_volumes_config", has_relevant_key, TOUCH_VOLUME, 1},
     {"projects_config", changes_restrictions, TOUCH_PROJECT, 1},
+    {"config", changes_target_access, TOUCH_ACCESS, -1},
     {"config", removes_target_key, TOUCH_TARGETS, -1},
     {"config", changes_healing, TOUCH_MEMBERS, -1},
     {"nodes", is_deletion, TOUCH_MEMBERS, -1},
@@ -344,6 +361,7 @@ static int add_touched(struct search *in, struct touch touch, struct error *err)
 {
     static const char of_project[] = "SELECT id FROM instances WHERE project_id = ?1";
     static const char without_target[] = WITH_KEY(NAMES_NO_TARGET);
+    static const char with_target[] = WITH_KEY("key = 'backups.target'");
     static const char with_failover[] = WITH_KEY("key = 'replica.members'") //
         " UNION ALL SELECT i.id FROM instances i JOIN storage_pools o ON o.id = i.storage_pool_id WHERE o." POOL_REMOTE;
     switch (touch.kind) {
@@ -361,6 +379,8 @@ static int add_touched(struct search *in, struct touch touch, struct error *err)
         return add_rows(&in->instances, sql_query(in->before, of_project, "i", touch.id), in->arena, err);
     case TOUCH_TARGETS:
         return add_rows(&in->instances, sql_query(in->after, without_target, ""), in->arena, err);
+    case TOUCH_ACCESS:
+        return add_rows(&in->instances, sql_query(in->after, with_target, ""), in->arena, err);
     case TOUCH_MEMBERS:
         return add_rows(&in->instances, sql_query(in->before, with_failover, ""), in->arena, err);
     case TOUCH_NONE:

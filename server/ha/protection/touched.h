@@ -11,6 +11,7 @@ enum touch_kind {
     TOUCH_VOLUME,
     TOUCH_PROJECT,
     TOUCH_TARGETS, /* a key of a backup target was removed */
+    TOUCH_ACCESS,  /* a backup target has lost a key that backups need, or its encryption_key has changed */
     TOUCH_MEMBERS, /* the members, their groups or automatic failover have changed */
 };
 

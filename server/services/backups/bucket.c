@@ -85,8 +85,8 @@ static int check_complete(const char *name, const struct settings *keys, struct 
         const bool is_set = !str_empty(settings_get(keys, of_s3[i]));
         if (!is_directory && !is_set) {
             return error_set(err, STATUS_NOT_FOUND,
-                             "Backup target \"%.64s\" is not configured: the server lacks backups.target.%.64s.%s",
-                             name, name, of_s3[i]);
+                             "Backup target \"%.64s\" is not configured: the server lacks backups.target.%.64s.%s%s",
+                             name, name, of_s3[i], i == 0 ? " or .directory" : "");
         }
         if (is_directory && is_set) {
             return error_set(err, STATUS_INVALID_ARGUMENT, "Backup target \"%.64s\" cannot have both directory and %s",

@@ -23,6 +23,8 @@ int target_store(struct rpc_call *call, const char *name, const struct settings 
 Api_BackupTargetSettings_CreateBackupTarget create_backup_target;
 Api_BackupTargetSettings_UpdateBackupTarget update_backup_target;
 Api_BackupTargetSettings_TestBackupTarget test_backup_target;
+/* Whether the value `after` of encryption_key, which may be NULL, lacks a key of `before`. Pure. */
+bool backup_target_drops_key(const char *before, const char *after, struct arena *arena);
 
 /* ---- target_probe.c: these block ---- */
 Internal_BackupTargetAgent_Probe probe_backup_target;

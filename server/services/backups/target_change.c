@@ -345,7 +345,7 @@ static bool any_differs(const struct settings *before, const struct settings *af
     return false;
 }
 
-static bool drops_key(const char *before, const char *after, struct arena *arena)
+bool backup_target_drops_key(const char *before, const char *after, struct arena *arena)
 {
     for (char *rest = arena_strdup(arena, before); rest != NULL;) {
         const char *key = strsep(&rest, ",");
@@ -372,7 +372,8 @@ static int check_change(struct draft *draft, const struct settings *before, stru
         return error_hint(err, "to change a key, set NEW,OLD");
     }
     if ((!content.is_empty || has_moved) &&
-        drops_key(settings_get(before, "encryption_key"), settings_get(&draft->keys, "encryption_key"), draft->arena)) {
+        backup_target_drops_key(settings_get(before, "encryption_key"), settings_get(&draft->keys, "encryption_key"),
+                                draft->arena)) {
         error_set(err, STATUS_FAILED_PRECONDITION,
                   "Earlier backups may need the encryption_key that this change drops");
         return error_hint(err, "keep it as NEW,OLD, or force the change");

@@ -70,6 +70,17 @@ def check_rest(member: Member) -> None:
     assert 'Instance "a" in project "other": It is no longer backed up to off' in text, ended
 
 
+def check_target(member: Member) -> None:
+    key, old, new = "backups.target.off.encryption_key", "a" * 64, "b" * 64
+    directory = member.rest.get("/1.0")["config"]["backups.target.off.directory"]
+    warns(member, f"config set {key}={old}")
+    warns(member, f"config set {key}={new},{old}")
+    warns(member, f"config set {key}={new}", "may need the encryption_key that was dropped")
+    warns(member, "config unset backups.target.off.directory", "lacks backups.target.off.url or .directory")
+    warns(member, f"config set backups.target.off.directory={directory}")
+    warns(member, f"config unset {key}", "stored unencrypted", "may need the encryption_key")
+
+
 @test(120)
 def weakened_backups_are_warned_of() -> None:
     needs_covey("warnings of requests")
@@ -84,10 +95,12 @@ def weakened_backups_are_warned_of() -> None:
     member.covey("profile", "set", "saved", *BACKED_UP)
     for name in ("a", "b"):
         warns(member, f"init --empty {name} -p default -p saved")
-    for check in (check_keys, check_volumes, check_rest):
+    for check in (check_keys, check_volumes, check_target, check_rest):
         check(member)
     warns(member, "config set a --project other " + " ".join(BACKED_UP))
     warns(member, "project set other restricted=true", "its project lacks restricted.backups=allow")
+    warns(member, "config unset a --project other backups.schedule")
+    warns(member, "config set a --project other backups.schedule=@daily", "Its scheduled backups fail, because its")
     warns(member, "config unset backups.target.off.directory", 'Instance "b": It is no longer backed up to off')
     warns(member, "delete b")
 
