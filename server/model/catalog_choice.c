@@ -266,12 +266,28 @@ void catalog_explain_part(const struct backup_catalog *catalog, const struct sto
     }
 }
 
+/* A backup that takes hours also follows others that began later. An order in the future only shows that an earlier
+ * backup was made with a clock that was ahead. */
+static bool is_dated_too_early(const struct backup_catalog *catalog, const struct stored *backup)
+{
+    enum { DAY_MS = 24 * 60 * 60 * 1000 };
+    return backup->order - backup->name.created_ms > DAY_MS &&
+           backup->order <= catalog->now_ms + CATALOG_CLOCK_TOLERANCE_MS;
+}
+
 void catalog_explain_backup(const struct backup_catalog *catalog, const struct stored *backup,
                             struct catalog_notes *notes, struct arena *arena)
 {
     if (backup->is_future) {
         catalog_note(notes, false, arena,
                      arena_printf(arena, "The time of the backup, %s, lies in the future, so a clock is or was wrong",
+                                  stored_time_text(backup, arena)));
+    }
+    if (is_dated_too_early(catalog, backup)) {
+        catalog_note(notes, false, arena,
+                     arena_printf(arena,
+                                  "The backup of %s was stored after one with a much later date, so a clock was "
+                                  "probably wrong, and the backup may be more recent than its date",
                                   stored_time_text(backup, arena)));
     }
     if (backup->failed_rehearsal) {

@@ -139,7 +139,10 @@ static Covey__V1__LossCost *judge_total_loss(const struct report *in)
     Covey__V1__LossCost *cost = NULL;
     if (backup->created_ns == 0 && in->problem.code != STATUS_OK) {
         cost = new_cost("unknown", arena);
-        cost->summary = arena_printf(arena, "No backup can be used now: %s", in->problem.text);
+        const bool may_have_others =
+            in->problem.code == STATUS_DATA_LOSS || in->problem.code == STATUS_INVALID_ARGUMENT;
+        cost->summary = arena_printf(
+            arena, "%s: %s", may_have_others ? "The loss is not known" : "No backup can be used now", in->problem.text);
         return cost;
     }
     if (backup->created_ns == 0) {

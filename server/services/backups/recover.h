@@ -79,6 +79,7 @@ struct recovery {
     bool has_all;                  /* the catalog has every backup that can matter */
     int64_t before_ms;
     struct stored_name wanted; /* the cluster and the epoch are this cluster's; `id` is 0 if no object has the name */
+    bool rehearses;            /* a rehearsal has asked for the last backup */
     struct catalog_notes reservations;
     const char *project, *name;     /* of the result */
     const char *source_name;        /* of the original */

@@ -1,6 +1,7 @@
 /* Reads the index of the requested backup, and chooses the backups of its volumes. See recover.h. */
 #include "recover.h"
 
+#include "proto/core/hint.h"
 #include "rehearse.h"
 #include "server/core/base/project.h"
 #include "server/services/volumes/devices.h"
@@ -32,13 +33,26 @@ static int name_result(struct recovery *recovery, struct error *err)
 
 /* ---- indexes ---- */
 
+/* The catalog passes over a backup with wrong contents only after a verification, so the error advises one. */
+static int read_index(const struct recovery *recovery, const struct stored *backup, json_t **index, struct error *err)
+{
+    struct stored **history = NULL;
+    const int status = stored_read_index(&recovery->bucket, backup, recovery->arena, index, err);
+    if (status != STATUS_DATA_LOSS && status != STATUS_INVALID_ARGUMENT) {
+        return status;
+    }
+    const bool is_last = catalog_history(&recovery->catalog, &backup->name, &history) > 0 && history[0] == backup;
+    error_prefix(err, "The %sbackup %s cannot be read", is_last ? "last " : "", backup->key);
+    return error_hint(err, "run \"covey backup verify %s\" to find the backups that are intact", recovery->bucket.name);
+}
+
 /* *location is the member that had the volume; "" in a shared pool. */
 static int read_volume_backup(struct recovery *recovery, const struct stored *backup, struct recovery_volume *out,
                               const char **location, struct error *err)
 {
     json_t *index = NULL;
     out->import = (struct volume_import){0};
-    int status = stored_read_index(&recovery->bucket, backup, recovery->arena, &index, err);
+    int status = read_index(recovery, backup, &index, err);
     if (status == STATUS_OK) {
         status = backup_volume_read(index, recovery->arena, &out->import, err);
     }
@@ -87,7 +101,7 @@ static int read_instance_backup(struct recovery *recovery, struct recovery_insta
 {
     struct arena *arena = recovery->arena;
     json_t *index = NULL;
-    int status = stored_read_index(&recovery->bucket, recovery->backup, arena, &index, err);
+    int status = read_index(recovery, recovery->backup, &index, err);
     if (status == STATUS_OK) {
         status = backup_instance_read(index, arena, &root->old, err);
     }

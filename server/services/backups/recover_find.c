@@ -186,7 +186,8 @@ static void explain(struct recovery *recovery, const struct catalog_choice *choi
     taken.backup = recovery->backup;
     catalog_explain_choice(&taken, &recovery->reservations, recovery->arena);
     if (choice->backup != recovery->backup) {
-        recovery__note(recovery, "The last backup with all its volumes intact is %s", choice->backup->key);
+        recovery__note(recovery, "The last backup with all its volumes intact is %s; to recover it, give that key",
+                       choice->backup->key);
     }
     if (choice->match == CATALOG_OTHER_CLUSTER && str_empty(recovery->request->cluster)) {
         catalog_note(&recovery->reservations, false, recovery->arena,
@@ -211,6 +212,7 @@ static int find_source(struct recovery *recovery, struct error *err)
     if (choice.match == CATALOG_OTHER_CLUSTER && check_other_cluster(recovery, &choice, err) != STATUS_OK) {
         return (int)err->code;
     }
+    recovery->rehearses = rehearses;
     recovery->backup = recovery->takes_whole ? choice.backup : choice.last;
     explain(recovery, &choice);
     return STATUS_OK;
@@ -298,9 +300,12 @@ int recovery__check_damage(const struct recovery *recovery, const struct stored 
     const struct stored *intact = find_intact(recovery, recovery->backup);
     error_set(err, STATUS_FAILED_PRECONDITION, "The last verification found that backup %s is damaged", backup->key);
     if (intact == NULL) {
-        return error_hint(err, "the %s has no intact backup under this name",
-                          stored_kind_name(recovery->backup->name.kind));
+        error_hint(err, "the %s has no intact backup under this name", stored_kind_name(recovery->backup->name.kind));
+    } else {
+        error_hint(err, "the newest intact one is %s", intact->key);
     }
-    error_hint(err, "the newest intact one is %s", intact->key);
-    return error_hint(err, "choose another backup by its key, or with --before");
+    if (recovery->rehearses) {
+        return error_hint(err, "a rehearsal uses the last backup, so make a new one with \"covey backup create\"");
+    }
+    return intact != NULL ? error_hint(err, "choose another backup by its key, or with --before") : (int)err->code;
 }

@@ -90,9 +90,17 @@ static void add_volume(struct usable_backup *out, const struct recovery *recover
     out->lacking[out->lacking_count++] = *volume;
 }
 
-static void add_reservations(struct usable_backup *out, const struct recovery *recovery)
+static void add_reservations(struct usable_backup *out, struct recovery *recovery)
 {
-    const struct catalog_notes *notes = &recovery->reservations;
+    struct catalog_notes *notes = &recovery->reservations;
+    const struct catalog_query query = {
+        .wanted = recovery->wanted, .before_ms = INT64_MAX, .least = CATALOG_SAME_OBJECT};
+    if (catalog_choose(&recovery->catalog, &query, recovery->arena).last != recovery->backup) {
+        catalog_note(notes, false, recovery->arena,
+                     arena_printf(recovery->arena,
+                                  "\"covey backup recover\" uses the earlier backup only if you give its key, %s",
+                                  recovery->backup->key));
+    }
     out->reservations = arena_alloc(recovery->arena, (notes->count + 1) * sizeof *out->reservations);
     for (size_t i = 0; i < notes->count; i++) {
         out->reservations[out->reservation_count++] = arena_printf(recovery->arena, "%s.", notes->items[i].text);

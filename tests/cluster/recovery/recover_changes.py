@@ -95,10 +95,13 @@ def check_changed_volumes(member):
     assert [one["source"] for one in member.rest.get("/1.0/instances/web")["devices"].values()] == ["renamed"]
 
 
-def check_incomplete_set(member):
+def check_incomplete_set(member, whole):
     key, of_volume = backup(member, "create off absent web", fails="1 of 2 backups have failed").stdout.split()
     assert f"{key} now lacks this volume" in backup(member, f"delete off {of_volume}").stderr
-    backup(member, "recover off web copy --dry-run", fails="Incomplete: Volume default/renamed has lost the backup")
+    plan = backup(member, "recover off web copy --dry-run",
+                  fails="Incomplete: Volume default/renamed has lost the backup")
+    assert f"intact is {whole}; to recover it" in plan.stderr, plan
+    assert f"only if you give its key, {whole}" in member.covey("info", "web").stdout
     backup(member, "verify off", fails=f"{key} has lost 1 of its volumes")
     backup(member, f"delete off {key}")
 
@@ -112,6 +115,7 @@ def check_damage(member, intact):
     backup(member, "recover off web copy", fails='"covey backup verify" names the affected backups')
     backup(member, "verify off", fails="damaged")
     backup(member, "recover off web copy --dry-run", fails=f"{key} is damaged; the newest intact one is {intact}")
+    backup(member, "rehearse off web", fails="so make a new one")
 
 
 @test(600)
@@ -128,8 +132,23 @@ def recover_after_mistakes():
     backup(member, "target edit off formt=restic", fails='did you mean "format"?')
     check_wrong_key(member, pathlib.Path(config["backups.target.off.directory"]))
     check_changed_volumes(member)
-    check_incomplete_set(member)
+    check_incomplete_set(member, first)
     check_damage(member, first)
+
+
+@test(120)
+def recover_names_an_unreadable_backup():
+    needs_covey("LXD has no backup targets")
+    member = Cluster(1)[1]
+    run(member, "init --empty web")
+    directory = add_target(member)
+    for encryption_key in ("", ENCRYPTION_KEY):
+        member.rest.patch("/1.0", {"config": {"backups.target.off.encryption_key": encryption_key}})
+        key = backup(member, "create off web").stdout.strip()
+        os.truncate(directory / key, 100)
+        for said in (backup(member, "recover off web copy", fails="Error").stderr, member.covey("info", "web").stdout):
+            assert f"The last backup {key} cannot be read" in said and '"covey backup verify off"' in said, said
+            assert "No backup" not in said, said
 
 
 def create_on_hosts(cluster, name, kind, shared, own=""):

@@ -324,6 +324,9 @@ static void a_clock_that_is_behind_hides_nothing(void **state)
 
     const char *third = plain(0);
     target.today = 502;
+    notes = (struct catalog_notes){0};
+    catalog_explain_backup(&target.catalog, entry(third), &notes, &target.arena);
+    assert_note(&notes, "may be more recent than its date", false);
     assert_string_equal(choose().backup->key, third);
     assert_string_equal(choose_before(at(501)).backup->key, key_of(STORED_INSTANCE, "web", WEB, 500));
 }
