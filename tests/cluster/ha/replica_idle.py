@@ -116,16 +116,22 @@ def idle_replica_misses_no_change() -> None:
     assert holder.covey("replica", "verify", "db").stdout.count(": equal\n") == 3
 
 
-@test(300)
+@test(400)
 def scheduled_idle_update_writes_to_no_pool() -> None:
     cluster, home, holder = start_database()
     wait_until(lambda: len(copies(holder)) == 2, SECONDS, "the removal of the former copies")
     home.covey("config", "set", "db", "replica.schedule=* * * * *")
     become_idle(holder)
-    wait_until(lambda: not any(".tmp-" in one for one in generations(cluster)), SECONDS, "the end of all removals")
-    before, date = (generations(cluster), copies(holder)), replicas(home, "db")[holder.name]["taken_at"]
-    wait_until(lambda: replicas(home, "db")[holder.name]["taken_at"] != date, SECONDS, "a scheduled update", every=1)
-    assert (generations(cluster), copies(holder)) == before
+
+    def next_update_is_idle() -> bool:
+        wait_until(lambda: len(copies(holder)) == 2 and not any(".tmp-" in one for one in generations(cluster)),
+                   SECONDS, "the end of all removals")
+        before, date = (generations(cluster), copies(holder)), replicas(home, "db")[holder.name]["taken_at"]
+        wait_until(lambda: replicas(home, "db")[holder.name]["taken_at"] != date, SECONDS, "a scheduled update",
+                   every=1)
+        return (generations(cluster), copies(holder)) == before
+    # The first read of a file after its last write changes its access time, which is a change on btrfs.
+    assert any(next_update_is_idle() for _ in range(3))
     assert holder.covey("replica", "verify", "db").stdout.count(": equal\n") == 2
 
 

@@ -162,6 +162,7 @@ def restic_verification_finds_short_and_wrong_files() -> None:
         harm(pick(set(files_in(repository() / part)) - before, key=os.path.getsize))
         before = set(files_in(repository()))
         fill(member)
+        member.rest.patch(VOLUME, {"config": {"user.after": keys[-1]}})  # or the next backup would share index.json
     intact = back_up(member, VOLUME)
     result = verify(member)
     assert (result["damaged"], result["unchecked"]) == (keys, []), result
