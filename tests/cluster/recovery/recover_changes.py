@@ -262,7 +262,8 @@ def restore_plan_checks_networks_and_roles():
     backup(member, "create off web --project shop")
     run(member, "auth group delete staff")
     delete_shop(member)
-    assert backup(member, "restore off --dry-run").stderr == ""
+    warnings = backup(member, "restore off --dry-run").stderr.splitlines()
+    assert all("alert" in line for line in warnings), warnings  # the server has no receiver
     assert member.rest.get("/1.0/auth/groups") == [] and central.rows("Logical_Router") == []
 
     path = max(directory.glob("*/configuration/*"))
