@@ -165,11 +165,6 @@ bool broker__handles(const char *name)
     return parent >= 0 && attribute_is_privileged(name);
 }
 
-bool broker__has_hidden(void)
-{
-    return may_have_hidden;
-}
-
 static ssize_t exchange(int fd, size_t value_bytes)
 {
     union control control = {

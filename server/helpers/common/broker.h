@@ -22,8 +22,6 @@ void broker__serve(int socket, const struct id_ranges *ids, enum broker_access a
 void broker__connect(int socket, bool has_hidden);
 /* Whether this process has a broker, and needs it to set the attribute. */
 bool broker__handles(const char *name);
-/* Whether broker__list() can find anything. */
-bool broker__has_hidden(void);
 
 /* An open file or directory. If `fd` is -1, the file `name`, which is not followed if it is a link. */
 struct file_reference {
