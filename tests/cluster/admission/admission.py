@@ -113,6 +113,8 @@ def every_path_and_rule(admin, tenant):
         # Volatile keys that come from an original are dropped instead; profiles have none.
         refuses_volatile = path not in ("copy", "migration", "import", "restore", "profile")
         for name, rule in (RULES | ({"volatile": VOLATILE} if refuses_volatile else {})).items():
+            if (path, name) == ("restore", "schedule"):
+                continue  # a restore keeps today's schedule, so the snapshot's value never reaches the instance
             try:
                 attempt(name, rule)
                 wrong.append(f"{path}, {name}: accepted")
