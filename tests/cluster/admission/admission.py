@@ -208,7 +208,8 @@ def rebalance_keeps_to_the_rules(cluster, tenant):
         assert (after["location"], after["expanded_devices"]) == (location, before["expanded_devices"]), (groups, after)
     for name, rule in RULES.items():
         if NIC["network"] not in str(rule.devices):  # that network has been deleted
-            refused((400, 403, 404), rule.error, paths(tenant)["restore"], name, rule)
+            if name != "schedule":  # a restore keeps today's
+                refused((400, 403, 404), rule.error, paths(tenant)["restore"], name, rule)
 
 
 def import_asks_the_host(admin):
