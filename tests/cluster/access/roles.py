@@ -5,6 +5,7 @@ import pathlib
 
 import yaml
 
+from api_level import announcing
 from grants import GROUPS, SERVER, holder, permission, permissions
 from harness import Cluster, busybox_image, main, needs_covey, refused, test, wait_until
 from image_server import ImageServer, split
@@ -347,7 +348,7 @@ def roles_wait_for_upgrade():
     cluster = Cluster(0, formed=False)
     for _ in range(2):
         member = cluster.add(start=False)
-        member.extra_environment["COVEY_TEST_API_LEVEL_BUMP"] = "-2"  # level 5, before version 0.2
+        member.extra_environment |= announcing(5)  # before version 0.2
         member.start()
     cluster.form()
     admin = cluster[1].rest

@@ -16,6 +16,7 @@ import uuid
 import grants
 import replicated
 from alert_receivers import PASSWORD, RETRY_AFTER_SECONDS, USER, MailServer, WebReceiver, receiver_config
+from api_level import announcing
 from background import SHORT_OFFLINE, speed_up
 from harness import ROOT, Cluster, main, needs_covey, program, refused, test, wait_until
 from replicated import fails
@@ -400,8 +401,7 @@ def alerts_wait_for_an_upgrade():
     cluster, web = Cluster(0, formed=False), WebReceiver()
     for _ in range(2):
         member = cluster.add(start=False)
-        member.extra_environment |= {"COVEY_TEST_API_LEVEL_BUMP": "-1",
-                                     "COVEY_TEST_SCHEMA_LEVEL_BUMP": str(SCHEMA_OF_0_2 - steps)}
+        member.extra_environment |= announcing(6) | {"COVEY_TEST_SCHEMA_LEVEL_BUMP": str(SCHEMA_OF_0_2 - steps)}
         member.start()
     cluster.form()
     for member in cluster:

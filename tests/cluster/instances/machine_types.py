@@ -5,6 +5,7 @@ import tarfile
 
 import harness
 import machines
+from api_level import announcing
 from harness import Cluster, main, refused, test, wait_until
 from hidden_files import hidden, without_kvm
 from host_cluster import HostCluster
@@ -261,7 +262,7 @@ def machines_wait_for_the_upgrade():
     cluster = Cluster(0, formed=False)
     for _ in range(2):
         member = cluster.add(start=False)
-        member.extra_environment["COVEY_TEST_API_LEVEL_BUMP"] = "-2"  # level 5, before version 0.2
+        member.extra_environment |= announcing(5)  # before version 0.2
         member.start()
     cluster.form()
     for member in cluster:
