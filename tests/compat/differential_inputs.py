@@ -146,7 +146,8 @@ PROFILE = {
                  "security.syscalls.intercept.mknod security.syscalls.intercept.mount "
                  "security.syscalls.intercept.mount.shift security.syscalls.intercept.sched_setscheduler "
                  "security.syscalls.intercept.setxattr security.syscalls.intercept.sysinfo snapshots.schedule.stopped "
-                 "volumes.follow backups.freeze backups.snapshots security.protection.state"),
+                 "volumes.follow backups.freeze backups.snapshots security.protection.state "
+                 "protection.keep_last_contents"),
     **each(NUMBER, "boot.autostart.priority boot.stop.priority backups.keep replica.members"),
     **each(("7", "seven", "0", "-1"), "boot.autostart.delay"),
     **each(("30", "seven", "0", "-1"), "boot.host_shutdown_timeout"),
@@ -262,7 +263,7 @@ PROJECT = {
 }
 
 VOLUME = {
-    **each(BOOL, "security.shifted security.unmapped backups.snapshots"),
+    **each(BOOL, "security.shifted security.unmapped backups.snapshots protection.keep_last_contents"),
     "backups.keep": ("7", "0"),
     "backups.schedule": ("@daily", "@startup"),
     **each(("700", "some"), "initial.gid initial.mode initial.uid"),

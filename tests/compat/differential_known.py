@@ -54,6 +54,7 @@ DIFFERENCES = {
         r"server cluster\.(evacuation_parallelism|healing_restore_delay|shutdown_\w+)=.*",
         r"(server backups\.(concurrency|database\.|target\.|unconfirmed_restore)|volume backups\.).*",
         r"profile (backups\.|placement\.|replica\.|volumes\.|boot\.autorestart|boot\.host_shutdown_action).*",
+        r"(profile|volume) protection\.keep_last_contents=.*",
         r"profile security\.syscalls\.intercept\.sysinfo=.*",
         r"server (acme\.|alerts\.|audit\.|oidc\.|images\.max_unpacked_size|vm\.).*",
         r"profile (healthcheck\.|oci\.|security\.csm|security\.protection\.state).*",

@@ -8,6 +8,7 @@
 
 #include <stdatomic.h>
 #include <stdlib.h>
+#include <string.h>
 #include <uthash.h>
 
 enum {
@@ -117,8 +118,11 @@ static struct target *target_get(const char *name, uint64_t term)
 
 static struct entry *entry_find(const struct target *target, enum stored_kind kind, int64_t id)
 {
-    const struct object_key key = {kind, id};
+    struct object_key key;
     struct entry *entry = NULL;
+    memset(&key, 0, sizeof key); /* the hash reads single bytes, which the analyzer takes for uninitialized otherwise */
+    key.kind = kind;
+    key.id = id;
     HASH_FIND(hh, target->entries, &key, sizeof key, entry);
     return entry;
 }

@@ -3,6 +3,7 @@ import concurrent.futures
 import contextlib
 import glob
 import os
+import pathlib
 import shutil
 import subprocess
 
@@ -385,6 +386,7 @@ def empty_container_without_a_root_directory():
     assert len(roots) == 2, roots
     for root in roots:
         os.rmdir(root)
+        pathlib.Path(root).with_name("instance.rootfs").unlink(missing_ok=True)  # version 0.2 had no such record
     archive = f"{first.dir}.tar.gz"
     first.covey("snapshot", "hollow", "late")
     first.covey("export", "hollow", archive)
