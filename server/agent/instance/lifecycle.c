@@ -538,7 +538,7 @@ int instances__stop(struct host *host, const Covey__Internal__V1__StopInstanceRe
     crash_point("stop:begun");
     int rc = instances__check_spec(request->spec, err);
     if (!rc)
-        rc = instances__enter(host, request->spec, false, &one, err);
+        rc = instances__enter_to_stop(host, request->spec, &one, err);
     if (rc == STATUS_NOT_FOUND)
         return STATUS_OK; /* never started here: stopped is what was asked for */
     if (rc)

@@ -191,6 +191,10 @@ int saved_state__stop(struct host *host, const Covey__Internal__V1__StopInstance
     if (instances__check_spec(request->spec, err) != STATUS_OK) {
         return (int)err->code;
     }
+    struct instance *one = NULL; /* a copy of a shared volume may have paused the guest, which must run for the save */
+    if (instances__enter_to_stop(host, request->spec, &one, ERROR_IGNORED) == STATUS_OK) {
+        instances__leave(host, one);
+    }
     arena_init(&saving.arena);
     int status = save(&saving, request->spec, request->save_as_run, err);
     if (status == STATUS_OK) {

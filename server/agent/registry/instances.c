@@ -161,10 +161,25 @@ void instances__unsettle(struct host *host, struct instance *one, int64_t after_
     registry__wake_poll(host);
 }
 
-static int take_until(struct host *host, struct instance *one, int64_t until, struct error *err)
+static bool is_offered(const struct instance *one, bool stops)
+{
+    return one->offer != NULL && (stops || one->status == INSTANCE_STOPPED || one->pid != one->offer->pid);
+}
+
+static void take_offer(struct host *host, struct instance *one)
+{
+    void (*undo)(struct host *host, struct instance *one) = one->offer->undo;
+    one->offer->taken = true;
+    one->offer = NULL;
+    registry__unlock(host);
+    undo(host, one);
+    registry__lock(host);
+}
+
+static int take_until(struct host *host, struct instance *one, bool stops, int64_t until, struct error *err)
 {
     char *key = xstrdup(one->key);
-    while (one && one->busy && time_mono_ms() < until && !host->stopping) {
+    while (one && one->busy && !is_offered(one, stops) && time_mono_ms() < until && !host->stopping) {
         one->wanted = one->visits > 0;
         registry__wait(host, HOST_WAIT_SLICE_MS);
         one = instances__find(host, key); /* a deletion may have ended meanwhile */
@@ -172,6 +187,10 @@ static int take_until(struct host *host, struct instance *one, int64_t until, st
     free(key);
     if (!one)
         return error_set(err, STATUS_NOT_FOUND, "Instance not found");
+    if (is_offered(one, stops) && !host->stopping) {
+        take_offer(host, one);
+        return STATUS_OK;
+    }
     if (one->busy || host->stopping)
         return error_because(err, host->stopping ? CAUSE_NONE : CAUSE_BUSY, STATUS_UNAVAILABLE, "Instance is busy with another operation");
     one->busy = true;
@@ -180,7 +199,7 @@ static int take_until(struct host *host, struct instance *one, int64_t until, st
 
 int instances__take(struct host *host, struct instance *one, struct error *err)
 {
-    return take_until(host, one, time_mono_ms() + HOST_BUSY_WAIT_MS, err);
+    return take_until(host, one, false, time_mono_ms() + HOST_BUSY_WAIT_MS, err);
 }
 
 void instances__release(struct host *host, struct instance *one)
@@ -248,12 +267,30 @@ int instances__enter_key(struct host *host, const char *key, struct instance **o
     return status;
 }
 
+int instances__enter_to_stop(struct host *host, const InstanceSpec *spec, struct instance **out, struct error *err)
+{
+    char *key = instances__key(spec->project, spec->name);
+    registry__lock(host);
+    struct instance *one = instances__find(host, key);
+    int status = one ? take_until(host, one, !instances__is_other(one, spec), time_mono_ms() + HOST_BUSY_WAIT_MS, err)
+                     : error_set(err, STATUS_NOT_FOUND, "Instance not found");
+    one = status ? NULL : instances__find(host, key); /* it may have waited */
+    if (one && instances__is_other(one, spec)) {
+        instances__release(host, one);
+        status = error_set(err, STATUS_NOT_FOUND, "Instance not found");
+    }
+    *out = status ? NULL : one;
+    registry__unlock(host);
+    free(key);
+    return status;
+}
+
 int instances__await_idle(struct host *host, const char *key, int64_t until_ms, struct error *err)
 {
     struct error why = ERROR_INIT;
     registry__lock(host);
     struct instance *one = instances__find(host, key);
-    if (one != NULL && one->busy && take_until(host, one, until_ms, &why) == STATUS_OK)
+    if (one != NULL && one->busy && take_until(host, one, false, until_ms, &why) == STATUS_OK)
         instances__release(host, instances__find(host, key));
     registry__unlock(host);
     if (why.code == STATUS_OK || why.code == STATUS_NOT_FOUND)

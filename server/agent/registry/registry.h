@@ -20,6 +20,17 @@ enum instance_status {
     INSTANCE_ERROR = 112,
 };
 
+struct instance;
+
+/* Lets others take over the busy mark of an instance that a copy needs only because it writes to a shared volume: a
+ * stop, and any operation once the instance has exited or rebooted. Protected by the registry lock. */
+struct mark_offer {
+    /* Called by the operation that takes over, without the registry lock. */
+    void (*undo)(struct host *host, struct instance *one);
+    int64_t pid; /* of the instance when the offer was made */
+    bool taken;  /* the former holder must not touch the entry again */
+};
+
 struct instance {
     char *key; /* <name> or <project>_<name>; names the run-time directory */
     char *project, *name;
@@ -35,6 +46,7 @@ struct instance {
     bool unsettled;               /* query the runtime: `pid` could not be watched, or a query failed */
     int64_t settle_at;            /* the earliest time for that query, in monotonic ms */
     bool busy;                    /* an operation is working on the container */
+    struct mark_offer *offer;     /* of the busy mark, or NULL */
     unsigned visits;              /* clients that share the busy mark to access a stopped container's files */
     bool wanted;                  /* an operation is waiting for the visits to end */
     bool fresh;                   /* the current operation created this entry and has not succeeded yet */
@@ -121,7 +133,13 @@ void instances__set_volume(struct instance *one, const char *volume);
 int instances__enter(struct host *host, const InstanceSpec *spec, bool create, struct instance **out,
                      struct error *err);
 int instances__enter_key(struct host *host, const char *key, struct instance **out, struct error *err);
+/* Like instances__enter() without `create`, but takes over a mark that is offered. */
+int instances__enter_to_stop(struct host *host, const InstanceSpec *spec, struct instance **out, struct error *err);
 void instances__leave(struct host *host, struct instance *one);
+/* The holder of the mark must not use `one` until instances__withdraw_offer() has returned true. */
+void instances__offer(struct host *host, struct instance *one, struct mark_offer *offer);
+/* Returns false if another operation has taken the mark. `one` may have been freed in that case. */
+bool instances__withdraw_offer(struct host *host, struct instance *one, const struct mark_offer *offer);
 /* For a change that must not begin after its caller has given up. Fails with CAUSE_BUSY if the instance is still busy
  * at `until_ms`, a monotonic time. */
 int instances__await_idle(struct host *host, const char *key, int64_t until_ms, struct error *err);

@@ -5,7 +5,6 @@
 #include "owners.h"
 #include "proto/core/passing.h"
 #include "proto/rpc/rpc.h"
-#include "server/agent/registry/registry.h"
 #include "server/agent/runtime/abilities.h"
 #include "server/agent/runtime/unsettled_move.h"
 #include "server/agent/system/step.h"
@@ -248,6 +247,33 @@ bool quiesce__notice_stop(struct quiesce *quiesce)
     quiesce->capture = NULL;
     quiesce->consistency = "";
     return true;
+}
+
+/* A failure to thaw must not keep the instance from being killed. The marker must not outlive the paused run. */
+static void undo_pause(struct host *host, struct instance *one)
+{
+    char *mark = mark_path(host, one->key);
+    if (access(mark, F_OK) == 0 &&
+        (instances__look(host, one, NULL) == INSTANCE_STOPPED || !thaw_instance(host, one->key, mark))) {
+        unlink(mark);
+    }
+    free(mark);
+}
+
+void quiesce__offer(struct quiesce *quiesce)
+{
+    covey_assert(!quiesce->copies && !quiesce->holds);
+    quiesce->offer = (struct mark_offer){.undo = undo_pause};
+    instances__offer(quiesce->host, quiesce->one, &quiesce->offer);
+}
+
+bool quiesce__reclaim(struct quiesce *quiesce)
+{
+    if (quiesce->one != NULL && !instances__withdraw_offer(quiesce->host, quiesce->one, &quiesce->offer)) {
+        forget_mark(quiesce);
+        *quiesce = (struct quiesce){0};
+    }
+    return quiesce->one != NULL;
 }
 
 void quiesce__end(struct quiesce *quiesce)

@@ -5,6 +5,7 @@
 #ifndef COVEY_SERVER_AGENT_STORAGE_QUIESCE_H
 #define COVEY_SERVER_AGENT_STORAGE_QUIESCE_H
 
+#include "server/agent/registry/registry.h"
 #include "server/agent/runtime/capture.h"
 
 struct rpc_call;
@@ -18,6 +19,7 @@ struct quiesce {
     const struct runtime_capture *capture; /* NULL unless it is a machine that runs */
     bool copies, holds;
     struct runtime_hold hold;
+    struct mark_offer offer;
     const char *consistency; /* of what was read until quiesce__resume() (server/model/consistency.h) */
 };
 
@@ -40,6 +42,12 @@ void quiesce__resume(struct quiesce *quiesce);
 
 /* After a failure: returns whether the machine has stopped. The steps can then be repeated as for a stopped one. */
 bool quiesce__notice_stop(struct quiesce *quiesce);
+
+/* Lets a stop take the instance, and end its pause. Only directly after quiesce__begin() or quiesce__pause(), without
+ * the other steps. The struct must not move, and the next step must be quiesce__reclaim(). */
+void quiesce__offer(struct quiesce *quiesce);
+/* Returns false, and zeroes the struct, if another operation has taken the instance. It may have run since then. */
+bool quiesce__reclaim(struct quiesce *quiesce);
 
 /* Includes quiesce__resume(). Accepts a zeroed struct. */
 void quiesce__end(struct quiesce *quiesce);

@@ -22,7 +22,8 @@ struct watched_volume {
 
 struct held_writer {
     struct held_writer *next;
-    struct quiesce quiesce;
+    char *key;
+    struct quiesce quiesce; /* offered, except while a function of this file works on it */
 };
 
 struct writer {
@@ -59,7 +60,7 @@ int writers__watch(struct writers *writers, const struct opened_volume *volume, 
 static bool is_held(const struct writers *writers, const char *key)
 {
     const struct held_writer *held = writers->held;
-    while (held != NULL && !str_eq(held->quiesce.one->key, key)) {
+    while (held != NULL && !str_eq(held->key, key)) {
         held = held->next;
     }
     return held != NULL || str_eq(key, writers->own);
@@ -128,24 +129,38 @@ static void hold_writer(struct writers *writers, const struct writer *writer, in
         free(held);
         return;
     }
+    held->key = xstrdup(writer->key);
     held->next = writers->held;
     writers->held = held;
+    quiesce__offer(&held->quiesce);
+}
+
+/* Returns false if another operation has taken the writer. */
+static bool release_writer(struct held_writer **link)
+{
+    struct held_writer *held = *link;
+    const bool kept = quiesce__reclaim(&held->quiesce);
+    *link = held->next;
+    quiesce__end(&held->quiesce);
+    free(held->key);
+    free(held);
+    return kept;
 }
 
 /* Whoever has marked this instance may be waiting for one that this copy has marked. */
 static bool is_out_of_order(const struct writers *writers, const char *key)
 {
     const struct held_writer *held = writers->held;
-    while (held != NULL && strcmp(held->quiesce.one->key, key) < 0) {
+    while (held != NULL && strcmp(held->key, key) < 0) {
         held = held->next;
     }
     return held != NULL || (writers->own != NULL && strcmp(key, writers->own) < 0);
 }
 
 /* `end` is the first key that is left out, or NULL. */
-static void hold_until(struct writers *writers, const char *end)
+static void hold_until(struct writers *writers, const char *end, int64_t wait_ms)
 {
-    const int64_t until_ms = time_mono_ms() + HOLD_WAIT_MS_MAX;
+    const int64_t until_ms = time_mono_ms() + wait_ms;
     struct arena arena;
     struct writer *list = NULL;
     arena_init(&arena);
@@ -161,14 +176,31 @@ static void hold_until(struct writers *writers, const char *end)
 int writers__hold_own(struct writers *writers, const InstanceSpec *spec, struct quiesce *out, struct error *err)
 {
     char *key = instances__key(spec->project, spec->name);
-    hold_until(writers, key);
+    hold_until(writers, key, HOLD_WAIT_MS_MAX);
     writers->own = key;
     return await_and_mark(writers, &(struct writer){key, spec}, time_mono_ms() + HOLD_WAIT_MS_MAX, out, err);
 }
 
+/* Releases the writers that have stopped, or that a stop has taken. Returns whether there were any. */
+static bool release_stopped(struct writers *writers)
+{
+    bool found = false;
+    for (struct held_writer **link = &writers->held; *link != NULL;) {
+        struct quiesce *quiesce = &(*link)->quiesce;
+        if (quiesce__reclaim(quiesce) && instances__look(writers->host, quiesce->one, NULL) != INSTANCE_STOPPED) {
+            quiesce__offer(quiesce);
+            link = &(*link)->next;
+        } else {
+            (void)release_writer(link); /* nothing has been read yet */
+            found = true;
+        }
+    }
+    return found;
+}
+
 int writers__hold(struct writers *writers, struct error *err)
 {
-    hold_until(writers, NULL);
+    hold_until(writers, NULL, HOLD_WAIT_MS_MAX);
     return check_call(writers, err);
 }
 
@@ -187,44 +219,56 @@ static bool find_free_writer(struct writers *writers)
     return found;
 }
 
+static void pause_writer(struct writers *writers, struct held_writer *held)
+{
+    struct error err = ERROR_INIT;
+    if (!quiesce__reclaim(&held->quiesce)) {
+        return; /* writers__resume() notices this */
+    }
+    if (quiesce__pause(&held->quiesce, &err) != STATUS_OK && !quiesce__notice_stop(&held->quiesce)) {
+        log_warn("volume.writer", "instance=%s text=\"%s\"", held->key, err.text);
+        writers->may_write = true;
+    }
+    quiesce__offer(&held->quiesce);
+}
+
 void writers__pause(struct writers *writers)
 {
+    if (release_stopped(writers)) {
+        hold_until(writers, NULL, 0); /* they may be running again, or still */
+    }
     for (struct watched_volume *watched = writers->volumes; watched != NULL; watched = watched->next) {
         (void)volumes__take_attachment(&watched->reading); /* an attachment before the read does no harm */
     }
     writers->may_write = find_free_writer(writers);
     for (struct held_writer *held = writers->held; held != NULL; held = held->next) {
-        struct error err = ERROR_INIT;
-        if (quiesce__pause(&held->quiesce, &err) != STATUS_OK && !quiesce__notice_stop(&held->quiesce)) {
-            log_warn("volume.writer", "instance=%s text=\"%s\"", held->quiesce.one->key, err.text);
-            writers->may_write = true;
-        }
+        pause_writer(writers, held);
     }
     if (writers->volumes != NULL) {
         crash_point("writers:paused");
     }
 }
 
-static void release_writers(struct writers *writers)
+/* Returns false if another operation has taken one of them. */
+static bool release_writers(struct writers *writers)
 {
+    bool kept_all = true;
     while (writers->held != NULL) {
-        struct held_writer *held = writers->held;
-        writers->held = held->next;
-        quiesce__end(&held->quiesce);
-        free(held);
+        kept_all &= release_writer(&writers->held);
     }
+    return kept_all;
 }
 
 const char *writers__resume(struct writers *writers)
 {
-    const bool is_torn = writers->may_write || find_free_writer(writers);
-    release_writers(writers);
-    return is_torn ? CONSISTENCY_NONE : "";
+    const bool had_free_writer = writers->may_write || find_free_writer(writers);
+    const bool kept_all = release_writers(writers);
+    return had_free_writer || !kept_all ? CONSISTENCY_NONE : "";
 }
 
 void writers__end(struct writers *writers)
 {
-    release_writers(writers);
+    (void)release_writers(writers); /* the read has failed, or writers__resume() has released them */
     free(writers->own);
     writers->own = NULL;
     while (writers->volumes != NULL) {
@@ -239,5 +283,6 @@ int writers__refuse(struct error *err)
 {
     return error_set(
         err, STATUS_UNAVAILABLE,
-        "An instance began to use the volume while it was being copied, or could not be paused: try again");
+        "An instance began to use the volume or was stopped while the volume was being copied, or could not be "
+        "paused: try again");
 }

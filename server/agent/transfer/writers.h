@@ -1,5 +1,6 @@
 /* Pauses all instances that write to custom file system volumes while those are read file by file, and finds out
- * whether a write may have happened nevertheless. The start of an instance never waits for a copy. Any thread; blocks.
+ * whether a write may have happened nevertheless. The start or stop of such an instance never waits for the copy. Any
+ * thread; blocks.
  *
  * Two copies may need the same instances, so each waits for them only in the order of their keys. The functions are in
  * the order of their calls. */

@@ -138,4 +138,34 @@ def inconsistent_copies_say_so() -> None:
     subprocess.run(["umount", "--lazy", os.path.join(harness.CURRENT.dir, "disk")], check=True)
 
 
+@test(240)
+def a_stop_does_not_wait_for_a_copy() -> None:
+    server, top = start_server(), pathlib.Path(harness.CURRENT.dir)
+    for name in ("a", "b", "c"):
+        launch(server, name)
+    for name in ("a", "b"):
+        server.covey("exec", name, "--", "sh", "-c", WRITER, name)
+
+    def back_up() -> Any:
+        return server.rest.post("/1.0/instances/b/backups", {"target": {"name": "off"}}, wait=False)
+
+    # Before the pause, the copy loses nothing: it pauses the writer that runs again.
+    with waiting_at(server, "snapshot:one-of-several", back_up) as operation:
+        server.covey("stop", "--force", "c")
+        server.covey("restart", "--force", "a")
+    metadata = wait_for(server, operation)["metadata"]
+    assert "consistency" not in metadata, metadata
+    assert_whole_archive(top / "backups" / metadata["volumes"][0])
+
+    server.covey("start", "c")
+    with waiting_at(server, "writers:paused", back_up) as operation:
+        server.covey("stop", "--timeout=30", "a")
+        server.covey("delete", "--force", "c")
+    assert wait_for(server, operation)["metadata"]["consistency"] == "none"
+    assert newest_stored(server, "volume")["consistency"] == "none"
+    server.covey("start", "a")
+    before = first_page(server, "b")
+    wait_until(lambda: first_page(server, "b") != before, 60, "a write after the backup")
+
+
 main()
