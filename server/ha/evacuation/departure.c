@@ -91,7 +91,7 @@ int held_find_target(struct transfer *transfer, struct target_choice *choice, st
 {
     struct placement_query *query = &choice->query;
     int64_t until = transfer->op != NULL ? time_mono_ms() + config_int("cluster.offline_threshold") * 1000 : 0;
-    query->reason = transfer->abandoned || query->failed_count > 0 ? REASON_FAILOVER : REASON_EVACUATION;
+    query->reason = transfer->abandoned ? REASON_FAILOVER : REASON_EVACUATION;
     query->group = settings_get(&choice->instance->own.config, "volatile.cluster.group");
     for (;;) {
         online_members(&query->online, choice->arena);
@@ -227,10 +227,14 @@ enum relocation_result departure_move(struct transfer *transfer, struct held *he
 /* ---- an evacuation's steps ---- */
 
 /* A shutdown stops the instance later, by its own rules. One that belongs to a group waits for all moves, so
- * that it serves while the others are down. */
+ * that it serves while the others are down. A failed evacuation would start the instance again at its end. */
 static int stop_in_place(struct transfer *transfer, struct held *held, enum evacuation_way way, struct error *err)
 {
     if (transfer->cause == TRANSFER_BEFORE_SHUTDOWN) {
+        return STATUS_OK;
+    }
+    if (transfer_has_failed(transfer)) {
+        outcomes_explain(&transfer->outcomes, held->instance, "the evacuation failed before it was stopped");
         return STATUS_OK;
     }
     if (stop_order_enter(held, err) != STATUS_OK) {

@@ -15,6 +15,7 @@ static int evacuate_all(struct transfer *transfer, struct error *err)
     status = status == STATUS_OK && transfer->again ? departure_start_moved(transfer, err) : status;
     status = status == STATUS_OK ? transfer_list(transfer, false, &list, &count, err) : status; /* after the change of state: nothing comes any more */
     status = status == STATUS_OK ? transfer_each(transfer, list, count, departure_run, err) : status;
+    status = status == STATUS_OK ? transfer_check_failures(transfer, err) : status;
     if (status != STATUS_OK || alone) {
         return status;
     }

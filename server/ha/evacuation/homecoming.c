@@ -66,6 +66,12 @@ int held_may_restart(struct transfer *transfer, struct held *held, const struct 
     return STATUS_OK;
 }
 
+static int name_instance(const struct held *held, struct error *err)
+{
+    return error_prefix(err, "Failed to restore instance \"%s\" in project \"%s\"", held->instance->name,
+                        held->instance->project);
+}
+
 static int restart_one(struct transfer *transfer, struct held *held, struct error *err)
 {
     const bool marked = str_eq(settings_get(&held->instance->own.config, EVACUATION_ORIGIN), transfer->name);
@@ -84,7 +90,9 @@ static int restart_one(struct transfer *transfer, struct held *held, struct erro
     if (code == CODE_STOPPED && power_should_run(held->instance->power.state) &&
         (held_may_restart(transfer, held, NULL, &starts, err) != STATUS_OK ||
          (starts ? held_start(held, err) : due_start_cancel(held->id, err)) != STATUS_OK)) {
-        return (int)err->code;
+        held->home = transfer->member;
+        held_mark_home(held, ERROR_IGNORED); /* without the mark, the restore cannot be repeated, but a start can */
+        return name_instance(held, err);
     }
     /* A daemon that does not answer needs the mark to start the instance when it returns. */
     return marked && code != CODE_ERROR ? held_forget_home(held, err) : STATUS_OK;
@@ -188,6 +196,19 @@ static int confirm_home(struct relocation *relocation, struct error *err)
     return instance_reachable(held->instance, err);
 }
 
+/* The instance ran until its move, and its home may be unable to start any. It keeps its mark for the next restore. */
+static int leave_again(struct transfer *transfer, struct held *held, struct error *err)
+{
+    struct error why = ERROR_INIT;
+    if (departure_move(transfer, held, &transfer->member, 1, &why) == RELOCATION_RESUMES) {
+        *err = why;
+        return (int)why.code;
+    }
+    transfer_explain_failure(transfer, held,
+                             arena_printf(&held->arena, "the start failed on %s: %s", transfer->name, err->text));
+    return name_instance(held, err);
+}
+
 int homecoming_run(struct transfer *transfer, struct held *held, struct error *err)
 {
     if (held->instance->member == transfer->member) {
@@ -197,6 +218,7 @@ int homecoming_run(struct transfer *transfer, struct held *held, struct error *e
                                     .to = {.member = transfer->member, .restored = true},
                                     .state = {.starts = held_ran(transfer, held)},
                                     .choose = confirm_home};
+    const bool was_alive = code_alive(held_status(held));
     outcomes_entry(&transfer->outcomes, held->instance)->was_running = relocation.state.starts;
     const enum relocation_result result = transfer_relocate(transfer, &relocation, err);
     if (result == RELOCATION_MOVED) {
@@ -206,10 +228,16 @@ int homecoming_run(struct transfer *transfer, struct held *held, struct error *e
         held_rests(held)) {
         return held_start(held, err); /* an earlier leader has stopped it */
     }
-    /* The member is evacuated again. With the mark, the instance would count as left there, and never fail over. */
-    if (result == RELOCATION_FAILED && relocation.state.place == PLACE_TARGET &&
-        transfer->cause == TRANSFER_REQUESTED) {
+    if (result != RELOCATION_FAILED) {
+        return relocation_status(result, err);
+    }
+    if (relocation.state.place == PLACE_TARGET && was_alive && held_rests(held)) {
+        return leave_again(transfer, held, err);
+    }
+    /* A lost member is evacuated again. With the mark, the instance would count as left there, and never fail over. */
+    if (relocation.state.place == PLACE_TARGET && transfer->cause == TRANSFER_REQUESTED &&
+        relocation_target_is_lost(transfer->member)) {
         held_forget_home(held, ERROR_IGNORED);
     }
-    return relocation_status(result, err);
+    return name_instance(held, err);
 }

@@ -12,7 +12,7 @@ int homecoming_note_state(struct op *op, enum member_state *state, struct error 
 
 /* Starts the member's stopped instances that should run. On the operation's worker. */
 int homecoming_restart(struct transfer *transfer, struct error *err);
-/* Moves an instance back to the member. */
+/* Moves an instance back to the member. One that was running and does not start there is moved away again. */
 transfer_step homecoming_run;
 
 /* ---- decisions that a plan shares; they note in the outcomes why an instance stays ---- */

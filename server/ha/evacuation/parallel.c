@@ -2,40 +2,48 @@
 #include "parallel.h"
 
 #include "machines.h"
+#include "server/cluster/members.h"
 #include "server/core/base/keys.h"
 #include "server/core/operations/branch.h"
+#include "server/services/instances/relocation/stop_order.h"
 #include "start_order.h"
 #include "unattended.h"
 
 #include <pthread.h>
 
-enum { START_ORDER_POLL_MS = 50 };
+enum {
+    START_ORDER_POLL_MS = 50,
+    /* Running instances that the steps have left stopped, without a successful start in between. So many point to a
+     * fault of their destination, which would take the remaining ones down too. */
+    LEFT_STOPPED_MAX = 3,
+};
 
 struct batch {
     struct transfer *transfer;
     transfer_step *step;
-    struct job *jobs;
+    struct step_run *runs;
     size_t count;
-    size_t running; /* the operation's worker owns these two */
-    bool proven;    /* a step for a running instance has ended */
-    bool second_pass;
-    pthread_mutex_t lock; /* protects the rest, and the jobs' `state` and `ready_ms` */
+    size_t running; /* the operation's worker owns these four */
+    bool proven;    /* a step for a running instance has succeeded */
+    bool second_pass, ends_early;
+    pthread_mutex_t lock; /* protects the rest, and the runs' `state` and `ready_ms` */
     pthread_cond_t changed;
-    size_t done;
+    size_t done, left_stopped;
     struct error failure;
 };
 
-enum job_state { JOB_IDLE, JOB_DECIDING, JOB_WORKING, JOB_ENDED };
+enum run_state { RUN_IDLE, RUN_DECIDING, RUN_WORKING, RUN_ENDED };
 
-struct job {
+struct step_run {
     struct batch *batch;
     const struct start_slot *slot;
     int64_t ready_ms; /* when the instances that wait for this one may start; INT64_MAX until that is known */
-    enum job_state state;
+    enum run_state state;
     struct op_branch *branch;
     struct transfer transfer; /* its outcomes live in the branch's arena */
-    bool deferred;
-    Outcome *outcome; /* a copy in the operation's arena, or NULL */
+    bool deferred, failed;
+    bool failure_explained; /* in its outcome */
+    Outcome *outcome;       /* a copy in the operation's arena, or NULL */
 };
 
 /* ---- on the threads of the steps ---- */
@@ -51,69 +59,71 @@ static void note_failure(struct batch *batch, const struct error *failure)
     pthread_mutex_unlock(&batch->lock);
 }
 
+/* Fails if the batch must stop no further instance. */
 static int check_batch(struct batch *batch, struct error *err)
 {
     const struct transfer *transfer = batch->transfer;
     pthread_mutex_lock(&batch->lock);
-    const bool ends =
-        batch->failure.code != STATUS_OK && (!transfer->persists || relocation_resumes_after(&batch->failure));
+    const bool failed = batch->failure.code != STATUS_OK, resumes = relocation_resumes_after(&batch->failure);
+    const bool spreads = batch->left_stopped >= LEFT_STOPPED_MAX;
     pthread_mutex_unlock(&batch->lock);
-    if (ends) {
+    if (resumes || (failed && !transfer->persists &&
+                    (spreads || op_cancelled(transfer->op) || !attach_member_ready(transfer->member)))) {
         return error_set(err, STATUS_ABORTED, "Cancelled after the failure of another instance");
     }
     return transfer->cause == TRANSFER_BEFORE_SHUTDOWN ? unattended_check_time(transfer, err) : STATUS_OK;
 }
 
-static struct job *job_of(const struct held *held)
+static struct step_run *run_of(const struct held *held)
 {
-    return ((const struct transfer *)held->ud)->job;
+    return ((const struct transfer *)held->ud)->run;
 }
 
 static int may_stop(struct held *held, struct error *err)
 {
-    return check_batch(job_of(held)->batch, err);
+    return check_batch(run_of(held)->batch, err);
 }
 
 static void show_progress(struct held *held, const char *verb, const char *preposition, const char *place)
 {
-    struct job *job = job_of(held);
-    struct batch *batch = job->batch;
+    struct step_run *run = run_of(held);
+    struct batch *batch = run->batch;
     const char *where = place != NULL ? arena_printf(&held->arena, " %s \"%s\"", preposition, place) : "";
     pthread_mutex_lock(&batch->lock);
     const size_t done = batch->done;
     pthread_mutex_unlock(&batch->lock);
-    op_set_metadata(held->op, job->transfer.progress != NULL ? job->transfer.progress : "evacuation_progress",
+    op_set_metadata(held->op, run->transfer.progress != NULL ? run->transfer.progress : "evacuation_progress",
                     json_sprintf("%s \"%s\" in project \"%s\"%s (%zu of %zu done)", verb, held->instance->name,
                                  held->instance->project, where, done, batch->count));
     pthread_mutex_lock(&batch->lock);
-    job->state = JOB_WORKING;
+    run->state = RUN_WORKING;
     pthread_cond_signal(&batch->changed);
     pthread_mutex_unlock(&batch->lock);
 }
 
-static bool has_start_turn(const struct job *job)
+static bool has_start_turn(const struct step_run *run)
 {
     const int64_t now_ms = time_mono_ms();
-    const struct job *earlier = job->batch->jobs;
-    pthread_mutex_lock(&job->batch->lock);
-    while (earlier < job && (earlier->ready_ms <= now_ms || !start_order_waits(earlier->slot, job->slot))) {
+    const struct step_run *earlier = run->batch->runs;
+    pthread_mutex_lock(&run->batch->lock);
+    while (earlier < run && (earlier->ready_ms <= now_ms || !start_order_waits(earlier->slot, run->slot))) {
         earlier++;
     }
-    pthread_mutex_unlock(&job->batch->lock);
-    return earlier == job;
+    pthread_mutex_unlock(&run->batch->lock);
+    return earlier == run;
 }
 
 /* When the operation is about to end, the order no longer keeps an instance waiting. */
 static int await_start_order(struct held *held, struct error *err)
 {
-    struct job *job = job_of(held);
-    outcomes_entry(&job->transfer.outcomes, held->instance)->was_running |=
+    struct step_run *run = run_of(held);
+    outcomes_entry(&run->transfer.outcomes, held->instance)->was_running |=
         power_should_run(held->instance->power.state);
-    if (has_start_turn(job)) {
+    if (has_start_turn(run)) {
         return STATUS_OK;
     }
     show_progress(held, "Waiting for the turn of", NULL, NULL);
-    while (!has_start_turn(job) && !op_cancelled(held->op) && may_stop(held, ERROR_IGNORED) == STATUS_OK) {
+    while (!has_start_turn(run) && !op_cancelled(held->op) && may_stop(held, ERROR_IGNORED) == STATUS_OK) {
         if (!daemon_leads(the_daemon) || !background_pause(START_ORDER_POLL_MS)) {
             return error_not_leader(err, daemon_leader_id(the_daemon));
         }
@@ -123,54 +133,100 @@ static int await_start_order(struct held *held, struct error *err)
 
 static void note_start(struct held *held, const struct error *result)
 {
-    struct job *job = job_of(held);
+    struct step_run *run = run_of(held);
     if (result->code == STATUS_OK) {
-        pthread_mutex_lock(&job->batch->lock);
-        job->ready_ms = time_mono_ms() + job->slot->delay_ms;
-        pthread_mutex_unlock(&job->batch->lock);
+        pthread_mutex_lock(&run->batch->lock);
+        run->ready_ms = time_mono_ms() + run->slot->delay_ms;
+        run->batch->left_stopped = 0;
+        pthread_mutex_unlock(&run->batch->lock);
     } else if (instance_stays_stopped(held->instance)) { /* a user has stopped it meanwhile */
-        outcomes_entry(&job->transfer.outcomes, held->instance)->was_running = false;
+        outcomes_entry(&run->transfer.outcomes, held->instance)->was_running = false;
     } else {
-        outcomes_explain(&job->transfer.outcomes, held->instance,
-                         arena_printf(&held->arena, "the start failed: %s", result->text));
+        transfer_explain_failure(&run->transfer, held,
+                                 arena_printf(&held->arena, "the start failed: %s", result->text));
     }
 }
 
-static void run_job(struct op *branch, void *ud)
+static bool is_known_to_run(const struct held *held)
+{
+    const struct instance *instance = held->instance;
+    return code_alive(instance_status(the_daemon, instance->member, instance->project, instance->name, NULL));
+}
+
+/* Before the instance is released, so that the next one of its groups already finds the outage. */
+static void note_step_failure(struct step_run *run, struct held *held, bool was_running, const struct error *why)
+{
+    struct batch *batch = run->batch;
+    run->failed = true;
+    note_failure(batch, why);
+    if (relocation_resumes_after(why) || (held->instance == NULL && held_load(held, ERROR_IGNORED) != STATUS_OK) ||
+        held->gone) {
+        return;
+    }
+    if (!run->failure_explained) {
+        transfer_explain_failure(&run->transfer, held, why->text);
+    }
+    if (run->transfer.persists || !held->locked) {
+        return;
+    }
+    const bool rests = held_rests(held);
+    stop_order_keep_outage(held, rests);
+    pthread_mutex_lock(&batch->lock);
+    batch->left_stopped += was_running && rests;
+    pthread_mutex_unlock(&batch->lock);
+}
+
+static void run_step(struct op *branch, void *ud)
 {
     static const struct held_owner owner = {show_progress, may_stop, await_start_order, note_start};
-    struct job *job = ud;
-    struct batch *batch = job->batch;
+    struct step_run *run = ud;
+    struct batch *batch = run->batch;
     struct error err = ERROR_INIT;
     struct held held = {.op = branch,
-                        .id = job->slot->instance,
-                        .priority = job->transfer.cause == TRANSFER_BEFORE_SHUTDOWN ? STOP_SHUTDOWN : STOP_PLANNED,
+                        .id = run->slot->instance,
+                        .priority = run->transfer.cause == TRANSFER_BEFORE_SHUTDOWN ? STOP_SHUTDOWN : STOP_PLANNED,
                         .owner = &owner,
-                        .ud = &job->transfer};
+                        .ud = &run->transfer};
     arena_init(&held.arena);
-    job->transfer.op = branch;
-    job->transfer.outcomes = (struct outcomes){.arena = op_arena(branch)};
+    run->transfer.op = branch;
+    run->transfer.outcomes = (struct outcomes){.arena = op_arena(branch)};
     int status = held_lock(&held, &err);
+    const bool was_running = status == STATUS_OK && !held.gone && is_known_to_run(&held);
     if (status == STATUS_OK && !held.gone) {
-        status = held_forgive_deletion(&held, batch->step(&job->transfer, &held, &err), &err);
+        status = held_forgive_deletion(&held, batch->step(&run->transfer, &held, &err), &err);
     }
     if (status != STATUS_OK) {
-        note_failure(batch, &err);
+        note_step_failure(run, &held, was_running, &err);
     }
     held_release(&held);
     pthread_mutex_lock(&batch->lock);
-    batch->done += !job->deferred;
-    job->ready_ms = job->ready_ms == INT64_MAX ? 0 : job->ready_ms;
-    job->state = JOB_ENDED;
+    batch->done += !run->deferred;
+    run->ready_ms = run->ready_ms == INT64_MAX ? 0 : run->ready_ms;
+    run->state = RUN_ENDED;
     pthread_cond_signal(&batch->changed);
     pthread_mutex_unlock(&batch->lock);
 }
 
 bool transfer_defer(const struct transfer *transfer)
 {
-    struct job *job = transfer->job;
-    job->deferred = !job->batch->second_pass;
-    return job->deferred;
+    struct step_run *run = transfer->run;
+    run->deferred = !run->batch->second_pass;
+    return run->deferred;
+}
+
+bool transfer_has_failed(const struct transfer *transfer)
+{
+    struct batch *batch = transfer->run->batch;
+    pthread_mutex_lock(&batch->lock);
+    const bool failed = batch->failure.code != STATUS_OK;
+    pthread_mutex_unlock(&batch->lock);
+    return failed || transfer->failures.count > 0;
+}
+
+void transfer_explain_failure(struct transfer *transfer, const struct held *held, const char *why)
+{
+    transfer->run->failure_explained = true;
+    outcomes_explain(&transfer->outcomes, held->instance, why);
 }
 
 enum relocation_result transfer_relocate(struct transfer *transfer, struct relocation *relocation, struct error *err)
@@ -184,40 +240,40 @@ enum relocation_result transfer_relocate(struct transfer *transfer, struct reloc
     if (result == RELOCATION_MOVED) {
         held_explain_live(transfer, held, state);
     } else if (result == RELOCATION_FAILED && state->failed != RELOCATION_START) {
-        outcomes_explain(&transfer->outcomes, held->instance,
-                         state->failed == RELOCATION_CHOOSE
-                             ? err->text
-                             : arena_printf(&held->arena, "the move failed: %s", err->text));
+        transfer_explain_failure(transfer, held,
+                                 state->failed == RELOCATION_CHOOSE
+                                     ? err->text
+                                     : arena_printf(&held->arena, "the move failed: %s", err->text));
     }
     return result;
 }
 
 /* ---- on the operation's worker ---- */
 
-static void collect_job(struct job *job)
+static void collect_run(struct step_run *run)
 {
-    const struct outcomes *outcomes = &job->transfer.outcomes;
+    const struct outcomes *outcomes = &run->transfer.outcomes;
     if (outcomes->count > 0) {
-        job->outcome = (Outcome *)codec_copy(&outcomes->items[0]->base, job->batch->transfer->outcomes.arena);
-        job->batch->proven |= job->outcome->was_running;
+        run->outcome = (Outcome *)codec_copy(&outcomes->items[0]->base, run->batch->transfer->outcomes.arena);
+        run->batch->proven |= run->outcome->was_running && !run->failed;
     }
-    job->batch->transfer->postponed |= job->transfer.postponed;
-    op_branch_destroy(job->branch);
-    job->batch->running--;
+    run->batch->transfer->postponed |= run->transfer.postponed;
+    op_branch_destroy(run->branch);
+    run->batch->running--;
 }
 
-/* Waits until no job is deciding, and at most `limit` are running. */
-static void await_jobs(struct batch *batch, size_t limit)
+/* Waits until no run is deciding, and at most `limit` are running. */
+static void await_runs(struct batch *batch, size_t limit)
 {
     pthread_mutex_lock(&batch->lock);
     for (;;) {
         bool deciding = false;
         for (size_t i = 0; i < batch->count; i++) {
-            struct job *job = &batch->jobs[i];
-            deciding = deciding || job->state == JOB_DECIDING;
-            if (job->state == JOB_ENDED) { /* its thread no longer needs the lock */
-                job->state = JOB_IDLE;
-                collect_job(job);
+            struct step_run *run = &batch->runs[i];
+            deciding = deciding || run->state == RUN_DECIDING;
+            if (run->state == RUN_ENDED) { /* its thread no longer needs the lock */
+                run->state = RUN_IDLE;
+                collect_run(run);
             }
         }
         if (!deciding && batch->running <= limit) {
@@ -228,17 +284,17 @@ static void await_jobs(struct batch *batch, size_t limit)
     pthread_mutex_unlock(&batch->lock);
 }
 
-static int start_job(struct job *job, struct error *err)
+static int start_run(struct step_run *run, struct error *err)
 {
-    struct batch *batch = job->batch;
-    job->transfer = *batch->transfer;
-    job->transfer.job = job;
-    job->transfer.index = job->slot->index;
-    job->ready_ms = INT64_MAX; /* only later jobs read it, and they have not begun */
-    job->deferred = false;
-    job->state = JOB_DECIDING;
-    if (op_branch_start(batch->transfer->op, run_job, job, &job->branch, err) != STATUS_OK) {
-        job->state = JOB_IDLE;
+    struct batch *batch = run->batch;
+    run->transfer = *batch->transfer;
+    run->transfer.run = run;
+    run->transfer.index = run->slot->index;
+    run->ready_ms = INT64_MAX; /* only later runs read it, and they have not begun */
+    run->deferred = run->failure_explained = false;
+    run->state = RUN_DECIDING;
+    if (op_branch_start(batch->transfer->op, run_step, run, &run->branch, err) != STATUS_OK) {
+        run->state = RUN_IDLE;
         return (int)err->code;
     }
     batch->running++;
@@ -257,26 +313,39 @@ static void run_pass(struct batch *batch)
 {
     for (size_t i = 0; i < batch->count; i++) {
         struct error err = ERROR_INIT;
-        if (batch->second_pass && !batch->jobs[i].deferred) {
+        if (batch->second_pass && !batch->runs[i].deferred) {
             continue;
         }
-        await_jobs(batch, parallelism_of(batch) - 1);
-        if (check_batch(batch, &err) != STATUS_OK || start_job(&batch->jobs[i], &err) != STATUS_OK) {
+        await_runs(batch, parallelism_of(batch) - 1);
+        if (check_batch(batch, &err) != STATUS_OK || start_run(&batch->runs[i], &err) != STATUS_OK) {
             note_failure(batch, &err);
+            batch->ends_early = true;
             break;
         }
     }
-    await_jobs(batch, 0);
+    await_runs(batch, 0);
 }
 
-static void merge_outcome(struct outcomes *outcomes, const struct job *job)
+static void merge_outcome(struct outcomes *outcomes, const struct step_run *run)
 {
-    const Outcome *outcome = job->outcome;
+    const Outcome *outcome = run->outcome;
     const struct instance instance = {.project = outcome->project, .name = outcome->name, .member_name = outcome->from};
     Outcome *entry = outcomes_entry(outcomes, &instance);
     entry->was_running |= outcome->was_running;
-    entry->why = job->transfer.outcomes.explained ? outcome->why : entry->why;
+    entry->why = run->transfer.outcomes.explained ? outcome->why : entry->why;
     entry->live |= outcome->live;
+}
+
+static void add_failure(struct transfer *transfer, int64_t instance)
+{
+    struct transfer_failures *failures = &transfer->failures;
+    for (size_t i = 0; i < failures->count; i++) {
+        if (failures->instances[i] == instance) {
+            return;
+        }
+    }
+    failures->instances = arena_grow(transfer->outcomes.arena, failures->instances, failures->count, sizeof instance);
+    failures->instances[failures->count++] = instance;
 }
 
 int transfer_each(struct transfer *transfer, const int64_t *instances, size_t count, transfer_step *step,
@@ -284,7 +353,7 @@ int transfer_each(struct transfer *transfer, const int64_t *instances, size_t co
 {
     struct batch batch = {.transfer = transfer,
                           .step = step,
-                          .jobs = arena_alloc(transfer->outcomes.arena, (count + 1) * sizeof(struct job)),
+                          .runs = arena_alloc(transfer->outcomes.arena, (count + 1) * sizeof(struct step_run)),
                           .count = count,
                           .lock = PTHREAD_MUTEX_INITIALIZER,
                           .changed = PTHREAD_COND_INITIALIZER,
@@ -294,19 +363,39 @@ int transfer_each(struct transfer *transfer, const int64_t *instances, size_t co
         return (int)err->code;
     }
     for (size_t i = 0; i < count; i++) {
-        batch.jobs[i] = (struct job){.batch = &batch, .slot = &order[i]};
+        batch.runs[i] = (struct step_run){.batch = &batch, .slot = &order[i]};
     }
     op_tell(transfer->op); /* the events so far precede those of the steps */
     run_pass(&batch);
     batch.second_pass = true;
     run_pass(&batch);
     for (size_t i = 0; i < count; i++) {
-        if (batch.jobs[i].outcome != NULL) {
-            merge_outcome(&transfer->outcomes, &batch.jobs[i]);
+        if (batch.runs[i].outcome != NULL) {
+            merge_outcome(&transfer->outcomes, &batch.runs[i]);
+        }
+        if (batch.runs[i].failed) {
+            add_failure(transfer, order[i].instance);
         }
     }
-    if (batch.failure.code != STATUS_OK) {
-        *err = batch.failure;
+    if (transfer->failures.first.code == STATUS_OK) {
+        transfer->failures.first = batch.failure;
     }
-    return (int)batch.failure.code;
+    if (!batch.ends_early && !relocation_resumes_after(&batch.failure)) {
+        return STATUS_OK;
+    }
+    *err = batch.failure;
+    if (batch.left_stopped >= LEFT_STOPPED_MAX && !transfer->persists && !relocation_resumes_after(err)) {
+        return error_prefix(err, "Ended early, because %zu instances in a row did not start again", batch.left_stopped);
+    }
+    return (int)err->code;
+}
+
+int transfer_check_failures(const struct transfer *transfer, struct error *err)
+{
+    const struct transfer_failures *failures = &transfer->failures;
+    if (failures->count == 0) {
+        return STATUS_OK;
+    }
+    *err = failures->first;
+    return failures->count > 1 ? error_prefix(err, "%zu instances failed, the first", failures->count) : (int)err->code;
 }

@@ -11,15 +11,22 @@
 /* The instance is locked and exists. held->ud is `transfer`. */
 typedef int transfer_step(struct transfer *transfer, struct held *held, struct error *err);
 
-/* Returns the first failure when all steps that it has begun have ended. After a failure it begins no further step,
- * unless the transfer `persists`. Deleted instances are skipped. On the operation's worker. */
+/* Handles all instances, and adds those whose step fails to transfer->failures. Deleted instances are skipped. Fails
+ * only if it has ended early: the operation runs again or was cancelled, or, unless the transfer `persists`, the member
+ * is lost or several instances in a row were left stopped. On the operation's worker. */
 int transfer_each(struct transfer *transfer, const int64_t *instances, size_t count, transfer_step *step,
                   struct error *err);
+/* Fails with the first of transfer->failures and their number, if there are any. */
+int transfer_check_failures(const struct transfer *transfer, struct error *err);
 
 /* ---- for steps ---- */
 
 /* Asks to be called again when all other steps have ended. Returns false in that second call. */
 bool transfer_defer(const struct transfer *transfer);
+/* Whether the step of another instance has failed. */
+bool transfer_has_failed(const struct transfer *transfer);
+/* Gives the outcome of the step's instance the reason for its failure. Without this, it gets the step's error. */
+void transfer_explain_failure(struct transfer *transfer, const struct held *held, const char *why);
 /* relocation_run(), live if the instance prefers that. Notes the result in the outcomes. */
 enum relocation_result transfer_relocate(struct transfer *transfer, struct relocation *relocation, struct error *err);
 

@@ -146,7 +146,7 @@ static int run_moves(struct transfer *transfer, const struct planned_moves *move
     if (op_cancelled(transfer->op)) {
         return error_set(err, STATUS_CANCELLED, "The rebalance was cancelled");
     }
-    if (why.code != STATUS_OK) {
+    if (why.code != STATUS_OK || transfer_check_failures(transfer, &why) != STATUS_OK) {
         log_warn("rebalance.stays", "error=\"%s\"", why.text);
     }
     return STATUS_OK;

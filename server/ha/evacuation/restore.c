@@ -26,6 +26,7 @@ int restore_run(struct op *op, struct error *err)
     if (status != STATUS_OK) {
         return status;
     }
+    bool stays_in_service = false;
     if (str_eq(transfer.mode, "skip")) { /* a later evacuation sets fresh marks */
         status = transfer_plan(&transfer, MEMBER_CREATED, err); /* it lists what is left undone */
         status = status == STATUS_OK ? daemon_write(the_daemon, NULL, write_forget_all, &transfer, NULL, NULL, NULL, err) : status;
@@ -36,6 +37,9 @@ int restore_run(struct op *op, struct error *err)
         status = status == STATUS_OK ? transfer_list(&transfer, true, &list, &count, err) : status;
         status = status == STATUS_OK ? transfer_each(&transfer, list, count, homecoming_run, err) : status;
         status = status == STATUS_OK && transfer.postponed ? homecoming_restart(&transfer, err) : status;
+        /* The faults of single instances do not keep the member from serving the others. */
+        stays_in_service = status == STATUS_OK && transfer.failures.count > 0 && !relocation_target_is_lost(transfer.member);
+        status = status == STATUS_OK ? transfer_check_failures(&transfer, err) : status;
         status = status == STATUS_OK && transfer.cause == TRANSFER_AFTER_SHUTDOWN ? unattended_finish(&transfer, err) : status;
         if (status != STATUS_OK && !relocation_resumes_after(err)) {
             struct error ignored = ERROR_INIT; /* the operation reports its first failure */
@@ -43,7 +47,7 @@ int restore_run(struct op *op, struct error *err)
         }
     }
     if (status != STATUS_OK) {
-        return transfer_end(&transfer, transfer_undo(&transfer, before, err), err);
+        return transfer_end(&transfer, stays_in_service ? status : transfer_undo(&transfer, before, err), err);
     }
     transfer_event(&transfer, "cluster-member-restored");
     return transfer_end(&transfer, STATUS_OK, err);

@@ -5,6 +5,7 @@
 #include "homecoming.h"
 #include "server/cluster/healed.h"
 #include "server/cluster/members.h"
+#include "server/services/instances/relocation/stop_order.h"
 #include "server/services/pools/remote.h"
 #include "unattended.h"
 
@@ -158,6 +159,7 @@ int transfer_check(struct transfer *transfer, enum member_state state, struct er
 
 int transfer_end(struct transfer *transfer, int status, struct error *err)
 {
+    stop_order_forget_outages(transfer->op);
     if (status != STATUS_OK && relocation_resumes_after(err)) {
         return status;
     }

@@ -11,6 +11,12 @@
 enum transfer_cause { TRANSFER_REQUESTED, TRANSFER_BEFORE_SHUTDOWN, TRANSFER_AFTER_SHUTDOWN }; /* see unattended.h */
 #define TRANSFER_BEGUN_METADATA "{\"evacuation_progress\":\"\"}" /* of an operation that has changed the member's state */
 
+struct transfer_failures {
+    struct error first;
+    int64_t *instances; /* each once */
+    size_t count;
+};
+
 struct transfer {
     struct op *op; /* NULL in a plan */
     struct outcomes outcomes; /* its arena also serves the transfer's lists */
@@ -21,10 +27,11 @@ struct transfer {
     const char *remote_pools; /* set by transfer_find_pools() */
     bool postponed;           /* an instance was not restarted, because one on another member uses its volume */
     bool abandoned;           /* the member is dead, and shut out of pools that all members see */
-    bool persists;            /* the failure of one instance does not end transfer_each() */
+    bool persists;            /* transfer_each() goes on even without the member, and however many starts fail */
+    struct transfer_failures failures; /* of all calls of transfer_each() so far */
     enum transfer_cause cause;
     int64_t began_ms;         /* of this run */
-    struct job *job;          /* in a step of transfer_each(), else NULL */
+    struct step_run *run;     /* in a step of transfer_each(), else NULL */
     size_t index;             /* of that step's instance in the list */
     void *ud;                 /* for the steps */
 };

@@ -184,6 +184,14 @@ static int write_prepare(struct sql *sql, void *ud, struct buf *result, struct e
     return failover_prepare(sql, *(const uint64_t *)ud, err);
 }
 
+static int take_each(struct transfer *transfer, const int64_t *instances, size_t count, struct error *err)
+{
+    if (transfer_each(transfer, instances, count, take_one, err) != STATUS_OK) {
+        return (int)err->code;
+    }
+    return transfer_check_failures(transfer, err);
+}
+
 static int take_all(struct failover *failover, struct error *err)
 {
     int64_t *arrived = NULL;
@@ -198,7 +206,7 @@ static int take_all(struct failover *failover, struct error *err)
     if (daemon_read(the_daemon, DB_LINEARIZABLE, read_remaining, failover, NULL, err) != STATUS_OK) {
         return (int)err->code;
     }
-    return transfer_each(&failover->transfer, failover->instances, failover->count, take_one, err);
+    return take_each(&failover->transfer, failover->instances, failover->count, err);
 }
 
 int failover_run(struct op *op, struct error *err)
@@ -229,7 +237,7 @@ int failover_promote(struct op *op, const struct change_over *wanted, struct err
 {
     struct failover failover;
     failover_init(&failover, op, wanted);
-    return transfer_each(&failover.transfer, &wanted->instance, 1, take_one, err);
+    return take_each(&failover.transfer, &wanted->instance, 1, err);
 }
 
 /* ---- before the operation ---- */

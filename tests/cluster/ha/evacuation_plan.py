@@ -111,34 +111,36 @@ def check_namesakes(cluster, member):
 
 
 def check_failed_restore(member, home):
-    """Each failure lists every instance that is not back in service, and stops no instance that it cannot move."""
+    """A restore handles all instances and lists each failure. It stops no instance that it cannot move."""
     source, directory = f"{home.dir}.source", f"{home.dir}/storage-pools/default/containers"
     os.mkdir(source)
     for name in ("host1", "host2"):
         create(member, name, "node2", start=True, devices={"data": {"type": "disk", "source": source, "path": "/mnt"}})
     run_as_planned(member, "evacuate")
 
-    def fail():
+    def fail(place):
         result = member.covey("cluster", "restore", "node2", "--force", "-f", "json", check=False)
-        assert result.returncode == 1 and member.members()["node2"]["status"] == "Evacuated", result
+        assert result.returncode == 1 and member.members()["node2"]["status"] == "Online", result
         done = {one["name"]: one for one in json.loads(result.stdout)}
         assert {("default", name): (one["to"], one["running"]) for name, one in done.items()} == places(member), done
+        assert "2 instances failed" in result.stderr, result.stderr
         assert 'run "covey cluster restore node2" again' in result.stderr, result.stderr
-        assert "covey start" not in result.stderr + member.admin("doctor", check=False).stdout, result.stderr
-        assert all(done[name]["running"] and done[name]["to"] != "node2" for name in ("a", "b")), done
-        assert "restore failed" in done["b"]["why"], done
+        assert all(done[name]["running"] and done[name]["to"] == place for name in ("a", "b")), done
         return done, result.stderr
     os.rmdir(source)
-    done, warning = fail()
-    assert "the start failed" in done["host1"]["why"] and "restore failed" in done["host2"]["why"], done
+    done, warning = fail("node2")
+    assert all("the start failed" in done[name]["why"] for name in ("host1", "host2")), done
     assert "are stopped: host1, host2\n" in warning, warning
     os.mkdir(source)
-    member.covey("stop", "host1", "host2")
-    member.covey("delete", "host1", "host2")
+    run_as_planned(member, "restore")
+    assert set(places(member).values()) == {("node2", True)}, places(member)
+    member.covey("delete", "--force", "host1", "host2")
+    run_as_planned(member, "evacuate")
     os.rename(directory, f"{directory}.aside")
     with open(directory, "w", encoding="ascii"):
         pass
-    assert "the move failed" in fail()[0]["a"]["why"]
+    done = fail("node1")[0]
+    assert all("the move failed" in done[name]["why"] for name in ("a", "b")), done
     os.unlink(directory)
     os.rename(f"{directory}.aside", directory)
 

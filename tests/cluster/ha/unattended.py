@@ -176,7 +176,7 @@ def check_second_signal(cluster, member):
 
 
 def check_failed_restore(cluster, member):
-    """A member that cannot start instances after its boot takes only one of them down."""
+    """An instance that does not start after a boot keeps no other one away."""
     asked = cluster[1]
     path = f"{member.dir}.source"
     os.mkdir(path)
@@ -185,11 +185,10 @@ def check_failed_restore(cluster, member):
     home = where(asked)
     asked.covey("config", "set", "cluster.evacuation_parallelism=4")
     shut_down(member)
-    web = where(asked)["web"]
     os.rmdir(path)
     member.start()
     wait_until(lambda: "not all of its instances" in asked.admin("doctor", check=False).stdout, SECONDS, "the doctor")
-    assert where(asked)["web"] == web and asked.members()[member.name]["status"] == "Online"
+    assert where(asked)["web"] == home["web"] and asked.members()[member.name]["status"] == "Online"
     os.mkdir(path)
     asked.covey("cluster", "restore", member.name, "--force")
     wait_for_cluster(asked)

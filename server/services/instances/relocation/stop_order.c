@@ -25,9 +25,11 @@ struct stop_ticket {
     const char *spread; /* the label of its spread group, or NULL */
     int64_t *balancers;
     size_t balancer_count;
-    bool manual;   /* of a user's request */
-    bool down;     /* its turn has come, and it does not run yet */
-    bool starting; /* it has been started, and its load balancers may not use it yet */
+    bool manual;            /* of a user's request */
+    bool down;              /* its turn has come, and it does not run yet */
+    bool starting;          /* it has been started, and its load balancers may not use it yet */
+    const char *unanswered; /* the name of the backend that it has awaited in vain, or NULL */
+    const char *outage_in;  /* the operation for which it remains as an outage, or NULL */
     /* queue.lock protects the rest */
     bool has_turn;                 /* it may be out of service */
     int64_t expires_ms;            /* not 0: the ticket has no holder, and remains for the instance's load balancers */
@@ -39,6 +41,7 @@ struct stop_ticket {
 static struct {
     pthread_mutex_t lock;
     struct stop_ticket *tickets; /* manual ones and those without a holder, then the others from the oldest on */
+    struct stop_ticket *outages;
 } queue = {.lock = PTHREAD_MUTEX_INITIALIZER};
 
 static bool share_balancer(const struct stop_ticket *a, const struct stop_ticket *b)
@@ -65,6 +68,15 @@ static bool must_wait_for(const struct stop_ticket *own, const struct stop_ticke
     }
     return other->expires_ms != 0 ? other->instance != own->instance && share_balancer(own, other)
                                   : share_group(own, other);
+}
+
+/* The holders of earlier tickets allocate in the arena too. */
+static const char *copy_into_ticket(struct stop_ticket *ticket, const char *text)
+{
+    pthread_mutex_lock(&queue.lock);
+    const char *copy = arena_strdup(&ticket->arena, text);
+    pthread_mutex_unlock(&queue.lock);
+    return copy;
 }
 
 static void ticket_destroy(struct stop_ticket *ticket)
@@ -143,9 +155,16 @@ struct predecessor {
 };
 
 /* Without a predecessor, the instance has its turn. */
-static bool find_predecessor(struct stop_ticket *own, struct predecessor *out)
+static bool find_predecessor(const struct held *held, struct predecessor *out)
 {
+    struct stop_ticket *own = held->ticket;
     pthread_mutex_lock(&queue.lock);
+    for (const struct stop_ticket *outage = queue.outages; outage != NULL && own->failed == NULL;
+         outage = outage->next) {
+        if (str_eq(outage->outage_in, op_uuid(held->op)) && share_group(own, outage)) {
+            own->failed = arena_strdup(&own->arena, outage->unanswered != NULL ? outage->unanswered : outage->name);
+        }
+    }
     const struct stop_ticket *other = queue.tickets;
     while (other != NULL && (other == own ? own->manual : !must_wait_for(own, other))) {
         other = other->next;
@@ -201,6 +220,7 @@ static int poll_backend(struct held *held, const struct predecessor *backend, st
     drop_remains(backend->instance, 0);
     pthread_mutex_unlock(&queue.lock);
     if (awaited && !backend->manual && held->priority == STOP_PLANNED) {
+        held->ticket->unanswered = copy_into_ticket(held->ticket, backend->name);
         return error_set(err, STATUS_FAILED_PRECONDITION,
                          "\"%s\" of the same load balancer has not answered within %d seconds of its start",
                          backend->name, BACKEND_RECOVERY_MS / 1000);
@@ -220,7 +240,7 @@ static int await_predecessors(struct held *held, struct error *err)
 {
     for (int64_t announced = 0, since_ms = 0;;) {
         struct predecessor earlier;
-        const bool found = find_predecessor(held->ticket, &earlier);
+        const bool found = find_predecessor(held, &earlier);
         if (may_stop(held, err) != STATUS_OK) {
             return (int)err->code;
         }
@@ -320,14 +340,19 @@ void stop_order_yield(struct held *held)
     }
 }
 
+static bool is_down(const struct held *held)
+{
+    return held->ticket->down && !held->gone && power_should_run(held->instance->power.state);
+}
+
 void stop_order_leave(struct held *held)
 {
     struct stop_ticket *ticket = held->ticket;
     if (ticket == NULL) {
         return;
     }
+    const bool down = is_down(held);
     held->ticket = NULL;
-    const bool down = ticket->down && !held->gone && power_should_run(held->instance->power.state);
     pthread_mutex_lock(&queue.lock);
     for (struct stop_ticket *later = ticket->next; down && later != NULL; later = later->next) {
         if (later->expires_ms == 0 && share_group(ticket, later)) {
@@ -335,12 +360,40 @@ void stop_order_leave(struct held *held)
         }
     }
     LL_DELETE(queue.tickets, ticket);
-    if (ticket->starting) {
+    if (ticket->outage_in != NULL) {
+        LL_PREPEND(queue.outages, ticket);
+    } else if (ticket->starting) {
         drop_remains(ticket->instance, 0);
         ticket->expires_ms = time_mono_ms() + BACKEND_RECOVERY_MS;
         LL_PREPEND(queue.tickets, ticket);
     } else {
         ticket_destroy(ticket);
+    }
+    pthread_mutex_unlock(&queue.lock);
+}
+
+void stop_order_keep_outage(struct held *held, bool rests)
+{
+    struct error err = ERROR_INIT;
+    if (rests && stop_order_enter(held, &err) != STATUS_OK) {
+        log_warn("evacuation.order", "instance=%s error=\"%s\"", held->instance->name, err.text);
+    }
+    struct stop_ticket *ticket = held->ticket;
+    if (ticket != NULL && (rests || ticket->unanswered != NULL || is_down(held))) {
+        ticket->outage_in = copy_into_ticket(ticket, op_uuid(held->op));
+    }
+}
+
+void stop_order_forget_outages(const struct op *op)
+{
+    struct stop_ticket *ticket = NULL, *next = NULL;
+    pthread_mutex_lock(&queue.lock);
+    LL_FOREACH_SAFE(queue.outages, ticket, next)
+    {
+        if (str_eq(ticket->outage_in, op_uuid(op))) {
+            LL_DELETE(queue.outages, ticket);
+            ticket_destroy(ticket);
+        }
     }
     pthread_mutex_unlock(&queue.lock);
 }

@@ -20,6 +20,11 @@ void stop_order_note_up(struct held *held);
 void stop_order_yield(struct held *held);
 void stop_order_leave(struct held *held);
 
+/* After a failure, before stop_order_leave(). If the instance is down, or an earlier backend has not answered, its
+ * operation stops no other instance of its groups until stop_order_forget_outages(). `rests`: see held_rests(). */
+void stop_order_keep_outage(struct held *held, bool rests);
+void stop_order_forget_outages(const struct op *op);
+
 /* Around a user's restart of a locked instance. The second call must follow a failure too. */
 int stop_order_begin_restart(struct held *out, struct op *op, const struct instance *instance, bool forced,
                              struct error *err);
