@@ -62,7 +62,9 @@ class NetworkCluster(Cluster):
         self.switch = f"{test.id}-switch"
         self.cuts = set()  # (port from, port to), "*" = any
         self._namespace(self.switch)
-        _run("ip", "-n", self.switch, "link", "add", "bridge0", "type", "bridge")
+        # The bridge is also the outside host's interface. Without a MAC address of its own it uses that of a port, and
+        # the members' replies are lost when that port is deleted.
+        _run("ip", "-n", self.switch, "link", "add", "bridge0", "address", "02:00:00:00:fe:01", "type", "bridge")
         _run("ip", "-n", self.switch, "link", "set", "bridge0", "up")
         return NETWORK
 
