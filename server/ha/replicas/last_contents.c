@@ -7,9 +7,9 @@
 #include "server/cluster/members.h"
 #include "server/model/key_table.h"
 #include "server/model/volume_contents.h"
+#include "server/services/volumes/replica_exact.h"
 #include "server/services/volumes/snapshots.h"
 #include <inttypes.h>
-#include <string.h>
 #include <time.h>
 
 typedef Covey__Internal__V1__VolumeSpec VolumeSpec;
@@ -46,13 +46,6 @@ static struct part volume_part(const struct volume *volume, struct arena *arena)
                          .pool = volume->pool_id,
                          .name = arena_printf(arena, "volume %s/%s", volume->pool, volume->name),
                          .keeps = key_bool(&volume_keys, KEEP_LAST_CONTENTS_KEY, value)};
-}
-
-static bool is_empty_in(const struct replica *replica, const struct part *part)
-{
-    char entry[32];
-    snprintf(entry, sizeof entry, " %" PRId64 " ", part->of);
-    return strstr(replica->empty_parts, entry) != NULL;
 }
 
 /* Returns the FROM and WHERE clauses for the kept snapshots of the object ?1. */
@@ -249,7 +242,7 @@ static int keep_emptied(struct keeping *in, struct error *err)
     struct last_contents *all = in->all;
     for (size_t i = 0; i < all->replica_count; i++) {
         in->replica = &all->replicas[i];
-        if (in->replica->snapshot != 0 || is_empty_in(in->replica, &in->part)) {
+        if (in->replica->snapshot != 0 || replica_part_is_empty(in->replica, in->part.of)) {
             continue;
         }
         if (daemon_read(the_daemon, DB_LINEARIZABLE, read_copies, in, NULL, err) != STATUS_OK) {
@@ -270,6 +263,11 @@ static int keep_emptied(struct keeping *in, struct error *err)
     return STATUS_OK;
 }
 
+static void note_empty(struct keeping *in)
+{
+    in->all->empty_parts = arena_printf(in->arena, "%s %" PRId64 " ", in->all->empty_parts, in->part.of);
+}
+
 static int keep_part(struct last_contents *all, struct part part,
                      const Covey__Internal__V1__SnapshotVolumeRequest *sent, struct error *err)
 {
@@ -277,6 +275,10 @@ static int keep_part(struct last_contents *all, struct part part,
         .all = all, .arena = op_arena(all->op), .part = part, .live = sent->volume, .sent = sent->snapshot};
     Covey__Internal__V1__VolumeContents *answer = NULL;
     if (!part.keeps) {
+        /* Without this record, the replica of an empty root would count as damaged. */
+        if (part.of == 0 && examine(all->instance->member, in.sent, in.arena) == CONTENTS_EMPTY) {
+            note_empty(&in);
+        }
         return STATUS_OK;
     }
     if (replica_agent_examine_contents(to_agent_as_leader(all->instance->member, in.arena, TRANSFER_MS), in.sent,
@@ -290,7 +292,7 @@ static int keep_part(struct last_contents *all, struct part part,
         return error_set(err, STATUS_FAILED_PRECONDITION, "Failed to read the %s, so its replicas are not replaced",
                          part.name);
     }
-    all->empty_parts = arena_printf(in.arena, "%s %" PRId64 " ", all->empty_parts, part.of);
+    note_empty(&in);
     return keep_emptied(&in, err) == STATUS_OK
                ? STATUS_OK
                : error_prefix(err, "Failed to keep the last contents of the emptied %s", part.name);
@@ -324,7 +326,7 @@ static int find_kept(struct sql *sql, const struct replica *newest, const struct
                      const char **name, struct error *err)
 {
     *name = NULL;
-    if (!part->keeps || !is_empty_in(newest, part)) {
+    if (!part->keeps || !replica_part_is_empty(newest, part->of)) {
         return STATUS_OK;
     }
     const char *query = arena_printf(arena, "SELECT name%s ORDER BY id DESC LIMIT 1", kept_snapshots(part, arena));

@@ -176,7 +176,8 @@ static int snapshot_locked(struct sending *in, struct error *err)
     }
     request->volume = root_volume(in->spec, arena);
     request->snapshot = snapshot_volume(in->source, in->spec, arena);
-    if (replica_check_source(in->op, in->instance->member, request->volume, err) != STATUS_OK) {
+    /* keep_last_contents() deals with an emptied root. */
+    if (replica_check_source(in->op, in->instance->member, request->volume, in->idle.supported, err) != STATUS_OK) {
         return (int)err->code;
     }
     sent_volumes_add_to(&in->volumes, request);

@@ -12,7 +12,9 @@
 #include "server/core/base/names.h"
 #include "server/core/scheduler/self_request.h"
 #include "server/core/warnings/warnings.h"
+#include "server/services/instances/move/replica_swap.h"
 #include "server/services/transfer/transfer.h"
+#include "server/services/volumes/replica_exact.h"
 #include "usability.h"
 
 typedef Covey__Internal__V1__VolumeSpec VolumeSpec;
@@ -294,7 +296,8 @@ static void probe_copy(struct probe_round *round, struct verification *in, struc
         !member_online(the_daemon, member) || members_contain(round->silent, round->silent_count, member)) {
         return;
     }
-    const int status = replica_agent_merge_volume(to_agent(member, in->arena, PROBE_MS), one->copy, NULL, &why);
+    const int status = replica_check_files(to_agent(member, in->arena, PROBE_MS), one->copy,
+                                           replica_part_is_empty(one->replica, 0), &why);
     if (status == STATUS_UNAVAILABLE || status == STATUS_DEADLINE_EXCEEDED) {
         round->silent = arena_grow(&round->arena, round->silent, round->silent_count, sizeof member);
         round->silent[round->silent_count++] = member;

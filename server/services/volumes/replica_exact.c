@@ -2,6 +2,8 @@
 #include "replica_exact.h"
 
 #include "server/model/consistency.h"
+#include <inttypes.h>
+#include <string.h>
 
 int replicas_exact_known(struct sql *sql, bool *known, struct error *err)
 {
@@ -21,6 +23,13 @@ int replica_is_exact(struct sql *sql, const struct replica *root, bool *exact, s
     }
     *exact = count > 0;
     return STATUS_OK;
+}
+
+bool replica_part_is_empty(const struct replica *root, int64_t of)
+{
+    char entry[32];
+    snprintf(entry, sizeof entry, " %" PRId64 " ", of);
+    return root->empty_parts != NULL && strstr(root->empty_parts, entry) != NULL;
 }
 
 static int store_evidence(struct sql *sql, const struct replica *row, struct error *err)

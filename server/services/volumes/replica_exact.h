@@ -16,6 +16,8 @@ static inline bool replica_predates_evidence(const struct replica *root)
 {
     return root != NULL && root->rest_mark < 0;
 }
+/* Whether the update that wrote this replica found the custom volume `of`, or the root for 0, entirely empty. */
+bool replica_part_is_empty(const struct replica *root, int64_t of);
 /* Inserts the row of a root or a snapshot. `exact` needs replicas_exact_known(). */
 int replica_insert(struct sql *sql, const struct replica *row, bool exact, struct error *err);
 /* Describes the replica `id` of the transfer's volume, as its destination knows it. */

@@ -182,7 +182,7 @@ def root_of(member, name):
 
 @test(400)
 def lost_files_do_not_replace_replicas():
-    """The source has lost files; then the manual's rescue."""
+    """The source has lost files; then the manual's rescue. An emptied root keeps its contents in a snapshot."""
     first, second, home = start_cluster({"cluster.offline_threshold": "6"})
     names = ("missing", "emptied", "broken")
     for name in names:
@@ -192,10 +192,14 @@ def lost_files_do_not_replace_replicas():
     shutil.rmtree(missing)
     shutil.rmtree(emptied)
     os.mkdir(emptied)
+    fails(first, "has lost its files", "replica", "update", "missing")
     for name in names[:2]:
-        fails(first, "has lost its files", "replica", "update", name)
         fails(first, "has lost its files", "move", name, "--target", second.name)
         fails(first, "shutdown --force", "replica", "promote", name, "--force")
+    first.covey("replica", "update", "emptied")
+    first.covey("move", "emptied", "--target", second.name)
+    first.covey("move", "emptied", "--target", home.name)
+    first.covey("replica", "update", "emptied")
     for entry in ("is-broken", "bin/busybox"):
         os.unlink(f"{broken}/{entry}")
     assert first.covey("start", "broken", check=False).returncode != 0
@@ -204,6 +208,8 @@ def lost_files_do_not_replace_replicas():
     first.covey("replica", "promote", "broken", "--force", seconds=2 * SECONDS)
     for name in names[:2]:
         first.covey("replica", "promote", name, "--force", seconds=2 * SECONDS)
+    kept, = first.rest.get("/1.0/instances/emptied/snapshots")
+    first.covey("restore", "emptied", kept.rpartition("/")[2])
     for name in names:
         assert first.covey("file", "pull", f"{name}/is-{name}", "-").stdout == "kept"
 

@@ -2,7 +2,7 @@
 #include "replica_swap.h"
 
 #include "covey/internal/v1/replica_copies.call.h"
-#include "server/cluster/agents.h"
+#include "server/model/volume_contents.h"
 #include "server/services/instances/policy/rest_mark.h"
 #include "server/services/transfer/route.h"
 #include "server/services/volumes/replica_exact.h"
@@ -148,10 +148,20 @@ static int check_snapshot(const struct transfer *transfer, struct transfer_part 
     return op_write(transfer->op, replacement.id, write_replacement, &replacement, NULL, err);
 }
 
-int replica_check_source(struct op *op, uint64_t member, const Covey__Internal__V1__VolumeSpec *root, struct error *err)
+int replica_check_files(struct agent_route route, const Covey__Internal__V1__VolumeSpec *volume, bool may_be_bare,
+                        struct error *err)
+{
+    const int status = replica_agent_merge_volume(route, volume, NULL, err);
+    /* ExamineContents fails only if the root directory itself is missing. */
+    return status == STATUS_DATA_LOSS && may_be_bare ? replica_agent_examine_contents(route, volume, NULL, err)
+                                                     : status;
+}
+
+int replica_check_source(struct op *op, uint64_t member, const Covey__Internal__V1__VolumeSpec *root, bool may_be_bare,
+                         struct error *err)
 {
     struct error why = ERROR_INIT; /* the copy reports any other failure */
-    if (replica_agent_merge_volume(to_agent_until_cancelled(op, member, TRANSFER_MS), root, NULL, &why) !=
+    if (replica_check_files(to_agent_until_cancelled(op, member, TRANSFER_MS), root, may_be_bare, &why) !=
         STATUS_DATA_LOSS) {
         return STATUS_OK;
     }
@@ -161,13 +171,30 @@ int replica_check_source(struct op *op, uint64_t member, const Covey__Internal__
                      why.text);
 }
 
+static bool is_replica_empty(const struct transfer *root)
+{
+    Covey__Internal__V1__VolumeContents *answer = NULL;
+    const struct agent_route route = to_agent_until_cancelled(root->op, root->member, TRANSFER_MS);
+    return replica_agent_examine_contents(route, root->replica, &answer, ERROR_IGNORED) == STATUS_OK &&
+           answer->contents == CONTENTS_EMPTY;
+}
+
+/* A move keeps no last contents, so a root without any entry may replace only a replica that is empty too. */
+static int check_root(const struct transfer *root, struct error *err)
+{
+    const int status = replica_check_source(root->op, root->from, root->volume.source, false, err);
+    return status != STATUS_OK && is_replica_empty(root)
+               ? replica_check_source(root->op, root->from, root->volume.source, true, err)
+               : status;
+}
+
 int replica_swap_check_snapshots(const struct replica_swap *swap, struct error *err)
 {
     if (swap->count == 0) {
         return STATUS_OK;
     }
     const struct transfer *root = swap->volumes[0].transfer;
-    if (replica_check_source(root->op, root->from, root->volume.source, err) != STATUS_OK) {
+    if (check_root(root, err) != STATUS_OK) {
         return (int)err->code;
     }
     for (size_t i = 0; i < swap->count; i++) {

@@ -4,6 +4,7 @@
 #ifndef COVEY_SERVER_SERVICES_INSTANCES_MOVE_REPLICA_SWAP_H
 #define COVEY_SERVER_SERVICES_INSTANCES_MOVE_REPLICA_SWAP_H
 
+#include "server/cluster/agents.h"
 #include "server/services/instances/instance.h"
 #include "server/services/transfer/transfer.h"
 #include "server/services/volumes/replica_parts.h"
@@ -27,8 +28,12 @@ int replica_swap_check_snapshots(const struct replica_swap *swap, struct error *
 void replica_swap_release_source(const struct replica_swap *swap);
 /* At the end of the write that switches. ABORTED if a snapshot that the move takes over was dropped meanwhile. */
 int replica_swap_switch(struct sql *sql, const struct replica_swap *swap, struct error *err);
-/* DATA_LOSS if the instance's root has lost its files, so that it must not replace a replica. Blocks. */
-int replica_check_source(struct op *op, uint64_t member, const Covey__Internal__V1__VolumeSpec *root,
+/* NOT_FOUND or DATA_LOSS if the volume has lost its files. A container's root directory without any entry counts as
+ * such a loss unless `may_be_bare`. Blocks. */
+int replica_check_files(struct agent_route route, const Covey__Internal__V1__VolumeSpec *volume, bool may_be_bare,
+                        struct error *err);
+/* DATA_LOSS, with advice, if the instance's root has lost its files, so that it must not replace a replica. Blocks. */
+int replica_check_source(struct op *op, uint64_t member, const Covey__Internal__V1__VolumeSpec *root, bool may_be_bare,
                          struct error *err);
 /* After the switch: completes volumes that have arrived as deltas, which may take longer than a start may. Blocks. */
 void replica_swap_merge(const struct replica_swap *swap);
