@@ -59,7 +59,7 @@ if(rpc_sources)
 endif()
 
 # Tests of the basics, the registry and the codec need no gRPC; every other tests/unit/proto/*_test.c links the whole runtime.
-set(contract_tests error memory text time file process thread cert registry codec codec_read codec_wire)
+set(contract_tests error memory text time file process thread cert registry codec codec_read codec_wire codec_enums)
 file(GLOB proto_tests CONFIGURE_DEPENDS "${PROJECT_SOURCE_DIR}/tests/unit/proto/*_test.c")
 foreach(test ${proto_tests})
   get_filename_component(noun "${test}" NAME)

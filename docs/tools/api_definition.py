@@ -37,6 +37,9 @@ class Field:
     comment: str
     options: Options
 
+    def is_grpc_only(self) -> bool:
+        return "grpc_only" in self.options or "enum_of" in self.options
+
 
 @dataclass
 class Message:

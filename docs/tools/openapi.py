@@ -69,7 +69,7 @@ class Builder:
             inner = self.api.messages.get(field.type)
             if inner is not None and inner.options.get("json_flatten"):
                 found |= self.properties(inner.fields)
-            elif "header" not in field.options and field.type != FIELD_MASK:
+            elif "header" not in field.options and field.type != FIELD_MASK and not field.is_grpc_only():
                 name = field.options.get("body_name", field.json_name)
                 found[name] = described(self.field_schema(field), field.comment)
         return found
@@ -99,7 +99,7 @@ class Builder:
             in_url = field.name in URL_FIELDS and not field.options.get("body_only")
             if "header" in field.options:
                 place = {"in": "header", "name": field.options["header"]}
-            elif "." in field.type or field.is_map or field.type == "bytes":
+            elif "." in field.type or field.is_map or field.type == "bytes" or field.is_grpc_only():
                 continue
             elif route.body != "*" or in_url or method.request_streams:
                 place = {"in": "query", "name": field.json_name}

@@ -12,7 +12,7 @@ FIELD_MASK = "google.protobuf.FieldMask"  # the gateway derives it from the keys
 WELL_KNOWN = {
     "string": "string", "bytes": "string", "bool": "boolean", "double": "number", "float": "number",
     "google.protobuf.Timestamp": "string", "google.protobuf.Struct": "Record<string, unknown>",
-    "google.protobuf.Value": "unknown", "google.protobuf.ListValue": "unknown[]",
+    "google.protobuf.Value": "unknown", "google.protobuf.ListValue": "unknown[]", "google.protobuf.Any": "unknown",
 }
 
 
@@ -49,7 +49,7 @@ def properties(api: Definition, message: Message, optional: bool = False) -> dic
         may_be_absent = optional or bool(field.options.get("omit_empty"))
         if inner is not None and inner.options.get("json_flatten"):
             found = properties(api, inner, may_be_absent) | found
-        elif "header" not in field.options and field.type != FIELD_MASK:
+        elif "header" not in field.options and field.type != FIELD_MASK and not field.is_grpc_only():
             name = field.options.get("body_name", field.json_name)
             found[name] = (f"{comment(field.comment, '  ')}  {json.dumps(name)}{'?' * may_be_absent}: "
                            f"{field_type(api, field)};\n")
@@ -65,7 +65,8 @@ def declaration(api: Definition, message: Message) -> str:
 def query_parameters(api: Definition) -> str:
     requests = {method.request for service in api.services for method in service.methods if method.routes}
     names = sorted({field.json_name for name in requests for field in api.messages[name].fields
-                    if "." not in field.type and not field.is_map and "header" not in field.options})
+                    if "." not in field.type and not field.is_map and "header" not in field.options
+                    and not field.is_grpc_only()})
     return f"export type QueryParameter = {' | '.join(map(json.dumps, names))};\n"
 
 

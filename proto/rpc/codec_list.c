@@ -298,6 +298,17 @@ static bool put_field(const struct field_info *field, struct span *in, struct bu
     return put_value(field, value, out, depth);
 }
 
+/* Takes the enums that follow. JSON does not have them, and a record that is packed by hand has them out of order. */
+static void skip_enums(const struct message_info *info, struct span *in)
+{
+    uint64_t number = 0;
+    for (unsigned i = 0; info->has_enums && i < info->descriptor->n_fields; i++) {
+        if (info->fields[i].enum_of != NULL) {
+            (void)take_number(in, info->fields[i].field->id, &number);
+        }
+    }
+}
+
 /* Each member ends with a comma. Bytes that are left over are a field that was not expected at its place. */
 static bool put_members(const struct message_info *info, struct span in, struct buf *out, unsigned depth)
 {
@@ -306,13 +317,19 @@ static bool put_members(const struct message_info *info, struct span in, struct 
         const struct message_info *inner = field->message;
         struct span value;
         if (inner != NULL && inner->json_flatten && field->field->label != PROTOBUF_C_LABEL_REPEATED) {
+            skip_enums(info, &in);
             if (!field->explicit_presence && take_bytes(&in, field->field->id, &value) &&
                 !put_members(inner, value, out, depth + 1)) {
                 return false;
             }
             continue;
         }
-        if (field->omit_empty || field->explicit_presence || field->header[0] != '\0' ||
+        if (field->enum_of != NULL) {
+            uint64_t number = 0;
+            (void)take_number(&in, field->field->id, &number);
+            continue;
+        }
+        if (field->omit_empty || field->grpc_only || field->explicit_presence || field->header[0] != '\0' ||
             (inner != NULL && inner->kind == MESSAGE_FIELD_MASK)) {
             continue; /* correct if the field is absent */
         }

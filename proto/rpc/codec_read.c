@@ -402,18 +402,18 @@ static int read_field(struct reader *reader, const struct field_info *info, Prot
 }
 
 /* Output only, or from elsewhere. */
-static bool is_readable(const struct field_info *field)
+static bool is_readable(const struct field_info *field, bool grpc_only)
 {
-    return !*field->header && !(field->message && (field->message->kind == MESSAGE_FIELD_MASK || field->message->json_flatten));
+    return !*field->header && (grpc_only || !field->grpc_only) && !(field->message && (field->message->kind == MESSAGE_FIELD_MASK || field->message->json_flatten));
 }
 
 /* The field that a key means: letter case does not count when no field is called exactly so. Of several keys for one field the last one counts. */
-static const struct field_info *find_field(const struct message_info *info, const char *key)
+static const struct field_info *find_field(const struct message_info *info, const char *key, bool grpc_only)
 {
     const struct field_info *alike = NULL;
     for (unsigned i = 0; i < info->descriptor->n_fields; i++) {
         const struct field_info *field = &info->fields[i];
-        if (strcasecmp(field->json_name, key) != 0 || !is_readable(field))
+        if (strcasecmp(field->json_name, key) != 0 || !is_readable(field, grpc_only))
             continue;
         if (strcmp(field->json_name, key) == 0)
             return field;
@@ -431,7 +431,7 @@ static int read_object(struct reader *reader, const struct message_info *info, P
     json_t *value;
     json_object_foreach((json_t *)json, key, value)
     {
-        const struct field_info *field = json_is_null(value) ? NULL : find_field(info, key);
+        const struct field_info *field = json_is_null(value) ? NULL : find_field(info, key, reader->written);
         if (!field || (reader->written && strcmp(field->json_name, key) != 0)) /* YAML is read to the letter */
             continue;
         struct path here = {path, field->json_name, 0};
@@ -502,7 +502,7 @@ void codec_present_keys(const ProtobufCMessageDescriptor *descriptor, const json
     if (max) {
         json_object_foreach((json_t *)object, key, value)
         {
-            const struct field_info *field = json_is_null(value) ? NULL : find_field(registry_message(descriptor), key);
+            const struct field_info *field = json_is_null(value) ? NULL : find_field(registry_message(descriptor), key, false);
             if (!json_is_null(value))
                 (*paths)[n++] = arena_strdup(arena, field ? field->json_name : key);
         }

@@ -16,8 +16,15 @@ enum {
 
 static const char time_unset[] = "\"0001-01-01T00:00:00Z\"";
 
-static void write_message(const struct message_info *info, const ProtobufCMessage *message, struct buf *out, int depth);
-static void write_value(const Google__Protobuf__Value *value, struct buf *out, int depth);
+struct level {
+    int depth;
+    bool grpc_only; /* such fields are written too */
+};
+
+static struct level below(struct level level) { return (struct level){level.depth + 1, level.grpc_only}; }
+
+static void write_message(const struct message_info *info, const ProtobufCMessage *message, struct buf *out, struct level level);
+static void write_value(const Google__Protobuf__Value *value, struct buf *out, struct level level);
 
 #define PUT(out, literal) buf_add(out, literal, sizeof(literal) - 1)
 
@@ -165,7 +172,7 @@ void codec__sort_entries(const struct message_info *entry, ProtobufCMessage **en
     free(heap);
 }
 
-static void write_map(const struct message_info *entry, ProtobufCMessage *const *entries, size_t count, struct buf *out, int depth)
+static void write_map(const struct message_info *entry, ProtobufCMessage *const *entries, size_t count, struct buf *out, struct level level)
 {
     ProtobufCMessage *stack[MAP_SORTED_ON_STACK], **sorted = count > MAP_SORTED_ON_STACK ? xmalloc(count * sizeof(*sorted)) : stack;
     if (count)
@@ -189,7 +196,7 @@ static void write_map(const struct message_info *entry, ProtobufCMessage *const 
         PUT(out, ":");
         at = field_at(sorted[i], value);
         if (value->type == PROTOBUF_C_TYPE_MESSAGE)
-            write_message(entry->fields[1].message, *(ProtobufCMessage *const *)at, out, depth + 1);
+            write_message(entry->fields[1].message, *(ProtobufCMessage *const *)at, out, below(level));
         else
             codec__write_scalar(value->type, at, out);
     }
@@ -200,18 +207,18 @@ static void write_map(const struct message_info *entry, ProtobufCMessage *const 
 
 /* ---- well-known types ---- */
 
-static void write_list_value(const Google__Protobuf__ListValue *list, struct buf *out, int depth)
+static void write_list_value(const Google__Protobuf__ListValue *list, struct buf *out, struct level level)
 {
     PUT(out, "[");
     for (size_t i = 0; i < list->n_values; i++) {
         if (i)
             PUT(out, ",");
-        write_value(list->values[i], out, depth + 1);
+        write_value(list->values[i], out, below(level));
     }
     PUT(out, "]");
 }
 
-static void write_value(const Google__Protobuf__Value *value, struct buf *out, int depth)
+static void write_value(const Google__Protobuf__Value *value, struct buf *out, struct level level)
 {
     switch (value ? (int)value->kind_case : 0) {
     case GOOGLE__PROTOBUF__VALUE__KIND_NUMBER_VALUE:
@@ -227,12 +234,12 @@ static void write_value(const Google__Protobuf__Value *value, struct buf *out, i
             PUT(out, "false");
         break;
     case GOOGLE__PROTOBUF__VALUE__KIND_STRUCT_VALUE:
-        write_message(registry_message(&google__protobuf__struct__descriptor), (const ProtobufCMessage *)value->struct_value, out, depth + 1);
+        write_message(registry_message(&google__protobuf__struct__descriptor), (const ProtobufCMessage *)value->struct_value, out, below(level));
         break;
     case GOOGLE__PROTOBUF__VALUE__KIND_LIST_VALUE:
-        covey_assert(depth < WRITE_DEPTH_MAX);
+        covey_assert(level.depth < WRITE_DEPTH_MAX);
         if (value->list_value)
-            write_list_value(value->list_value, out, depth + 1);
+            write_list_value(value->list_value, out, below(level));
         else
             PUT(out, "null");
         break;
@@ -270,13 +277,13 @@ static void write_duration(const Google__Protobuf__Duration *duration, struct bu
 
 /* ---- messages ---- */
 
-static void write_repeated(const struct field_info *info, const ProtobufCMessage *message, struct buf *out, int depth)
+static void write_repeated(const struct field_info *info, const ProtobufCMessage *message, struct buf *out, struct level level)
 {
     const ProtobufCFieldDescriptor *field = info->field;
     size_t count = *field_count(message, field);
     const char *data = *(char *const *)field_at(message, field);
     if (info->is_map) {
-        write_map(info->message, (ProtobufCMessage *const *)data, count, out, depth);
+        write_map(info->message, (ProtobufCMessage *const *)data, count, out, level);
         return;
     }
     size_t step = codec__size(field->type);
@@ -285,23 +292,34 @@ static void write_repeated(const struct field_info *info, const ProtobufCMessage
         if (i)
             PUT(out, ",");
         if (field->type == PROTOBUF_C_TYPE_MESSAGE)
-            write_message(info->message, *(ProtobufCMessage *const *)data, out, depth + 1);
+            write_message(info->message, *(ProtobufCMessage *const *)data, out, below(level));
         else
             codec__write_scalar(field->type, data, out);
     }
     PUT(out, "]");
 }
 
-static void write_field(const ProtobufCMessage *message, const struct field_info *info, struct buf *out, int depth)
+static void write_enum_name(const ProtobufCFieldDescriptor *field, const int *number, struct buf *out)
+{
+    const ProtobufCEnumValue *value = protobuf_c_enum_descriptor_get_value(field->descriptor, *number);
+    if (value)
+        buf_json_string(out, value->name);
+    else
+        write_signed(*number, out);
+}
+
+static void write_field(const ProtobufCMessage *message, const struct field_info *info, struct buf *out, struct level level)
 {
     const ProtobufCFieldDescriptor *field = info->field;
     if (field->label == PROTOBUF_C_LABEL_REPEATED) {
-        write_repeated(info, message, out, depth);
+        write_repeated(info, message, out, level);
     } else if (field->type == PROTOBUF_C_TYPE_MESSAGE) {
         if (field_is_set(message, field))
-            write_message(info->message, *(ProtobufCMessage *const *)field_at(message, field), out, depth + 1);
+            write_message(info->message, *(ProtobufCMessage *const *)field_at(message, field), out, below(level));
         else
-            write_message(info->message, NULL, out, depth + 1);
+            write_message(info->message, NULL, out, below(level));
+    } else if (info->grpc_only && field->type == PROTOBUF_C_TYPE_ENUM) {
+        write_enum_name(field, field_at(message, field), out);
     } else if (field_is_set(message, field)) {
         codec__write_scalar(field->type, field_at(message, field), out);
     } else {
@@ -309,7 +327,7 @@ static void write_field(const ProtobufCMessage *message, const struct field_info
     }
 }
 
-void codec__write_field(const ProtobufCMessage *message, const struct field_info *info, struct buf *out) { write_field(message, info, out, 0); }
+void codec__write_field(const ProtobufCMessage *message, const struct field_info *info, struct buf *out) { write_field(message, info, out, (struct level){0}); }
 
 /* Whether a field without explicit presence holds its type's zero value. */
 static bool is_empty(const ProtobufCMessage *message, const ProtobufCFieldDescriptor *field)
@@ -333,28 +351,30 @@ static bool is_empty(const ProtobufCMessage *message, const ProtobufCFieldDescri
     }
 }
 
-static bool is_written(const ProtobufCMessage *message, const struct field_info *info)
+static bool is_written(const ProtobufCMessage *message, const struct field_info *info, struct level level)
 {
     const ProtobufCFieldDescriptor *field = info->field;
     if (*info->header || (info->message && info->message->kind == MESSAGE_FIELD_MASK))
         return false;
+    if (info->grpc_only && !level.grpc_only)
+        return false;
     if (info->explicit_presence)
         return field_is_set(message, field);
-    return !info->omit_empty || !is_empty(message, field);
+    return !(info->omit_empty || info->grpc_only) || !is_empty(message, field);
 }
 
 static void write_members(const struct message_info *info, const ProtobufCMessage *message, const struct codec_selection *only, bool first,
-                          struct buf *out, int depth)
+                          struct buf *out, struct level level)
 {
-    covey_assert(depth < WRITE_DEPTH_MAX);
+    covey_assert(level.depth < WRITE_DEPTH_MAX);
     for (unsigned i = 0; i < info->descriptor->n_fields; i++) {
         const struct field_info *field = &info->fields[i];
-        if (!is_written(message, field))
+        if (!is_written(message, field, level))
             continue;
         if (field->message && field->message->json_flatten && field->field->label != PROTOBUF_C_LABEL_REPEATED) {
             size_t before = out->len;
             if (field_is_set(message, field->field))
-                write_members(field->message, *(ProtobufCMessage *const *)field_at(message, field->field), only, first, out, depth + 1);
+                write_members(field->message, *(ProtobufCMessage *const *)field_at(message, field->field), only, first, out, below(level));
             first = first && out->len == before;
             continue;
         }
@@ -368,7 +388,7 @@ static void write_members(const struct message_info *info, const ProtobufCMessag
         *at++ = '"';
         memcpy(at, field->json_name, len);
         memcpy(at + len, "\":", 2);
-        write_field(message, field, out, depth);
+        write_field(message, field, out, level);
     }
 }
 
@@ -381,9 +401,9 @@ void codec__write_unset(const struct message_info *info, struct buf *out)
 }
 
 /* `message` NULL = unset. */
-static void write_message(const struct message_info *info, const ProtobufCMessage *message, struct buf *out, int depth)
+static void write_message(const struct message_info *info, const ProtobufCMessage *message, struct buf *out, struct level level)
 {
-    covey_assert(depth < WRITE_DEPTH_MAX);
+    covey_assert(level.depth < WRITE_DEPTH_MAX);
     if (!message) {
         codec__write_unset(info, out);
         return;
@@ -398,10 +418,10 @@ static void write_message(const struct message_info *info, const ProtobufCMessag
     case MESSAGE_STRUCT:
     case MESSAGE_LIST_VALUE:
     case MESSAGE_WRAPPER: /* one field whose JSON form is the message's */
-        write_field(message, &info->fields[0], out, depth);
+        write_field(message, &info->fields[0], out, level);
         return;
     case MESSAGE_VALUE:
-        write_value((const Google__Protobuf__Value *)message, out, depth);
+        write_value((const Google__Protobuf__Value *)message, out, level);
         return;
     case MESSAGE_FIELD_MASK:
         PUT(out, "null");
@@ -410,21 +430,26 @@ static void write_message(const struct message_info *info, const ProtobufCMessag
         break;
     }
     if (info->json_list) {
-        write_field(message, &info->fields[0], out, depth);
+        write_field(message, &info->fields[0], out, level);
     } else {
         PUT(out, "{");
-        write_members(info, message, NULL, true, out, depth);
+        write_members(info, message, NULL, true, out, level);
         PUT(out, "}");
     }
 }
 
-void codec_to_json(const ProtobufCMessage *message, struct buf *out) { write_message(registry_message(message->descriptor), message, out, 0); }
+void codec_to_json(const ProtobufCMessage *message, struct buf *out) { write_message(registry_message(message->descriptor), message, out, (struct level){0}); }
+
+void codec_to_grpc_json(const ProtobufCMessage *message, struct buf *out)
+{
+    write_message(registry_message(message->descriptor), message, out, (struct level){.grpc_only = true});
+}
 
 void codec_selection_to_json(const ProtobufCMessage *message, const struct codec_selection *only, struct buf *out)
 {
     const struct message_info *info = registry_message(message->descriptor);
     covey_assert(info->kind == MESSAGE_PLAIN && !info->json_list);
     PUT(out, "{");
-    write_members(info, message, only, true, out, 0);
+    write_members(info, message, only, true, out, (struct level){0});
     PUT(out, "}");
 }

@@ -1,4 +1,5 @@
 /* grpc.reflection.v1.ServerReflection, and v1alpha, its former name: lets clients without our .proto files find services and types, from the embedded descriptor set.
+ * The calls between members are not shown.
  *
  * Thread: queue threads; a stream costs no worker. What may fail: unknown names are answered with an error response, as the protocol says. */
 #include "rpc_private.h"
@@ -23,7 +24,7 @@ static void answer_error(response_t *response, int code, const char *text, struc
 static void answer_file(response_t *response, const char *name, struct arena *arena)
 {
     const char **names = arena_alloc(arena, FILES_MAX * sizeof(*names));
-    size_t count = name != NULL ? registry_file_dependencies(name, names, FILES_MAX) : 0;
+    size_t count = name != NULL && !str_prefix(name, "covey/internal/") ? registry_file_dependencies(name, names, FILES_MAX) : 0;
     if (count == 0) {
         answer_error(response, STATUS_NOT_FOUND, "not found", arena);
         return;
@@ -59,6 +60,8 @@ static void answer_services(response_t *response, struct arena *arena)
     grpc__reflection__v1alpha__list_service_response__init(list);
     list->service = arena_alloc(arena, (count + 1) * sizeof(*list->service));
     for (size_t i = 0; i < count; i++) {
+        if (str_prefix(registry_service_name(i), "covey.internal."))
+            continue;
         Grpc__Reflection__V1alpha__ServiceResponse *service = arena_alloc(arena, sizeof(*service));
         grpc__reflection__v1alpha__service_response__init(service);
         service->name = (char *)registry_service_name(i);

@@ -188,11 +188,22 @@ static enum message_kind kind_of(const char *name)
 
 static struct message_info *message_mutable(const char *name) { return (struct message_info *)names_find(&registry.messages_by_name, name); }
 
-static void field_fill(struct field_info *info, const ProtobufCFieldDescriptor *field, const Google__Protobuf__FieldDescriptorProto *proto)
+static const ProtobufCFieldDescriptor *enum_source(const ProtobufCMessageDescriptor *message, const ProtobufCFieldDescriptor *field,
+                                                   const char *name)
+{
+    const ProtobufCFieldDescriptor *source = protobuf_c_message_descriptor_get_field_by_name(message, name);
+    if (!source || source->type != PROTOBUF_C_TYPE_STRING || source->label != PROTOBUF_C_LABEL_NONE || field->type != PROTOBUF_C_TYPE_ENUM ||
+        field->label != PROTOBUF_C_LABEL_NONE || ((source->flags | field->flags) & PROTOBUF_C_FIELD_FLAG_ONEOF))
+        core_panic(__FILE__, __LINE__, "%s.%s must be a plain enum, and its enum_of a plain string", message->name, field->name);
+    return source;
+}
+
+static void field_fill(struct field_info *info, const ProtobufCMessageDescriptor *message, const ProtobufCFieldDescriptor *field,
+                       const Google__Protobuf__FieldDescriptorProto *proto)
 {
     info->field = field;
     info->json_name = proto->json_name && !is_default_json_name(proto->name, proto->json_name) ? proto->json_name : field->name;
-    info->header = info->body_name = info->comment = "";
+    info->header = info->body_name = "";
     info->explicit_presence = proto->has_oneof_index;
     const Covey__V1__Field *options = proto->options ? extension(&proto->options->base, EXTENSION_FIELD, &covey__v1__field__descriptor) : NULL;
     if (options) {
@@ -202,6 +213,9 @@ static void field_fill(struct field_info *info, const ProtobufCFieldDescriptor *
         info->body_only = options->body_only;
         info->header = nonnull(options->header);
         info->body_name = nonnull(options->body_name);
+        info->enum_of = str_empty(options->enum_of) ? NULL : enum_source(message, field, options->enum_of);
+        info->api_level = options->api_level;
+        info->grpc_only = options->grpc_only || info->enum_of;
     }
     if (field->type == PROTOBUF_C_TYPE_MESSAGE) {
         const ProtobufCMessageDescriptor *type = field->descriptor;
@@ -227,11 +241,11 @@ static void message_fill(const char *scope, const Google__Protobuf__DescriptorPr
         const ProtobufCFieldDescriptor *linked = protobuf_c_message_descriptor_get_field(descriptor, (unsigned)field->number);
         if (!linked || strcmp(linked->name, field->name) != 0)
             core_panic(__FILE__, __LINE__, "the linked code of %s has no field %s", name, field->name);
-        field_fill(&fields[linked - descriptor->fields], linked, field);
+        field_fill(&fields[linked - descriptor->fields], descriptor, linked, field);
+        info->has_enums = info->has_enums || fields[linked - descriptor->fields].enum_of;
     }
     info->fields = fields;
     info->kind = kind_of(name);
-    info->comment = "";
     if (proto->options) {
         info->map_entry = proto->options->has_map_entry && proto->options->map_entry;
         const Covey__V1__Message *options = extension(&proto->options->base, EXTENSION_MESSAGE, &covey__v1__message__descriptor);
@@ -244,8 +258,8 @@ static void message_fill(const char *scope, const Google__Protobuf__DescriptorPr
         message_fill(name, proto->nested_type[i], depth + 1);
 }
 
-/* Which fields are maps is known once every message is filled; which messages hold maps follows by repeating until nothing changes. */
-static void maps_find(void)
+/* Which fields are maps is known once every message is filled; which messages hold maps or enums follows by repeating until nothing changes. */
+static void contents_find(void)
 {
     for (bool changed = true; changed;) {
         changed = false;
@@ -259,6 +273,10 @@ static void maps_find(void)
                 fields[i].is_map = below->map_entry;
                 if (!info->has_maps && (below->map_entry || below->has_maps)) {
                     info->has_maps = true;
+                    changed = true;
+                }
+                if (!info->has_enums && below->has_enums && str_prefix(info->descriptor->name, "covey.v1.")) {
+                    info->has_enums = true;
                     changed = true;
                 }
             }
@@ -342,7 +360,7 @@ static void method_fill(struct method *method, const char *service, const Google
     method->output = linked->output;
     method->client_streaming = proto->has_client_streaming && proto->client_streaming;
     method->server_streaming = proto->has_server_streaming && proto->server_streaming;
-    method->location = method->metadata_field = method->special = method->comment = "";
+    method->location = method->metadata_field = method->special = "";
     const Covey__V1__Rpc *rpc = proto->options ? extension(&proto->options->base, EXTENSION_RPC, &covey__v1__rpc__descriptor) : NULL;
     if (rpc) {
         method->route = (enum rpc_route)rpc->route;
@@ -359,6 +377,7 @@ static void method_fill(struct method *method, const char *service, const Google
         method->may_remove_self = rpc->may_remove_self;
         method->own_operations = rpc->own_operations;
         method->raw_body = rpc->raw_body;
+        method->ends_before_stop = rpc->ends_before_stop;
         scope_fill(method, rpc);
     }
     rules_fill(method, proto->options);
@@ -387,68 +406,11 @@ static void service_fill(const char *package, const Google__Protobuf__ServiceDes
         method->index = (unsigned)registry.method_count++;
         method_fill(method, name, proto->method[i], &linked->methods[i]);
         method->taken_while |= options ? phases_of(options->taken_while, options->n_taken_while) : 0;
-        method->ends_before_stop = options && options->ends_before_stop;
+        method->ends_before_stop |= options && options->ends_before_stop;
         const char *fault = registry_scope_fault(method);
         if (fault)
             core_panic(__FILE__, __LINE__, "%s %s", method->path, fault);
         names_add(&registry.methods_by_path, method->path, method);
-    }
-}
-
-/* ---- comments ---- */
-
-/* The comment without the blank that follows "//" on each line and without the last line's end. */
-static const char *comment_clean(const char *leading, const char *trailing)
-{
-    const char *from = !str_empty(leading) ? leading : nonnull(trailing);
-    char *text = arena_alloc(&registry.arena, strlen(from) + 1), *to = text;
-    bool start = true;
-    for (; *from; from++) {
-        if (!(start && *from == ' '))
-            *to++ = *from;
-        start = *from == '\n';
-    }
-    while (to > text && (to[-1] == '\n' || to[-1] == ' '))
-        to--;
-    *to = 0;
-    return text;
-}
-
-/* Gives a comment to what its path names; paths are field numbers and indexes from the file down (see descriptor.proto). */
-static void comment_give(const struct file *file, const Google__Protobuf__SourceCodeInfo__Location *at)
-{
-    const int32_t *path = at->path;
-    size_t n = at->n_path;
-    if (n < 2 || (str_empty(at->leading_comments) && str_empty(at->trailing_comments)))
-        return;
-    const char *package = file->proto->package;
-    if (path[0] == 6 && n == 4 && path[2] == 2) { /* service, method */
-        const Google__Protobuf__ServiceDescriptorProto *service = file->proto->service[path[1]];
-        const char *name = arena_printf(&registry.arena, "/%s%s%s/%s", nonnull(package), str_empty(package) ? "" : ".", service->name,
-                                        service->method[path[3]]->name);
-        struct method *method = (struct method *)names_find(&registry.methods_by_path, name);
-        covey_assert(method);
-        method->comment = comment_clean(at->leading_comments, at->trailing_comments);
-        return;
-    }
-    if (path[0] != 4)
-        return;
-    const Google__Protobuf__DescriptorProto *message = file->proto->message_type[path[1]];
-    const char *name = join(package, message->name);
-    size_t i = 2;
-    for (; i + 1 < n && path[i] == 3; i += 2) {
-        message = message->nested_type[path[i + 1]];
-        name = join(name, message->name);
-    }
-    struct message_info *info = message_mutable(name);
-    covey_assert(info);
-    const char *text = comment_clean(at->leading_comments, at->trailing_comments);
-    if (i == n) {
-        info->comment = text;
-    } else if (i + 2 == n && path[i] == 2) {
-        unsigned number = (unsigned)message->field[path[i + 1]]->number;
-        const ProtobufCFieldDescriptor *field = protobuf_c_message_descriptor_get_field(info->descriptor, number);
-        ((struct field_info *)info->fields)[field - info->descriptor->fields].comment = text;
     }
 }
 
@@ -489,33 +451,45 @@ static size_t count_messages(Google__Protobuf__DescriptorProto *const *messages,
     return total;
 }
 
-static void files_split(const Google__Protobuf__FileDescriptorSet *set)
+/* The bytes of a FileDescriptorProto before its comments. Only reflection needs those, and it sends them unparsed. */
+static size_t length_without_comments(const uint8_t *data, size_t len)
 {
-    registry.files = arena_alloc(&registry.arena, (set->n_file + 1) * sizeof(*registry.files));
+    enum { SOURCE_CODE_INFO = 9 }; /* it follows all fields that are used here, and those before it have a length */
+    size_t at = 0;
+    while (at < len && data[at] >> 3 < SOURCE_CODE_INFO) {
+        uint64_t size;
+        size_t head = varint_read(data + at + 1, len - at - 1, &size);
+        covey_assert(head && size <= len - at - 1 - head);
+        at += 1 + head + (size_t)size;
+    }
+    return at;
+}
+
+static void files_split(void)
+{
     const uint8_t *data = contract_blob;
     size_t left = contract_blob_size;
     while (left) { /* the set has one field: 1, a file */
         uint64_t len;
         size_t head = data[0] == 0x0a ? varint_read(data + 1, left - 1, &len) : 0;
-        covey_assert(head && len <= left - 1 - head && registry.file_count < set->n_file);
-        struct file *file = &registry.files[registry.file_count];
-        file->proto = set->file[registry.file_count++];
-        file->name = file->proto->name;
+        covey_assert(head && len <= left - 1 - head);
+        registry.files = arena_grow(&registry.arena, registry.files, registry.file_count, sizeof(*registry.files));
+        struct file *file = &registry.files[registry.file_count++];
         file->data = data + 1 + head;
         file->len = (size_t)len;
+        file->proto = google__protobuf__file_descriptor_proto__unpack(&registry.arena.allocator,
+                                                                      length_without_comments(file->data, file->len), file->data);
+        covey_assert(file->proto);
+        file->name = file->proto->name;
         data += 1 + head + len;
         left -= 1 + head + (size_t)len;
     }
-    covey_assert(registry.file_count == set->n_file);
 }
 
 static void registry_build(void)
 {
     arena_init(&registry.arena);
-    const Google__Protobuf__FileDescriptorSet *set =
-        google__protobuf__file_descriptor_set__unpack(&registry.arena.allocator, contract_blob_size, contract_blob);
-    covey_assert(set);
-    files_split(set);
+    files_split();
     messages_index();
     size_t symbols = 0, methods = 0, services = 0;
     for (size_t i = 0; i < registry.file_count; i++) {
@@ -540,12 +514,7 @@ static void registry_build(void)
     for (size_t i = 0; i < contract_messages_count; i++)
         if (!registry.messages[i].fields)
             core_panic(__FILE__, __LINE__, "the API definition does not declare the linked message %s", contract_messages[i]->name);
-    maps_find();
-    for (size_t i = 0; i < registry.file_count; i++) {
-        const Google__Protobuf__SourceCodeInfo *info = registry.files[i].proto->source_code_info;
-        for (size_t l = 0; info && l < info->n_location; l++)
-            comment_give(&registry.files[i], info->location[l]);
-    }
+    contents_find();
 }
 
 /* ---- public ---- */

@@ -1,6 +1,6 @@
 /* The contract at run time: services, methods, messages and options, read once from the embedded FileDescriptorSet.
  *
- * protobuf-c's own descriptors carry neither streaming flags, options, JSON names nor comments; this registry joins both. Immutable after
+ * protobuf-c's own descriptors carry neither streaming flags, options nor JSON names; this registry joins both. Immutable after
  * registry_init(); thread: any. All pointers live as long as the process. */
 #ifndef COVEY_RPC_REGISTRY_H
 #define COVEY_RPC_REGISTRY_H
@@ -49,8 +49,7 @@ struct method {
     const char *location, *metadata_field, *special; /* "" when not set */
     const struct http_rule *rules;
     size_t rule_count;
-    const char *comment; /* leading comment of the rpc, "" if none */
-    unsigned index;      /* dense, 0-based: for per-method tables */
+    unsigned index; /* dense, 0-based: for per-method tables */
 };
 
 enum message_kind { /* messages whose JSON form is not an object of their fields */
@@ -71,8 +70,8 @@ struct message_info { /* per message type */
     bool json_flatten; /* its fields stand in the object that holds it */
     bool map_entry;
     bool has_maps; /* it, or a message below it, holds a map */
+    bool has_enums; /* it is public, and it or a message below it has a field with `enum_of` */
     enum message_kind kind;
-    const char *comment;
 };
 
 struct field_info {
@@ -84,7 +83,9 @@ struct field_info {
     bool is_map;
     bool explicit_presence; /* proto3 `optional`, or a real oneof */
     const struct message_info *message; /* for message fields (for maps: the entry), else NULL */
-    const char *comment;
+    bool grpc_only;                     /* REST neither writes nor reads it */
+    unsigned api_level;                 /* the API level that added it to a request; 0 when not set */
+    const ProtobufCFieldDescriptor *enum_of; /* the string field of the same message that this enum repeats, or NULL */
 };
 
 /* Parses the embedded blob; ends the process if it does not fit the linked code (a build mistake). Call once, first thing in main. */

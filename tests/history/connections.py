@@ -65,7 +65,7 @@ def generate_messages():
     """Makes the API definition's Python modules importable."""
     source, target = os.path.join(harness.ROOT, "proto"), os.path.join(harness.CURRENT.dir, "messages")
     os.mkdir(target)
-    files = glob.glob(f"{source}/covey/v1/*.proto") + glob.glob(f"{source}/google/api/*.proto")
+    files = glob.glob(f"{source}/covey/v1/*.proto") + glob.glob(f"{source}/google/*/*.proto")
     subprocess.run(["protoc", "-I", source, f"--python_out={target}", *files], check=True)
     sys.path.append(target)
 

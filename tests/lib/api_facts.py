@@ -7,7 +7,7 @@ sys.path.append(str(ROOT / "docs" / "tools"))
 from api_definition import Definition, short_name  # noqa: E402
 
 REST_REPLY_OPTIONS = ("reply", "metadata_field", "location")
-REST_FIELD_OPTIONS = ("header", "body_name")
+REST_FIELD_OPTIONS = ("header", "body_name", "grpc_only", "enum_of")
 
 
 def settings(options, names):

@@ -195,7 +195,8 @@ void record_begin(struct buf *out, const ProtobufCMessage *message)
     value_object_begin(out, record != NULL ? record->type : message->descriptor->short_name);
     for (unsigned i = 0; i < message->descriptor->n_fields; i++) {
         const struct field_info *field = &info->fields[i];
-        const bool elsewhere = field->header[0] != '\0' || (field->message != NULL && field->message->json_flatten);
+        const bool elsewhere =
+            field->header[0] != '\0' || field->grpc_only || (field->message != NULL && field->message->json_flatten);
         if (!elsewhere) {
             value_key(out, field->json_name);
             write_field(out, message, field);

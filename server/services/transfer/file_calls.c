@@ -91,12 +91,33 @@ int file_call_read(const struct file_call *in, const char *path, bool attributes
 
 /* ---- writing ---- */
 
+static const char *requested_type(const Covey__V1__FileAttributes *file)
+{
+    if (file == NULL) {
+        return "file";
+    }
+    if (!str_empty(file->type)) {
+        return file->type;
+    }
+    switch (file->type_enum) {
+    case COVEY__V1__FILE_TYPE__FILE_TYPE_UNSPECIFIED:
+    case COVEY__V1__FILE_TYPE__FILE_TYPE_FILE:
+        return "file";
+    case COVEY__V1__FILE_TYPE__FILE_TYPE_DIRECTORY:
+        return "directory";
+    case COVEY__V1__FILE_TYPE__FILE_TYPE_SYMLINK:
+        return "symlink";
+    default:
+        return "other";
+    }
+}
+
 static int read_change(const ProtobufCMessage *request, const Covey__V1__FileAttributes *file,
                        struct host_file_change *out, struct error *err)
 {
     const char *write = codec_get_string(request, "write");
     *out = (struct host_file_change){.path = codec_get_string(request, "path"),
-                                     .type = file != NULL && !str_empty(file->type) ? file->type : "file",
+                                     .type = requested_type(file),
                                      .write = str_empty(write) ? "overwrite" : write,
                                      .uid = file != NULL && file->_uid_case ? file->uid : -1,
                                      .gid = file != NULL && file->_gid_case ? file->gid : -1,

@@ -51,7 +51,6 @@ static void test_methods(void **state)
     m = registry_method_by_name("grpc.health.v1.Health", "Watch");
     assert_true(m->server_streaming && !m->client_streaming);
     assert_int_equal(m->access, RPC_ACCESS_ANYONE);
-    assert_non_null(strstr(m->comment, "each change"));
     assert_null(registry_method_by_name("covey.v1.Profiles", "Nothing"));
     assert_null(registry_method_by_path("covey.v1.Profiles/ListProfiles"));
     for (unsigned i = 0; i < registry_method_count(); i++)
@@ -122,7 +121,6 @@ static void test_fields(void **state)
     assert_false(registry_message(&covey__v1__get_profile_request__descriptor)->has_maps);
     const struct message_info *info = registry_message_by_name("covey.v1.Device");
     assert_true(info->json_list);
-    assert_non_null(strstr(info->comment, "options of a device"));
     assert_int_equal(registry_message(&google__protobuf__timestamp__descriptor)->kind, MESSAGE_TIMESTAMP);
     assert_null(registry_message_by_name("covey.v1.Nothing"));
 }

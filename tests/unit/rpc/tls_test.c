@@ -258,8 +258,11 @@ static void reflection_answers_as(const char *service)
     OK(rpc_recv(call, &message, &arena, &err));
     response_t *response = (response_t *)message;
     bool found = false;
-    for (size_t i = 0; i < response->list_services_response->n_service; i++)
-        found = found || strcmp(response->list_services_response->service[i]->name, "covey.v1.Profiles") == 0;
+    for (size_t i = 0; i < response->list_services_response->n_service; i++) {
+        const char *name = response->list_services_response->service[i]->name;
+        found = found || strcmp(name, "covey.v1.Profiles") == 0;
+        assert_true(str_prefix(name, "covey.v1.") || str_prefix(name, "grpc."));
+    }
     assert_true(found);
 
     request.message_request_case = GRPC__REFLECTION__V1ALPHA__SERVER_REFLECTION_REQUEST__MESSAGE_REQUEST_FILE_CONTAINING_SYMBOL;
@@ -272,6 +275,12 @@ static void reflection_answers_as(const char *service)
     Google__Protobuf__FileDescriptorProto *parsed = google__protobuf__file_descriptor_proto__unpack(&arena.allocator, file->len, file->data);
     assert_non_null(parsed);
     assert_string_equal(parsed->name, "covey/v1/profile.proto");
+    assert_true(parsed->source_code_info->n_location > 0); /* the descriptions */
+
+    request.file_containing_symbol = "covey.internal.v1.Agent";
+    OK(rpc_send(call, &request.base, &err));
+    OK(rpc_recv(call, &message, &arena, &err));
+    assert_int_equal(((response_t *)message)->error_response->error_code, STATUS_NOT_FOUND);
 
     request.file_containing_symbol = "no.such.Thing";
     OK(rpc_send(call, &request.base, &err));

@@ -1,6 +1,8 @@
-/* See record.h. The result is the same, byte for byte, as protobuf-c would pack. */
+/* See record.h. The result has the same bytes as protobuf-c would pack, except that the enums precede `full`. */
 #include "record.h"
 
+#include "proto/core/cleanup.h"
+#include "proto/rpc/codec.h"
 #include <string.h>
 
 /* The field numbers of proto/covey/v1/instance.proto. */
@@ -23,6 +25,8 @@ enum {
     FIELD_TYPE = 16,
     FIELD_PROJECT = 17,
     FIELD_FULL = 18,
+    FIELD_STATUS_ENUM = 90,
+    FIELD_TYPE_ENUM = 91,
 };
 enum { FULL_STATE = 2, FULL_SNAPSHOTS = 3, LIST_INSTANCES = 2, DEVICE_OPTIONS = 1 };
 enum { ENTRY_KEY = 1, ENTRY_VALUE = 2, TIME_SECONDS = 1, TIME_NANOS = 2 };
@@ -226,24 +230,33 @@ void record_add_settings(struct buf *out, const struct instance *instance)
 
 void record_add_summary(struct buf *out, const struct instance_summary *summary)
 {
+    const char *status = instance_code_name(summary->code);
+    const char *type = summary->unreachable ? "" : instance_type_name(summary->type);
     add_text(out, FIELD_NAME, summary->name);
-    add_text(out, FIELD_STATUS, instance_code_name(summary->code));
+    add_text(out, FIELD_STATUS, status);
     add_number(out, FIELD_STATUS_CODE, summary->code);
     if (!summary->unreachable) { /* clients recognize "never" by the year 1970 */
         add_time(out, FIELD_LAST_USED_AT, summary->used_ns > 0 ? summary->used_ns : 0);
     }
     add_text(out, FIELD_LOCATION, summary->location);
-    add_text(out, FIELD_TYPE, summary->unreachable ? "" : instance_type_name(summary->type));
+    add_text(out, FIELD_TYPE, type);
     add_text(out, FIELD_PROJECT, summary->project);
+    add_number(out, FIELD_STATUS_ENUM, codec_enum_of(&covey__v1__instance_status__descriptor, status));
+    add_number(out, FIELD_TYPE_ENUM, codec_enum_of(&covey__v1__instance_type__descriptor, type));
 }
 
 void record_add_full(struct buf *out, const Covey__V1__InstanceState *state, size_t snapshots_size)
 {
-    const size_t size = state != NULL ? protobuf_c_message_get_packed_size(&state->base) : 0;
-    add_header(out, FIELD_FULL, (state != NULL ? field_size(size) : 0) + snapshots_size);
-    if (state != NULL) {
-        add_message(out, FULL_STATE, &state->base, size);
+    if (state == NULL) {
+        add_header(out, FIELD_FULL, snapshots_size);
+        return;
     }
+    AUTO(arena_clear) struct arena arena;
+    arena_init(&arena);
+    const ProtobufCMessage *filled = codec_with_enums(&state->base, &arena);
+    const size_t size = protobuf_c_message_get_packed_size(filled);
+    add_header(out, FIELD_FULL, field_size(size) + snapshots_size);
+    add_message(out, FULL_STATE, filled, size);
 }
 
 void record_add_snapshot(struct buf *out, const Covey__V1__InstanceSnapshot *snapshot)
