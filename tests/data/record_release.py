@@ -2,6 +2,7 @@
 """Records what a release offered to programs: `tests/data/record_release.py COMMIT` writes release-COMMIT.
 
 It reads the commit's sources and builds nothing. Lines that another recorded release already has are left out.
+Run `tests/lint api` first, which installs buf.
 """
 import argparse
 import pathlib
@@ -14,6 +15,7 @@ DATA = pathlib.Path(__file__).resolve().parent
 sys.path.append(str(DATA.parent / "lib"))
 sys.dont_write_bytecode = True
 from api_facts import ROOT, definition_facts, extension_facts  # noqa: E402
+from lint_api import DEFINITION, buf  # noqa: E402
 
 TEXT = r'"([^"]*)",\s*'
 FLAG_ROW = re.compile(rf"\{{{TEXT}{TEXT}(?:'(.)'|0),\s*(NULL|\")")
@@ -63,13 +65,20 @@ def api_facts(tree):
     return definition_facts(tree) + extension_facts(extensions)
 
 
+def record_definition(tree, directory):
+    if not buf("build", tree / "proto", "--path", tree / "proto/covey/v1", "--exclude-source-info",
+               "--output", directory / DEFINITION):
+        sys.exit("buf cannot build the API definition")
+
+
 def record(commit):
     directory = DATA / f"release-{commit}"
     with tempfile.TemporaryDirectory() as name:
         archive = subprocess.run(["git", "-C", ROOT, "archive", commit], stdout=subprocess.PIPE, check=True).stdout
         subprocess.run(["tar", "-xC", name], input=archive, check=True)
         files = {"api.txt": api_facts(pathlib.Path(name)), "cli.txt": list(command_lines(pathlib.Path(name)))}
-    directory.mkdir(exist_ok=True)
+        directory.mkdir(exist_ok=True)
+        record_definition(pathlib.Path(name), directory)
     for name, lines in files.items():
         known = {line for path in DATA.glob(f"release-*/{name}") if path.parent != directory
                  for line in path.read_text(encoding="utf-8").splitlines()}

@@ -15,7 +15,7 @@ from suites import OWN_BUILDS, is_in_world, matches, without_world, world_patter
 TESTS = os.path.dirname(os.path.dirname(os.path.abspath(__file__)))
 MODULES = os.path.join(TESTS, "lib")
 SCENARIO_DIRECTORIES = ("cluster", "compat", "vm")
-LINTERS = ("format", "tidy", "python", "ui", "errors", "style", "layers", "docs", "suites")
+LINTERS = ("format", "tidy", "python", "ui", "api", "errors", "style", "layers", "docs", "suites")
 UNIT_SECONDS = 180
 LINT_SECONDS = 3600  # linters run at the lowest priority
 TIME_FACTOR = {"asan": 4, "tsan": 8, "arm64": 8, "coverage": 2, "timers": 6}  # of time limits, by build or world
