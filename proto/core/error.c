@@ -29,6 +29,7 @@ int error_vset(struct error *err, enum status code, const char *fmt, va_list arg
     vsnprintf(text, sizeof(text), fmt, args);
     memcpy(err->text, text, strlen(text) + 1);
     replace_invalid_utf8(err->text);
+    err->field[0] = '\0';
     return code;
 }
 
@@ -49,6 +50,29 @@ int error_because(struct error *err, enum error_cause cause, enum status code, c
     va_end(args);
     err->cause = cause;
     return code;
+}
+
+int error_invalid(struct error *err, const char *field, const char *fmt, ...)
+{
+    va_list args;
+    va_start(args, fmt);
+    error_vset(err, STATUS_INVALID_ARGUMENT, fmt, args);
+    va_end(args);
+    return error_field(err, "%s", field);
+}
+
+int error_field(struct error *err, const char *fmt, ...)
+{
+    char field[sizeof(err->field)]; /* the arguments may point into err->field */
+    va_list args;
+    va_start(args, fmt);
+    const int length = vsnprintf(field, sizeof(field), fmt, args);
+    va_end(args);
+    if (length >= (int)sizeof(field)) /* a truncated key would name another one */
+        field[strcspn(field, ".")] = '\0';
+    memcpy(err->field, field, strlen(field) + 1);
+    replace_invalid_utf8(err->field);
+    return err->code;
 }
 
 int error_prefix(struct error *err, const char *fmt, ...)
@@ -107,7 +131,8 @@ int error_errno(struct error *err, int errnum, const char *fmt, ...)
     vsnprintf(text, sizeof(text), fmt, args);
     va_end(args);
     const char *said = strerror_r(errnum, reason, sizeof(reason)); /* the GNU form: returns the text, thread-safe */
-    return error_set(err, errno_status(errnum), "%s: %s", text, said);
+    const enum error_cause cause = errnum == ENOSPC || errnum == EDQUOT ? CAUSE_NO_SPACE : CAUSE_NONE;
+    return error_because(err, cause, errno_status(errnum), "%s: %s", text, said);
 }
 
 int error_not_leader(struct error *err, uint64_t leader)

@@ -30,7 +30,8 @@ enum status { /* values are gRPC's: https://grpc.io/docs/guides/status-codes/ */
     STATUS_UNAUTHENTICATED = 16,    /* HTTP 403, or 401 with CAUSE_TOKEN */
 };
 
-/* What callers decide by when the code does not tell enough; texts are for people only (`tests/lint errors`). Sent between programs: numbers stay. */
+/* What callers decide by when the code does not tell enough; texts are for people only (`tests/lint errors`). Sent between programs: numbers stay.
+ * proto/rpc/error_details.c gives causes their public reasons and retry delays. */
 enum error_cause {
     CAUSE_NONE = 0,
     CAUSE_STRANGER = 1,      /* the caller's certificate is not trusted */
@@ -46,9 +47,40 @@ enum error_cause {
     CAUSE_NO_FLAG_VALUE = 11, /* a command's last flag needs one */
     CAUSE_TOKEN = 12,         /* the bearer token is bad, and a new login may help */
     CAUSE_BUSY = 13,          /* another operation holds the object, so a later attempt may succeed */
+    CAUSE_IN_PROGRESS = 14,   /* the same for clients, but the server's own tasks do not wait for it */
+    CAUSE_ETAG = 15,          /* if_match is not the object's ETag */
+    CAUSE_CONFLICT = 16,      /* a concurrent change interfered, so the same request may succeed now */
+    CAUSE_OVERLOADED = 17,    /* a limit on concurrent work, which clears without anybody's help */
+    CAUSE_MEMBER_OFFLINE = 18,
+    CAUSE_MEMBER_EVACUATED = 19,
+    CAUSE_UPGRADE_PENDING = 20, /* a member's version is too old */
+    CAUSE_NOT_CLUSTERED = 21,
+    CAUSE_RUNNING = 22,     /* the instance must be stopped */
+    CAUSE_NOT_RUNNING = 23, /* the instance must be running */
+    CAUSE_IN_USE = 24,      /* other objects refer to this one */
+    CAUSE_PROTECTED = 25,   /* security.protection.delete */
+    CAUSE_PROJECT_LIMIT = 26,
+    CAUSE_RESTRICTED = 27, /* the project's restricted.* keys forbid it */
+    CAUSE_NO_SPACE = 28,
+    CAUSE_NO_PLACEMENT = 29, /* no member can take the instance */
+    CAUSE_UNKNOWN_KEY = 30,  /* of a configuration, or an option of a device */
+    CAUSE_EXPIRED = 31,      /* a position in a list or in the events is too old */
+    /* Which of the objects that a request names is missing. */
+    CAUSE_NO_INSTANCE = 32,
+    CAUSE_NO_IMAGE = 33,
+    CAUSE_NO_PROFILE = 34,
+    CAUSE_NO_POOL = 35,
+    CAUSE_NO_NETWORK = 36,
+    CAUSE_NO_VOLUME = 37,
+    CAUSE_NO_SNAPSHOT = 38,
+    CAUSE_NO_MEMBER = 39,
+    CAUSE_NO_OPERATION = 40,
 };
 
-enum { ERROR_TEXT_MAX = 1024 }; /* bytes with the NUL; longer texts are cut */
+enum {
+    ERROR_TEXT_MAX = 1024, /* bytes with the NUL; longer texts are cut */
+    ERROR_FIELD_MAX = 128, /* bytes with the NUL; of a longer path, only the first name is kept */
+};
 
 struct error {
     enum status code;
@@ -57,9 +89,10 @@ struct error {
     uint64_t leader;   /* member id, 0 = unknown */
     uint32_t retry_ms; /* advice, 0 = none */
     enum error_cause cause;
+    char field[ERROR_FIELD_MAX]; /* the path of the request's bad field, such as "config.limits.cpu"; "" = unknown */
 };
 
-#define ERROR_INIT {STATUS_OK, "", false, 0, 0, CAUSE_NONE}
+#define ERROR_INIT {STATUS_OK, "", false, 0, 0, CAUSE_NONE, ""}
 
 /* For an error that nobody reads: an object of the enclosing block. */
 #define ERROR_IGNORED (&(struct error)ERROR_INIT)
@@ -69,6 +102,10 @@ int error_set(struct error *err, enum status code, const char *fmt, ...) __attri
 int error_vset(struct error *err, enum status code, const char *fmt, va_list args) __attribute__((format(printf, 3, 0)));
 /* The same with a cause. */
 int error_because(struct error *err, enum error_cause cause, enum status code, const char *fmt, ...) __attribute__((format(printf, 4, 5)));
+/* Refuses bad input: sets STATUS_INVALID_ARGUMENT, the text and the request's field. */
+int error_invalid(struct error *err, const char *field, const char *fmt, ...) __attribute__((format(printf, 3, 4)));
+/* Sets or replaces the field of an error that is already set; returns the code. */
+int error_field(struct error *err, const char *fmt, ...) __attribute__((format(printf, 2, 3)));
 
 /* Sets "text: reason" for a system error: ENOENT gives STATUS_NOT_FOUND, EEXIST ALREADY_EXISTS, EACCES and kin PERMISSION_DENIED, lack of space or
  * descriptors RESOURCE_EXHAUSTED, others INTERNAL. */

@@ -45,6 +45,16 @@ int error_choice(struct error *err, const char *choices, const char *fmt, ...)
     return error_hint_choices(err, choices);
 }
 
+int error_invalid_choice(struct error *err, const char *field, const char *choices, const char *fmt, ...)
+{
+    va_list args;
+    va_start(args, fmt);
+    error_vset(err, STATUS_INVALID_ARGUMENT, fmt, args);
+    va_end(args);
+    error_field(err, "%s", field);
+    return error_hint_choices(err, choices);
+}
+
 int error_hint_fields(struct error *err, const ProtobufCMessageDescriptor *message)
 {
     struct buf names = {0};

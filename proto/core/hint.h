@@ -19,6 +19,9 @@ int error_hint(struct error *err, const char *fmt, ...) __attribute__((format(pr
 int error_hint_choices(struct error *err, const char *choices);
 /* Refuses a value that is none of `choices`: sets INVALID_ARGUMENT with this text, and lists them. */
 int error_choice(struct error *err, const char *choices, const char *fmt, ...) __attribute__((format(printf, 3, 4)));
+/* The same for the value of a request's field. */
+int error_invalid_choice(struct error *err, const char *field, const char *choices, const char *fmt, ...)
+    __attribute__((format(printf, 4, 5)));
 
 /* Lists the fields of a message as the choices. */
 int error_hint_fields(struct error *err, const ProtobufCMessageDescriptor *message);

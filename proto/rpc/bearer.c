@@ -74,7 +74,8 @@ static void start_wait(struct rpc_call *call)
     if (atomic_fetch_add(&waits, 1) >= BEARER_WAITS_MAX || !pool__submit(rpc__pool_long, &call->task)) {
         struct error err = ERROR_INIT;
         atomic_fetch_sub(&waits, 1);
-        error_set(&err, STATUS_UNAVAILABLE, "Too many requests are waiting for the OIDC provider");
+        error_because(&err, CAUSE_OVERLOADED, STATUS_UNAVAILABLE,
+                      "Too many requests are waiting for the OIDC provider");
         server__fail(call, (int)err.code, &err);
     }
 }

@@ -109,6 +109,11 @@ ProtobufCMessage *rpc_call_request(struct rpc_call *call)
     return (ProtobufCMessage *)call->request;
 }
 
+bool rpc_call_is_grpc(const struct rpc_call *call)
+{
+    return !call->claimed || md_has(&call->metadata, GRPC_CALLER_KEY);
+}
+
 const struct method *rpc_call_method(const struct rpc_call *call)
 {
     return call->method;
@@ -227,7 +232,7 @@ void call__send_locked(struct rpc_call *call)
     if (finish) {
         call->finish_sent = true;
         if (call->finish_status != STATUS_OK)
-            rpc__error_to_md(call->finish_error, &trailing);
+            rpc__error_to_md(call, &trailing);
         if (call->finish_error != NULL)
             details = grpc_slice_from_copied_string(call->finish_error->text);
         ops[n].op = GRPC_OP_SEND_STATUS_FROM_SERVER;

@@ -67,6 +67,7 @@ static void answer_one(struct batched_call *call, struct rpc_channel *channel, c
         err.leader = answer->leader;
         err.retry_ms = answer->retry_ms;
         err.cause = (enum error_cause)answer->cause;
+        error_field(&err, "%s", answer->field);
     }
     call->kind->answered(call, &answer->response, &err, true);
 }
@@ -483,6 +484,7 @@ void call_batch__answer(struct rpc_call *call, grpc_byte_buffer *buffer, int sta
     if (status != STATUS_OK && err != NULL) {
         answer->err = *err;
         answer->message.text = answer->err.text;
+        answer->message.field = answer->err.field;
         answer->message.not_leader = err->not_leader;
         answer->message.leader = err->leader;
         answer->message.retry_ms = err->retry_ms;

@@ -5,6 +5,7 @@
  * unary calls are repeated: reads freely, writes with their request id. What may fail: every hop; the last status goes back to the caller. */
 #include "bytes.h"
 #include "call_observer.h"
+#include "call_request.h"
 #include "rpc_private.h"
 #include <stdio.h>
 #include <stdlib.h>
@@ -37,6 +38,8 @@ int forward__metadata(const struct rpc_call *call, struct md_list *list, struct 
     covey_assert(md_add(list, "covey-forwarded", count));
     if (call->request_id[0] != '\0')
         covey_assert(md_add(list, "covey-request-id", call->request_id));
+    if (call->method->write && rpc_call_is_grpc(call))
+        covey_assert(md_add(list, GRPC_CALLER_KEY, "1"));
     if (call->method->client_streaming && call->payload != NULL)
         covey_assert(md_add(list, SINGLE_MESSAGE_KEY, "1"));
     for (size_t i = 0; i < call->metadata.count; i++) {

@@ -4,6 +4,7 @@
 #include "grpc_compat.h"
 #include "rpc_private.h"
 #include "defer.h"
+#include "proto/core/cleanup.h"
 #include <grpc/slice.h>
 #include <grpc/support/time.h>
 #include <inttypes.h>
@@ -235,6 +236,10 @@ bool rpc__cond_wait(pthread_cond_t *cond, pthread_mutex_t *lock, int64_t until_m
 
 grpc_byte_buffer *rpc__pack(const ProtobufCMessage *message, bool answer, struct error *err)
 {
+    AUTO(arena_clear) struct arena arena;
+    arena_init(&arena);
+    if (answer && message != NULL)
+        message = codec_with_enums(message, &arena);
     size_t size = message != NULL ? protobuf_c_message_get_packed_size(message) : 0;
 
     const int max = answer ? CODEC_ANSWER_MAX : CODEC_MESSAGE_MAX;
@@ -335,45 +340,4 @@ bool md_get(const grpc_metadata_array *array, const char *key, char *out, size_t
     memcpy(out, GRPC_SLICE_START_PTR(item->value), GRPC_SLICE_LENGTH(item->value));
     out[GRPC_SLICE_LENGTH(item->value)] = '\0';
     return true;
-}
-
-void rpc__error_to_md(const struct error *err, struct md_list *list)
-{
-    char text[32];
-
-    /* Tells a covey server's own answer from a status that the transport made up: only the latter means a broken connection. */
-    md_add(list, "covey-answered", "1");
-    if (err == NULL)
-        return;
-    if (err->not_leader)
-        md_add(list, "covey-not-leader", "1");
-    if (err->leader != 0) {
-        snprintf(text, sizeof(text), "%llu", (unsigned long long)err->leader);
-        md_add(list, "covey-leader", text);
-    }
-    if (err->retry_ms != 0) {
-        snprintf(text, sizeof(text), "%u", (unsigned)err->retry_ms);
-        md_add(list, "covey-retry-ms", text);
-    }
-    if (err->cause != CAUSE_NONE && !rpc_never_sent(err)) { /* our connections are nobody else's */
-        snprintf(text, sizeof(text), "%d", (int)err->cause);
-        md_add(list, "covey-cause", text);
-    }
-    if (err->cause == CAUSE_TOKEN)
-        bearer__challenge_to_md(list);
-}
-
-void rpc__error_from_md(const grpc_metadata_array *array, struct error *err)
-{
-    char text[32];
-    int64_t value;
-
-    if (md_get(array, "covey-not-leader", text, sizeof(text)))
-        err->not_leader = strcmp(text, "1") == 0;
-    if (md_get(array, "covey-leader", text, sizeof(text)) && parse_i64(text, 0, INT64_MAX, &value) == 0)
-        err->leader = (uint64_t)value;
-    if (md_get(array, "covey-retry-ms", text, sizeof(text)) && parse_i64(text, 0, UINT32_MAX, &value) == 0)
-        err->retry_ms = (uint32_t)value;
-    if (md_get(array, "covey-cause", text, sizeof(text)) && parse_i64(text, 0, INT32_MAX, &value) == 0)
-        err->cause = (enum error_cause)value;
 }

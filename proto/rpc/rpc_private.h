@@ -87,6 +87,8 @@ struct batched_call { /* a call that waits for the next bunch, or is in one */
  * for the half close, and can forward the call like a unary one. It reads no further message. A server that ignores
  * the header sees an ordinary stream. */
 #define SINGLE_MESSAGE_KEY "covey-single-message"
+/* Present if a member forwards a call that its client made with gRPC; see rpc_call_is_grpc(). */
+#define GRPC_CALLER_KEY "covey-caller-grpc"
 
 struct rpc_call {
     atomic_int refs;  /* all references: users, batches, tasks */
@@ -212,7 +214,9 @@ void md_free(struct md_list *list);
 /* Copies the value into out; false if absent or too long. */
 bool md_get(const grpc_metadata_array *array, const char *key, char *out, size_t size);
 bool md_has(const grpc_metadata_array *array, const char *key);
-void rpc__error_to_md(const struct error *err, struct md_list *list);
+
+/* ---- error_metadata.c ---- */
+void rpc__error_to_md(const struct rpc_call *call, struct md_list *list); /* the trailers of a failed server call */
 void rpc__error_from_md(const grpc_metadata_array *array, struct error *err);
 
 /* ---- pool.c ---- */

@@ -240,7 +240,7 @@ int server__admit_caller(struct rpc_call *call, struct error *err)
         return err->code;
     call->of_stranger = true;
     return atomic_fetch_add_explicit(&rpc__stranger_calls, 1, memory_order_relaxed) < RPC_STRANGER_CALLS_MAX
-               ? STATUS_OK : error_set(err, STATUS_RESOURCE_EXHAUSTED, "too many calls of untrusted clients at a time");
+               ? STATUS_OK : error_because(err, CAUSE_OVERLOADED, STATUS_RESOURCE_EXHAUSTED, "too many calls of untrusted clients at a time");
 }
 
 static void submit_call(struct rpc_call *call, bool confirmed)
@@ -254,7 +254,7 @@ static void submit_call(struct rpc_call *call, bool confirmed)
     call->task.run = run_call;
     if (pool__submit(rpc__pool_of(call->method), &call->task))
         return;
-    error_set(&err, STATUS_RESOURCE_EXHAUSTED, "too many calls are waiting");
+    error_because(&err, CAUSE_OVERLOADED, STATUS_RESOURCE_EXHAUSTED, "too many calls are waiting");
     server__fail(call, err.code, &err);
 }
 

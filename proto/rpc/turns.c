@@ -278,7 +278,8 @@ void turns__wait(struct rpc_call *call)
     dispatch_all(&ready);
     if (full) {
         struct error err = ERROR_INIT;
-        error_set(&err, STATUS_RESOURCE_EXHAUSTED, "too many calls of restricted clients are waiting");
+        error_because(&err, CAUSE_OVERLOADED, STATUS_RESOURCE_EXHAUSTED,
+                      "too many calls of restricted clients are waiting");
         server__fail(call, err.code, &err);
     }
 }

@@ -55,7 +55,7 @@ static int read_change(struct sql *sql, void *ud, struct error *err)
     struct sql_stmt *s = sql_query(sql, "SELECT id, name, address, state FROM nodes ORDER BY id", "");
     while (status == STATUS_OK && sql_next(s)) {
         if (sql_int(s, 3) == 1) { /* it was given the former pair and reaches the cluster by that */
-            status = error_set(err, STATUS_FAILED_PRECONDITION, "The server %s is joining the cluster, try again later", sql_text(s, 1));
+            status = error_because(err, CAUSE_IN_PROGRESS, STATUS_FAILED_PRECONDITION, "The server %s is joining the cluster, try again later", sql_text(s, 1));
         } else if (change->count == MEMBERS_MAX) {
             status = error_set(err, STATUS_RESOURCE_EXHAUSTED, "more than %d members", MEMBERS_MAX);
         } else {
@@ -83,11 +83,11 @@ static int commit_change(struct sql *sql, void *ud, struct buf *result, struct e
     int64_t pending = 0, generation = 0;
     int status = certificate_generation(sql, &generation, err);
     if (status == STATUS_OK && generation == 0) {
-        status = error_set(err, STATUS_FAILED_PRECONDITION, "Wait for other cluster nodes to upgrade their versions");
+        status = error_because(err, CAUSE_UPGRADE_PENDING, STATUS_FAILED_PRECONDITION, "Wait for other cluster nodes to upgrade their versions");
     }
     status = status == STATUS_OK ? sql_get_int(sql, &pending, err, "SELECT count(*) FROM nodes WHERE state = 1", "") : status;
     if (status == STATUS_OK && pending > 0) {
-        status = error_set(err, STATUS_FAILED_PRECONDITION, "A server is joining the cluster, try again later");
+        status = error_because(err, CAUSE_IN_PROGRESS, STATUS_FAILED_PRECONDITION, "A server is joining the cluster, try again later");
     }
     return status != STATUS_OK ? status
                                : sql_exec(sql, err, "UPDATE cluster SET certificate = ?1, key = ?2, certificate_generation = certificate_generation + 1 WHERE id = 1",
@@ -153,7 +153,7 @@ static int check_pair(struct change *change, char fingerprint[FINGERPRINT_SIZE],
     status = status == STATUS_OK ? cert_check_strength(change->cert, err) : status;
     memcpy(fingerprint, pair.fingerprint, FINGERPRINT_SIZE);
     identity_free(&pair);
-    return status == STATUS_OK ? STATUS_OK : error_set(err, STATUS_INVALID_ARGUMENT, "%s", err->text);
+    return status == STATUS_OK ? STATUS_OK : error_invalid(err, "cluster_certificate", "%s", err->text);
 }
 
 static char *tidy(struct arena *arena, const char *pem)
@@ -170,7 +170,7 @@ int certificate_update(struct rpc_call *call, const Covey__V1__UpdateClusterCert
     struct arena *arena = rpc_arena(call);
     char fingerprint[FINGERPRINT_SIZE], present[FINGERPRINT_SIZE];
     if (!daemon_clustered(the_daemon)) {
-        return error_set(err, STATUS_INVALID_ARGUMENT, "This server is not clustered");
+        return error_because(err, CAUSE_NOT_CLUSTERED, STATUS_INVALID_ARGUMENT, "This server is not clustered");
     }
     struct change *change = arena_alloc(arena, sizeof *change);
     *change = (struct change){.arena = arena, .cert = tidy(arena, request->cluster_certificate), .key = tidy(arena, request->cluster_certificate_key)};
@@ -207,7 +207,7 @@ int certificate_stage(struct rpc_call *call, const Covey__Internal__V1__StageCer
                       Covey__V1__Empty **response, struct error *err, void *ud)
 {
     if (!daemon_clustered(the_daemon)) {
-        return error_set(err, STATUS_FAILED_PRECONDITION, "This server is not clustered");
+        return error_because(err, CAUSE_NOT_CLUSTERED, STATUS_FAILED_PRECONDITION, "This server is not clustered");
     }
     if (str_empty(request->certificate)) {
         identity_drop_staged(the_daemon);
@@ -221,7 +221,7 @@ int certificate_get(struct rpc_call *call, const Covey__V1__Empty *request,
 {
     struct identity pair = {0};
     if (!daemon_clustered(the_daemon)) {
-        return error_set(err, STATUS_FAILED_PRECONDITION, "This server is not clustered");
+        return error_because(err, CAUSE_NOT_CLUSTERED, STATUS_FAILED_PRECONDITION, "This server is not clustered");
     }
     identity_copy(&pair);
     Covey__Internal__V1__GetCertificateResponse *out = arena_alloc(rpc_arena(call), sizeof *out);

@@ -492,13 +492,13 @@ int join_start(struct rpc_call *call, const Covey__V1__UpdateClusterRequest *giv
     Covey__V1__UpdateClusterRequest request = *given;
     char own[300], target[300];
     if (str_empty(request.cluster_certificate)) {
-        return error_set(err, STATUS_INVALID_ARGUMENT, "No target cluster member certificate provided");
+        return error_invalid(err, "cluster_certificate", "No target cluster member certificate provided");
     }
     if (daemon_clustered(daemon)) {
         return error_set(err, STATUS_INVALID_ARGUMENT, "This server is already clustered");
     }
     if (str_empty(request.server_address)) {
-        return error_set(err, STATUS_INVALID_ARGUMENT, "No server address provided for this member");
+        return error_invalid(err, "server_address", "No server address provided for this member");
     }
     if (cert_check_pem(request.cluster_certificate, (char[FINGERPRINT_SIZE]){0}, NULL, err) != STATUS_OK) {
         return error_prefix(err, "Invalid cluster_certificate");
@@ -507,7 +507,7 @@ int join_start(struct rpc_call *call, const Covey__V1__UpdateClusterRequest *giv
         return error_prefix(err, "Invalid server_address");
     }
     if (address_wildcard(own)) {
-        return error_set(err, STATUS_INVALID_ARGUMENT, "Invalid server_address: Wildcard addresses aren't allowed");
+        return error_invalid(err, "server_address", "Invalid server_address: Wildcard addresses aren't allowed");
     }
     if (address_canonical(request.cluster_address, target, sizeof target, err) != STATUS_OK) {
         return error_prefix(err, "Invalid cluster_address");

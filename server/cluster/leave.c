@@ -136,7 +136,7 @@ int cluster_disable(struct rpc_call *call, struct error *err)
 {
     struct daemon *daemon = the_daemon;
     if (!daemon_clustered(daemon)) {
-        return error_set(err, STATUS_INVALID_ARGUMENT, "This server is not clustered");
+        return error_because(err, CAUSE_NOT_CLUSTERED, STATUS_INVALID_ARGUMENT, "This server is not clustered");
     }
     const struct view *view = view_get();
     size_t members = 0;

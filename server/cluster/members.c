@@ -38,7 +38,7 @@ int member_call(struct daemon *daemon, uint64_t member, const char *service, con
     if (!member_online(daemon, member)) {
         const struct view *view = view_get();
         const Covey__Internal__V1__ViewMember *m = view_member_by_id(view, member);
-        int status = error_set(err, STATUS_UNAVAILABLE, "Cluster member %s is offline", m != NULL ? m->name : "(unknown)");
+        int status = error_because(err, CAUSE_MEMBER_OFFLINE, STATUS_UNAVAILABLE, "Cluster member %s is offline", m != NULL ? m->name : "(unknown)");
         view_unref(view);
         return status;
     }
@@ -83,7 +83,7 @@ int target_resolve(struct daemon *daemon, const char *target, uint64_t *member, 
     if (!daemon_clustered(daemon)) {
         return strcmp(target, "none") == 0 /* the location that objects show here */
                    ? STATUS_OK
-                   : error_set(err, STATUS_INVALID_ARGUMENT, "Target only allowed when clustered");
+                   : error_because(err, CAUSE_NOT_CLUSTERED, STATUS_INVALID_ARGUMENT, "Target only allowed when clustered");
     }
     const struct view *view = view_get();
     const Covey__Internal__V1__ViewMember *m = view_member_by_name(view, target);
@@ -91,7 +91,7 @@ int target_resolve(struct daemon *daemon, const char *target, uint64_t *member, 
         *member = m->id;
     }
     view_unref(view);
-    return *member != 0 ? STATUS_OK : error_set(err, STATUS_NOT_FOUND, "Cluster member not found");
+    return *member != 0 ? STATUS_OK : error_because(err, CAUSE_NO_MEMBER, STATUS_NOT_FOUND, "Cluster member not found");
 }
 
 static bool spare_sees_pending(const char *name)
@@ -111,7 +111,7 @@ int target_route(struct rpc_call *call, const char *target, uint64_t *member, st
     }
     const int status = target_resolve(the_daemon, target, member, err);
     if (status == STATUS_OK && *member != 0 && !member_online(the_daemon, *member)) {
-        return error_set(err, STATUS_UNAVAILABLE, "Cluster member %s is offline", target);
+        return error_because(err, CAUSE_MEMBER_OFFLINE, STATUS_UNAVAILABLE, "Cluster member %s is offline", target);
     }
     return status;
 }
@@ -133,13 +133,13 @@ uint64_t member_asked(const struct rpc_call *call)
 int member_find(const char *name, uint64_t *member, struct error *err)
 {
     if (!daemon_clustered(the_daemon)) {
-        return error_set(err, STATUS_INVALID_ARGUMENT, "Server is not clustered");
+        return error_because(err, CAUSE_NOT_CLUSTERED, STATUS_INVALID_ARGUMENT, "Server is not clustered");
     }
     int status = target_resolve(the_daemon, name, member, err);
     if (status == STATUS_OK && *member == 0) {
-        status = error_set(err, STATUS_NOT_FOUND, "Cluster member not found");
+        status = error_because(err, CAUSE_NO_MEMBER, STATUS_NOT_FOUND, "Cluster member not found");
     }
-    return status != STATUS_OK || member_online(the_daemon, *member) ? status : error_set(err, STATUS_UNAVAILABLE, "Cluster member %s is offline", name);
+    return status != STATUS_OK || member_online(the_daemon, *member) ? status : error_because(err, CAUSE_MEMBER_OFFLINE, STATUS_UNAVAILABLE, "Cluster member %s is offline", name);
 }
 
 int member_refuse_down(const char *name, const char *address, struct error *err)

@@ -57,7 +57,7 @@ static int find(struct sql *sql, struct removal *in, struct error *err)
         in->fingerprint = arena_strdup(in->arena, sql_text(s, 2));
     }
     int status = sql_done(s, err);
-    return status == STATUS_OK && !found ? error_set(err, STATUS_NOT_FOUND, "Cluster member not found") : status;
+    return status == STATUS_OK && !found ? error_because(err, CAUSE_NO_MEMBER, STATUS_NOT_FOUND, "Cluster member not found") : status;
 }
 
 /* Refuses with `text` and the names that the query gives. */
@@ -162,7 +162,7 @@ static int probe(struct daemon *daemon, const struct removal *in, struct error *
 {
     struct error why = ERROR_INIT;
     if (!member_online(daemon, in->id)) {
-        return error_set(err, STATUS_UNAVAILABLE, "Cluster member %s is offline; use --force if it will not return", in->name);
+        return error_because(err, CAUSE_MEMBER_OFFLINE, STATUS_UNAVAILABLE, "Cluster member %s is offline; use --force if it will not return", in->name);
     }
     int status = ask(daemon, in->id, PROBE_MS, &why);
     return status == STATUS_OK ? STATUS_OK : error_set(err, STATUS_UNAVAILABLE, "Cluster member %s cannot be reached (use --force if it will not return): %s", in->name, why.text);
@@ -519,7 +519,7 @@ int member_remove(struct rpc_call *call, const Covey__V1__RemoveMemberRequest *r
     struct buf result = {0};
     bool replayed = false;
     if (!daemon_clustered(the_daemon)) {
-        return error_set(err, STATUS_INVALID_ARGUMENT, "Server is not clustered");
+        return error_because(err, CAUSE_NOT_CLUSTERED, STATUS_INVALID_ARGUMENT, "Server is not clustered");
     }
     if (!in.force && daemon_phase() == DAEMON_BLOCKED) {
         return error_set(err, STATUS_UNAVAILABLE, DAEMON_BLOCKED_TEXT);

@@ -49,7 +49,7 @@ int member_rename(struct rpc_call *call, const Covey__V1__RenameMemberRequest *r
 {
     static const struct change_kind renaming = {.step = "rename", .write = rename_write, .tell = renamed, .then = view_propagated, .then_blocks = true};
     if (!daemon_clustered(the_daemon)) {
-        return error_set(err, STATUS_INVALID_ARGUMENT, "Server is not clustered");
+        return error_because(err, CAUSE_NOT_CLUSTERED, STATUS_INVALID_ARGUMENT, "Server is not clustered");
     }
     if (member_name_check(request->server_name, err) != STATUS_OK) {
         return err->code;

@@ -136,7 +136,7 @@ static int update_write(struct sql *sql, void *ud, struct buf *result, struct er
     int64_t node = 0;
     int status = sql_get_int(sql, &node, err, "SELECT id FROM nodes WHERE name = ?1 AND state <> 1", "s", request->name);
     if (status == STATUS_NOT_FOUND) {
-        return error_set(err, STATUS_NOT_FOUND, "Cluster member not found");
+        return error_because(err, CAUSE_NO_MEMBER, STATUS_NOT_FOUND, "Cluster member not found");
     }
     if (status == STATUS_OK && !str_empty(request->if_match)) {
         status = check_etag(sql, node, in, err);
@@ -176,14 +176,14 @@ static int check(const struct update *in, struct error *err)
     if (mask_has(request->update_mask, "roles")) {
         bool has = has_role(in->now->roles, in->now->n_roles, "database"), wants = has_role(request->roles, request->n_roles, "database");
         if (has && !wants) {
-            return error_set(err, STATUS_INVALID_ARGUMENT, "The \"database\" role cannot be dropped at this time");
+            return error_invalid(err, "roles", "The \"database\" role cannot be dropped at this time");
         }
         if (!has && wants) {
-            return error_set(err, STATUS_INVALID_ARGUMENT, "The \"database\" role cannot be added at this time");
+            return error_invalid(err, "roles", "The \"database\" role cannot be added at this time");
         }
     }
     if (mask_has(request->update_mask, "groups") && request->n_groups == 0) {
-        return error_set(err, STATUS_INVALID_ARGUMENT, "Cluster members need to belong to at least one group");
+        return error_invalid(err, "groups", "Cluster members need to belong to at least one group");
     }
     for (size_t i = 0; i < request->n_config; i++) {
         if (member_key_check(request->config[i]->key, request->config[i]->value, err) != STATUS_OK) {
@@ -192,11 +192,11 @@ static int check(const struct update *in, struct error *err)
     }
     for (size_t i = 0; mask_has(request->update_mask, "roles") && i < request->n_roles; i++) {
         if (!automatic(request->roles[i]) && role_code(request->roles[i]) == 0) {
-            return error_choice(err, "event-hub ovn-chassis", "Update roles: Invalid cluster role \"%s\"", request->roles[i]);
+            return error_invalid_choice(err, "roles", "event-hub ovn-chassis", "Update roles: Invalid cluster role \"%s\"", request->roles[i]);
         }
     }
     if (mask_has(request->update_mask, "failure_domain") && str_empty(request->failure_domain)) {
-        return error_set(err, STATUS_INVALID_ARGUMENT, "Update failure domain: Failure domain name can't be empty");
+        return error_invalid(err, "failure_domain", "Update failure domain: Failure domain name can't be empty");
     }
     return STATUS_OK;
 }

@@ -122,8 +122,8 @@ int acl_name_check(const char *name, struct error *err)
 {
     return host_label_problem(name) == NULL && name[strspn(name, "0123456789-")] != '\0'
                ? STATUS_OK
-               : error_set(err, STATUS_INVALID_ARGUMENT,
-                           "Invalid name \"%.64s\": it must be a host name of letters, digits and \"-\"", name);
+               : error_invalid(err, "name",
+                               "Invalid name \"%.64s\": it must be a host name of letters, digits and \"-\"", name);
 }
 
 struct acl_subject acl_subject_parse(const char *item)
@@ -252,11 +252,12 @@ static int check_rule(Rule *rule, bool ingress, struct arena *arena, struct erro
 static int check_rules(Rule **rules, size_t count, const char *direction, struct arena *arena, struct error *err)
 {
     if (count > ACL_RULES_MAX) {
-        return error_set(err, STATUS_INVALID_ARGUMENT, "An ACL can have at most %d %s rules", ACL_RULES_MAX, direction);
+        return error_invalid(err, direction, "An ACL can have at most %d %s rules", ACL_RULES_MAX, direction);
     }
     for (size_t i = 0; i < count; i++) {
         if (check_rule(rules[i], str_eq(direction, "ingress"), arena, err) != STATUS_OK) {
-            return error_prefix(err, "Invalid %s rule %zu", direction, i);
+            error_prefix(err, "Invalid %s rule %zu", direction, i);
+            return error_field(err, "%s[%zu]", direction, i);
         }
         for (size_t k = 0; k < i; k++) {
             const Rule *a = rules[i], *b = rules[k];
@@ -265,7 +266,7 @@ static int check_rules(Rule **rules, size_t count, const char *direction, struct
                 str_eq(a->source_port, b->source_port) && str_eq(a->destination_port, b->destination_port) &&
                 str_eq(a->icmp_type, b->icmp_type) && str_eq(a->icmp_code, b->icmp_code) &&
                 str_eq(a->description, b->description) && str_eq(a->state, b->state)) {
-                return error_set(err, STATUS_INVALID_ARGUMENT, "Duplicate of %s rule %zu", direction, k);
+                return error_invalid(err, direction, "Duplicate of %s rule %zu", direction, k);
             }
         }
     }
@@ -278,10 +279,11 @@ int user_key_check(const char *key, struct error *err)
         return STATUS_OK;
     }
     error_set(err, STATUS_INVALID_ARGUMENT, "Invalid option \"%.100s\"", key);
+    error_field(err, "config.%s", key);
     return key_hint_name(&user_only_keys, NULL, key, err);
 }
 
-int listener_key_check(const struct key_table *table, const char *key, const char *value, struct error *err)
+static int check_listener_setting(const struct key_table *table, const char *key, const char *value, struct error *err)
 {
     const struct config_key *row = NULL;
     const enum key_verdict verdict = key_validate(table, NULL, key, value, &row, err);
@@ -293,6 +295,11 @@ int listener_key_check(const struct key_table *table, const char *key, const cha
                ? STATUS_OK
                : error_set(err, STATUS_INVALID_ARGUMENT, "Invalid value \"%.64s\" for option \"%s\": it must be %s",
                            value, key, row->type->rule);
+}
+
+int listener_key_check(const struct key_table *table, const char *key, const char *value, struct error *err)
+{
+    return check_listener_setting(table, key, value, err) == STATUS_OK ? STATUS_OK : error_field(err, "config.%s", key);
 }
 
 int acl_check(Covey__V1__NetworkAcl *acl, struct arena *arena, struct error *err)
@@ -389,12 +396,13 @@ static int check_ports(const Forward *forward, int family, const char *network, 
     for (size_t i = 0; i < forward->n_ports; i++) {
         if (check_port(forward->ports[i], arena, err) != STATUS_OK ||
             check_port_target(forward->ports[i], forward, family, network, err) != STATUS_OK) {
-            return error_prefix(err, "Invalid port specification %zu", i);
+            error_prefix(err, "Invalid port specification %zu", i);
+            return error_field(err, "ports[%zu]", i);
         }
         if (!claim_ports(claimants + (str_eq(forward->ports[i]->protocol, "tcp") ? 0 : PORT_MAX + 1), forward->ports[i],
                          (uint16_t)(i + 1))) {
-            return error_set(err, STATUS_INVALID_ARGUMENT, "Duplicate listen port \"%s\" for protocol \"%s\"",
-                             forward->ports[i]->listen_port, forward->ports[i]->protocol);
+            return error_invalid(err, "ports", "Duplicate listen port \"%s\" for protocol \"%s\"",
+                                 forward->ports[i]->listen_port, forward->ports[i]->protocol);
         }
     }
     return STATUS_OK;
@@ -404,11 +412,11 @@ int forward_check(Forward *forward, const char *ipv4, const char *ipv6, struct a
 {
     struct subnet listen;
     if (packet_address_parse(forward->listen_address, &listen) != 0) {
-        return error_set(err, STATUS_INVALID_ARGUMENT, "Invalid listen address \"%.64s\"", forward->listen_address);
+        return error_invalid(err, "listen_address", "Invalid listen address \"%.64s\"", forward->listen_address);
     }
     const char *network = listen.family == AF_INET ? ipv4 : ipv6, *target = forward_default_target(forward);
     if (target != NULL && forward_target_check(target, listen.family, network, err) != STATUS_OK) {
-        return (int)err->code;
+        return error_field(err, "config.target_address");
     }
     for (size_t i = 0; i < forward->n_config; i++) {
         if (listener_key_check(&forward_keys, forward->config[i]->key, forward->config[i]->value, err) != STATUS_OK) {
@@ -416,8 +424,7 @@ int forward_check(Forward *forward, const char *ipv4, const char *ipv6, struct a
         }
     }
     if (forward->n_ports > FORWARD_PORTS_MAX) {
-        return error_set(err, STATUS_INVALID_ARGUMENT, "A forward can have at most %d port specifications",
-                         FORWARD_PORTS_MAX);
+        return error_invalid(err, "ports", "A forward can have at most %d port specifications", FORWARD_PORTS_MAX);
     }
     /* For each port of TCP and then of UDP: the specification that listens on it. */
     uint16_t *claimants = forward->n_ports > 0 ? xcalloc(2 * ((size_t)PORT_MAX + 1), sizeof *claimants) : NULL;

@@ -65,18 +65,18 @@ static int check_backend_name(const Balancer *balancer, size_t index, struct err
 static int check_backends(Balancer *balancer, int family, const char *subnet, struct arena *arena, struct error *err)
 {
     if (balancer->n_backends > BALANCER_BACKENDS_MAX) {
-        return error_set(err, STATUS_INVALID_ARGUMENT, "A load balancer can have at most %d backends",
-                         BALANCER_BACKENDS_MAX);
+        return error_invalid(err, "backends", "A load balancer can have at most %d backends", BALANCER_BACKENDS_MAX);
     }
     for (size_t i = 0; i < balancer->n_backends; i++) {
         Backend *backend = balancer->backends[i];
         if (check_backend_name(balancer, i, err) != STATUS_OK) {
-            return (int)err->code;
+            return error_field(err, "backends[%zu].name", i);
         }
         backend->target_port = list_without_blanks(backend->target_port, arena);
         if (forward_target_check(backend->target_address, family, subnet, err) != STATUS_OK ||
             port_list_check("target_port", backend->target_port, true, err) != STATUS_OK) {
-            return error_prefix(err, "Invalid backend specification %zu", i);
+            error_prefix(err, "Invalid backend specification %zu", i);
+            return error_field(err, "backends[%zu]", i);
         }
     }
     return STATUS_OK;
@@ -162,7 +162,7 @@ int balancer_check(Balancer *balancer, const char *ipv4, const char *ipv6, struc
 {
     struct subnet listen;
     if (packet_address_parse(balancer->listen_address, &listen) != 0) {
-        return error_set(err, STATUS_INVALID_ARGUMENT, "Invalid listen address \"%.64s\"", balancer->listen_address);
+        return error_invalid(err, "listen_address", "Invalid listen address \"%.64s\"", balancer->listen_address);
     }
     for (size_t i = 0; i < balancer->n_config; i++) {
         if (listener_key_check(&balancer_keys, balancer->config[i]->key, balancer->config[i]->value, err) !=
@@ -176,7 +176,7 @@ int balancer_check(Balancer *balancer, const char *ipv4, const char *ipv6, struc
     struct usage *usage = arena_alloc(arena, sizeof *usage);
     for (size_t i = 0; i < balancer->n_ports; i++) {
         if (check_port(balancer, i, usage, arena, err) != STATUS_OK) {
-            return (int)err->code;
+            return error_field(err, "ports[%zu]", i);
         }
     }
     return STATUS_OK;

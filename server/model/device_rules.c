@@ -20,7 +20,8 @@ int device__invalid(const struct device *device, struct error *err, const char *
 {
     char why[320];
     snprintf(why, sizeof(why), fmt, a);
-    return error_set(err, STATUS_INVALID_ARGUMENT, "Device validation failed for \"%.64s\": %s", device->name, why);
+    error_set(err, STATUS_INVALID_ARGUMENT, "Device validation failed for \"%.64s\": %s", device->name, why);
+    return error_field(err, "devices.%s", device->name);
 }
 
 static bool is_ceph(const char *source)
@@ -152,7 +153,7 @@ char *device_file_name(const char *name, const char *special)
     return out.data != NULL ? out.data : xstrdup("");
 }
 
-int device_check(const struct device *device, struct error *err)
+static int check_device(const struct device *device, struct error *err)
 {
     const char *type_name = device_get(device, "type");
     if (str_empty(device->name) || strlen(device->name) > DEVICE_NAME_MAX || strchr(device->name, ' ') || !str_plain(device->name) || device->name[0] == '.')
@@ -176,6 +177,12 @@ int device_check(const struct device *device, struct error *err)
         if (str_eq(checks[i].type, type_name) && checks[i].check(device, err))
             return err->code;
     return STATUS_OK;
+}
+
+int device_check(const struct device *device, struct error *err)
+{
+    const int status = check_device(device, err);
+    return status == STATUS_OK ? STATUS_OK : error_field(err, "devices.%s", device->name != NULL ? device->name : "");
 }
 
 /* Whether two devices of the same type claim the same place. */
@@ -214,7 +221,7 @@ int devices_check(const struct device *devices, size_t count, bool need_root, st
             return (int)err->code;
         for (size_t k = 0; k < i; k++)
             if (check_pair(&devices[k], &devices[i], err))
-                return (int)err->code;
+                return error_field(err, "devices.%s", devices[i].name);
     }
     if (need_root && !devices_root(devices, count))
         return error_because(err, CAUSE_NO_ROOT_DISK, STATUS_INVALID_ARGUMENT, "Failed getting root disk: No root device could be found");

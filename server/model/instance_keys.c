@@ -579,7 +579,7 @@ static bool wildcard_valid(const char *key)
     return !str_prefix(key, "environment.") || (str_plain(key) && !strchr(key, '='));
 }
 
-int instance_key_check(const char *name, const char *value, bool profile, struct error *err)
+static int check_setting(const char *name, const char *value, bool profile, struct error *err)
 {
     const struct config_key *key = NULL;
     const enum key_verdict verdict = key_validate(&instance_keys, NULL, name, value, &key, err);
@@ -596,4 +596,9 @@ int instance_key_check(const char *name, const char *value, bool profile, struct
         key_hint_value(&instance_keys, key, value, err);
     }
     return verdict == KEY_VALID ? STATUS_OK : error_prefix(err, "Invalid config: %s", name);
+}
+
+int instance_key_check(const char *name, const char *value, bool profile, struct error *err)
+{
+    return check_setting(name, value, profile, err) == STATUS_OK ? STATUS_OK : error_field(err, "config.%s", name);
 }

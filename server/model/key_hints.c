@@ -82,6 +82,7 @@ int key_hint_name(const struct key_table *table, const char *variant, const char
 {
     const struct config_key *other = key_find(table, NULL, name);
     const char *advice = find_advice(table, name);
+    err->cause = CAUSE_UNKNOWN_KEY;
     if (advice != NULL) {
         return error_hint(err, "%s", advice);
     }

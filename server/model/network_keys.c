@@ -50,26 +50,26 @@ int network_name_check(const char *name, struct error *err)
 {
     size_t len = strlen(name);
     if (!len)
-        return error_set(err, STATUS_INVALID_ARGUMENT, "No name provided");
+        return error_invalid(err, "name", "No name provided");
     if (len < 2)
-        return error_set(err, STATUS_INVALID_ARGUMENT, "Network interface is too short (minimum 2 characters)");
+        return error_invalid(err, "name", "Network interface is too short (minimum 2 characters)");
     if (len > NETWORK_NAME_MAX)
-        return error_set(err, STATUS_INVALID_ARGUMENT, "Network interface is too long (maximum 15 characters)");
+        return error_invalid(err, "name", "Network interface is too long (maximum 15 characters)");
     /* In the kernel's sysctl paths, "all" and "default" stand for every interface. */
     if (!plain_interface_name_valid(name) || str_eq(name, "all") || str_eq(name, "default"))
-        return error_set(err, STATUS_INVALID_ARGUMENT, "Network interface contains invalid characters");
+        return error_invalid(err, "name", "Network interface contains invalid characters");
     return STATUS_OK;
 }
 
 int ovn_network_name_check(const char *name, struct error *err)
 {
     if (str_empty(name))
-        return error_set(err, STATUS_INVALID_ARGUMENT, "No name provided");
+        return error_invalid(err, "name", "No name provided");
     if (!plain_name_valid(name, OVN_NETWORK_NAME_MAX))
-        return error_set(err, STATUS_INVALID_ARGUMENT,
-                         "Invalid network name \"%.64s\": it must be at most %d letters, digits, \"-\", \"_\" and "
-                         "\".\", and cannot start with \"-\" or \".\"",
-                         name, OVN_NETWORK_NAME_MAX);
+        return error_invalid(err, "name",
+                             "Invalid network name \"%.64s\": it must be at most %d letters, digits, \"-\", \"_\" and "
+                             "\".\", and cannot start with \"-\" or \".\"",
+                             name, OVN_NETWORK_NAME_MAX);
     return STATUS_OK;
 }
 
@@ -469,7 +469,7 @@ static bool tunnel_name_valid(const char *network, const char *key)
     return plain_interface_name_valid(tunnel) && !strchr(tunnel, '.');
 }
 
-int network_key_check(int64_t type, const char *network, const char *key, const char *value, struct error *err)
+static int check_setting(int64_t type, const char *network, const char *key, const char *value, struct error *err)
 {
     const struct config_key *row = NULL;
     const enum key_verdict verdict = key_validate(&network_keys, network_type_name(type), key, value, &row, err);
@@ -503,6 +503,11 @@ int network_key_check(int64_t type, const char *network, const char *key, const 
     return error_set(err, STATUS_INVALID_ARGUMENT,
                      "Invalid value for network \"%s\" option \"%s\": Invalid value \"%.64s\": it must be %s", network,
                      key, value, row->type->rule != NULL ? row->type->rule : "at most 4096 bytes long");
+}
+
+int network_key_check(int64_t type, const char *network, const char *key, const char *value, struct error *err)
+{
+    return check_setting(type, network, key, value, err) == STATUS_OK ? STATUS_OK : error_field(err, "config.%s", key);
 }
 
 static bool was_domain(const char *value)

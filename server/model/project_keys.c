@@ -186,7 +186,7 @@ static const struct config_key rows[] = {
 };
 const struct key_table project_keys = {KEY_ROWS(rows)};
 
-int project_key_check(const char *name, const char *value, struct error *err)
+static int check_setting(const char *name, const char *value, struct error *err)
 {
     const struct config_key *key = NULL;
     const enum key_verdict verdict = key_validate(&project_keys, NULL, name, value, &key, err);
@@ -208,6 +208,11 @@ int project_key_check(const char *name, const char *value, struct error *err)
         key_hint_value(&project_keys, key, value, err);
     }
     return error_prefix(err, "Invalid project configuration key \"%s\" value", name);
+}
+
+int project_key_check(const char *name, const char *value, struct error *err)
+{
+    return check_setting(name, value, err) == STATUS_OK ? STATUS_OK : error_field(err, "config.%s", name);
 }
 
 int project_key_check_new(const char *name, const char *value, struct error *err)

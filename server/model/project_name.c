@@ -9,14 +9,15 @@ enum { PROJECT_NAME_MAX = 63, DIGEST_DIGITS = 32 };
 int project_name_check(const char *name, struct error *err)
 {
     if (str_empty(name)) {
-        return error_set(err, STATUS_INVALID_ARGUMENT, "No name provided");
+        return error_invalid(err, "name", "No name provided");
     }
     if (strpbrk(name, "/ _'\"*") != NULL || !str_plain(name) || strcmp(name, ".") == 0 || strcmp(name, "..") == 0 ||
         strlen(name) > PROJECT_NAME_MAX) {
-        return error_set(err, STATUS_INVALID_ARGUMENT,
-                         "Invalid project name \"%.128s\": at most %d characters, no slash, space, underscore, quote "
-                         "or asterisk, not \".\" or \"..\"",
-                         name, PROJECT_NAME_MAX);
+        return error_invalid(
+            err, "name",
+            "Invalid project name \"%.128s\": at most %d characters, no slash, space, underscore, quote "
+            "or asterisk, not \".\" or \"..\"",
+            name, PROJECT_NAME_MAX);
     }
     return STATUS_OK;
 }

@@ -636,7 +636,7 @@ static const struct config_key member_rows[] = {
 };
 const struct key_table member_keys = {KEY_ROWS(member_rows)};
 
-int member_key_check(const char *name, const char *value, struct error *err)
+static int check_member_setting(const char *name, const char *value, struct error *err)
 {
     const struct config_key *key = NULL;
     const enum key_verdict verdict = key_validate(&member_keys, NULL, name, value, &key, err);
@@ -650,4 +650,9 @@ int member_key_check(const char *name, const char *value, struct error *err)
     }
     return verdict == KEY_UNKNOWN ? key_hint_name(&member_keys, NULL, name, err)
                                   : key_hint_value(&member_keys, key, value, err);
+}
+
+int member_key_check(const char *name, const char *value, struct error *err)
+{
+    return check_member_setting(name, value, err) == STATUS_OK ? STATUS_OK : error_field(err, "config.%s", name);
 }

@@ -105,7 +105,7 @@ int spelling_check_unit(const char *device, const char *name, const char *value,
                   minimums[i].minimum, amount, counts_bits ? "bits" : "bytes");
         error_hint(err, "did you mean %s?", likely.data);
         buf_free(&likely);
-        return (int)err->code;
+        return device == NULL ? error_field(err, "config.%s", name) : error_field(err, "devices");
     }
     return STATUS_OK;
 }

@@ -220,7 +220,7 @@ bool pool_key_member(const char *name)
     return key_is_local(&pool_keys, name);
 }
 
-int pool_key_check(const char *driver, const char *name, const char *value, struct error *err)
+static int check_pool_setting(const char *driver, const char *name, const char *value, struct error *err)
 {
     const struct config_key *key = NULL;
     const enum key_verdict verdict = key_validate(&pool_keys, driver, name, value, &key, err);
@@ -238,6 +238,11 @@ int pool_key_check(const char *driver, const char *name, const char *value, stru
         (key->type->kind == VALUE_BOOL ? key_hint_value : key_hint_form)(&pool_keys, key, value, err);
     }
     return error_prefix(err, "Invalid value for storage pool config key \"%s\"", name);
+}
+
+int pool_key_check(const char *driver, const char *name, const char *value, struct error *err)
+{
+    return check_pool_setting(driver, name, value, err) == STATUS_OK ? STATUS_OK : error_field(err, "config.%s", name);
 }
 
 /* ---- custom volumes ---- */
@@ -313,7 +318,7 @@ static const struct config_key volume_rows[] = {
 const struct key_table volume_keys = {KEY_ROWS(volume_rows), .variants = DRIVERS, .name_bytes_max = KEY_NAME_BYTES_MAX,
                                       .value_bytes_max = VOLUME_VALUE_BYTES_MAX, .empty_wildcard = true};
 
-int volume_key_check(const char *name, const char *value, struct error *err)
+static int check_volume_setting(const char *name, const char *value, struct error *err)
 {
     const struct config_key *key = NULL;
     struct error why = ERROR_INIT;
@@ -334,4 +339,9 @@ int volume_key_check(const char *name, const char *value, struct error *err)
     error_set(err, STATUS_INVALID_ARGUMENT, "Invalid value for volume option \"%.200s\": \"%.64s\" (%.200s)", name,
               value, verdict == KEY_BREAKS_RULE ? key->type->rule : why.text);
     return key_hint_form(&volume_keys, key, value, err);
+}
+
+int volume_key_check(const char *name, const char *value, struct error *err)
+{
+    return check_volume_setting(name, value, err) == STATUS_OK ? STATUS_OK : error_field(err, "config.%s", name);
 }

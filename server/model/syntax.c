@@ -40,8 +40,7 @@ static const char *member_name_problem(const char *name)
 int member_name_check(const char *name, struct error *err)
 {
     const char *problem = member_name_problem(name);
-    return problem == NULL ? STATUS_OK
-                           : error_set(err, STATUS_INVALID_ARGUMENT, "Invalid cluster member name: %s", problem);
+    return problem == NULL ? STATUS_OK : error_invalid(err, "server_name", "Invalid cluster member name: %s", problem);
 }
 
 const char *host_label_problem(const char *name)
@@ -66,7 +65,7 @@ int instance_name_check(const char *name, struct error *err)
     } else if (name != NULL && isdigit((unsigned char)name[0]) && strlen(name) <= DOMAIN_LABEL_MAX) {
         problem = "Name must not start with a number";
     }
-    return problem == NULL ? STATUS_OK : error_set(err, STATUS_INVALID_ARGUMENT, "Invalid instance name: %s", problem);
+    return problem == NULL ? STATUS_OK : error_invalid(err, "name", "Invalid instance name: %s", problem);
 }
 
 int domain_name_check(const char *name, struct error *err)

@@ -31,7 +31,7 @@ int zone_reverse_family(const char *name)
     return domain_contains("ip6.arpa", name) ? AF_INET6 : 0;
 }
 
-int zone_name_check(const char *name, struct error *err)
+static int check_zone_name(const char *name, struct error *err)
 {
     if (*name == '\0') {
         return error_set(err, STATUS_INVALID_ARGUMENT, "Name is required");
@@ -43,7 +43,12 @@ int zone_name_check(const char *name, struct error *err)
                                                      : error_prefix(err, "Invalid zone name \"%.100s\"", name);
 }
 
-int zone_record_name_check(const char *zone, const char *name, struct error *err)
+int zone_name_check(const char *name, struct error *err)
+{
+    return check_zone_name(name, err) == STATUS_OK ? STATUS_OK : error_field(err, "name");
+}
+
+static int check_record_name(const char *zone, const char *name, struct error *err)
 {
     if (*name == '\0') {
         return error_set(err, STATUS_INVALID_ARGUMENT, "Name is required");
@@ -58,6 +63,11 @@ int zone_record_name_check(const char *zone, const char *name, struct error *err
     const int status = domain_name_check(full, err);
     free(full);
     return status == STATUS_OK ? STATUS_OK : error_prefix(err, "Invalid record name \"%.100s\"", name);
+}
+
+int zone_record_name_check(const char *zone, const char *name, struct error *err)
+{
+    return check_record_name(zone, name, err) == STATUS_OK ? STATUS_OK : error_field(err, "name");
 }
 
 static bool is_tsig_key(const char *value)
@@ -120,7 +130,7 @@ static int check_peer_name(const char *zone, const char *key, struct error *err)
     return status == STATUS_OK ? STATUS_OK : error_prefix(err, "Invalid TSIG key name ZONE_PEER for \"%s\"", key);
 }
 
-int zone_key_check(const char *zone, const char *key, const char *value, struct error *err)
+static int check_setting(const char *zone, const char *key, const char *value, struct error *err)
 {
     const struct config_key *row = NULL;
     switch (key_validate(&zone_keys, NULL, key, value, &row, err)) {
@@ -138,4 +148,9 @@ int zone_key_check(const char *zone, const char *key, const char *value, struct 
         error_set(err, STATUS_INVALID_ARGUMENT, "%s", row->type->rule);
     }
     return error_prefix(err, "Invalid value for config option \"%s\"", key);
+}
+
+int zone_key_check(const char *zone, const char *key, const char *value, struct error *err)
+{
+    return check_setting(zone, key, value, err) == STATUS_OK ? STATUS_OK : error_field(err, "config.%s", key);
 }

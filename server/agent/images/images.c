@@ -78,7 +78,7 @@ int host_image_begin(struct host *host, bool split, struct host_image_upload **o
     *out = NULL;
     if (atomic_fetch_add(&host->images->uploads, 1) >= IMAGE_UPLOADS_MAX) {
         atomic_fetch_sub(&host->images->uploads, 1);
-        return error_set(err, STATUS_RESOURCE_EXHAUSTED, "More than %d image uploads at a time", IMAGE_UPLOADS_MAX);
+        return error_because(err, CAUSE_OVERLOADED, STATUS_RESOURCE_EXHAUSTED, "More than %d image uploads at a time", IMAGE_UPLOADS_MAX);
     }
     struct host_image_upload *upload = xcalloc(1, sizeof(*upload));
     *upload = (struct host_image_upload){.host = host, .split = split, .fd = {-1, -1}, .digest = EVP_MD_CTX_new()};
@@ -274,7 +274,7 @@ int images__paths(struct host *host, const char *fingerprint, char **image, char
 {
     *image = *rootfs = NULL;
     if (!host_image_has(host, fingerprint))
-        return error_set(err, STATUS_NOT_FOUND, "Image not found");
+        return error_because(err, CAUSE_NO_IMAGE, STATUS_NOT_FOUND, "Image not found");
     *image = image_path(host, fingerprint, false);
     *rootfs = image_path(host, fingerprint, true);
     if (access(*rootfs, F_OK) < 0)

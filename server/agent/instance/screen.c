@@ -197,7 +197,7 @@ int screen__run(struct exec_session *screen, struct error *err)
     close(probe);
     struct pollfd fds[] = {{open_machine(screen), POLLIN, 0}, {screen->event_fd, POLLIN, 0}};
     if (fds[0].fd < 0) {
-        return error_set(err, STATUS_FAILED_PRECONDITION, "Instance is not running");
+        return error_because(err, CAUSE_NOT_RUNNING, STATUS_FAILED_PRECONDITION, "Instance is not running");
     }
     set_state(screen, SCREEN_OPEN);
     while (is_wanted(screen) && (poll(fds, 2, -1) < 0 || fds[0].revents == 0)) {

@@ -74,7 +74,8 @@ int volume_visit_begin(struct host *host, const char *id, struct volume_visit **
     *out = wait_until_without(host, id, VISIT_EXCLUSION) ? add_entry(host, id, VISIT_ACCESS) : NULL;
     pthread_mutex_unlock(&visits.lock.mutex);
     return *out != NULL ? STATUS_OK
-                        : error_set(err, STATUS_UNAVAILABLE, "The storage volume is busy with another operation");
+                        : error_because(err, CAUSE_IN_PROGRESS, STATUS_UNAVAILABLE,
+                                        "The storage volume is busy with another operation");
 }
 
 /* Until then, the files have the owners of two maps. */

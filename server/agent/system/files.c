@@ -40,5 +40,5 @@ int host__check_space(int fd, int64_t *unchecked, size_t len, const char *what, 
     *unchecked = *unchecked + (int64_t)len < IMAGE_FREE_CHECK_BYTES ? *unchecked + (int64_t)len : 0;
     if (!look || fstatvfs(fd, &disk) != 0 || disk.f_bavail * disk.f_frsize >= IMAGE_FREE_BYTES_MIN)
         return STATUS_OK;
-    return error_set(err, STATUS_RESOURCE_EXHAUSTED, "No space left for %s", what);
+    return error_because(err, CAUSE_NO_SPACE, STATUS_RESOURCE_EXHAUSTED, "No space left for %s", what);
 }

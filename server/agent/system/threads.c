@@ -99,7 +99,8 @@ int host__deep_thread(struct host *host, size_t extra_stack, void (*run)(struct 
                       struct error *err)
 {
     if (!reserve_thread(host->threads)) {
-        return error_set(err, STATUS_RESOURCE_EXHAUSTED, "Too many sessions on this member (%d)", THREADS_MAX);
+        return error_because(err, CAUSE_OVERLOADED, STATUS_RESOURCE_EXHAUSTED, "Too many sessions on this member (%d)",
+                             THREADS_MAX);
     }
     struct thread_start *start = xmalloc(sizeof *start);
     *start = (struct thread_start){host, run, arg};

@@ -154,7 +154,7 @@ int host_backup_write(struct host_backup_upload *upload, const void *data, size_
     for (size_t done = 0; done < len;) {
         ssize_t n = write(upload->fd, bytes + done, len - done);
         if (n < 0 && errno == ENOSPC) {
-            return error_set(err, STATUS_RESOURCE_EXHAUSTED, "No space left for the backup");
+            return error_because(err, CAUSE_NO_SPACE, STATUS_RESOURCE_EXHAUSTED, "No space left for the backup");
         }
         if (n < 0 && errno != EINTR) {
             return error_errno(err, errno, "Failed to write the backup");

@@ -105,7 +105,8 @@ static int session_add(struct host *host, struct migration_session *session, str
         return error_set(err, STATUS_ABORTED, "The migration was interrupted: start it again");
     }
     return room ? STATUS_OK
-                : error_set(err, STATUS_RESOURCE_EXHAUSTED, "More than %d migrations on this member", SESSIONS_MAX);
+                : error_because(err, CAUSE_OVERLOADED, STATUS_RESOURCE_EXHAUSTED,
+                                "More than %d migrations on this member", SESSIONS_MAX);
 }
 
 struct migration_stream *migrate__stream(struct host *host, const char *operation, const char *secret)

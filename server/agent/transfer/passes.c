@@ -46,14 +46,14 @@ static int check_unused(const struct source *source, const char *path, struct er
         instance.volume = volume->id;
         return instances__status(source->changes.host, &instance, NULL) == INSTANCE_STOPPED
                    ? STATUS_OK
-                   : error_set(err, STATUS_FAILED_PRECONDITION, "Instance is running");
+                   : error_because(err, CAUSE_RUNNING, STATUS_FAILED_PRECONDITION, "Instance is running");
     }
     struct arena arena;
     arena_init(&arena);
     const char *user = disks__user(source->changes.host, path, &arena);
     const int status = user == NULL ? STATUS_OK
-                                    : error_set(err, STATUS_FAILED_PRECONDITION,
-                                                "The storage volume is used by the running instance \"%s\"", user);
+                                    : error_because(err, CAUSE_IN_USE, STATUS_FAILED_PRECONDITION,
+                                                    "The storage volume is used by the running instance \"%s\"", user);
     arena_clear(&arena);
     return status;
 }

@@ -166,7 +166,7 @@ static int make_read_only_copy(void *ud, const char *path, struct error *err)
     instance.name = in->volume->instance;
     instance.volume = in->volume->id;
     if (is_asked(in, "moves") && instances__status(in->pool->host, &instance, NULL) != INSTANCE_STOPPED) {
-        return error_set(err, STATUS_FAILED_PRECONDITION, "Instance is running");
+        return error_because(err, CAUSE_RUNNING, STATUS_FAILED_PRECONDITION, "Instance is running");
     }
     const struct storage_driver *driver = in->pool->driver;
     struct inner_volumes inner = {0};

@@ -53,7 +53,7 @@ struct rpc_channel *member_channel(struct daemon *daemon, uint64_t id, struct er
     const Covey__Internal__V1__ViewMember *member = view_member_by_id(view, id);
     struct rpc_channel *channel = NULL;
     if (member == NULL) {
-        error_set(err, STATUS_NOT_FOUND, "Cluster member not found");
+        error_because(err, CAUSE_NO_MEMBER, STATUS_NOT_FOUND, "Cluster member not found");
     } else {
         pthread_mutex_lock(&channels.lock);
         struct cached *cached = NULL;

@@ -29,5 +29,5 @@ int etag_check(const char *if_match, const char *etag, struct error *err)
     if (strlen(etag) == len && strncmp(etag, if_match, len) == 0) {
         return STATUS_OK;
     }
-    return error_set(err, STATUS_ABORTED, "ETag doesn't match: %s vs %.*s", etag, (int)len, if_match);
+    return error_because(err, CAUSE_ETAG, STATUS_ABORTED, "ETag doesn't match: %s vs %.*s", etag, (int)len, if_match);
 }

@@ -53,7 +53,7 @@ int name_lock(const char *what, const char *name, struct error *err)
         HASH_ADD_STR(names.set, name, made);
     }
     pthread_mutex_unlock(&names.lock);
-    return held == NULL ? STATUS_OK : error_set(err, STATUS_UNAVAILABLE, "%s \"%.80s\" is busy", what, name);
+    return held == NULL ? STATUS_OK : error_because(err, CAUSE_IN_PROGRESS, STATUS_UNAVAILABLE, "%s \"%.80s\" is busy", what, name);
 }
 
 bool name_locked(const char *what, const char *name)

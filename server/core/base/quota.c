@@ -248,14 +248,16 @@ static int refuse_exceeded(struct sql *sql, int64_t project, enum quota quota, c
 {
     char *in = project_name(sql, project);
     if (quota == QUOTA_INSTANCES) {
-        error_set(err, STATUS_FAILED_PRECONDITION, "Reached maximum number of instances in project \"%s\"", in);
+        error_because(err, CAUSE_PROJECT_LIMIT, STATUS_FAILED_PRECONDITION,
+                      "Reached maximum number of instances in project \"%s\"", in);
     } else if (quota == QUOTA_CONTAINERS || quota == QUOTA_VIRTUAL_MACHINES) {
-        error_set(err, STATUS_FAILED_PRECONDITION,
-                  "Reached maximum number of instances of type \"%s\" in project \"%s\"",
-                  instance_type_name(quota == QUOTA_CONTAINERS ? INSTANCE_TYPE_CONTAINER : INSTANCE_TYPE_MACHINE), in);
+        error_because(err, CAUSE_PROJECT_LIMIT, STATUS_FAILED_PRECONDITION,
+                      "Reached maximum number of instances of type \"%s\" in project \"%s\"",
+                      instance_type_name(quota == QUOTA_CONTAINERS ? INSTANCE_TYPE_CONTAINER : INSTANCE_TYPE_MACHINE),
+                      in);
     } else {
-        error_set(err, STATUS_FAILED_PRECONDITION,
-                  "Reached maximum aggregate value \"%s\" for \"%s\" in project \"%s\"", limit, names[quota], in);
+        error_because(err, CAUSE_PROJECT_LIMIT, STATUS_FAILED_PRECONDITION,
+                      "Reached maximum aggregate value \"%s\" for \"%s\" in project \"%s\"", limit, names[quota], in);
     }
     free(in);
     return (int)err->code;

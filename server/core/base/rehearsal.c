@@ -30,7 +30,8 @@ int rehearsal_begin(struct error *err)
     covey_assert(copy == NULL);
     if (atomic_fetch_add(&running, 1) >= REHEARSALS_MAX) {
         atomic_fetch_sub(&running, 1);
-        return error_set(err, STATUS_RESOURCE_EXHAUSTED, "More than %d rehearsals are running", REHEARSALS_MAX);
+        return error_because(err, CAUSE_OVERLOADED, STATUS_RESOURCE_EXHAUSTED, "More than %d rehearsals are running",
+                             REHEARSALS_MAX);
     }
     if (sql_open(":memory:", SQL_CREATE, &memory, err) != STATUS_OK ||
         daemon_read(the_daemon, DB_LINEARIZABLE, load_copy, memory, NULL, err) != STATUS_OK) {

@@ -252,10 +252,10 @@ static struct map_position *map_order(void *entries, size_t count, struct arena 
 int settings_check_count(size_t keys, size_t devices, struct error *err)
 {
     if (keys > SETTINGS_MAX) {
-        return error_set(err, STATUS_INVALID_ARGUMENT, "Too many configuration keys (at most %d)", SETTINGS_MAX);
+        return error_invalid(err, "config", "Too many configuration keys (at most %d)", SETTINGS_MAX);
     }
     if (devices > DEVICES_MAX) {
-        return error_set(err, STATUS_INVALID_ARGUMENT, "Too many devices (at most %d)", DEVICES_MAX);
+        return error_invalid(err, "devices", "Too many devices (at most %d)", DEVICES_MAX);
     }
     return STATUS_OK;
 }
@@ -268,9 +268,9 @@ int spec_check_maps(size_t key_count, void *device_entries, size_t device_count,
     }
     for (size_t i = 0; i < device_count; i++) {
         if (map[i]->value != NULL && map[i]->value->n_options > DEVICE_OPTIONS_MAX) {
-            return error_set(err, STATUS_INVALID_ARGUMENT,
-                             "Invalid devices: Device validation failed for \"%.64s\": Too many options (at most %d)",
-                             map[i]->key, DEVICE_OPTIONS_MAX);
+            return error_invalid(err, "devices",
+                                 "Invalid devices: Device validation failed for \"%.64s\": Too many options (at most %d)",
+                                 map[i]->key, DEVICE_OPTIONS_MAX);
         }
     }
     return STATUS_OK;

@@ -22,7 +22,7 @@ int timestamp_read(const Google__Protobuf__Timestamp *time, const char *field, i
         return STATUS_OK;
     }
     if (time->seconds < 0 || time->seconds >= INT64_MAX / NS_PER_S || time->nanos < 0 || time->nanos >= NS_PER_S) {
-        return error_set(err, STATUS_INVALID_ARGUMENT, "%s must be between the years 1970 and 2261", field);
+        return error_invalid(err, field, "%s must be between the years 1970 and 2261", field);
     }
     *unix_ns = time->seconds * NS_PER_S + time->nanos;
     return STATUS_OK;

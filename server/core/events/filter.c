@@ -26,7 +26,7 @@ int event_types_parse(const char *text, unsigned *types, struct error *err)
         size_t len = strcspn(at, ",");
         unsigned type = type_of(at, len) & EVENT_ALL;
         if (type == 0) {
-            return error_choice(err, "lifecycle logging operation", "\"%.*s\" isn't a supported event type", (int)(len < 100 ? len : 100), at);
+            return error_invalid_choice(err, "type", "lifecycle logging operation", "\"%.*s\" isn't a supported event type", (int)(len < 100 ? len : 100), at);
         }
         *types |= type;
         at += len + (at[len] == ',');

@@ -240,7 +240,7 @@ static int get_maintenance_status(struct rpc_call *call, const Covey__V1__GetMai
 {
     struct inspection in = {.arena = rpc_arena(call)};
     if (!daemon_clustered(the_daemon)) {
-        return error_set(err, STATUS_FAILED_PRECONDITION, "Server is not clustered");
+        return error_because(err, CAUSE_NOT_CLUSTERED, STATUS_FAILED_PRECONDITION, "Server is not clustered");
     }
     in.status = arena_alloc(in.arena, sizeof *in.status);
     covey__v1__maintenance_status__init(in.status);

@@ -30,16 +30,16 @@ int evacuation_mode_check(const char *mode, bool alone, struct error *err)
             continue;
         }
         if (alone && modes[i].way == EVACUATION_MIGRATE) {
-            return error_set(err, STATUS_INVALID_ARGUMENT, "Can't perform \"%s\" evacuation on a single node cluster", mode);
+            return error_invalid(err, "mode", "Can't perform \"%s\" evacuation on a single node cluster", mode);
         }
         return STATUS_OK;
     }
-    return error_choice(err, "auto migrate live-migrate stop force-stop stateful-stop", "Invalid evacuation mode: \"%.64s\"", mode);
+    return error_invalid_choice(err, "mode", "auto migrate live-migrate stop force-stop stateful-stop", "Invalid evacuation mode: \"%.64s\"", mode);
 }
 
 int restoration_mode_check(const char *mode, struct error *err)
 {
-    return str_empty(mode) || strcmp(mode, "skip") == 0 ? STATUS_OK : error_choice(err, "skip", "Invalid restore mode \"%.64s\"", mode);
+    return str_empty(mode) || strcmp(mode, "skip") == 0 ? STATUS_OK : error_invalid_choice(err, "mode", "skip", "Invalid restore mode \"%.64s\"", mode);
 }
 
 static bool names_remote(const struct device_settings *device, const char *remote)

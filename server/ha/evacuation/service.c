@@ -17,7 +17,7 @@ static int check_action(const char *action, const char *mode, bool *evacuate, st
 {
     *evacuate = str_eq(action, "evacuate");
     if (!*evacuate && !str_eq(action, "restore")) {
-        return error_choice(err, "evacuate restore", "Unknown action \"%.64s\"", action);
+        return error_invalid_choice(err, "action", "evacuate restore", "Unknown action \"%.64s\"", action);
     }
     return *evacuate ? evacuation_mode_check(mode, cluster_of_one(), err) : restoration_mode_check(mode, err);
 }

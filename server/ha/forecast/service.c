@@ -61,7 +61,7 @@ static int mark_listed_members(struct forecast *forecast, struct error *err)
     }
     for (const char *name = strsep(&rest, ","); name != NULL; name = strsep(&rest, ",")) {
         if (!mark_member(forecast, name)) {
-            return error_set(err, STATUS_NOT_FOUND, "Cluster member \"%.64s\" not found", name);
+            return error_because(err, CAUSE_NO_MEMBER, STATUS_NOT_FOUND, "Cluster member \"%.64s\" not found", name);
         }
     }
     return STATUS_OK;
@@ -172,7 +172,7 @@ static int get_failure_forecast(struct rpc_call *call, const Covey__V1__GetFailu
 {
     struct forecast forecast = {.request = request, .arena = rpc_arena(call)};
     if (!daemon_clustered(the_daemon)) {
-        return error_set(err, STATUS_FAILED_PRECONDITION, "Server is not clustered");
+        return error_because(err, CAUSE_NOT_CLUSTERED, STATUS_FAILED_PRECONDITION, "Server is not clustered");
     }
     if (str_empty(request->members) && str_empty(request->failure_domain)) {
         return error_set(err, STATUS_INVALID_ARGUMENT, "Name at least one cluster member or a failure domain");

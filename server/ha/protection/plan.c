@@ -126,11 +126,12 @@ static int load_step(struct sql *sql, const struct protection_plan *plan, const 
     }
     const struct instance *now = step->now.instance;
     if (now->phase != PHASE_CREATED) {
-        return error_set(err, STATUS_FAILED_PRECONDITION, "It is being created or deleted");
+        return error_because(err, CAUSE_IN_PROGRESS, STATUS_FAILED_PRECONDITION, "It is being created or deleted");
     }
     /* No copy could be made, and an undo might delete the only copies that are left. */
     if (!member_answers(&plan->online, now->member)) {
-        return error_set(err, STATUS_FAILED_PRECONDITION, "Its member %s is offline", now->member_name);
+        return error_because(err, CAUSE_MEMBER_OFFLINE, STATUS_FAILED_PRECONDITION, "Its member %s is offline",
+                             now->member_name);
     }
     begin_step(step, now->name, plan->arena);
     step->before = now->own.config;

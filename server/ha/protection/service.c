@@ -7,9 +7,8 @@
 
 static int check_number(const char *field, int32_t value, int32_t max, struct error *err)
 {
-    return value >= 0 && value <= max
-               ? STATUS_OK
-               : error_set(err, STATUS_INVALID_ARGUMENT, "%s: must be between 1 and %d", field, (int)max);
+    return value >= 0 && value <= max ? STATUS_OK
+                                      : error_invalid(err, field, "%s: must be between 1 and %d", field, (int)max);
 }
 
 /* Admission checks the rest of a schedule. */
@@ -18,8 +17,7 @@ static int check_schedule(const char *field, const char *value, struct arena *ar
     return str_empty(value) ||
                    backup_schedule_is_active(spelling_normalize(&instance_keys, "backups.schedule", value, arena))
                ? STATUS_OK
-               : error_set(err, STATUS_INVALID_ARGUMENT, "%s: \"%.64s\" is never due, so it would protect nothing",
-                           field, value);
+               : error_invalid(err, field, "%s: \"%.64s\" is never due, so it would protect nothing", field, value);
 }
 
 static int check_options(const Covey__V1__ProtectInstancesRequest *request, struct arena *arena, struct error *err)
@@ -29,13 +27,13 @@ static int check_options(const Covey__V1__ProtectInstancesRequest *request, stru
     }
     if (request->no_failover &&
         (request->replicas != 0 || request->failover_after != 0 || !str_empty(request->replica_schedule))) {
-        return error_set(err, STATUS_INVALID_ARGUMENT,
-                         "no_failover: cannot be combined with replicas, replica_schedule or failover_after");
+        return error_invalid(err, "no_failover",
+                             "no_failover: cannot be combined with replicas, replica_schedule or failover_after");
     }
     if (request->no_backups &&
         (request->backup_keep != 0 || !str_empty(request->backup_target) || !str_empty(request->backup_schedule))) {
-        return error_set(err, STATUS_INVALID_ARGUMENT,
-                         "no_backups: cannot be combined with backup_target, backup_schedule or backup_keep");
+        return error_invalid(err, "no_backups",
+                             "no_backups: cannot be combined with backup_target, backup_schedule or backup_keep");
     }
     if (check_number("replicas", request->replicas, REPLICAS_MAX, err) != STATUS_OK ||
         check_number("failover_after", request->failover_after, INT32_MAX, err) != STATUS_OK ||
@@ -61,8 +59,7 @@ static int check_same_plan(const struct protection_plan *plan, const char *id, s
 static int make_plan(struct protection_plan *plan, const char *id, struct error *err)
 {
     if (plan->name_count == 0 || plan->name_count > PROTECTION_INSTANCES_MAX) {
-        return error_set(err, STATUS_INVALID_ARGUMENT, "instances: must have between 1 and %d names",
-                         PROTECTION_INSTANCES_MAX);
+        return error_invalid(err, "instances", "instances: must have between 1 and %d names", PROTECTION_INSTANCES_MAX);
     }
     online_members(&plan->online, plan->arena);
     if ((plan->request != NULL && check_options(plan->request, plan->arena, err) != STATUS_OK) ||

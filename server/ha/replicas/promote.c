@@ -108,7 +108,8 @@ static int check_promotion(struct sql *sql, void *ud, struct error *err)
         in->promotion.uses_shared_pool |= pool_driver_exclusive(spec->volumes[i]->volume->pool->driver);
     }
     if (in->instance->phase != PHASE_CREATED) {
-        return error_set(err, STATUS_FAILED_PRECONDITION, "The instance is being created or deleted");
+        return error_because(err, CAUSE_IN_PROGRESS, STATUS_FAILED_PRECONDITION,
+                             "The instance is being created or deleted");
     }
     return check_stopped(sql, in, err);
 }

@@ -60,9 +60,9 @@ int acme__check_lego(const struct acme_settings *settings, struct error *err)
     struct process_result result = {0};
     status = process_run(argv, NULL, NULL, OUTPUT_BYTES_MAX, CHECK_MS, &result, err);
     if (status == STATUS_OK && (result.exit_code != 0 || str_eq(settings->provider, "manual"))) {
-        status = error_set(err, STATUS_INVALID_ARGUMENT,
-                           "acme.provider: %s is no automatic DNS provider of lego; \"lego dnshelp\" lists them",
-                           settings->provider);
+        status = error_invalid(err, "config.acme.provider",
+                               "acme.provider: %s is no automatic DNS provider of lego; \"lego dnshelp\" lists them",
+                               settings->provider);
     }
     process_result_free(&result);
     return status;

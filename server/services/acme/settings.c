@@ -85,13 +85,14 @@ static int check_domains(const struct acme_settings *settings, struct error *err
 {
     for (char **domain = settings->domains; *domain != NULL; domain++) {
         if (**domain == '*' && !settings->uses_dns) {
-            return error_set(err, STATUS_INVALID_ARGUMENT, "acme.domain: %s needs acme.challenge=DNS-01", *domain);
+            return error_invalid(err, "config.acme.domain", "acme.domain: %s needs acme.challenge=DNS-01", *domain);
         }
         if (cluster_certificate_covers(*domain)) {
-            return error_set(err, STATUS_INVALID_ARGUMENT,
-                             "acme.domain: %s is a name of this server's own certificate, which pinned clients request "
-                             "by that name; use another domain",
-                             *domain);
+            return error_invalid(
+                err, "config.acme.domain",
+                "acme.domain: %s is a name of this server's own certificate, which pinned clients request "
+                "by that name; use another domain",
+                *domain);
         }
     }
     return STATUS_OK;
@@ -123,10 +124,10 @@ static int check_settings(const struct acme_settings *settings, struct error *er
                           : settings->uses_dns && *settings->provider == '\0' ? "acme.provider for DNS-01"
                                                                               : NULL;
     if (missing != NULL) {
-        return error_set(err, STATUS_INVALID_ARGUMENT, "acme.domain needs %s", missing);
+        return error_invalid(err, "config.acme.domain", "acme.domain needs %s", missing);
     }
     if ((*settings->eab_kid == '\0') != (*settings->eab_hmac == '\0')) {
-        return error_set(err, STATUS_INVALID_ARGUMENT, "acme.eab.kid and acme.eab.hmac must be set together");
+        return error_invalid(err, "config.acme.eab.kid", "acme.eab.kid and acme.eab.hmac must be set together");
     }
     if (check_domains(settings, err) != STATUS_OK || check_members(err) != STATUS_OK) {
         return (int)err->code;

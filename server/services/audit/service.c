@@ -47,7 +47,7 @@ static int parse_query(const Request *request, struct audit_query *query, struct
                                   .user = request->user,
                                   .limit = request->limit > 0 ? (size_t)request->limit : LIMIT_DEFAULT};
     if (request->limit < 0 || request->limit > LIMIT_MAX) {
-        return error_set(err, STATUS_INVALID_ARGUMENT, "limit: must be between 1 and %d", LIMIT_MAX);
+        return error_invalid(err, "limit", "limit: must be between 1 and %d", LIMIT_MAX);
     }
     if (parse_time("since", request->since, &query->since, arena, err) != STATUS_OK) {
         return (int)err->code;

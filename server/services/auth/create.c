@@ -114,10 +114,10 @@ static int issue_token(struct rpc_call *call, const Covey__V1__CreateCertificate
         return refuse(err);
     }
     if (strcmp(request->type, "client") != 0) {
-        return error_set(err, STATUS_INVALID_ARGUMENT, "Tokens can only be issued for client certificates");
+        return error_invalid(err, "type", "Tokens can only be issued for client certificates");
     }
     if (!str_empty(request->certificate)) {
-        return error_set(err, STATUS_INVALID_ARGUMENT, "Can't use certificate if token is requested");
+        return error_invalid(err, "certificate", "Can't use certificate if token is requested");
     }
     json_t *addresses = server_addresses();
     if (json_array_size(addresses) == 0) {
@@ -275,10 +275,10 @@ static int load_certificate(struct add *in, const struct caller *caller, struct 
     if (!str_empty(in->request->certificate)) {
         return cert_from_base64_der(in->request->certificate, &in->pem, in->fingerprint, &in->common_name, err) == STATUS_OK
                    ? STATUS_OK
-                   : error_set(err, STATUS_INVALID_ARGUMENT, "Invalid certificate");
+                   : error_invalid(err, "certificate", "Invalid certificate");
     }
     if (caller->cert_pem == NULL) {
-        return error_set(err, STATUS_INVALID_ARGUMENT, "No client certificate provided");
+        return error_invalid(err, "certificate", "No client certificate provided");
     }
     in->pem = xstrdup(caller->cert_pem);
     return cert_check_pem(in->pem, in->fingerprint, &in->common_name, err);
@@ -302,13 +302,13 @@ static int check_request(const struct add *in, const struct caller *caller, stru
         }
     }
     if (in->secret == NULL && type == 0) {
-        return error_choice(err, "client metrics", "Invalid certificate type");
+        return error_invalid_choice(err, "type", "client metrics", "Invalid certificate type");
     }
     if (in->secret != NULL && in->kind == TOKEN_JOIN && (type != CERTIFICATE_SERVER || strcmp(request->name, in->token_name) != 0)) {
         return refuse(err);
     }
     if (type == CERTIFICATE_SERVER && request->restricted) {
-        return error_set(err, STATUS_INVALID_ARGUMENT, "Certificates of cluster members cannot be restricted");
+        return error_invalid(err, "restricted", "Certificates of cluster members cannot be restricted");
     }
     return STATUS_OK;
 }

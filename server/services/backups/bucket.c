@@ -89,13 +89,13 @@ static int check_complete(const char *name, const struct settings *keys, struct 
                              name, name, of_s3[i], i == 0 ? " or .directory" : "");
         }
         if (is_directory && is_set) {
-            return error_set(err, STATUS_INVALID_ARGUMENT, "Backup target \"%.64s\" cannot have both directory and %s",
-                             name, of_s3[i]);
+            return error_invalid(err, "config.directory", "Backup target \"%.64s\" cannot have both directory and %s",
+                                 name, of_s3[i]);
         }
     }
     if (str_eq(settings_get(keys, "format"), "restic") && str_empty(settings_get(keys, "encryption_key"))) {
-        return error_set(err, STATUS_INVALID_ARGUMENT,
-                         "Backup target \"%.64s\" needs an encryption_key for format=restic", name);
+        return error_invalid(err, "config.encryption_key",
+                             "Backup target \"%.64s\" needs an encryption_key for format=restic", name);
     }
     return STATUS_OK;
 }
@@ -153,12 +153,12 @@ int bucket_of_request(const Covey__V1__BackupUpload *upload, struct arena *arena
                   {"secret_key", upload->secret_key, "backups.target.*.secret_key"}};
     const bool named = !str_empty(upload->name);
     if (!str_eq(upload->protocol, "s3") && !(named && str_empty(upload->protocol))) {
-        return error_set(err, STATUS_INVALID_ARGUMENT, "target.protocol: must be \"s3\"");
+        return error_invalid(err, "target.protocol", "target.protocol: must be \"s3\"");
     }
     for (size_t i = 0; i < sizeof fields / sizeof *fields; i++) {
         if (named != str_empty(fields[i].value)) {
-            return error_set(err, STATUS_INVALID_ARGUMENT, "target.%s: must %s", fields[i].name,
-                             named ? "be empty beside target.name" : "not be empty");
+            return error_invalid(err, "target", "target.%s: must %s", fields[i].name,
+                                 named ? "be empty beside target.name" : "not be empty");
         }
         if (server_key_check(fields[i].key, fields[i].value, err) != STATUS_OK) {
             return error_prefix(err, "target.%s", fields[i].name);
@@ -383,8 +383,7 @@ int bucket_find(const struct bucket *bucket, const char *key, struct arena *aren
     struct stored *objects = NULL, *list = NULL;
     size_t count = 0;
     if (!stored_parse(key, arena, &out->name)) {
-        return error_set(err, STATUS_INVALID_ARGUMENT,
-                         "key: must be the key of a backup, as the target's list shows it");
+        return error_invalid(err, "key", "key: must be the key of a backup, as the target's list shows it");
     }
     if (list_objects(bucket, key, arena, &objects, &count, err) != STATUS_OK) {
         return (int)err->code;

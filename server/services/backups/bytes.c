@@ -44,7 +44,8 @@ int locate_backup(struct rpc_call *call, const Covey__Internal__V1__LocateBackup
         return (int)err->code;
     }
     if (!member_online(the_daemon, in.backup->member)) {
-        return error_set(err, STATUS_UNAVAILABLE, "The cluster member that has the backup is offline");
+        return error_because(err, CAUSE_MEMBER_OFFLINE, STATUS_UNAVAILABLE,
+                             "The cluster member that has the backup is offline");
     }
     Covey__Internal__V1__LocateBackupResponse *out = arena_alloc(in.arena, sizeof *out);
     covey__internal__v1__locate_backup_response__init(out);
@@ -156,8 +157,7 @@ static int receive_upload(struct rpc_call *call, const ProtobufCMessage *first, 
             const ProtobufCBinaryData *data = data_of(message);
             status = data->len <= CHUNK_BYTES_MAX
                          ? host_backup_write(upload, data->data, data->len, err)
-                         : error_set(err, STATUS_INVALID_ARGUMENT, "data: a message may carry at most %d bytes",
-                                     CHUNK_BYTES_MAX);
+                         : error_invalid(err, "data", "data: a message may carry at most %d bytes", CHUNK_BYTES_MAX);
         }
         crash_point("import:half");
     }
@@ -181,11 +181,11 @@ static int check_import_type(const ProtobufCMessage *request, struct error *err)
         return STATUS_OK;
     }
     if (!has_type(request, "iso") && !has_type(request, "disk")) {
-        return error_choice(err, "backup disk iso", "Unknown type of import \"%.64s\"", type);
+        return error_invalid_choice(err, "type", "backup disk iso", "Unknown type of import \"%.64s\"", type);
     }
     if (str_empty(codec_get_string(request, "name"))) {
-        return error_set(err, STATUS_INVALID_ARGUMENT, "The volume for %s needs a name",
-                         has_type(request, "iso") ? "an ISO file" : "a disk");
+        return error_invalid(err, "name", "The volume for %s needs a name",
+                             has_type(request, "iso") ? "an ISO file" : "a disk");
     }
     return volume_name_check(codec_get_string(request, "name"), err);
 }
@@ -197,7 +197,7 @@ static int measure_upload(const char *file, int64_t *bytes, struct error *err)
         return (int)err->code;
     }
     close(fd);
-    return *bytes > 0 ? STATUS_OK : error_set(err, STATUS_INVALID_ARGUMENT, "The ISO file is empty");
+    return *bytes > 0 ? STATUS_OK : error_invalid(err, "data", "The ISO file is empty");
 }
 
 /* An older member would ignore the description of the disks. */
@@ -206,7 +206,8 @@ static int check_members_convert(struct error *err)
     const struct view *view = view_get();
     const bool mixed = view->message->n_members > 1 && view->message->api_extensions < COVEY_API_0_3;
     view_unref(view);
-    return mixed ? error_set(err, STATUS_FAILED_PRECONDITION, "Cannot import disks until all members are upgraded")
+    return mixed ? error_because(err, CAUSE_UPGRADE_PENDING, STATUS_FAILED_PRECONDITION,
+                                 "Cannot import disks until all members are upgraded")
                  : STATUS_OK;
 }
 

@@ -161,7 +161,7 @@ static int rename_backup(struct rpc_call *call, const ProtobufCMessage *message,
                                .name = codec_get_string(message, "old_name"),
                                .next = codec_get_string(message, "name")};
     if (in.next[0] == '\0') {
-        return error_set(err, STATUS_INVALID_ARGUMENT, "name: must not be empty");
+        return error_invalid(err, "name", "name: must not be empty");
     }
     if (backup_name_check(in.next, err) != STATUS_OK) {
         return (int)err->code;

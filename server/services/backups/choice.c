@@ -103,7 +103,7 @@ int choose_stored_backup(struct rpc_call *call, const Covey__V1__ChooseStoredBac
     struct arena *arena = rpc_arena(call);
     Covey__V1__RecoverBackupRequest asked = COVEY__V1__RECOVER_BACKUP_REQUEST__INIT;
     if (str_empty(request->source) != request->database) {
-        return error_set(err, STATUS_INVALID_ARGUMENT, "Exactly one of source and database must be set");
+        return error_invalid(err, "source", "Exactly one of source and database must be set");
     }
     asked.backup_target = request->backup_target;
     asked.project = request->project;

@@ -29,15 +29,15 @@ struct backup_request {
 int backup_name_check(const char *name, struct error *err)
 {
     if (strchr(name, '/') != NULL) {
-        return error_set(err, STATUS_INVALID_ARGUMENT, "Backup names may not contain slashes");
+        return error_invalid(err, "name", "Backup names may not contain slashes");
     }
     if (!str_plain(name)) {
-        return error_set(err, STATUS_INVALID_ARGUMENT, "Backup names may not contain control characters");
+        return error_invalid(err, "name", "Backup names may not contain control characters");
     }
     return strlen(name) <= BACKUP_NAME_BYTES_MAX && strcmp(name, ".") != 0 && strcmp(name, "..") != 0
                ? STATUS_OK
-               : error_set(err, STATUS_INVALID_ARGUMENT,
-                           "Invalid backup name: at most %d bytes, and not \".\" or \"..\"", BACKUP_NAME_BYTES_MAX);
+               : error_invalid(err, "name", "Invalid backup name: at most %d bytes, and not \".\" or \"..\"",
+                               BACKUP_NAME_BYTES_MAX);
 }
 
 /* The first response already contains the name, so it is generated before the operation exists. */
@@ -71,9 +71,9 @@ int backup_check_project(struct sql *sql, const char *project, struct error *err
         project_blocks(sql, id, "restricted.backups", &blocked, err) != STATUS_OK) {
         return (int)err->code;
     }
-    return blocked
-               ? error_set(err, STATUS_PERMISSION_DENIED, "Project \"%s\" doesn't allow for backup creation", project)
-               : STATUS_OK;
+    return blocked ? error_because(err, CAUSE_RESTRICTED, STATUS_PERMISSION_DENIED,
+                                   "Project \"%s\" doesn't allow for backup creation", project)
+                   : STATUS_OK;
 }
 
 /* Only a driver with its own stream format can write optimized backups. Others write ordinary ones, as in LXD. */
@@ -99,12 +99,14 @@ static int insert_backup(struct sql *sql, struct backup_request *in, const char 
         return (int)err->code;
     }
     if (!known) {
-        return error_set(err, STATUS_FAILED_PRECONDITION, "Wait for other cluster nodes to upgrade their versions");
+        return error_because(err, CAUSE_UPGRADE_PENDING, STATUS_FAILED_PRECONDITION,
+                             "Wait for other cluster nodes to upgrade their versions");
     }
     const struct instance *instance = in->owner.instance;
     if (instance != NULL && instance->phase != PHASE_CREATED) {
-        return error_set(err, STATUS_FAILED_PRECONDITION, "Instance is busy running a \"%s\" operation",
-                         instance->phase == PHASE_CREATING ? "create" : "delete");
+        return error_because(err, CAUSE_IN_PROGRESS, STATUS_FAILED_PRECONDITION,
+                             "Instance is busy running a \"%s\" operation",
+                             instance->phase == PHASE_CREATING ? "create" : "delete");
     }
     if (backup_check_upload(sql, in->request, &in->owner, in->caller, in->arena, err) != STATUS_OK ||
         (in->optimized && choose_format(sql, in, err) != STATUS_OK)) {
@@ -189,7 +191,8 @@ static int check_request(struct backup_request *in, ProtobufCMessage *stored, st
         return (int)err->code;
     }
     if (!member_online(the_daemon, in->owner.member)) {
-        return error_set(err, STATUS_UNAVAILABLE, "The cluster member that has \"%s\" is offline", in->owner.name);
+        return error_because(err, CAUSE_MEMBER_OFFLINE, STATUS_UNAVAILABLE,
+                             "The cluster member that has \"%s\" is offline", in->owner.name);
     }
     return codec_set_text(stored, "compression_algorithm", in->compression, in->arena, err);
 }

@@ -266,7 +266,7 @@ int verify_backups(struct rpc_call *call, const Covey__V1__VerifyBackupsRequest 
                    Covey__V1__Operation **response, struct error *err, void *ud)
 {
     if (request->percent < 0 || request->percent > 100) {
-        return error_set(err, STATUS_INVALID_ARGUMENT, "percent: must be from 1 to 100");
+        return error_invalid(err, "percent", "percent: must be from 1 to 100");
     }
     return create_task(call, TASK_VERIFY, &request->base, response, err);
 }

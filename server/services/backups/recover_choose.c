@@ -25,10 +25,10 @@ static int name_result(struct recovery *recovery, struct error *err)
         return (int)err->code;
     }
     recovery->is_copy = !stored_same_object(wanted, &recovery->backup->name);
-    return recovery->is_copy ? error_set(err, STATUS_INVALID_ARGUMENT,
-                                         "in_place: the backup is not of \"%.64s\" in project \"%.64s\"",
-                                         recovery->name, recovery->project)
-                             : STATUS_OK;
+    return recovery->is_copy
+               ? error_invalid(err, "in_place", "in_place: the backup is not of \"%.64s\" in project \"%.64s\"",
+                               recovery->name, recovery->project)
+               : STATUS_OK;
 }
 
 /* ---- indexes ---- */
@@ -253,8 +253,7 @@ static int choose_volumes(struct recovery *recovery, const json_t *dependencies,
 static int describe_disk(struct recovery *recovery, const struct recovery_instance *machine, struct error *err)
 {
     if (!instance_type_is_machine(machine->old.type) || machine->old.driver != NULL) {
-        return error_set(err, STATUS_INVALID_ARGUMENT,
-                         "disk: needs the backup of a virtual machine, and not an optimized one");
+        return error_invalid(err, "disk", "disk: needs the backup of a virtual machine, and not an optimized one");
     }
     const struct device_settings *root = root_device(&machine->expanded.devices);
     struct recovery_volume *volume = add_volume(recovery, machine->old.pool, recovery->source_name);

@@ -139,9 +139,9 @@ static int check_other_cluster(const struct recovery *recovery, const struct cat
     const Covey__V1__RecoverBackupRequest *request = recovery->request;
     const char *cluster = choice->backup->name.cluster;
     if (choice->rival != NULL) {
-        return error_set(err, STATUS_INVALID_ARGUMENT,
-                         "cluster: must choose among the clusters with such a backup, such as %s and %s", cluster,
-                         choice->rival->name.cluster);
+        return error_invalid(err, "cluster",
+                             "cluster: must choose among the clusters with such a backup, such as %s and %s", cluster,
+                             choice->rival->name.cluster);
     }
     if (request->in_place && str_empty(request->cluster)) {
         error_set(err, STATUS_FAILED_PRECONDITION, "in_place: only another cluster has a backup of %s \"%.128s\"",
@@ -241,13 +241,11 @@ static int find_key(struct recovery *recovery, struct error *err)
     const char *key = recovery->request->key;
     struct stored_name name = {0};
     if (!stored_parse(key, recovery->arena, &name)) {
-        return error_set(err, STATUS_INVALID_ARGUMENT,
-                         "key: must be the key of a backup, as the target's list shows it");
+        return error_invalid(err, "key", "key: must be the key of a backup, as the target's list shows it");
     }
     if (name.kind != STORED_INSTANCE && name.kind != STORED_VOLUME) {
-        return error_set(err, STATUS_INVALID_ARGUMENT,
-                         "key: must be the backup of an instance or a volume, not of the %s",
-                         stored_kind_name(name.kind));
+        return error_invalid(err, "key", "key: must be the backup of an instance or a volume, not of the %s",
+                             stored_kind_name(name.kind));
     }
     recovery->wanted = name;
     if (upload_identify(&recovery->wanted, recovery->arena, err) != STATUS_OK ||

@@ -240,7 +240,8 @@ static int replace_instance(struct sql *sql, struct recovery *recovery, struct e
         return error_set(err, STATUS_ABORTED, "The instance was moved or deleted during the recovery");
     }
     if (config_flag(&now->expanded.config, "security.protection.delete", false)) {
-        return error_set(err, STATUS_FAILED_PRECONDITION, "The instance is protected by security.protection.delete");
+        return error_because(err, CAUSE_PROTECTED, STATUS_FAILED_PRECONDITION,
+                             "The instance is protected by security.protection.delete");
     }
     if (now->ephemeral) {
         return error_set(err, STATUS_FAILED_PRECONDITION, "An ephemeral instance cannot be replaced: stop it first");

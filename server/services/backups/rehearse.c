@@ -204,7 +204,8 @@ static int admit_rehearsal(struct sql *sql, void *ud, const char *uuid, struct e
         return (int)err->code;
     }
     if (!known) {
-        return error_set(err, STATUS_FAILED_PRECONDITION, "Wait for other cluster nodes to upgrade their versions");
+        return error_because(err, CAUSE_UPGRADE_PENDING, STATUS_FAILED_PRECONDITION,
+                             "Wait for other cluster nodes to upgrade their versions");
     }
     if (count > REHEARSALS_MAX) { /* this one is counted */
         return error_set(err, STATUS_RESOURCE_EXHAUSTED, "%d rehearsals are running or waiting already",
@@ -222,7 +223,7 @@ static int check_command(const char *command, struct error *err)
     }
     const bool has_program = !str_empty(json_string_value(json_array_get(words, 0)));
     json_decref(words);
-    return has_program ? STATUS_OK : error_set(err, STATUS_INVALID_ARGUMENT, "Must name a program");
+    return has_program ? STATUS_OK : error_invalid(err, "command", "Must name a program");
 }
 
 static int check_request(const Request *request, struct arena *arena, struct error *err)
@@ -236,13 +237,14 @@ static int check_request(const Request *request, struct arena *arena, struct err
         return error_prefix(err, "command");
     }
     if (request->timeout < 0 || request->timeout > TIMEOUT_S_MAX) {
-        return error_set(err, STATUS_INVALID_ARGUMENT, "timeout: must be between 1 and %d seconds", TIMEOUT_S_MAX);
+        return error_invalid(err, "timeout", "timeout: must be between 1 and %d seconds", TIMEOUT_S_MAX);
     }
     if (!str_empty(request->target) && target_resolve(the_daemon, request->target, &member, err) != STATUS_OK) {
         return (int)err->code;
     }
     if (member != 0 && !member_online(the_daemon, member)) { /* that says nothing about the backup */
-        return error_set(err, STATUS_FAILED_PRECONDITION, "Cluster member %s is offline", request->target);
+        return error_because(err, CAUSE_MEMBER_OFFLINE, STATUS_FAILED_PRECONDITION, "Cluster member %s is offline",
+                             request->target);
     }
     return bucket_of_target(request->backup_target, arena, &bucket, err);
 }

@@ -166,11 +166,11 @@ static int open_path(struct reading *in, const ProtobufCMessage *request, struct
     struct stored backup = {0};
     const json_t *volume = NULL;
     if (strlen(path) >= PATH_MAX) {
-        return error_set(err, STATUS_INVALID_ARGUMENT, "path: must have fewer than %d bytes", PATH_MAX);
+        return error_invalid(err, "path", "path: must have fewer than %d bytes", PATH_MAX);
     }
     path = normalize_path(path, arena);
     if (path == NULL) {
-        return error_set(err, STATUS_INVALID_ARGUMENT, "path: must not contain \"..\"");
+        return error_invalid(err, "path", "path: must not contain \"..\"");
     }
     if (bucket_of_target(codec_get_string(request, "backup_target"), arena, &bucket, err) != STATUS_OK ||
         bucket_find(&bucket, codec_get_string(request, "key"), arena, &backup, err) != STATUS_OK) {
@@ -276,7 +276,7 @@ static int send_file(struct reading *in, const Covey__V1__PullBackupFileRequest 
         return (int)err->code;
     }
     if (*in->name == '\0') {
-        return error_set(err, STATUS_INVALID_ARGUMENT, "path: must name a regular file");
+        return error_invalid(err, "path", "path: must name a regular file");
     }
     if (list_entries(in, true, "", &found, err) != STATUS_OK) {
         return (int)err->code;
@@ -287,8 +287,8 @@ static int send_file(struct reading *in, const Covey__V1__PullBackupFileRequest 
     }
     const Covey__V1__BackupFile *file = found->files[0];
     if (!str_eq(file->type, "file")) {
-        return error_set(err, STATUS_INVALID_ARGUMENT, "path: must name a regular file, but its type is %s%s%.200s",
-                         file->type, str_empty(file->link_target) ? "" : ", to ", file->link_target);
+        return error_invalid(err, "path", "path: must name a regular file, but its type is %s%s%.200s", file->type,
+                             str_empty(file->link_target) ? "" : ", to ", file->link_target);
     }
     covey__v1__file_attributes__init(attributes);
     covey__v1__export_file__init(&in->file);

@@ -60,7 +60,7 @@ int backup_check_driver(struct sql *sql, const char *pool, const char *needed, s
     char *driver = NULL;
     int status = sql_get_text(sql, &driver, err, "SELECT driver FROM storage_pools WHERE name = ?1", "s", pool);
     if (status == STATUS_NOT_FOUND) {
-        status = error_set(err, STATUS_NOT_FOUND, "Storage pool not found: \"%.128s\"", pool);
+        status = error_because(err, CAUSE_NO_POOL, STATUS_NOT_FOUND, "Storage pool not found: \"%.128s\"", pool);
     } else if (status == STATUS_OK && needed != NULL && !str_eq(driver, needed)) {
         status =
             error_set(err, STATUS_FAILED_PRECONDITION,

@@ -39,7 +39,7 @@ static int read_disk(const Request *request, struct volume_restore *out, struct 
         return (int)err->code;
     }
     if (str_empty(request->name)) {
-        return error_set(err, STATUS_INVALID_ARGUMENT, "The volume for a disk needs a name");
+        return error_invalid(err, "name", "The volume for a disk needs a name");
     }
     volume_import_disk(request->foreign->drives[0]->disk, out->arena, &out->import);
     return volume_name_check(request->name, err);

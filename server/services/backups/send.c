@@ -45,7 +45,7 @@ int backup_check_upload(struct sql *sql, const ProtobufCMessage *request, const 
         return error_set(err, STATUS_PERMISSION_DENIED, "target.name: a restricted client must name a backup target");
     }
     if (str_empty(upload->name) && scheduled) {
-        return error_set(err, STATUS_INVALID_ARGUMENT, "scheduled: needs target.name");
+        return error_invalid(err, "scheduled", "scheduled: needs target.name");
     }
     if (bucket_of_request(upload, arena, &bucket, err) != STATUS_OK ||
         volume_require_level(sql, COVEY_API_BUCKETS, err) != STATUS_OK) {

@@ -221,9 +221,8 @@ static int import_stored(struct rpc_call *call, const Covey__V1__ImportStoredBac
     }
     const bool is_volume = backup.name.kind == STORED_VOLUME;
     if (!is_volume && backup.name.kind != STORED_INSTANCE) {
-        return error_set(err, STATUS_INVALID_ARGUMENT,
-                         "key: must be the backup of an instance or a volume, not of the %s",
-                         stored_kind_name(backup.name.kind));
+        return error_invalid(err, "key", "key: must be the backup of an instance or a volume, not of the %s",
+                             stored_kind_name(backup.name.kind));
     }
     const uint64_t importer = is_volume ? 0 : choose_importer(call, request);
     if (importer != 0) {

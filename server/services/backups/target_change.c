@@ -68,7 +68,8 @@ static int apply_key(struct draft *draft, const struct settings *before, const s
     const char *name = target_key(draft->name, given->key, draft->arena), *old = settings_get(before, given->key);
     const struct config_key *key = strchr(given->key, '.') == NULL ? config_key_find(name) : NULL;
     if (key == NULL) {
-        error_set(err, STATUS_INVALID_ARGUMENT, "Unknown key \"%.64s\" of a backup target", given->key);
+        error_because(err, CAUSE_UNKNOWN_KEY, STATUS_INVALID_ARGUMENT, "Unknown key \"%.64s\" of a backup target",
+                      given->key);
         return hint_field(given->key, err);
     }
     const char *value = spelling_normalize(&server_keys, name, given->value, draft->arena);
@@ -96,7 +97,7 @@ static int apply_keys(struct draft *draft, const struct settings *before, void *
     changes_from_map(&given, entries, count, draft->arena);
     for (size_t i = 0; i < given.count; i++) {
         if (apply_key(draft, before, &given.items[i], err) != STATUS_OK) {
-            return (int)err->code;
+            return error_field(err, "config.%s", given.items[i].key);
         }
     }
     static const char *const of_s3[] = {"url", "bucket", "access_key", "secret_key"};
@@ -306,6 +307,7 @@ int create_backup_target(struct rpc_call *call, const Covey__V1__CreateBackupTar
     const struct settings none = {0};
     struct draft draft = draft_begin(call, request->name);
     if (bucket_name_check(request->name, err) != STATUS_OK) {
+        error_field(err, "name");
         return error_prefix(err, "Invalid target name");
     }
     if (bucket_settings(request->name, draft.arena).count > 0) {

@@ -44,8 +44,9 @@ static bool enables_bgp(const struct settings *keys)
 static int parse_router_id(const char *text, struct subnet *out, struct error *err)
 {
     if (address_parse(text, out) != 0 || str_eq(text, "0.0.0.0")) {
-        return error_set(err, STATUS_INVALID_ARGUMENT,
-                         "cannot set 'core.bgp_routerid' to '%s': it must be an IPv4 address other than 0.0.0.0", text);
+        return error_invalid(err, "config.core.bgp_routerid",
+                             "cannot set 'core.bgp_routerid' to '%s': it must be an IPv4 address other than 0.0.0.0",
+                             text);
     }
     return STATUS_OK;
 }

@@ -58,7 +58,7 @@ static int describe_self(struct arena *arena, struct ceph_self *out, struct erro
     const struct ceph_hosts hosts = ceph__list_members(arena);
     const struct ceph_host *own = ceph_hosts_find(&hosts, daemon_id(the_daemon));
     if (own == NULL) {
-        return error_set(err, STATUS_FAILED_PRECONDITION, "Server is not clustered");
+        return error_because(err, CAUSE_NOT_CLUSTERED, STATUS_FAILED_PRECONDITION, "Server is not clustered");
     }
     *out = (struct ceph_self){ceph__cluster_id(arena), own->name, own->address, own->id};
     return STATUS_OK;

@@ -36,7 +36,7 @@ static int send_while_online(const struct agent_route *route, const char *servic
     }
     *err = failure;
     if (err->code == STATUS_CANCELLED && !called_member_is_online()) {
-        error_set(err, STATUS_UNAVAILABLE, "The member went offline");
+        error_because(err, CAUSE_MEMBER_OFFLINE, STATUS_UNAVAILABLE, "The member went offline");
     }
     const struct view *view = view_get();
     const Covey__Internal__V1__ViewMember *named = view_member_by_id(view, member);

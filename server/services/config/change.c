@@ -83,7 +83,7 @@ static int read_key(const char *name, const value_t *value, const json_t *now, s
         return error_set(err, STATUS_INVALID_ARGUMENT, "cannot set '%s': invalid type %s", name, go_kind(value));
     }
     if (key == NULL) {
-        return error_set(err, STATUS_INVALID_ARGUMENT, "cannot set '%s' to '%s': unknown key", name, text != NULL ? text : "");
+        return error_because(err, CAUSE_UNKNOWN_KEY, STATUS_INVALID_ARGUMENT, "cannot set '%s' to '%s': unknown key", name, text != NULL ? text : "");
     }
     struct error reason = ERROR_INIT;
     const char *present = json_string_value(json_object_get(now, name));
@@ -156,6 +156,8 @@ int config_change_read(const Google__Protobuf__Struct *config, const json_t *now
     } else {
         error_set(err, STATUS_INVALID_ARGUMENT, "%.900s (and %zu more errors)", first.text, more);
     }
+    err->cause = first.cause;
+    error_field(err, "config.%s", first_name);
     const bool is_text = first_value != NULL && first_value->kind_case == GOOGLE__PROTOBUF__VALUE__KIND_STRING_VALUE;
     return server_key_hint(first_name, is_text ? first_value->string_value : "", err);
 }

@@ -124,7 +124,7 @@ static int set_write(struct sql *sql, void *ud, struct buf *result, struct error
     status = status == STATUS_OK ? check_receivers(sql, in, err) : status;
     status = status == STATUS_OK ? config_bytes(sql, &after, err) : status;
     return status == STATUS_OK && after > CONFIG_BYTES_MAX && after > before /* older versions took more; it may get less */
-               ? error_set(err, STATUS_INVALID_ARGUMENT, "The server's configuration would be longer than %d bytes", CONFIG_BYTES_MAX) : status;
+               ? error_invalid(err, "config", "The server's configuration would be longer than %d bytes", CONFIG_BYTES_MAX) : status;
 }
 
 static bool is_stored(const Covey__Internal__V1__SetConfigRequest__ConfigEntry *entry)
@@ -154,7 +154,7 @@ static int check_request(Covey__Internal__V1__SetConfigRequest *request, struct 
         const bool mixed = view->message->n_members > 1 && view->message->api_extensions < COVEY_API_0_3;
         view_unref(view);
         if (mixed && (bucket_key_is_new(key->name) || str_prefix(key->name, "alerts.")) && entry->value[0] != '\0') {
-            return error_set(err, STATUS_FAILED_PRECONDITION, "Cannot set %s until all members are upgraded", entry->key);
+            return error_because(err, CAUSE_UPGRADE_PENDING, STATUS_FAILED_PRECONDITION, "Cannot set %s until all members are upgraded", entry->key);
         }
         if (key->hidden && !key->unhashed && entry->value[0] != '\0') {
             char *hash = password_hash(entry->value);

@@ -125,7 +125,7 @@ static int check_addresses(const struct config_change *change, const json_t *loc
 {
     const char *core = after(change, local, "core.https_address"), *cluster = after(change, local, "cluster.https_address");
     if (daemon_clustered(the_daemon) && strcmp(cluster, before(local, "cluster.https_address")) != 0) {
-        return error_set(err, STATUS_INVALID_ARGUMENT, "Changing cluster.https_address is currently not supported");
+        return error_invalid(err, "config.cluster.https_address", "Changing cluster.https_address is currently not supported");
     }
     const char *metrics = after(change, local, "core.metrics_address");
     if (strcmp(metrics, before(local, "core.metrics_address")) != 0 && check_resolves(change, "core.metrics_address", metrics, err) != STATUS_OK) {

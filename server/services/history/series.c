@@ -33,7 +33,7 @@ int series_range_parse(const char *name, int64_t now_s, struct series_range *out
             return STATUS_OK;
         }
     }
-    return error_set(err, STATUS_INVALID_ARGUMENT, "range: must be 1h, 24h, 7d or 30d");
+    return error_invalid(err, "range", "range: must be 1h, 24h, 7d or 30d");
 }
 
 static bool is_intact(const struct slot *slot, size_t index)

@@ -58,8 +58,8 @@ int image_admit_values(const struct image_admission *in, struct error *err)
         return (int)err->code;
     }
     if (in->filename != NULL && (strlen(in->filename) > IMAGE_ALIAS_BYTES_MAX || strchr(in->filename, '/') != NULL)) {
-        return error_set(err, STATUS_INVALID_ARGUMENT,
-                         "Invalid image filename: it must be at most %d bytes, without \"/\"", IMAGE_ALIAS_BYTES_MAX);
+        return error_invalid(err, "filename", "Invalid image filename: it must be at most %d bytes, without \"/\"",
+                             IMAGE_ALIAS_BYTES_MAX);
     }
     for (size_t i = 0; i < in->alias_count; i++) {
         if (image_alias_check(in->aliases[i]->name, in->aliases[i]->description, err) != STATUS_OK) {
@@ -82,7 +82,8 @@ static int check_profiles(struct sql *sql, const struct image_admission *in, str
             return (int)err->code;
         }
         if (count == 0) {
-            return error_set(err, STATUS_NOT_FOUND, "Profile \"%.128s\" does not exist", in->profiles[i]);
+            return error_because(err, CAUSE_NO_PROFILE, STATUS_NOT_FOUND, "Profile \"%.128s\" does not exist",
+                                 in->profiles[i]);
         }
     }
     return STATUS_OK;

@@ -20,7 +20,8 @@ static int ask_server(const Covey__V1__ImageSource *source, struct arena *arena,
     uname(&host);
     int status = STATUS_OK;
     if (atomic_fetch_add(&running, 1) >= LISTS_MAX) {
-        status = error_set(err, STATUS_RESOURCE_EXHAUSTED, "%d catalogs are being read; try again shortly", LISTS_MAX);
+        status = error_because(err, CAUSE_OVERLOADED, STATUS_RESOURCE_EXHAUSTED,
+                               "%d catalogs are being read; try again shortly", LISTS_MAX);
     } else {
         json_t *in =
             json_pack("{s:s, s:s, s:s, s:{s:s, s:s}}", "server", server->url, "certificate", server->certificate,
@@ -63,7 +64,7 @@ static int get_image_catalog(struct rpc_call *call, const Covey__V1__GetImageCat
     source.server = request->server;
     source.certificate = request->certificate;
     if (!str_prefix(request->server, "https://")) {
-        return error_set(err, STATUS_INVALID_ARGUMENT, "server: must be an https:// URL");
+        return error_invalid(err, "server", "server: must be an https:// URL");
     }
     if (image_server_admit(project_or_default(request->project), &source, err) != STATUS_OK ||
         ask_server(&source, arena, &answer, err) != STATUS_OK) {

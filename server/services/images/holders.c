@@ -71,7 +71,7 @@ static int hold_write(struct sql *sql, void *ud, struct buf *result, struct erro
     int status =
         sql_get_int(sql, &records, err, "SELECT count(*) FROM images WHERE fingerprint = ?1", "s", in->fingerprint);
     if (status == STATUS_OK && records == 0) {
-        return error_set(err, STATUS_NOT_FOUND, "Image not found");
+        return error_because(err, CAUSE_NO_IMAGE, STATUS_NOT_FOUND, "Image not found");
     }
     if (status != STATUS_OK) {
         return status;

@@ -13,7 +13,7 @@ int image_row_find(struct sql *sql, int64_t project, const char *prefix, bool pu
     size_t len = strlen(prefix), found = 0;
     bool exact = false;
     if (len == 0 || len > 64 || strspn(prefix, "0123456789abcdef") != len) {
-        return error_set(err, STATUS_NOT_FOUND, "Image not found");
+        return error_because(err, CAUSE_NO_IMAGE, STATUS_NOT_FOUND, "Image not found");
     }
     struct sql_stmt *s = sql_query(sql, "SELECT id FROM images WHERE project_id = ?1 AND substr(fingerprint, 1, ?2) = ?3 AND (?4 = 0 OR public = 1) LIMIT 2", "iiso", project,
         (int64_t)len, prefix, public_only);
@@ -26,7 +26,7 @@ int image_row_find(struct sql *sql, int64_t project, const char *prefix, bool pu
         return (int)err->code;
     }
     return exact        ? STATUS_OK
-           : found == 0 ? error_set(err, STATUS_NOT_FOUND, "Image not found")
+           : found == 0 ? error_because(err, CAUSE_NO_IMAGE, STATUS_NOT_FOUND, "Image not found")
                         : error_set(err, STATUS_INVALID_ARGUMENT, "Partial fingerprint \"%s\" matches more than one image", prefix);
 }
 
@@ -36,7 +36,7 @@ int image_row_find(struct sql *sql, int64_t project, const char *prefix, bool pu
 int image_expiry(int64_t seconds, int64_t *out, struct error *err)
 {
     if (seconds > LATEST_S || (seconds < 0 && seconds != TIME_YEAR_ONE_S)) {
-        return error_set(err, STATUS_INVALID_ARGUMENT, "expires_at must be between the years 1970 and 9999");
+        return error_invalid(err, "expires_at", "expires_at must be between the years 1970 and 9999");
     }
     *out = seconds < 0 ? 0 : seconds < INT64_MAX / NS_PER_S ? seconds * NS_PER_S : -seconds;
     return STATUS_OK;
@@ -100,10 +100,10 @@ int image_store_property(struct sql *sql, int64_t image, const char *key, const 
 int image_alias_check(const char *name, const char *description, struct error *err)
 {
     if (name[0] == '\0') {
-        return error_set(err, STATUS_INVALID_ARGUMENT, "No name provided");
+        return error_invalid(err, "name", "No name provided");
     }
     if (!str_plain(name)) {
-        return error_set(err, STATUS_INVALID_ARGUMENT, "Alias names may not contain control characters");
+        return error_invalid(err, "name", "Alias names may not contain control characters");
     }
     if (strlen(name) > IMAGE_ALIAS_BYTES_MAX || strlen(description) > IMAGE_TEXT_BYTES_MAX) {
         return error_set(err, STATUS_INVALID_ARGUMENT, "Invalid alias \"%.64s\": the name must be at most %d bytes, and the description at most %d", name, IMAGE_ALIAS_BYTES_MAX,
@@ -236,7 +236,7 @@ int image_load(struct sql *sql, int64_t id, const char *project, Covey__V1__Imag
         image->last_used_at = timestamp_make(sql_int(s, 10), arena);
     }
     int status = sql_done(s, err);
-    status = status == STATUS_OK && !found ? error_set(err, STATUS_NOT_FOUND, "Image not found") : status;
+    status = status == STATUS_OK && !found ? error_because(err, CAUSE_NO_IMAGE, STATUS_NOT_FOUND, "Image not found") : status;
     status = status == STATUS_OK ? load_properties(sql, id, image, arena, err) : status;
     status = status == STATUS_OK ? load_aliases(sql, id, image, arena, err) : status;
     status = status == STATUS_OK ? load_profiles(sql, id, project, image, arena, err) : status;

@@ -224,9 +224,10 @@ static int require_upgrade(struct sql *sql, struct error *err)
                     (int64_t)MEMBER_PENDING, (int64_t)COVEY_API_APPLICATIONS) != STATUS_OK) {
         return (int)err->code;
     }
-    return known && older == 0 ? STATUS_OK
-                               : error_set(err, STATUS_FAILED_PRECONDITION,
-                                           "Images from OCI registries need all cluster members to be upgraded first");
+    return known && older == 0
+               ? STATUS_OK
+               : error_because(err, CAUSE_UPGRADE_PENDING, STATUS_FAILED_PRECONDITION,
+                               "Images from OCI registries need all cluster members to be upgraded first");
 }
 
 /* Credentials that the registry has not accepted yet find nothing, so that wrong ones give an error. */

@@ -30,25 +30,27 @@ int image_source_check(const Covey__V1__ImageSource *source, struct error *err)
     const bool url = strcmp(source->type, "url") == 0;
     const char *protocol = protocol_of(source), *server = url ? source->url : source->server;
     if (!str_empty(source->mode) && strcmp(source->mode, "pull") != 0) {
-        return error_set(err, STATUS_INVALID_ARGUMENT,
-                         "Invalid mode \"%.64s\": an image from another server needs \"pull\"", source->mode);
+        return error_invalid(err, "source.mode", "Invalid mode \"%.64s\": an image from another server needs \"pull\"",
+                             source->mode);
     }
     if (!instance_type_valid(source->image_type)) {
-        return error_choice(err, INSTANCE_TYPE_NAMES, "Invalid image type \"%.32s\"", source->image_type);
+        return error_invalid_choice(err, "source.image_type", INSTANCE_TYPE_NAMES, "Invalid image type \"%.32s\"",
+                                    source->image_type);
     }
     if (!str_prefix(server, "https://")) {
-        return error_set(err, STATUS_INVALID_ARGUMENT,
-                         url ? "Only https:// is supported for remote image import"
-                             : "Image servers must be https:// URLs");
+        return error_invalid(err, "source",
+                             url ? "Only https:// is supported for remote image import"
+                                 : "Image servers must be https:// URLs");
     }
     if (!url && str_eq(protocol, OCI_PROTOCOL)) {
         return registry_check_source(source, err);
     }
     if (!url && strcmp(protocol, "lxd") != 0 && strcmp(protocol, "simplestreams") != 0) {
-        return error_choice(err, "lxd simplestreams oci", "Unsupported protocol: %.64s", protocol);
+        return error_invalid_choice(err, "source.protocol", "lxd simplestreams oci", "Unsupported protocol: %.64s",
+                                    protocol);
     }
     if (!url && str_empty(source->alias) && str_empty(source->fingerprint)) {
-        return error_set(err, STATUS_INVALID_ARGUMENT, "must specify one of alias or fingerprint for init from image");
+        return error_invalid(err, "source", "must specify one of alias or fingerprint for init from image");
     }
     return STATUS_OK;
 }

@@ -105,8 +105,8 @@ int image_expect(struct rpc_call *call, const Covey__V1__CreateImageRequest *req
     const char *fingerprint = request->source->fingerprint;
     struct new_secret in = {.arena = rpc_arena(call), .project = request->project, .kind = TOKEN_IMAGE_UPLOAD};
     if (strlen(fingerprint) != 64 || strspn(fingerprint, "0123456789abcdef") != 64) {
-        return error_set(err, STATUS_INVALID_ARGUMENT,
-                         "source.fingerprint must be the full fingerprint in mode \"push\"");
+        return error_invalid(err, "source.fingerprint",
+                             "source.fingerprint must be the full fingerprint in mode \"push\"");
     }
     in.admission = image_admission_of(request);
     if (image_admit_values(&in.admission, err) != STATUS_OK) {
@@ -236,8 +236,8 @@ int image_send(struct rpc_call *call, const Covey__V1__SendImageRequest *origina
                             .prefix = request.fingerprint,
                             .kind = TOKEN_IMAGE_EXPORT};
     if (request.to == NULL || !str_prefix(request.to->target, "https://") || str_empty(request.to->secret)) {
-        return error_set(err, STATUS_INVALID_ARGUMENT,
-                         "Sending an image needs an https:// URL in \"target\" and that server's \"secret\"");
+        return error_invalid(err, "target",
+                             "Sending an image needs an https:// URL in \"target\" and that server's \"secret\"");
     }
     int status = daemon_read(the_daemon, DB_LINEARIZABLE, read_image, &in, NULL, err);
     if (status != STATUS_OK) {

@@ -387,7 +387,7 @@ int export_image(struct rpc_call *call, const Covey__V1__ExportImageRequest *req
         Covey__Internal__V1__UseImageSecretResponse *known = NULL;
         status = use_secret(request->secret, fingerprint, false, &known, rpc_arena(call), err);
         if (status == STATUS_OK && !known->used && !found->public_ && !rpc_sees(rpc_caller(call), project_or_default(request->project))) {
-            status = error_set(err, STATUS_NOT_FOUND, "Image not found");
+            status = error_because(err, CAUSE_NO_IMAGE, STATUS_NOT_FOUND, "Image not found");
         }
         if (status != STATUS_OK) {
             return status;

@@ -30,7 +30,7 @@ int instance_load(struct sql *sql, const char *project, const char *name, struct
     if (status != STATUS_OK) {
         return status;
     }
-    return count == 0 ? error_set(err, STATUS_NOT_FOUND, "Instance not found") : power_read(sql, (*out)->id, arena, &(*out)->power, err);
+    return count == 0 ? error_because(err, CAUSE_NO_INSTANCE, STATUS_NOT_FOUND, "Instance not found") : power_read(sql, (*out)->id, arena, &(*out)->power, err);
 }
 
 /* Versions that applied no templates left the trigger of the creation in place: an instance that has run since is not to be made anew. */
@@ -63,9 +63,9 @@ int instance_pool(struct sql *sql, const struct instance *instance, struct arena
 
 int instance_no_root(struct error *err)
 {
-    return error_set(err, STATUS_INVALID_ARGUMENT,
-                     "Failed initialising instance: Failed getting root disk: No root device could be found; a profile "
-                     "gets one by \"device add <profile> root disk path=/ pool=<pool>\"");
+    return error_because(err, CAUSE_NO_ROOT_DISK, STATUS_INVALID_ARGUMENT,
+                         "Failed initialising instance: Failed getting root disk: No root device could be found; a profile "
+                         "gets one by \"device add <profile> root disk path=/ pool=<pool>\"");
 }
 
 int instance_find_pool(struct sql *sql, const struct device_set *devices, int64_t *id, struct error *err)
@@ -78,7 +78,7 @@ int instance_find_pool(struct sql *sql, const struct device_set *devices, int64_
     }
     int status = sql_get_int(sql, id, err, "SELECT id FROM storage_pools WHERE name = ?1", "s", pool);
     if (status == STATUS_NOT_FOUND) {
-        return error_set(err, STATUS_INVALID_ARGUMENT, "Failed loading storage pool \"%.128s\": Storage pool not found", pool);
+        return error_because(err, CAUSE_NO_POOL, STATUS_INVALID_ARGUMENT, "Failed loading storage pool \"%.128s\": Storage pool not found", pool);
     }
     if (status != STATUS_OK || pool_takes_instances(sql, *id, err) != STATUS_OK) {
         return (int)err->code;
@@ -156,7 +156,7 @@ int instance_load_id(struct sql *sql, int64_t id, struct arena *arena, struct in
     if (status != STATUS_OK) {
         return status;
     }
-    return found ? instance_load(sql, project, name, arena, out, err) : error_set(err, STATUS_NOT_FOUND, "Instance not found");
+    return found ? instance_load(sql, project, name, arena, out, err) : error_because(err, CAUSE_NO_INSTANCE, STATUS_NOT_FOUND, "Instance not found");
 }
 
 struct finding {
@@ -192,18 +192,19 @@ int leads_still(struct error *err)
 int profiles_resolve(struct sql *sql, int64_t project, char *const *names, size_t count, int64_t *ids, struct error *err)
 {
     if (count > INSTANCE_PROFILES_MAX) {
-        return error_set(err, STATUS_INVALID_ARGUMENT, "Too many profiles (at most %d)", INSTANCE_PROFILES_MAX);
+        return error_invalid(err, "profiles", "Too many profiles (at most %d)", INSTANCE_PROFILES_MAX);
     }
     project = project_of_feature(sql, project, "features.profiles");
     for (size_t i = 0; i < count; i++) {
         for (size_t k = 0; k < i; k++) {
             if (strcmp(names[i], names[k]) == 0) {
-                return error_set(err, STATUS_INVALID_ARGUMENT, "Duplicate profile \"%.128s\" found in request", names[i]);
+                return error_invalid(err, "profiles", "Duplicate profile \"%.128s\" found in request", names[i]);
             }
         }
         int status = sql_get_int(sql, &ids[i], err, "SELECT id FROM profiles WHERE project_id = ?1 AND name = ?2", "is", project, names[i]);
         if (status == STATUS_NOT_FOUND) {
-            return error_set(err, STATUS_INVALID_ARGUMENT, "Requested profile \"%.128s\" doesn't exist", names[i]);
+            error_because(err, CAUSE_NO_PROFILE, STATUS_INVALID_ARGUMENT, "Requested profile \"%.128s\" doesn't exist", names[i]);
+            return error_field(err, "profiles");
         }
         if (status != STATUS_OK) {
             return status;

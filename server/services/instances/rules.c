@@ -18,7 +18,7 @@ static int either(const struct settings *config, const char *now, const char *fo
     const char *old = settings_get(config, former);
     *value = settings_get(config, now);
     if (*value != NULL && old != NULL) {
-        return error_set(err, STATUS_INVALID_ARGUMENT, "%s and %s are mutually exclusive", now, former);
+        return error_invalid(err, "config", "%s and %s are mutually exclusive", now, former);
     }
     *value = *value != NULL ? *value : old;
     return STATUS_OK;
@@ -37,9 +37,9 @@ static int syscalls_check(const struct settings *config, struct error *err)
     }
     bool denies = deny != NULL || (usual != NULL && parse_bool(usual, &on) == 0 && on) || (compat != NULL && parse_bool(compat, &on) == 0 && on);
     if (settings_get(config, "raw.seccomp") != NULL && (allow != NULL || denies)) {
-        return error_set(err, STATUS_INVALID_ARGUMENT, "raw.seccomp is mutually exclusive with security.syscalls*");
+        return error_invalid(err, "config", "raw.seccomp is mutually exclusive with security.syscalls*");
     }
-    return allow != NULL && denies ? error_set(err, STATUS_INVALID_ARGUMENT, "security.syscalls.allow is mutually exclusive with security.syscalls.deny*") : STATUS_OK;
+    return allow != NULL && denies ? error_invalid(err, "config", "security.syscalls.allow is mutually exclusive with security.syscalls.deny*") : STATUS_OK;
 }
 
 int config_check(const struct settings *config, bool profile, struct error *err)
@@ -50,10 +50,10 @@ int config_check(const struct settings *config, bool profile, struct error *err)
     for (size_t i = 0; i < config->count; i++) {
         const struct setting *setting = &config->items[i];
         if (strlen(setting->key) > SETTING_KEY_MAX) {
-            return error_set(err, STATUS_INVALID_ARGUMENT, "Unknown configuration key: %.*s", SETTING_KEY_MAX, setting->key);
+            return error_invalid(err, "config", "Unknown configuration key: %.*s", SETTING_KEY_MAX, setting->key);
         }
         if (strlen(setting->value) > SETTING_VALUE_MAX) {
-            return error_set(err, STATUS_INVALID_ARGUMENT, "Value of %s is longer than %d bytes", setting->key, SETTING_VALUE_MAX);
+            return error_invalid(err, "config", "Value of %s is longer than %d bytes", setting->key, SETTING_VALUE_MAX);
         }
         if (instance_key_check(setting->key, setting->value, profile, err) != STATUS_OK) {
             return err->code;
@@ -74,8 +74,8 @@ static int pattern_check(const char *pattern, struct error *err)
     }
     const int number_bytes = snprintf(NULL, 0, "%s%d", index == SIZE_MAX ? "-" : "", SNAPSHOTS_MAX);
     if (strlen(name) + (size_t)number_bytes > SNAPSHOT_NAME_BYTES_MAX) {
-        return error_set(err, STATUS_INVALID_ARGUMENT, "Names would be longer than %d bytes with their number",
-                         SNAPSHOT_NAME_BYTES_MAX);
+        return error_invalid(err, "config.snapshots.pattern", "Names would be longer than %d bytes with their number",
+                             SNAPSHOT_NAME_BYTES_MAX);
     }
     return STATUS_OK;
 }
@@ -90,7 +90,7 @@ int config_check_new(const struct settings *before, const struct settings *confi
     for (size_t i = 0; i < config->count; i++) {
         const struct setting *one = &config->items[i];
         if (config_is_mac_key(one->key) && !device_is_mac(one->value) && !str_eq(one->value, settings_get(before, one->key))) {
-            return error_set(err, STATUS_INVALID_ARGUMENT, "Invalid config: %s: must be a MAC address such as 00:16:3e:00:00:01", one->key);
+            return error_invalid(err, "config", "Invalid config: %s: must be a MAC address such as 00:16:3e:00:00:01", one->key);
         }
     }
     const char *pattern = settings_get(config, "snapshots.pattern");
@@ -177,16 +177,16 @@ int device_set_check(const struct device_set *devices, bool need_root, struct er
 int object_name_check(const char *what, const char *name, struct error *err)
 {
     if (name[0] == '\0') {
-        return error_set(err, STATUS_INVALID_ARGUMENT, "No name provided");
+        return error_invalid(err, "name", "No name provided");
     }
     if (strchr(name, '/') != NULL) {
-        return error_set(err, STATUS_INVALID_ARGUMENT, "%c%s names may not contain slashes", toupper((unsigned char)what[0]), what + 1);
+        return error_invalid(err, "name", "%c%s names may not contain slashes", toupper((unsigned char)what[0]), what + 1);
     }
     if (!str_plain(name)) {
-        return error_set(err, STATUS_INVALID_ARGUMENT, "%c%s names may not contain control characters", toupper((unsigned char)what[0]), what + 1);
+        return error_invalid(err, "name", "%c%s names may not contain control characters", toupper((unsigned char)what[0]), what + 1);
     }
     if (strcmp(name, ".") == 0 || strcmp(name, "..") == 0 || strlen(name) > 128) {
-        return error_set(err, STATUS_INVALID_ARGUMENT, "Invalid %s name \"%.128s\"", what, name);
+        return error_invalid(err, "name", "Invalid %s name \"%.128s\"", what, name);
     }
     return STATUS_OK;
 }

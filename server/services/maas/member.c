@@ -71,7 +71,7 @@ static int report_machine(struct rpc_call *call, const Covey__Internal__V1__Repo
         return error_set(err, STATUS_INVALID_ARGUMENT, "name: must be a host name");
     }
     if (!maas_has_tables()) {
-        return error_set(err, STATUS_FAILED_PRECONDITION, UPGRADE_FIRST);
+        return error_because(err, CAUSE_UPGRADE_PENDING, STATUS_FAILED_PRECONDITION, UPGRADE_FIRST);
     }
     const int status = daemon_read(the_daemon, DB_LINEARIZABLE, read_machine, &in, NULL, err);
     if (status != STATUS_OK || in.stored != 0) {
@@ -137,7 +137,7 @@ static int check_keys(const struct settings *values, struct error *err)
         return STATUS_OK;
     }
     if (!maas_has_tables()) {
-        return error_set(err, STATUS_FAILED_PRECONDITION, UPGRADE_FIRST);
+        return error_because(err, CAUSE_UPGRADE_PENDING, STATUS_FAILED_PRECONDITION, UPGRADE_FIRST);
     }
     if (check_connection(url, api_key, settings_get(values, "maas.machine"), err) != STATUS_OK) {
         err->code = STATUS_INVALID_ARGUMENT;

@@ -60,7 +60,7 @@ int network_load_id(struct sql *sql, int64_t id, struct stored_network *out, str
         return (int)err->code;
     }
     if (!found) {
-        return error_set(err, STATUS_NOT_FOUND, "Network not found");
+        return error_because(err, CAUSE_NO_NETWORK, STATUS_NOT_FOUND, "Network not found");
     }
     out->driver = network_driver_for(out->row.type_id, &out->config);
     return STATUS_OK;
@@ -84,7 +84,7 @@ int network_load_visible(struct sql *sql, const char *project, const char *name,
     if (network_hidden(sql, project, name, &hidden, err) != STATUS_OK) {
         return (int)err->code;
     }
-    return hidden ? error_set(err, STATUS_NOT_FOUND, "Network not found") : network_load(sql, project, name, out, arena, err);
+    return hidden ? error_because(err, CAUSE_NO_NETWORK, STATUS_NOT_FOUND, "Network not found") : network_load(sql, project, name, out, arena, err);
 }
 
 int network_check_writer(struct sql *sql, const struct caller *caller, const char *project, struct error *err)

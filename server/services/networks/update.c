@@ -69,15 +69,15 @@ static int compose(struct update *in, struct error *err)
             return err->code;
         }
         if (local && !local_too) {
-            return error_set(err, STATUS_INVALID_ARGUMENT, "Config key \"%s\" is cluster member specific", key);
+            return error_invalid(err, "config", "Config key \"%s\" is cluster member specific", key);
         }
         if (!local && !shared_too && !standalone && !str_eq(settings_get(&in->shared, key), value)) {
-            return error_set(err, STATUS_INVALID_ARGUMENT, "Config key \"%s\" may not be used as cluster member specific key", key);
+            return error_invalid(err, "config", "Config key \"%s\" may not be used as cluster member specific key", key);
         }
         settings_set(local ? &in->next_local : &in->next_shared, key, value, in->arena);
     }
     if (network_driver_for(in->row.type_id, &in->next_shared) != network_driver_for(in->row.type_id, &in->shared)) {
-        return error_set(err, STATUS_INVALID_ARGUMENT, "bridge.mode cannot be changed after the network is created");
+        return error_invalid(err, "config.bridge.mode", "bridge.mode cannot be changed after the network is created");
     }
     if (settings_get(&in->next_shared, "overlay.id") == NULL) { /* the server chose it, so clients need not repeat it */
         settings_set(&in->next_shared, "overlay.id", settings_get(&in->shared, "overlay.id"), in->arena);

@@ -92,7 +92,8 @@ static int check_settings(const struct settings *values, struct error *err)
         view->message->api_extensions >= COVEY_API_IDENTITIES && view->message->schema_applied >= SCHEMA_LOGIN_ACCOUNTS;
     view_unref(view);
     if (!upgraded) {
-        return error_set(err, STATUS_FAILED_PRECONDITION, "OIDC is unavailable until all members are upgraded");
+        return error_because(err, CAUSE_UPGRADE_PENDING, STATUS_FAILED_PRECONDITION,
+                             "OIDC is unavailable until all members are upgraded");
     }
     const bool asks = is_changed(values, "oidc.issuer") || is_changed(values, "oidc.ca_cert") ||
                       (settings.asks_userinfo && is_changed(values, "oidc.tokens"));

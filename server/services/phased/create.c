@@ -131,7 +131,7 @@ static int define_write(struct sql *sql, void *ud, struct buf *result, struct er
         return (int)err->code;
     }
     if (members == 0) {
-        return error_set(err, STATUS_NOT_FOUND, "Cluster member not found");
+        return error_because(err, CAUSE_NO_MEMBER, STATUS_NOT_FOUND, "Cluster member not found");
     }
     int status = load_object(sql, in, err);
     if (status == STATUS_NOT_FOUND) {
@@ -151,8 +151,8 @@ static int first_phase(struct rpc_call *call, const struct phased_request *reque
 {
     static const struct change_kind definition = {.step = "define", .write = define_write};
     if (request->shared.count > 0) {
-        return error_set(err, STATUS_INVALID_ARGUMENT, "Config key \"%.200s\" may not be used as member-specific key",
-                         request->shared.items[0].key);
+        return error_invalid(err, "config", "Config key \"%.200s\" may not be used as member-specific key",
+                             request->shared.items[0].key);
     }
     struct arena *arena = rpc_arena(call);
     const struct creation in = {.request = arena_memdup(arena, request, sizeof *request), .arena = arena};
@@ -180,8 +180,8 @@ static int begin_defined(struct sql *sql, struct creation *in, bool exists, stru
     struct buf undefined = {0};
     bool made = exists && in->row.state == PHASED_CREATED; /* then that is the error to report */
     if (request->local.count > 0 && !made) {
-        return error_set(err, STATUS_INVALID_ARGUMENT, "Config key \"%.200s\" is cluster member specific",
-                         request->local.items[0].key);
+        return error_invalid(err, "config", "Config key \"%.200s\" is cluster member specific",
+                             request->local.items[0].key);
     }
     int status = exists ? undefined_members(sql, in, &undefined, err) : STATUS_OK;
     if (status == STATUS_OK) {

@@ -86,20 +86,20 @@ int restriction_check_target(struct sql *sql, const struct restriction *limits, 
                              struct error *err)
 {
     if (limits->restricted && !admin && (str_empty(limits->target) || strcmp(limits->target, "block") == 0)) {
-        return error_set(err, STATUS_PERMISSION_DENIED, "This project doesn't allow cluster member targeting");
+        return error_because(err, CAUSE_RESTRICTED, STATUS_PERMISSION_DENIED,
+                             "This project doesn't allow cluster member targeting");
     }
     if (group == NULL) {
         return STATUS_OK;
     }
     if (limits->restricted && !str_empty(limits->groups) && !list_names(limits->groups, group)) {
-        return error_set(err, STATUS_PERMISSION_DENIED, "Project isn't allowed to use this cluster group: \"%.128s\"",
-                         group);
+        return error_because(err, CAUSE_RESTRICTED, STATUS_PERMISSION_DENIED,
+                             "Project isn't allowed to use this cluster group: \"%.128s\"", group);
     }
     int64_t id = 0;
     int status = sql_get_int(sql, &id, err, "SELECT id FROM cluster_groups WHERE name = ?1", "s", group);
-    return status == STATUS_NOT_FOUND
-               ? error_set(err, STATUS_INVALID_ARGUMENT, "Cluster group \"%.128s\" doesn't exist", group)
-               : status;
+    return status == STATUS_NOT_FOUND ? error_invalid(err, "target", "Cluster group \"%.128s\" doesn't exist", group)
+                                      : status;
 }
 
 /* ---- members ---- */
@@ -419,14 +419,15 @@ int placement_check_rules(const struct placement_member *member, struct error *e
         return volumes_refuse_taken(member->name, member->volume_taken, err);
     }
     if (member->together_forbids) {
-        return error_set(err, STATUS_FAILED_PRECONDITION,
-                         "Cluster member \"%s\" is refused by placement.together.strict: \"%s\" is on another member",
-                         member->name, member->peer);
+        return error_because(
+            err, CAUSE_NO_PLACEMENT, STATUS_FAILED_PRECONDITION,
+            "Cluster member \"%s\" is refused by placement.together.strict: \"%s\" is on another member", member->name,
+            member->peer);
     }
     return member->spread_forbids
-               ? error_set(err, STATUS_FAILED_PRECONDITION,
-                           "Cluster member \"%s\" is refused by placement.spread.strict: \"%s\" is too near",
-                           member->name, member->peer)
+               ? error_because(err, CAUSE_NO_PLACEMENT, STATUS_FAILED_PRECONDITION,
+                               "Cluster member \"%s\" is refused by placement.spread.strict: \"%s\" is too near",
+                               member->name, member->peer)
                : STATUS_OK;
 }
 
@@ -459,12 +460,14 @@ int placement_none(const struct placement_query *query, struct error *err)
     const bool rules = find_verdict(query, VERDICT_SPREAD) != NULL || find_verdict(query, VERDICT_TOGETHER) != NULL;
     const bool names = find_verdict(query, VERDICT_NAME_TAKEN) != NULL;
     if (machine != NULL && !rules && !names) {
-        return error_set(err, STATUS_FAILED_PRECONDITION, "No suitable cluster member could be found: %s", machine);
+        return error_because(err, CAUSE_NO_PLACEMENT, STATUS_FAILED_PRECONDITION,
+                             "No suitable cluster member could be found: %s", machine);
     }
-    return error_set(err, STATUS_FAILED_PRECONDITION, "No suitable cluster member could be found%s",
-                     rules   ? ": placement.spread.strict or placement.together.strict leaves none"
-                     : names ? ": the instance's DNS name is already used on the others"
-                             : "");
+    return error_because(err, CAUSE_NO_PLACEMENT, STATUS_FAILED_PRECONDITION,
+                         "No suitable cluster member could be found%s",
+                         rules   ? ": placement.spread.strict or placement.together.strict leaves none"
+                         : names ? ": the instance's DNS name is already used on the others"
+                                 : "");
 }
 
 static int by_load(const void *a, const void *b)

@@ -568,7 +568,8 @@ int scriptlet_serve(const struct rpc_binding *binding, struct rpc_call *call, co
     }
     atomic_fetch_sub(&serving, 1);
     free(served);
-    return error_set(err, STATUS_RESOURCE_EXHAUSTED, "Too many instances wait for the placement scriptlet");
+    return error_because(err, CAUSE_OVERLOADED, STATUS_RESOURCE_EXHAUSTED,
+                         "Too many instances wait for the placement scriptlet");
 }
 
 /* ---- at startup ---- */

@@ -36,11 +36,10 @@ int wanted_resources(enum instance_type type, const struct spec *expanded, struc
         out->cpu_cores = count_cpus(cpus);
     }
     if (!str_empty(size) && size_parse(size, &out->root_disk_bytes) != 0) {
-        return error_set(err, STATUS_INVALID_ARGUMENT, "The size of the root disk must be a size in bytes, not \"%s\"",
-                         size);
+        return error_invalid(err, "devices", "The size of the root disk must be a size in bytes, not \"%s\"", size);
     }
     if (!str_empty(memory) && size_parse(memory, &out->memory_bytes) != 0) {
-        return error_set(err, STATUS_INVALID_ARGUMENT, "limits.memory must be a size in bytes, not \"%s\"", memory);
+        return error_invalid(err, "config.limits.memory", "limits.memory must be a size in bytes, not \"%s\"", memory);
     }
     return STATUS_OK;
 }

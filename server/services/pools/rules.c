@@ -9,17 +9,17 @@
 int pool_name_check(const char *name, struct error *err)
 {
     if (name[0] == '\0') {
-        return error_set(err, STATUS_INVALID_ARGUMENT, "No name provided");
+        return error_invalid(err, "name", "No name provided");
     }
     return plain_name_valid(name, POOL_NAME_BYTES_MAX) ? STATUS_OK
-                : error_set(err, STATUS_INVALID_ARGUMENT,
+                : error_invalid(err, "name",
                       "Invalid storage pool name \"%.128s\": at most %d letters, digits, \"-\", \"_\" and \".\", not starting with \"-\" or \".\"", name, POOL_NAME_BYTES_MAX);
 }
 
 int pool_driver_check(const char *driver, struct error *err)
 {
     if (driver[0] == '\0') {
-        return error_set(err, STATUS_INVALID_ARGUMENT, "No driver provided");
+        return error_invalid(err, "driver", "No driver provided");
     }
     if (words_contain(pool_keys.variants, driver)) {
         return STATUS_OK;
@@ -29,7 +29,7 @@ int pool_driver_check(const char *driver, struct error *err)
     for (const char *rest = pool_keys.variants; words_next(&rest, name);) {
         buf_printf(&known, "%s%s", known.len == 0 ? "" : *rest != '\0' ? ", " : " and ", name);
     }
-    error_set(err, STATUS_INVALID_ARGUMENT, "Unknown driver \"%.32s\"; there are %s", driver, known.data);
+    error_invalid(err, "driver", "Unknown driver \"%.32s\"; there are %s", driver, known.data);
     buf_free(&known);
     return (int)err->code;
 }

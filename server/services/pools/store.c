@@ -106,7 +106,7 @@ int pool_spec_of(struct sql *sql, int64_t pool, uint64_t member, Covey__Internal
     }
     int status = sql_done(s, err);
     if (status == STATUS_OK && !found) {
-        return error_set(err, STATUS_NOT_FOUND, "Storage pool not found");
+        return error_because(err, CAUSE_NO_POOL, STATUS_NOT_FOUND, "Storage pool not found");
     }
     return status == STATUS_OK ? pool_spec_load(sql, &row, (int64_t)member, out, arena, err) : status;
 }
@@ -151,7 +151,7 @@ int pool_unused_check(struct sql *sql, const struct phased_row *row, struct erro
     arena_init(&arena);
     /* Only unrestricted clients delete pools. A list that is too long has its first users. */
     const bool whole = pool_used_by(sql, row, 0, NULL, &arena, &urls, &count, ERROR_IGNORED) == STATUS_OK;
-    error_set(err, STATUS_FAILED_PRECONDITION, "The storage pool is currently in use");
+    error_because(err, CAUSE_IN_USE, STATUS_FAILED_PRECONDITION, "The storage pool is currently in use");
     if (count > 0) {
         error_hint_users(err, urls, count, whole || count > (size_t)users ? count : (size_t)users);
     }

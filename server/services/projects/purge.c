@@ -138,8 +138,8 @@ static int check_instances(const struct purge *purge, struct error *err)
     for (size_t i = 0; i < purge->instance_count; i++) {
         const struct instance *instance = &purge->instances[i];
         if (config_flag(&instance->expanded.config, "security.protection.delete", false)) {
-            return error_set(err, STATUS_FAILED_PRECONDITION,
-                             "Instance \"%s\" is protected by security.protection.delete", instance->name);
+            return error_because(err, CAUSE_PROTECTED, STATUS_FAILED_PRECONDITION,
+                                 "Instance \"%s\" is protected by security.protection.delete", instance->name);
         }
         if (instance_reachable(instance, err) != STATUS_OK) {
             return error_prefix(err, "Failed deleting instance \"%s\"", instance->name);

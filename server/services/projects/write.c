@@ -40,9 +40,9 @@ static int check_values(const struct settings *config, struct error *err)
     for (size_t i = 0; i < config->count; i++) {
         const struct setting *setting = &config->items[i];
         if (strlen(setting->key) > SETTING_KEY_MAX || strlen(setting->value) > SETTING_VALUE_MAX) {
-            return error_set(err, STATUS_INVALID_ARGUMENT,
-                             "Invalid project configuration key \"%.128s\": keys have at most %d bytes, values %d",
-                             setting->key, SETTING_KEY_MAX, SETTING_VALUE_MAX);
+            return error_invalid(err, "config",
+                                 "Invalid project configuration key \"%.128s\": keys have at most %d bytes, values %d",
+                                 setting->key, SETTING_KEY_MAX, SETTING_VALUE_MAX);
         }
     }
     return projects__check_config(config, err);
@@ -59,7 +59,7 @@ static int load_project(struct sql *sql, const struct project_change *in, const 
         return (int)err->code;
     }
     if (read.count == 0) { /* project_id() takes an empty name for the default project */
-        return error_set(err, STATUS_NOT_FOUND, "Project not found");
+        return error_because(err, CAUSE_NO_PROJECT, STATUS_NOT_FOUND, "Project not found");
     }
     *project = read.list[0];
     return STATUS_OK;
@@ -92,7 +92,7 @@ static int refuse_not_empty(const Covey__V1__Project *project, const char *actio
             urls[count - 1] = project->used_by[i];
         }
     }
-    error_set(err, STATUS_FAILED_PRECONDITION, "Only empty projects can be %s", action);
+    error_because(err, CAUSE_IN_USE, STATUS_FAILED_PRECONDITION, "Only empty projects can be %s", action);
     return error_hint_users(err, urls, count, count);
 }
 
@@ -102,9 +102,8 @@ static int check_profiles(const struct settings *config, struct error *err)
 {
     const bool restricted = key_bool(&project_keys, "restricted", settings_get(config, "restricted"));
     const bool own = projects__feature(config, "features.profiles", false);
-    return restricted && !own
-               ? error_set(err, STATUS_INVALID_ARGUMENT, "Projects without their own profiles cannot be restricted")
-               : STATUS_OK;
+    return restricted && !own ? error_invalid(err, "config", "Projects without their own profiles cannot be restricted")
+                              : STATUS_OK;
 }
 
 static int store_config(struct sql *sql, int64_t id, const struct settings *before, const struct settings *after,
@@ -221,7 +220,7 @@ static int check_features(const Covey__V1__Project *project, const struct settin
                 continue;
             }
             if (is_default) {
-                return error_set(err, STATUS_INVALID_ARGUMENT, "You can't change the features of the default project");
+                return error_invalid(err, "config", "You can't change the features of the default project");
             }
             /* Giving a project its own zones hides nothing that it has. */
             if (!is_empty(project) &&

@@ -35,7 +35,7 @@ static int check_entity_type(const char *type, struct error *err)
     if (str_eq(type, "project") || str_eq(type, "server")) {
         return STATUS_OK;
     }
-    return error_choice(err, "project server", "Entity type \"%.64s\" is not supported", type);
+    return error_invalid_choice(err, "permissions", "project server", "Entity type \"%.64s\" is not supported", type);
 }
 
 static int parse_url(const Covey__V1__Permission *permission, const char **project, struct arena *arena,
@@ -45,12 +45,12 @@ static int parse_url(const Covey__V1__Permission *permission, const char **proje
     if (str_eq(permission->entity_type, "server")) {
         return str_eq(permission->url, SERVER_URL)
                    ? STATUS_OK
-                   : error_set(err, STATUS_INVALID_ARGUMENT, "url: must be " SERVER_URL " for the server");
+                   : error_invalid(err, "permissions", "url: must be " SERVER_URL " for the server");
     }
     const char *name = str_prefix(permission->url, PROJECTS_URL "/") ? permission->url + sizeof PROJECTS_URL : "";
     const char *decoded = strpbrk(name, "/?") == NULL ? url_decode(arena, name, strlen(name)) : NULL;
     if (decoded == NULL || *decoded == '\0') {
-        return error_set(err, STATUS_INVALID_ARGUMENT, "url: must be " PROJECTS_URL "/NAME for a project");
+        return error_invalid(err, "permissions", "url: must be " PROJECTS_URL "/NAME for a project");
     }
     *project = decoded;
     return STATUS_OK;
@@ -70,9 +70,9 @@ int roles__permission_parse(const Covey__V1__Permission *permission, struct gran
             return STATUS_OK;
         }
     }
-    return error_choice(err, *out->project != '\0' ? "viewer operator admin" : "viewer admin",
-                        "Entitlement \"%.64s\" is not supported for a %s", permission->entitlement,
-                        permission->entity_type);
+    return error_invalid_choice(err, "permissions", *out->project != '\0' ? "viewer operator admin" : "viewer admin",
+                                "Entitlement \"%.64s\" is not supported for a %s", permission->entitlement,
+                                permission->entity_type);
 }
 
 /* ---- the permissions that can be granted ---- */
@@ -180,7 +180,7 @@ static int read_access(struct sql *sql, void *ud, struct error *err)
         return (int)err->code;
     }
     if (instances == 0) {
-        return error_set(err, STATUS_NOT_FOUND, "Instance not found");
+        return error_because(err, CAUSE_NO_INSTANCE, STATUS_NOT_FOUND, "Instance not found");
     }
     struct sql_stmt *rows =
         sql_query(sql, access_query, "iiiii", project, (int64_t)RPC_ROLE_VIEWER, (int64_t)RPC_ROLE_OPERATOR,

@@ -141,7 +141,7 @@ int roles__create_user(struct sql *sql, struct rpc_call *call, const Covey__V1__
     const char *const texts[] = {request->id, request->issuer, request->name};
     identity_record record = COVEY__INTERNAL__V1__IDENTITY_RECORD__INIT;
     if (!str_eq(request->authentication_method, "oidc") || str_empty(request->id)) {
-        return error_set(err, STATUS_INVALID_ARGUMENT, "issuer: needs the subject of an OIDC user as the ID");
+        return error_invalid(err, "issuer", "issuer: needs the subject of an OIDC user as the ID");
     }
     for (size_t i = 0; i < sizeof texts / sizeof *texts; i++) {
         if (strlen(texts[i]) > TEXT_BYTES_MAX || !str_plain(texts[i])) {

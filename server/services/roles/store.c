@@ -23,8 +23,8 @@ int roles__require_upgrade(struct sql *sql, struct error *err)
         return (int)err->code;
     }
     if (!present || older > 0) { /* an older member would let a blocked certificate in */
-        return error_set(err, STATUS_FAILED_PRECONDITION,
-                         "Groups and identities are unavailable until all members are upgraded");
+        return error_because(err, CAUSE_UPGRADE_PENDING, STATUS_FAILED_PRECONDITION,
+                             "Groups and identities are unavailable until all members are upgraded");
     }
     return STATUS_OK;
 }
@@ -57,14 +57,14 @@ int roles__find(struct sql *sql, const struct named_kind *kind, const char *name
 static int check_new_name(struct sql *sql, const struct named_kind *kind, const char *name, struct error *err)
 {
     if (*name == '\0' || strlen(name) > ROLES_NAME_BYTES_MAX) {
-        return error_set(err, STATUS_INVALID_ARGUMENT, "name: must have 1 to %d bytes", ROLES_NAME_BYTES_MAX);
+        return error_invalid(err, "name", "name: must have 1 to %d bytes", ROLES_NAME_BYTES_MAX);
     }
     if (!str_plain(name) || str_eq(name, ".") || str_eq(name, "..")) {
-        return error_set(err, STATUS_INVALID_ARGUMENT, "name: must not be . or .., or contain control characters");
+        return error_invalid(err, "name", "name: must not be . or .., or contain control characters");
     }
     const char *forbidden = strpbrk(name, kind->forbidden);
     if (forbidden != NULL) {
-        return error_set(err, STATUS_INVALID_ARGUMENT, "name: must not contain \"%c\"", *forbidden);
+        return error_invalid(err, "name", "name: must not contain \"%c\"", *forbidden);
     }
     int64_t id = 0;
     struct error lookup = ERROR_INIT;
@@ -115,7 +115,7 @@ int roles__link(struct sql *sql, const struct group_links *links, int64_t member
         return (int)err->code;
     }
     if (count > ROLES_LIST_MAX || total > ROLES_LIST_MAX) {
-        return error_set(err, STATUS_INVALID_ARGUMENT, "groups: at most %d are allowed", ROLES_LIST_MAX);
+        return error_invalid(err, "groups", "groups: at most %d are allowed", ROLES_LIST_MAX);
     }
     return STATUS_OK;
 }

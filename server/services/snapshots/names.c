@@ -66,7 +66,7 @@ int snapshot_name_new(struct sql *sql, const struct snapshot_table *table, int64
         return (int)err->code;
     }
     *out = arena_printf(arena, "%s%" PRId64 "%s", prefix, number, suffix);
-    return snapshot_name_check(*out, err);
+    return snapshot_name_check(*out, err) == STATUS_OK ? STATUS_OK : error_field(err, "name");
 }
 
 int snapshot_name_taken(struct sql *sql, const struct snapshot_table *table, int64_t object, const char *name,

@@ -13,7 +13,7 @@ enum { CONDITION_BYTES_MAX = 256 };
 
 int snapshot_not_found(const char *name, struct error *err)
 {
-    error_set(err, STATUS_NOT_FOUND, "Snapshot not found");
+    error_because(err, CAUSE_NO_SNAPSHOT, STATUS_NOT_FOUND, "Snapshot not found");
     return str_empty(name) ? STATUS_NOT_FOUND : error_hint(err, "there is no snapshot named \"%s\"", name);
 }
 
@@ -24,7 +24,8 @@ int snapshot_table_ready(struct sql *sql, const struct snapshot_table *table, st
         return (int)err->code;
     }
     return known ? STATUS_OK
-                 : error_set(err, STATUS_FAILED_PRECONDITION, "Wait for other cluster nodes to upgrade their versions");
+                 : error_because(err, CAUSE_UPGRADE_PENDING, STATUS_FAILED_PRECONDITION,
+                                 "Wait for other cluster nodes to upgrade their versions");
 }
 
 /* Writes the condition for BIND(). The text depends on which fields are set, because SQLite uses no index for

@@ -8,7 +8,8 @@
 int transfer__check_source_online(const struct transfer *transfer, struct error *err)
 {
     if (!member_online(the_daemon, transfer->from)) {
-        return error_set(err, STATUS_UNAVAILABLE, "Cluster member %s is offline", transfer->from_name);
+        return error_because(err, CAUSE_MEMBER_OFFLINE, STATUS_UNAVAILABLE, "Cluster member %s is offline",
+                             transfer->from_name);
     }
     return STATUS_OK;
 }

@@ -33,8 +33,8 @@ void *migration_new_secrets(const ProtobufCMessageDescriptor *entry, size_t *cou
 int migration_check_pull(const char *url, size_t secret_count, struct error *err)
 {
     if (!str_prefix(url, "https://") || secret_count == 0) {
-        return error_set(err, STATUS_INVALID_ARGUMENT,
-                         "source: a migration needs the URL of an operation and the secrets of its streams");
+        return error_invalid(err, "source",
+                             "source: a migration needs the URL of an operation and the secrets of its streams");
     }
     return STATUS_OK;
 }
@@ -42,8 +42,8 @@ int migration_check_pull(const char *url, size_t secret_count, struct error *err
 int migration_check_links(size_t bytes, struct error *err)
 {
     if (bytes > HARD_LINKS_BYTES_MAX) {
-        return error_set(err, STATUS_INVALID_ARGUMENT, "source.hard_links: it may have at most %d MiB",
-                         HARD_LINKS_BYTES_MAX >> 20);
+        return error_invalid(err, "source.hard_links", "source.hard_links: it may have at most %d MiB",
+                             HARD_LINKS_BYTES_MAX >> 20);
     }
     return STATUS_OK;
 }

@@ -66,7 +66,7 @@ static int send_while_wanted(const struct agent_route *route, const char *servic
     if (check_wanted(route, err) != STATUS_OK) {
         return (int)err->code;
     }
-    return error_set(err, STATUS_UNAVAILABLE, "The cluster member went offline");
+    return error_because(err, CAUSE_MEMBER_OFFLINE, STATUS_UNAVAILABLE, "The cluster member went offline");
 }
 
 struct agent_route to_agent_until_cancelled(struct op *op, uint64_t member, int64_t timeout_ms)

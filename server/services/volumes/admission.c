@@ -98,22 +98,23 @@ static int check_content_type(const struct check *check, struct error *err)
     const struct volume *next = check->in->next;
     const struct volume *current = check->in->current;
     if (current != NULL && !str_eq(volume_content(current), volume_content(next))) {
-        return error_set(err, STATUS_INVALID_ARGUMENT, "The volume is of content type \"%s\" and its source of \"%s\"",
-                         volume_content(current), volume_content(next));
+        return error_invalid(err, "content_type", "The volume is of content type \"%s\" and its source of \"%s\"",
+                             volume_content(current), volume_content(next));
     }
     if (!next->block) {
         return STATUS_OK;
     }
     if (pool_driver_concurrent(check->driver)) {
-        return error_set(err, STATUS_INVALID_ARGUMENT, "A %s pool has only volumes of content type \"filesystem\"",
-                         check->driver);
+        return error_invalid(err, "content_type", "A %s pool has only volumes of content type \"filesystem\"",
+                             check->driver);
     }
     if (current != NULL && next->iso && volume_size(&current->config) != volume_size(&next->config)) {
-        return error_set(err, STATUS_INVALID_ARGUMENT, "The size of a volume of content type \"iso\" cannot change");
+        return error_invalid(err, "config.size", "The size of a volume of content type \"iso\" cannot change");
     }
     if (volume_flag(&check->changed, VOLUME_SHIFTED) || volume_flag(&check->changed, VOLUME_UNMAPPED)) {
-        return error_set(err, STATUS_INVALID_ARGUMENT,
-                         VOLUME_SHIFTED " and " VOLUME_UNMAPPED " are only for volumes of content type \"filesystem\"");
+        return error_invalid(err, "config",
+                             VOLUME_SHIFTED " and " VOLUME_UNMAPPED
+                                            " are only for volumes of content type \"filesystem\"");
     }
     return STATUS_OK;
 }
@@ -132,8 +133,7 @@ static int check_validity(const struct check *check, struct error *err)
         return (int)err->code;
     }
     if (volume_flag(&next->config, VOLUME_SHIFTED) && volume_flag(&next->config, VOLUME_UNMAPPED)) {
-        return error_set(err, STATUS_INVALID_ARGUMENT,
-                         VOLUME_UNMAPPED " and " VOLUME_SHIFTED " are mutually exclusive");
+        return error_invalid(err, "config", VOLUME_UNMAPPED " and " VOLUME_SHIFTED " are mutually exclusive");
     }
     for (size_t i = 0; i < in->snapshot_count; i++) {
         if (snapshot_name_check(in->snapshots[i].name, err) != STATUS_OK) {
@@ -188,7 +188,8 @@ static int check_member(struct sql *sql, const struct check *check, const struct
         return STATUS_OK;
     }
     if (in->targeted && restriction_blocks(restrictions, "restricted.cluster.target")) {
-        return error_set(err, STATUS_PERMISSION_DENIED, "This project doesn't allow cluster member targeting");
+        return error_because(err, CAUSE_RESTRICTED, STATUS_PERMISSION_DENIED,
+                             "This project doesn't allow cluster member targeting");
     }
     uint64_t *allowed = NULL;
     size_t count = 0;
@@ -201,7 +202,8 @@ static int check_member(struct sql *sql, const struct check *check, const struct
     char *name = NULL;
     if (sql_get_text(sql, &name, err, "SELECT name FROM nodes WHERE id = ?1", "i", (int64_t)in->next->member) ==
         STATUS_OK) {
-        error_set(err, STATUS_PERMISSION_DENIED, "Project isn't allowed to use this cluster member: \"%s\"", name);
+        error_because(err, CAUSE_RESTRICTED, STATUS_PERMISSION_DENIED,
+                      "Project isn't allowed to use this cluster member: \"%s\"", name);
     }
     free(name);
     return (int)err->code;
@@ -251,10 +253,12 @@ static int check_restrictions_of(struct sql *sql, const struct check *check, int
     }
     int status = STATUS_OK;
     if (in->snapshot_count > 0 && restriction_blocks(&restrictions, "restricted.snapshots")) {
-        status = error_set(err, STATUS_PERMISSION_DENIED, "Project \"%s\" doesn't allow for snapshot creation", name);
+        status = error_because(err, CAUSE_RESTRICTED, STATUS_PERMISSION_DENIED,
+                               "Project \"%s\" doesn't allow for snapshot creation", name);
     } else if (project != in->next->project_id && schedules_backups(check) &&
                restriction_blocks(&restrictions, "restricted.backups")) {
-        status = error_set(err, STATUS_PERMISSION_DENIED, "Project \"%s\" doesn't allow for backup creation", name);
+        status = error_because(err, CAUSE_RESTRICTED, STATUS_PERMISSION_DENIED,
+                               "Project \"%s\" doesn't allow for backup creation", name);
     } else if (gains_host_ids(check) && restriction_blocks(&restrictions, "restricted.containers.privilege")) {
         status = error_set(
             err, STATUS_PERMISSION_DENIED,
@@ -285,9 +289,8 @@ static int check_protected_keys(const struct check *check, struct error *err)
     if (check->protected_key == NULL) {
         return STATUS_OK;
     }
-    return error_set(err, STATUS_INVALID_ARGUMENT,
-                     "Invalid option for volume: \"%.200s\" (only the server sets volatile.* keys)",
-                     check->protected_key);
+    return error_invalid(err, "config", "Invalid option for volume: \"%.200s\" (only the server sets volatile.* keys)",
+                         check->protected_key);
 }
 
 static int check_quota(struct sql *sql, const struct volume_admission *in, struct error *err)
@@ -320,8 +323,7 @@ static int check_initial(struct sql *sql, const struct check *check, struct erro
     for (size_t i = 0; i < check->changed.count; i++) {
         const char *key = check->changed.items[i].key;
         if (str_prefix(key, "initial.") && check->in->next->block) {
-            return error_set(err, STATUS_INVALID_ARGUMENT, "Volume option \"%s\" needs the content type filesystem",
-                             key);
+            return error_invalid(err, "config", "Volume option \"%s\" needs the content type filesystem", key);
         }
         if (str_prefix(key, "initial.") && volume_require_level(sql, COVEY_API_APPLICATIONS, err) != STATUS_OK) {
             return error_prefix(err, "Cannot set %s yet", key);
@@ -362,9 +364,9 @@ int volume_require_level(struct sql *sql, int64_t level, struct error *err)
                     (int64_t)MEMBER_PENDING, level) != STATUS_OK) {
         return (int)err->code;
     }
-    return older > 0
-               ? error_set(err, STATUS_FAILED_PRECONDITION, "Wait for other cluster nodes to upgrade their versions")
-               : STATUS_OK;
+    return older > 0 ? error_because(err, CAUSE_UPGRADE_PENDING, STATUS_FAILED_PRECONDITION,
+                                     "Wait for other cluster nodes to upgrade their versions")
+                     : STATUS_OK;
 }
 
 int volume_admit(struct sql *sql, const struct volume_admission *admission, struct error *err)

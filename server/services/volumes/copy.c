@@ -73,9 +73,8 @@ static int find_place(struct sql *sql, struct copying *in, struct error *err)
     if (count > 0 && !in->from->refresh) {
         return error_set(err, STATUS_ALREADY_EXISTS, "Volume by that name already exists");
     }
-    return in->task.refreshed != in->task.source
-               ? STATUS_OK
-               : error_set(err, STATUS_INVALID_ARGUMENT, "A volume cannot be a copy of itself");
+    return in->task.refreshed != in->task.source ? STATUS_OK
+                                                 : error_invalid(err, "source", "A volume cannot be a copy of itself");
 }
 
 /* `inherited`: the settings of the source, or of its snapshot. A refresh learns only when it runs which snapshots it
@@ -144,7 +143,7 @@ static int plan_request(struct sql *sql, void *ud, struct error *err)
                                                                           : source->description);
     in->task.settings = settings;
     if (!str_empty(in->request->content_type) && strcmp(in->request->content_type, volume_content(source)) != 0) {
-        return error_set(err, STATUS_INVALID_ARGUMENT, "The source is of content type \"%s\"", volume_content(source));
+        return error_invalid(err, "source", "The source is of content type \"%s\"", volume_content(source));
     }
     if (find_place(sql, in, err) != STATUS_OK) {
         return (int)err->code;
@@ -219,7 +218,7 @@ int volume_copy(struct rpc_call *call, const Request *request, Covey__V1__Operat
         .arena = rpc_arena(call), .request = request, .caller = rpc_caller(call), .from = request->source};
     in.offered = strcmp(in.from->type, "migration") == 0;
     if (str_empty(in.from->name) && !in.offered) {
-        return error_set(err, STATUS_INVALID_ARGUMENT, "No source volume name supplied");
+        return error_invalid(err, "source.name", "No source volume name supplied");
     }
     if (target_resolve(the_daemon, request->target, &in.member, err) != STATUS_OK ||
         target_resolve(the_daemon, in.from->location, &in.from_member, err) != STATUS_OK ||

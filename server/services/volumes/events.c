@@ -38,7 +38,7 @@ int volume_about(uint64_t member, const Covey__Internal__V1__VolumeSpec *volume,
     Covey__Internal__V1__VolumeDescription *answer = NULL;
     *about = NULL;
     if (!member_online(the_daemon, member)) {
-        return error_set(err, STATUS_UNAVAILABLE, "The member of the volume is offline");
+        return error_because(err, CAUSE_MEMBER_OFFLINE, STATUS_UNAVAILABLE, "The member of the volume is offline");
     }
     int status = agent_get_volume_description(to_agent(member, arena, ABOUT_MS), volume, &answer, err);
     if (status == STATUS_OK) {

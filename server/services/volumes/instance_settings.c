@@ -23,12 +23,12 @@ static int check_keys(const struct settings *next, struct error *err)
     for (size_t i = 0; i < next->count; i++) {
         const char *key = next->items[i].key;
         if (strcmp(key, "size") == 0) {
-            return error_set(err, STATUS_INVALID_ARGUMENT,
-                             "Instance volume \"size\" property cannot be changed: set it on the instance's root disk");
+            return error_invalid(
+                err, "config.size",
+                "Instance volume \"size\" property cannot be changed: set it on the instance's root disk");
         }
         if (!str_prefix(key, "user.")) {
-            return error_set(err, STATUS_INVALID_ARGUMENT, "Invalid option for the volume of an instance: \"%.200s\"",
-                             key);
+            return error_invalid(err, "config", "Invalid option for the volume of an instance: \"%.200s\"", key);
         }
     }
     return volume_config_check(next, err);
@@ -112,8 +112,8 @@ static int write_snapshot(struct sql *sql, void *ud, struct buf *result, struct 
         return (int)err->code;
     }
     if (request->expires_at != NULL && in->expires_ns != was.expires_ns) {
-        return error_set(err, STATUS_INVALID_ARGUMENT,
-                         "\"expires_at\" cannot be changed here: set it on the instance's snapshot");
+        return error_invalid(err, "expires_at",
+                             "\"expires_at\" cannot be changed here: set it on the instance's snapshot");
     }
     return mask_has(request->update_mask, "description")
                ? volume_settings_write(sql, volume->id, request->name, &was.config, request->description, err)

@@ -62,7 +62,8 @@ int volume_check_not_moving(struct sql *sql, const struct volume *volume, const 
     if (!moving) {
         return STATUS_OK;
     }
-    return error_set(err, STATUS_FAILED_PRECONDITION, "Storage volume is busy running a \"move\" operation");
+    return error_because(err, CAUSE_IN_PROGRESS, STATUS_FAILED_PRECONDITION,
+                         "Storage volume is busy running a \"move\" operation");
 }
 
 /* The caller fills in the fields of `admission` that describe the request. */

@@ -214,7 +214,7 @@ static int check_source(const Covey__V1__StorageVolumeSource *source, const stru
         return STATUS_OK;
     }
     if (!str_empty(source->mode) && strcmp(source->mode, "pull") != 0) {
-        return error_choice(err, "pull push", "source: unknown mode \"%.64s\"", source->mode);
+        return error_invalid_choice(err, "source.mode", "pull push", "source: unknown mode \"%.64s\"", source->mode);
     }
     return migration_check_pull(source->operation, source->n_secrets, err);
 }
@@ -245,7 +245,8 @@ int volume_receive(struct rpc_call *call, const Request *request, uint64_t membe
         return (int)err->code;
     }
     if (!member_online(the_daemon, in.member)) {
-        return error_set(err, STATUS_UNAVAILABLE, "Cluster member %s is offline", request->target);
+        return error_because(err, CAUSE_MEMBER_OFFLINE, STATUS_UNAVAILABLE, "Cluster member %s is offline",
+                             request->target);
     }
     if (is_pushed(request)) {
         source.secrets = migration_new_secrets(&covey__v1__storage_volume_source__secrets_entry__descriptor,

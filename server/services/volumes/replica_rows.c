@@ -19,9 +19,9 @@ int replica_states_require(struct sql *sql, struct error *err)
 {
     bool known = false;
     const int status = replica_states_known(sql, &known, err);
-    return status != STATUS_OK || known
-               ? status
-               : error_set(err, STATUS_FAILED_PRECONDITION, "Wait for other cluster nodes to upgrade their versions");
+    return status != STATUS_OK || known ? status
+                                        : error_because(err, CAUSE_UPGRADE_PENDING, STATUS_FAILED_PRECONDITION,
+                                                        "Wait for other cluster nodes to upgrade their versions");
 }
 
 int replica_evidence_known(struct sql *sql, bool *known, struct error *err)

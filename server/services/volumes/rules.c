@@ -19,7 +19,7 @@ int volume_name_check(const char *name, struct error *err)
     } else if (strcmp(name, ".") == 0 || strcmp(name, "..") == 0 || !str_plain(name)) {
         why = "cannot be \".\" or \"..\" or have control characters";
     }
-    return why == NULL ? STATUS_OK : error_set(err, STATUS_INVALID_ARGUMENT, "Invalid volume name: %s", why);
+    return why == NULL ? STATUS_OK : error_invalid(err, "name", "Invalid volume name: %s", why);
 }
 
 int volume_type_check(const char *type, struct error *err)
@@ -30,7 +30,8 @@ int volume_type_check(const char *type, struct error *err)
             return STATUS_OK;
         }
     }
-    return error_choice(err, "custom container image virtual-machine", "Invalid storage volume type name: %.64s", type);
+    return error_invalid_choice(err, "type", "custom container image virtual-machine",
+                                "Invalid storage volume type name: %.64s", type);
 }
 
 bool volume_type_is_root(const char *type)
@@ -43,15 +44,15 @@ int volume_has_rows(const char *type, struct error *err)
     int status = volume_type_check(type, err);
     return status != STATUS_OK || strcmp(type, "custom") == 0 || volume_type_is_root(type)
                ? status
-               : error_set(err, STATUS_NOT_FOUND, "Storage pool volume not found");
+               : error_because(err, CAUSE_NO_VOLUME, STATUS_NOT_FOUND, "Storage pool volume not found");
 }
 
 int volume_changeable(const char *type, struct error *err)
 {
     return strcmp(type, "custom") == 0
                ? STATUS_OK
-               : error_set(err, STATUS_INVALID_ARGUMENT,
-                           "Storage volumes of type \"%.64s\" cannot be changed with the storage API", type);
+               : error_invalid(err, "type", "Storage volumes of type \"%.64s\" cannot be changed with the storage API",
+                               type);
 }
 
 bool volume_key_supported(const char *key, const char *driver)
@@ -64,7 +65,7 @@ bool volume_key_supported(const char *key, const char *driver)
 int volume_config_check(const struct settings *config, struct error *err)
 {
     if (config->count > SETTINGS_MAX) {
-        return error_set(err, STATUS_INVALID_ARGUMENT, "Too many configuration keys (at most %d)", SETTINGS_MAX);
+        return error_invalid(err, "config", "Too many configuration keys (at most %d)", SETTINGS_MAX);
     }
     for (size_t i = 0; i < config->count; i++) {
         if (volume_key_check(config->items[i].key, config->items[i].value, err) != STATUS_OK) {
@@ -88,7 +89,7 @@ int volume_config_fits(const struct settings *config, const struct settings *bef
         const char *key = config->items[i].key;
         const struct config_key *known = key_find(&volume_keys, NULL, key);
         if (known != NULL && !key_has_variant(known, driver) && settings_get(before, key) == NULL) {
-            error_set(err, STATUS_INVALID_ARGUMENT, "Invalid option for volume: \"%.200s\"", key);
+            error_invalid(err, "config", "Invalid option for volume: \"%.200s\"", key);
             return key_hint_name(&volume_keys, driver, key, err);
         }
     }

@@ -246,8 +246,9 @@ static int check_selected(const char *zone, const struct buf *wire, struct error
     zone_records_select(&origin, wire, &selected, &omissions);
     buf_free(&selected);
     if (omissions.count > 0) {
-        return error_set(err, STATUS_INVALID_ARGUMENT,
-                         "Bad zone record entry: %s, or secondary servers would refuse the whole zone", omissions.rule);
+        return error_invalid(err, "entries",
+                             "Bad zone record entry: %s, or secondary servers would refuse the whole zone",
+                             omissions.rule);
     }
     return STATUS_OK;
 }
@@ -259,7 +260,7 @@ int zone_record_encode(const char *zone, const Covey__V1__NetworkZoneRecord *rec
         return (int)err->code;
     }
     if (record->n_entries > ENTRIES_MAX) {
-        return error_set(err, STATUS_INVALID_ARGUMENT, "A record has at most %d entries", ENTRIES_MAX);
+        return error_invalid(err, "entries", "A record has at most %d entries", ENTRIES_MAX);
     }
     struct dns_name owner;
     char *name = str_eq(record->name, "@") ? xstrdup(zone) : xasprintf("%s.%s", record->name, zone);
@@ -270,7 +271,8 @@ int zone_record_encode(const char *zone, const Covey__V1__NetworkZoneRecord *rec
         const size_t start = wire->len;
         if (encode_entry(&owner, entry, wire, err) != STATUS_OK ||
             check_beside(record, entry, wire, start, err) != STATUS_OK) {
-            return error_prefix(err, "Bad zone record entry %zu", i);
+            error_prefix(err, "Bad zone record entry %zu", i);
+            return error_field(err, "entries[%zu]", i);
         }
     }
     return check_selected(zone, wire, err);

@@ -31,10 +31,10 @@ static int load_usable(struct sql *sql, const struct network_change *network, co
     }
     const bool any_project = key->family == 0 && network->project_id == shared;
     if (status == STATUS_NOT_FOUND || (zone->project_id != network->project_id && !any_project)) {
-        return error_set(err, STATUS_INVALID_ARGUMENT, "Network zone \"%s\" doesn't exist", name);
+        return error_invalid(err, "config", "Network zone \"%s\" doesn't exist", name);
     }
     if (zone_reverse_family(name) != key->family) {
-        return error_set(err, STATUS_INVALID_ARGUMENT, "Network zone \"%s\" %s", name, key->rule);
+        return error_invalid(err, "config", "Network zone \"%s\" %s", name, key->rule);
     }
     return STATUS_OK;
 }
@@ -52,9 +52,9 @@ static int check_key(struct sql *sql, const struct network_change *network, cons
         }
         for (size_t i = 0; i < count; i++) {
             if (zones[i].project_id == zones[count].project_id) {
-                return error_set(err, STATUS_INVALID_ARGUMENT,
-                                 "Only one zone of each project may be named, but \"%s\" and \"%s\" share one",
-                                 zones[i].name, name);
+                return error_invalid(err, "config",
+                                     "Only one zone of each project may be named, but \"%s\" and \"%s\" share one",
+                                     zones[i].name, name);
             }
         }
     }

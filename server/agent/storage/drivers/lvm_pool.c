@@ -425,7 +425,7 @@ int lvm__check_space(const struct pool *pool, struct error *err)
         return STATUS_OK;
     if (lvm__space(pool, &used, &total, err))
         return err->code;
-    return used < total - total / 100
-               ? STATUS_OK
-               : error_set(err, STATUS_RESOURCE_EXHAUSTED, "No space left in storage pool \"%s\"", pool->spec->name);
+    return used < total - total / 100 ? STATUS_OK
+                                      : error_because(err, CAUSE_NO_SPACE, STATUS_RESOURCE_EXHAUSTED,
+                                                      "No space left in storage pool \"%s\"", pool->spec->name);
 }

@@ -70,8 +70,8 @@ int zfs__run(const struct pool *pool, const char *const argv[], struct error *er
     if (status) {
         const int64_t available = property_bytes("available", zfs__root(pool->host, pool->spec));
         if (available >= 0 && available < FULL_BYTES)
-            status =
-                error_set(err, STATUS_RESOURCE_EXHAUSTED, "No space left in storage pool \"%s\"", pool->spec->name);
+            status = error_because(err, CAUSE_NO_SPACE, STATUS_RESOURCE_EXHAUSTED,
+                                   "No space left in storage pool \"%s\"", pool->spec->name);
     }
     return status;
 }

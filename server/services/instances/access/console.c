@@ -60,7 +60,7 @@ static const struct op_kind console_kind = {.type = KIND_CONSOLE,
 static int check_request(const Covey__V1__ConsoleInstanceRequest *request, struct error *err)
 {
     if (!str_empty(request->type) && !str_eq(request->type, "console") && !str_eq(request->type, "vga")) {
-        return error_choice(err, "console vga", "Unknown console type \"%.100s\"", request->type);
+        return error_invalid_choice(err, "type", "console vga", "Unknown console type \"%.100s\"", request->type);
     }
     bool fits =
         request->width >= 0 && request->height >= 0 && request->width <= UINT16_MAX && request->height <= UINT16_MAX;
@@ -83,7 +83,7 @@ int console_instance(struct rpc_call *call, const Covey__V1__ConsoleInstanceRequ
     }
     stored.screen = str_eq(request->type, "vga");
     if (stored.screen && instance->type != INSTANCE_TYPE_MACHINE) {
-        return error_set(err, STATUS_INVALID_ARGUMENT, "VGA console is only supported by virtual machines");
+        return error_invalid(err, "type", "VGA console is only supported by virtual machines");
     }
     int checks = session_check_running(instance, spec, arena, err);
     session_secrets(&secrets, true, arena);

@@ -86,7 +86,7 @@ static int select_offset(const Covey__V1__InstanceConsoleLogRequest *request, co
     int64_t lines = -1;
     if (!str_empty(request->tail) && !str_eq(request->tail, "all") &&
         parse_i64(request->tail, 0, INT64_MAX, &lines) != 0) {
-        return error_set(err, STATUS_INVALID_ARGUMENT, "tail: must be a number of lines, or \"all\"");
+        return error_invalid(err, "tail", "tail: must be a number of lines, or \"all\"");
     }
     if (request->since < 0 || request->position < 0) {
         return error_set(err, STATUS_INVALID_ARGUMENT, "%s: must not be negative",

@@ -29,13 +29,15 @@ int session_check_running(const struct instance *instance, const Covey__Internal
 {
     int64_t code = instance_live_status(instance, spec, arena);
     if (code == CODE_FROZEN) {
-        return error_set(err, STATUS_FAILED_PRECONDITION, "Instance is frozen");
+        return error_because(err, CAUSE_NOT_RUNNING, STATUS_FAILED_PRECONDITION, "Instance is frozen");
     }
     if (code == CODE_ERROR) { /* it may be running */
         return error_set(err, STATUS_UNAVAILABLE, "The state of the instance is not known: see cluster member %s",
                          instance->member_name);
     }
-    return code_alive(code) ? STATUS_OK : error_set(err, STATUS_FAILED_PRECONDITION, "Instance is not running");
+    return code_alive(code)
+               ? STATUS_OK
+               : error_because(err, CAUSE_NOT_RUNNING, STATUS_FAILED_PRECONDITION, "Instance is not running");
 }
 
 static void on_cancel(struct op *op, void *ud)

@@ -92,10 +92,10 @@ static bool same_address(const struct claim *a, const struct claim *b)
 
 static int refuse(const struct claim *claim, struct error *err)
 {
-    return error_set(err, STATUS_INVALID_ARGUMENT,
-                     "Invalid devices: Device validation failed for \"%s\": %s address \"%s\" already defined on "
-                     "another NIC",
-                     claim->device, is_mac(claim) ? "MAC" : "IP", claim->value);
+    return error_invalid(err, "devices",
+                         "Invalid devices: Device validation failed for \"%s\": %s address \"%s\" already defined on "
+                         "another NIC",
+                         claim->device, is_mac(claim) ? "MAC" : "IP", claim->value);
 }
 
 /* Instances that may have the address, through their own devices, their profiles or a volatile key. */

@@ -35,7 +35,7 @@ int admission_check_size(size_t key_count, void *device_entries, size_t device_c
                          struct error *err)
 {
     if (profile_count > INSTANCE_PROFILES_MAX) {
-        return error_set(err, STATUS_INVALID_ARGUMENT, "Too many profiles (at most %d)", INSTANCE_PROFILES_MAX);
+        return error_invalid(err, "profiles", "Too many profiles (at most %d)", INSTANCE_PROFILES_MAX);
     }
     return spec_check_maps(key_count, device_entries, device_count, err);
 }
@@ -172,8 +172,8 @@ static int check_device_set(const struct check *check, struct error *err)
         return admission->now == NULL && err->cause == CAUSE_NO_ROOT_DISK ? instance_no_root(err) : (int)err->code;
     }
     if (admission->now != NULL && !admission->root_may_move && !str_eq(root_pool(check->expanded), root_pool(next))) {
-        return error_set(err, STATUS_INVALID_ARGUMENT, "Cannot update root disk device pool name to \"%.128s\"",
-                         root_pool(next) != NULL ? root_pool(next) : "");
+        return error_invalid(err, "devices", "Cannot update root disk device pool name to \"%.128s\"",
+                             root_pool(next) != NULL ? root_pool(next) : "");
     }
     return STATUS_OK;
 }
@@ -277,9 +277,10 @@ static int check_snapshots(const struct check *check, struct error *err)
         !restriction_blocks(&check->rules, "restricted.snapshots")) {
         return STATUS_OK;
     }
-    return error_set(err, STATUS_PERMISSION_DENIED,
-                     "Project \"%s\" doesn't allow for snapshot creation: leave the snapshots out with --instance-only",
-                     admission->next->project);
+    return error_because(
+        err, CAUSE_RESTRICTED, STATUS_PERMISSION_DENIED,
+        "Project \"%s\" doesn't allow for snapshot creation: leave the snapshots out with --instance-only",
+        admission->next->project);
 }
 
 static int check_restrictions(const struct check *check, struct error *err)

@@ -47,12 +47,12 @@ static int check_counts(const struct device_set *changed, const struct device_se
         size_t max;
     } buses[] = {{"sata", MACHINE_SATA_DRIVES_MAX}, {"usb", MACHINE_USB_DRIVES_MAX}};
     if (count_with(changed, "type", "tpm") > 0 && count_with(all, "type", "tpm") > 1) {
-        return error_set(err, STATUS_INVALID_ARGUMENT, "A virtual machine can have only one device of type tpm");
+        return error_invalid(err, "devices", "A virtual machine can have only one device of type tpm");
     }
     for (size_t i = 0; i < sizeof buses / sizeof *buses; i++) {
         if (count_with(all, "io.bus", buses[i].bus) > buses[i].max) {
-            return error_set(err, STATUS_INVALID_ARGUMENT,
-                             "A virtual machine can have at most %zu disks with io.bus=%s", buses[i].max, buses[i].bus);
+            return error_invalid(err, "devices", "A virtual machine can have at most %zu disks with io.bus=%s",
+                                 buses[i].max, buses[i].bus);
         }
     }
     return STATUS_OK;

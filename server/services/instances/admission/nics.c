@@ -26,8 +26,7 @@ int instance_nic_hwaddr(struct sql *sql, const struct instance *instance, struct
     }
     *out = settings_get(&filled.config, key);
     if (*out == NULL) {
-        return error_set(err, STATUS_INVALID_ARGUMENT, "Option \"hwaddr\" of device \"%s\" is not a MAC address",
-                         nic->name);
+        return error_invalid(err, "devices", "Option \"hwaddr\" of device \"%s\" is not a MAC address", nic->name);
     }
     settings_set(generated, key, *out, arena);
     return STATUS_OK;

@@ -133,15 +133,15 @@ static int check_request(const Covey__V1__CreateInstanceRequest *request, struct
         return (int)err->code;
     }
     if (!instance_type_valid(request->type)) {
-        return error_choice(err, INSTANCE_TYPE_NAMES, "Invalid instance type");
+        return error_invalid_choice(err, "type", INSTANCE_TYPE_NAMES, "Invalid instance type");
     }
     /* Clients repeat the field of the instance that they copy. The copy boots. */
     const char *source = request->source != NULL ? request->source->type : "";
     if (request->stateful && !str_eq(source, "copy") && !str_eq(source, "migration")) {
-        return error_set(err, STATUS_INVALID_ARGUMENT, "A new instance has no saved state, so it cannot be stateful");
+        return error_invalid(err, "stateful", "A new instance has no saved state, so it cannot be stateful");
     }
     if (!str_empty(request->architecture) && architecture_id(request->architecture) == 0) {
-        error_set(err, STATUS_INVALID_ARGUMENT, "Architecture isn't supported: \"%.64s\"", request->architecture);
+        error_invalid(err, "architecture", "Architecture isn't supported: \"%.64s\"", request->architecture);
         return architecture_hint(err);
     }
     return source_check(request->source, err);
@@ -151,7 +151,7 @@ static int check_placement_request(struct creation *work, struct error *err)
 {
     const Covey__V1__CreateInstanceRequest *request = work->request;
     if (!str_empty(request->target) && !work->clustered) {
-        return error_set(err, STATUS_INVALID_ARGUMENT, "Target only allowed when clustered");
+        return error_because(err, CAUSE_NOT_CLUSTERED, STATUS_INVALID_ARGUMENT, "Target only allowed when clustered");
     }
     if (creation_set_target(work, err) != STATUS_OK) {
         return (int)err->code;
@@ -163,7 +163,7 @@ static int check_placement_request(struct creation *work, struct error *err)
         return error_set(err, STATUS_PERMISSION_DENIED, "scriptlet: only administrators can try one");
     }
     if (!str_empty(request->scriptlet) && !request->dry_run) {
-        return error_set(err, STATUS_INVALID_ARGUMENT, "scriptlet: only a dry run can try one");
+        return error_invalid(err, "scriptlet", "scriptlet: only a dry run can try one");
     }
     return STATUS_OK;
 }

@@ -70,7 +70,7 @@ static int check_uuid(struct sql *sql, int64_t id, const char *uuid, struct erro
 {
     int64_t holders = 0;
     if (!uuid_valid(uuid)) {
-        return error_set(err, STATUS_INVALID_ARGUMENT, "volatile.uuid: \"%.64s\" is not a UUID", uuid);
+        return error_invalid(err, "config.volatile.uuid", "volatile.uuid: \"%.64s\" is not a UUID", uuid);
     }
     if (sql_get_int(sql, &holders, err,
                     "SELECT count(*) FROM instances_config WHERE key = 'volatile.uuid' AND value = ?1"

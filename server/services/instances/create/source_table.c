@@ -32,18 +32,18 @@ int source_check(const Covey__V1__InstanceSource *source, struct error *err)
 {
     const struct instance_source *found = source_find(source);
     if (found == NULL || found == &source_backup || found == &source_disks) {
-        return error_choice(err, "image copy migration none", "Unknown source type %.64s",
-                            source != NULL ? source->type : "");
+        return error_invalid_choice(err, "source.type", "image copy migration none", "Unknown source type %.64s",
+                                    source != NULL ? source->type : "");
     }
     if (source->keep_identity && found != &source_migration && found != &source_placeholder) {
-        return error_set(err, STATUS_INVALID_ARGUMENT,
-                         "source.keep_identity: only a migration or an empty instance can set it");
+        return error_invalid(err, "source.keep_identity",
+                             "source.keep_identity: only a migration or an empty instance can set it");
     }
     if (found == &source_placeholder && (source->n_snapshots > 0 || source->hard_links.len > 0)) {
-        return error_set(err, STATUS_INVALID_ARGUMENT, "source.snapshots and source.hard_links need a migration");
+        return error_invalid(err, "source", "source.snapshots and source.hard_links need a migration");
     }
     if (!source->keep_identity && (source->n_snapshots > 0 || source->hard_links.len > 0)) {
-        return error_set(err, STATUS_INVALID_ARGUMENT, "source.snapshots and source.hard_links need keep_identity");
+        return error_invalid(err, "source", "source.snapshots and source.hard_links need keep_identity");
     }
     return found->check != NULL ? found->check(source, err) : STATUS_OK;
 }

@@ -87,7 +87,9 @@ static int name_member(struct sql *sql, struct arena *arena, struct instance *th
     int status = sql_get_text(sql, &name, err, "SELECT name FROM nodes WHERE id = ?1", "i", (int64_t)there->member);
     there->member_name = arena_strdup(arena, name != NULL ? name : "");
     free(name);
-    return status == STATUS_NOT_FOUND ? error_set(err, STATUS_NOT_FOUND, "Cluster member not found") : status;
+    return status == STATUS_NOT_FOUND
+               ? error_because(err, CAUSE_NO_MEMBER, STATUS_NOT_FOUND, "Cluster member not found")
+               : status;
 }
 
 static int apply_request(struct sql *sql, const struct instance *now, const Covey__Internal__V1__MoveRequest *more,

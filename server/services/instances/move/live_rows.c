@@ -69,7 +69,8 @@ int live_row_add(struct sql *sql, const char *id, const struct instance *instanc
         return (int)err->code;
     }
     if (!known) {
-        return error_set(err, STATUS_FAILED_PRECONDITION, "Wait for other cluster nodes to upgrade their versions");
+        return error_because(err, CAUSE_UPGRADE_PENDING, STATUS_FAILED_PRECONDITION,
+                             "Wait for other cluster nodes to upgrade their versions");
     }
     return sql_exec(sql, err,
                     "INSERT INTO live_moves (id, instance_id, project, name, source_id, target_id, source_volume,"

@@ -100,7 +100,7 @@ static int read_placement(struct sql *sql, void *ud, struct error *err)
     status = sql_get_int(sql, &id, err, "SELECT id FROM instances WHERE project_id = ?1 AND name = ?2", "is", project,
                          in->name);
     if (status == STATUS_NOT_FOUND) {
-        return error_set(err, STATUS_NOT_FOUND, "Instance not found");
+        return error_because(err, CAUSE_NO_INSTANCE, STATUS_NOT_FOUND, "Instance not found");
     }
     if (status != STATUS_OK) {
         return status;

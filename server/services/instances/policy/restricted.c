@@ -68,9 +68,9 @@ static bool is_low_level_of_machines(const char *key)
 static int forbid_setting(const struct restricted_subject *subject, const struct setting *setting, const char *why,
                           struct error *err)
 {
-    return error_set(err, STATUS_PERMISSION_DENIED,
-                     "Invalid value \"%.64s\" for config \"%s\" on %s \"%s\" of project \"%s\": %s", setting->value,
-                     setting->key, kind_of(subject), subject->name, subject->project, why);
+    return error_because(err, CAUSE_RESTRICTED, STATUS_PERMISSION_DENIED,
+                         "Invalid value \"%.64s\" for config \"%s\" on %s \"%s\" of project \"%s\": %s", setting->value,
+                         setting->key, kind_of(subject), subject->name, subject->project, why);
 }
 
 /* Whether a list like "1000, 2000-2999" has all ids of the range. */
@@ -95,9 +95,10 @@ static int check_ids(const struct restricted_subject *subject, const char *lines
     for (size_t i = 0; i < ranges.count && status == STATUS_OK; i++) {
         const char *key = ranges.items[i].group ? "restricted.idmap.gid" : "restricted.idmap.uid";
         if (!covers(restriction_value(subject->rules, key), &ranges.items[i])) {
-            status = error_set(err, STATUS_PERMISSION_DENIED,
-                               "Use of low-level \"raw.idmap\" element %zu on %s \"%s\" of project \"%s\" is forbidden",
-                               i, kind_of(subject), subject->name, subject->project);
+            status =
+                error_because(err, CAUSE_RESTRICTED, STATUS_PERMISSION_DENIED,
+                              "Use of low-level \"raw.idmap\" element %zu on %s \"%s\" of project \"%s\" is forbidden",
+                              i, kind_of(subject), subject->name, subject->project);
         }
     }
     id_ranges_free(&ranges);
@@ -106,9 +107,9 @@ static int check_ids(const struct restricted_subject *subject, const char *lines
 
 static int forbid_low_level(const struct restricted_subject *subject, const char *key, struct error *err)
 {
-    return error_set(err, STATUS_PERMISSION_DENIED,
-                     "Use of low-level config \"%s\" on %s \"%s\" of project \"%s\" is forbidden", key,
-                     kind_of(subject), subject->name, subject->project);
+    return error_because(err, CAUSE_RESTRICTED, STATUS_PERMISSION_DENIED,
+                         "Use of low-level config \"%s\" on %s \"%s\" of project \"%s\" is forbidden", key,
+                         kind_of(subject), subject->name, subject->project);
 }
 
 /* The keys of containers have no effect on a machine, except for those that both types have. */
@@ -254,8 +255,9 @@ static const char *forbidden_device(const struct restricted_subject *subject, co
 
 static int forbid_device(const struct restricted_subject *subject, const char *name, const char *why, struct error *err)
 {
-    return error_set(err, STATUS_PERMISSION_DENIED, "Invalid device \"%s\" on %s \"%s\" of project \"%s\": %s", name,
-                     kind_of(subject), subject->name, subject->project, why);
+    return error_because(err, CAUSE_RESTRICTED, STATUS_PERMISSION_DENIED,
+                         "Invalid device \"%s\" on %s \"%s\" of project \"%s\": %s", name, kind_of(subject),
+                         subject->name, subject->project, why);
 }
 
 int restricted_check(const struct restricted_subject *subject, const struct spec *before, const struct spec *spec,
@@ -361,9 +363,10 @@ int restricted_check_volatile(const struct restricted_subject *subject, const st
     for (size_t i = 0; i < next->count && restriction_blocks(subject->rules, low_level_rule(subject)); i++) {
         const char *key = next->items[i].key, *stored = settings_get(now, key);
         if (is_protected(key) && !str_eq(stored, next->items[i].value)) {
-            return error_set(err, STATUS_PERMISSION_DENIED, "%s \"%s\" on %s \"%s\" in project \"%s\" is forbidden",
-                             stored != NULL ? "Changing" : "Setting", key, kind_of(subject), subject->name,
-                             subject->project);
+            return error_because(err, CAUSE_RESTRICTED, STATUS_PERMISSION_DENIED,
+                                 "%s \"%s\" on %s \"%s\" in project \"%s\" is forbidden",
+                                 stored != NULL ? "Changing" : "Setting", key, kind_of(subject), subject->name,
+                                 subject->project);
         }
     }
     return STATUS_OK;

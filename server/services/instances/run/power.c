@@ -34,7 +34,7 @@ static int read_derived(struct sql *sql, int64_t instance, struct power *out, st
     if (sql_done(s, err) != STATUS_OK) {
         return (int)err->code;
     }
-    return found ? STATUS_OK : error_set(err, STATUS_NOT_FOUND, "Instance not found");
+    return found ? STATUS_OK : error_because(err, CAUSE_NO_INSTANCE, STATUS_NOT_FOUND, "Instance not found");
 }
 
 int power_read(struct sql *sql, int64_t instance, struct arena *arena, struct power *out, struct error *err)
@@ -63,7 +63,7 @@ int power_read(struct sql *sql, int64_t instance, struct arena *arena, struct po
     if (sql_done(s, err) != STATUS_OK) {
         return (int)err->code;
     }
-    return found ? STATUS_OK : error_set(err, STATUS_NOT_FOUND, "Instance not found");
+    return found ? STATUS_OK : error_because(err, CAUSE_NO_INSTANCE, STATUS_NOT_FOUND, "Instance not found");
 }
 
 /* A stop of an instance that is at rest begins a generation too, but its current replicas stay current. */

@@ -88,7 +88,7 @@ int instance_set_ready(struct rpc_call *call, const struct instance *instance,
     }
     struct ready_change change = {instance, answer->pid, ready};
     if (change.pid <= 0) {
-        return error_set(err, STATUS_FAILED_PRECONDITION, "Instance is not running");
+        return error_because(err, CAUSE_NOT_RUNNING, STATUS_FAILED_PRECONDITION, "Instance is not running");
     }
     if (ready && instance_is_ready(instance) && is_ready_init(instance->id, change.pid)) {
         return STATUS_OK;

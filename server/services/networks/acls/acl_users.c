@@ -255,8 +255,8 @@ static int check_subject(const struct acl_subject *subject, void *ud, struct err
                          "it must be an address, a subnet or a range, or the name of an existing ACL");
     }
     if (!check->has_ovn) { /* An older member would refuse all rules. */
-        return error_set(err, STATUS_FAILED_PRECONDITION,
-                         "Named subjects require all cluster members to be upgraded first");
+        return error_because(err, CAUSE_UPGRADE_PENDING, STATUS_FAILED_PRECONDITION,
+                             "Named subjects require all cluster members to be upgraded first");
     }
     return check->on_bridge ? refuse_on_bridge(subject, NULL, err) : STATUS_OK;
 }

@@ -526,7 +526,8 @@ int addresses_store_nics(struct sql *sql, const struct instance_nics *instance, 
         }
         if ((old != NULL && old->is_ovn && read_options(sql, old, arena, err) != STATUS_OK) ||
             store_nic(sql, instance, nic, old, conflicts, arena, err) != STATUS_OK) {
-            return error_prefix(err, "Invalid devices: Device validation failed for \"%s\"", nic->device->name);
+            error_prefix(err, "Invalid devices: Device validation failed for \"%s\"", nic->device->name);
+            return error_field(err, "devices.%s", nic->device->name);
         }
     }
     return follow_in_networks(sql, instance, &rows, err);

@@ -188,8 +188,8 @@ static int check_claims(struct sql *sql, const struct device_settings *was, cons
 
 static int refuse_missing(const char *name, struct error *err)
 {
-    return error_set(err, STATUS_INVALID_ARGUMENT, "Error loading network config for \"%.64s\": Network not found",
-                     name);
+    return error_because(err, CAUSE_NO_NETWORK, STATUS_INVALID_ARGUMENT,
+                         "Error loading network config for \"%.64s\": Network not found", name);
 }
 
 static int check_nic(struct sql *sql, int64_t project, const struct device_settings *was,
@@ -232,6 +232,7 @@ int networks_check_devices(struct sql *sql, int64_t project, const struct device
         const struct device_settings *was = before != NULL ? devices_find(before, device->name) : NULL;
         if (is_nic(device) && check_nic(sql, project, was, device, &arena, &refusal) != STATUS_OK) {
             *err = refusal;
+            error_field(err, "devices.%s", device->name);
             error_prefix(err, "Invalid devices: Device validation failed for \"%s\"", device->name);
         }
     }
@@ -268,7 +269,8 @@ int networks_check_foreign(struct sql *sql, int64_t project, const struct device
         }
         if (known == 0) {
             refuse_missing(name, err);
-            return error_prefix(err, "Invalid devices: Device validation failed for \"%s\"", device->name);
+            error_prefix(err, "Invalid devices: Device validation failed for \"%s\"", device->name);
+            return error_field(err, "devices.%s", device->name);
         }
     }
     return STATUS_OK;
@@ -364,7 +366,8 @@ int networks_check_beside(struct sql *sql, const char *name, const struct device
             if (other != device && share_segment(device, other) &&
                 (share_dns_server(sql, ours.project, device, others.project, other, &shared, err) != STATUS_OK ||
                  (shared && refuse_name(name, err) != STATUS_OK))) {
-                return error_prefix(err, "Invalid devices: Device validation failed for \"%s\"", device->name);
+                error_prefix(err, "Invalid devices: Device validation failed for \"%s\"", device->name);
+                return error_field(err, "devices.%s", device->name);
             }
         }
     }

@@ -61,15 +61,15 @@ static int check_members_know_key(struct sql *sql, struct error *err)
                     (int64_t)MEMBER_PENDING, (int64_t)API_LEVEL) != STATUS_OK) {
         return (int)err->code;
     }
-    return older > 0 ? error_set(err, STATUS_FAILED_PRECONDITION,
-                                 "The key \"" FAILOVER_KEY "\" requires all cluster members to be upgraded first")
+    return older > 0 ? error_because(err, CAUSE_UPGRADE_PENDING, STATUS_FAILED_PRECONDITION,
+                                     "The key \"" FAILOVER_KEY "\" requires all cluster members to be upgraded first")
                      : STATUS_OK;
 }
 
 static int refuse(const char *address, const char *reason, struct error *err)
 {
-    return error_set(err, STATUS_INVALID_ARGUMENT, "Cannot set \"" FAILOVER_KEY "\": the listen address %s %s", address,
-                     reason);
+    return error_invalid(err, "config.failover", "Cannot set \"" FAILOVER_KEY "\": the listen address %s %s", address,
+                         reason);
 }
 
 /* A member that is offline answers no probe. */
@@ -90,14 +90,14 @@ static int check_new_address(struct sql *sql, const struct stored_network *netwo
     struct subnet address;
     struct subnet subnet;
     if (!network->driver->spans_cluster || network->driver->logical) {
-        return error_set(err, STATUS_INVALID_ARGUMENT,
-                         "Cannot set \"" FAILOVER_KEY "\": the network must have bridge.mode=overlay");
+        return error_invalid(err, "config.failover",
+                             "Cannot set \"" FAILOVER_KEY "\": the network must have bridge.mode=overlay");
     }
     if (next->member != 0) {
         return refuse(next->address, "belongs to one member; create it without a target", err);
     }
     if (packet_address_parse(next->address, &address) != 0) {
-        return error_set(err, STATUS_INVALID_ARGUMENT, "Invalid listen address \"%.64s\"", next->address);
+        return error_invalid(err, "listen_address", "Invalid listen address \"%.64s\"", next->address);
     }
     const char *own = settings_get(&network->config, address.family == AF_INET ? "ipv4.address" : "ipv6.address");
     if (own != NULL && subnet_parse(own, &subnet) == 0 && subnet_contains(&subnet, &address)) {

@@ -224,7 +224,8 @@ int proxy_ports_check_devices(struct sql *sql, uint64_t member, const struct dev
         struct proxy_address listen;
         if (find_host_address(&changed.items[i], &listen) &&
             check_device(sql, member, stored, &listen, arena, err) != STATUS_OK) {
-            return error_prefix(err, "Invalid devices: Device validation failed for \"%s\"", changed.items[i].name);
+            error_prefix(err, "Invalid devices: Device validation failed for \"%s\"", changed.items[i].name);
+            return error_field(err, "devices.%s", changed.items[i].name);
         }
     }
     return STATUS_OK;

@@ -31,7 +31,7 @@ static int send_while_online(const struct agent_route *route, const char *servic
         *err = (struct error)ERROR_INIT; /* It may hold the error of an attempt that was repeated. */
     }
     if (status == STATUS_CANCELLED && !called_member_is_online()) {
-        return error_set(err, STATUS_UNAVAILABLE, "The cluster member went offline");
+        return error_because(err, CAUSE_MEMBER_OFFLINE, STATUS_UNAVAILABLE, "The cluster member went offline");
     }
     return status;
 }

@@ -24,8 +24,8 @@ int rules_need(struct sql *sql, struct error *err)
     int status = rules_known(sql, &known, err);
     return status != STATUS_OK || known
                ? status
-               : error_set(err, STATUS_UNAVAILABLE,
-                           "Network ACLs and forwards require all cluster members to be upgraded first");
+               : error_because(err, CAUSE_UPGRADE_PENDING, STATUS_UNAVAILABLE,
+                               "Network ACLs and forwards require all cluster members to be upgraded first");
 }
 
 int rules_need_upgrade(const char *what, struct error *err)
@@ -35,7 +35,8 @@ int rules_need_upgrade(const char *what, struct error *err)
     const bool upgraded = view->message->api_extensions >= API_LEVEL;
     view_unref(view);
     return upgraded ? STATUS_OK
-                    : error_set(err, STATUS_UNAVAILABLE, "%s require all cluster members to be upgraded first", what);
+                    : error_because(err, CAUSE_UPGRADE_PENDING, STATUS_UNAVAILABLE,
+                                    "%s require all cluster members to be upgraded first", what);
 }
 
 /* ---- content ---- */

@@ -86,7 +86,7 @@ static int check_project(struct sql *sql, void *ud, struct error *err)
         return (int)err->code;
     }
     if (own && !network->driver->logical) {
-        return error_set(err, STATUS_INVALID_ARGUMENT, "Network type does not support non-default projects");
+        return error_invalid(err, "type", "Network type does not support non-default projects");
     }
     return network->driver->logical ? STATUS_OK : network_check_host_name(sql, network->name, err);
 }
@@ -172,7 +172,7 @@ static int parse_request(const Covey__V1__CreateNetworkRequest *request, int64_t
 
 int network_refuse_target(struct error *err)
 {
-    return error_set(err, STATUS_INVALID_ARGUMENT, "Network type \"ovn\" does not support member specific config");
+    return error_invalid(err, "target", "Network type \"ovn\" does not support member specific config");
 }
 
 int network_create(struct rpc_call *call, const Covey__V1__CreateNetworkRequest *request, Covey__V1__Empty **response,
@@ -255,7 +255,7 @@ static int check_old(struct sql *sql, void *ud, struct error *err)
         return (int)err->code;
     }
     if (hidden) {
-        return error_set(err, STATUS_NOT_FOUND, "Network not found");
+        return error_because(err, CAUSE_NO_NETWORK, STATUS_NOT_FOUND, "Network not found");
     }
     if (find_old(sql, old, ERROR_IGNORED) == STATUS_OK && old->is_ovn) {
         return error_set(err, STATUS_ABORTED, "The network was replaced while it was being deleted");

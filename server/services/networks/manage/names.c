@@ -15,9 +15,9 @@ static int check_no_isolated_networks(struct sql *sql, struct error *err)
         return (int)err->code;
     }
     if (isolates && used > 0) {
-        return error_set(err, STATUS_INVALID_ARGUMENT,
-                         "Network name \"" OVN_NO_UPLINK
-                         "\" is reserved while OVN networks have network=" OVN_NO_UPLINK);
+        return error_invalid(err, "name",
+                             "Network name \"" OVN_NO_UPLINK
+                             "\" is reserved while OVN networks have network=" OVN_NO_UPLINK);
     }
     return STATUS_OK;
 }

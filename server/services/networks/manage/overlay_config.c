@@ -158,8 +158,8 @@ int overlay_complete_config(struct sql *sql, struct settings *config, struct are
         return (int)err->code;
     }
     if (!upgraded) {
-        return error_set(err, STATUS_FAILED_PRECONDITION,
-                         "bridge.mode=overlay requires all cluster members to be upgraded first");
+        return error_because(err, CAUSE_UPGRADE_PENDING, STATUS_FAILED_PRECONDITION,
+                             "bridge.mode=overlay requires all cluster members to be upgraded first");
     }
     if (settings_get(config, "overlay.id") == NULL && choose_vni(sql, config, arena, err) != STATUS_OK) {
         return (int)err->code;
@@ -176,17 +176,17 @@ static int check_tunnel_keys(struct sql *sql, const struct overlay *overlay, str
         return (int)err->code;
     }
     if (other != NULL) {
-        return error_set(err, STATUS_INVALID_ARGUMENT, "overlay.id %lld is already used by network \"%s\"",
-                         (long long)vni, other);
+        return error_invalid(err, "config.overlay.id", "overlay.id %lld is already used by network \"%s\"",
+                             (long long)vni, other);
     }
     if (find_port_conflict(sql, overlay->id, port, overlay_is_encrypted(overlay), arena, &other, err) != STATUS_OK) {
         return (int)err->code;
     }
     if (other != NULL) {
-        return error_set(err, STATUS_INVALID_ARGUMENT,
-                         "overlay.port %lld is also used by network \"%s\", but a network with overlay.encryption "
-                         "needs a port of its own",
-                         (long long)port, other);
+        return error_invalid(err, "config.overlay.port",
+                             "overlay.port %lld is also used by network \"%s\", but a network with overlay.encryption "
+                             "needs a port of its own",
+                             (long long)port, other);
     }
     return STATUS_OK;
 }
@@ -211,9 +211,9 @@ int overlay_tunnel_address(const char *configured, const char *cluster_address, 
     char host[SUBNET_TEXT_MAX];
     if (!str_empty(configured)) {
         if (address_parse(configured, out) != 0 || !is_unicast(out)) {
-            return error_set(err, STATUS_INVALID_ARGUMENT,
-                             "overlay.address \"%.64s\" must be a unicast address that other hosts can reach",
-                             configured);
+            return error_invalid(err, "config.overlay.address",
+                                 "overlay.address \"%.64s\" must be a unicast address that other hosts can reach",
+                                 configured);
         }
         return STATUS_OK;
     }
@@ -253,8 +253,9 @@ static int check_tunnel_end(const struct overlay *overlay, const struct tunnel_e
     const struct tunnel_end *end = &ends[index];
     if ((overlay->has_ipv4 && subnet_contains(&overlay->ipv4, &end->address)) ||
         (overlay->has_ipv6 && subnet_contains(&overlay->ipv6, &end->address))) {
-        return error_set(err, STATUS_INVALID_ARGUMENT,
-                         "The subnet of an overlay must not contain the tunnel address of member \"%s\"", end->member);
+        return error_invalid(err, "config",
+                             "The subnet of an overlay must not contain the tunnel address of member \"%s\"",
+                             end->member);
     }
     for (size_t i = 0; i < index; i++) {
         const bool mixed = ends[i].address.family != end->address.family;

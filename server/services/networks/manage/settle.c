@@ -62,8 +62,8 @@ static int check_members_know_keys(struct sql *sql, const struct network_change 
     if (!sql_next(row)) {
         return sql_done(row, err);
     }
-    status = error_set(err, STATUS_FAILED_PRECONDITION,
-                       "Config key \"%s\" requires all cluster members to be upgraded first", sql_text(row, 0));
+    status = error_because(err, CAUSE_UPGRADE_PENDING, STATUS_FAILED_PRECONDITION,
+                           "Config key \"%s\" requires all cluster members to be upgraded first", sql_text(row, 0));
     sql_done(row, ERROR_IGNORED);
     return status;
 }

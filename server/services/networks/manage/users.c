@@ -152,7 +152,7 @@ int network_unused_check(struct sql *sql, const struct stored_network *network, 
     if (users.count == 0) {
         return STATUS_OK;
     }
-    error_set(err, STATUS_FAILED_PRECONDITION, "The network is currently in use");
+    error_because(err, CAUSE_IN_USE, STATUS_FAILED_PRECONDITION, "The network is currently in use");
     return hint_users(sql, network, users.count, err);
 }
 

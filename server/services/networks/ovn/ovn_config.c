@@ -53,9 +53,9 @@ static int choose_uplink(struct sql *sql, int64_t project, const char *wanted, s
         return status;
     }
     if (wanted != NULL) {
-        return error_set(err, STATUS_INVALID_ARGUMENT,
-                         "Option \"network\" value \"%s\" is not one of the allowed uplink networks in project",
-                         wanted);
+        return error_invalid(err, "config.network",
+                             "Option \"network\" value \"%s\" is not one of the allowed uplink networks in project",
+                             wanted);
     }
     return error_set(err, STATUS_INVALID_ARGUMENT, "%s",
                      count == 0 ? "No allowed uplink networks in project" : "Option \"network\" is required");
@@ -174,8 +174,8 @@ static int settle_router(struct sql *sql, struct external_subnets *all, struct o
         const struct subnet *gateway = &network->uplink.gateway[family];
         char text[SUBNET_TEXT_MAX] = "";
         if (gateway->family != 0 && subnet_overlaps(gateway, &network->internal[family])) {
-            return error_set(err, STATUS_INVALID_ARGUMENT, "The subnet of \"%s\" overlaps with that of uplink \"%s\"",
-                             keys->address, network->uplink.name);
+            return error_invalid(err, "config", "The subnet of \"%s\" overlaps with that of uplink \"%s\"",
+                                 keys->address, network->uplink.name);
         }
         if (gateway->family != 0 && network->external[family].family == 0 &&
             allocate_address(sql, all, network, family, err) != STATUS_OK) {
@@ -221,9 +221,9 @@ static int check_router_addresses(struct sql *sql, struct ovn_network *network, 
             network->external[family] = (struct subnet){0};
         }
         if (value != NULL && !is_old && !has_valid_address(network, family)) {
-            return error_set(err, STATUS_INVALID_ARGUMENT,
-                             "\"%s\" must be in the subnet of uplink \"%s\" and outside its DHCP ranges", key,
-                             network->uplink.name);
+            return error_invalid(err, "config",
+                                 "\"%s\" must be in the subnet of uplink \"%s\" and outside its DHCP ranges", key,
+                                 network->uplink.name);
         }
         bool taken = false;
         if (value != NULL && !is_old &&
@@ -231,8 +231,7 @@ static int check_router_addresses(struct sql *sql, struct ovn_network *network, 
             return (int)err->code;
         }
         if (taken) {
-            return error_set(err, STATUS_INVALID_ARGUMENT, "\"%s\" is used by a NIC on uplink \"%s\"", key,
-                             network->uplink.name);
+            return error_invalid(err, "config", "\"%s\" is used by a NIC on uplink \"%s\"", key, network->uplink.name);
         }
     }
     return STATUS_OK;
@@ -268,9 +267,9 @@ static int check_hwaddr(struct sql *sql, const struct external_subnets *all, con
     }
     free(identity);
     if (users > 0) {
-        return error_set(err, STATUS_INVALID_ARGUMENT,
-                         "bridge.hwaddr \"%s\" is already used by a NIC or by another router on the uplink",
-                         network->hwaddr);
+        return error_invalid(err, "config.bridge.hwaddr",
+                             "bridge.hwaddr \"%s\" is already used by a NIC or by another router on the uplink",
+                             network->hwaddr);
     }
     return STATUS_OK;
 }
@@ -325,8 +324,8 @@ static int check_members_know_values(struct sql *sql, const struct settings *con
         unknown = settings_get(config, keys[i]) != NULL ? keys[i] : unknown;
     }
     if (!upgraded && unknown != NULL) {
-        return error_set(err, STATUS_FAILED_PRECONDITION,
-                         "Config key \"%s\" requires all cluster members to be upgraded first", unknown);
+        return error_because(err, CAUSE_UPGRADE_PENDING, STATUS_FAILED_PRECONDITION,
+                             "Config key \"%s\" requires all cluster members to be upgraded first", unknown);
     }
     return STATUS_OK;
 }

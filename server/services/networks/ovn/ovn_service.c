@@ -68,8 +68,8 @@ static int admit(struct sql *sql, const struct creation *in, int64_t *project, s
         return (int)err->code;
     }
     if (!known) {
-        return error_set(err, STATUS_FAILED_PRECONDITION,
-                         "OVN networks require all cluster members to be upgraded first");
+        return error_because(err, CAUSE_UPGRADE_PENDING, STATUS_FAILED_PRECONDITION,
+                             "OVN networks require all cluster members to be upgraded first");
     }
     settings_overlay(config, &in->config, in->arena); /* a copy, because a transaction may run twice */
     if (network_owner(sql, in->request->project, project, err) != STATUS_OK ||

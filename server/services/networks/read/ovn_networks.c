@@ -134,7 +134,7 @@ int ovn_network_load(struct sql *sql, int64_t id, struct arena *arena, struct ov
         return (int)err->code;
     }
     if (count != 1) {
-        return error_set(err, STATUS_NOT_FOUND, "Network not found");
+        return error_because(err, CAUSE_NO_NETWORK, STATUS_NOT_FOUND, "Network not found");
     }
     *out = *found;
     return STATUS_OK;
