@@ -204,8 +204,10 @@ static int set_mask(ProtobufCMessage *message, const json_t *mask, struct arena 
     int status = STATUS_OK;
     for (size_t i = 0; i < count && !status; i++) {
         const char *path = json_string_value(json_array_get(paths, i));
-        if (str_empty(path) || !codec_has_field(message->descriptor, path))
-            status = error_set(err, STATUS_INVALID_ARGUMENT, "update_mask: there is no field \"%s\"", path ? path : "");
+        /* Servers before 0.4 ignore an unknown field. */
+        const char *name = arena_strndup(arena, path ? path : "", path ? strcspn(path, ".") : 0);
+        if (!codec_has_field(message->descriptor, name) && !codec_has_field(message->descriptor, arena_printf(arena, "metadata.%s", name)))
+            status = error_invalid(err, "update_mask", "update_mask: there is no field \"%s\"", path ? path : "");
         out[i] = arena_strdup(arena, path);
     }
     json_decref(paths);
@@ -245,7 +247,7 @@ json_t *client_json(const ProtobufCMessage *message, struct error *err)
     return json;
 }
 
-static int call_message(struct covey_client *client, const struct method *method, const ProtobufCMessage *request, ProtobufCMessage **response,
+int client_call_message(struct covey_client *client, const struct method *method, const ProtobufCMessage *request, ProtobufCMessage **response,
                         struct arena *arena, const struct covey_options *options, struct error *err)
 {
     if (method->client_streaming || method->server_streaming)
@@ -297,7 +299,7 @@ int client_call_options(struct covey_client *client, const char *name, json_t *r
     if (!in)
         status = (int)err->code;
     if (!status)
-        status = call_message(client, method, in, &out, &arena, options, err);
+        status = client_call_message(client, method, in, &out, &arena, options, err);
     if (!status && response) {
         *response = client_json(out, err);
         status = *response ? STATUS_OK : (int)err->code;
@@ -349,7 +351,7 @@ int covey_call_message(struct covey_client *client, const char *name, const Prot
     if (method && request->descriptor != method->input)
         status = error_set(&e, STATUS_INVALID_ARGUMENT, "%s takes a %s, not a %s", name, method->input->name, request->descriptor->name);
     if (!status)
-        status = call_message(client, method, request, &out, &arena, options, &e);
+        status = client_call_message(client, method, request, &out, &arena, options, &e);
     if (!status) { /* out of the arena, into malloc'ed memory */
         size_t len = protobuf_c_message_get_packed_size(out);
         uint8_t *bytes = xmalloc(len + 1);

@@ -40,6 +40,9 @@ int client_call(struct covey_client *client, const char *method, json_t *request
 int client_call_etag(struct covey_client *client, const char *method, json_t *request, json_t **response, char **etag, struct error *err);
 int client_call_options(struct covey_client *client, const char *method, json_t *request, json_t **response, char **etag,
                         const struct covey_options *options, struct error *err);
+/* A unary call with messages. The response lives in `arena`. */
+int client_call_message(struct covey_client *client, const struct method *method, const ProtobufCMessage *request, ProtobufCMessage **response,
+                        struct arena *arena, const struct covey_options *options, struct error *err);
 /* A message from JSON (values as in codec_from_written) with the keys update_mask and if_match (they have no JSON form of their own). `request` is borrowed. */
 ProtobufCMessage *client_message(const struct method *method, const json_t *request, struct arena *arena, struct error *err);
 json_t *client_json(const ProtobufCMessage *message, struct error *err);

@@ -2,6 +2,7 @@
  * renders them. */
 #include "templates.h"
 
+#include "proto/core/cleanup.h"
 #include "proto/core/passing.h"
 #include "proto/rpc/codec.h"
 #include "server/agent/registry/registry.h"
@@ -10,6 +11,7 @@
 #include "server/agent/system/helper.h"
 #include "server/helpers/machine/guest_commands.h"
 #include "server/model/instance_type.h"
+#include "server/model/mask_paths.h"
 #include <errno.h>
 #include <fcntl.h>
 #include <stdlib.h>
@@ -195,6 +197,21 @@ int templates__get_metadata(struct host *host, const InstanceSpec *spec, struct 
     return status;
 }
 
+/* The map keys that the mask names, as pairs of field and key. */
+static json_t *masked_keys(const Google__Protobuf__FieldMask *mask)
+{
+    static const char *const maps[] = {"properties", "templates"};
+    AUTO(arena_clear) struct arena arena;
+    arena_init(&arena);
+    json_t *pairs = json_array();
+    for (size_t i = 0; i < sizeof maps / sizeof *maps; i++) {
+        for (const char **key = mask_keys(mask, maps[i], &arena); *key != NULL; key++) {
+            json_array_append_new(pairs, json_pack("[s, s]", maps[i], *key));
+        }
+    }
+    return pairs;
+}
+
 int templates__update_metadata(struct host *host, const Covey__Internal__V1__UpdateMetadataRequest *request,
                                struct error *err)
 {
@@ -212,9 +229,13 @@ int templates__update_metadata(struct host *host, const Covey__Internal__V1__Upd
     }
     buf_free(&text);
     json_decref(all);
-    json_t *in = json_pack("{s:o, s:b, s:s}", "metadata", metadata, "patch", change->update_mask != NULL, "if_match",
-                           change->if_match);
-    return run_in_volume(host, request->spec, "describe-anew", in, NULL, err);
+    json_t *in = json_pack("{s:o, s:b, s:o, s:s}", "metadata", metadata, "patch", change->update_mask != NULL, "remove",
+                           masked_keys(change->update_mask), "if_match", change->if_match);
+    const int status = run_in_volume(host, request->spec, "describe-anew", in, NULL, err);
+    if (status == STATUS_ABORTED) { /* helpers report no causes */
+        err->cause = CAUSE_ETAG;
+    }
+    return status;
 }
 
 int templates__list(struct host *host, const InstanceSpec *spec, struct arena *arena,

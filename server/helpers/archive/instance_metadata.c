@@ -122,6 +122,15 @@ static json_t *merge_metadata(const json_t *present, const json_t *patch)
     return merged;
 }
 
+static void remove_keys(json_t *metadata, const json_t *pairs)
+{
+    for (size_t i = 0; i < json_array_size(pairs); i++) {
+        const json_t *pair = json_array_get(pairs, i);
+        json_object_del(json_object_get(metadata, json_string_value(json_array_get(pair, 0))),
+                        json_string_value(json_array_get(pair, 1)));
+    }
+}
+
 static int write_description(void *ud, json_t *out, struct error *err)
 {
     const json_t *in = ud, *given = json_object_get(in, "metadata");
@@ -142,6 +151,7 @@ static int write_description(void *ud, json_t *out, struct error *err)
         }
     }
     if (status == STATUS_OK) {
+        remove_keys(present, json_object_get(in, "remove"));
         merged = json_is_true(json_object_get(in, "patch")) ? merge_metadata(present, given) : json_deep_copy(given);
         status = metadata_check(merged, &checked, err);
     }
@@ -281,7 +291,8 @@ int helper__describe(const json_t *in, json_t *out, struct error *err)
     return helper__query_volume(in, read_description, NULL, out, err);
 }
 
-/* Input: "metadata", "patch" (change only the given keys) and "if_match". */
+/* Input: "metadata", "patch" (change only the given keys), "remove" (pairs of a map and a key to remove first) and
+ * "if_match". */
 int helper__update_metadata(const json_t *in, json_t *out, struct error *err)
 {
     return helper__query_volume(in, write_description, (void *)(uintptr_t)in, out, err);
