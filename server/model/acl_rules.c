@@ -164,6 +164,7 @@ int acl_each_named_subject(const Covey__V1__NetworkAcl *acl,
         while (next_item(&at, item)) {
             const struct acl_subject subject = acl_subject_parse(item);
             if (subject.kind != SUBJECT_ADDRESS && visit(&subject, ud, err) != STATUS_OK) {
+                error_field(err, "%s[%zu]", ingress ? "ingress" : "egress", number);
                 return error_prefix(err, "Invalid %s rule %zu: Invalid %s \"%s\"", ingress ? "ingress" : "egress",
                                     number, ingress ? "source" : "destination", item);
             }
