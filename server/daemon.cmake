@@ -25,6 +25,9 @@ set_target_properties(covey_planted PROPERTIES RUNTIME_OUTPUT_DIRECTORY "${PROJE
 add_executable(covey-metrics-reference "${PROJECT_SOURCE_DIR}/docs/tools/metrics_reference.c")
 target_link_libraries(covey-metrics-reference PRIVATE covey_server)
 set_target_properties(covey-metrics-reference PROPERTIES RUNTIME_OUTPUT_DIRECTORY "${PROJECT_BINARY_DIR}/bin")
+add_executable(covey-job-tables "${PROJECT_SOURCE_DIR}/docs/tools/job_tables.c")
+target_link_libraries(covey-job-tables PRIVATE covey_server)
+set_target_properties(covey-job-tables PROPERTIES RUNTIME_OUTPUT_DIRECTORY "${PROJECT_BINARY_DIR}/bin")
 
 # Tests of what is pure or needs no cluster: every tests/unit/server/<noun>_test.c links the daemon's library.
 file(GLOB server_tests CONFIGURE_DEPENDS "${PROJECT_SOURCE_DIR}/tests/unit/server/*_test.c")
@@ -45,6 +48,8 @@ target_link_options(test_server_own_volumes PRIVATE
   "LINKER:--wrap=member_channel,--wrap=rpc_channel_unref,--wrap=rpc_unary,--wrap=host_folder_move")
 target_link_options(test_server_operation_load PRIVATE "LINKER:--wrap=daemon_read")
 target_link_options(test_server_remote_volumes PRIVATE "LINKER:--wrap=daemon_read")
+target_link_options(test_server_jobs PRIVATE
+  "LINKER:--wrap=time_mono_ms,--wrap=time_deadline,--wrap=daemon_leads,--wrap=daemon_leader_id")
 target_link_options(test_server_rehearsal PRIVATE "LINKER:--wrap=daemon_read")
 target_link_options(test_server_health_checks PRIVATE
   "LINKER:--wrap=survey_take,--wrap=survey_take_pools,--wrap=background_task_request"

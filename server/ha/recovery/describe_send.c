@@ -204,13 +204,13 @@ static size_t send_next(struct addressed_description *list, size_t count)
 static void send_shared(struct addressed_description *to)
 {
     struct error err = ERROR_INIT;
-    if (remote_volume_pin(to->id, to->member, &err) != STATUS_OK) {
+    AUTO(job_end) struct job *job = NULL;
+    if (remote_volume_pin(to->id, to->member, &job, &err) != STATUS_OK) {
         record_result(to, err.code == STATUS_NOT_FOUND ? "" : err.text);
         to->what = NULL;
         return;
     }
     send_next(to, 1);
-    remote_volume_unpin(to->id);
 }
 
 void descriptions_send(struct addressed_description *list, size_t count)

@@ -218,19 +218,21 @@ static int write_snapshot(struct sql *sql, void *ud, struct buf *result, struct 
 static int create_snapshot(struct keeping *in, struct error *err)
 {
     const struct snapshot_owner *owner = in->part.owner;
-    const bool locks = in->part.of != 0 || !in->all->holds_instance;
+    const bool is_claimed = in->part.of == 0 && in->all->holds_instance;
+    struct job_request request = {.claims = &(struct job_claim){.kind = owner->job_kind, .id = in->part.object},
+                                  .count = 1,
+                                  .wait = JOB_WAIT_USER,
+                                  .is_nested = in->all->holds_instance};
+    AUTO(job_end) struct job *job = NULL;
     transfer_init(&in->transfer, in->all->op);
     if (transfer_write(&in->transfer, "keeping", write_begin, in, err) != STATUS_OK ||
         transfer_run_volume(&in->transfer, err) != STATUS_OK ||
-        (locks && busy_enter(owner->lock, in->part.object, "snapshot", NULL, err) != STATUS_OK)) {
+        (!is_claimed && job_begin(&request, &job, err) != STATUS_OK)) {
         return (int)err->code;
     }
     const int status = transfer_write(&in->transfer, "kept", write_snapshot, in, err);
     if (status == STATUS_OK && owner->link != NULL) {
         owner->link(&in->target);
-    }
-    if (locks) {
-        busy_leave(owner->lock, in->part.object);
     }
     in->all->kept = in->all->kept || status == STATUS_OK;
     return status;

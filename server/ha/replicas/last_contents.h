@@ -15,7 +15,7 @@ struct last_contents {
     const struct sent_volumes *volumes;
     const struct replica *replicas; /* the former ones, newest first */
     size_t replica_count;
-    bool holds_instance; /* the caller has the instance's lock */
+    bool holds_instance; /* the caller has claimed the instance */
 
     bool kept;               /* a snapshot was created */
     const char *empty_parts; /* for struct replica */

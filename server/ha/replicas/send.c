@@ -27,7 +27,6 @@ typedef Covey__Internal__V1__VolumeSpec VolumeSpec;
 
 enum {
     GUARD_MS = 10000,
-    LOCK_MS = 300000, /* the wait for another operation on the instance; a move holds the lock while it copies */
     ATTEMPTS_MAX = 6, /* of an update whose instance changes each time; one move can cost two */
 };
 
@@ -49,7 +48,8 @@ struct sending {
     const char *consistency;
     struct sent_volumes volumes;
     Covey__Internal__V1__SnapshotVolumeRequest snapshot;
-    struct source_hold hold; /* while it lasts, so does the instance's lock */
+    struct job *job;
+    struct source_hold hold; /* while it lasts, so does the job */
     bool has_parts;          /* all members have the table for them */
     bool sources_kept;       /* a replica was stored, and with it the hidden snapshots */
     bool may_repeat;
@@ -195,31 +195,15 @@ static int snapshot_locked(struct sending *in, struct error *err)
     return STATUS_OK;
 }
 
-static int lock_instance(int64_t id, struct error *err)
-{
-    const int64_t until_ms = time_mono_ms() + LOCK_MS;
-    for (;;) {
-        struct error why = ERROR_INIT;
-        const int status = instance_enter(id, "replicate", false, &why); /* each try waits */
-        if (status == STATUS_OK) {
-            return STATUS_OK;
-        }
-        if (status != STATUS_FAILED_PRECONDITION || time_mono_ms() >= until_ms || !daemon_leads(the_daemon)) {
-            *err = why;
-            return status;
-        }
-    }
-}
-
 static int snapshot_source(struct sending *in, struct error *err)
 {
-    const int64_t id = in->instance->id;
-    if (write_step(in, "source", write_source, err) != STATUS_OK || lock_instance(id, err) != STATUS_OK) {
+    if (write_step(in, "source", write_source, err) != STATUS_OK ||
+        job_begin_one(JOB_REPLICATE, in->instance->id, JOB_WAIT_AUTOMATIC, &in->job, err) != STATUS_OK) {
         return (int)err->code;
     }
     const int status = snapshot_locked(in, err);
     if (in->hold.call == NULL) {
-        instance_leave(id);
+        job_end(&in->job);
     }
     if (status == STATUS_OK) {
         replica_digests_record(in->instance->member, in->snapshot.snapshot, &in->volumes, in->date.taken_ns);
@@ -531,7 +515,7 @@ static int send_all(struct sending *in, struct error *err)
     }
     if (in->hold.call != NULL) {
         source_hold_end(&in->hold);
-        instance_leave(in->instance->id);
+        job_end(&in->job);
     }
     if (transfer_will_resume(&first)) {
         *err = first;

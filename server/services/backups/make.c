@@ -263,23 +263,32 @@ static int attempt_set(struct backup_run *run, struct error *err)
     return send_to_target(run, last, err);
 }
 
-/* A backup does not lock its instance, which may be moved, rebuilt or renamed between reading the rows and reading the
+/* A backup holds no claim, so its instance may be moved, rebuilt or renamed between reading the rows and reading the
  * volumes. A new leader also resumes all such operations at once. This waits for them and reads the rows again. */
 static int follow_instance(struct backup_run *run, struct error *err)
 {
     const int64_t instance = last_part(run)->row.instance;
     char id[37], step[48];
-    if (instance_enter(instance, "backup", false, err) != STATUS_OK) {
+    AUTO(job_end) struct job *job = NULL;
+    if (job_begin_one(JOB_BACKUP, instance, JOB_WAIT_USER, &job, err) != STATUS_OK) {
         return (int)err->code;
     }
     uuid_new(id);
     snprintf(step, sizeof step, "follow-%s", id); /* each run and attempt has its own */
-    int status = op_write(run->op, step, write_followed, run, NULL, err);
-    if (status == STATUS_OK) {
-        status = daemon_read(the_daemon, DB_LINEARIZABLE, read_set, run, NULL, err);
+    if (op_write(run->op, step, write_followed, run, NULL, err) != STATUS_OK) {
+        return (int)err->code;
     }
-    instance_leave(instance);
-    return status;
+    return daemon_read(the_daemon, DB_LINEARIZABLE, read_set, run, NULL, err);
+}
+
+/* Waits for an update that may be shrinking the root. Later updates find the backup's row (check_shrink()). */
+static int begin_reading(struct backup_run *run, int64_t instance, struct error *err)
+{
+    AUTO(job_end) struct job *job = NULL;
+    if (job_begin_one(JOB_READ_DATA, instance, JOB_WAIT_USER, &job, err) != STATUS_OK) {
+        return (int)err->code;
+    }
+    return daemon_read(the_daemon, DB_LINEARIZABLE, read_set, run, NULL, err);
 }
 
 static int create_set(struct backup_run *run, struct error *err)
@@ -288,8 +297,7 @@ static int create_set(struct backup_run *run, struct error *err)
     if (run->upload != NULL && bucket_of_request(run->upload, run->arena, &run->bucket, err) != STATUS_OK) {
         return (int)err->code;
     }
-    /* A root disk that is being shrunk must not be read. */
-    if (busy_with(BUSY_INSTANCE, instance, "update") && follow_instance(run, err) != STATUS_OK) {
+    if (instance != 0 && begin_reading(run, instance, err) != STATUS_OK) {
         return (int)err->code;
     }
     for (unsigned attempt = 1;; attempt++) {

@@ -544,11 +544,8 @@ static int check_volume_idle(const struct recovery *recovery, struct error *err)
     if (present == NULL || rehearsal_active()) {
         return STATUS_OK;
     }
-    if (volume_hold_for_change(present, "recover", err) != STATUS_OK) {
-        return (int)err->code;
-    }
-    volume_release(present);
-    return STATUS_OK;
+    AUTO(job_end) struct job *job = NULL;
+    return volume_hold(present, JOB_VOLUME_RECOVER, 0, &job, err);
 }
 
 int recovery__plan(struct recovery *recovery, struct error *err)

@@ -323,28 +323,33 @@ static int write_objects(struct sql *sql, void *ud, struct buf *result, struct e
     return status;
 }
 
-/* The volumes of an instance have no other user, and the caller has locked that instance. */
+/* The volumes of an instance have no other user, and the caller has claimed that instance. */
+static int hold_replaced(const struct recovery *recovery, struct job **job, struct error *err)
+{
+    const struct volume **volumes = arena_alloc(recovery->arena, (recovery->volume_count + 1) * sizeof(void *));
+    size_t count = 0;
+    for (size_t i = 0; i < recovery->volume_count; i++) {
+        if (recovery->volumes[i].action == RECOVERY_REPLACE) {
+            volumes[count++] = recovery->volumes[i].present;
+        }
+    }
+    if (recovery->root != NULL || count == 0) {
+        return volumes_hold_attached(volumes, count, JOB_VOLUME_RECOVER, job, err);
+    }
+    covey_assert(count == 1);
+    return volume_hold(volumes[0], JOB_VOLUME_RECOVER, 0, job, err);
+}
+
 static int store_with_volumes_locked(struct run *run, struct error *err)
 {
     struct recovery *recovery = &run->recovery;
-    int status = STATUS_OK;
-    size_t locked = 0;
-    for (; locked < recovery->volume_count && status == STATUS_OK; locked += status == STATUS_OK) {
-        const struct recovery_volume *part = &recovery->volumes[locked];
-        if (part->action == RECOVERY_REPLACE) {
-            status = (recovery->root != NULL ? volume_lock : volume_hold_for_change)(part->present, "recover", err);
-        }
+    AUTO(job_end) struct job *job = NULL;
+    if (hold_replaced(recovery, &job, err) != STATUS_OK) {
+        return (int)err->code;
     }
-    if (status == STATUS_OK) {
-        apply_order_begin_change(recovery->member); /* the backup has its own limits */
-        status = write_step(run, write_objects, recovery, err);
-        apply_order_end_change(recovery->member);
-    }
-    while (locked-- > 0) {
-        if (recovery->volumes[locked].action == RECOVERY_REPLACE) {
-            volume_release(recovery->volumes[locked].present);
-        }
-    }
+    apply_order_begin_change(recovery->member); /* the backup has its own limits */
+    const int status = write_step(run, write_objects, recovery, err);
+    apply_order_end_change(recovery->member);
     return status;
 }
 
@@ -392,12 +397,12 @@ static int switch_over(struct run *run, struct error *err)
     if (present == NULL) {
         return store_with_volumes_locked(run, err);
     }
-    if (instance_enter(present->id, "recover", false, err) != STATUS_OK) {
+    AUTO(job_end) struct job *job = NULL;
+    if (job_begin_one(JOB_RECOVER, present->id, JOB_WAIT_USER, &job, err) != STATUS_OK ||
+        stop_present(run, err) != STATUS_OK) {
         return (int)err->code;
     }
-    const int status = stop_present(run, err) == STATUS_OK ? store_with_volumes_locked(run, err) : (int)err->code;
-    instance_leave(present->id);
-    return status;
+    return store_with_volumes_locked(run, err);
 }
 
 static int plan_and_restore(struct run *run, struct error *err)
@@ -497,11 +502,11 @@ static int start_instance(const struct run *run, struct error *err)
 {
     struct arena *arena = op_arena(run->op);
     struct starting in = {.run = run};
+    AUTO(job_end) struct job *job = NULL;
     if (daemon_read(the_daemon, DB_LINEARIZABLE, read_starting, &in, NULL, err) != STATUS_OK ||
-        instance_enter(in.instance->id, "start", false, err) != STATUS_OK) {
+        job_begin_one(JOB_START, in.instance->id, JOB_WAIT_USER, &job, err) != STATUS_OK) {
         return (int)err->code;
     }
-    const int64_t id = in.instance->id;
     int status = daemon_read(the_daemon, DB_LINEARIZABLE, read_starting, &in, NULL, err);
     if (status == STATUS_OK && !code_alive(instance_live_status(in.instance, in.spec, arena))) {
         in.spec->operation = (char *)op_uuid(run->op);
@@ -513,7 +518,6 @@ static int start_instance(const struct run *run, struct error *err)
             status = STATUS_OK;
         }
     }
-    instance_leave(id);
     return status;
 }
 

@@ -1,4 +1,4 @@
-/* Between the files of this folder: an instance as the leader's controllers see it, the lock against two operations on one instance, and the steps of
+/* Between the files of this folder: an instance as the leader's controllers see it, and the steps of
  * operations. Everything loaded lives in the arena that was given. */
 #ifndef COVEY_SERVER_INSTANCES_INSTANCE_H
 #define COVEY_SERVER_INSTANCES_INSTANCE_H
@@ -9,7 +9,7 @@
 #include "server/services/instances/policy/power_rules.h"
 #include "server/core/base/project.h"
 #include "server/core/events/events.h"
-#include "server/core/operations/busy.h"
+#include "server/core/operations/jobs.h"
 #include "server/core/operations/operations.h"
 #include "server/core/base/settings.h"
 #include "server/model/instance_type.h"
@@ -48,6 +48,7 @@ struct instance {
     struct spec own, expanded;
     struct power power; /* only of an instance that was loaded alone; power_read() gives it for others */
     bool follows; /* its host is being given devices that the database does not have yet (update.c) */
+    struct job *job; /* NULL when loaded; a caller sets it for steps that need the claims of its job on other objects */
 };
 
 /* ---- load.c ---- */
@@ -115,20 +116,6 @@ int instance_shut_down(uint64_t member, Covey__Internal__V1__InstanceSpec *spec,
 int64_t instance_shutdown_s(const struct settings *config); /* the time limit that its configuration gives a stop of the host */
 void instance_event(const char *action, const struct instance *instance, const struct caller *requestor, const char *context_json);
 void instance_event_renamed(const struct instance *instance, const char *former, const struct caller *requestor);
-
-/* ---- one operation at a time on an instance, on this leader (server/core/operations/busy.h); a forced stop may join a stop ---- */
-static inline int instance_enter(int64_t id, const char *action, bool forced_stop, struct error *err)
-{
-    return busy_enter(BUSY_INSTANCE, id, action, forced_stop ? "stop" : NULL, err);
-}
-static inline void instance_leave(int64_t id)
-{
-    busy_leave(BUSY_INSTANCE, id);
-}
-static inline bool instance_busy(int64_t id)
-{
-    return busy_is(BUSY_INSTANCE, id);
-}
 
 /* ---- list.c, update.c, nics.c, create_plan.c ---- */
 /* What is known of it without its member. */

@@ -152,7 +152,7 @@ static int stop_and_tell(struct op *op, const struct change *change, const struc
     if (do_stop(op, change, instance, spec, arena, err) != STATUS_OK) {
         return (int)err->code;
     }
-    /* A forced restart shares the lock with a stop, and may have started the instance again. */
+    /* A forced restart coexists with a stop, and may have started the instance again. */
     struct power_change done = {
         .event = POWER_STOP_DONE, .generation = spec->generation, .by_holder = host_says_stopped(instance, spec, arena)};
     if (instance_record_stop(op, instance, &done, instance->ephemeral, err) != STATUS_OK) {
@@ -165,13 +165,48 @@ static int stop_and_tell(struct op *op, const struct change *change, const struc
     return status;
 }
 
+static enum job_kind job_kind_of(const struct change *change, const struct instance *instance)
+{
+    const bool forced = !change->stateful && (change->force || change->timeout_s == 0);
+    if (str_eq(change->action, "stop")) {
+        const enum job_kind kill = instance->ephemeral ? JOB_FORCE_STOP_EPHEMERAL : JOB_FORCE_STOP;
+        return forced ? kill : JOB_STOP;
+    }
+    if (str_eq(change->action, "restart")) {
+        return forced ? JOB_FORCE_RESTART : JOB_RESTART;
+    }
+    if (str_eq(change->action, "start")) {
+        return JOB_START;
+    }
+    return str_eq(change->action, "freeze") ? JOB_FREEZE : JOB_UNFREEZE;
+}
+
+/* A forced stop may run during the shutdown of a restart, but not during its start. Sets `replaced` if one has run. */
+static int claim_second_half(const struct instance *instance, const struct job *first, struct job **job, bool *replaced, struct arena *arena, struct error *err)
+{
+    struct job_request request = {.claims = &(struct job_claim){.kind = JOB_START, .id = instance->id}, .count = 1,
+                                  .wait = JOB_WAIT_AUTOMATIC, .within = first};
+    struct instance *now = NULL;
+    if (job_begin(&request, job, err) != STATUS_OK || instance_find(instance->project, instance->name, arena, &now, NULL, err) != STATUS_OK) {
+        return (int)err->code;
+    }
+    *replaced = now->power.stored && now->power.state == POWER_STOPPED;
+    return STATUS_OK;
+}
+
 /* An instance that fails to start again stays stopped, even an ephemeral one. */
-static int restart(struct op *op, const struct change *change, const struct instance *instance,
+static int restart(struct op *op, const struct job *job, const struct change *change, const struct instance *instance,
                    Covey__Internal__V1__InstanceSpec *spec, struct arena *arena, struct error *err)
 {
+    AUTO(job_end) struct job *start = NULL;
     struct error recorded = ERROR_INIT;
-    if (instance_check_start_addresses(instance, err) != STATUS_OK || do_stop(op, change, instance, spec, arena, err) != STATUS_OK) {
+    bool replaced = false;
+    if (instance_check_start_addresses(instance, err) != STATUS_OK || do_stop(op, change, instance, spec, arena, err) != STATUS_OK ||
+        (job_kind_of(change, instance) == JOB_RESTART && claim_second_half(instance, job, &start, &replaced, arena, err) != STATUS_OK)) {
         return (int)err->code;
+    }
+    if (replaced) {
+        return error_set(err, STATUS_ABORTED, "The request to restart the instance was replaced by another request");
     }
     const int status = instance_start_accepted(op, instance, spec, arena, err);
     struct power_change gave_up = {.event = POWER_GAVE_UP, .generation = spec->generation, .error = err->text, .by_holder = true};
@@ -199,7 +234,7 @@ static int count_left(struct op *op, const struct instance *instance, struct err
                : STATUS_OK;
 }
 
-static int apply(struct op *op, const struct change *change, const struct instance *instance,
+static int apply(struct op *op, const struct job *job, const struct change *change, const struct instance *instance,
                  Covey__Internal__V1__InstanceSpec *spec, struct arena *arena, struct error *err)
 {
     const char *event = NULL;
@@ -219,7 +254,7 @@ static int apply(struct op *op, const struct change *change, const struct instan
     } else if (strcmp(change->action, "restart") == 0) {
         struct held turn;
         status = stop_order_begin_restart(&turn, op, instance, change->force || change->timeout_s == 0, err);
-        status = status == STATUS_OK ? restart(op, change, instance, spec, arena, err) : status;
+        status = status == STATUS_OK ? restart(op, job, change, instance, spec, arena, err) : status;
         stop_order_end_restart(&turn);
         event = "instance-restarted";
     } else {
@@ -259,7 +294,7 @@ static enum power_event event_of(const struct change *change)
     return strcmp(change->action, "start") == 0 || strcmp(change->action, "restart") == 0 ? POWER_START : POWER_NO_EVENT;
 }
 
-/* With the instance locked. The desired state of a request for all instances, or from an older leader, is written only now.
+/* With the instance claimed. The desired state of a request for all instances, or from an older leader, is written only now.
  * Sets `replaced` if a later request wants the opposite. */
 static int check_power(struct op *op, const struct change *change, struct instance *instance,
                        Covey__Internal__V1__InstanceSpec *spec, bool *replaced, struct error *err)
@@ -292,9 +327,9 @@ static int change_run(struct op *op, const void *ud, struct arena *arena, struct
     const struct change *change = ud;
     struct instance *instance = NULL;
     Covey__Internal__V1__InstanceSpec *spec = NULL;
+    AUTO(job_end) struct job *job = NULL;
     int status = instance_find(change->project, change->name, arena, &instance, &spec, err);
-    if (status != STATUS_OK || (status = instance_enter(instance->id, change->action,
-                                                        !change->stateful && (change->force || change->timeout_s == 0), err)) != STATUS_OK) {
+    if (status != STATUS_OK || (status = job_begin_one(job_kind_of(change, instance), instance->id, JOB_WAIT_USER, &job, err)) != STATUS_OK) {
         return status;
     }
     int64_t id = instance->id;
@@ -325,9 +360,9 @@ static int change_run(struct op *op, const void *ud, struct arena *arena, struct
     if (status == STATUS_OK) {
         spec->automatic_start = change->condition.member != 0;
         spec->operation = (char *)op_uuid(op);
-        status = apply(op, change, instance, spec, arena, err);
+        status = apply(op, job, change, instance, spec, arena, err);
     }
-    instance_leave(id);
+    job_end(&job);
     if (replaced && change->of_all) {
         *err = (struct error)ERROR_INIT;
         return STATUS_OK;
@@ -677,10 +712,12 @@ int update_instance_state(struct rpc_call *call, const Covey__V1__UpdateInstance
     if (checks == STATUS_OK && event_of(&change) != POWER_NO_EVENT && change.condition.member == 0) {
         checks = instance_refuse_dead_member(instance, arena, err);
     }
-    if (checks == STATUS_OK && (!instance_busy(instance->id) || busy_with(BUSY_INSTANCE, instance->id, HALTED_ACTION))) {
+    struct job *inspection = checks == STATUS_OK ? job_try(JOB_INSPECT, instance->id) : NULL;
+    if (inspection != NULL) { /* otherwise the state may be about to change, and the operation decides */
         change.was = instance_live_status(instance, spec, arena);
         change.was = stops_stopped(change.action, instance, change.was) ? 0 : change.was;
         checks = refuse_in_vain(&change, err);
+        job_end(&inspection);
     }
     checks = checks == STATUS_OK ? check_state(&change, instance, spec, arena, err) : checks;
     if (checks == STATUS_OK) {

@@ -336,11 +336,9 @@ int move_copy_in_use(struct move *move, struct error *err)
     return move->done ? STATUS_OK : cargo_copy_in_use(&move->cargo, move->shared ? NULL : &move->transfer, err);
 }
 
-void move_permit_start(const struct move *move, Covey__Internal__V1__InstanceSpec *spec)
+void move_permit_start(const struct move *move, struct instance *instance)
 {
-    if (!move->done) {
-        cargo_permit_start(&move->cargo, spec);
-    }
+    instance->job = move->cargo.job;
 }
 
 int move_copy_rest(struct move *move, struct error *err)
@@ -405,6 +403,7 @@ static int restart_after_loss(const struct move *move, struct error *err)
         return (int)err->code;
     }
     spec->operation = (char *)op_uuid(move->transfer.op);
+    move_permit_start(move, instance);
     if (instance_start(move->transfer.op, instance, spec, move->arena, err) != STATUS_OK) {
         err->code = err->code == STATUS_FAILED_PRECONDITION ? STATUS_ABORTED : err->code; /* it is not a refusal */
         return error_prefix(err, "The machine has moved to %s, but its QEMU has exited there", instance->member_name);

@@ -156,7 +156,7 @@ int rename__run(struct op *op, int (*work)(struct rename_run *run, struct error 
     struct rename_run run = {.op = op};
     const MoveRequest *stored = (const MoveRequest *)op_request(op, &covey__internal__v1__move_request__descriptor, err);
     if (stored == NULL || move_request_decode(stored, &run.request, err) != STATUS_OK ||
-        instance_enter(run.request.instance, move_request_moves(&run.request) ? "migrate" : "rename", false, err) != STATUS_OK) {
+        job_begin_one(move_request_moves(&run.request) ? JOB_MIGRATE : JOB_RENAME, run.request.instance, JOB_WAIT_USER, &run.job, err) != STATUS_OK) {
         return err->code;
     }
     if (op_taken_up(op)) {
@@ -168,7 +168,7 @@ int rename__run(struct op *op, int (*work)(struct rename_run *run, struct error 
     const bool restarts = awaited_restart && status == STATUS_OK && rename__find(&run, ERROR_IGNORED) == STATUS_OK &&
                           !code_alive(instance_live_status(run.instance, run.spec, op_arena(op)));
     instance_nics_publish(run.request.instance);
-    instance_leave(run.request.instance);
+    job_end(&run.job);
     if (restarts) {
         instance_restart_now(run.instance, op_arena(op));
     }

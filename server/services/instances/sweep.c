@@ -73,9 +73,13 @@ static void sweep_one(struct sweep *sweep, const struct leftover *one)
     struct error err = ERROR_INIT;
     struct instance *instance = NULL;
     Covey__Internal__V1__InstanceSpec *spec = NULL;
+    AUTO(job_end) struct job *job = job_try(JOB_DELETE, one->id);
+    if (job == NULL) {
+        return;
+    }
     arena_init(&arena);
     int status = instance_find(one->project, one->name, &arena, &instance, &spec, &err);
-    if (status != STATUS_OK || instance->id != one->id || !member_online(the_daemon, instance->member) || instance_busy(one->id)) {
+    if (status != STATUS_OK || instance->id != one->id || !member_online(the_daemon, instance->member)) {
         arena_clear(&arena);
         return;
     }
@@ -91,20 +95,15 @@ static void sweep_one(struct sweep *sweep, const struct leftover *one)
             scheduler_fail_instance(one->project, one->name, &err);
         }
     }
-    if (remove && instance_enter(one->id, "delete", false, &err) == STATUS_OK) {
-        status = instance_find(one->project, one->name, &arena, &instance, &spec, &err); /* a move may have ended meanwhile */
-        status = status == STATUS_OK && instance->id != one->id ? STATUS_NOT_FOUND : status;
-        if (status == STATUS_OK) {
-            const bool failed = one->kind == MARKED && !instance->ephemeral; /* its creation: of a deletion the row names the operation */
-            status = failed ? instance_remove_failed(instance, spec, NULL, &err) : instance_remove(instance, spec, NULL, &err);
-        }
+    if (remove) {
+        const bool failed = one->kind == MARKED && !instance->ephemeral; /* its creation: of a deletion the row names the operation */
+        status = failed ? instance_remove_failed(instance, spec, NULL, &err) : instance_remove(instance, spec, NULL, &err);
         if (status == STATUS_OK && (instance->ephemeral || one->kind == UNCLEAR)) {
             instance_event("instance-deleted", instance, NULL, NULL);
         } else if (status != STATUS_OK) {
             log_warn("instances.sweep", "instance=%s project=%s error=\"%s\"", one->name, one->project, err.text);
             scheduler_fail_instance(one->project, one->name, &err);
         }
-        instance_leave(one->id);
     }
     arena_clear(&arena);
 }

@@ -257,9 +257,9 @@ static int propose_nics(struct work *work, struct planning *in, struct error *er
     return daemon_read(the_daemon, DB_LINEARIZABLE, read_plan, in, NULL, err);
 }
 
-/* The host agrees, and a running instance has its new limits and devices; *held: the instance, for instance_leave. A plan that fails is for the transaction
+/* The host agrees, and a running instance has its new limits and devices; *held: the instance that *job has claimed. A plan that fails is for the transaction
  * to refuse, which knows whether this request was done already. */
-static int ask_host(struct work *work, int64_t *held, struct error *err)
+static int ask_host(struct work *work, int64_t *held, struct job **job, struct error *err)
 {
     struct planning in = {.work = work};
     *held = 0;
@@ -269,7 +269,7 @@ static int ask_host(struct work *work, int64_t *held, struct error *err)
         return STATUS_OK;
     }
     int64_t id = in.plan.instance->id;
-    if (instance_enter(id, "update", false, err) != STATUS_OK) {
+    if (job_begin_one(JOB_UPDATE, id, JOB_WAIT_USER, job, err) != STATUS_OK) {
         return err->code;
     }
     *held = id;
@@ -370,18 +370,19 @@ static atomic_bool follows_noted;
 void instance_follow_profiles(const struct instance *instance, struct arena *arena)
 {
     instance_nics_publish(instance->id);
-    /* In this order: a start that has not begun yet reads the changed profile, and one that has ended shows as running. */
-    const bool busy = instance_busy(instance->id);
+    /* A start that has not begun yet reads the changed profile, and one that has ended shows as running. */
+    AUTO(job_end) struct job *job = job_try(JOB_INSPECT, instance->id);
     const int64_t code = instance_status(the_daemon, instance->member, instance->project, instance->name, NULL);
-    if (!busy && !code_alive(code) && code != CODE_ERROR) {
+    if (job != NULL && !code_alive(code) && code != CODE_ERROR) {
         return;
     }
+    job_end(&job);
     struct error err = ERROR_INIT;
     int64_t id = instance->id;
     int status = STATUS_UNAVAILABLE;
-    if (code != CODE_ERROR && instance_enter(id, "update", false, ERROR_IGNORED) == STATUS_OK) {
+    if (code != CODE_ERROR && job_begin_one(JOB_UPDATE, id, JOB_WAIT_USER, &job, ERROR_IGNORED) == STATUS_OK) {
         status = instance_follow_devices(instance->project, instance->name, arena, &err);
-        instance_leave(id);
+        job_end(&job);
     }
     /* The instance is busy or its member is unreachable, so the sweep gives it the devices later. */
     if ((status == STATUS_UNAVAILABLE || status == STATUS_DEADLINE_EXCEEDED) &&
@@ -423,7 +424,8 @@ static int read_unsettled(struct sql *sql, void *ud, struct error *err)
 static bool settle(const struct unsettled_one *one, struct arena *arena)
 {
     struct error err = ERROR_INIT;
-    if (!member_online(the_daemon, one->member) || instance_busy(one->id) || instance_enter(one->id, "update", false, &err) != STATUS_OK) {
+    AUTO(job_end) struct job *job = member_online(the_daemon, one->member) ? job_try(JOB_UPDATE, one->id) : NULL;
+    if (job == NULL) {
         return false;
     }
     const int status = instance_follow_devices(one->project, one->name, arena, &err);
@@ -431,7 +433,6 @@ static bool settle(const struct unsettled_one *one, struct arena *arena)
         log_info("instance.devices", "instance=%s project=%s error=\"%s\"", one->name, one->project, err.text);
         scheduler_fail_instance(one->project, one->name, &err);
     }
-    instance_leave(one->id);
     return status == STATUS_OK || status == STATUS_NOT_FOUND;
 }
 
@@ -513,6 +514,7 @@ int update_instance(struct rpc_call *call, const Covey__V1__UpdateInstanceReques
     struct instance *instance = NULL;
     Covey__Internal__V1__InstanceSpec *spec = NULL;
     int64_t held = 0;
+    AUTO(job_end) struct job *job = NULL;
     Covey__V1__UpdateInstanceResponse *out = arena_alloc(arena, sizeof *out);
     covey__v1__update_instance_response__init(out);
     *response = out;
@@ -525,7 +527,7 @@ int update_instance(struct rpc_call *call, const Covey__V1__UpdateInstanceReques
         return err->code;
     }
     work.running = code_alive(instance_live_status(instance, spec, arena));
-    int status = ask_host(&work, &held, err);
+    int status = ask_host(&work, &held, &job, err);
     bool may_be_stored = false; /* if it is not, the next leader finds FOLLOWS_KEY and takes the devices back */
     if (status == STATUS_OK) {
         status = store_change(call, &work, instance, out, err);
@@ -545,7 +547,7 @@ int update_instance(struct rpc_call *call, const Covey__V1__UpdateInstanceReques
     }
     if (held != 0) {
         instance_nics_publish(held);
-        instance_leave(held);
+        job_end(&job);
     }
     return status == STATUS_OK ? ovn_wait_for_instance(instance->id, work.before, work.after, err) : status;
 }

@@ -5,7 +5,7 @@
 #include "device.h"
 #include "maas.h"
 #include "server/core/base/daemon.h"
-#include "server/core/operations/busy.h"
+#include "server/core/operations/jobs.h"
 #include <stdatomic.h>
 #include <stdlib.h>
 #include <strings.h>
@@ -127,7 +127,10 @@ int maas_sync(struct maas_client *client, int64_t instance, bool skip_busy, stru
 {
     struct holder holder = {.instance = instance};
     hold(&holder);
-    const bool skipped = skip_busy && busy_is(BUSY_INSTANCE, instance);
+    /* A job that begins later waits for `holder` before it calls MAAS, and a slow MAAS must not delay other jobs. */
+    struct job *job = skip_busy ? job_try(JOB_INSPECT, instance) : NULL;
+    const bool skipped = skip_busy && job == NULL;
+    job_end(&job);
     const int status = skipped ? STATUS_OK : apply_held(client, instance, NULL, err);
     release(&holder);
     return status;

@@ -39,7 +39,7 @@ static struct memory {
     char old_schema[OVSDB_VERSION_BYTES]; /* see ovn_find_old_schema() */
 } memory;
 
-struct job {
+struct mark_job {
     struct ovn_mark mark;
     struct ovn_session *session;
     struct arena arena;
@@ -51,7 +51,7 @@ struct job {
 
 /* ---- one mark ---- */
 
-static int list_networks(struct sql *sql, struct job *job, struct error *err)
+static int list_networks(struct sql *sql, struct mark_job *job, struct error *err)
 {
     const struct ovn_mark *mark = &job->mark;
     struct sql_stmt *rows =
@@ -69,7 +69,7 @@ static int list_networks(struct sql *sql, struct job *job, struct error *err)
 
 static int read_job(struct sql *sql, void *ud, struct error *err)
 {
-    struct job *job = ud;
+    struct mark_job *job = ud;
     const int status = ovn_usage_load(sql, &job->usage, err);
     if (status != STATUS_OK || (!job->usage.has_networks && !job->usage.recorded) || job->mark.kind == MARK_PROBE) {
         return status;
@@ -110,7 +110,7 @@ static bool update_digest(char digest[65], const char *text)
 }
 
 /* The first comparison of a term finds every difference, so the networks are marked only for later changes. */
-static void resolve_cluster(struct job *job)
+static void resolve_cluster(struct mark_job *job)
 {
     const struct ovsdb_target target = ovn_northbound(&job->arena);
     const bool first = memory.settings[0] == '\0';
@@ -132,7 +132,7 @@ static int write_record(struct sql *sql, void *ud, struct buf *result, struct er
                     "INSERT OR IGNORE INTO nodes_ovn (node_id, chassis, southbound) SELECT id, '', '' FROM nodes", "");
 }
 
-static int compare_network(struct job *job, struct error *err)
+static int compare_network(struct mark_job *job, struct error *err)
 {
     const struct ovn_mark *mark = &job->mark;
     struct ovn_session *session = job->session;
@@ -152,7 +152,7 @@ static int compare_network(struct job *job, struct error *err)
 }
 
 /* Adds the networks of which OVN has rows. */
-static int resolve_audit(struct job *job, struct error *err)
+static int resolve_audit(struct mark_job *job, struct error *err)
 {
     if (ovn_take_inventory(job->session, job->usage.cluster, &job->arena, err) != STATUS_OK) {
         return (int)err->code;
@@ -167,7 +167,7 @@ static int resolve_audit(struct job *job, struct error *err)
 }
 
 /* A database that is back may have been restored from a backup. */
-static int probe_database(struct job *job, struct error *err)
+static int probe_database(struct mark_job *job, struct error *err)
 {
     if (!job->usage.has_networks) {
         return STATUS_OK;
@@ -181,7 +181,7 @@ static int probe_database(struct job *job, struct error *err)
     return STATUS_OK;
 }
 
-static int run_job(struct job *job, struct error *err)
+static int run_job(struct mark_job *job, struct error *err)
 {
     if (daemon_read(the_daemon, DB_LOCAL, read_job, job, NULL, err) != STATUS_OK) {
         return (int)err->code;
@@ -210,7 +210,7 @@ static int run_job(struct job *job, struct error *err)
 }
 
 /* The fence makes it safe to compare again after a transaction whose outcome is unknown. */
-static int run_job_repeatedly(struct job *job, struct error *err)
+static int run_job_repeatedly(struct mark_job *job, struct error *err)
 {
     struct ovn_session *session = job->session;
     const int64_t end_ms = time_mono_ms() + REPEAT_MS_MAX;
@@ -233,7 +233,7 @@ static int write_nothing(struct sql *sql, void *ud, struct buf *result, struct e
 
 static void work_on(struct ovn_mark mark, bool uncommitted, struct ovn_session *session)
 {
-    struct job job = {.mark = mark, .session = session};
+    struct mark_job job = {.mark = mark, .session = session};
     struct error err = ERROR_INIT;
     arena_init(&job.arena);
     session->unreachable = false;

@@ -219,17 +219,20 @@ static int read_companions(struct sql *sql, void *ud, struct error *err)
     return snapshot_companions_find(in->owner, sql, &in->target, "", &in->companions, err);
 }
 
-/* The caller holds the object's lock. */
+/* The caller has claimed the object. */
 static int delete_locked(struct change_run *in, struct error *err)
 {
-    if ((in->request.with_companions &&
-         daemon_read(the_daemon, DB_LINEARIZABLE, read_companions, in, NULL, err) != STATUS_OK) ||
-        snapshot_companions_enter(&in->companions, err) != STATUS_OK) {
+    struct job_request request = {.wait = JOB_WAIT_USER, .is_nested = true};
+    AUTO(job_end) struct job *job = NULL;
+    if (in->request.with_companions &&
+        daemon_read(the_daemon, DB_LINEARIZABLE, read_companions, in, NULL, err) != STATUS_OK) {
         return (int)err->code;
     }
-    const int status = op_write(in->op, "removed", write_removed, in, NULL, err);
-    snapshot_companions_leave(&in->companions);
-    return status;
+    snapshot_companions_add_claims(&in->companions, &request, in->target.arena);
+    if (job_begin(&request, &job, err) != STATUS_OK) {
+        return (int)err->code;
+    }
+    return op_write(in->op, "removed", write_removed, in, NULL, err);
 }
 
 static int write_visible(struct sql *sql, void *operation, struct buf *result, struct error *err)
@@ -255,16 +258,17 @@ int snapshot_run_delete(const struct snapshot_owner *owner, struct op *op, struc
     if (in.gone) {
         return STATUS_OK; /* an earlier run has finished, or the snapshot was deleted with its object */
     }
-    /* The lock waits for a move, copy or restore that may be using the snapshot. */
+    AUTO(job_end) struct job *job = NULL;
+    /* The job waits for a move, copy or restore that may be using the snapshot. */
     if ((in.target.volume->pool != NULL && owner->check_mounted(object->member, in.target.volume, err) != STATUS_OK) ||
-        busy_enter(owner->lock, object->id, "snapshot", NULL, err) != STATUS_OK) {
+        job_begin_one(owner->job_kind, object->id, JOB_WAIT_USER, &job, err) != STATUS_OK) {
         if (owner->hides_deleted) {
             volume_op_undo(op, write_visible, err);
         }
         return (int)err->code;
     }
     const int status = delete_locked(&in, err);
-    busy_leave(owner->lock, object->id);
+    job_end(&job);
     if (status != STATUS_OK) {
         return status;
     }

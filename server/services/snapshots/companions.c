@@ -16,23 +16,12 @@ int snapshot_companions_find(const struct snapshot_owner *owner, struct sql *sql
     return owner->find_companions != NULL ? owner->find_companions(sql, target, operation, out, err) : STATUS_OK;
 }
 
-int snapshot_companions_enter(const struct snapshot_companions *companions, struct error *err)
-{
-    struct snapshot_companions entered = *companions;
-    for (entered.count = 0; entered.count < companions->count; entered.count++) {
-        if (busy_enter(entered.owner->lock, entered.items[entered.count].object.id, "snapshot", NULL, err) !=
-            STATUS_OK) {
-            snapshot_companions_leave(&entered);
-            return (int)err->code;
-        }
-    }
-    return STATUS_OK;
-}
-
-void snapshot_companions_leave(const struct snapshot_companions *companions)
+void snapshot_companions_add_claims(const struct snapshot_companions *companions, struct job_request *request,
+                                    struct arena *arena)
 {
     for (size_t i = 0; i < companions->count; i++) {
-        busy_leave(companions->owner->lock, companions->items[i].object.id);
+        const struct job_claim claim = {.kind = companions->owner->job_kind, .id = companions->items[i].object.id};
+        job_request_add(request, claim, arena);
     }
 }
 

@@ -35,9 +35,9 @@ int snapshot_companion_insert(const struct snapshot_owner *owner, struct sql *sq
                               const struct snapshot_request *request, const struct snapshot_target *of,
                               const char *operation, struct snapshot_row *out, struct error *err);
 
-/* Takes the locks of all their objects, or none. The caller has the lock of the snapshot's own object. */
-int snapshot_companions_enter(const struct snapshot_companions *companions, struct error *err);
-void snapshot_companions_leave(const struct snapshot_companions *companions);
+/* Adds a claim on each of their objects. */
+void snapshot_companions_add_claims(const struct snapshot_companions *companions, struct job_request *request,
+                                    struct arena *arena);
 /* Whether a second search has found the companions of the same objects. */
 bool snapshot_companions_match(const struct snapshot_companions *first, const struct snapshot_companions *second);
 

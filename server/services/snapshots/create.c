@@ -167,7 +167,7 @@ static SnapshotRequest *describe_snapshot(const struct snapshot_target *target)
     return request;
 }
 
-/* The caller holds the locks of the object and of the companions. */
+/* The caller has claimed the object and those of the companions. */
 static int create_volumes(struct creation *in, struct error *err)
 {
     const struct snapshot_target *target = &in->target;
@@ -189,12 +189,12 @@ static int create_volumes(struct creation *in, struct error *err)
         op_set_metadata(in->op, "consistency", json_string(in->consistency));
     }
     if (in->owner->link != NULL) {
-        in->owner->link(target); /* under the lock, so that the object is not renamed in between */
+        in->owner->link(target); /* during the job, so that the object is not renamed in between */
     }
     return STATUS_OK;
 }
 
-/* The previous holder of a lock may have changed its object. */
+/* The jobs before may have changed the objects. */
 static int read_again(struct creation *in, struct error *err)
 {
     if (daemon_read(the_daemon, DB_LINEARIZABLE, read_creation, in, NULL, err) != STATUS_OK) {
@@ -209,17 +209,17 @@ static int read_again(struct creation *in, struct error *err)
                            in->companions.owner->noun, in->companions.missing);
 }
 
-/* The caller holds the object's lock. */
-static int create_locked(struct creation *in, struct error *err)
+static int claim_and_create(struct creation *in, struct error *err)
 {
-    if (read_again(in, err) != STATUS_OK || snapshot_companions_enter(&in->companions, err) != STATUS_OK) {
+    struct job_request request = {.wait = JOB_WAIT_USER};
+    AUTO(job_end) struct job *job = NULL;
+    job_request_add(&request, (struct job_claim){.kind = in->owner->job_kind, .id = in->target.object.id},
+                    in->target.arena);
+    snapshot_companions_add_claims(&in->companions, &request, in->target.arena);
+    if (job_begin(&request, &job, err) != STATUS_OK || read_again(in, err) != STATUS_OK) {
         return (int)err->code;
     }
-    const struct snapshot_companions entered = in->companions;
-    const int status =
-        entered.count == 0 || read_again(in, err) == STATUS_OK ? create_volumes(in, err) : (int)err->code;
-    snapshot_companions_leave(&entered);
-    return status;
+    return create_volumes(in, err);
 }
 
 static int drop_step_row(struct sql *sql, void *ud, struct buf *result, struct error *err)
@@ -262,13 +262,8 @@ static int complete_creation(struct creation *in, struct error *err)
     if (status != STATUS_OK || !in->found) {
         return status; /* without a row, an earlier run has finished */
     }
-    const int64_t object = in->target.object.id;
     in->selection.id = in->target.row.id;
-    status = busy_enter(in->owner->lock, object, "snapshot", NULL, err);
-    if (status == STATUS_OK) {
-        status = create_locked(in, err);
-        busy_leave(in->owner->lock, object);
-    }
+    status = claim_and_create(in, err);
     if (status != STATUS_OK && status != STATUS_UNKNOWN && !err->not_leader) { /* otherwise the next run continues */
         undo_creation(in, err);
     }

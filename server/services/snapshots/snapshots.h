@@ -7,7 +7,7 @@
 #include "proto/rpc/agent_route.h"
 #include "rows.h"
 #include "server/core/base/settings.h"
-#include "server/core/operations/busy.h"
+#include "server/core/operations/jobs.h"
 #include "server/core/operations/operations.h"
 #include "server/core/scheduler/timetable.h"
 
@@ -49,12 +49,12 @@ struct snapshot_companions;
 struct snapshot_owner {
     const char *noun; /* in messages and logs */
     const struct snapshot_table *table;
-    enum busy_noun lock;
-    int64_t copy_ms; /* the time limit for taking or restoring a snapshot on the member */
+    enum job_kind job_kind; /* with which the object is claimed */
+    int64_t copy_ms;        /* the time limit for taking or restoring a snapshot on the member */
     /* Their run functions call snapshot_run_*(). Without an update kind, an update is a plain write. */
     const struct op_kind *create_kind, *rename_kind, *delete_kind, *update_kind;
     /* True: a deletion hides the row at once and finds it by the operation's UUID. False: the snapshot stays visible
-     * until the deletion has the object's lock, and is found by name. Stored operations rely on this. */
+     * until the deletion has claimed the object, and is found by name. Stored operations rely on this. */
     bool hides_deleted;
     struct timetable *timetable; /* for snapshots.schedule */
 
@@ -115,12 +115,12 @@ int snapshot_run_create(const struct snapshot_owner *owner, struct op *op, struc
 int snapshot_run_rename(const struct snapshot_owner *owner, struct op *op, struct error *err);
 int snapshot_run_delete(const struct snapshot_owner *owner, struct op *op, struct error *err);
 
-/* Takes a snapshot of the object with this ID as a step of `op`, which must not hold the object's lock. A separate
+/* Takes a snapshot of the object with this ID as a step of `op`, which must not have claimed the object. A separate
  * operation might never get a worker while all workers wait for such operations. */
 int snapshot_create_in_step(const struct snapshot_owner *owner, struct op *op, int64_t object,
                             const struct snapshot_request *request, struct error *err);
 
-/* ---- for restoring: the owner locks the object and stops whatever uses it ---- */
+/* ---- for restoring: the owner claims the object and stops whatever uses it ---- */
 
 /* Inside a transaction, these fill all of `target`, whose arena must be set. The first finds a complete snapshot by
  * the names in a request; the second finds the newest selected one. */

@@ -10,13 +10,15 @@ enum {
     SWEEP_ROWS_MAX = 256, /* of one owner in one round; the rest follow in later rounds */
 };
 
+struct sweep_row {
+    int64_t id, object;
+};
+
 struct sweep {
     const struct snapshot_owner *owner;
     struct arena *arena;
     int64_t now_ns;
-    struct sweep_row {
-        int64_t id, object;
-    } expired[SWEEP_ROWS_MAX];
+    struct sweep_row *expired; /* all, because those of busy objects must not hold up the others */
     size_t expired_count;
     bool has_abandoned;
     const struct sweep_row *current; /* for write_expired() */
@@ -37,6 +39,7 @@ static int read_sweep(struct sql *sql, void *ud, struct error *err)
 {
     struct sweep *sweep = ud;
     const struct snapshot_table *table = sweep->owner->table;
+    sweep->expired = NULL;
     sweep->expired_count = 0;
     if (snapshot_table_ready(sql, table, ERROR_IGNORED) != STATUS_OK) {
         return STATUS_OK;
@@ -46,10 +49,9 @@ static int read_sweep(struct sql *sql, void *ud, struct error *err)
         "SELECT id, %s FROM %s WHERE operation = '' AND expiry_date > 0 AND expiry_date <= ?1 ORDER BY expiry_date",
         table->object_column, table->name);
     struct sql_stmt *s = sql_query(sql, text, "i", sweep->now_ns);
-    while (sweep->expired_count < SWEEP_ROWS_MAX && sql_next(s)) {
-        if (!busy_is(sweep->owner->lock, sql_int(s, 1))) { /* a busy object waits for a later round */
-            sweep->expired[sweep->expired_count++] = (struct sweep_row){sql_int(s, 0), sql_int(s, 1)};
-        }
+    while (sql_next(s)) {
+        sweep->expired = arena_grow(sweep->arena, sweep->expired, sweep->expired_count, sizeof *sweep->expired);
+        sweep->expired[sweep->expired_count++] = (struct sweep_row){sql_int(s, 0), sql_int(s, 1)};
     }
     if (sql_done(s, err) != STATUS_OK) {
         return (int)err->code;
@@ -96,20 +98,22 @@ static int write_expired(struct sql *sql, void *ud, struct buf *result, struct e
     return STATUS_OK;
 }
 
-static void delete_expired(struct sweep *sweep, const struct sweep_row *row)
+/* Returns false if the object is busy; the snapshot then waits for a later round. */
+static bool delete_expired(struct sweep *sweep, const struct sweep_row *row)
 {
     struct error err = ERROR_INIT;
-    sweep->current = row;
-    int status = busy_enter(sweep->owner->lock, row->object, "snapshot", NULL, &err);
-    if (status == STATUS_OK) {
-        status = daemon_write(the_daemon, NULL, write_expired, sweep, NULL, NULL, NULL, &err);
-        busy_leave(sweep->owner->lock, row->object);
+    AUTO(job_end) struct job *job = job_try(sweep->owner->job_kind, row->object);
+    if (job == NULL) {
+        return false;
     }
+    sweep->current = row;
+    const int status = daemon_write(the_daemon, NULL, write_expired, sweep, NULL, NULL, NULL, &err);
     if (status != STATUS_OK && status != STATUS_NOT_FOUND) {
         log_warn("snapshots.sweep", "%s=%lld snapshot=%lld error=\"%s\"", sweep->owner->noun, (long long)row->object,
                  (long long)row->id, err.text);
         scheduler_fail(&err);
     }
+    return true;
 }
 
 static void sweep_owner(const struct snapshot_owner *owner)
@@ -124,8 +128,8 @@ static void sweep_owner(const struct snapshot_owner *owner)
         log_info("snapshots.sweep", "error=\"%s\"", err.text); /* the next round tries again */
         scheduler_fail(&err);
     }
-    for (size_t i = 0; i < sweep.expired_count; i++) {
-        delete_expired(&sweep, &sweep.expired[i]);
+    for (size_t i = 0, handled = 0; i < sweep.expired_count && handled < SWEEP_ROWS_MAX; i++) {
+        handled += delete_expired(&sweep, &sweep.expired[i]);
     }
     arena_clear(&arena);
 }

@@ -6,7 +6,6 @@
 #include "server/cluster/members.h"
 #include "server/core/base/etag.h"
 #include "server/core/base/mask.h"
-#include "server/core/base/names.h"
 #include "server/core/base/project.h"
 #include "server/model/spelling.h"
 #include <string.h>
@@ -43,19 +42,6 @@ static bool concerns_host(const struct volume_change *in)
     return volume_size(&in->volume->config) != volume_size(&in->next) || sharing_changes(in);
 }
 
-/* A move, a refresh or a restore creates the new content with the settings that the volume had when it began. */
-static int check_content_stays(struct sql *sql, const struct volume_change *in, struct error *err)
-{
-    if (volume_check_not_moving(sql, in->volume, "", in->arena, err) != STATUS_OK) {
-        return (int)err->code;
-    }
-    if (!in->held && busy_is(BUSY_VOLUME_CONTENT, in->volume->id)) {
-        return error_set(err, STATUS_FAILED_PRECONDITION, "The content of storage volume \"%s\" is being replaced",
-                         in->volume->name);
-    }
-    return STATUS_OK;
-}
-
 /* Loads the volume, computes its next configuration and admits it. */
 static int plan_update(struct sql *sql, void *ud, struct error *err)
 {
@@ -89,7 +75,7 @@ static int plan_update(struct sql *sql, void *ud, struct error *err)
         volume_check_no_saved_state(sql, in->volume, in->arena, err) != STATUS_OK) {
         return (int)err->code;
     }
-    return concerns_host(in) ? check_content_stays(sql, in, err) : STATUS_OK;
+    return concerns_host(in) ? volume_check_not_moving(sql, in->volume, "", in->arena, err) : STATUS_OK;
 }
 
 static bool host_is_prepared(const struct volume_change *in)
@@ -152,38 +138,43 @@ static int update_planned(struct rpc_call *call, struct volume_change *in, struc
     return status;
 }
 
-static int update_locked(struct rpc_call *call, struct volume_change *in, struct error *err)
+/* A move, a refresh or a restore creates the new content with the settings that the volume had when it began. */
+static int claim_content(struct volume_change *in, struct job **job, struct error *err)
 {
-    if (daemon_read(the_daemon, DB_LINEARIZABLE, plan_update, in, NULL, ERROR_IGNORED) != STATUS_OK) {
+    in->held = sharing_changes(in); /* a running instance would keep the mount that it has */
+    if (!in->held) {
+        return job_begin_one(JOB_VOLUME_RESIZE, in->volume->id, JOB_WAIT_USER, job, err);
+    }
+    if (volume_hold(in->volume, JOB_VOLUME_REMAP, 0, job, err) != STATUS_OK) {
+        return error_prefix(err, "Cannot change " VOLUME_SHIFTED " or " VOLUME_UNMAPPED);
+    }
+    return STATUS_OK;
+}
+
+static bool can_plan(struct volume_change *in)
+{
+    return daemon_read(the_daemon, DB_LINEARIZABLE, plan_update, in, NULL, ERROR_IGNORED) == STATUS_OK;
+}
+
+/* Updates of one volume take turns, because a disk that has grown for a refused update cannot shrink again. The plan is
+ * made again after each wait. */
+static int update_volume(struct rpc_call *call, struct volume_change *in, struct error *err)
+{
+    AUTO(job_end) struct job *turn = NULL;
+    AUTO(job_end) struct job *content = NULL;
+    if (can_plan(in) && job_begin_one(JOB_VOLUME_UPDATE, in->volume->id, JOB_WAIT_USER, &turn, err) != STATUS_OK) {
+        return (int)err->code;
+    }
+    const bool is_planned = turn != NULL && can_plan(in);
+    if (is_planned && concerns_host(in) && claim_content(in, &content, err) != STATUS_OK) {
+        return (int)err->code;
+    }
+    if (!is_planned || (content != NULL && !can_plan(in))) {
         /* The transaction refuses the request, unless an earlier try of it has succeeded. */
         return daemon_write_call(call, "update", write_update, in, NULL, NULL, err);
     }
     in->prepared = in->volume;
-    in->held = sharing_changes(in); /* a running instance would keep the mount that it has */
-    if (in->held && volume_hold(in->prepared, "update", err) != STATUS_OK) {
-        return error_prefix(err, "Cannot change " VOLUME_SHIFTED " or " VOLUME_UNMAPPED);
-    }
-    const int status = update_planned(call, in, err);
-    if (in->held) {
-        volume_release(in->prepared);
-    }
-    return status;
-}
-
-/* Updates of one volume take turns, because a disk that has grown for a refused update cannot shrink again. */
-static int update_volume(struct rpc_call *call, struct volume_change *in, struct error *err)
-{
-    static const char what[] = "Storage volume";
-    if (daemon_read(the_daemon, DB_LINEARIZABLE, plan_update, in, NULL, ERROR_IGNORED) != STATUS_OK) {
-        return update_locked(call, in, err); /* it reports the reason */
-    }
-    const char *id = arena_printf(in->arena, "%lld", (long long)in->volume->id);
-    if (name_lock(what, id, err) != STATUS_OK) {
-        return (int)err->code;
-    }
-    const int status = update_locked(call, in, err);
-    name_unlock(what, id);
-    return status;
+    return update_planned(call, in, err);
 }
 
 /* The request's configuration applies after the restore, but a refused one must leave the content as it is. */

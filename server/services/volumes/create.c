@@ -425,7 +425,7 @@ static int read_removal(struct sql *sql, void *ud, struct error *err)
     return volume_spec(sql, in->volume, in->arena, &in->spec, err);
 }
 
-/* Deletes the volume under its lock. A missing volume is left to the transaction, which knows whether this request has
+/* Deletes the volume in a job. A missing volume is left to the transaction, which knows whether this request has
  * already been done. */
 static int delete_locked(struct rpc_call *call, struct removal *in, struct error *err)
 {
@@ -435,14 +435,11 @@ static int delete_locked(struct rpc_call *call, struct removal *in, struct error
         return (int)err->code;
     }
     in->volume = NULL;
-    if (there && busy_enter(BUSY_VOLUME, id, "delete", NULL, err) != STATUS_OK) {
+    AUTO(job_end) struct job *job = NULL;
+    if (there && job_begin_one(JOB_VOLUME_DELETE, id, JOB_WAIT_USER, &job, err) != STATUS_OK) {
         return (int)err->code;
     }
-    int status = daemon_write_call(call, "delete", write_removed, in, NULL, NULL, err);
-    if (there) {
-        busy_leave(BUSY_VOLUME, id);
-    }
-    return status;
+    return daemon_write_call(call, "delete", write_removed, in, NULL, NULL, err);
 }
 
 int delete_storage_volume(struct rpc_call *call, const Covey__V1__StorageVolumeRequest *request,

@@ -166,9 +166,6 @@ int volumes_of_devices(struct sql *sql, int64_t project, uint64_t member, const 
         }
 
         one->device = (char *)device->name;
-        if (busy_is(BUSY_VOLUME_CONTENT, volume->id)) {
-            one->busy = arena_printf(arena, "The content of storage volume \"%s\" is being replaced", volume->name);
-        }
         if (serves) {
             one->busy = arena_printf(arena, "Storage volume \"%s\" is used by LXD itself", volume->name);
         }

@@ -5,7 +5,6 @@
 #include "covey/internal/v1/volume_visit.call.h"
 #include "covey/internal/v1/volume_visit.rpc.h"
 #include "covey/v1/volume_file.rpc.h"
-#include "remote.h"
 #include "server/agent/storage/volume_visits.h"
 #include "server/agent/system/limits.h"
 #include "server/cluster/agents.h"
@@ -68,13 +67,16 @@ static int read_accessible(struct sql *sql, void *ud, struct error *err)
     return volume_spec(sql, in->volume, in->arena, &in->spec, err);
 }
 
-static bool is_locked(const struct volume *volume)
+static struct job *try_visit(const struct volume *volume)
 {
-    return busy_is(BUSY_VOLUME_CONTENT, volume->id) || busy_with(BUSY_VOLUME_PLACE, volume->id, "move") ||
-           (volume->concurrent && remote_volume_is_claimed(volume->id, volume->member));
+    struct job_claim claim = {.kind = JOB_VOLUME_VISIT, .id = volume->id, .member = volume->member};
+    struct job *job = NULL;
+    /* NULL reports the failure. */
+    job_begin(&(struct job_request){.claims = &claim, .count = 1, .wait = JOB_WAIT_NONE}, &job, ERROR_IGNORED);
+    return job;
 }
 
-/* An operation may end between the read and the test of the lock, so the row is read again after that test. */
+/* Another job may end between the first read and the claim, so the row is read again. */
 static int locate_volume(struct rpc_call *call, const Covey__Internal__V1__LocateVolumeRequest *request,
                          Covey__Internal__V1__LocateVolumeResponse **response, struct error *err, void *ud)
 {
@@ -90,11 +92,11 @@ static int locate_volume(struct rpc_call *call, const Covey__Internal__V1__Locat
         return (int)err->code;
     }
     const int64_t row = in.volume->id;
-    const bool locked = is_locked(in.volume);
-    if (!locked && daemon_read(the_daemon, DB_LINEARIZABLE, read_accessible, &in, NULL, err) != STATUS_OK) {
+    AUTO(job_end) struct job *job = try_visit(in.volume);
+    if (job != NULL && daemon_read(the_daemon, DB_LINEARIZABLE, read_accessible, &in, NULL, err) != STATUS_OK) {
         return (int)err->code;
     }
-    if (locked || in.volume->id != row) {
+    if (job == NULL || in.volume->id != row) {
         return error_set(err, STATUS_UNAVAILABLE,
                          "Storage volume \"%s\" is being moved or changed: try again afterwards", in.volume->name);
     }
@@ -128,7 +130,7 @@ static int emit_volume_event(struct rpc_call *call, const Covey__Internal__V1__E
     return STATUS_OK;
 }
 
-/* The caller's record may be older than its lock. An offline member's volume cannot be read anyway, and members before
+/* The caller's record may be older than its job. An offline member's volume cannot be read anyway, and members before
  * version 0.3 have no visits. */
 int volume_files_end_visits(const struct volume *volume, struct error *err)
 {

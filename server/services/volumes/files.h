@@ -4,7 +4,7 @@
 
 #include "volumes.h"
 
-/* On the leader, after it has locked the volume's content: waits until no client can change the files. Blocks. */
+/* On the leader, in a job that excludes visits: waits until no client can change the files. Blocks. */
 int volume_files_end_visits(const struct volume *volume, struct error *err);
 void volume_files_bind(void);
 

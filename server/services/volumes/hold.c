@@ -1,7 +1,5 @@
-/* Keeps instances away from a volume whose content is about to be replaced or moved. A starting instance takes its own
- * lock and then checks its volumes (volumes_of_devices). This file marks the volume first and then waits for each
- * instance's lock, so one side always sees the other. The member's host knows which instances run. On the leader;
- * thread: any. */
+/* Begins the jobs that replace or move a volume's content. Their claims exclude new attachments, and the members'
+ * hosts know which instances are running with the volume. On the leader; thread: any. */
 #include "volumes.h"
 
 #include "files.h"
@@ -66,56 +64,78 @@ static int check_other_members(const struct holding *in, struct error *err)
     return STATUS_OK;
 }
 
-static int check_users(struct holding *in, struct error *err)
+static int read_saved_state(struct sql *sql, void *ud, struct error *err)
 {
-    int status = daemon_read(the_daemon, DB_LINEARIZABLE, read_users, in, NULL, err);
-    for (size_t i = 0; i < in->count && status == STATUS_OK; i++) {
-        int64_t instance = in->users[i].instance;
-        if (in->users[i].server) {
-            return error_set(err, STATUS_FAILED_PRECONDITION, "Storage volume \"%s\" is used by LXD itself",
-                             in->volume->name);
-        }
-        status = instance != 0 ? busy_enter(BUSY_INSTANCE, instance, "wait", NULL, err) : STATUS_OK;
-        if (status == STATUS_OK && instance != 0) {
-            busy_leave(BUSY_INSTANCE, instance);
-        }
-    }
-    if (status != STATUS_OK || check_member(in, in->volume->member, err) != STATUS_OK) {
-        return (int)err->code;
-    }
-    return in->volume->concurrent ? check_other_members(in, err) : STATUS_OK;
+    const struct holding *in = ud;
+    return volume_check_no_saved_state(sql, in->volume, in->arena, err);
 }
 
-int volume_lock(const struct volume *volume, const char *action, struct error *err)
+static int check_unused(struct holding *in, enum job_kind kind, struct error *err)
 {
-    if (busy_enter(BUSY_VOLUME, volume->id, action, NULL, err) != STATUS_OK) {
+    if (daemon_read(the_daemon, DB_LINEARIZABLE, read_users, in, NULL, err) != STATUS_OK) {
         return (int)err->code;
     }
-    if (busy_enter(BUSY_VOLUME_CONTENT, volume->id, action, NULL, err) != STATUS_OK) {
-        busy_leave(BUSY_VOLUME, volume->id);
+    if (in->count > 0 && in->users->server) {
+        return error_set(err, STATUS_FAILED_PRECONDITION, "Storage volume \"%s\" is used by LXD itself",
+                         in->volume->name);
+    }
+    if (check_member(in, in->volume->member, err) != STATUS_OK ||
+        (in->volume->concurrent && check_other_members(in, err) != STATUS_OK)) {
         return (int)err->code;
     }
-    const int status = volume_files_end_visits(volume, err);
-    if (status != STATUS_OK) {
-        volume_release(volume);
-    }
-    return status;
+    const bool keeps_content = kind == JOB_VOLUME_MOVE || kind == JOB_VOLUME_REMAP;
+    return keeps_content ? STATUS_OK : daemon_read(the_daemon, DB_LINEARIZABLE, read_saved_state, in, NULL, err);
 }
 
-int volume_hold(const struct volume *volume, const char *action, struct error *err)
+/* The instances are claimed for the check, because one that is being restarted or moved only seems to be stopped. */
+int volume_hold(const struct volume *volume, enum job_kind kind, int64_t source, struct job **out, struct error *err)
 {
-    struct arena arena;
-    struct holding in = {.arena = &arena, .volume = volume};
-    if (volume_lock(volume, action, err) != STATUS_OK) {
-        return (int)err->code;
-    }
+    AUTO(arena_clear) struct arena arena;
     arena_init(&arena);
-    const int status = check_users(&in, err);
-    arena_clear(&arena);
-    if (status != STATUS_OK) {
-        volume_release(volume);
+    struct holding in = {.arena = &arena, .volume = volume};
+    struct job_request request = {.wait = JOB_WAIT_USER};
+    if (daemon_read(the_daemon, DB_LINEARIZABLE, read_users, &in, NULL, err) != STATUS_OK) {
+        return (int)err->code;
     }
-    return status;
+    job_request_add(&request, (struct job_claim){.kind = kind, .id = volume->id}, &arena);
+    if (source != 0) {
+        job_request_add(&request, (struct job_claim){.kind = JOB_VOLUME_COPY, .id = source}, &arena);
+    }
+    for (size_t i = 0; i < in.count; i++) {
+        if (in.users[i].instance != 0) {
+            job_request_add(&request, (struct job_claim){.kind = JOB_INSPECT, .id = in.users[i].instance}, &arena);
+        }
+    }
+    if (job_begin(&request, out, err) != STATUS_OK) {
+        return (int)err->code;
+    }
+    const int status = check_unused(&in, kind, err);
+    job_release(*out, JOB_INSPECT);
+    if (status != STATUS_OK || volume_files_end_visits(volume, err) != STATUS_OK) {
+        job_end(out);
+        return (int)err->code;
+    }
+    return STATUS_OK;
+}
+
+int volumes_hold_attached(const struct volume *const *volumes, size_t count, enum job_kind kind, struct job **out,
+                          struct error *err)
+{
+    AUTO(free_memory) struct job_claim *claims = xcalloc(count + 1, sizeof *claims);
+    struct job_request request = {.claims = claims, .count = count, .wait = JOB_WAIT_USER, .is_nested = true};
+    for (size_t i = 0; i < count; i++) {
+        claims[i] = (struct job_claim){.kind = kind, .id = volumes[i]->id};
+    }
+    if (job_begin(&request, out, err) != STATUS_OK) {
+        return (int)err->code;
+    }
+    for (size_t i = 0; i < count; i++) {
+        if (volume_files_end_visits(volumes[i], err) != STATUS_OK) {
+            job_end(out);
+            return (int)err->code;
+        }
+    }
+    return STATUS_OK;
 }
 
 int volume_check_no_saved_state(struct sql *sql, const struct volume *volume, struct arena *arena, struct error *err)
@@ -138,28 +158,6 @@ int volume_check_no_saved_state(struct sql *sql, const struct volume *volume, st
     return status;
 }
 
-static int read_saved_state(struct sql *sql, void *ud, struct error *err)
-{
-    const struct holding *in = ud;
-    return volume_check_no_saved_state(sql, in->volume, in->arena, err);
-}
-
-int volume_hold_for_change(const struct volume *volume, const char *action, struct error *err)
-{
-    struct arena arena;
-    struct holding in = {.arena = &arena, .volume = volume};
-    if (volume_hold(volume, action, err) != STATUS_OK) {
-        return (int)err->code;
-    }
-    arena_init(&arena);
-    const int status = daemon_read(the_daemon, DB_LINEARIZABLE, read_saved_state, &in, NULL, err);
-    arena_clear(&arena);
-    if (status != STATUS_OK) {
-        volume_release(volume);
-    }
-    return status;
-}
-
 int volume_check_pool_mounted(uint64_t member, const Covey__Internal__V1__VolumeSpec *volume, struct error *err)
 {
     if (pool_driver_remote(volume->pool->driver) || !member_online(the_daemon, member)) {
@@ -175,10 +173,4 @@ int volume_check_pool_mounted(uint64_t member, const Covey__Internal__V1__Volume
     }
     *err = why;
     return status;
-}
-
-void volume_release(const struct volume *volume)
-{
-    busy_leave(BUSY_VOLUME_CONTENT, volume->id);
-    busy_leave(BUSY_VOLUME, volume->id);
 }

@@ -9,7 +9,7 @@
 
 #include "server/cluster/members.h"
 #include "server/core/base/project.h"
-#include "server/core/operations/busy.h"
+#include "server/core/operations/jobs.h"
 #include "server/core/operations/tokens.h"
 #include "server/services/transfer/migration.h"
 #include <stdlib.h>
@@ -75,7 +75,7 @@ static int read_offered(struct sql *sql, void *ud, struct error *err)
     return in->request->volume_only ? STATUS_OK : volume_task_add_snapshots(sql, transfer, &all, err);
 }
 
-/* The volume is locked only once the receiver has connected: a client that copies it within the cluster may delete it
+/* The volume is claimed only once the receiver has connected: a client that copies it within the cluster may delete it
  * right afterwards. */
 static int send_volume(struct sending *in, struct error *err)
 {
@@ -86,17 +86,13 @@ static int send_volume(struct sending *in, struct error *err)
         }
         return (int)err->code;
     }
-    const int64_t id = in->volume->id;
-    if (busy_enter(BUSY_VOLUME, id, "copy", "copy", err) != STATUS_OK) {
+    AUTO(job_end) struct job *job = NULL;
+    /* The job before may have changed the volume. */
+    if (job_begin_one(JOB_VOLUME_COPY, in->volume->id, JOB_WAIT_USER, &job, err) != STATUS_OK ||
+        daemon_read(the_daemon, DB_LINEARIZABLE, read_offered, in, NULL, err) != STATUS_OK) {
         return (int)err->code;
     }
-    /* The former holder of the lock may have changed the volume. */
-    int status = daemon_read(the_daemon, DB_LINEARIZABLE, read_offered, in, NULL, err);
-    if (status == STATUS_OK) {
-        status = migration_send(&in->transfer, in->request->push, true, err);
-    }
-    busy_leave(BUSY_VOLUME, id);
-    return status;
+    return migration_send(&in->transfer, in->request->push, true, err);
 }
 
 static int write_offer_ended(struct sql *sql, void *ud, struct buf *result, struct error *err)

@@ -11,15 +11,14 @@
 #include "server/services/pools/remote.h"
 #include "server/services/pools/rules.h"
 #include "volumes.h"
-#include <inttypes.h>
-#include <stdlib.h>
 
-enum { COME_TRIES = 5, SHARE_TRIES = 30 /* of BUSY_WAIT_MS each */, ADOPT_AGAIN_MS = 60 * 1000 };
+enum { ADOPT_AGAIN_MS = 60 * 1000 };
 
 struct handover {
     struct arena *arena;
     int64_t id;
     uint64_t to;
+    bool is_nested;
     struct volume *volume;
     Covey__Internal__V1__VolumeSpec *spec;
     Covey__Internal__V1__PoolSpec *pool_of_target; /* a pool's specification names the member that opens it */
@@ -71,9 +70,15 @@ static int take_from_offline(const struct handover *in, struct error *err)
     return STATUS_OK;
 }
 
-static int hand_over_locked(struct handover *in, struct error *err)
+static int hand_over(struct handover *in, struct error *err)
 {
-    if (daemon_read(the_daemon, DB_LINEARIZABLE, read_volume, in, NULL, err) != STATUS_OK) {
+    struct job_request request = {.claims = &(struct job_claim){.kind = JOB_VOLUME_HAND_OVER, .id = in->id},
+                                  .count = 1,
+                                  .wait = JOB_WAIT_USER,
+                                  .is_nested = in->is_nested};
+    AUTO(job_end) struct job *job = NULL;
+    if (job_begin(&request, &job, err) != STATUS_OK ||
+        daemon_read(the_daemon, DB_LINEARIZABLE, read_volume, in, NULL, err) != STATUS_OK) {
         return (int)err->code;
     }
     if (in->volume->member == in->to) {
@@ -89,197 +94,9 @@ static int hand_over_locked(struct handover *in, struct error *err)
     return daemon_write(the_daemon, NULL, write_holder, in, NULL, NULL, NULL, err);
 }
 
-/* The locks exclude other operations, and instances that are about to attach the volume. */
-static int hand_over(struct handover *in, struct error *err)
+int remote_volume_bring(int64_t id, uint64_t member, struct arena *arena, struct error *err)
 {
-    if (busy_enter(BUSY_VOLUME, in->id, "move", NULL, err) != STATUS_OK) {
-        return (int)err->code;
-    }
-    int status = busy_enter(BUSY_VOLUME_PLACE, in->id, "move", NULL, err);
-    if (status == STATUS_OK) {
-        status = hand_over_locked(in, err);
-        busy_leave(BUSY_VOLUME_PLACE, in->id);
-    }
-    busy_leave(BUSY_VOLUME, in->id);
-    return status;
-}
-
-/* ---- for an instance ---- */
-
-static int bring_to_member(struct handover *in, struct error *err)
-{
-    const char *name = "";
-    for (unsigned tries = 0; tries < COME_TRIES; tries++) {
-        int status = busy_enter(BUSY_VOLUME_PLACE, in->id, "attach", "attach", err);
-        if (status != STATUS_OK) {
-            return status;
-        }
-        status = daemon_read(the_daemon, DB_LINEARIZABLE, read_volume, in, NULL, err);
-        if (status == STATUS_OK && in->volume->member == in->to) {
-            return STATUS_OK;
-        }
-        name = status == STATUS_OK ? in->volume->name : name;
-        busy_leave(BUSY_VOLUME_PLACE, in->id);
-        if (status != STATUS_OK || hand_over(in, err) != STATUS_OK) {
-            return (int)err->code;
-        }
-    }
-    return error_set(err, STATUS_FAILED_PRECONDITION, "Other members keep taking storage volume \"%s\"", name);
-}
-
-struct sharing {
-    struct arena *arena;
-    int64_t id;
-    uint64_t member;
-    struct volume *volume;
-    bool sole; /* no instance on another member runs with the volume, or is starting */
-};
-
-static int read_sharing(struct sql *sql, void *ud, struct error *err)
-{
-    struct sharing *in = ud;
-    struct volume_user *users = NULL;
-    size_t count = 0;
-    int64_t active = 0;
-    if (volume_load(sql, in->id, in->arena, &in->volume, err) != STATUS_OK ||
-        volume_users(sql, in->volume, in->arena, &users, &count, err) != STATUS_OK) {
-        return (int)err->code;
-    }
-    for (size_t i = 0; i < count && active == 0; i++) {
-        if (users[i].member != in->member &&
-            sql_get_int(sql, &active, err,
-                        "SELECT count(*) FROM instances WHERE id = ?1 AND power NOT IN ('off', 'stopped', 'failed')",
-                        "i", users[i].instance) != STATUS_OK) {
-            return (int)err->code;
-        }
-    }
-    in->sole = active == 0;
-    return STATUS_OK;
-}
-
-#define SOLE_ACTION "attach %" PRIu64
-
-bool remote_volume_is_claimed(int64_t id, uint64_t holder)
-{
-    char *own = xasprintf(SOLE_ACTION, holder);
-    const bool claimed = busy_is(BUSY_VOLUME_PLACE, id) && !busy_with(BUSY_VOLUME_PLACE, id, "attach") &&
-                         !busy_with(BUSY_VOLUME_PLACE, id, own);
-    free(own);
-    return claimed;
-}
-
-/* The sole user's member may change the owners of the files, so instances on other members wait until it is done. That
- * member can exclude only its own visits. */
-static int lock_concurrent(struct sharing *in, struct error *err)
-{
-    if (daemon_read(the_daemon, DB_LINEARIZABLE, read_sharing, in, NULL, err) != STATUS_OK) {
-        return (int)err->code;
-    }
-    const char *action = in->sole ? arena_printf(in->arena, SOLE_ACTION, in->member) : "attach";
-    struct error why = ERROR_INIT;
-    for (unsigned tries = 1; busy_enter(BUSY_VOLUME_PLACE, in->id, action, action, &why) != STATUS_OK; tries++) {
-        if (tries == SHARE_TRIES || !daemon_leads(the_daemon)) {
-            *err = why;
-            return (int)err->code;
-        }
-    }
-    if (in->sole && daemon_read(the_daemon, DB_LINEARIZABLE, read_sharing, in, NULL, err) != STATUS_OK) {
-        busy_leave(BUSY_VOLUME_PLACE, in->id);
-        return (int)err->code;
-    }
-    if (in->sole && in->volume->member != in->member) {
-        in->sole = volume_files_end_visits(in->volume, ERROR_IGNORED) == STATUS_OK; /* most starts change no owner */
-    }
-    return STATUS_OK;
-}
-
-struct shared_device {
-    int64_t id;
-    Covey__Internal__V1__PoolSpec *pool;
-};
-
-static int attach_shared(const struct shared_device *device, uint64_t member, struct arena *arena, struct error *err)
-{
-    if (!pool_driver_concurrent(device->pool->driver)) {
-        return bring_to_member(&(struct handover){.arena = arena, .id = device->id, .to = member}, err);
-    }
-    struct sharing sharing = {.arena = arena, .id = device->id, .member = member};
-    if (lock_concurrent(&sharing, err) != STATUS_OK) {
-        return (int)err->code;
-    }
-    if (sharing.sole) {
-        pool_spec_tell(device->pool, POOL_SOLE_USER, "true", arena);
-    }
-    return STATUS_OK;
-}
-
-struct id_lookup {
-    Covey__Internal__V1__DeviceVolume *const *list;
-    size_t count;
-    struct shared_device *found;
-    size_t found_count;
-};
-
-/* All instances lock in the same order, which prevents deadlocks. */
-static int by_id(const void *a, const void *b)
-{
-    const int64_t x = ((const struct shared_device *)a)->id, y = ((const struct shared_device *)b)->id;
-    return x < y ? -1 : x > y;
-}
-
-static bool is_shared(const Covey__Internal__V1__DeviceVolume *one)
-{
-    return str_empty(one->busy) && pool_driver_remote(one->volume->pool->driver); /* the host refuses a busy volume */
-}
-
-static int find_ids(struct sql *sql, void *ud, struct error *err)
-{
-    struct id_lookup *in = ud;
-    int status = STATUS_OK;
-    in->found_count = 0;
-    for (size_t i = 0; i < in->count && status == STATUS_OK; i++) {
-        if (is_shared(in->list[i])) {
-            in->found[in->found_count].pool = in->list[i]->volume->pool;
-            status = sql_get_int(sql, &in->found[in->found_count++].id, err,
-                                 "SELECT id FROM storage_volumes WHERE volume = ?1", "s", in->list[i]->volume->id);
-        }
-    }
-    qsort(in->found, in->found_count, sizeof *in->found, by_id);
-    return status;
-}
-
-int remote_volumes_come(Covey__Internal__V1__DeviceVolume *const *list, size_t count, uint64_t member,
-                        struct arena *arena, struct remote_volumes *out, struct error *err)
-{
-    struct id_lookup finding = {list, count, arena_alloc(arena, (count + 1) * sizeof *finding.found), 0};
-    bool any = false;
-    *out = (struct remote_volumes){.ids = arena_alloc(arena, (count + 1) * sizeof *out->ids)};
-    for (size_t i = 0; i < count; i++) {
-        any = any || is_shared(list[i]);
-    }
-    int status = any ? daemon_read(the_daemon, DB_LINEARIZABLE, find_ids, &finding, NULL, err) : STATUS_OK;
-    for (size_t i = 0; i < finding.found_count && status == STATUS_OK; i++) {
-        const struct shared_device *device = &finding.found[i];
-        if (i > 0 && device->id == device[-1].id) { /* two devices attach it, and it is locked already */
-            *device->pool = *device[-1].pool;
-            continue;
-        }
-        status = attach_shared(device, member, arena, err);
-        out->ids[out->count] = device->id;
-        out->count += status == STATUS_OK;
-    }
-    if (status != STATUS_OK) {
-        remote_volumes_leave(out);
-        out->count = 0;
-    }
-    return status;
-}
-
-void remote_volumes_leave(const struct remote_volumes *volumes)
-{
-    for (size_t i = 0; i < volumes->count; i++) {
-        busy_leave(BUSY_VOLUME_PLACE, volumes->ids[i]);
-    }
+    return hand_over(&(struct handover){.arena = arena, .id = id, .to = member, .is_nested = true}, err);
 }
 
 static int read_member(struct sql *sql, void *ud, struct error *err)
@@ -293,22 +110,15 @@ static int read_member(struct sql *sql, void *ud, struct error *err)
                                       : error_set(err, STATUS_ABORTED, "Another member has taken the volume");
 }
 
-int remote_volume_pin(int64_t id, uint64_t member, struct error *err)
+int remote_volume_pin(int64_t id, uint64_t member, struct job **out, struct error *err)
 {
     struct handover in = {.id = id, .to = member};
-    if (busy_enter(BUSY_VOLUME_PLACE, id, "attach", "attach", err) != STATUS_OK) {
+    if (job_begin_one(JOB_VOLUME_PIN, id, JOB_WAIT_USER, out, err) != STATUS_OK ||
+        daemon_read(the_daemon, DB_LOCAL, read_member, &in, NULL, err) != STATUS_OK) {
+        job_end(out);
         return (int)err->code;
     }
-    const int status = daemon_read(the_daemon, DB_LOCAL, read_member, &in, NULL, err);
-    if (status != STATUS_OK) {
-        remote_volume_unpin(id);
-    }
-    return status;
-}
-
-void remote_volume_unpin(int64_t id)
-{
-    busy_leave(BUSY_VOLUME_PLACE, id);
+    return STATUS_OK;
 }
 
 /* ---- for a member that leaves ---- */

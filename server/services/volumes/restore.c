@@ -33,7 +33,7 @@ static int write_restored(struct sql *sql, void *ud, struct buf *result, struct 
 
 static int restore_held(struct rpc_call *call, struct volume_restoration *in, struct error *err)
 {
-    /* Read again: the previous holder may have changed the volume. */
+    /* Read again: the job before may have changed the volume. */
     if (daemon_read(the_daemon, DB_LINEARIZABLE, read_target, in, NULL, err) != STATUS_OK ||
         snapshot_restore_content(&volume_snapshot_owner, &in->target, err) != STATUS_OK) {
         return (int)err->code;
@@ -60,13 +60,12 @@ int volume_restore(struct rpc_call *call, const struct volume_filter *filter, co
         *err = *refusal;
         return (int)err->code;
     }
+    AUTO(job_end) struct job *job = NULL;
     if (daemon_read(the_daemon, DB_LINEARIZABLE, read_target, &in, NULL, err) != STATUS_OK ||
-        volume_hold_for_change(in.target.object.record, "restore", err) != STATUS_OK) {
+        volume_hold(in.target.object.record, JOB_VOLUME_RESTORE, 0, &job, err) != STATUS_OK) {
         return (int)err->code;
     }
-    const struct volume *held = in.target.object.record;
     const int status = restore_held(call, &in, err);
     crash_point("volume:restored");
-    volume_release(held);
     return status;
 }

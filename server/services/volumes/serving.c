@@ -65,10 +65,10 @@ static int check_free(struct sql *sql, const struct volume *volume, struct arena
         return error_set(err, STATUS_FAILED_PRECONDITION, "Storage volume \"%s\" is used by %s", volume->name,
                          users->url);
     }
-    return busy_is(BUSY_VOLUME_CONTENT, volume->id)
-               ? error_set(err, STATUS_FAILED_PRECONDITION, "The content of storage volume \"%s\" is being replaced",
-                           volume->name)
-               : STATUS_OK;
+    AUTO(job_end) struct job *job = job_try(JOB_VOLUME_VISIT, volume->id);
+    return job == NULL ? error_set(err, STATUS_FAILED_PRECONDITION,
+                                   "The content of storage volume \"%s\" is being replaced", volume->name)
+                       : STATUS_OK;
 }
 
 /* NULL on error. */

@@ -176,7 +176,8 @@ static int list_scheduled(struct sql *sql, struct timetable_round *round, struct
 
 static bool is_volume_busy(int64_t id)
 {
-    return busy_is(BUSY_VOLUME, id);
+    AUTO(job_end) struct job *job = job_try(JOB_VOLUME_SNAPSHOT, id);
+    return job == NULL;
 }
 
 static struct timetable timetable = {.event = "volumes.schedule",
@@ -207,7 +208,7 @@ static int run_delete(struct op *op, struct error *err)
 const struct snapshot_owner volume_snapshot_owner = {
     .noun = "volume",
     .table = &volume_snapshot_table,
-    .lock = BUSY_VOLUME,
+    .job_kind = JOB_VOLUME_SNAPSHOT,
     .copy_ms = VOLUME_COPY_MS,
     .create_kind = &(const struct op_kind){KIND_VOLUME_SNAPSHOT_CREATE, "Creating storage volume snapshot", OP_TASK,
                                            .run = run_create},

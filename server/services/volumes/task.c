@@ -222,36 +222,31 @@ static int transfer_and_store(struct volume_task *task, struct error *err)
 }
 
 /* No instance may use a volume whose content is replaced or taken away. */
-static int run_with_content_locked(struct volume_task *task, struct error *err)
+static int claim_volumes(const struct volume_task *task, struct job **job, struct error *err)
 {
-    const struct volume *locked = task->steps->moves ? task->source : task->refreshed;
-    if (locked != NULL && (task->steps->moves ? volume_hold(locked, "move", err)
-                                              : volume_hold_for_change(locked, "refresh", err)) != STATUS_OK) {
-        return (int)err->code;
+    const int64_t source = task->request->source;
+    if (task->steps->moves) {
+        return task->source != NULL ? volume_hold(task->source, JOB_VOLUME_MOVE, 0, job, err) : STATUS_OK;
     }
-    const int status = transfer_and_store(task, err);
-    transfer_finish(&task->transfer, status == STATUS_OK);
-    if (locked != NULL) {
-        volume_release(locked);
+    if (task->refreshed != NULL) {
+        return volume_hold(task->refreshed, JOB_VOLUME_REFRESH, source, job, err);
     }
-    return status;
+    return source != 0 ? job_begin_one(JOB_VOLUME_COPY, source, JOB_WAIT_USER, job, err) : STATUS_OK;
 }
 
-static int run_with_source_locked(struct volume_task *task, struct error *err)
+static int claim_and_run(struct volume_task *task, struct error *err)
 {
     if ((task->steps->load != NULL &&
          daemon_read(the_daemon, DB_LINEARIZABLE, task->steps->load, task, NULL, err) != STATUS_OK) ||
         daemon_read(the_daemon, DB_LINEARIZABLE, read_volumes, task, NULL, err) != STATUS_OK) {
         return (int)err->code;
     }
-    const int64_t copied = task->steps->moves ? 0 : task->request->source;
-    if (copied != 0 && busy_enter(BUSY_VOLUME, copied, "copy", "copy", err) != STATUS_OK) {
+    AUTO(job_end) struct job *job = NULL;
+    if (claim_volumes(task, &job, err) != STATUS_OK) {
         return (int)err->code;
     }
-    const int status = run_with_content_locked(task, err);
-    if (copied != 0) {
-        busy_leave(BUSY_VOLUME, copied);
-    }
+    const int status = transfer_and_store(task, err);
+    transfer_finish(&task->transfer, status == STATUS_OK);
     return status;
 }
 
@@ -304,7 +299,7 @@ int volume_task_run(struct op *op, struct volume_task *task, struct error *err)
     if (status != STATUS_OK || task->done) {
         return status;
     }
-    status = run_with_source_locked(task, err);
+    status = claim_and_run(task, err);
     if (status == STATUS_OK && !task->done) {
         finish_task(task);
     } else if (status != STATUS_OK && !transfer_will_resume(err)) {

@@ -5,7 +5,7 @@
 
 #include "covey/v1/volume.pb-c.h"
 #include "server/core/base/settings.h"
-#include "server/core/operations/busy.h"
+#include "server/core/operations/jobs.h"
 #include "server/core/operations/operations.h"
 #include "server/services/transfer/copies.h"
 
@@ -35,7 +35,8 @@ struct volume {
 struct volume_filter { /* 0 and NULL = all */
     const char *pool, *project, *name;
     uint64_t member;
-    const char *type; /* only for root volumes: that of their instances */
+    const char *type;                   /* only for root volumes: that of their instances */
+    const char *first_name, *last_name; /* an inclusive range of names */
 };
 /* Loads a volume by its row ID. */
 int volume_load(struct sql *sql, int64_t id, struct arena *arena, struct volume **out, struct error *err);
@@ -84,14 +85,13 @@ int volume_op_place(struct sql *sql, const char *uuid, struct op_spec *op, uint6
 char *volume_resources(const struct volume_filter *filter, struct arena *arena); /* JSON, for operations */
 
 /* ---- hold.c: before a volume's content is replaced or moved ---- */
-/* Excludes other operations and new attachments until volume_release(). FAILED_PRECONDITION if a running instance uses
- * the volume. */
-int volume_hold(const struct volume *volume, const char *action, struct error *err);
-/* The same without that check, for a caller that has locked the only instance that attaches the volume. */
-int volume_lock(const struct volume *volume, const char *action, struct error *err);
-void volume_release(const struct volume *volume);
-/* Like volume_hold(), but also refuses as volume_check_no_saved_state() does. */
-int volume_hold_for_change(const struct volume *volume, const char *action, struct error *err);
+/* Begins a job of a kind that excludes attachments, and ends the visits of clients. `source` is the ID of a volume that
+ * the job copies, or 0. FAILED_PRECONDITION if a running instance uses the volume, or if the kind changes content that
+ * a saved state needs. The caller must not have claimed an instance. Blocks. */
+int volume_hold(const struct volume *volume, enum job_kind kind, int64_t source, struct job **out, struct error *err);
+/* The same without these checks, for a caller that has claimed the only instance that attaches the volumes. */
+int volumes_hold_attached(const struct volume *const *volumes, size_t count, enum job_kind kind, struct job **out,
+                          struct error *err);
 /* FAILED_PRECONDITION if a stopped machine needs the volume's content to continue from its saved state. */
 int volume_check_no_saved_state(struct sql *sql, const struct volume *volume, struct arena *arena, struct error *err);
 

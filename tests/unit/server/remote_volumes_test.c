@@ -7,8 +7,7 @@
 #include <cmocka.h>
 
 #include "server/core/base/daemon.h"
-#include "server/core/operations/busy.h"
-#include "server/services/volumes/remote.h"
+#include "server/services/volumes/attach.h"
 #include "storage/sql.h"
 
 enum { VOLUME = 7 };
@@ -31,8 +30,9 @@ static void nothing_is_held_after_a_failure(void **state)
 {
     Covey__Internal__V1__PoolSpec pool = COVEY__INTERNAL__V1__POOL_SPEC__INIT;
     Covey__Internal__V1__VolumeSpec volume = COVEY__INTERNAL__V1__VOLUME_SPEC__INIT;
-    Covey__Internal__V1__DeviceVolume device = COVEY__INTERNAL__V1__DEVICE_VOLUME__INIT, *const list[] = {&device};
-    struct remote_volumes volumes;
+    Covey__Internal__V1__DeviceVolume device = COVEY__INTERNAL__V1__DEVICE_VOLUME__INIT, *list[] = {&device};
+    const Covey__Internal__V1__InstanceSpec spec = {.volumes = list, .n_volumes = 1};
+    struct volume_attachment volumes = {0};
     struct arena arena;
     struct error err = ERROR_INIT;
     pool.driver = "ceph";
@@ -41,9 +41,11 @@ static void nothing_is_held_after_a_failure(void **state)
     device.volume = &volume;
     arena_init(&arena);
     answers = 1;
-    assert_int_equal(remote_volumes_come(list, 1, 2, &arena, &volumes, &err), STATUS_UNAVAILABLE);
-    assert_int_equal(volumes.count, 0);
-    assert_false(busy_is(BUSY_VOLUME_PLACE, VOLUME));
+    assert_int_equal(volumes_attach_begin(&spec, 2, NULL, &arena, &volumes, &err), STATUS_UNAVAILABLE);
+    assert_null(job_try(JOB_VOLUME_HAND_OVER, VOLUME));
+    volumes_attach_end(&volumes);
+    AUTO(job_end) struct job *job = job_try(JOB_VOLUME_HAND_OVER, VOLUME);
+    assert_non_null(job);
     arena_clear(&arena);
 }
 

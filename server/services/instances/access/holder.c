@@ -39,7 +39,8 @@ static int locate_instance(struct rpc_call *call, const Covey__Internal__V1__Loc
     out->member = instance->member;
     out->spec = spec;
     /* The root of an unfinished or failed creation, or of a deletion, may be discarded like the old root of a move. */
-    out->moves = instance->phase != PHASE_CREATED || busy_with(BUSY_INSTANCE, instance->id, "migrate");
+    AUTO(job_end) struct job *job = job_try(JOB_VISIT, instance->id);
+    out->moves = instance->phase != PHASE_CREATED || job == NULL;
     out->lease_ms = instance->id == leased && !instance->ephemeral && !out->moves ? LOCATION_LEASE_MS : 0;
     *response = out;
     return STATUS_OK;

@@ -1,10 +1,8 @@
-/* See location_leases.h. Operations that change a location hold the instance's lock. No lease is granted while the lock
- * is held, and an operation waits for earlier leases when it has taken the lock. A failover takes no lock, but waits
- * for seconds itself. */
+/* See location_leases.h. A lease is granted under JOB_LEASE. A job that does not coexist with that kind waits for
+ * earlier leases when it begins.  */
 #include "location_leases.h"
 
 #include "server/cluster/cluster.h"
-#include "server/core/operations/busy_hook.h"
 #include <pthread.h>
 #include <unistd.h>
 
@@ -38,24 +36,14 @@ bool location_lease_grant(const struct instance *instance)
     if (instance->phase != PHASE_CREATED || instance->ephemeral || !all_members_know_leases()) {
         return false;
     }
+    AUTO(job_end) struct job *job = job_try(JOB_LEASE, instance->id);
+    if (job == NULL) {
+        return false;
+    }
     pthread_mutex_lock(&granted.lock);
-    const bool grants = !instance_busy(instance->id);
-    if (grants) {
-        granted.until_ms[instance->id % GRANTED_SLOTS] = time_mono_ms() + LEASE_WAIT_MS;
-    }
+    granted.until_ms[instance->id % GRANTED_SLOTS] = time_mono_ms() + LEASE_WAIT_MS;
     pthread_mutex_unlock(&granted.lock);
-    return grants;
-}
-
-static bool keeps_location(const char *action)
-{
-    static const char *const actions[] = {"create", "start", "stop", "restart", "freeze", "unfreeze", "snapshot"};
-    for (size_t i = 0; i < sizeof actions / sizeof *actions; i++) {
-        if (str_eq(action, actions[i])) {
-            return true;
-        }
-    }
-    return false;
+    return true;
 }
 
 static void notice_term(struct daemon *daemon)
@@ -75,21 +63,24 @@ int location_leases_lead(struct daemon *daemon, struct error *err)
     return STATUS_OK;
 }
 
-static void wait_for_leases(int64_t id, const char *action)
+static void wait_for_leases(enum job_kind kind, int64_t id)
 {
+    if (job_kind_relation(kind, JOB_LEASE) == JOB_COEXISTS) {
+        return;
+    }
     notice_term(the_daemon); /* an operation may run before the controller has noticed the election */
     pthread_mutex_lock(&granted.lock);
     const int64_t own_ms = granted.until_ms[id % GRANTED_SLOTS];
     const int64_t until_ms = own_ms > granted.inherited_until_ms ? own_ms : granted.inherited_until_ms;
     pthread_mutex_unlock(&granted.lock);
-    for (int64_t left_ms; !keeps_location(action) && (left_ms = until_ms - time_mono_ms()) > 0;) {
+    for (int64_t left_ms; (left_ms = until_ms - time_mono_ms()) > 0;) {
         usleep((useconds_t)left_ms * 1000);
     }
 }
 
 void location_leases_enforce(void)
 {
-    busy_on_enter(BUSY_INSTANCE, wait_for_leases);
+    job_on_begin(wait_for_leases);
 }
 
 /* ---- on the member that has asked ---- */

@@ -17,19 +17,26 @@ static int find_reachable(struct rpc_call *call, const char *project, const char
     return instance_reachable(*instance, err);
 }
 
-/* Call this after a change: a move copies only what existed when it began. */
+static int refuse_moving(struct error *err)
+{
+    return error_set(err, STATUS_UNAVAILABLE, "The instance is being moved: try again when the move has finished");
+}
+
+/* Keeps moves away during a change, because a move copies only what existed when it began. */
+static int begin_change(const struct instance *instance, struct job **job, struct error *err)
+{
+    *job = job_try(JOB_VISIT, instance->id);
+    return *job != NULL ? STATUS_OK : refuse_moving(err);
+}
+
+/* After a change: the root may have been replaced, or moved just before the job began. */
 static int check_stays(struct rpc_call *call, const struct instance *instance, struct error *err)
 {
     struct instance *now = NULL;
-    /* read first, because the move may end meanwhile */
-    const bool moves = busy_with(BUSY_INSTANCE, instance->id, "migrate");
     if (instance_find(instance->project, instance->name, rpc_arena(call), &now, NULL, err) != STATUS_OK) {
         return (int)err->code;
     }
-    return !moves && now->member == instance->member && str_eq(now->volume, instance->volume)
-               ? STATUS_OK
-               : error_set(err, STATUS_UNAVAILABLE,
-                           "The instance is being moved: try again when the move has finished");
+    return now->member == instance->member && str_eq(now->volume, instance->volume) ? STATUS_OK : refuse_moving(err);
 }
 
 int get_instance_metadata(struct rpc_call *call, const Covey__V1__GetInstanceMetadataRequest *request,
@@ -53,7 +60,9 @@ int update_instance_metadata(struct rpc_call *call, const Covey__V1__UpdateInsta
     struct instance *instance = NULL;
     Covey__Internal__V1__UpdateMetadataRequest change = COVEY__INTERNAL__V1__UPDATE_METADATA_REQUEST__INIT;
     change.change = (Covey__V1__UpdateInstanceMetadataRequest *)request;
+    AUTO(job_end) struct job *job = NULL;
     if (find_reachable(call, request->project, request->name, &instance, &change.spec, err) != STATUS_OK ||
+        begin_change(instance, &job, err) != STATUS_OK ||
         agent_update_metadata(to_agent(instance->member, rpc_arena(call), 0), &change, NULL, err) != STATUS_OK ||
         check_stays(call, instance, err) != STATUS_OK) {
         return (int)err->code;
@@ -88,15 +97,17 @@ static int call_for_template(struct rpc_call *call, const Covey__V1__InstanceTem
     if (str_empty(request->path)) {
         return error_set(err, STATUS_INVALID_ARGUMENT, "missing path argument");
     }
-    int status = find_reachable(call, request->project, request->name, &instance, &file.spec, err);
+    AUTO(job_end) struct job *job = NULL;
+    if (find_reachable(call, request->project, request->name, &instance, &file.spec, err) != STATUS_OK ||
+        (action != TEMPLATE_READ && begin_change(instance, &job, err) != STATUS_OK)) {
+        return (int)err->code;
+    }
     file.name = request->path;
     file.data = request->data;
-    if (status == STATUS_OK) {
-        const struct agent_route route = to_agent(instance->member, rpc_arena(call), 0);
-        status = action == TEMPLATE_READ    ? agent_read_template(route, &file, content, err)
+    const struct agent_route route = to_agent(instance->member, rpc_arena(call), 0);
+    int status = action == TEMPLATE_READ    ? agent_read_template(route, &file, content, err)
                  : action == TEMPLATE_WRITE ? agent_write_template(route, &file, NULL, err)
                                             : agent_delete_template(route, &file, NULL, err);
-    }
     if (status == STATUS_OK && action != TEMPLATE_READ) {
         status = check_stays(call, instance, err);
     }

@@ -10,8 +10,8 @@
 #include "server/core/scheduler/scheduler.h"
 #include "server/model/device_rules.h"
 #include "server/services/instances/rules.h"
+#include "server/services/volumes/attach.h"
 #include "server/services/volumes/backup_rows.h"
-#include "server/services/volumes/remote.h"
 #include <stdatomic.h>
 #include <stdlib.h>
 #include <string.h>
@@ -66,7 +66,8 @@ static int read_backup_running(struct sql *sql, void *ud, struct error *err)
     return STATUS_OK;
 }
 
-/* The instance is locked, which excludes moves and copies. Backups read its root without that lock. */
+/* JOB_UPDATE excludes moves and copies, and the beginning of a backup (JOB_READ_DATA). A backup that has begun has its
+ * row, also under the next leader. */
 static int check_shrink(const struct instance *instance, const struct spec *next, struct error *err)
 {
     if (root_size(next) >= root_size(&instance->expanded)) {
@@ -183,12 +184,11 @@ int apply_devices(const struct instance *instance, const Covey__Internal__V1__In
                   struct arena *arena, struct error *err)
 {
     Covey__Internal__V1__InstanceKeys *decided = NULL;
-    struct remote_volumes volumes;
-    int status = remote_volumes_come(spec->volumes, spec->n_volumes, instance->member, arena, &volumes, err);
-    if (status == STATUS_OK) {
-        status = agent_follow_devices(to_agent(instance->member, arena, APPLY_CALL_MS), spec, &decided, err);
-        remote_volumes_leave(&volumes);
+    AUTO(volumes_attach_end) struct volume_attachment volumes = {0};
+    if (volumes_attach_begin(spec, instance->member, NULL, arena, &volumes, err) != STATUS_OK) {
+        return (int)err->code;
     }
+    const int status = agent_follow_devices(to_agent(instance->member, arena, APPLY_CALL_MS), spec, &decided, err);
     if (status == STATUS_UNIMPLEMENTED) {
         return error_set(err, STATUS_FAILED_PRECONDITION,
                          "Devices of running instances can be changed when member \"%s\" is upgraded",
@@ -399,22 +399,25 @@ static int read_profile_users(struct sql *sql, void *ud, struct error *err)
     return read_users(sql, &users->after, err);
 }
 
-static int lock_resized(struct profile_users users, struct held_instances *held, struct error *err)
+static int claim_resized(struct profile_users users, struct job **job, struct error *err)
 {
     if (daemon_read(the_daemon, DB_LINEARIZABLE, read_profile_users, &users, NULL, err) != STATUS_OK) {
         return (int)err->code;
     }
-    held->ids = xcalloc(users.after.count + 1, sizeof *held->ids);
+    const struct instance *before = users.before.list, *after = users.after.list;
+    struct job_request request = {.wait = JOB_WAIT_USER};
+    size_t *resized = arena_alloc(users.after.arena, (users.after.count + 1) * sizeof *resized);
     for (size_t i = 0; i < users.after.count; i++) {
-        const struct instance *instance = &users.after.list[i];
-        if (root_size(&users.before.list[i].expanded) == root_size(&instance->expanded)) {
-            continue;
+        if (root_size(&before[i].expanded) != root_size(&after[i].expanded)) {
+            resized[request.count] = i;
+            job_request_add(&request, (struct job_claim){.kind = JOB_UPDATE, .id = after[i].id}, users.after.arena);
         }
-        if (instance_enter(instance->id, "update", false, err) != STATUS_OK) {
-            return error_prefix(err, "Instance \"%s\" uses this profile", instance->name);
-        }
-        held->ids[held->count++] = instance->id;
-        if (check_shrink(&users.before.list[i], &instance->expanded, err) != STATUS_OK) {
+    }
+    if (job_begin(&request, job, err) != STATUS_OK) {
+        return error_prefix(err, "Instance \"%s\" uses this profile", after[resized[request.refused]].name);
+    }
+    for (size_t i = 0; i < request.count; i++) {
+        if (check_shrink(&before[resized[i]], &after[resized[i]].expanded, err) != STATUS_OK) {
             return (int)err->code;
         }
     }
@@ -423,13 +426,10 @@ static int lock_resized(struct profile_users users, struct held_instances *held,
 
 void apply_release(struct held_instances *held)
 {
-    for (size_t i = 0; i < held->count; i++) {
-        instance_leave(held->ids[i]);
-    }
+    job_end(&held->job);
     for (size_t i = 0; i < held->member_count; i++) {
         apply_order_end_change(held->members[i]);
     }
-    free(held->ids);
     free(held->members);
     *held = (struct held_instances){0};
 }
@@ -442,7 +442,7 @@ int apply_profile(int64_t profile, const struct spec *now, const struct spec *ne
     struct profile_users users = {.changes_devices = !devices_same(&now->devices, &next->devices),
                                   .before = {.filter = {.profile = profile}, .arena = &round.arena},
                                   .after = {.filter = {.profile = profile, .profile_as = next}, .arena = &round.arena}};
-    int status = users.changes_devices ? lock_resized(users, held, err) : STATUS_OK;
+    int status = users.changes_devices ? claim_resized(users, &held->job, err) : STATUS_OK;
     if (status == STATUS_OK) {
         status = daemon_read(the_daemon, DB_LINEARIZABLE, read_profile_users, &users, NULL, err);
     }
@@ -473,7 +473,15 @@ static struct {
     size_t missed_count;
     struct error failure; /* of any other member */
     int64_t retry_ms;
+    int64_t *awaited; /* instances whose job may start them with the limits from before */
+    size_t awaited_count;
 } last;
+
+static bool limits_are_comparable(int64_t instance)
+{
+    AUTO(job_end) struct job *job = job_try(JOB_COMPARE_LIMITS, instance);
+    return job != NULL;
+}
 
 static bool sweep_due(unsigned now, uint64_t repair)
 {
@@ -482,21 +490,22 @@ static bool sweep_due(unsigned now, uint64_t repair)
     for (size_t i = 0; i < last.missed_count && !due; i++) {
         due = member_online(the_daemon, last.missed[i]);
     }
+    for (size_t i = 0; i < last.awaited_count && !due; i++) {
+        due = limits_are_comparable(last.awaited[i]);
+    }
     return repair != 0 && due;
 }
 
-/* An instance that is starting may have read its limits before they changed, and is not yet among the running ones. */
-static bool any_starting(const struct instance_list *users)
+/* A start, restore or move may have read the limits before they changed, so the sweep is repeated when it has ended. */
+static void note_awaited(const struct instance_list *users)
 {
-    static const char *const actions[] = {"start", "restart", "restore"};
+    last.awaited = xrealloc(last.awaited, (users->count + 1) * sizeof *last.awaited);
+    last.awaited_count = 0;
     for (size_t i = 0; i < users->count; i++) {
-        for (size_t k = 0; k < sizeof actions / sizeof *actions; k++) {
-            if (busy_with(BUSY_INSTANCE, users->list[i].id, actions[k])) {
-                return true;
-            }
+        if (!limits_are_comparable(users->list[i].id)) {
+            last.awaited[last.awaited_count++] = users->list[i].id;
         }
     }
-    return false;
 }
 
 static void sweep_members(unsigned now, uint64_t repair)
@@ -507,8 +516,8 @@ static void sweep_members(unsigned now, uint64_t repair)
     struct instance_list users = {.arena = &round.arena};
     apply_order_begin_sweep();
     const bool read = daemon_read(the_daemon, DB_LINEARIZABLE, read_users, &users, NULL, &err) == STATUS_OK;
-    if (read && any_starting(&users)) {
-        apply_later();
+    if (read) {
+        note_awaited(&users);
     }
     if (read && group_by_member(&round, users.list, NULL, users.count, &err) == STATUS_OK) {
         members_each(round.count, sweep_member, &round);
@@ -518,6 +527,7 @@ static void sweep_members(unsigned now, uint64_t repair)
         last.failure = (struct error)ERROR_INIT;
         last.retry_ms = time_mono_ms() + speedup_shorten(SCHEDULER_RETRY_MS);
     } else {
+        apply_later(); /* the next sweep repeats this one */
         scheduler_fail(&err);
     }
     for (size_t i = 0; i < round.count; i++) {

@@ -8,7 +8,7 @@
 
 /* Whether hosts must validate or apply the change. */
 bool apply_needed(const struct spec *before, const struct spec *after);
-/* Applies `expanded` to one instance, which the caller has locked. If its host refuses, the former limits stay. The
+/* Applies `expanded` to one instance, which the caller has claimed. If its host refuses, the former limits stay. The
  * volatile keys that the host has chosen are added to `keys`. For a running instance, see apply_order.h. */
 int apply_instance(const struct instance *instance, const struct spec *expanded, struct settings *keys,
                    struct arena *arena, struct error *err);
@@ -21,11 +21,10 @@ bool apply_follows(const struct spec *before, const struct spec *after);
  * `keys`. */
 int apply_devices(const struct instance *instance, const Covey__Internal__V1__InstanceSpec *spec, struct settings *keys,
                   struct arena *arena, struct error *err);
-/* The instances whose root disk a profile resizes. They are locked, so that none is moved, copied or backed up
+/* The instances whose root disk a profile resizes. They are claimed, so that none is moved, copied or backed up
  * meanwhile. Also the members on which the change is under way (apply_order.h). */
 struct held_instances {
-    int64_t *ids;
-    size_t count;
+    struct job *job;
     uint64_t *members;
     size_t member_count;
 };

@@ -197,7 +197,8 @@ static int delete_run(struct op *op, struct error *err)
         return status == STATUS_NOT_FOUND ? STATUS_OK : status; /* done by an earlier run of this operation */
     }
     int64_t id = in.instance->id;
-    status = instance_enter(id, "delete", false, err);
+    AUTO(job_end) struct job *job = NULL;
+    status = job_begin_one(JOB_DELETE, id, JOB_WAIT_USER, &job, err);
     if (status == STATUS_OK) {
         status =
             daemon_read(the_daemon, DB_LINEARIZABLE, read_marked, &in, NULL, err); /* it may have moved meanwhile */
@@ -205,7 +206,7 @@ static int delete_run(struct op *op, struct error *err)
             in.spec->operation = (char *)op_uuid(op);
             status = instance_remove(in.instance, in.spec, op, err);
         }
-        instance_leave(id);
+        job_end(&job);
     }
     const struct instance *instance = in.instance;
     if (status == STATUS_OK) {

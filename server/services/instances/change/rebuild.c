@@ -222,12 +222,13 @@ static int rebuild_run(struct op *op, struct error *err)
         in.spec = spec;
         return prepare_only(&in, err);
     }
-    if (instance_enter(instance->id, "rebuild", false, err) != STATUS_OK) {
+    AUTO(job_end) struct job *job = NULL;
+    if (job_begin_one(JOB_REBUILD, instance->id, JOB_WAIT_USER, &job, err) != STATUS_OK) {
         return (int)err->code;
     }
     const int64_t id = instance->id;
     int status =
-        /* the former holder of the lock may have changed it */
+        /* the job before may have changed it */
         instance_find(project, name, op_arena(op), &instance, &spec, err);
     if (status == STATUS_OK && instance->id != id) { /* another instance has the name now */
         status = error_set(err, STATUS_NOT_FOUND, "Instance not found");
@@ -237,7 +238,6 @@ static int rebuild_run(struct op *op, struct error *err)
         in.spec = spec;
         status = rebuild_locked(&in, err);
     }
-    instance_leave(id);
     return status;
 }
 

@@ -40,41 +40,55 @@ int copy_source_load(struct sql *sql, const char *project, const Covey__V1__Inst
 }
 
 struct source_lookup {
+    struct arena *arena;
     struct transfer *transfer;
     const char *project;
     const Covey__V1__InstanceSource *source;
     struct copy_source *out;
 };
 
+static int read_rows(struct sql *sql, void *ud, struct error *err)
+{
+    const struct source_lookup *in = ud;
+    return copy_source_load(sql, in->project, in->source, in->arena, in->out, err);
+}
+
+int copy_source_add_claim(struct job_request *request, enum job_kind kind, const char *project,
+                          const Covey__V1__InstanceSource *source, struct arena *arena, struct error *err)
+{
+    struct copy_source found = {0};
+    struct source_lookup in = {.arena = arena, .project = project, .source = source, .out = &found};
+    struct error why = ERROR_INIT;
+    if (daemon_read(the_daemon, DB_LINEARIZABLE, read_rows, &in, NULL, &why) == STATUS_OK) {
+        job_request_add(request, (struct job_claim){.kind = kind, .id = found.instance->id}, arena);
+    } else if (why.code != STATUS_NOT_FOUND && why.code != STATUS_FAILED_PRECONDITION) {
+        *err = why;
+        return (int)why.code;
+    }
+    return STATUS_OK;
+}
+
 static int read_source(struct sql *sql, void *ud, struct error *err)
 {
     const struct source_lookup *in = ud;
-    if (copy_source_load(sql, in->project, in->source, op_arena(in->transfer->op), in->out, err) != STATUS_OK) {
+    if (read_rows(sql, ud, err) != STATUS_OK) {
         return (int)err->code;
     }
     return root_transfer_from(sql, in->transfer, in->out->instance, in->out->snapshot, &in->out->spec, err);
 }
 
-int copy_source_lock(struct transfer *transfer, const char *project, const Covey__V1__InstanceSource *source,
-                     const char *action, struct copy_source *out, struct error *err)
+int copy_source_open(struct transfer *transfer, const char *project, const Covey__V1__InstanceSource *source,
+                     const struct job *job, struct copy_source *out, struct error *err)
 {
-    struct source_lookup in = {transfer, project, source, out};
+    struct source_lookup in = {op_arena(transfer->op), transfer, project, source, out};
     if (daemon_read(the_daemon, DB_LINEARIZABLE, read_source, &in, NULL, err) != STATUS_OK) {
         return (int)err->code;
     }
-    const int64_t id = out->instance->id;
-    if (instance_enter(id, action, false, err) != STATUS_OK) {
-        return (int)err->code;
+    /* The job before may have given the name to another instance. */
+    if (!job_has(job, JOB_COPY, out->instance->id) && !job_has(job, JOB_SEND, out->instance->id)) {
+        return error_set(err, STATUS_NOT_FOUND, "Instance not found");
     }
-    /* The former holder of the lock may have moved the instance, or given its name to another. */
-    int status = daemon_read(the_daemon, DB_LINEARIZABLE, read_source, &in, NULL, err);
-    if (status == STATUS_OK && out->instance->id != id) {
-        status = error_set(err, STATUS_NOT_FOUND, "Instance not found");
-    }
-    if (status != STATUS_OK) {
-        instance_leave(id);
-    }
-    return status;
+    return STATUS_OK;
 }
 
 const char *copy_source_settings(const struct spec *source, struct spec *own, struct arena *arena)
@@ -209,15 +223,15 @@ static int copy_volumes(struct transfer *transfer, const struct instance *instan
                         const Covey__V1__InstanceSource *source, struct error *err)
 {
     struct copy_source from;
-    if (copy_source_lock(transfer, instance->project, source, "copy", &from, err) != STATUS_OK) {
+    if (copy_source_open(transfer, instance->project, source, instance->job, &from, err) != STATUS_OK) {
         return (int)err->code;
     }
     const int status = copy_while_locked(transfer, instance, &from, err);
-    instance_leave(from.instance->id);
+    job_release(instance->job, JOB_COPY);
     if (status != STATUS_OK) {
         return status;
     }
-    /* A root on the same member is copied without the lock, so that many copies can run at once. A root from another
+    /* A root on the same member is copied without the claim, so that many copies can run at once. A root from another
      * member is already in place, and the destination only has to choose the volatile keys. */
     if (transfer->from != transfer->member) {
         transfer_from_image(transfer, "");
@@ -226,6 +240,7 @@ static int copy_volumes(struct transfer *transfer, const struct instance *instan
 }
 
 const struct instance_source source_copy = {.has_original = true,
+                                            .claims_original = true,
                                             .links_snapshots = true,
                                             .trigger = "copy",
                                             .resolve = resolve_copy,

@@ -11,16 +11,19 @@ struct copy_source {
     struct snapshot *snapshot; /* NULL: the instance itself is copied */
     struct snapshot *others;   /* the snapshots that are copied with the instance */
     size_t other_count;
-    Covey__Internal__V1__InstanceSpec *spec; /* of `instance`; set by copy_source_lock() */
+    Covey__Internal__V1__InstanceSpec *spec; /* of `instance`; set by copy_source_open() */
 };
 
 /* Inside a transaction. `project` is used if the source names none. */
 int copy_source_load(struct sql *sql, const char *project, const Covey__V1__InstanceSource *source, struct arena *arena,
                      struct copy_source *out, struct error *err);
-/* Locks the instance for `action`, so that it is neither moved nor restored, loads it, and makes it the source of the
- * transfer. After a success, the caller calls instance_leave(). Blocks. */
-int copy_source_lock(struct transfer *transfer, const char *project, const Covey__V1__InstanceSource *source,
-                     const char *action, struct copy_source *out, struct error *err);
+/* Adds a claim on the source's instance, so that it is neither moved nor restored. Leaves a source that cannot be
+ * copied to copy_source_open(), whose callers clean up after a failure. Blocks. */
+int copy_source_add_claim(struct job_request *request, enum job_kind kind, const char *project,
+                          const Covey__V1__InstanceSource *source, struct arena *arena, struct error *err);
+/* When `job` has begun with that claim: loads the source, and makes it the source of the transfer. Blocks. */
+int copy_source_open(struct transfer *transfer, const char *project, const Covey__V1__InstanceSource *source,
+                     const struct job *job, struct copy_source *out, struct error *err);
 /* Adds the source's configuration and devices to `own`, without the volatile keys. Returns its base image, or "". */
 const char *copy_source_settings(const struct spec *source, struct spec *own, struct arena *arena);
 /* Inside a write: copies the settings of the source's root volume and snapshot volumes to those of the instance. */

@@ -1,5 +1,6 @@
 /* The operation that creates an instance. Its source fills the volumes, and one write then sets PHASE_CREATED. After a
  * failure, volumes and row are removed. A new leader may repeat every step. */
+#include "copy_source.h"
 #include "create.h"
 #include "server/cluster/cluster.h"
 #include "server/model/oci_rules.h"
@@ -150,6 +151,18 @@ static int find_new_instance(struct op *op, const Covey__V1__CreateInstanceReque
     return status;
 }
 
+static int claim_instances(const struct instance *instance, const Covey__V1__InstanceSource *from, struct arena *arena,
+                           struct job **job, struct error *err)
+{
+    struct job_request request = {.wait = JOB_WAIT_USER};
+    job_request_add(&request, (struct job_claim){.kind = JOB_CREATE, .id = instance->id}, arena);
+    if (source_find(from)->claims_original &&
+        copy_source_add_claim(&request, JOB_COPY, instance->project, from, arena, err) != STATUS_OK) {
+        return (int)err->code;
+    }
+    return job_begin(&request, job, err);
+}
+
 static int create_stopped(struct op *op, const Covey__V1__CreateInstanceRequest *request, struct error *err)
 {
     const struct instance_source *source = source_find(request->source);
@@ -171,12 +184,18 @@ static int create_stopped(struct op *op, const Covey__V1__CreateInstanceRequest 
     if (strcmp(instance->operation, op_uuid(op)) != 0) { /* an earlier run has failed and cleaned up */
         return error_set(err, STATUS_ABORTED, "Failed creating instance");
     }
-    if (instance_enter(instance->id, "create", false, err) != STATUS_OK) {
-        return (int)err->code;
+    AUTO(job_end) struct job *job = NULL;
+    if (claim_instances(instance, request->source, op_arena(op), &job, err) == STATUS_OK) {
+        instance->job = job;
+        return fill_locked(op, request->source, instance, spec, err);
     }
-    const int status = fill_locked(op, request->source, instance, spec, err);
-    instance_leave(instance->id);
-    return status;
+    /* A busy original must not leave the new name taken. */
+    if (source->claims_original && !transfer_will_resume(err) &&
+        job_begin_one(JOB_CREATE, instance->id, JOB_WAIT_USER, &job, ERROR_IGNORED) == STATUS_OK) {
+        spec->operation = (char *)op_uuid(op);
+        remove_failed(op, instance, spec);
+    }
+    return (int)err->code;
 }
 
 static int start_locked(struct op *op, int64_t id, const Covey__V1__CreateInstanceRequest *request,
@@ -209,13 +228,14 @@ static int start_locked(struct op *op, int64_t id, const Covey__V1__CreateInstan
 static int start_created(struct op *op, const Covey__V1__CreateInstanceRequest *request, struct error *err)
 {
     struct instance *instance = NULL;
+    AUTO(job_end) struct job *job = NULL;
     if (instance_find(request->project, request->name, op_arena(op), &instance, NULL, err) != STATUS_OK ||
-        instance_enter(instance->id, "start", false, err) != STATUS_OK) {
+        job_begin_one(JOB_START, instance->id, JOB_WAIT_USER, &job, err) != STATUS_OK) {
         return (int)err->code;
     }
     const int64_t id = instance->id;
     const int status = start_locked(op, id, request, &instance, err);
-    instance_leave(id);
+    job_end(&job);
     if (status == STATUS_OK) {
         snapshot_at_start(op, instance);
     }

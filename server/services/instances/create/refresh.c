@@ -138,10 +138,9 @@ static int refresh_from_server(struct refresh *in, struct error *err)
     return status;
 }
 
-static int refresh_from_cluster(struct refresh *in, struct error *err)
+static int refresh_from_cluster(struct refresh *in, struct job *job, struct error *err)
 {
-    if (copy_source_lock(&in->transfer, in->request->project, in->request->source, "copy", &in->from, err) !=
-        STATUS_OK) {
+    if (copy_source_open(&in->transfer, in->request->project, in->request->source, job, &in->from, err) != STATUS_OK) {
         return (int)err->code;
     }
     for (size_t i = 0; i < in->from.other_count; i++) {
@@ -149,7 +148,7 @@ static int refresh_from_cluster(struct refresh *in, struct error *err)
     }
     in->disk_bytes = disk_size_if_larger(in->now, in->transfer.from, in->transfer.volume.source, in->arena);
     const int status = transfer_and_switch(in, err);
-    instance_leave(in->from.instance->id);
+    job_release(job, JOB_COPY);
     return status;
 }
 
@@ -162,9 +161,9 @@ static int check_stopped(const struct instance *instance, const InstanceSpec *sp
     return STATUS_OK;
 }
 
-static int refresh_locked(struct refresh *in, int64_t id, struct error *err)
+static int refresh_locked(struct refresh *in, int64_t id, struct job *job, struct error *err)
 {
-    /* The former holder of the lock may have changed the instance, or given its name to another. */
+    /* The job before may have changed the instance, or given its name to another. */
     if (daemon_read(the_daemon, DB_LINEARIZABLE, read_target, in, NULL, err) != STATUS_OK) {
         return (int)err->code;
     }
@@ -178,7 +177,7 @@ static int refresh_locked(struct refresh *in, int64_t id, struct error *err)
         return (int)err->code;
     }
     const int status =
-        source_is_migration(in->request->source) ? refresh_from_server(in, err) : refresh_from_cluster(in, err);
+        source_is_migration(in->request->source) ? refresh_from_server(in, err) : refresh_from_cluster(in, job, err);
     if (status == STATUS_OK) {
         instance_event("instance-updated", in->now, op_requestor(in->transfer.op), NULL);
     } else if (transfer_will_resume(err) ||
@@ -200,12 +199,16 @@ static int refresh_run(struct op *op, struct error *err)
         return (int)err->code;
     }
     const int64_t id = in.now->id;
-    if (instance_enter(id, "refresh", false, err) != STATUS_OK) {
+    struct job_request claims = {.wait = JOB_WAIT_USER};
+    AUTO(job_end) struct job *job = NULL;
+    job_request_add(&claims, (struct job_claim){.kind = JOB_REFRESH, .id = id}, in.arena);
+    if ((!source_is_migration(in.request->source) &&
+         copy_source_add_claim(&claims, JOB_COPY, in.request->project, in.request->source, in.arena, err) !=
+             STATUS_OK) ||
+        job_begin(&claims, &job, err) != STATUS_OK) {
         return (int)err->code;
     }
-    const int status = refresh_locked(&in, id, err);
-    instance_leave(id);
-    return status;
+    return refresh_locked(&in, id, job, err);
 }
 
 static const struct op_kind refresh_kind = {

@@ -41,18 +41,20 @@ static int send_run(struct op *op, struct error *err)
     source.source = request->old_name;
     source.instance_only = request->instance_only || request->container_only;
     transfer_init(&in.transfer, op);
-    if (copy_source_lock(&in.transfer, request->project, &source, "migrate", &in.from, err) != STATUS_OK) {
+    struct job_request claims = {.wait = JOB_WAIT_USER};
+    AUTO(job_end) struct job *job = NULL;
+    if (copy_source_add_claim(&claims, JOB_SEND, request->project, &source, op_arena(op), err) != STATUS_OK ||
+        job_begin(&claims, &job, err) != STATUS_OK ||
+        copy_source_open(&in.transfer, request->project, &source, job, &in.from, err) != STATUS_OK) {
         return (int)err->code;
     }
     for (size_t i = 0; i < in.from.other_count; i++) {
         transfer_add_snapshot(&in.transfer, root_transfer_snapshot(&in.from.others[i], in.from.spec, op_arena(op)));
     }
-    int status = daemon_read(the_daemon, DB_LINEARIZABLE, read_volume_settings, &in, NULL, err);
-    if (status == STATUS_OK) {
-        status = migration_send(&in.transfer, request->push, false, err);
+    if (daemon_read(the_daemon, DB_LINEARIZABLE, read_volume_settings, &in, NULL, err) != STATUS_OK) {
+        return (int)err->code;
     }
-    instance_leave(in.from.instance->id);
-    return status;
+    return migration_send(&in.transfer, request->push, false, err);
 }
 
 static const struct op_kind send_kind = {

@@ -130,20 +130,17 @@ static int publish(struct op *op, const Covey__V1__CreateImageRequest *request, 
                    const Covey__Internal__V1__ImageFacts **facts, struct error *err)
 {
     struct publishing in = {.arena = op_arena(op), .request = request};
-    int status = daemon_read(the_daemon, DB_LINEARIZABLE, read_source, &in, NULL, err);
-    if (status != STATUS_OK || (status = instance_enter(in.from.instance->id, "publish", false, err)) != STATUS_OK) {
-        return status;
+    AUTO(job_end) struct job *job = NULL;
+    if (daemon_read(the_daemon, DB_LINEARIZABLE, read_source, &in, NULL, err) != STATUS_OK ||
+        job_begin_one(JOB_PUBLISH, in.from.instance->id, JOB_WAIT_USER, &job, err) != STATUS_OK) {
+        return (int)err->code;
     }
-    const int64_t id = in.from.instance->id;
-    status =
-        /* it may have moved while the lock was awaited */
-        daemon_read(the_daemon, DB_LINEARIZABLE, read_source, &in, NULL, err);
-    if (status == STATUS_OK) {
-        *member = in.from.instance->member;
-        status = pack_on_member(op, &in, facts, err);
+    /* The job before may have moved the instance. */
+    if (daemon_read(the_daemon, DB_LINEARIZABLE, read_source, &in, NULL, err) != STATUS_OK) {
+        return (int)err->code;
     }
-    instance_leave(id);
-    return status;
+    *member = in.from.instance->member;
+    return pack_on_member(op, &in, facts, err);
 }
 
 static const struct image_publisher publisher = {.check = check_source, .publish = publish};

@@ -95,15 +95,15 @@ static void confirm(const struct instance *listed, struct arena *arena)
 {
     struct instance *instance = NULL;
     Covey__Internal__V1__InstanceSpec *spec = NULL;
-    if (!member_online(the_daemon, listed->member) || attach_member_stopping(listed->member) ||
-        instance_busy(listed->id) || instance_enter(listed->id, "update", false, ERROR_IGNORED) != STATUS_OK) {
+    if (!member_online(the_daemon, listed->member) || attach_member_stopping(listed->member)) {
         return;
     }
-    if (instance_find(listed->project, listed->name, arena, &instance, &spec, ERROR_IGNORED) == STATUS_OK &&
+    AUTO(job_end) struct job *job = job_try(JOB_UPDATE, listed->id);
+    if (job != NULL &&
+        instance_find(listed->project, listed->name, arena, &instance, &spec, ERROR_IGNORED) == STATUS_OK &&
         instance->id == listed->id) {
         state_files_check(instance, spec, arena);
     }
-    instance_leave(listed->id);
 }
 
 /* The next sweep repeats whatever fails. */

@@ -68,19 +68,16 @@ int cargo_lock(struct cargo *cargo, struct op *op, const struct instance *instan
     if (daemon_read(the_daemon, DB_LINEARIZABLE, read_followers, &search, NULL, err) != STATUS_OK) {
         return (int)err->code;
     }
-    for (; cargo->locked < cargo->count; cargo->locked++) {
-        if (volume_lock(&cargo->followers[cargo->locked].volume, "move", err) != STATUS_OK) {
-            return (int)err->code;
-        }
+    const struct volume **volumes = arena_alloc(op_arena(op), (cargo->count + 1) * sizeof(void *));
+    for (size_t i = 0; i < cargo->count; i++) {
+        volumes[i] = &cargo->followers[i].volume;
     }
-    return STATUS_OK;
+    return volumes_hold_attached(volumes, cargo->count, JOB_VOLUME_MOVE, &cargo->job, err);
 }
 
 void cargo_unlock(struct cargo *cargo)
 {
-    while (cargo->locked > 0) {
-        volume_release(&cargo->followers[--cargo->locked].volume);
-    }
+    job_end(&cargo->job);
 }
 
 /* ---- the writes ---- */
@@ -157,15 +154,6 @@ static struct follower *find_follower(const struct cargo *cargo, const char *vol
         }
     }
     return NULL;
-}
-
-void cargo_permit_start(const struct cargo *cargo, Covey__Internal__V1__InstanceSpec *spec)
-{
-    for (size_t i = 0; i < spec->n_volumes; i++) {
-        if (find_follower(cargo, spec->volumes[i]->volume->id) != NULL) {
-            spec->volumes[i]->busy = "";
-        }
-    }
 }
 
 /* A volume that does not follow is another one on the target, with the same name. Only an ISO may be such a twin. */

@@ -12,18 +12,15 @@ struct cargo {
     const struct destination *to;
     struct follower *followers;
     size_t count;
-    size_t locked;  /* the first followers */
-    bool in_passes; /* cargo_copy_in_use() has run */
+    struct job *job; /* has claimed the followers */
+    bool in_passes;  /* cargo_copy_in_use() has run */
     struct replica_swap swap;
 };
 
-/* Finds the volumes that follow the instance, and keeps other operations and instances away from them. Blocks. Call
- * cargo_unlock() after a failure too. */
+/* Finds the volumes that follow the instance, and keeps other operations and instances away from them. Blocks. */
 int cargo_lock(struct cargo *cargo, struct op *op, const struct instance *instance, const struct destination *to,
                struct error *err);
 void cargo_unlock(struct cargo *cargo);
-/* Lets the instance itself start with the volumes that are locked here. After cargo_record(), on any thread. */
-void cargo_permit_start(const struct cargo *cargo, Covey__Internal__V1__InstanceSpec *spec);
 
 /* ---- inside writes; `now` and `there` are the instance before and after the move ---- */
 

@@ -8,6 +8,7 @@
 /* One run of the operation. Everything is in the operation's arena. */
 struct rename_run {
     struct op *op;
+    struct job *job;
     MoveRequest request;
     struct instance *instance; /* as it is */
     Covey__Internal__V1__InstanceSpec *spec;
@@ -18,7 +19,7 @@ struct rename_run {
 /* Creates the operation of a plain rename. */
 int rename__create(struct rpc_call *call, const Covey__V1__RenameInstanceRequest *request,
                    Covey__V1__Operation **response, struct error *err);
-/* Reads the stored request, locks and loads the instance, and calls `work`. */
+/* Reads the stored request, claims and loads the instance, and calls `work`. */
 int rename__run(struct op *op, int (*work)(struct rename_run *run, struct error *err), struct error *err);
 /* Loads `instance` and `spec` again. */
 int rename__find(struct rename_run *run, struct error *err);

@@ -9,7 +9,7 @@
  * member releases it. Returns true if `member` has it now. The instance must be locked and stopped. On the leader;
  * blocks. */
 bool shared_root_bring(const Covey__Internal__V1__InstanceSpec *spec, uint64_t member, struct arena *arena);
-/* The same after a failed start, also for the custom volumes, which remote_volumes_come() must have given to `member`.
+/* The same after a failed start, also for the custom volumes, which volumes_attach_begin() must have given to `member`.
  * A request that had to wait for Ceph on another member may have taken one since. */
 bool shared_volumes_bring(const Covey__Internal__V1__InstanceSpec *spec, uint64_t member, struct arena *arena);
 

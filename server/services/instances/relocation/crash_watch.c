@@ -30,7 +30,7 @@ static int restart_if_due(struct crash_watch *watch, struct arena *arena, struct
         return STATUS_OK;
     }
     watch->restarted = true;
-    move_permit_start(watch->move, spec);
+    move_permit_start(watch->move, instance);
     log_info("instance.autorestart", "instance=%s project=%s", instance->name, instance->project);
     if (instance_start(NULL, instance, spec, arena, err) != STATUS_OK) {
         return (int)err->code;

@@ -11,8 +11,6 @@
 
 #define ORIGIN_KEY "volatile.evacuate.origin"
 
-enum { LOCK_WAIT_MS = 300000 }; /* for another operation on the instance, such as its creation */
-
 static int read_instance(struct sql *sql, void *ud, struct error *err)
 {
     struct held *held = ud;
@@ -68,20 +66,8 @@ static int settle_exit(struct held *held, struct error *err)
 
 int held_lock(struct held *held, struct error *err)
 {
-    const int64_t until_ms = time_mono_ms() + LOCK_WAIT_MS;
-    struct error busy = ERROR_INIT;
-    covey_assert(!held->locked);
-    while (instance_enter(held->id, "migrate", false, &busy) != STATUS_OK) { /* each attempt waits */
-        if (!daemon_leads(the_daemon)) {
-            return error_not_leader(err, daemon_leader_id(the_daemon));
-        }
-        if (busy.code != STATUS_FAILED_PRECONDITION || time_mono_ms() >= until_ms) {
-            *err = busy;
-            return (int)busy.code;
-        }
-    }
-    held->locked = true;
-    if (held_load(held, err) != STATUS_OK) {
+    if (job_begin_one(JOB_MIGRATE, held->id, JOB_WAIT_AUTOMATIC, &held->job, err) != STATUS_OK ||
+        held_load(held, err) != STATUS_OK) {
         return (int)err->code;
     }
     return held->gone ? STATUS_OK : settle_exit(held, err);
@@ -90,9 +76,7 @@ int held_lock(struct held *held, struct error *err)
 void held_release(struct held *held)
 {
     stop_order_leave(held);
-    if (held->locked) {
-        instance_leave(held->id);
-    }
+    job_end(&held->job);
     arena_clear(&held->arena);
 }
 

@@ -1,4 +1,4 @@
-/* An instance that an operation has locked in order to stop, move or start it. Thread: the one that holds it; the
+/* An instance that an operation has claimed in order to stop, move or start it. Thread: the one that holds it; the
  * functions block. */
 #ifndef COVEY_SERVER_SERVICES_INSTANCES_RELOCATION_HELD_H
 #define COVEY_SERVER_SERVICES_INSTANCES_RELOCATION_HELD_H
@@ -35,7 +35,7 @@ struct held {
     struct instance *instance; /* as last loaded */
     Covey__Internal__V1__InstanceSpec *spec;
     bool gone; /* at the last load, it had no row, or was not completely created */
-    bool locked;
+    struct job *job;
     struct stop_ticket *ticket;
 };
 
@@ -47,7 +47,7 @@ int held_forgive_deletion(struct held *held, int status, struct error *err);
 int held_lock(struct held *held, struct error *err);
 /* Whether it is ephemeral and has shut itself down. held_lock() deletes such an instance. */
 bool held_has_ended(struct held *held);
-/* Also after a failure, and without a lock. */
+/* Also after a failure, and without a job. */
 void held_release(struct held *held);
 
 int64_t held_status(struct held *held);

@@ -106,7 +106,7 @@ static int discard_volumes(struct relocation_work *work, struct error *err)
         move_discard(work->move);
         end_move(work);
     }
-    return held_load(work->held, err); /* a specification from before shows the volumes as locked */
+    return held_load(work->held, err);
 }
 
 /* Only the source knows of the exit, so the target would neither delete the instance nor leave it stopped. */
@@ -290,7 +290,7 @@ enum relocation_result relocation_run(struct relocation *relocation, struct erro
     struct held *held = relocation->held;
     struct relocation_work work = {
         .relocation = relocation, .state = &relocation->state, .held = held, .source = held->instance};
-    covey_assert(instance_busy(held->id));
+    covey_assert(held->job != NULL);
     covey_assert((work.state->method == METHOD_REPLICA) == (relocation->commit != NULL));
     work.state->revives =
         op_taken_up(held->op) && held->spec->pool != NULL && !pool_driver_remote(held->spec->pool->driver);

@@ -140,10 +140,15 @@ static int move_locked(struct rename_run *run, struct error *err)
         daemon_read(the_daemon, DB_LINEARIZABLE, read_target, run, NULL, err) != STATUS_OK) {
         return (int)err->code;
     }
-    struct held held = {
-        .op = run->op, .id = run->instance->id, .priority = STOP_MANUAL, .instance = run->instance, .spec = run->spec};
+    struct held held = {.op = run->op,
+                        .id = run->instance->id,
+                        .priority = STOP_MANUAL,
+                        .instance = run->instance,
+                        .spec = run->spec,
+                        .job = run->job};
     arena_init(&held.arena);
     const int status = relocate_held(run, &held, err);
+    held.job = NULL; /* rename__run() ends it */
     held_release(&held);
     return status;
 }

@@ -118,7 +118,8 @@ static const char *find_cause(const struct instance *instance, const struct mism
     if (!str_empty(one->power.error)) {
         return arena_printf(arena, "It should run, but does not: %s", one->power.error);
     }
-    if (instance_busy(one->id) || time_mono_ms() - one->since_ms < UNEXPLAINED_MS) {
+    AUTO(job_end) struct job *job = job_try(JOB_INSPECT, one->id);
+    if (job == NULL || time_mono_ms() - one->since_ms < UNEXPLAINED_MS) {
         return NULL;
     }
     if (one->code == CODE_ERROR) {

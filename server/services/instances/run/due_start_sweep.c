@@ -163,9 +163,9 @@ static int handle_due(struct round *round, struct due *due, struct error *err)
         round->is_starting |= attempts->count == 1 && automatic_start_obstacle(instance, &round->arena) == NULL;
         return STATUS_OK;
     }
-    /* The brief check after a reconnection must not change the order. */
-    const bool is_busy = instance_busy(instance->id) && !busy_with(BUSY_INSTANCE, instance->id, HALTED_ACTION);
-    if (!power_should_run(instance->power.state) || is_busy || time_mono_ms() < attempts->next_ms) {
+    /* This coexists with the brief check after a reconnection, which must not change the order. */
+    AUTO(job_end) struct job *job = job_try(JOB_INSPECT, instance->id);
+    if (!power_should_run(instance->power.state) || job == NULL || time_mono_ms() < attempts->next_ms) {
         return STATUS_OK;
     }
     const struct power_report host = power_find_report(round->host, instance->project, instance->name);
@@ -181,6 +181,7 @@ static int handle_due(struct round *round, struct due *due, struct error *err)
     attempts->count++;
     attempts->next_ms = time_mono_ms() + attempts->pause_ms;
     attempts->pause_ms = attempts->pause_ms < PAUSE_MS_MAX / 2 ? 2 * attempts->pause_ms : PAUSE_MS_MAX;
+    job_end(&job); /* the start is a job of its own */
     return instance_request_restart(instance, &round->arena, err);
 }
 

@@ -408,20 +408,18 @@ static bool handle_report(struct report *report)
     if (report->matters && time_mono_ms() < report->due_ms) {
         return false;
     }
-    report->seen_idle = !instance_busy(report->id);
+    AUTO(job_end) struct job *job = job_try(report->matters ? JOB_CHECK : JOB_INSPECT, report->id);
+    report->seen_idle = job != NULL;
     if (!report->seen_idle || !report->matters) {
         return was_idle && report->seen_idle; /* a start may have ended after the row was read */
     }
     struct arena arena;
     struct error err = ERROR_INIT;
     struct start_condition restart = {0};
-    if (instance_enter(report->id, HALTED_ACTION, false, &err) != STATUS_OK) {
-        return false;
-    }
     arena_init(&arena);
     bool waits = false;
     int status = examine_instance(report, &arena, &restart, &waits, &err);
-    instance_leave(report->id);
+    job_end(&job);
     if (status == STATUS_OK && restart.member != 0) {
         status = request_start(report->project, report->name, &restart, &arena, &err);
     }

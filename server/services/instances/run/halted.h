@@ -7,9 +7,6 @@
 
 #include "server/services/instances/instance.h"
 
-/* The name under which an instance is locked while its exit is examined. */
-#define HALTED_ACTION "check"
-
 /* At the daemon's start: handles exits as soon as members report them. */
 void instances_watch_halted(void);
 /* After a failed start has been recorded: repeats it later if the instance restarts itself. */
@@ -28,7 +25,7 @@ int instance_settle_stop_in_move(struct instance *instance, const Covey__Interna
 /* Whether it is an application that should run and has boot.autorestart, so that being stopped is only a pause. */
 bool instance_restarts_itself(const struct instance *instance);
 /* Whether it is an application that has exited, and that boot.autorestart is going to start. Only its host knows of the
- * exit, so an operation that replaces its state there calls instance_restart_now() after it has left the lock. */
+ * exit, so an operation that replaces its state there calls instance_restart_now() after its job has ended. */
 bool instance_awaits_restart(const struct instance *instance, const Covey__Internal__V1__InstanceSpec *spec,
                              struct arena *arena);
 /* Whether it is an ephemeral instance that has shut itself down. Its row says that it should run until it is deleted.

@@ -20,7 +20,7 @@
 #include "server/services/instances/move/live_rows.h"
 #include "server/services/instances/move/shared_root.h"
 #include "server/services/instances/move/started_keys.h"
-#include "server/services/volumes/remote.h"
+#include "server/services/volumes/attach.h"
 #include <inttypes.h>
 #include <string.h>
 
@@ -196,7 +196,7 @@ int instance_start_accepted(struct op *op, const struct instance *instance, Cove
                             struct arena *arena, struct error *err)
 {
     struct start_record in = {.instance = instance, .by_operation = op != NULL};
-    struct remote_volumes volumes;
+    AUTO(volumes_attach_end) struct volume_attachment volumes = {0};
     if (runtimes_can_move_live(instance->type)) { /* its host refuses a start until it has the outcome of a move */
         live_settle_earlier(instance->id);
     }
@@ -210,7 +210,7 @@ int instance_start_accepted(struct op *op, const struct instance *instance, Cove
         instance_step(op, "not-ready", write_not_ready, &in, instance->id, err) != STATUS_OK) {
         return (int)err->code;
     }
-    if (remote_volumes_come(spec->volumes, spec->n_volumes, instance->member, arena, &volumes, err) != STATUS_OK) {
+    if (volumes_attach_begin(spec, instance->member, instance->job, arena, &volumes, err) != STATUS_OK) {
         return (int)err->code;
     }
     int status = call_start(op, instance->member, spec, arena, &in.started, err);
@@ -218,7 +218,7 @@ int instance_start_accepted(struct op *op, const struct instance *instance, Cove
         *err = (struct error)ERROR_INIT;
         status = call_start(op, instance->member, spec, arena, &in.started, err);
     }
-    remote_volumes_leave(&volumes);
+    volumes_attach_end(&volumes);
     if (status != STATUS_OK) {
         return status;
     }
@@ -381,8 +381,8 @@ int instance_repeat_stop(const char *project, const char *name, int64_t generati
     if (instance_find(project, name, arena, &instance, &request.spec, err) != STATUS_OK) {
         return (int)err->code;
     }
-    if (instance->power.state != POWER_STOPPING || instance->power.generation != generation ||
-        instance_busy(instance->id)) {
+    AUTO(job_end) struct job *job = job_try(JOB_INSPECT, instance->id); /* it lets the check of the exit pass */
+    if (job == NULL || instance->power.state != POWER_STOPPING || instance->power.generation != generation) {
         return STATUS_OK;
     }
     request.final_stop = true;

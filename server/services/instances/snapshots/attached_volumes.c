@@ -329,21 +329,11 @@ int attached_volumes_find_restorable(struct sql *sql, const struct snapshot_targ
     return STATUS_OK;
 }
 
-int attached_volumes_lock(const struct snapshot_companions *companions, struct error *err)
+int attached_volumes_hold(const struct snapshot_companions *companions, struct job **out, struct error *err)
 {
-    struct snapshot_companions locked = *companions;
-    for (locked.count = 0; locked.count < companions->count; locked.count++) {
-        if (volume_lock(locked.items[locked.count].object.record, "restore", err) != STATUS_OK) {
-            attached_volumes_release(&locked);
-            return (int)err->code;
-        }
-    }
-    return STATUS_OK;
-}
-
-void attached_volumes_release(const struct snapshot_companions *companions)
-{
+    AUTO(free_memory) const struct volume **volumes = xcalloc(companions->count + 1, sizeof(void *));
     for (size_t i = 0; i < companions->count; i++) {
-        volume_release(companions->items[i].object.record);
+        volumes[i] = companions->items[i].object.record;
     }
+    return volumes_hold_attached(volumes, companions->count, JOB_VOLUME_RESTORE, out, err);
 }

@@ -33,10 +33,7 @@ int attached_volumes_find(struct sql *sql, const struct snapshot_target *target,
 int attached_volumes_find_restorable(struct sql *sql, const struct snapshot_target *target,
                                      struct snapshot_companions *out, struct error *err);
 
-/* ---- for a restore, with the instance's lock; these block ---- */
-
-/* Takes all locks of volume_lock(), or none. */
-int attached_volumes_lock(const struct snapshot_companions *companions, struct error *err);
-void attached_volumes_release(const struct snapshot_companions *companions);
+/* For a restore that has claimed the instance: volumes_hold_attached() for the companions. Blocks. */
+int attached_volumes_hold(const struct snapshot_companions *companions, struct job **out, struct error *err);
 
 #endif

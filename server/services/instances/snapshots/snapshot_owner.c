@@ -308,13 +308,19 @@ static int list_scheduled(struct sql *sql, struct timetable_round *round, struct
     return instances_list_scheduled(sql, "snapshots.schedule", scheduled_request, round, err);
 }
 
+static bool is_instance_busy(int64_t id)
+{
+    AUTO(job_end) struct job *job = job_try(JOB_INSPECT, id);
+    return job == NULL;
+}
+
 static struct timetable timetable = {.event = "snapshots.schedule",
                                      .noun = "instance",
                                      .key_prefix = "schedule",
                                      .service = "covey.v1.Instances",
                                      .method = "CreateInstanceSnapshot",
                                      .list = list_scheduled,
-                                     .is_busy = instance_busy};
+                                     .is_busy = is_instance_busy};
 
 void snapshot_at_start(struct op *op, const struct instance *instance)
 {
@@ -361,7 +367,7 @@ static int run_update(struct op *op, struct error *err)
 const struct snapshot_owner instance_snapshot_owner = {
     .noun = "instance",
     .table = &instance_snapshot_table,
-    .lock = BUSY_INSTANCE,
+    .job_kind = JOB_SNAPSHOT,
     .copy_ms = INSTANCE_CREATE_MS,
     .create_kind = &(const struct op_kind){KIND_SNAPSHOT_CREATE, "Snapshotting instance", OP_TASK, .run = run_create},
     .rename_kind = &(const struct op_kind){KIND_SNAPSHOT_RENAME, "Renaming snapshot", OP_TASK, .run = run_rename},

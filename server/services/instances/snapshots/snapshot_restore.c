@@ -282,7 +282,7 @@ static int restore_volumes(struct restoring *in, struct error *err)
     return status;
 }
 
-/* The previous holder of a volume's lock may have changed it. */
+/* The job before on a volume may have changed it. */
 static int check_locked(struct restoring *in, const struct snapshot_companions *locked, struct error *err)
 {
     if (locked->count > 0 && daemon_read(the_daemon, DB_LINEARIZABLE, read_allowed, in, NULL, err) != STATUS_OK) {
@@ -296,14 +296,15 @@ static int check_locked(struct restoring *in, const struct snapshot_companions *
 /* An instance that was running is started again even if the restore fails, unless its volumes no longer match. */
 static int restore_locked(struct restoring *in, struct error *err)
 {
+    AUTO(job_end) struct job *job = NULL;
     if (daemon_read(the_daemon, DB_LINEARIZABLE, read_allowed, in, NULL, err) != STATUS_OK ||
-        attached_volumes_lock(&in->volumes, err) != STATUS_OK) {
+        attached_volumes_hold(&in->volumes, &job, err) != STATUS_OK) {
         return (int)err->code;
     }
     const struct snapshot_companions locked = in->volumes;
     const bool stopped = check_locked(in, &locked, err) == STATUS_OK && stop_instance(in, err) == STATUS_OK;
     const int status = stopped ? restore_volumes(in, err) : (int)err->code;
-    attached_volumes_release(&locked);
+    job_end(&job);
     if (!stopped || in->is_mixed) {
         return status;
     }
@@ -368,14 +369,15 @@ static int restore_run(struct op *op, struct error *err)
     in.with_volumes = args->n_values == ARG_COUNT;
     in.is_mixed = in.with_volumes && op_taken_up(op);
     crash_point("restore:unlocked");
-    if (instance_enter(in.instance_id, "restore", false, err) != STATUS_OK) {
+    AUTO(job_end) struct job *job = NULL;
+    if (job_begin_one(JOB_RESTORE, in.instance_id, JOB_WAIT_USER, &job, err) != STATUS_OK) {
         return in.is_mixed ? fail_mixed(&in, err) : (int)err->code;
     }
     int status = restore_locked(&in, err);
     if (status != STATUS_OK && in.is_mixed) {
         status = fail_mixed(&in, err);
     }
-    instance_leave(in.instance_id);
+    job_end(&job);
     if (status == STATUS_OK) {
         instance_event("instance-restored", in.instance, op_requestor(op),
                        snapshot_event_context("snapshot", in.snapshot->name, op_arena(op)));

@@ -1,0 +1,120 @@
+/* See job_kinds.h. After a change here, run `tests/lint fix`, which writes the tables of docs/design/jobs.md. */
+#include "job_kinds.h"
+
+#include "proto/core/core.h"
+
+static const struct job_kind_info kinds[JOB_KINDS] = {
+    [JOB_CREATE] = {"create", "create", "fills the volumes of a new instance"},
+    [JOB_START] = {"start", "start", "starts the instance"},
+    [JOB_STOP] = {"stop", "stop", "shuts the instance down, or saves its state"},
+    [JOB_FORCE_STOP] = {"force-stop", "stop", "kills the instance", true},
+    [JOB_FORCE_STOP_EPHEMERAL] = {"force-stop-ephemeral", "stop", "kills an ephemeral instance, and deletes it", true},
+    [JOB_RESTART] = {"restart", "restart", "shuts the instance down, and starts it"},
+    [JOB_FORCE_RESTART] = {"force-restart", "restart", "kills the instance, and starts it", true},
+    [JOB_FREEZE] = {"freeze", "freeze", "pauses the instance"},
+    [JOB_UNFREEZE] = {"unfreeze", "unfreeze", "resumes the instance"},
+    [JOB_UPDATE] = {"update", "update", "changes limits, devices or the size of the root"},
+    [JOB_RENAME] = {"rename", "rename", "renames the instance"},
+    [JOB_MIGRATE] = {"migrate", "migrate", "moves the instance, also in an evacuation or a failover"},
+    [JOB_DELETE] = {"delete", "delete", "deletes the instance"},
+    [JOB_REBUILD] = {"rebuild", "rebuild", "replaces the root with an image"},
+    [JOB_REFRESH] = {"refresh", "refresh", "replaces the root with a copy"},
+    [JOB_RESTORE] = {"restore", "restore", "replaces the root with a snapshot"},
+    [JOB_RECOVER] = {"recover", "recover", "replaces the instance with a backup"},
+    [JOB_SNAPSHOT] = {"snapshot", "snapshot", "creates or deletes a snapshot"},
+    [JOB_COPY] = {"copy", "copy", "reads the instance for a copy in this cluster"},
+    [JOB_SEND] = {"send", "migrate", "sends the instance to another server"},
+    [JOB_PUBLISH] = {"publish", "publish", "packs the instance as an image"},
+    [JOB_REPLICATE] = {"replicate", "replicate", "takes the snapshot for the replicas"},
+    [JOB_BACKUP] = {"backup", "backup", "finds the volumes of a backup again after they have moved"},
+    [JOB_CHECK] = {"check", "check", "examines an exit that the host has reported"},
+    [JOB_INSPECT] = {"inspect", "check", "draws a conclusion from the state of an instance that nothing is changing"},
+    [JOB_VISIT] = {"visit", "update", "admits a change of files, metadata or templates", true},
+    [JOB_READ_DATA] = {"read-data", "backup", "begins a backup, which must not read a root that is shrinking", true},
+    [JOB_COMPARE_LIMITS] = {"compare-limits", "update", "confirms that no job can start it with older limits", true},
+    [JOB_LEASE] = {"lease", "check", "promises a member that the instance keeps its name and place briefly"},
+
+    [JOB_VOLUME_MOVE] = {"move", "move", "moves the volume, alone or with its instance"},
+    [JOB_VOLUME_REFRESH] = {"refresh", "refresh", "replaces the content with a copy"},
+    [JOB_VOLUME_RESTORE] = {"restore", "restore", "replaces the content with a snapshot"},
+    [JOB_VOLUME_RECOVER] = {"recover", "recover", "replaces the content with a backup"},
+    [JOB_VOLUME_REMAP] = {"remap", "update", "changes `security.shifted` or `security.unmapped`"},
+    [JOB_VOLUME_HAND_OVER] = {"hand-over", "move", "gives a volume in a shared pool to another member"},
+    [JOB_VOLUME_DELETE] = {"delete", "delete", "deletes the volume"},
+    [JOB_VOLUME_SNAPSHOT] = {"snapshot", "snapshot", "creates or deletes a snapshot"},
+    [JOB_VOLUME_COPY] = {"copy", "copy", "reads the volume for a copy"},
+    [JOB_VOLUME_UPDATE] = {"update", "update", "changes the configuration; may then claim `resize` or `remap`"},
+    [JOB_VOLUME_RESIZE] = {"resize", "update", "changes the size"},
+    [JOB_VOLUME_ATTACH] = {"attach", "attach", "attaches the volume to a starting or running instance"},
+    [JOB_VOLUME_KEEP_OWNERS] = {"keep-owners", "attach", "attaches a volume that another member is using too"},
+    [JOB_VOLUME_CHANGE_OWNERS] = {"change-owners", "attach", "attaches such a volume first, and may shift its files"},
+    [JOB_VOLUME_VISIT] = {"visit", "update", "admits a client, or the server itself, to the files", true},
+    [JOB_VOLUME_PIN] = {"pin", "update", "writes the description of a volume in a shared pool"},
+};
+
+_Static_assert(JOB_KINDS < 64, "a set of kinds is one word");
+#define KIND(name) (UINT64_C(1) << JOB_##name)
+#define ANY UINT64_MAX
+
+#define FORCED (KIND(FORCE_STOP) | KIND(FORCE_STOP_EPHEMERAL) | KIND(FORCE_RESTART))
+#define STOPS (KIND(STOP) | KIND(FORCE_STOP) | KIND(FORCE_STOP_EPHEMERAL))
+#define RESTARTS (KIND(RESTART) | KIND(FORCE_RESTART))
+/* These only read the instance, and must cope with its crash anyway. */
+#define READERS (KIND(SNAPSHOT) | KIND(COPY) | KIND(SEND) | KIND(PUBLISH) | KIND(REPLICATE) | KIND(BACKUP))
+#define MAY_START (KIND(START) | RESTARTS | KIND(RESTORE) | KIND(MIGRATE))
+#define KEEP_LOCATION                                                                                                  \
+    (KIND(CREATE) | KIND(START) | STOPS | RESTARTS | KIND(FREEZE) | KIND(UNFREEZE) | KIND(SNAPSHOT) | KIND(INSPECT))
+#define REPLACE_CONTENT                                                                                                \
+    (KIND(VOLUME_MOVE) | KIND(VOLUME_REFRESH) | KIND(VOLUME_RESTORE) | KIND(VOLUME_RECOVER) | KIND(VOLUME_REMAP))
+
+/* The first rule that matches a pair decides. A pair without a rule waits. */
+static const struct rule {
+    uint64_t first, second;
+    enum job_relation relation;
+    bool is_one_way; /* it applies only if `first` is requested while `second` is held */
+} rules[] = {
+    {FORCED, STOPS | KIND(INSPECT), JOB_COEXISTS, true},
+    {KIND(FORCE_STOP), KIND(RESTART) | READERS, JOB_COEXISTS, true},
+    {KIND(INSPECT), KIND(INSPECT) | KIND(CHECK), JOB_COEXISTS},
+    {KIND(VISIT), ANY & ~(KIND(MIGRATE) | KIND(SEND)), JOB_COEXISTS},
+    {KIND(READ_DATA), ANY & ~KIND(UPDATE), JOB_COEXISTS},
+    {KIND(COMPARE_LIMITS), ANY & ~MAY_START, JOB_COEXISTS},
+    {KIND(LEASE), KIND(LEASE) | KEEP_LOCATION, JOB_COEXISTS},
+
+    {KIND(VOLUME_COPY), KIND(VOLUME_COPY), JOB_COEXISTS},
+    {KIND(VOLUME_UPDATE), ANY & ~KIND(VOLUME_UPDATE), JOB_COEXISTS},
+    {KIND(VOLUME_CHANGE_OWNERS), KIND(VOLUME_CHANGE_OWNERS) | KIND(VOLUME_VISIT), JOB_COEXISTS_ON_MEMBER},
+    {KIND(VOLUME_CHANGE_OWNERS), KIND(VOLUME_KEEP_OWNERS), JOB_WAITS},
+    /* These two are claimed only under `attach`, which excludes the rest. */
+    {KIND(VOLUME_CHANGE_OWNERS) | KIND(VOLUME_KEEP_OWNERS), ANY, JOB_COEXISTS},
+    {KIND(VOLUME_PIN), ANY & ~KIND(VOLUME_HAND_OVER), JOB_COEXISTS},
+    {KIND(VOLUME_RESIZE) | KIND(VOLUME_ATTACH) | KIND(VOLUME_VISIT), ANY & ~(REPLACE_CONTENT | KIND(VOLUME_HAND_OVER)),
+     JOB_COEXISTS},
+};
+
+const struct job_kind_info *job_kind_info(enum job_kind kind)
+{
+    covey_assert(kind < JOB_KINDS);
+    return &kinds[kind];
+}
+
+enum job_object job_kind_object(enum job_kind kind)
+{
+    return kind < JOB_FIRST_VOLUME_KIND ? JOB_ON_INSTANCE : JOB_ON_VOLUME;
+}
+
+static bool matches(const struct rule *rule, enum job_kind first, enum job_kind second)
+{
+    return (rule->first >> first & 1) != 0 && (rule->second >> second & 1) != 0;
+}
+
+enum job_relation job_kind_relation(enum job_kind requested, enum job_kind held)
+{
+    covey_assert(job_kind_object(requested) == job_kind_object(held));
+    for (const struct rule *rule = rules; rule < rules + sizeof rules / sizeof *rules; rule++) {
+        if (matches(rule, requested, held) || (!rule->is_one_way && matches(rule, held, requested))) {
+            return rule->relation;
+        }
+    }
+    return JOB_WAITS;
+}

@@ -1,0 +1,274 @@
+/* See jobs.h. Each object with claims has a list of them, both granted and waiting. A waiting job is woken whenever a
+ * claim leaves one of its objects, and then checks all its claims. */
+#include "jobs.h"
+
+#include "server/core/base/daemon.h"
+#include <pthread.h>
+#include <uthash.h>
+#include <utlist.h>
+
+/* Waiting jobs are served by rank, and within a rank by arrival. */
+enum rank { RANK_URGENT, RANK_NESTED, RANK_ORDINARY };
+
+struct object {
+    int64_t key;
+    struct entry *entries;
+    UT_hash_handle hh;
+};
+
+struct entry {
+    struct job_claim claim;
+    struct job *job;
+    struct object *object; /* NULL once the claim is released */
+    struct entry *prev, *next;
+};
+
+struct job {
+    enum rank rank;
+    uint64_t arrival;
+    bool is_granted;
+    pthread_cond_t changed;
+    size_t count;
+    struct entry entries[];
+};
+
+static struct {
+    pthread_mutex_t lock; /* protects the other fields, and all objects and jobs */
+    struct object *objects;
+    uint64_t arrivals;
+} table = {.lock = PTHREAD_MUTEX_INITIALIZER};
+
+static void (*begin_hook)(enum job_kind kind, int64_t instance);
+
+/* ---- with the lock ---- */
+
+static void add_entry(struct entry *entry)
+{
+    const int64_t key = entry->claim.id * 2 + (job_kind_object(entry->claim.kind) == JOB_ON_VOLUME);
+    struct object *object = NULL;
+    HASH_FIND(hh, table.objects, &key, sizeof key, object);
+    if (object == NULL) {
+        object = xcalloc(1, sizeof *object);
+        object->key = key;
+        HASH_ADD(hh, table.objects, key, sizeof object->key, object);
+    }
+    entry->object = object;
+    DL_APPEND(object->entries, entry);
+}
+
+static void remove_entry(struct entry *entry)
+{
+    struct object *object = entry->object;
+    if (object == NULL) {
+        return;
+    }
+    entry->object = NULL;
+    DL_DELETE(object->entries, entry);
+    for (const struct entry *other = object->entries; other != NULL; other = other->next) {
+        if (!other->job->is_granted) {
+            pthread_cond_signal(&other->job->changed);
+        }
+    }
+    if (object->entries == NULL) {
+        HASH_DEL(table.objects, object); // NOLINT(clang-analyzer-core.NullDereference): it misreads uthash
+        free(object);
+    }
+}
+
+static bool must_wait(const struct job_claim *requested, const struct job_claim *held)
+{
+    const enum job_relation relation = job_kind_relation(requested->kind, held->kind);
+    return relation == JOB_WAITS || (relation == JOB_COEXISTS_ON_MEMBER && requested->member != held->member);
+}
+
+static bool goes_before(const struct job *first, const struct job *second)
+{
+    return first->rank != second->rank ? first->rank < second->rank : first->arrival < second->arrival;
+}
+
+static bool blocks(const struct entry *other, const struct entry *own)
+{
+    if (other->job == own->job) { /* as in a refresh of an object from itself */
+        return other->claim.kind != own->claim.kind && must_wait(&own->claim, &other->claim);
+    }
+    if (other->job->is_granted) {
+        return must_wait(&own->claim, &other->claim);
+    }
+    return own->job->rank != RANK_URGENT && goes_before(other->job, own->job) && must_wait(&other->claim, &own->claim);
+}
+
+/* Returns NULL if the job can begin. Prefers a running job, which explains the wait better than a waiting one. */
+static const struct entry *find_blocker(const struct job *job, struct job_request *request)
+{
+    const struct entry *found = NULL;
+    for (size_t i = 0; i < job->count; i++) {
+        const struct entry *own = &job->entries[i];
+        for (const struct entry *other = own->object->entries; other != NULL; other = other->next) {
+            if (other->job == request->within || !blocks(other, own)) {
+                continue;
+            }
+            found = other;
+            request->refused = i;
+            if (other->job->is_granted || other->job == job) {
+                return found;
+            }
+        }
+    }
+    return found;
+}
+
+/* Waits until the job is granted or `until_ms` has passed. Returns false if more time could help. */
+static bool try_until(struct job *job, struct job_request *request, int64_t until_ms, struct error *why)
+{
+    for (;;) {
+        const struct entry *blocker = find_blocker(job, request);
+        if (blocker == NULL) {
+            job->is_granted = true;
+            return true;
+        }
+        const int64_t left_ms = until_ms - time_mono_ms();
+        if (left_ms <= 0 || blocker->job == job) {
+            const enum job_kind kind = blocker->claim.kind;
+            error_because(why, CAUSE_BUSY, STATUS_FAILED_PRECONDITION, "%s is busy running a \"%s\" operation",
+                          job_kind_object(kind) == JOB_ON_VOLUME ? "Storage volume" : "Instance",
+                          job_kind_info(kind)->action);
+            return blocker->job == job;
+        }
+        struct timespec deadline;
+        time_deadline(&deadline, left_ms);
+        pthread_cond_clockwait(&job->changed, &table.lock, CLOCK_MONOTONIC, &deadline);
+    }
+}
+
+/* ---- beginning and ending ---- */
+
+static enum rank rank_of(const struct job_request *request)
+{
+    if (request->within != NULL || (request->count == 1 && job_kind_info(request->claims->kind)->is_urgent)) {
+        return RANK_URGENT;
+    }
+    return request->is_nested ? RANK_NESTED : RANK_ORDINARY;
+}
+
+/* A long wait checks the leadership at intervals. */
+static int64_t next_check_ms(int64_t until_ms)
+{
+    const int64_t next_ms = time_mono_ms() + JOB_WAIT_USER_MS;
+    return next_ms < until_ms ? next_ms : until_ms;
+}
+
+/* Queues the job, which keeps its place during those checks. */
+static int wait_for_turn(struct job *job, struct job_request *request, struct error *err)
+{
+    static const int64_t limits_ms[] = {
+        [JOB_WAIT_USER] = JOB_WAIT_USER_MS, [JOB_WAIT_AUTOMATIC] = JOB_WAIT_AUTOMATIC_MS, [JOB_WAIT_NONE] = 0};
+    const int64_t until_ms = time_mono_ms() + limits_ms[request->wait];
+    struct error why = ERROR_INIT;
+    pthread_mutex_lock(&table.lock);
+    job->arrival = table.arrivals++;
+    for (size_t i = 0; i < job->count; i++) {
+        add_entry(&job->entries[i]);
+    }
+    while (!try_until(job, request, next_check_ms(until_ms), &why) && time_mono_ms() < until_ms) {
+        pthread_mutex_unlock(&table.lock);
+        if (!daemon_leads(the_daemon)) {
+            return error_not_leader(err, daemon_leader_id(the_daemon));
+        }
+        pthread_mutex_lock(&table.lock);
+    }
+    const bool is_granted = job->is_granted;
+    pthread_mutex_unlock(&table.lock);
+    if (is_granted) {
+        return STATUS_OK;
+    }
+    *err = why;
+    return (int)why.code;
+}
+
+void job_request_add(struct job_request *request, struct job_claim claim, struct arena *arena)
+{
+    request->claims = arena_grow(arena, request->claims, request->count, sizeof *request->claims);
+    request->claims[request->count++] = claim;
+}
+
+int job_begin(struct job_request *request, struct job **out, struct error *err)
+{
+    covey_assert(*out == NULL);
+    struct job *job = xcalloc(1, sizeof *job + request->count * sizeof *job->entries);
+    job->rank = rank_of(request);
+    job->count = request->count;
+    pthread_cond_init(&job->changed, NULL);
+    for (size_t i = 0; i < job->count; i++) {
+        job->entries[i] = (struct entry){.claim = request->claims[i], .job = job};
+    }
+    const int status = wait_for_turn(job, request, err);
+    if (status != STATUS_OK) {
+        job_end(&job);
+        return status;
+    }
+    for (size_t i = 0; i < request->count && begin_hook != NULL; i++) {
+        if (job_kind_object(request->claims[i].kind) == JOB_ON_INSTANCE) {
+            begin_hook(request->claims[i].kind, request->claims[i].id);
+        }
+    }
+    *out = job;
+    return STATUS_OK;
+}
+
+int job_begin_one(enum job_kind kind, int64_t id, enum job_wait wait, struct job **out, struct error *err)
+{
+    struct job_request request = {.claims = &(struct job_claim){.kind = kind, .id = id}, .count = 1, .wait = wait};
+    return job_begin(&request, out, err);
+}
+
+struct job *job_try(enum job_kind kind, int64_t id)
+{
+    struct job *job = NULL;
+    job_begin_one(kind, id, JOB_WAIT_NONE, &job, ERROR_IGNORED); /* NULL reports the failure */
+    return job;
+}
+
+void job_end(struct job **job)
+{
+    struct job *ended = *job;
+    if (ended == NULL) {
+        return;
+    }
+    *job = NULL;
+    pthread_mutex_lock(&table.lock);
+    for (size_t i = 0; i < ended->count; i++) {
+        remove_entry(&ended->entries[i]);
+    }
+    pthread_mutex_unlock(&table.lock);
+    pthread_cond_destroy(&ended->changed);
+    free(ended);
+}
+
+void job_release(struct job *job, enum job_kind kind)
+{
+    pthread_mutex_lock(&table.lock);
+    for (size_t i = 0; i < job->count; i++) {
+        if (job->entries[i].claim.kind == kind) {
+            remove_entry(&job->entries[i]);
+        }
+    }
+    pthread_mutex_unlock(&table.lock);
+}
+
+bool job_has(const struct job *job, enum job_kind kind, int64_t id)
+{
+    bool found = false;
+    pthread_mutex_lock(&table.lock);
+    for (size_t i = 0; job != NULL && i < job->count && !found; i++) {
+        const struct entry *entry = &job->entries[i];
+        found = entry->object != NULL && entry->claim.kind == kind && entry->claim.id == id;
+    }
+    pthread_mutex_unlock(&table.lock);
+    return found;
+}
+
+void job_on_begin(void (*fn)(enum job_kind kind, int64_t instance))
+{
+    covey_assert(begin_hook == NULL);
+    begin_hook = fn;
+}
