@@ -133,13 +133,24 @@ static int replay(struct rpc_call *call, const char *uuid, Covey__V1__Operation 
     struct op *op = NULL;
     pthread_mutex_lock(&ops.lock);
     int status = op__ready_locked(err);
+    if (status == STATUS_OK && op__find_locked(uuid) == NULL) {
+        pthread_mutex_unlock(&ops.lock);
+        status = op__history_find(call, uuid, out, err);
+        if (status != STATUS_NOT_FOUND) {
+            return status;
+        }
+        *err = (struct error)ERROR_INIT;
+        pthread_mutex_lock(&ops.lock);
+        status = op__ready_locked(err);
+    }
     while (status == STATUS_OK && (op = op__find_locked(uuid)) == NULL && !timeout) {
         op__wait_locked(&ops.changed, until, &timeout);
     }
     if (op != NULL) {
         *out = op__render_locked(op, rpc_arena(call));
+        op__render_result(*out, rpc_arena(call));
     } else if (status == STATUS_OK) {
-        status = error_set(err, STATUS_NOT_FOUND, "Operation not found");
+        status = op__not_found(err);
     }
     pthread_mutex_unlock(&ops.lock);
     return status;
@@ -162,10 +173,10 @@ static int check_room(const struct rpc_call *call, const struct op_spec *spec, s
         status = op__check_client_limits_locked(rpc_caller(call), spec->kind, err);
     }
     if (status == STATUS_OK && HASH_COUNT(ops.table) + ops.unchecked_count >= OPERATION_LIVE_MAX) {
-        status = error_set(err, STATUS_RESOURCE_EXHAUSTED, "more than %d operations", OPERATION_LIVE_MAX);
+        status = error_because(err, CAUSE_OVERLOADED, STATUS_RESOURCE_EXHAUSTED, "more than %d operations", OPERATION_LIVE_MAX);
     }
     if (status == STATUS_OK && spec->kind->session && sessions_locked() >= OPERATION_SESSIONS_MAX) {
-        status = error_set(err, STATUS_RESOURCE_EXHAUSTED, "more than %d commands and stops without a time limit are in progress", OPERATION_SESSIONS_MAX);
+        status = error_because(err, CAUSE_OVERLOADED, STATUS_RESOURCE_EXHAUSTED, "more than %d commands and stops without a time limit are in progress", OPERATION_SESSIONS_MAX);
     }
     pthread_mutex_unlock(&ops.lock);
     return status;
@@ -329,7 +340,7 @@ int op_create_local(struct rpc_call *call, const struct op_spec *spec, Covey__V1
     pthread_mutex_unlock(&ops.lock);
     if (first != NULL || full) {
         op__unref(op);
-        return full ? error_set(err, STATUS_RESOURCE_EXHAUSTED, "more than %d operations", OPERATION_LIVE_MAX) : STATUS_OK;
+        return full ? error_because(err, CAUSE_OVERLOADED, STATUS_RESOURCE_EXHAUSTED, "more than %d operations", OPERATION_LIVE_MAX) : STATUS_OK;
     }
     if (spec->prepare != NULL) {
         log_warn("operation.local", "operation=%s error=\"a local operation has no transaction\"", op->uuid);
@@ -372,6 +383,7 @@ static int read_rows(struct sql *sql, void *ud, struct error *err)
         op->err = xstrdup(sql_text(s, 9));
         op->err_code = (int)sql_int(s, 10);
         op__requestor_load(op, sql_text(s, 11));
+        op__history_load_error(sql, op);
         size_t len = 0;
         const void *blob = sql_blob(s, 12, &len);
         if (blob != NULL && !sql_null(s, 12)) {
@@ -608,7 +620,7 @@ static int64_t look(int64_t now_ms)
             if (!op->local && !op->outcome_only) {
                 memcpy(forget.uuids[forget.count++], op->uuid, sizeof op->uuid);
             }
-            if (op->asked_afar && !op->outcome_only && ops.outcome_count < OPERATION_OUTCOMES_MAX) {
+            if (op->asked_afar && !op->in_history && !op->outcome_only && ops.outcome_count < OPERATION_OUTCOMES_MAX) {
                 op->outcome_only = true;
                 ops.outcome_count++;
                 op->due_ms = now_ms + OPERATION_OUTCOME_MS;

@@ -37,6 +37,11 @@ enum {
 
 struct waiter;
 
+struct op_progress {
+    char key[48]; /* in the metadata, which has its text; "" before the first report */
+    int64_t processed_bytes, total_bytes;
+};
+
 struct op {
     struct op *parent; /* of a branch (branch.h), which is in no table; else NULL */
     char uuid[37];
@@ -62,6 +67,7 @@ struct op {
     bool end_blocked;      /* its work is done but the end cannot be stored: a daemon that stops does not wait for it */
     bool taken_up;         /* loaded from its row */
     bool asked_afar;       /* through another member, which may be cut off: it asks again */
+    bool in_history;       /* its end is stored there */
     bool outcome_only;     /* forgotten, but for those */
     bool unchecked;        /* in ops.unchecked */
     enum op_status token_end; /* how the last write that deleted the token's row ended it; 0 before */
@@ -73,6 +79,8 @@ struct op {
     struct review *review; /* of its writes; used by those, and by the worker between them */
     char *err;
     int err_code;
+    const Google__Rpc__Status *error; /* the same with its details, in the arena; NULL if those are unknown */
+    struct op_progress progress;
     void (*on_cancel)(struct op *op, void *ud);
     void *on_cancel_ud;
     struct waiter *waiters;
@@ -144,7 +152,7 @@ void op__requestor_set(struct op *op, const struct caller *caller);
 char *op__requestor_text(const struct op *op); /* as it is stored; the caller frees it */
 void op__requestor_load(struct op *op, const char *text);
 Covey__V1__Requestor *op__requestor_render(const struct op *op, struct arena *arena); /* NULL if there is none */
-/* The rendered operation, or for a viewer a copy without secrets. */
+/* A copy of the rendered operation with its result, and for a viewer without secrets. */
 Covey__V1__Operation *op__shown_to(const struct caller *caller, Covey__V1__Operation *operation, const char *project,
                                    struct arena *arena);
 int op__check_client_limits_locked(const struct caller *client, const struct op_kind *kind, struct error *err);
@@ -162,6 +170,26 @@ void op__conclude_review(struct op *op);   /* turns the review into warnings */
 void op__check_later_locked(struct op *op);
 /* On the timer thread; may block. Returns when to call it again, or INT64_MAX. */
 int64_t op__check_rows(void);
+
+/* typed.c */
+/* Sets `done`, `error` and `progress`. */
+void op__render_state_locked(const struct op *op, Covey__V1__Operation *out, struct arena *arena);
+/* Notes the metadata's key as the latest progress, if it is a key for progress. */
+void op__note_progress_locked(struct op *op, const char *key, int64_t processed_bytes, int64_t total_bytes);
+/* Sets `result` and `warnings` from the metadata, so they show nothing that was removed from it. */
+void op__render_result(Covey__V1__Operation *operation, struct arena *arena);
+/* Sets a result that has only this report. */
+void op__render_report(Covey__V1__Operation *operation, const ProtobufCMessage *report, struct arena *arena);
+
+/* history.c */
+/* Within the write that records the end. *stored stays false while a member lacks the table. */
+int op__history_add(struct sql *sql, const Covey__V1__Operation *operation, bool *stored, struct error *err);
+/* The ended operation as the caller may see it. May block; NOT_FOUND when it is not kept, or not for this caller. */
+int op__history_find(struct rpc_call *call, const char *uuid, Covey__V1__Operation **out, struct error *err);
+/* Within a transaction: restores `error` of a failed operation that was loaded from its row. */
+void op__history_load_error(struct sql *sql, struct op *op);
+int op__not_found(struct error *err);
+bool op__project_visible(const struct caller *caller, const char *project); /* "" is the project of none */
 
 /* outcome.c */
 #define OP_END_STEP "end" /* of op_write(): records the end */

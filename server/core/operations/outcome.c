@@ -1,11 +1,10 @@
 /* The outcome of operations, for clients that ask late. A client may wait through a member that is cut off and asks
  * again, perhaps at another leader, after the operation has expired. If other members asked for an operation, its
  * outcome is therefore also stored as the result of its final write; the database keeps such results for some minutes.
- */
+ * This is needed only while members of version 0.3 remain, whose databases cannot have the history (history.c). */
 #include "operations_private.h"
 
 #include "covey/internal/v1/control.pb-c.h"
-#include "proto/rpc/roles.h"
 #include "server/core/base/project.h"
 #include <string.h>
 
@@ -30,7 +29,7 @@ void op__outcome_keep(const Covey__V1__Operation *operation, const char *project
 /* Runs only if no write with this key exists. */
 static int never_ended(struct sql *sql, void *ud, struct buf *result, struct error *err)
 {
-    return error_set(err, STATUS_NOT_FOUND, "Operation not found");
+    return op__not_found(err);
 }
 
 int op__outcome_recall(struct rpc_call *call, const char *uuid, Covey__V1__Operation **response, struct error *err)
@@ -40,7 +39,7 @@ int op__outcome_recall(struct rpc_call *call, const char *uuid, Covey__V1__Opera
     struct buf result = {0};
     const Covey__Internal__V1__OperationOutcome *outcome = NULL;
     if (strlen(uuid) != UUID_CHARS) {
-        return error_set(err, STATUS_NOT_FOUND, "Operation not found");
+        return op__not_found(err);
     }
     snprintf(key, sizeof key, "op/%s/" OP_END_STEP, uuid);
     int status = daemon_write(ops.daemon, key, never_ended, NULL, &result, NULL, NULL, err);
@@ -53,9 +52,8 @@ int op__outcome_recall(struct rpc_call *call, const char *uuid, Covey__V1__Opera
     if (status != STATUS_OK) {
         return status;
     }
-    if (outcome == NULL || outcome->operation == NULL ||
-        (!rpc_views_server(caller) && (str_empty(outcome->project) || !rpc_sees(caller, outcome->project)))) {
-        return error_set(err, STATUS_NOT_FOUND, "Operation not found");
+    if (outcome == NULL || outcome->operation == NULL || !op__project_visible(caller, outcome->project)) {
+        return op__not_found(err);
     }
     *response = op__shown_to(caller, outcome->operation, outcome->project, rpc_arena(call));
     return STATUS_OK;

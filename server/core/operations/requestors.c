@@ -87,11 +87,12 @@ Covey__V1__Requestor *op__requestor_render(const struct op *op, struct arena *ar
 Covey__V1__Operation *op__shown_to(const struct caller *caller, Covey__V1__Operation *operation, const char *project,
                                    struct arena *arena)
 {
-    if (caller->class == CALLER_NONE || rpc_role_in(caller, project) >= RPC_ROLE_OPERATOR) {
-        return operation; /* an untrusted caller has presented a secret of the operation */
-    }
     Covey__V1__Operation *shown = arena_memdup(arena, operation, sizeof *operation);
-    shown->metadata = redact_operation_metadata(operation->metadata, arena);
+    /* An untrusted caller has presented a secret of the operation. */
+    if (caller->class != CALLER_NONE && rpc_role_in(caller, project) < RPC_ROLE_OPERATOR) {
+        shown->metadata = redact_operation_metadata(operation->metadata, arena);
+    }
+    op__render_result(shown, arena);
     return shown;
 }
 
@@ -121,20 +122,21 @@ int op__check_client_limits_locked(const struct caller *client, const struct op_
         }
     }
     if (own >= OPERATION_LIVE_PER_CLIENT_MAX) {
-        return error_set(err, STATUS_RESOURCE_EXHAUSTED,
-                         "A restricted client may have at most %d unfinished operations",
-                         OPERATION_LIVE_PER_CLIENT_MAX);
+        return error_because(err, CAUSE_OVERLOADED, STATUS_RESOURCE_EXHAUSTED,
+                             "A restricted client may have at most %d unfinished operations",
+                             OPERATION_LIVE_PER_CLIENT_MAX);
     }
     if (kind->session && own_sessions >= OPERATION_SESSIONS_PER_CLIENT_MAX) {
-        return error_set(err, STATUS_RESOURCE_EXHAUSTED,
-                         "A restricted client may run at most %d commands, consoles and stops without a time limit",
-                         OPERATION_SESSIONS_PER_CLIENT_MAX);
+        return error_because(err, CAUSE_OVERLOADED, STATUS_RESOURCE_EXHAUSTED,
+                             "A restricted client may run at most %d commands, consoles and stops without a time limit",
+                             OPERATION_SESSIONS_PER_CLIENT_MAX);
     }
     if (kind->session && sessions >= OPERATION_SESSIONS_RESTRICTED_MAX) {
-        return error_set(err, STATUS_RESOURCE_EXHAUSTED,
-                         "All restricted clients together may run at most %d commands, consoles and stops without a "
-                         "time limit",
-                         OPERATION_SESSIONS_RESTRICTED_MAX);
+        return error_because(
+            err, CAUSE_OVERLOADED, STATUS_RESOURCE_EXHAUSTED,
+            "All restricted clients together may run at most %d commands, consoles and stops without a "
+            "time limit",
+            OPERATION_SESSIONS_RESTRICTED_MAX);
     }
     return STATUS_OK;
 }

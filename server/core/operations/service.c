@@ -2,6 +2,7 @@
 #include "operations_private.h"
 #include "covey/v1/operation.rpc.h"
 #include "proto/rpc/roles.h"
+#include "server/core/base/list_window.h"
 #include "server/core/base/project.h"
 #include "tokens.h"
 
@@ -23,7 +24,7 @@ bool op__visible_locked(const struct op *op, const struct caller *caller)
     if (op->kind != NULL && op->kind->class == OP_TOKEN) {
         return false;
     }
-    return rpc_views_server(caller) || (op->project[0] != '\0' && rpc_role_in(caller, op->project) >= RPC_ROLE_VIEWER);
+    return op__project_visible(caller, op->project);
 }
 
 /* The operation with a reference for the caller's critical section; waits for a new leader's records unless it is local. */
@@ -37,7 +38,7 @@ static int find_locked(const char *id, const struct caller *caller, struct op **
         *out = op__find_locked(id);
     }
     if (*out == NULL || (*out)->outcome_only || !op__visible_locked(*out, caller)) {
-        return error_set(err, STATUS_NOT_FOUND, "Operation not found");
+        return op__not_found(err);
     }
     return STATUS_OK;
 }
@@ -52,7 +53,7 @@ static int get(struct rpc_call *call, const Covey__V1__GetOperationRequest *requ
         *response = op__shown_to(rpc_caller(call), op__render_locked(op, rpc_arena(call)), op->project, rpc_arena(call));
     }
     pthread_mutex_unlock(&ops.lock);
-    return status;
+    return status == STATUS_NOT_FOUND ? op__history_find(call, request->id, response, err) : status;
 }
 
 /* ---- list ---- */
@@ -67,6 +68,42 @@ static bool wanted(const struct op *op, const Covey__V1__ListOperationsRequest *
 {
     return !op->outcome_only && op__visible_locked(op, caller) &&
            (request->all_projects || op->project[0] == '\0' || strcmp(op->project, project_or_default(request->project)) == 0);
+}
+
+/* Applies the request's filter to a list that is no page. */
+static bool matches(const struct op *op, const struct list_window *window, const struct caller *caller)
+{
+    if (window == NULL || window->filter == NULL || list_window_is_page(window)) {
+        return true;
+    }
+    struct arena arena;
+    arena_init(&arena);
+    const bool match = list_window_matches(window, &op__shown_to(caller, op__render_locked(op, &arena), op->project, &arena)->base);
+    arena_clear(&arena);
+    return match;
+}
+
+static int by_uuid(const void *a, const void *b)
+{
+    return strcmp((*(struct op *const *)a)->uuid, (*(struct op *const *)b)->uuid);
+}
+
+static void fill_page(struct rpc_call *call, struct op **list, size_t count, Covey__V1__ListOperationsResponse *out)
+{
+    struct list_window *window = list_window_of(call);
+    struct arena *arena = rpc_arena(call);
+    const char *from = list_window_from(window, LIST_START);
+    qsort(list, count, sizeof *list, by_uuid);
+    out->items = arena_alloc(arena, (count + 1) * sizeof *out->items);
+    for (size_t i = 0; i < count && from != NULL; i++) {
+        if (strcmp(list[i]->uuid, from) < 0) {
+            continue;
+        }
+        if (!list_window_take(window, LIST_KEY(list[i]->uuid))) {
+            break;
+        }
+        out->items[out->n_items++] = op__shown_to(rpc_caller(call), op__render_locked(list[i], arena), list[i]->project, arena);
+    }
 }
 
 static void add_entry(struct buf *out, const struct op *op, const struct caller *caller, bool full)
@@ -114,26 +151,31 @@ static int list(struct rpc_call *call, const Covey__V1__ListOperationsRequest *r
 {
     struct buf text = {0};
     size_t count = 0;
+    const struct list_window *window = list_window_of(call);
+    Covey__V1__ListOperationsResponse *out = arena_alloc(rpc_arena(call), sizeof *out);
+    covey__v1__list_operations_response__init(out);
+    *response = out;
     pthread_mutex_lock(&ops.lock);
     int status = op__ready_locked(err);
     if (status == STATUS_OK) {
         struct op **matching = xcalloc(HASH_COUNT(ops.table) + 1, sizeof *matching);
         for (struct op *op = ops.table; op != NULL; op = op->hh.next) {
-            if (wanted(op, request, rpc_caller(call))) {
+            if (wanted(op, request, rpc_caller(call)) && matches(op, window, rpc_caller(call))) {
                 matching[count++] = op;
             }
         }
-        qsort(matching, count, sizeof *matching, by_creation);
-        write_groups(matching, count, rpc_caller(call), request->recursion != 0, &text);
+        if (list_window_is_page(window)) {
+            fill_page(call, matching, count, out);
+        } else {
+            qsort(matching, count, sizeof *matching, by_creation);
+            write_groups(matching, count, rpc_caller(call), request->recursion != 0, &text);
+        }
         free(matching);
     }
     pthread_mutex_unlock(&ops.lock);
-    if (status == STATUS_OK) {
-        Covey__V1__ListOperationsResponse *out = arena_alloc(rpc_arena(call), sizeof *out);
-        covey__v1__list_operations_response__init(out);
+    if (status == STATUS_OK && !list_window_is_page(window)) {
         out->operations = codec_struct_from_json(text.data, rpc_arena(call), err);
         status = out->operations != NULL ? STATUS_OK : (int)err->code;
-        *response = out;
     }
     buf_free(&text);
     return status;
@@ -224,6 +266,10 @@ static int cancel(struct rpc_call *call, const Covey__V1__CancelOperationRequest
         op__ref_locked(op);
     }
     pthread_mutex_unlock(&ops.lock);
+    Covey__V1__Operation *ended = NULL;
+    if (status == STATUS_NOT_FOUND && op__history_find(call, request->id, &ended, ERROR_IGNORED) == STATUS_OK) {
+        return error_set(err, STATUS_INVALID_ARGUMENT, "Only running operations can be cancelled");
+    }
     if (status == STATUS_OK) {
         struct revoking revoking = {call, op};
         status = op->kind->class == OP_TOKEN ? daemon_write_call(call, "cancel", revoke_token, &revoking, NULL, NULL, err) : cancel_task(call, op, err);
@@ -241,7 +287,7 @@ int op_locate(const char *uuid, uint64_t *member, char **project, struct arena *
     int status = op != NULL && op->local ? STATUS_OK : op__ready_locked(err);
     if (status == STATUS_OK) {
         op = op__find_locked(uuid);
-        status = op != NULL ? STATUS_OK : error_set(err, STATUS_NOT_FOUND, "Operation not found");
+        status = op != NULL ? STATUS_OK : error_because(err, CAUSE_NO_OPERATION, STATUS_NOT_FOUND, "Operation not found");
     }
     *member = status != STATUS_OK ? 0 : op->member != 0 ? op->member : daemon_id(ops.daemon);
     *project = arena_strdup(arena, status == STATUS_OK ? op->project : "");

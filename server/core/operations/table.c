@@ -1,6 +1,7 @@
 /* The table of operations, what run functions see of theirs, and their form for clients. */
 #include "operations_private.h"
 
+#include "typed.h"
 #include "server/core/base/timestamp.h"
 #include "server/core/events/events.h"
 #include <stdlib.h>
@@ -201,6 +202,7 @@ Covey__V1__Operation *op__render_locked(const struct op *op, struct arena *arena
     out->location = location_of(op, arena);
     out->requestor = op__requestor_render(op, arena);
     render_resources(op, arena, out);
+    op__render_state_locked(op, out, arena);
     if (op->metadata != NULL) {
         char *text = json_dumps(op->metadata, JSON_COMPACT);
         struct error err = ERROR_INIT;
@@ -294,7 +296,7 @@ void op_on_cancel(struct op *op, void (*fn)(struct op *op, void *ud), void *ud)
     }
 }
 
-void op_set_metadata(struct op *op, const char *key, json_t *value)
+static void set_metadata(struct op *op, const char *key, json_t *value, int64_t processed_bytes, int64_t total_bytes)
 {
     op = op->parent != NULL ? op->parent : op;
     pthread_mutex_lock(&ops.lock);
@@ -304,9 +306,20 @@ void op_set_metadata(struct op *op, const char *key, json_t *value)
     if (json_object_set_new(op->metadata, key, value) != 0) {
         log_error("operation.metadata", "operation=%s key=%s error=\"not valid JSON\"", op->uuid, key);
     }
+    op__note_progress_locked(op, key, processed_bytes, total_bytes);
     op->updated_ns = time_unix_ns();
     pthread_mutex_unlock(&ops.lock);
     op__emit(op);
+}
+
+void op_set_metadata(struct op *op, const char *key, json_t *value)
+{
+    set_metadata(op, key, value, 0, 0);
+}
+
+void op_set_progress(struct op *op, const char *key, const char *text, int64_t processed_bytes, int64_t total_bytes)
+{
+    set_metadata(op, key, json_string(text), processed_bytes, total_bytes);
 }
 
 const char *op_metadata_text(const char *uuid, const char *key, struct arena *arena)
@@ -395,6 +408,8 @@ int op_dry_run(const ProtobufCMessage *plan, struct arena *arena, ProtobufCMessa
     operation->description = "Dry run";
     operation->status = "Success";
     operation->status_code = OP_SUCCESS;
+    operation->done = true;
+    op__render_report(operation, plan, arena);
     codec_to_json(plan, &text);
     operation->metadata = codec_struct_from_json(text.data, arena, err);
     buf_free(&text);

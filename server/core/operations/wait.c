@@ -121,7 +121,7 @@ int op_timeout_parse(const char *text, int64_t *ms, struct error *err)
     enum { SECONDS_MAX = 1000000000 };
     int64_t seconds = -1;
     if (!str_empty(text) && parse_i64(text, -SECONDS_MAX, SECONDS_MAX, &seconds) != 0) {
-        return error_set(err, STATUS_INVALID_ARGUMENT, "Invalid timeout \"%.40s\"", text);
+        return error_invalid(err, "timeout", "Invalid timeout \"%.40s\"", text);
     }
     *ms = seconds < 0 ? -1 : seconds * 1000;
     return STATUS_OK;
@@ -147,7 +147,7 @@ static int check_caller_locked(const struct op *op, const struct caller *caller,
     if (caller->class == CALLER_NONE) {
         return op != NULL && op__secret_matches_locked(op, secret) ? STATUS_OK : error_set(err, STATUS_PERMISSION_DENIED, "not authorized");
     }
-    return op != NULL && op__visible_locked(op, caller) ? STATUS_OK : error_set(err, STATUS_NOT_FOUND, "Operation not found");
+    return op != NULL && op__visible_locked(op, caller) ? STATUS_OK : op__not_found(err);
 }
 
 int op__wait(struct rpc_call *call, const Covey__V1__WaitOperationRequest *request, Covey__V1__Operation **response, struct error *err)
@@ -164,13 +164,14 @@ int op__wait(struct rpc_call *call, const Covey__V1__WaitOperationRequest *reque
     if (status == STATUS_OK && op == NULL && rpc_caller(call)->class != CALLER_NONE) {
         pthread_mutex_unlock(&ops.lock);
         free(waiter);
-        return op__outcome_recall(call, request->id, response, err);
+        status = op__history_find(call, request->id, response, err);
+        return status == STATUS_NOT_FOUND ? op__outcome_recall(call, request->id, response, err) : status;
     }
     if (status == STATUS_OK) {
         status = check_caller_locked(op, rpc_caller(call), request->secret, err);
     }
     if (status == STATUS_OK && ops.waiter_count >= OPERATION_WAITERS_MAX) {
-        status = error_set(err, STATUS_RESOURCE_EXHAUSTED, "more than %d callers are waiting for operations", OPERATION_WAITERS_MAX);
+        status = error_because(err, CAUSE_OVERLOADED, STATUS_RESOURCE_EXHAUSTED, "more than %d callers are waiting for operations", OPERATION_WAITERS_MAX);
     }
     if (status != STATUS_OK) {
         pthread_mutex_unlock(&ops.lock);

@@ -5,6 +5,7 @@
 #include "operations_private.h"
 
 #include "ends.h"
+#include "proto/rpc/error_details.h"
 #include "server/core/audit/audit.h"
 #include "server/core/events/events.h"
 #include <stdlib.h>
@@ -87,7 +88,7 @@ struct end {
     char *metadata, *resources;
     const Covey__V1__Operation *shown;
     struct waiter *waiters;
-    bool asked_afar;
+    bool asked_afar, in_history;
 };
 
 /* What one sees must be so before one hears of it. */
@@ -97,6 +98,7 @@ static void end_settled(void *ud)
     pthread_mutex_lock(&ops.emit); /* nobody is about to tell an older state */
     pthread_mutex_lock(&ops.lock);
     if (!end->op->stale) {
+        end->op->in_history = end->in_history;
         end->waiters = op__end_locked(end->op, end->status, end->err, end->err_code);
     }
     pthread_mutex_unlock(&ops.lock);
@@ -120,7 +122,10 @@ static int write_end(struct sql *sql, void *ud, struct buf *result, struct error
         status = store_with_end(sql, &(struct op_end){end->op, end->op->kind->type, end->status, end->err, end->resources}, err);
     }
     if (status == STATUS_OK) {
-        if (end->asked_afar) {
+        status = op__history_add(sql, end->shown, &end->in_history, err);
+    }
+    if (status == STATUS_OK) {
+        if (end->asked_afar && !end->in_history) {
             op__outcome_keep(end->shown, end->op->project, result);
         }
         events_operation(end->shown, end->op->project);
@@ -286,6 +291,10 @@ static void run_one(struct op *op)
     bool again = status != STATUS_OK && !cancelled && !op->local && unclear(status, &err);
     if (!again) {
         op__conclude_review(op);
+    }
+    if (!again && final == OP_FAILURE) {
+        err.code = (enum status)status;
+        op->error = error_details_make(&err, &op->arena); /* no other thread reads it before the status is final */
     }
     struct end end = {.op = op, .status = final, .err = text, .err_code = status};
     bool ended = !again && (op->local || store_end(&end));

@@ -8,16 +8,16 @@
 static int check_request(const Covey__V1__RecoverBackupRequest *request, struct error *err)
 {
     if (str_empty(request->key) == str_empty(request->source)) {
-        return error_set(err, STATUS_INVALID_ARGUMENT, "Exactly one of key and source must be set");
+        return error_invalid(err, "key", "Exactly one of key and source must be set");
     }
     if (request->disk && (str_empty(request->name) || request->in_place || request->keep_volumes || request->start)) {
-        return error_set(err, STATUS_INVALID_ARGUMENT,
-                         "disk: needs a name for the new volume, and excludes in_place, keep_volumes and start");
+        return error_invalid(err, "disk",
+                             "disk: needs a name for the new volume, and excludes in_place, keep_volumes and start");
     }
     for (size_t i = 0; i < request->n_renamed_volumes; i++) {
         if (!request->keep_volumes || strchr(request->renamed_volumes[i]->value, '/') == NULL) {
-            return error_set(err, STATUS_INVALID_ARGUMENT,
-                             "renamed_volumes: needs keep_volumes, and values of the form POOL/NAME");
+            return error_invalid(err, "renamed_volumes",
+                                 "renamed_volumes: needs keep_volumes, and values of the form POOL/NAME");
         }
     }
     return STATUS_OK;
@@ -40,8 +40,7 @@ static char *metadata_of(const struct recovery *recovery, const Covey__V1__Recov
 
 static int answer_dry_run(const struct recovery *recovery, Covey__V1__Operation **response, struct error *err)
 {
-    const Covey__V1__Empty nothing = COVEY__V1__EMPTY__INIT;
-    if (op_dry_run(&nothing.base, recovery->arena, (ProtobufCMessage **)response, err) != STATUS_OK) {
+    if (op_dry_run(&recovery__show(recovery)->base, recovery->arena, (ProtobufCMessage **)response, err) != STATUS_OK) {
         return (int)err->code;
     }
     (*response)->location = (char *)recovery->member_name;

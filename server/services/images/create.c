@@ -7,6 +7,7 @@
 #include "server/cluster/members.h"
 #include "server/core/base/keys.h"
 #include "server/core/base/project.h"
+#include "server/core/operations/typed.h"
 #include "server/model/compression.h"
 #include <inttypes.h>
 #include <stdlib.h>
@@ -35,7 +36,7 @@ static void report_progress(struct op *op, const struct image_work *work, int64_
     } else {
         snprintf(text, sizeof text, "%s: %.2fMB (%.2fMB/s)", work->label, (double)bytes / 1e6, rate);
     }
-    op_set_metadata(op, "download_progress", json_string(text));
+    op_set_progress(op, "download_progress", text, bytes, work->size >= bytes ? work->size : 0);
 }
 
 /* Reads progress until the image is complete, the member fails, or the operation is cancelled or loses its leader. */
@@ -81,7 +82,8 @@ int image_make(struct op *op, uint64_t member, const struct image_work *work, co
 {
     *facts = NULL;
     if (!member_online(the_daemon, member)) {
-        return error_set(err, STATUS_UNAVAILABLE, "The cluster member that has to create the image is offline");
+        return error_because(err, CAUSE_MEMBER_OFFLINE, STATUS_UNAVAILABLE,
+                             "The cluster member that has to create the image is offline");
     }
     struct rpc_channel *channel = member_channel(the_daemon, member, err);
     if (channel == NULL) {
@@ -303,10 +305,10 @@ static int check_request(const Covey__V1__CreateImageRequest *request, struct er
         return (int)err->code;
     }
     if (!remote && strcmp(type, "instance") != 0 && strcmp(type, "container") != 0 && strcmp(type, "snapshot") != 0) {
-        return error_set(err, STATUS_INVALID_ARGUMENT, "Invalid images JSON");
+        return error_invalid(err, "source", "Invalid images JSON");
     }
     if (request->auto_update && !remote) {
-        return error_set(err, STATUS_INVALID_ARGUMENT, "auto_update: only images from other servers can be updated");
+        return error_invalid(err, "auto_update", "auto_update: only images from other servers can be updated");
     }
     const struct image_admission admission = image_admission_of(request);
     return image_admit_values(&admission, err);

@@ -1,6 +1,8 @@
 /* See progress.h. */
 #include "progress.h"
 
+#include "server/core/operations/typed.h"
+
 #include <stdio.h>
 
 /* "12.34MB", as LXD shows sizes. */
@@ -22,9 +24,10 @@ static void size_text(int64_t bytes, char *out, size_t size)
 
 void backup_report_progress(struct op *op, const char *key, int64_t bytes, int64_t since_ms)
 {
-    char done[32], speed[32];
+    char done[32], speed[32], text[80];
     int64_t ms = time_mono_ms() - since_ms;
     size_text(bytes, done, sizeof done);
     size_text(ms > 0 ? bytes * 1000 / ms : 0, speed, sizeof speed);
-    op_set_metadata(op, key, json_sprintf("%s (%s/s)", done, speed));
+    snprintf(text, sizeof text, "%s (%s/s)", done, speed);
+    op_set_progress(op, key, text, bytes, 0);
 }

@@ -2,8 +2,10 @@
 #include "live.h"
 
 #include "covey/internal/v1/live_move.call.h"
+#include "proto/core/cleanup.h"
 #include "server/cluster/agents.h"
 #include "server/cluster/members.h"
+#include "server/core/operations/typed.h"
 #include "server/services/instances/machines/mobility.h"
 #include "server/services/networks/delivery/catch_up.h"
 #include "server/services/transfer/passes.h"
@@ -116,9 +118,10 @@ int live_switch(struct sql *sql, const struct live_move *live, int64_t instance,
 
 /* ---- copying ---- */
 
-static void show_progress(const struct live_move *live, const char *text)
+static void show_progress(const struct live_move *live, const char *text, int64_t processed_bytes, int64_t total_bytes)
 {
-    op_set_metadata(live->root->op, PROGRESS_KEY, json_sprintf("%s: %s", live->root->moved->name, text));
+    AUTO(free_memory) char *line = xasprintf("%s: %s", live->root->moved->name, text);
+    op_set_progress(live->root->op, PROGRESS_KEY, line, processed_bytes, total_bytes);
 }
 
 static void show_figures(const struct live_move *live, const Covey__Internal__V1__SendMachineResponse *sent)
@@ -132,7 +135,8 @@ static void show_figures(const struct live_move *live, const Covey__Internal__V1
     if (sent->throttle_percent > 0) {
         buf_printf(&text, ", guest slowed down by %" PRId64 " %%", sent->throttle_percent);
     }
-    show_progress(live, text.data);
+    const int64_t copied_bytes = sent->total_bytes - sent->remaining_bytes;
+    show_progress(live, text.data, copied_bytes > 0 ? copied_bytes : 0, sent->total_bytes);
     buf_free(&text);
 }
 
@@ -235,7 +239,7 @@ int live_copy(struct live_move *live, const struct instance *there, struct error
 {
     struct transfer *root = live->root;
     const bool leaves = root->member != root->from;
-    show_progress(live, "Copying the snapshots");
+    show_progress(live, "Copying the snapshots", 0, 0);
     if ((leaves && store_cds(live, err) != STATUS_OK) ||
         cargo_copy_without_disks(live->cargo, root, err) != STATUS_OK) {
         return (int)err->code;
