@@ -268,8 +268,9 @@ static const struct limit {
     int per_client, together;
 } limits[] = {
     {"streams and waits", open_calls__stays_open, OPEN_CALLS_PER_CLIENT_MAX, OPEN_CALLS_RESTRICTED_MAX},
-    {"transfers and SFTP sessions", is_transfer, OPEN_TRANSFERS_PER_CLIENT_MAX, OPEN_TRANSFERS_RESTRICTED_MAX},
-    {"SFTP sessions", is_session, OPEN_TRANSFERS_PER_CLIENT_MAX, OPEN_SESSIONS_RESTRICTED_MAX},
+    {"transfers, RunCommand calls and SFTP sessions", is_transfer, OPEN_TRANSFERS_PER_CLIENT_MAX,
+     OPEN_TRANSFERS_RESTRICTED_MAX},
+    {"RunCommand calls and SFTP sessions", is_session, OPEN_TRANSFERS_PER_CLIENT_MAX, OPEN_SESSIONS_RESTRICTED_MAX},
     {"imports of images and backups", is_import, OPEN_IMPORTS_PER_CLIENT_MAX, OPEN_IMPORTS_RESTRICTED_MAX},
 };
 

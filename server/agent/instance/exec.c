@@ -27,6 +27,7 @@ void exec__unref(struct exec_session *s)
     for (int i = 0; i < EXEC_STREAMS; i++)
         free(s->streams[i].secret);
     buf_free(&s->in);
+    rpc_call_unref(s->call);
     close(s->event_fd);
     if (s->closed_fd >= 0)
         close(s->closed_fd);
@@ -129,9 +130,9 @@ static int check_state(struct host *host, const Covey__Internal__V1__ExecRequest
 {
     int status = instances__status(host, request->spec, NULL);
     if (status == INSTANCE_FROZEN || status == INSTANCE_FREEZING)
-        return error_set(err, STATUS_FAILED_PRECONDITION, "Instance is frozen");
+        return error_because(err, CAUSE_NOT_RUNNING, STATUS_FAILED_PRECONDITION, "Instance is frozen");
     if (status != INSTANCE_RUNNING && status != INSTANCE_STOPPING)
-        return error_set(err, STATUS_FAILED_PRECONDITION, "Instance is not running");
+        return error_because(err, CAUSE_NOT_RUNNING, STATUS_FAILED_PRECONDITION, "Instance is not running");
     return STATUS_OK;
 }
 
@@ -194,6 +195,8 @@ static struct exec_session *session_new(struct host *host, const Covey__Internal
 
 static bool streams_ready(const struct exec_session *s)
 {
+    if (s->call)
+        return true;
     if (s->screen)
         return s->streams[EXEC_CONTROL].link;
     if (s->interactive)
@@ -227,6 +230,23 @@ static void answer(struct rpc_call *call, int64_t result, const char *error)
     rpc_call_unref(call);
 }
 
+/* Takes the session out of the table. The caller has another reference. */
+static void session_forget(struct exec_session *s)
+{
+    bool listed = false;
+    pthread_mutex_lock(&s->host->execs->lock);
+    for (struct exec_session **at = &s->host->execs->sessions; *at; at = &(*at)->next) {
+        if (*at == s) {
+            *at = s->next;
+            listed = true;
+            break;
+        }
+    }
+    pthread_mutex_unlock(&s->host->execs->lock);
+    if (listed)
+        exec__unref(s);
+}
+
 static void session_finish(struct exec_session *s)
 {
     if (s->screen)
@@ -245,6 +265,8 @@ static void session_finish(struct exec_session *s)
         answer(one->call, s->result, s->error); /* final: no writer after `finished` */
         free(one);
     }
+    if (s->call) /* no leader will ask for its result */
+        session_forget(s);
 }
 
 static void session_run(struct host *host, void *arg)
@@ -349,6 +371,51 @@ static bool cancelled_early(struct host *host, const char *operation)
     return false;
 }
 
+/* Starts `mine` and returns it with a reference. If its operation has a session already, returns that instead; if there are too many, NULL. Both free `mine`. */
+static struct exec_session *session_start(struct host *host, struct exec_session *mine, struct error *err)
+{
+    struct exec_session *old;
+    pthread_mutex_lock(&host->execs->lock);
+    struct exec_session *s = find_locked(host, mine->operation); /* a repetition may have come meanwhile */
+    unsigned count = count_running(host, &old);
+    const bool full = !s && (count >= EXEC_SESSIONS_MAX || host->stopping);
+    if (!s && !full) {
+        mine->cancelled = cancelled_early(host, mine->operation);
+        mine->next = host->execs->sessions;
+        host->execs->sessions = mine;
+        atomic_fetch_add(&mine->refs, 1);
+    }
+    pthread_mutex_unlock(&host->execs->lock);
+    if (old)
+        exec__unref(old);
+    if (full)
+        error_because(err, CAUSE_OVERLOADED, STATUS_RESOURCE_EXHAUSTED, "More than %d commands on this member", EXEC_SESSIONS_MAX);
+    if (s || full) {
+        exec__unref(mine);
+        exec__unref(mine);
+        return s;
+    }
+    stream__offer(host, mine->operation);
+    if (host__thread(host, session_run, mine, err)) { /* nobody runs it: its result is the failure */
+        snprintf(mine->error, sizeof(mine->error), "%s", err->text);
+        mine->result = -1;
+        session_finish(mine);
+        exec__unref(mine);
+    }
+    return mine;
+}
+
+struct exec_session *exec__begin_call(struct host *host, struct rpc_call *call, const Covey__Internal__V1__ExecRequest *request, struct error *err)
+{
+    if (check_request(host, request, true, err) || check_state(host, request, err))
+        return NULL;
+    struct exec_session *mine = session_new(host, request, NULL, 0, err);
+    if (!mine)
+        return NULL;
+    mine->call = rpc_call_ref(call);
+    return session_start(host, mine, err);
+}
+
 int exec__handle(struct rpc_call *call, const Covey__Internal__V1__ExecRequest *request, Covey__Internal__V1__ExecResponse **response, struct error *err, void *ud)
 {
     return exec__begin(ud, call, request, NULL, 0, response, err);
@@ -373,36 +440,8 @@ int exec__begin(struct host *host, struct rpc_call *call, const Covey__Internal_
     if (!mine)
         return err->code;
     snprintf(mine->error, sizeof(mine->error), "%s", state.text); /* clients hear it when their streams are there */
-    int rc = STATUS_OK;
-    struct exec_session *old;
-    pthread_mutex_lock(&host->execs->lock);
-    s = find_locked(host, request->operation); /* a repetition may have come meanwhile */
-    unsigned count = count_running(host, &old);
-    if (!s && (count >= EXEC_SESSIONS_MAX || host->stopping))
-        rc = error_set(err, STATUS_RESOURCE_EXHAUSTED, "More than %d commands on this member", EXEC_SESSIONS_MAX);
-    if (!s && !rc) {
-        mine->cancelled = cancelled_early(host, request->operation);
-        mine->next = host->execs->sessions;
-        host->execs->sessions = mine;
-        atomic_fetch_add(&mine->refs, 1);
-    }
-    pthread_mutex_unlock(&host->execs->lock);
-    if (old)
-        exec__unref(old);
-    if (s || rc) {
-        exec__unref(mine);
-        exec__unref(mine);
-        return s ? join(s, call, response) : rc;
-    }
-    stream__offer(host, request->operation);
-    rc = host__thread(host, session_run, mine, err);
-    if (rc) { /* nobody runs it: its result is the failure */
-        snprintf(mine->error, sizeof(mine->error), "%s", err->text);
-        mine->result = -1;
-        session_finish(mine);
-        exec__unref(mine);
-    }
-    return join(mine, call, response);
+    s = session_start(host, mine, err);
+    return s ? join(s, call, response) : (int)err->code;
 }
 
 int exec__cancel(struct host *host, const char *operation, struct error *err)

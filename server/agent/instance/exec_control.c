@@ -4,8 +4,6 @@
 #include <string.h>
 #include <strings.h>
 
-enum { SIGNAL_MAX = 64 };
-
 /* The member of an object, whatever its key's letter case: of several the last one, as Go programs read it. */
 static const json_t *member_of(const json_t *object, const char *name)
 {
@@ -39,7 +37,7 @@ bool exec__control_parse(const char *text, struct exec_control *out)
             *out = (struct exec_control){.width = (int)width, .height = (int)height};
     } else if (str_eq(command, "signal")) {
         json_int_t signo = json_integer_value(member_of(root, "signal"));
-        if (signo > 0 && signo <= SIGNAL_MAX)
+        if (signo > 0 && signo <= EXEC_SIGNAL_NUMBER_MAX)
             out->signal = (int)signo;
     }
     json_decref(root);

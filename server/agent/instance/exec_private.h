@@ -11,6 +11,7 @@
 #include "server/agent/system/specs.h"
 #include <stdatomic.h>
 
+enum { EXEC_SIGNALS_MAX = 16, EXEC_SIGNAL_NUMBER_MAX = 64 };
 enum exec_stream_index { EXEC_STDIN, EXEC_STDOUT, EXEC_STDERR, EXEC_CONTROL, EXEC_STREAMS };
 
 /* One Connect call. References: the list of attempts or the session's stream, on_message until its end, on_done. */
@@ -47,6 +48,7 @@ struct exec_session {
     char *operation, *logs; /* folder of recorded output */
     char *line; /* for the helper */
     bool interactive, wait, record;
+    struct rpc_call *call; /* with a reference: the RunCommand call that replaces all streams (command_call.c); or NULL */
     char *console;        /* the key of the instance whose console it is; NULL: a command */
     bool force, attached; /* it may take the console from another session; it has it. host->execs->lock */
     bool screen;          /* it shows the screen of `console` (screen.c) */
@@ -58,12 +60,13 @@ struct exec_session {
     struct exec_waiter *waiters;
     struct buf in;          /* from the client to the command */
     bool in_end, in_paused;
-    int signals[16];        /* waiting to be delivered; more at a time are dropped */
+    int signals[EXEC_SIGNALS_MAX]; /* waiting to be delivered; more at a time are dropped */
     unsigned signal_count;
     int width, height;      /* of a resize to do; 0: none */
     enum screen_state screen_state;
     unsigned channels;      /* that a screen has open */
     bool kill, cancelled;
+    bool call_ended;        /* `call` has its status */
     bool finished;
     int64_t finished_ms;
     int64_t result;
@@ -86,6 +89,11 @@ struct exec_session *exec__new(struct host *host, const char *operation, struct 
 /* A session of this request, or the one that there is for its operation already: the call waits for its end. console NULL: a command. */
 int exec__begin(struct host *host, struct rpc_call *call, const Covey__Internal__V1__ExecRequest *request, const char *console, unsigned options,
                 Covey__Internal__V1__ExecResponse **response, struct error *err);
+/* Starts the session of a RunCommand call, and returns it with a reference for the caller; or NULL. */
+struct exec_session *exec__begin_call(struct host *host, struct rpc_call *call, const Covey__Internal__V1__ExecRequest *request, struct error *err);
+/* What stream__send() and stream__finish_all() do for such a session. */
+int command_call__send(struct exec_session *session, int stream, const void *data, size_t len);
+void command_call__finish(struct exec_session *session);
 /* Before a console's session runs: lets go of who has the console, or refuses. Blocks, bounded. */
 int console__claim(struct exec_session *session, struct error *err);
 

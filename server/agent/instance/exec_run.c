@@ -213,7 +213,7 @@ static void feed(struct run *run)
         memmove(s->in.data, s->in.data + used, s->in.len - used);
         s->in.len -= used;
     }
-    if (s->in_paused && s->in.len < EXEC_STDIN_QUEUE_MAX / 2) {
+    if (s->in_paused && s->in.len < EXEC_STDIN_QUEUE_MAX / 2 && s->signal_count < EXEC_SIGNALS_MAX / 2) {
         s->in_paused = false;
         resume = true;
     }
@@ -428,6 +428,8 @@ int exec__run(struct exec_session *s, struct error *err)
         if (run.returned && run.master < 0 && s->interactive && !run.out[0].ended)
             run.out[0].eof = true; /* it failed before there was a terminal */
     }
+    if (!rc && s->call) /* its client needs nothing more from the helper */
+        command_call__finish(s);
     reap(&run);
     close_fd(&run.input);
     for (int i = 0; i < OUTPUTS; i++) {

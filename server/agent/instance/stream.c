@@ -334,6 +334,8 @@ int exec__connect(struct rpc_call *call, const Covey__V1__StreamFrame *request, 
 
 int stream__send(struct exec_session *session, int stream, const void *data, size_t len, bool end)
 {
+    if (session->call)
+        return command_call__send(session, stream, data, len);
     Covey__V1__StreamFrame frame = COVEY__V1__STREAM_FRAME__INIT;
     pthread_mutex_lock(&session->lock);
     struct exec_link *link = session->streams[stream].lost ? NULL : session->streams[stream].link;
@@ -352,6 +354,8 @@ int stream__send(struct exec_session *session, int stream, const void *data, siz
 
 void stream__resume(struct exec_session *session, int stream)
 {
+    if (session->call)
+        rpc_read_resume(session->call);
     pthread_mutex_lock(&session->lock);
     struct exec_link *link = session->streams[stream].link;
     if (link)
@@ -365,6 +369,8 @@ void stream__resume(struct exec_session *session, int stream)
 
 void stream__finish_all(struct exec_session *session)
 {
+    if (session->call)
+        command_call__finish(session);
     for (int i = 0; i < EXEC_STREAMS; i++) {
         pthread_mutex_lock(&session->lock);
         struct exec_link *link = session->streams[i].link;

@@ -69,10 +69,11 @@ static const char *public_text(const ProtobufCMessage *request, const char *name
 /* The method's REST path with the request's fields. A creation names the new object. */
 static void add_object(struct buf *out, const struct method *method, const ProtobufCMessage *request)
 {
-    if (method->rule_count == 0) {
+    if (method->rule_count == 0 && !str_eq(method->service, "covey.v1.Instances")) {
         return;
     }
-    const char *path = method->rules[0].path;
+    /* A method that only gRPC has gets the path of its instance. */
+    const char *path = method->rule_count > 0 ? method->rules[0].path : "/1.0/instances/{name}";
     struct buf object = {0};
     for (const char *at = path; *at != '\0';) {
         const size_t length = strcspn(at, "{");

@@ -33,7 +33,7 @@ char *instance_resources(struct arena *arena, const char *project, const char *n
 int instance_reachable(const struct instance *instance, struct error *err)
 {
     return member_online(the_daemon, instance->member) ? STATUS_OK
-                                                        : error_set(err, STATUS_UNAVAILABLE, "Cluster member %s is offline", instance->member_name);
+                                                        : error_because(err, CAUSE_MEMBER_OFFLINE, STATUS_UNAVAILABLE, "Cluster member %s is offline", instance->member_name);
 }
 
 bool code_alive(int64_t code)
@@ -85,6 +85,10 @@ static const struct rpc_binding bindings[] = {
     RPC_METHOD(Api_Instances, UpdateInstanceState, update_instance_state),
     RPC_METHOD(Api_Instances, UpdateInstancesState, update_instances_state),
     RPC_METHOD(Api_Instances, ExecInstance, exec_instance),
+    RPC_METHOD(Api_Instances, RunCommand, run_command),
+    RPC_METHOD(Api_Instances, LaunchInstance, launch_instance),
+    RPC_METHOD(Api_Instances, MoveInstance, move_instance),
+    RPC_METHOD(Api_Instances, WaitInstance, wait_instance),
     RPC_METHOD(Api_Instances, ConsoleInstance, console_instance),
     RPC_METHOD(Api_Instances, GetInstanceConsoleLog, get_instance_console_log),
     RPC_METHOD(Api_Instances, DeleteInstanceConsoleLog, delete_instance_console_log),
