@@ -4,6 +4,7 @@
 
 #include "server/core/base/daemon.h"
 #include <pthread.h>
+#include <stdio.h>
 #include <uthash.h>
 #include <utlist.h>
 
@@ -185,6 +186,20 @@ static int wait_for_turn(struct job *job, struct job_request *request, struct er
     return (int)why.code;
 }
 
+static void note_begin(const struct job_claim *claim, enum job_wait wait)
+{
+    const bool on_instance = job_kind_object(claim->kind) == JOB_ON_INSTANCE;
+    if (on_instance && begin_hook != NULL) {
+        begin_hook(claim->kind, claim->id);
+    }
+    if (wait != JOB_WAIT_NONE) { /* periodic work must not take a pause that is meant for a request */
+        char point[64];
+        snprintf(point, sizeof point, "job:%s:%.32s", on_instance ? "instance" : "volume",
+                 job_kind_info(claim->kind)->name);
+        crash_point(point);
+    }
+}
+
 void job_request_add(struct job_request *request, struct job_claim claim, struct arena *arena)
 {
     request->claims = arena_grow(arena, request->claims, request->count, sizeof *request->claims);
@@ -206,10 +221,8 @@ int job_begin(struct job_request *request, struct job **out, struct error *err)
         job_end(&job);
         return status;
     }
-    for (size_t i = 0; i < request->count && begin_hook != NULL; i++) {
-        if (job_kind_object(request->claims[i].kind) == JOB_ON_INSTANCE) {
-            begin_hook(request->claims[i].kind, request->claims[i].id);
-        }
+    for (size_t i = 0; i < request->count; i++) {
+        note_begin(&request->claims[i], request->wait);
     }
     *out = job;
     return STATUS_OK;
