@@ -44,7 +44,7 @@ static int read_set(struct sql *sql, void *ud, struct error *err)
         return (int)err->code;
     }
     if (set.count == 0 && run->set.count > 0) {
-        return error_set(err, STATUS_NOT_FOUND, "Instance not found");
+        return error_because(err, CAUSE_NO_INSTANCE, STATUS_NOT_FOUND, "Instance not found");
     }
     run->set = set;
     return STATUS_OK;

@@ -144,7 +144,7 @@ static int choose_root_pool(struct sql *sql, struct recovery *recovery, struct e
         const struct device_settings *disk = root_device(&root->present->expanded.devices);
         const char *own = disk != NULL ? settings_get(&disk->options, "pool") : NULL;
         if (!str_empty(pool) && !str_eq(pool, own)) {
-            return error_set(err, STATUS_INVALID_ARGUMENT, "pool: an instance that is replaced stays in its pool");
+            return error_invalid(err, "pool", "pool: an instance that is replaced stays in its pool");
         }
         pool = own;
     }
@@ -238,7 +238,7 @@ static int choose_member(struct sql *sql, const struct planning *in, struct erro
     const struct instance *present = recovery->root != NULL ? recovery->root->present : NULL;
     recovery->member = present != NULL ? present->member : in->target;
     if (in->target != 0 && in->target != recovery->member) {
-        return error_set(err, STATUS_INVALID_ARGUMENT, "target: an instance that is replaced stays on its member");
+        return error_invalid(err, "target", "target: an instance that is replaced stays on its member");
     }
     if (recovery->member == 0 && find_holder(sql, in, &recovery->member, err) != STATUS_OK) {
         return (int)err->code;
@@ -252,7 +252,8 @@ static int choose_member(struct sql *sql, const struct planning *in, struct erro
     if (!has_id(recovery->online.ids, recovery->online.count, recovery->member)) {
         const struct view *view = view_get();
         const Covey__Internal__V1__ViewMember *member = view_member_by_id(view, recovery->member);
-        error_set(err, STATUS_UNAVAILABLE, "Cluster member %s is offline", member != NULL ? member->name : "(unknown)");
+        error_because(err, CAUSE_MEMBER_OFFLINE, STATUS_UNAVAILABLE, "Cluster member %s is offline",
+                      member != NULL ? member->name : "(unknown)");
         view_unref(view);
         return in->target != 0 ? (int)err->code : error_hint(err, "a copy under another name can go to another member");
     }

@@ -89,7 +89,7 @@ static int do_stop(struct op *op, const struct change *change, const struct inst
                    Covey__Internal__V1__InstanceSpec *spec, struct arena *arena, struct error *err)
 {
     if (change->was == CODE_STOPPED && instance_live_status(instance, spec, arena) == CODE_STOPPED) {
-        return error_set(err, STATUS_FAILED_PRECONDITION, "The instance is already stopped");
+        return error_because(err, CAUSE_NOT_RUNNING, STATUS_FAILED_PRECONDITION, "The instance is already stopped");
     }
     Covey__Internal__V1__StopInstanceRequest request = COVEY__INTERNAL__V1__STOP_INSTANCE_REQUEST__INIT;
     ProtobufCMessage *answer = NULL;
@@ -133,7 +133,7 @@ static int do_freeze(const struct change *change, const struct instance *instanc
         instance_status_note(the_daemon, instance->member, instance->project, instance->name,
                              unfreeze ? CODE_RUNNING : CODE_FROZEN);
     }
-    return status == STATUS_NOT_FOUND ? error_set(err, STATUS_FAILED_PRECONDITION, "The container isn't running")
+    return status == STATUS_NOT_FOUND ? error_because(err, CAUSE_NOT_RUNNING, STATUS_FAILED_PRECONDITION, "The container isn't running")
                                       : status;
 }
 
@@ -271,8 +271,8 @@ static int refuse_phase(const struct instance *instance, struct error *err)
 {
     return instance->phase == PHASE_CREATED
                ? STATUS_OK
-               : error_set(err, STATUS_FAILED_PRECONDITION, "Instance is busy running a \"%s\" operation",
-                           instance->phase == PHASE_CREATING ? "create" : "delete");
+               : error_because(err, CAUSE_IN_PROGRESS, STATUS_FAILED_PRECONDITION, "Instance is busy running a \"%s\" operation",
+                               instance->phase == PHASE_CREATING ? "create" : "delete");
 }
 
 /* Evacuated since the request, perhaps: whatever runs there would stop the maintenance. */
@@ -280,7 +280,7 @@ static int refuse_evacuated(const struct instance *instance, const char *action,
 {
     return instance->member_state != MEMBER_EVACUATED || strcmp(action, "stop") == 0
                ? STATUS_OK
-               : error_set(err, STATUS_PERMISSION_DENIED, "Cluster member is evacuated");
+               : error_because(err, CAUSE_MEMBER_EVACUATED, STATUS_PERMISSION_DENIED, "Cluster member is evacuated");
 }
 
 static enum power_event event_of(const struct change *change)
@@ -336,7 +336,7 @@ static int change_run(struct op *op, const void *ud, struct arena *arena, struct
     status = instance_find(change->project, change->name, arena, &instance, &spec,
                            err); /* what the one before has changed */
     if (status == STATUS_OK && (instance->id != id || (change->id != 0 && change->id != id))) {
-        status = error_set(err, STATUS_NOT_FOUND, "Instance not found");
+        status = error_because(err, CAUSE_NO_INSTANCE, STATUS_NOT_FOUND, "Instance not found");
     }
     bool leaving = status == STATUS_OK && instance->ephemeral && instance->phase == PHASE_DELETING &&
                    strcmp(change->action, "stop") == 0; /* this stop, again */
@@ -637,17 +637,17 @@ static int change_read(const Covey__V1__UpdateInstanceStateRequest *request, str
         ++*action;
     }
     if (*action == ACTION_COUNT) {
-        return error_choice(err, "start stop restart freeze unfreeze", "Unknown action: '%.64s'", request->action);
+        return error_invalid_choice(err, "action", "start stop restart freeze unfreeze", "Unknown action: '%.64s'", request->action);
     }
     if (request->stateful && !str_eq(request->action, "start") && !str_eq(request->action, "stop")) {
-        return error_set(err, STATUS_INVALID_ARGUMENT, "Only the actions start and stop can be stateful");
+        return error_invalid(err, "stateful", "Only the actions start and stop can be stateful");
     }
     out->stateful = request->stateful;
     bool given = request->_timeout_case != COVEY__V1__UPDATE_INSTANCE_STATE_REQUEST___TIMEOUT__NOT_SET;
     out->action = actions[*action];
     out->force = request->force;
     out->timeout_s = given && request->timeout >= 0 ? request->timeout : -1;
-    return out->timeout_s <= INT64_MAX / 2000 ? STATUS_OK : error_set(err, STATUS_INVALID_ARGUMENT, "Invalid timeout");
+    return out->timeout_s <= INT64_MAX / 2000 ? STATUS_OK : error_invalid(err, "timeout", "Invalid timeout");
 }
 
 /* What is known to fail is refused before an operation exists: callers hear it at once, and in the same way each time. */
@@ -743,7 +743,7 @@ int update_instances_state(struct rpc_call *call, const Covey__V1__UpdateInstanc
     struct change change = {.project = project_or_default(request->project), .name = ""};
     size_t action = 0;
     if (request->state == NULL) {
-        return error_set(err, STATUS_INVALID_ARGUMENT, "No state provided");
+        return error_invalid(err, "state", "No state provided");
     }
     int status = change_read(request->state, &change, &action, err);
     if (status == STATUS_OK) {

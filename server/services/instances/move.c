@@ -45,10 +45,10 @@ static int check_member(struct sql *sql, uint64_t member, bool arriving, struct 
     int64_t state = 0;
     const int status = sql_get_int(sql, &state, err, "SELECT state FROM nodes WHERE id = ?1", "i", (int64_t)member);
     if (status == STATUS_NOT_FOUND || (status == STATUS_OK && state == MEMBER_PENDING)) {
-        return error_set(err, STATUS_NOT_FOUND, "Cluster member not found");
+        return error_because(err, CAUSE_NO_MEMBER, STATUS_NOT_FOUND, "Cluster member not found");
     }
     if (status == STATUS_OK && arriving && state == MEMBER_EVACUATED) { /* its evacuation has listed its instances */
-        return error_set(err, STATUS_PERMISSION_DENIED, "Cluster member is evacuated");
+        return error_because(err, CAUSE_MEMBER_EVACUATED, STATUS_PERMISSION_DENIED, "Cluster member is evacuated");
     }
     return status;
 }
@@ -105,7 +105,7 @@ static int write_begin(struct sql *sql, void *ud, struct buf *result, struct err
         return (int)err->code;
     }
     if (!known) {
-        return error_set(err, STATUS_FAILED_PRECONDITION, "Wait for other cluster nodes to upgrade their versions");
+        return error_because(err, CAUSE_UPGRADE_PENDING, STATUS_FAILED_PRECONDITION, "Wait for other cluster nodes to upgrade their versions");
     }
     if (load_both(sql, move, err) != STATUS_OK) {
         return (int)err->code;
@@ -126,7 +126,7 @@ static int write_begin(struct sql *sql, void *ud, struct buf *result, struct err
     move->shared = stays && !move->to->live;
     move->keeps_snapshots = stays && move->to->live;
     if (!move->shared && move->to->abandoned) {
-        return error_set(err, STATUS_UNAVAILABLE, "Cluster member %s is offline", now->member_name);
+        return error_because(err, CAUSE_MEMBER_OFFLINE, STATUS_UNAVAILABLE, "Cluster member %s is offline", now->member_name);
     }
     return plan_transfer(sql, move, err);
 }

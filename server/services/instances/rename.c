@@ -60,17 +60,17 @@ int rename__check_name(struct sql *sql, const MoveRequest *change, struct error 
     bool known = false;
     int status = volume_ids(sql, &known, err);
     if (status == STATUS_OK && !known) {
-        return error_set(err, STATUS_FAILED_PRECONDITION, "Wait for other cluster nodes to upgrade their versions");
+        return error_because(err, CAUSE_UPGRADE_PENDING, STATUS_FAILED_PRECONDITION, "Wait for other cluster nodes to upgrade their versions");
     }
     status = status == STATUS_OK
                  ? sql_get_int(sql, &phase, err, "SELECT phase FROM instances WHERE id = ?1", "i", change->instance)
                  : status;
     if (status != STATUS_OK) {
-        return status == STATUS_NOT_FOUND ? error_set(err, STATUS_NOT_FOUND, "Instance not found") : status;
+        return status == STATUS_NOT_FOUND ? error_because(err, CAUSE_NO_INSTANCE, STATUS_NOT_FOUND, "Instance not found") : status;
     }
     if (phase != PHASE_CREATED) {
-        return error_set(err, STATUS_FAILED_PRECONDITION, "Instance is busy running a \"%s\" operation",
-                         phase == PHASE_CREATING ? "create" : "delete");
+        return error_because(err, CAUSE_IN_PROGRESS, STATUS_FAILED_PRECONDITION, "Instance is busy running a \"%s\" operation",
+                             phase == PHASE_CREATING ? "create" : "delete");
     }
     status = sql_get_int(sql, &taken, err,
                          "SELECT coalesce(max(id), 0) FROM instances WHERE name = ?2 AND (?4 = 0 OR id <> ?1) AND project_id ="
@@ -179,7 +179,7 @@ static int rename_held(struct rename_run *run, struct error *err)
 {
     if (strcmp(run->instance->name, run->request.name) != 0 &&
         code_alive(instance_live_status(run->instance, run->spec, op_arena(run->op)))) {
-        return error_set(err, STATUS_FAILED_PRECONDITION, "Renaming of running container not allowed");
+        return error_because(err, CAUSE_RUNNING, STATUS_FAILED_PRECONDITION, "Renaming of running container not allowed");
     }
     return rename__apply(run, err) == STATUS_OK ? due_start_cancel(run->instance->id, err) : (int)err->code;
 }
@@ -201,11 +201,11 @@ static int check_request(const Covey__V1__RenameInstanceRequest *request, struct
         return err->code;
     }
     if (!request->migration && !str_empty(request->target)) {
-        return error_set(err, STATUS_INVALID_ARGUMENT, "A target needs \"migration\": true");
+        return error_invalid(err, "migration", "A target needs \"migration\": true");
     }
     if (!request->migration && move_has_changes(request)) {
-        return error_set(err, STATUS_INVALID_ARGUMENT,
-                         "Another pool, project or configuration needs \"migration\": true");
+        return error_invalid(err, "migration",
+                             "Another pool, project or configuration needs \"migration\": true");
     }
     return request->migration && str_empty(request->name) ? STATUS_OK : instance_name_check(request->name, err);
 }

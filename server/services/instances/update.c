@@ -96,7 +96,7 @@ static int store_row(struct sql *sql, const struct work *work, const struct inst
     int64_t architecture = instance->architecture;
     if (mask_has(mask, "architecture") && !str_empty(request->architecture) &&
         (architecture = architecture_id(request->architecture)) == 0) {
-        error_set(err, STATUS_INVALID_ARGUMENT, "Architecture isn't supported: \"%.64s\"",
+        error_invalid(err, "architecture", "Architecture isn't supported: \"%.64s\"",
                          request->architecture);
         return architecture_hint(err);
     }
@@ -141,8 +141,8 @@ static int make_plan(struct sql *sql, const struct work *work, struct plan *plan
     const struct instance *instance = plan->instance;
     struct spec *next = &plan->next, *expanded = &plan->expanded;
     if (instance->phase != PHASE_CREATED) {
-        return error_set(err, STATUS_FAILED_PRECONDITION, "Instance is busy running a \"%s\" operation",
-                         instance->phase == PHASE_CREATING ? "create" : "delete");
+        return error_because(err, CAUSE_IN_PROGRESS, STATUS_FAILED_PRECONDITION, "Instance is busy running a \"%s\" operation",
+                             instance->phase == PHASE_CREATING ? "create" : "delete");
     }
     if (!str_empty(request->if_match) &&
         etag_check(request->if_match, instance_etag(instance, arena), err) != STATUS_OK) {
@@ -150,6 +150,7 @@ static int make_plan(struct sql *sql, const struct work *work, struct plan *plan
     }
     if (request->update_mask != NULL) {
         spec_overlay(next, &instance->own, arena);
+        mask_remove_devices(request->update_mask, &next->devices, arena);
     }
     settings_from_map(&next->config, request->config, request->n_config, arena);
     devices_from_map(&next->devices, request->devices, request->n_devices, arena);

@@ -42,17 +42,24 @@ static bool concerns_host(const struct volume_change *in)
     return volume_size(&in->volume->config) != volume_size(&in->next) || sharing_changes(in);
 }
 
+static int load_if_match(struct sql *sql, void *ud, struct error *err)
+{
+    struct volume_change *in = ud;
+    if (volume_find(sql, &in->filter, in->arena, &in->volume, err) != STATUS_OK) {
+        return (int)err->code;
+    }
+    return str_empty(in->request->if_match)
+               ? STATUS_OK
+               : etag_check(in->request->if_match, volume_show(in->volume, NULL, 0, in->arena)->etag, err);
+}
+
 /* Loads the volume, computes its next configuration and admits it. */
 static int plan_update(struct sql *sql, void *ud, struct error *err)
 {
     struct volume_change *in = ud;
     const Covey__V1__UpdateStorageVolumeRequest *request = in->request;
-    if (volume_find(sql, &in->filter, in->arena, &in->volume, err) != STATUS_OK ||
+    if (load_if_match(sql, in, err) != STATUS_OK ||
         volume_spec(sql, in->volume, in->arena, &in->spec, err) != STATUS_OK) {
-        return (int)err->code;
-    }
-    if (!str_empty(request->if_match) &&
-        etag_check(request->if_match, volume_show(in->volume, NULL, 0, in->arena)->etag, err) != STATUS_OK) {
         return (int)err->code;
     }
     in->next = (struct settings){0};
@@ -91,8 +98,8 @@ static int write_update(struct sql *sql, void *ud, struct buf *result, struct er
         return (int)err->code;
     }
     if (concerns_host(in) && !host_is_prepared(in)) {
-        return error_set(err, STATUS_ABORTED, "Storage volume \"%s\" was changed meanwhile: try again",
-                         in->volume->name);
+        return error_because(err, CAUSE_CONFLICT, STATUS_ABORTED,
+                             "Storage volume \"%s\" was changed meanwhile: try again", in->volume->name);
     }
     if (volume_store_config(sql, in->volume->id, &in->next, err) != STATUS_OK) {
         return (int)err->code;
@@ -182,8 +189,8 @@ static int restore_and_update(struct rpc_call *call, struct volume_change *in, s
 {
     const bool updates = in->request->n_config > 0;
     struct error refusal = ERROR_INIT;
-    if (updates) {
-        daemon_read(the_daemon, DB_LINEARIZABLE, plan_update, in, NULL, &refusal);
+    if (updates || !str_empty(in->request->if_match)) {
+        daemon_read(the_daemon, DB_LINEARIZABLE, updates ? plan_update : load_if_match, in, NULL, &refusal);
     }
     if (volume_restore(call, &in->filter, in->request->restore, &refusal, err) != STATUS_OK) {
         return (int)err->code;

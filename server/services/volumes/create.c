@@ -185,7 +185,8 @@ static int write_begin(struct sql *sql, void *ud, struct buf *result, struct err
         return (int)err->code;
     }
     if (!known) {
-        return error_set(err, STATUS_FAILED_PRECONDITION, "Wait for other cluster nodes to upgrade their versions");
+        return error_because(err, CAUSE_UPGRADE_PENDING, STATUS_FAILED_PRECONDITION,
+                             "Wait for other cluster nodes to upgrade their versions");
     }
     if (pool_takes_custom(&pool, err) != STATUS_OK) {
         return (int)err->code;
@@ -304,21 +305,21 @@ static int reserve_name(struct rpc_call *call, struct volume_creation *in, struc
 static int check_request(const Covey__V1__CreateStorageVolumeRequest *request, struct error *err)
 {
     if (!str_empty(request->type) && strcmp(request->type, "custom") != 0) {
-        return error_set(err, STATUS_INVALID_ARGUMENT,
-                         "Currently not allowed to create storage volumes of type \"%.64s\"", request->type);
+        return error_invalid(err, "type", "Currently not allowed to create storage volumes of type \"%.64s\"",
+                             request->type);
     }
     if (!str_empty(request->content_type) && strcmp(request->content_type, "filesystem") != 0 &&
         volume_content_number(request->content_type) == CONTENT_FILESYSTEM) {
-        return error_choice(err, "filesystem block iso", "Invalid volume content type: \"%.64s\"",
-                            request->content_type);
+        return error_invalid_choice(err, "content_type", "filesystem block iso",
+                                    "Invalid volume content type: \"%.64s\"", request->content_type);
     }
     const char *source = request->source != NULL ? request->source->type : "";
     if (str_empty(source) && volume_content_number(request->content_type) == CONTENT_ISO) {
-        return error_set(err, STATUS_INVALID_ARGUMENT,
-                         "A volume of content type \"iso\" cannot be created empty: import an ISO file");
+        return error_invalid(err, "content_type",
+                             "A volume of content type \"iso\" cannot be created empty: import an ISO file");
     }
     if (!str_empty(source) && strcmp(source, "copy") != 0 && strcmp(source, "migration") != 0) {
-        return error_choice(err, "copy migration", "Unknown source type \"%.64s\"", source);
+        return error_invalid_choice(err, "source.type", "copy migration", "Unknown source type \"%.64s\"", source);
     }
     return volume_name_check(request->name, err);
 }
@@ -352,7 +353,8 @@ int create_storage_volume(struct rpc_call *call, const Covey__V1__CreateStorageV
         return (int)err->code;
     }
     if (!member_online(the_daemon, in.volume.member)) {
-        return error_set(err, STATUS_UNAVAILABLE, "Cluster member %s is offline", request->target);
+        return error_because(err, CAUSE_MEMBER_OFFLINE, STATUS_UNAVAILABLE, "Cluster member %s is offline",
+                             request->target);
     }
     const int reserved = reserve_name(call, &in, err);
     if (reserved == STATUS_UNKNOWN && in.volume.volume != NULL) {
@@ -406,7 +408,7 @@ static int write_removed(struct sql *sql, void *ud, struct buf *result, struct e
         return (int)err->code;
     }
     if (count > 0) {
-        error_set(err, STATUS_FAILED_PRECONDITION, "The storage volume is still in use");
+        error_because(err, CAUSE_IN_USE, STATUS_FAILED_PRECONDITION, "The storage volume is still in use");
         return hint_users(in, users, count, err);
     }
     int status = drop_volume(sql, in->volume, err);
@@ -450,8 +452,8 @@ int delete_storage_volume(struct rpc_call *call, const Covey__V1__StorageVolumeR
         .requestor = rpc_caller(call),
         .filter = {.pool = request->pool, .project = project_or_default(request->project), .name = request->name}};
     if (strcmp(request->type, "custom") != 0) {
-        return error_set(err, STATUS_INVALID_ARGUMENT,
-                         "Storage volumes of type \"%.64s\" cannot be deleted with the storage API", request->type);
+        return error_invalid(err, "type", "Storage volumes of type \"%.64s\" cannot be deleted with the storage API",
+                             request->type);
     }
     if (target_resolve(the_daemon, request->target, &in.filter.member, err) != STATUS_OK ||
         delete_locked(call, &in, err) != STATUS_OK) {

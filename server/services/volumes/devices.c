@@ -44,14 +44,15 @@ static int check_path(const struct device_settings *device, const struct volume 
         return STATUS_OK;
     }
     if (!volume->block) {
-        return error_set(err, STATUS_INVALID_ARGUMENT,
-                         "Invalid devices: Device validation failed for \"%s\": Custom filesystem volumes need a path",
-                         device->name);
+        return error_invalid(
+            err, "devices",
+            "Invalid devices: Device validation failed for \"%s\": Custom filesystem volumes need a path",
+            device->name);
     }
-    return error_set(err, STATUS_INVALID_ARGUMENT,
-                     "Invalid devices: Device validation failed for \"%s\": Custom %s volumes cannot be used on "
-                     "containers, and have no path in virtual machines",
-                     device->name, volume_content(volume));
+    return error_invalid(err, "devices",
+                         "Invalid devices: Device validation failed for \"%s\": Custom %s volumes cannot be used on "
+                         "containers, and have no path in virtual machines",
+                         device->name, volume_content(volume));
 }
 
 /* An older member would mount the whole volume. */
@@ -62,10 +63,11 @@ static int check_subpath(struct sql *sql, const struct device_settings *device, 
         return STATUS_OK;
     }
     if (volume->block) {
-        return error_set(err, STATUS_INVALID_ARGUMENT,
-                         "Invalid devices: Device validation failed for \"%s\": A subpath needs a volume of content "
-                         "type filesystem",
-                         device->name);
+        return error_invalid(
+            err, "devices",
+            "Invalid devices: Device validation failed for \"%s\": A subpath needs a volume of content "
+            "type filesystem",
+            device->name);
     }
     return volume_require_level(sql, COVEY_API_APPLICATIONS, err);
 }
@@ -86,18 +88,19 @@ int volumes_check_devices(struct sql *sql, int64_t project, uint64_t member, con
             status = check_subpath(sql, device, volume, err);
         }
         if (status == STATUS_OK && name != NULL && volume == NULL) {
-            status =
-                error_set(err, STATUS_INVALID_ARGUMENT,
-                          "Invalid devices: Device validation failed for \"%s\": Storage volume \"%.64s\" not found "
-                          "in pool \"%.64s\"%s",
-                          device->name, name, settings_get(&device->options, "pool"),
-                          member != 0 ? " on the instance's cluster member" : "");
+            status = error_invalid(
+                err, "devices",
+                "Invalid devices: Device validation failed for \"%s\": Storage volume \"%.64s\" not found "
+                "in pool \"%.64s\"%s",
+                device->name, name, settings_get(&device->options, "pool"),
+                member != 0 ? " on the instance's cluster member" : "");
         } else if (status == STATUS_OK && volume != NULL && member != 0 &&
                    (status = volume_serves(sql, volume->id, &serves, err)) == STATUS_OK && serves) {
-            status = error_set(err, STATUS_INVALID_ARGUMENT,
-                               "Invalid devices: Device validation failed for \"%s\": Storage volume \"%.64s\" is used"
-                               " by LXD itself",
-                               device->name, name);
+            status =
+                error_invalid(err, "devices",
+                              "Invalid devices: Device validation failed for \"%s\": Storage volume \"%.64s\" is used"
+                              " by LXD itself",
+                              device->name, name);
         } else if (status == STATUS_OK && volume != NULL) {
             status = check_path(device, volume, err);
         }
@@ -134,9 +137,9 @@ int volumes_check_twins(struct sql *sql, int64_t project, uint64_t member, const
             return (int)err->code;
         }
         if (volume != NULL && volume->block && !volume->iso) {
-            return error_set(err, STATUS_INVALID_ARGUMENT,
-                             "Invalid devices: Devices \"%s\" and \"%s\" have the same block volume", twin->name,
-                             device->name);
+            return error_invalid(err, "devices",
+                                 "Invalid devices: Devices \"%s\" and \"%s\" have the same block volume", twin->name,
+                                 device->name);
         }
     }
     return STATUS_OK;

@@ -83,9 +83,9 @@ static int locate_volume(struct rpc_call *call, const Covey__Internal__V1__Locat
     struct volume_lookup in = {.arena = rpc_arena(call),
                                .filter = {.pool = request->pool, .project = request->project, .name = request->name}};
     if (!str_eq(request->type, "custom")) {
-        return error_set(err, STATUS_INVALID_ARGUMENT,
-                         "Invalid storage volume type \"%.64s\": only the files of custom volumes are accessible",
-                         request->type);
+        return error_invalid(err, "type",
+                             "Invalid storage volume type \"%.64s\": only the files of custom volumes are accessible",
+                             request->type);
     }
     if (target_resolve(the_daemon, request->target, &in.filter.member, err) != STATUS_OK ||
         daemon_read(the_daemon, DB_LINEARIZABLE, read_accessible, &in, NULL, err) != STATUS_OK) {
@@ -101,8 +101,8 @@ static int locate_volume(struct rpc_call *call, const Covey__Internal__V1__Locat
                          "Storage volume \"%s\" is being moved or changed: try again afterwards", in.volume->name);
     }
     if (!member_online(the_daemon, in.volume->member)) {
-        return error_set(err, STATUS_UNAVAILABLE, "The cluster member that has storage volume \"%s\" is offline",
-                         in.volume->name);
+        return error_because(err, CAUSE_MEMBER_OFFLINE, STATUS_UNAVAILABLE,
+                             "The cluster member that has storage volume \"%s\" is offline", in.volume->name);
     }
     Covey__Internal__V1__LocateVolumeResponse *out = arena_alloc(in.arena, sizeof *out);
     covey__internal__v1__locate_volume_response__init(out);
@@ -169,9 +169,9 @@ static int request_location(struct rpc_call *call, struct volume_location *locat
     const int status =
         ask_cluster(call, VISITS_SERVICE, "LocateVolume", &location->question.base, &response, rpc_arena(call), err);
     location->answer = (const Covey__Internal__V1__LocateVolumeResponse *)response;
-    return status == STATUS_UNIMPLEMENTED
-               ? error_set(err, STATUS_FAILED_PRECONDITION, "Access to the files of volumes needs an upgraded leader")
-               : status;
+    return status == STATUS_UNIMPLEMENTED ? error_because(err, CAUSE_UPGRADE_PENDING, STATUS_FAILED_PRECONDITION,
+                                                          "Access to the files of volumes needs an upgraded leader")
+                                          : status;
 }
 
 static int find_holder(struct rpc_call *call, const ProtobufCMessage *request, uint64_t *member, struct error *err)

@@ -32,9 +32,9 @@ static int check_member(const struct holding *in, uint64_t member, struct error 
         return (int)err->code;
     }
     return str_empty(answer->user) ? STATUS_OK
-                                   : error_set(err, STATUS_FAILED_PRECONDITION,
-                                               "Storage volume \"%s\" is used by the running instance \"%s\"",
-                                               in->volume->name, answer->user);
+                                   : error_because(err, CAUSE_IN_USE, STATUS_FAILED_PRECONDITION,
+                                                   "Storage volume \"%s\" is used by the running instance \"%s\"",
+                                                   in->volume->name, answer->user);
 }
 
 /* Every member with an instance that attaches the volume is asked once. */

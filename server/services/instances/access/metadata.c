@@ -12,14 +12,16 @@ static int find_reachable(struct rpc_call *call, const char *project, const char
         return (int)err->code;
     }
     if ((*instance)->phase != PHASE_CREATED) {
-        return error_set(err, STATUS_FAILED_PRECONDITION, "Instance is being created or deleted");
+        return error_because(err, CAUSE_IN_PROGRESS, STATUS_FAILED_PRECONDITION,
+                             "Instance is being created or deleted");
     }
     return instance_reachable(*instance, err);
 }
 
 static int refuse_moving(struct error *err)
 {
-    return error_set(err, STATUS_UNAVAILABLE, "The instance is being moved: try again when the move has finished");
+    return error_because(err, CAUSE_IN_PROGRESS, STATUS_UNAVAILABLE,
+                         "The instance is being moved: try again when the move has finished");
 }
 
 /* Keeps moves away during a change, because a move copies only what existed when it began. */
@@ -95,7 +97,7 @@ static int call_for_template(struct rpc_call *call, const Covey__V1__InstanceTem
     struct instance *instance = NULL;
     Covey__Internal__V1__TemplateRequest file = COVEY__INTERNAL__V1__TEMPLATE_REQUEST__INIT;
     if (str_empty(request->path)) {
-        return error_set(err, STATUS_INVALID_ARGUMENT, "missing path argument");
+        return error_invalid(err, "path", "missing path argument");
     }
     AUTO(job_end) struct job *job = NULL;
     if (find_reachable(call, request->project, request->name, &instance, &file.spec, err) != STATUS_OK ||

@@ -133,9 +133,9 @@ static int apply_one(const struct instance *instance, const struct device_set *k
     int status = apply_on_member(instance->member, &spec, 1, mode, &decided, arena, err);
     if (status == STATUS_UNIMPLEMENTED) { /* a member of an older version validates at the next start */
         status = code_alive(instance_live_status(instance, spec, arena)) && apply_needed(&instance->expanded, expanded)
-                     ? error_set(err, STATUS_FAILED_PRECONDITION,
-                                 "Limits of running instances can be changed when member \"%s\" is upgraded",
-                                 instance->member_name)
+                     ? error_because(err, CAUSE_UPGRADE_PENDING, STATUS_FAILED_PRECONDITION,
+                                     "Limits of running instances can be changed when member \"%s\" is upgraded",
+                                     instance->member_name)
                      : STATUS_OK;
     }
     if (status == STATUS_OK && decided != NULL) {
@@ -190,9 +190,9 @@ int apply_devices(const struct instance *instance, const Covey__Internal__V1__In
     }
     const int status = agent_follow_devices(to_agent(instance->member, arena, APPLY_CALL_MS), spec, &decided, err);
     if (status == STATUS_UNIMPLEMENTED) {
-        return error_set(err, STATUS_FAILED_PRECONDITION,
-                         "Devices of running instances can be changed when member \"%s\" is upgraded",
-                         instance->member_name);
+        return error_because(err, CAUSE_UPGRADE_PENDING, STATUS_FAILED_PRECONDITION,
+                             "Devices of running instances can be changed when member \"%s\" is upgraded",
+                             instance->member_name);
     }
     if (status == STATUS_OK && decided != NULL) {
         changes_from_map(keys, decided->volatile_, decided->n_volatile_, arena);

@@ -146,11 +146,12 @@ static int delete_prepare(struct sql *sql, void *ud, const char *uuid, struct er
     int64_t phase = 0;
     int status = sql_get_int(sql, &phase, err, "SELECT phase FROM instances WHERE id = ?1", "i", in->id);
     if (status == STATUS_NOT_FOUND) {
-        return error_set(err, STATUS_NOT_FOUND, "Instance not found");
+        return error_because(err, CAUSE_NO_INSTANCE, STATUS_NOT_FOUND, "Instance not found");
     }
     if (status == STATUS_OK && phase != PHASE_CREATED) {
-        return error_set(err, STATUS_FAILED_PRECONDITION, "Instance is busy running a \"%s\" operation",
-                         phase == PHASE_CREATING ? "create" : "delete");
+        return error_because(err, CAUSE_IN_PROGRESS, STATUS_FAILED_PRECONDITION,
+                             "Instance is busy running a \"%s\" operation",
+                             phase == PHASE_CREATING ? "create" : "delete");
     }
     if (status != STATUS_OK) {
         return status;
@@ -238,10 +239,10 @@ int delete_instance(struct rpc_call *call, const Covey__V1__DeleteInstanceReques
         checks = instance_reachable(instance, err);
     }
     if (checks == STATUS_OK && code_alive(instance_live_status(instance, spec, arena))) {
-        checks = error_set(err, STATUS_FAILED_PRECONDITION, "Instance is running");
+        checks = error_because(err, CAUSE_RUNNING, STATUS_FAILED_PRECONDITION, "Instance is running");
     }
     if (checks == STATUS_OK && config_flag(&instance->expanded.config, "security.protection.delete", false)) {
-        checks = error_set(err, STATUS_FAILED_PRECONDITION, "Container is protected");
+        checks = error_because(err, CAUSE_PROTECTED, STATUS_FAILED_PRECONDITION, "Container is protected");
     }
     in.id = instance != NULL ? instance->id : 0;
     struct op_spec op = {.kind = &delete_kind,

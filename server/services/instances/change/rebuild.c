@@ -41,7 +41,8 @@ static int write_begin(struct sql *sql, void *ud, struct buf *result, struct err
         return (int)err->code;
     }
     if (!known) {
-        return error_set(err, STATUS_FAILED_PRECONDITION, "Wait for other cluster nodes to upgrade their versions");
+        return error_because(err, CAUSE_UPGRADE_PENDING, STATUS_FAILED_PRECONDITION,
+                             "Wait for other cluster nodes to upgrade their versions");
     }
     return transfer_record(sql, &in->transfer, err);
 }
@@ -113,7 +114,7 @@ static int write_switch(struct sql *sql, void *ud, struct buf *result, struct er
         return (int)err->code;
     }
     if (sql_changes(sql) != 1) {
-        return error_set(err, STATUS_NOT_FOUND, "Instance not found");
+        return error_because(err, CAUSE_NO_INSTANCE, STATUS_NOT_FOUND, "Instance not found");
     }
     if (store_image(sql, in, err) != STATUS_OK || saved_state_forget(sql, in->instance, err) != STATUS_OK ||
         replicas_mark(sql, &(struct replica_filter){.instance = id}, REPLICA_OUTDATED, err) != STATUS_OK ||
@@ -166,7 +167,7 @@ static int rebuild_locked(struct rebuild *in, struct error *err)
         return STATUS_OK; /* an earlier run came this far */
     }
     if (in->instance->phase != PHASE_CREATED || code_alive(instance_live_status(in->instance, in->spec, in->arena))) {
-        return error_set(err, STATUS_FAILED_PRECONDITION, "Instance must be stopped to be rebuilt");
+        return error_because(err, CAUSE_RUNNING, STATUS_FAILED_PRECONDITION, "Instance must be stopped to be rebuilt");
     }
     if (!in->discards_data && rebuild_check_data(in->op, in->instance, in->spec, err) != STATUS_OK) {
         return (int)err->code;
@@ -231,7 +232,7 @@ static int rebuild_run(struct op *op, struct error *err)
         /* the job before may have changed it */
         instance_find(project, name, op_arena(op), &instance, &spec, err);
     if (status == STATUS_OK && instance->id != id) { /* another instance has the name now */
-        status = error_set(err, STATUS_NOT_FOUND, "Instance not found");
+        status = error_because(err, CAUSE_NO_INSTANCE, STATUS_NOT_FOUND, "Instance not found");
     }
     if (status == STATUS_OK && (status = instance_settle_stop(instance, spec, op_arena(op), err)) == STATUS_OK) {
         in.instance = instance;
@@ -285,15 +286,16 @@ int rebuild_instance(struct rpc_call *call, const Covey__V1__RebuildInstanceRequ
         return (int)err->code;
     }
     if (!str_eq(request->source->type, "image") && !str_eq(request->source->type, "none")) {
-        return error_set(err, STATUS_INVALID_ARGUMENT,
-                         "source.type: an instance can be rebuilt only from \"image\" or \"none\"");
+        return error_invalid(err, "source.type",
+                             "source.type: an instance can be rebuilt only from \"image\" or \"none\"");
     }
     int checks = instance_find(project, request->name, arena, &instance, &spec, err);
     if (checks == STATUS_OK) {
         checks = instance_reachable(instance, err);
     }
     if (checks == STATUS_OK && !request->prepare && code_alive(instance_live_status(instance, spec, arena))) {
-        checks = error_set(err, STATUS_FAILED_PRECONDITION, "Instance must be stopped to be rebuilt");
+        checks =
+            error_because(err, CAUSE_RUNNING, STATUS_FAILED_PRECONDITION, "Instance must be stopped to be rebuilt");
     }
     if (checks == STATUS_OK) {
         in.instance = instance;

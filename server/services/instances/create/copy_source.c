@@ -20,14 +20,15 @@ int copy_source_load(struct sql *sql, const char *project, const Covey__V1__Inst
     const char *name = arena_printf(arena, "%.*s", (int)strcspn(source->source, "/"), source->source);
     *out = (struct copy_source){0};
     if (str_empty(name)) {
-        return error_set(err, STATUS_INVALID_ARGUMENT, "Must specify a source instance");
+        return error_invalid(err, "source.source", "Must specify a source instance");
     }
     if (instance_load(sql, !str_empty(source->project) ? source->project : project, name, arena, &out->instance, err) !=
         STATUS_OK) {
         return (int)err->code;
     }
     if (out->instance->phase != PHASE_CREATED) {
-        return error_set(err, STATUS_FAILED_PRECONDITION, "The source instance is being created or deleted");
+        return error_because(err, CAUSE_IN_PROGRESS, STATUS_FAILED_PRECONDITION,
+                             "The source instance is being created or deleted");
     }
     if (slash != NULL) {
         return snapshot_load(sql, out->instance->id, slash + 1, arena, &out->snapshot, err);
@@ -86,7 +87,7 @@ int copy_source_open(struct transfer *transfer, const char *project, const Covey
     }
     /* The job before may have given the name to another instance. */
     if (!job_has(job, JOB_COPY, out->instance->id) && !job_has(job, JOB_SEND, out->instance->id)) {
-        return error_set(err, STATUS_NOT_FOUND, "Instance not found");
+        return error_because(err, CAUSE_NO_INSTANCE, STATUS_NOT_FOUND, "Instance not found");
     }
     return STATUS_OK;
 }

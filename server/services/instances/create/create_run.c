@@ -206,10 +206,10 @@ static int start_locked(struct op *op, int64_t id, const Covey__V1__CreateInstan
         return (int)err->code;
     }
     if ((*instance)->id != id || (*instance)->phase != PHASE_CREATED) {
-        return error_set(err, STATUS_NOT_FOUND, "Instance not found");
+        return error_because(err, CAUSE_NO_INSTANCE, STATUS_NOT_FOUND, "Instance not found");
     }
     if ((*instance)->member_state == MEMBER_EVACUATED) {
-        return error_set(err, STATUS_PERMISSION_DENIED, "Cluster member is evacuated");
+        return error_because(err, CAUSE_MEMBER_EVACUATED, STATUS_PERMISSION_DENIED, "Cluster member is evacuated");
     }
     /* A new instance has generation 0, so a resumed launch can tell that a user has stopped it since. */
     const struct power *power = &(*instance)->power;

@@ -156,7 +156,7 @@ static int check_stopped(const struct instance *instance, const InstanceSpec *sp
                          struct error *err)
 {
     if (code_alive(instance_live_status(instance, spec, arena))) {
-        return error_set(err, STATUS_FAILED_PRECONDITION, "Cannot refresh a running instance");
+        return error_because(err, CAUSE_RUNNING, STATUS_FAILED_PRECONDITION, "Cannot refresh a running instance");
     }
     return STATUS_OK;
 }
@@ -168,7 +168,7 @@ static int refresh_locked(struct refresh *in, int64_t id, struct job *job, struc
         return (int)err->code;
     }
     if (in->now->id != id) {
-        return error_set(err, STATUS_NOT_FOUND, "Instance not found");
+        return error_because(err, CAUSE_NO_INSTANCE, STATUS_NOT_FOUND, "Instance not found");
     }
     if (check_stopped(in->now, in->spec, in->arena, err) != STATUS_OK) {
         return (int)err->code;
@@ -237,23 +237,25 @@ static int check_request(struct sql *sql, void *ud, struct error *err)
         return (int)err->code;
     }
     if (!known) {
-        return error_set(err, STATUS_FAILED_PRECONDITION, "Wait for other cluster nodes to upgrade their versions");
+        return error_because(err, CAUSE_UPGRADE_PENDING, STATUS_FAILED_PRECONDITION,
+                             "Wait for other cluster nodes to upgrade their versions");
     }
     if (in->target->phase != PHASE_CREATED) {
-        return error_set(err, STATUS_FAILED_PRECONDITION, "The instance is being created or deleted");
+        return error_because(err, CAUSE_IN_PROGRESS, STATUS_FAILED_PRECONDITION,
+                             "The instance is being created or deleted");
     }
     if (source_is_migration(in->request->source)) {
         return source_check_type("source", instance_type_of(in->request->type), in->target->type, err);
     }
     if (strchr(in->request->source->source, '/') != NULL) {
-        return error_set(err, STATUS_INVALID_ARGUMENT,
-                         "refresh: an instance is refreshed from another one, not from a snapshot");
+        return error_invalid(err, "source.refresh",
+                             "refresh: an instance is refreshed from another one, not from a snapshot");
     }
     if (copy_source_load(sql, in->project, in->request->source, in->arena, &from, err) != STATUS_OK) {
         return (int)err->code;
     }
     if (from.instance->id == in->target->id) {
-        return error_set(err, STATUS_INVALID_ARGUMENT, "refresh: source and target are the same instance");
+        return error_invalid(err, "source.refresh", "refresh: source and target are the same instance");
     }
     return source_check_type("source", from.instance->type, in->target->type, err);
 }

@@ -24,10 +24,10 @@ static int find_source(struct sql *sql, const Covey__V1__CreateImageRequest *req
     const bool snapshot = strchr(name, '/') != NULL, wanted = strcmp(request->source->type, "snapshot") == 0;
     Covey__V1__InstanceSource source = COVEY__V1__INSTANCE_SOURCE__INIT;
     if (str_empty(name)) {
-        return error_set(err, STATUS_INVALID_ARGUMENT, "No source provided");
+        return error_invalid(err, "source", "No source provided");
     }
     if (snapshot != wanted) {
-        return error_set(err, STATUS_INVALID_ARGUMENT, wanted ? "Not a snapshot" : "This is a snapshot");
+        return error_invalid(err, "source", wanted ? "Not a snapshot" : "This is a snapshot");
     }
     source.source = (char *)(uintptr_t)name;
     return copy_source_load(sql, request->project, &source, arena, out, err);
@@ -114,7 +114,8 @@ static int pack_on_member(struct op *op, const struct publishing *in, const Cove
     const struct copy_source *from = &in->from;
     Covey__Internal__V1__PublishImageRequest publish = COVEY__INTERNAL__V1__PUBLISH_IMAGE_REQUEST__INIT;
     if (from->snapshot == NULL && code_alive(instance_live_status(from->instance, in->spec, in->arena))) {
-        return error_set(err, STATUS_FAILED_PRECONDITION, "Cannot export a running instance as an image");
+        return error_because(err, CAUSE_RUNNING, STATUS_FAILED_PRECONDITION,
+                             "Cannot export a running instance as an image");
     }
     publish.volume = from->snapshot != NULL ? snapshot_volume(from->snapshot->volume, in->spec, in->arena)
                                             : root_volume(in->spec, in->arena);

@@ -233,7 +233,7 @@ static int finish_arrival(struct relocation_work *work, struct error *err)
         return (int)err->code;
     }
     if (work->held->gone) {
-        return error_set(err, STATUS_NOT_FOUND, "Instance not found");
+        return error_because(err, CAUSE_NO_INSTANCE, STATUS_NOT_FOUND, "Instance not found");
     }
     if (work->state->activity == ACTIVITY_RUNNING) {
         stop_order_note_up(work->held);

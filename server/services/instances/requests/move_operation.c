@@ -124,8 +124,8 @@ static int relocate_held(struct rename_run *run, struct held *held, struct error
     }
     const enum relocation_result result = relocation_run(&relocation, err);
     if (result == RELOCATION_GONE && relocation.state.failed < RELOCATION_FINISH) {
-        return error_set(err, STATUS_NOT_FOUND, "Instance not found%s",
-                         held->instance->ephemeral ? ": it was ephemeral, and has stopped during the move" : "");
+        return error_because(err, CAUSE_NO_INSTANCE, STATUS_NOT_FOUND, "Instance not found%s",
+                             held->instance->ephemeral ? ": it was ephemeral, and has stopped during the move" : "");
     }
     if (result == RELOCATION_FAILED && relocation.state.failed == RELOCATION_LIVE &&
         err->code == STATUS_FAILED_PRECONDITION && runtimes_can_move_live(held->instance->type)) {

@@ -27,8 +27,7 @@ int attached_volumes_read_mode(const char *field, const char *mode, bool *includ
     }
     return str_empty(mode) || str_eq(mode, "root")
                ? STATUS_OK
-               : error_set(err, STATUS_INVALID_ARGUMENT, "%s: must be \"root\" or \"all-exclusive\", not \"%.64s\"",
-                           field, mode);
+               : error_invalid(err, field, "%s: must be \"root\" or \"all-exclusive\", not \"%.64s\"", field, mode);
 }
 
 /* *out is NULL if the device attaches no volume on the instance's member. */

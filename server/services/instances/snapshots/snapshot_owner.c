@@ -83,15 +83,16 @@ static int check_create(struct sql *sql, const struct snapshot_object *object, s
         return (int)err->code;
     }
     if (instance->phase != PHASE_CREATED) {
-        return error_set(err, STATUS_FAILED_PRECONDITION, "Instance is busy running a \"%s\" operation",
-                         instance->phase == PHASE_CREATING ? "create" : "delete");
+        return error_because(err, CAUSE_IN_PROGRESS, STATUS_FAILED_PRECONDITION,
+                             "Instance is busy running a \"%s\" operation",
+                             instance->phase == PHASE_CREATING ? "create" : "delete");
     }
     bool blocked = false;
     if (project_blocks(sql, instance->project_id, "restricted.snapshots", &blocked, err) != STATUS_OK) {
         return (int)err->code;
     }
-    return blocked ? error_set(err, STATUS_PERMISSION_DENIED, "Project \"%s\" doesn't allow for snapshot creation",
-                               instance->project)
+    return blocked ? error_because(err, CAUSE_RESTRICTED, STATUS_PERMISSION_DENIED,
+                                   "Project \"%s\" doesn't allow for snapshot creation", instance->project)
                    : STATUS_OK;
 }
 
@@ -406,8 +407,8 @@ static int prepare_stateful(struct snapshot_request *change, struct arena *arena
         return (int)err->code;
     }
     if (!code_alive(instance_live_status(instance, spec, arena))) {
-        return error_set(err, STATUS_FAILED_PRECONDITION,
-                         "Unable to create a stateful snapshot. The instance isn't running");
+        return error_because(err, CAUSE_NOT_RUNNING, STATUS_FAILED_PRECONDITION,
+                             "Unable to create a stateful snapshot. The instance isn't running");
     }
     change->stateful = true;
     change->state_bytes = saved_state_bytes(instance, saved_state_host_memory(instance->member));

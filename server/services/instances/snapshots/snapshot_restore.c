@@ -17,6 +17,7 @@
 #include "server/services/instances/run/power.h"
 
 #include "server/cluster/members.h"
+#include "server/core/base/etag.h"
 #include "server/core/base/project.h"
 #include "server/core/operations/warn.h"
 #include "server/model/device_rules.h"
@@ -392,7 +393,7 @@ const struct op_kind snapshot_restore_kind = {
 
 struct restore_request {
     struct arena *arena;
-    const char *project, *instance, *snapshot;
+    const char *project, *instance, *snapshot, *if_match;
     bool admin, stateful, with_volumes;
     struct instance *found;
     Covey__Internal__V1__InstanceSpec *spec;
@@ -419,6 +420,9 @@ static int check_request(struct sql *sql, void *ud, struct error *err)
         snapshot_load(sql, in->found->id, in->snapshot, in->arena, &in->found_snapshot, err) != STATUS_OK) {
         return err->code;
     }
+    if (!str_empty(in->if_match) && etag_check(in->if_match, instance_etag(in->found, in->arena), err) != STATUS_OK) {
+        return (int)err->code;
+    }
     if (in->stateful && snapshot_run(in->found_snapshot) == NULL) {
         return error_set(err, STATUS_FAILED_PRECONDITION,
                          "Snapshot \"%s\" is not stateful: restore it without \"stateful\"", in->snapshot);
@@ -431,7 +435,7 @@ static int check_request(struct sql *sql, void *ud, struct error *err)
         return (int)err->code;
     }
     if (in->stateful && in->found->member_state == MEMBER_EVACUATED) {
-        return error_set(err, STATUS_PERMISSION_DENIED, "Cluster member is evacuated");
+        return error_because(err, CAUSE_MEMBER_EVACUATED, STATUS_PERMISSION_DENIED, "Cluster member is evacuated");
     }
     if (compose_restored(sql, in->found, in->found_snapshot->was, in->admin, in->arena, &next, err) != STATUS_OK ||
         (in->with_volumes && check_volumes(sql, in, err) != STATUS_OK)) {
@@ -449,6 +453,7 @@ int instance_restore(struct rpc_call *call, const Covey__V1__UpdateInstanceReque
     in.admin = !rpc_caller(call)->restricted;
     in.snapshot = slash != NULL ? slash + 1 : request->restore;
     in.stateful = request->stateful;
+    in.if_match = request->if_match;
     if (attached_volumes_read_mode("restore_disk_volumes_mode", request->restore_disk_volumes_mode, &in.with_volumes,
                                    err) != STATUS_OK) {
         return (int)err->code;
