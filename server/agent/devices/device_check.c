@@ -29,7 +29,6 @@ struct container {
     struct part_owner owner;
     const char *project, *name;
     int64_t watched; /* its init, or the supervisor of a virtual machine */
-    bool busy;
 };
 
 /* ---- whether a part is in place ---- */
@@ -268,24 +267,23 @@ static void repair(struct check *check, const struct container *container, json_
 
 static void check_container(struct check *check, const struct container *container)
 {
-    struct instance *one = NULL;
+    AUTO(host_job_end) struct host_job *job = NULL;
+    const struct host_job_request request = {.key = container->owner.key, .until_ms = HOST_JOB_NO_WAIT};
     int64_t pid = 0;
-    if (container->busy) {
+    if (!looks_faulty(check, container)) {
+        return;
+    }
+    if (host_job_begin(check->host, request, &job, ERROR_IGNORED) != STATUS_OK) {
         keep_reported(check, container);
         return;
     }
-    if (!looks_faulty(check, container) ||
-        instances__enter_key(check->host, container->owner.key, &one, ERROR_IGNORED) != STATUS_OK) {
-        return;
-    }
     json_t *record = device_record__read(check->host, container->owner.key);
-    const int status = instances__look_init(check->host, one, &pid);
+    const int status = instances__look_init(check->host, job->instance, &pid);
     if ((status == INSTANCE_RUNNING || status == INSTANCE_FROZEN) && pid == container->owner.pid &&
         is_current(record, container, &check->arena)) {
         repair(check, container, record);
     }
     json_decref(record);
-    instances__leave(check->host, one);
 }
 
 static size_t list_running(struct check *check, struct container **out)
@@ -299,8 +297,7 @@ static size_t list_running(struct check *check, struct container **out)
             (*out)[count++] = (struct container){{check->host, arena_strdup(arena, one->key), one->init_pid},
                                                  arena_strdup(arena, one->project),
                                                  arena_strdup(arena, one->name),
-                                                 one->pid,
-                                                 one->busy};
+                                                 one->pid};
         }
     }
     registry__unlock(check->host);

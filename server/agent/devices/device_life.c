@@ -249,18 +249,18 @@ static void roll_back_change(const struct part_owner *owner, json_t *record)
 
 void devices__resume(struct host *host, const char *key, void (*rebooted)(struct host *host, const char *key))
 {
-    struct instance *one = NULL;
+    AUTO(host_job_end) struct host_job *job = NULL;
     int64_t pid = 0;
     size_t i = 0;
-    if (!device_record__exists(host, key) || instances__enter_key(host, key, &one, ERROR_IGNORED) != STATUS_OK) {
+    if (!device_record__exists(host, key) ||
+        host_job_begin(host, (struct host_job_request){.key = key}, &job, ERROR_IGNORED) != STATUS_OK) {
         return;
     }
     json_t *record = device_record__read(host, key), *part = NULL; /* only now, because an operation may change it */
     if (record == NULL) {
-        instances__leave(host, one);
         return;
     }
-    int status = instances__look_init(host, one, &pid);
+    int status = instances__look_init(host, job->instance, &pid);
     const struct part_owner owner = {host, key, pid};
     if (status == INSTANCE_STOPPED) {
         devices__ended(host, key);
@@ -283,6 +283,5 @@ void devices__resume(struct host *host, const char *key, void (*rebooted)(struct
         device_record__watch(host, key, record);
         hairpin__apply(host, key);
     }
-    instances__leave(host, one);
     json_decref(record);
 }

@@ -170,21 +170,13 @@ static void clear_removed_nics(struct device_view *view, const json_t *now)
     }
 }
 
-int devices__apply(struct host *host, const InstanceSpec *spec, struct arena *arena,
+int devices__apply(const struct host_job *job, const InstanceSpec *spec, struct arena *arena,
                    Covey__Internal__V1__InstanceKeys **out, struct error *err)
 {
-    struct instance *one = NULL;
+    struct host *host = job->host;
+    const struct instance *one = job->instance;
     int64_t pid = 0;
-    if (instances__check_spec(spec, err) != STATUS_OK ||
-        (instances__alive(instances__status(host, spec, NULL)) && host->config.before_start != NULL &&
-         host->config.before_start(host->config.ud, spec, err) != STATUS_OK)) {
-        return (int)err->code;
-    }
-    if (instances__enter(host, spec, false, &one, err) != STATUS_OK) {
-        return err->code == STATUS_NOT_FOUND ? STATUS_OK : (int)err->code;
-    }
     if (unsettled_move__admit_change(host, one->key, err) != STATUS_OK) {
-        instances__leave(host, one);
         return (int)err->code;
     }
     json_t *record =
@@ -205,7 +197,6 @@ int devices__apply(struct host *host, const InstanceSpec *spec, struct arena *ar
         free_keys(&view);
         json_decref(record);
     }
-    instances__leave(host, one);
     return status;
 }
 
@@ -253,11 +244,12 @@ void devices__rescan(struct host *host, const char *key)
 {
     struct arena arena;
     struct error err = ERROR_INIT;
-    struct instance *one = NULL;
+    AUTO(host_job_end) struct host_job *job = NULL;
     int64_t pid = 0;
-    if (instances__enter_key(host, key, &one, &err) != STATUS_OK) {
+    if (host_job_begin(host, (struct host_job_request){.key = key}, &job, &err) != STATUS_OK) {
         return;
     }
+    const struct instance *one = job->instance;
     arena_init(&arena);
     json_t *record = instances__alive(instances__look_init(host, one, &pid)) ? device_record__read(host, key) : NULL;
     json_t *waiting = json_object_get(record, "waiting"), *options = NULL, *part = NULL, *parts = json_array();
@@ -286,5 +278,4 @@ void devices__rescan(struct host *host, const char *key)
     free_keys(&view);
     json_decref(record);
     arena_clear(&arena);
-    instances__leave(host, one);
 }

@@ -138,9 +138,10 @@ void devices__ended(struct host *host, const char *key);
 void devices__restore(struct host *host, const char *key, int64_t pid);
 /* Rescans the hotplug devices after hardware has appeared or disappeared. */
 void devices__rescan(struct host *host, const char *key);
+struct host_job;
 /* Applies the devices of `spec` to a running container: all changes or none. *out receives the values that the host has
  * chosen. */
-int devices__apply(struct host *host, const InstanceSpec *spec, struct arena *arena,
+int devices__apply(const struct host_job *job, const InstanceSpec *spec, struct arena *arena,
                    Covey__Internal__V1__InstanceKeys **out, struct error *err);
 /* Checks that a running container could get these devices now. */
 int devices__validate(struct host *host, const InstanceSpec *spec, struct error *err);

@@ -5,82 +5,163 @@
 #include "devices.h"
 #include "server/agent/registry/registry.h"
 #include "server/agent/runtime/unsettled_move.h"
+#include "server/agent/storage/volume_access.h"
 #include "server/agent/storage/volumes.h"
 #include "server/model/instance_type.h"
-#include <stdlib.h>
 
-static int admit(const struct part_owner *owner, int64_t until_ms, struct error *err)
+/* ---- one machine ---- */
+
+static bool is_disk_at(const json_t *part, const char *source)
 {
-    if (instances__await_idle(owner->host, owner->key, until_ms, err) != STATUS_OK) {
-        return (int)err->code;
-    }
-    return unsettled_move__admit_change(owner->host, owner->key, err);
+    const struct part_kind *kind = parts__kind(part);
+    return kind != NULL && kind->grow != NULL && str_eq(part_text(part, "source"), source);
 }
 
-/* Waits for a save of the state, and refuses during a move: once it has written its state, QEMU 7.2 aborts on a
- * resize, even to the size that the disk has. */
-static int grow_part(const struct part_owner *owner, const json_t *part, struct error *err)
+static bool has_disk(struct host *host, const char *key, const char *source)
 {
-    struct instance *one = NULL;
-    if (instances__enter_key(owner->host, owner->key, &one, err) != STATUS_OK) {
-        return err->code == STATUS_NOT_FOUND ? STATUS_OK : (int)err->code;
+    json_auto_t *parts = devices__recorded(host, key, "now");
+    for (size_t i = 0; i < json_array_size(parts); i++) {
+        if (is_disk_at(json_array_get(parts, i), source)) {
+            return true;
+        }
     }
-    int status = unsettled_move__admit_change(owner->host, owner->key, err);
-    if (status == STATUS_OK && instances__alive(instances__look(owner->host, one, NULL))) {
-        status = parts__kind(part)->grow(owner, part, err);
-    }
-    instances__leave(owner->host, one);
-    return status;
+    return false;
 }
 
-static int grow_parts(const struct part_owner *owner, const char *source, struct growth_step step, struct error *err)
+static int name_machine(const char *name, struct error *err)
 {
-    json_t *parts = devices__recorded(owner->host, owner->key, "now");
-    int status = STATUS_OK;
-    for (size_t i = 0; i < json_array_size(parts) && status == STATUS_OK; i++) {
+    return error_prefix(err, "Failed to resize the disk of instance \"%s\"", name);
+}
+
+/* Once it has written its state, QEMU 7.2 aborts on a resize, even to the size that the disk has. The job keeps a save
+ * away, and this refuses during a move. */
+static int check_machine(const struct host_job *job, struct error *err)
+{
+    return unsettled_move__admit_change(job->host, job->instance->key, err) == STATUS_OK
+               ? STATUS_OK
+               : name_machine(job->instance->name, err);
+}
+
+static int grow_disks(const struct host_job *job, const char *source, struct error *err)
+{
+    const struct part_owner owner = {job->host, job->instance->key, 0};
+    json_auto_t *parts = devices__recorded(owner.host, owner.key, "now");
+    for (size_t i = 0; i < json_array_size(parts); i++) {
         const json_t *part = json_array_get(parts, i);
-        const struct part_kind *kind = parts__kind(part);
-        if (kind != NULL && kind->grow != NULL && str_eq(part_text(part, "source"), source)) {
-            status = step.admit ? admit(owner, step.until_ms, err) : grow_part(owner, part, err);
-        }
-    }
-    json_decref(parts);
-    return status;
-}
-
-int disk_growth__volume(struct host *host, const char *volume, struct growth_step step, struct error *err)
-{
-    struct arena arena;
-    InstanceStatus **list = NULL;
-    size_t count = 0;
-    int status = STATUS_OK;
-    arena_init(&arena);
-    host_instances(host, &arena, &list, &count);
-    const char *source = arena_printf(&arena, "%s/rootfs", volume);
-    for (size_t i = 0; i < count && status == STATUS_OK; i++) {
-        char *key = instances__key(list[i]->project, list[i]->name);
-        const struct part_owner owner = {host, key, 0};
         struct error why = ERROR_INIT;
-        if (instances__alive((int)list[i]->status_code) && list[i]->init_pid == 0 &&
-            grow_parts(&owner, source, step, &why) != STATUS_OK && why.cause != CAUSE_NOBODY_THERE) {
+        if (is_disk_at(part, source) && instances__alive(instances__look(owner.host, job->instance, NULL)) &&
+            parts__kind(part)->grow(&owner, part, &why) != STATUS_OK && why.cause != CAUSE_NOBODY_THERE) {
             *err = why;
-            status = error_prefix(err, "Failed to resize the disk of instance \"%s\"", list[i]->name);
+            return name_machine(job->instance->name, err);
         }
-        free(key);
     }
-    arena_clear(&arena);
-    return status;
+    return STATUS_OK;
 }
 
-int disk_growth__root(struct host *host, const InstanceSpec *spec, struct growth_step step, struct error *err)
+/* ---- a root ---- */
+
+/* Without a size, the root is unchanged or has none. */
+static bool may_grow(const InstanceSpec *spec)
 {
-    char *volume = NULL;
-    if (!instance_type_is_machine(spec->type) || volumes__root_size(spec) == 0) { /* no size, or an unchanged root */
+    return instance_type_is_machine(spec->type) && volumes__root_size(spec) != 0;
+}
+
+int disk_growth__check_root(const struct host_job *job, const InstanceSpec *spec, struct error *err)
+{
+    return may_grow(spec) ? check_machine(job, err) : STATUS_OK;
+}
+
+int disk_growth__grow_root(const struct host_job *job, const InstanceSpec *spec, struct error *err)
+{
+    AUTO(free_memory) char *volume = NULL;
+    if (!may_grow(spec)) {
         return STATUS_OK;
     }
-    const int status = volumes__root(host, spec, &volume, err) == STATUS_OK
-                           ? disk_growth__volume(host, volume, step, err)
-                           : (int)err->code;
-    free(volume);
-    return status;
+    if (volumes__root(job->host, spec, &volume, err) != STATUS_OK) {
+        return (int)err->code;
+    }
+    AUTO(free_memory) char *source = xasprintf("%s/rootfs", volume);
+    return grow_disks(job, source, err);
+}
+
+/* ---- a custom volume ---- */
+
+struct growth {
+    struct host *host;
+    struct rpc_call *call;
+    struct arena arena;
+    const char *source;
+    struct host_job **jobs; /* of the machines that have the disk */
+    size_t count;
+};
+
+static void growth_end(struct growth *growth)
+{
+    for (size_t i = 0; i < growth->count; i++) {
+        host_job_end(&growth->jobs[i]);
+    }
+    arena_clear(&growth->arena);
+}
+
+static bool has_job(const struct growth *growth, const char *key)
+{
+    for (size_t i = 0; i < growth->count; i++) {
+        if (str_eq(growth->jobs[i]->instance->key, key)) {
+            return true;
+        }
+    }
+    return false;
+}
+
+static int mark_machine(struct growth *growth, const InstanceStatus *machine, struct error *err)
+{
+    AUTO(free_memory) char *key = instances__key(machine->project, machine->name);
+    struct host_job *job = NULL;
+    if (has_job(growth, key) || !has_disk(growth->host, key, growth->source)) {
+        return STATUS_OK;
+    }
+    const struct host_job_request request = {.key = key, .call = growth->call};
+    if (host_job_begin_if_known(growth->host, request, &job, err) != STATUS_OK) {
+        return name_machine(machine->name, err);
+    }
+    if (job == NULL) {
+        return STATUS_OK;
+    }
+    growth->jobs = (struct host_job **)arena_grow(&growth->arena, (void *)growth->jobs, growth->count, sizeof(void *));
+    growth->jobs[growth->count++] = job;
+    return check_machine(job, err);
+}
+
+static int mark_machines(struct growth *growth, struct error *err)
+{
+    InstanceStatus **list = NULL;
+    size_t count = 0;
+    host_instances(growth->host, &growth->arena, &list, &count);
+    for (size_t i = 0; i < count; i++) {
+        if (instances__alive((int)list[i]->status_code) && list[i]->init_pid == 0 &&
+            mark_machine(growth, list[i], err) != STATUS_OK) {
+            return (int)err->code;
+        }
+    }
+    return STATUS_OK;
+}
+
+int disk_growth__resize_volume(struct host *host, const VolumeSpec *spec, const char *path, struct rpc_call *call,
+                               struct error *err)
+{
+    AUTO(growth_end) struct growth growth = {.host = host, .call = call};
+    arena_init(&growth.arena);
+    growth.source = arena_printf(&growth.arena, "%s/rootfs", path);
+    if (mark_machines(&growth, err) != STATUS_OK || volumes__resize(host, spec, err) != STATUS_OK) {
+        return (int)err->code;
+    }
+    if (mark_machines(&growth, err) != STATUS_OK) { /* those that have started meanwhile */
+        return (int)err->code;
+    }
+    for (size_t i = 0; i < growth.count; i++) {
+        if (grow_disks(growth.jobs[i], growth.source, err) != STATUS_OK) {
+            return (int)err->code;
+        }
+    }
+    return STATUS_OK;
 }

@@ -54,12 +54,13 @@ static bool has_damaged_nic(struct host *host, const char *key, const struct hos
 static bool reconnect_container(struct host *host, const char *key, const struct host_links *links)
 {
     struct part_owner owner = {.host = host, .key = key};
-    struct instance *one = NULL;
+    struct host_job *job = NULL;
     bool complete = true;
-    if (instances__enter_key(host, key, &one, ERROR_IGNORED) != STATUS_OK) {
+    if (host_job_begin(host, (struct host_job_request){.key = key, .until_ms = HOST_JOB_NO_WAIT}, &job,
+                       ERROR_IGNORED) != STATUS_OK) {
         return false;
     }
-    const int state = instances__look_init(host, one, &owner.pid);
+    const int state = instances__look_init(host, job->instance, &owner.pid);
     json_t *parts = state == INSTANCE_RUNNING || state == INSTANCE_FROZEN ? devices__recorded(host, key, "now") : NULL;
     for (size_t i = 0; i < json_array_size(parts); i++) {
         const json_t *nic = json_array_get(parts, i);
@@ -70,7 +71,7 @@ static bool reconnect_container(struct host *host, const char *key, const struct
         }
     }
     json_decref(parts);
-    instances__leave(host, one);
+    host_job_end(&job);
     hairpin__apply(host, key);
     return complete;
 }
@@ -79,24 +80,22 @@ static bool reconnect_container(struct host *host, const char *key, const struct
 bool nics__reconnect_all(struct host *host)
 {
     struct host_links *links = host_links_read(ERROR_IGNORED);
-    json_t *busy = json_object(); /* by the key of each running container */
-    const char *key = NULL;
-    const json_t *value = NULL;
+    json_t *running = json_array();
     bool complete = links != NULL;
     registry__lock(host);
     for (const struct instance *one = instances__first(host); one != NULL && links != NULL; one = one->hh.next) {
         if (one->status == INSTANCE_RUNNING || one->status == INSTANCE_FROZEN) {
-            json_object_set_new(busy, one->key, json_boolean(one->busy));
+            json_array_append_new(running, json_string(one->key));
         }
     }
     registry__unlock(host);
-    json_object_foreach(busy, key, value)
-    {
+    for (size_t i = 0; i < json_array_size(running); i++) {
+        const char *key = json_string_value(json_array_get(running, i));
         if (has_damaged_nic(host, key, links)) {
-            complete = !json_is_true(value) && reconnect_container(host, key, links) && complete;
+            complete = reconnect_container(host, key, links) && complete;
         }
     }
-    json_decref(busy);
+    json_decref(running);
     host_links_free(links);
     return complete;
 }

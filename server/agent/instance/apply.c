@@ -94,9 +94,10 @@ void limits__restore(struct host *host, const char *key)
     json_decref(values);
 }
 
-/* The container is running, and the caller has marked it as busy. */
-static int update_limits(struct host *host, const char *key, const InstanceSpec *spec, struct error *err)
+static int update_limits(const struct host_job *job, const InstanceSpec *spec, struct error *err)
 {
+    struct host *host = job->host;
+    const char *key = job->instance->key;
     json_t *now = compute_limits(host, spec, err), *before = read_limits(host, key);
     int status = now ? STATUS_OK : (int)err->code;
     if (!status)
@@ -157,62 +158,85 @@ static int check_limits(struct host *host, const InstanceSpec *spec, struct erro
     return status != STATUS_OK ? explain_limits(spec, err) : STATUS_OK;
 }
 
-static int await_idle(struct host *host, const InstanceSpec *spec, int64_t until_ms, struct error *err)
+/* Changes nothing, and needs no job, so that a refusal takes precedence over a busy instance. */
+static int check_change(struct host *host, const InstanceSpec *spec, bool runs, struct error *err)
 {
-    char *key = instances__key(spec->project, spec->name);
-    const int status = instances__await_idle(host, key, until_ms, err);
-    free(key);
-    return status;
+    if (instances__validate(host, spec, err) != STATUS_OK || volumes__root_check_limit(host, spec, err) != STATUS_OK) {
+        return (int)err->code;
+    }
+    return runs ? check_limits(host, spec, err) : STATUS_OK;
 }
 
-/* A machine's disk cannot shrink again, and a busy instance gets its limits only after they are stored, so the checks
- * come first. */
-static int admit(struct host *host, const InstanceSpec *spec, bool runs, int64_t until_ms, struct error *err)
+/* These settings need no job. */
+static int follow_settings(struct host *host, const InstanceSpec *spec, struct error *err)
 {
-    const struct growth_step step = {.admit = true, .until_ms = until_ms};
-    if (instances__validate(host, spec, err) != STATUS_OK || volumes__root_check_limit(host, spec, err) != STATUS_OK)
-        return (int)err->code;
-    if (runs && (check_limits(host, spec, err) != STATUS_OK || await_idle(host, spec, until_ms, err) != STATUS_OK ||
-                 disk_growth__root(host, spec, step, err) != STATUS_OK))
-        return (int)err->code;
-    return STATUS_OK;
+    health__follow(host, spec, false);
+    return configure_capture(host, spec, err);
 }
 
-static int resize_root(struct host *host, const InstanceSpec *spec, bool runs, struct error *err)
+static bool is_running(const struct host_job *job)
 {
-    if (volumes__root_limit(host, spec, err) != STATUS_OK)
+    return job != NULL && instances__alive(instances__look(job->host, job->instance, NULL));
+}
+
+static int apply_limits(const struct host_job *job, const InstanceSpec *spec, struct error *err)
+{
+    atomic_fetch_add(&updates, 1);
+    const int status = is_running(job) ? update_limits(job, spec, err) : STATUS_OK;
+    atomic_fetch_sub(&updates, 1);
+    return status != STATUS_OK ? explain_limits(spec, err) : STATUS_OK;
+}
+
+static int begin_job(struct host *host, const InstanceSpec *spec, struct apply_options options, struct host_job **out,
+                     struct error *err)
+{
+    const struct host_job_request request = {.spec = spec, .call = options.call, .until_ms = options.until_ms};
+    return host_job_begin_if_known(host, request, out, err);
+}
+
+/* Changes on this member wait for the sweep, so the sweep must not wait for a busy container without need. */
+static int repair_running(struct host *host, const InstanceSpec *spec, struct apply_options options, struct error *err)
+{
+    AUTO(host_job_end) struct host_job *job = NULL;
+    if (follow_settings(host, spec, err) != STATUS_OK) {
         return (int)err->code;
-    return runs ? disk_growth__root(host, spec, (struct growth_step){.admit = false}, err) : STATUS_OK;
+    }
+    if (has_limits(host, spec)) {
+        return kernel_modules_need(config__get(spec, "linux.kernel_modules"), true, err) != STATUS_OK
+                   ? error_prefix(err, "Instance \"%s\"", spec->name)
+                   : STATUS_OK;
+    }
+    return begin_job(host, spec, options, &job, err) == STATUS_OK ? apply_limits(job, spec, err) : (int)err->code;
+}
+
+static int change_running(const struct host_job *job, const InstanceSpec *spec, bool keeps_root, struct error *err)
+{
+    if (disk_growth__check_root(job, spec, err) != STATUS_OK) {
+        return (int)err->code;
+    }
+    if (!keeps_root && (volumes__root_limit(job->host, spec, err) != STATUS_OK ||
+                        disk_growth__grow_root(job, spec, err) != STATUS_OK)) {
+        return (int)err->code;
+    }
+    return follow_settings(job->host, spec, err) == STATUS_OK ? apply_limits(job, spec, err) : (int)err->code;
 }
 
 int instances__apply(struct host *host, const InstanceSpec *spec, struct apply_options options, struct error *err)
 {
-    struct instance *one = NULL;
-    if (instances__check_spec(spec, err))
-        return err->code;
-    bool runs = instances__alive(instances__status(host, spec, NULL));
-    if (!options.running_only && (admit(host, spec, runs, options.until_ms, err) != STATUS_OK ||
-                                  (!options.keeps_root && resize_root(host, spec, runs, err) != STATUS_OK)))
-        return err->code;
-    if (!runs)
-        return STATUS_OK;
-    health__follow(host, spec, false);
-    if (configure_capture(host, spec, err) != STATUS_OK)
-        return err->code;
-    /* Changes on this member wait for the sweep, so the sweep must not wait for a busy container without need. */
-    if (options.running_only && has_limits(host, spec))
-        return kernel_modules_need(config__get(spec, "linux.kernel_modules"), true, err) != STATUS_OK
-                   ? error_prefix(err, "Instance \"%s\"", spec->name)
-                   : STATUS_OK;
-    int status = await_idle(host, spec, options.until_ms, err);
-    if (!status)
-        status = instances__enter(host, spec, false, &one, err);
-    if (status)
-        return status == STATUS_NOT_FOUND ? STATUS_OK : status; /* removed meanwhile */
-    atomic_fetch_add(&updates, 1);
-    if (instances__alive(instances__look(host, one, NULL)))
-        status = update_limits(host, one->key, spec, err);
-    atomic_fetch_sub(&updates, 1);
-    instances__leave(host, one);
-    return status ? explain_limits(spec, err) : STATUS_OK;
+    AUTO(host_job_end) struct host_job *job = NULL;
+    if (instances__check_spec(spec, err) != STATUS_OK) {
+        return (int)err->code;
+    }
+    const bool runs = instances__alive(instances__status(host, spec, NULL));
+    if (options.running_only) {
+        return runs ? repair_running(host, spec, options, err) : STATUS_OK;
+    }
+    if (check_change(host, spec, runs, err) != STATUS_OK ||
+        (runs && begin_job(host, spec, options, &job, err) != STATUS_OK)) {
+        return (int)err->code;
+    }
+    if (is_running(job)) {
+        return change_running(job, spec, options.keeps_root, err);
+    }
+    return options.keeps_root ? STATUS_OK : volumes__root_limit(host, spec, err);
 }

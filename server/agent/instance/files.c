@@ -29,7 +29,7 @@ struct host_file {
     char *key;                   /* the ID of that visit */
     char *volume;
     char *relay;           /* the helper program of a virtual machine, or NULL */
-    struct instance *held; /* the stopped container that is being written to, or NULL */
+    struct host_job *held; /* of the stopped container that is being written to, or NULL */
     int root;              /* the root directory of a running container, or -1 */
     int64_t pid;           /* its init process */
     struct file_helper *helper;
@@ -90,9 +90,7 @@ static void file_free(struct host_file *file)
     close_fd(&file->root);
     close_fd(&file->stream);
     close_fd(&file->aside);
-    if (file->held) {
-        instances__leave(file->host, file->held);
-    }
+    host_job_end(&file->held);
     volume_visit_end(file->change);
     free(file->key);
     free(file->volume);
@@ -375,7 +373,7 @@ static bool instance_is_unchanged(const struct host_file *file)
 {
     int64_t pid = 0;
     if (file->held) {
-        return !instances__wanted(file->host, file->held);
+        return !host_job_is_wanted(file->held);
     }
     return instances__alive(instances__status(file->host, file->spec, &pid)) && pid == file->pid;
 }

@@ -14,32 +14,64 @@
 static int delete_instance(struct rpc_call *call, const InstanceSpec *request, Covey__V1__Empty **response,
                            struct error *err, void *ud)
 {
-    return instances__delete(ud, request, err);
+    return instances__delete(ud, request, call, err);
 }
 
 static int forget_instance(struct rpc_call *call, const InstanceSpec *request, Covey__V1__Empty **response,
                            struct error *err, void *ud)
 {
-    return instances__forget(ud, request, err);
+    AUTO(host_job_end) struct host_job *job = NULL;
+    const struct host_job_request wanted = {.kind = HOST_JOB_ROOT, .spec = request, .call = call};
+    return host_job_begin(ud, wanted, &job, err) == STATUS_OK ? instances__forget(job, request, err) : (int)err->code;
 }
 
 static int start_instance(struct rpc_call *call, const InstanceSpec *request,
                           Covey__Internal__V1__StartInstanceResponse **response, struct error *err, void *ud)
 {
-    return saved_state__start(ud, request, rpc_arena(call), response, err);
+    AUTO(host_job_end) struct host_job *job = NULL;
+    AUTO(free_memory) char *progress = NULL;
+    if (instances__begin_start(ud, request, call, &job, &progress, err) != STATUS_OK) {
+        return (int)err->code;
+    }
+    if (job != NULL) {
+        return saved_state__start(job, request, rpc_arena(call), response, err);
+    }
+    *response = arena_alloc(rpc_arena(call), sizeof **response);
+    covey__internal__v1__start_instance_response__init(*response);
+    (*response)->progress = arena_strdup(rpc_arena(call), progress);
+    return STATUS_OK;
+}
+
+/* The start of a forced restart would have to wait for a copy of the instance, so its stop already does. */
+static enum host_job_kind kind_of_stop(const Covey__Internal__V1__StopInstanceRequest *request)
+{
+    const bool kills = str_empty(request->save_as_run) && (request->force || request->timeout_ms == 0);
+    return kills && request->final_stop ? HOST_JOB_FORCE_STOP : HOST_JOB_STOP;
 }
 
 static int stop_instance(struct rpc_call *call, const Covey__Internal__V1__StopInstanceRequest *request,
                          Covey__V1__Empty **response, struct error *err, void *ud)
 {
-    return str_empty(request->save_as_run) ? instances__stop(ud, request, call, err)
-                                           : saved_state__stop(ud, request, err);
+    AUTO(host_job_end) struct host_job *job = NULL;
+    const struct host_job_request wanted = {.kind = kind_of_stop(request), .spec = request->spec, .call = call};
+    crash_point("stop:begun");
+    if (host_job_begin_if_known(ud, wanted, &job, err) != STATUS_OK) {
+        return (int)err->code;
+    }
+    if (!str_empty(request->save_as_run)) {
+        return saved_state__stop(ud, &job, request, err);
+    }
+    return job != NULL ? instances__stop(&job, request, call, err) : STATUS_OK;
 }
 
 static int freeze_instance(struct rpc_call *call, const Covey__Internal__V1__FreezeInstanceRequest *request,
                            Covey__V1__Empty **response, struct error *err, void *ud)
 {
-    return instances__freeze(ud, request->spec, request->unfreeze, err);
+    AUTO(host_job_end) struct host_job *job = NULL;
+    if (host_job_begin(ud, (struct host_job_request){.spec = request->spec, .call = call}, &job, err) != STATUS_OK) {
+        return (int)err->code;
+    }
+    return instances__freeze(job, request->unfreeze, err);
 }
 
 /* A busy instance does not keep the others from getting their limits, nor does any failure with running_only. */
@@ -50,6 +82,7 @@ static int apply_instances(struct rpc_call *call, const Covey__Internal__V1__App
     const int64_t wait_ms = request->busy_wait_ms > 0 ? request->busy_wait_ms : HOST_BUSY_WAIT_MS;
     const struct apply_options options = {.running_only = request->running_only,
                                           .keeps_root = request->keeps_roots,
+                                          .call = call,
                                           .until_ms = time_mono_ms() + wait_ms};
     bool refused = false; /* a refusal of the change takes precedence over a busy instance */
     for (size_t i = 0; i < request->n_specs && (!refused || request->running_only); i++) {
@@ -69,7 +102,11 @@ static int apply_instances(struct rpc_call *call, const Covey__Internal__V1__App
 static int follow_guest_socket(struct rpc_call *call, const InstanceSpec *request, Covey__V1__Empty **response,
                                struct error *err, void *ud)
 {
-    return guest__follow(ud, request, err);
+    AUTO(host_job_end) struct host_job *job = NULL;
+    if (host_job_begin_if_known(ud, (struct host_job_request){.spec = request, .call = call}, &job, err) != STATUS_OK) {
+        return (int)err->code;
+    }
+    return job != NULL ? guest__follow(job, request, err) : STATUS_OK;
 }
 
 static int get_instance_state(struct rpc_call *call, const InstanceSpec *request, Covey__V1__InstanceState **response,

@@ -1,4 +1,4 @@
-/* Operations on a container of this host: create, delete, start, stop, freeze. One at a time works on it (`busy`, instances.c); a clean stop gives that up while
+/* Operations on a container of this host: create, delete, start, stop, freeze. One at a time works on it (host_job.h); a clean stop gives that up while
  * it waits, so that a forced one can come. Thread: the call's; may block. */
 #include "instance.h"
 #include "logs.h"
@@ -33,16 +33,22 @@ static char *place(struct host *host, const char *folder, const char *key)
     return xasprintf("%s/%s/%s", host->state_dir, folder, key);
 }
 
+static int check_root_and_runtime(struct host *host, const InstanceSpec *spec, struct error *err)
+{
+    if (instances__check_spec(spec, err) != STATUS_OK)
+        return (int)err->code;
+    if (!spec->pool)
+        return error_because(err, CAUSE_NO_ROOT_DISK, STATUS_INVALID_ARGUMENT, "Failed getting root disk: No root device could be found");
+    return runtime_find(host, spec->type, err) != NULL ? STATUS_OK : (int)err->code;
+}
+
 int instances__make(struct host *host, const InstanceSpec *spec, const struct volume_content *content, struct error *err)
 {
-    struct instance *one = NULL;
-    int rc = instances__check_spec(spec, err);
-    if (!rc && !spec->pool)
-        rc = error_because(err, CAUSE_NO_ROOT_DISK, STATUS_INVALID_ARGUMENT, "Failed getting root disk: No root device could be found");
-    if (!rc && !runtime_find(host, spec->type, err))
-        rc = err->code;
-    if (rc || (rc = instances__enter(host, spec, true, &one, err)))
+    AUTO(host_job_end) struct host_job *job = NULL;
+    int rc = check_root_and_runtime(host, spec, err);
+    if (rc || (rc = host_job_begin(host, (struct host_job_request){.kind = HOST_JOB_CREATE, .spec = spec}, &job, err)))
         return rc;
+    struct instance *one = job->instance;
     char *id = instances__id(spec), *run = runtime_directory(host, one->key), *logs = place(host, "logs", id);
     if (instances__alive(instances__look(host, one, NULL)))
         rc = error_set(err, STATUS_ALREADY_EXISTS, "Instance \"%s\" already exists on this member and is running", spec->name);
@@ -55,8 +61,8 @@ int instances__make(struct host *host, const InstanceSpec *spec, const struct vo
         exit_reason__forget_final_stop(host, one->key); /* of an earlier stay on this member */
         instances__set_volume(one, spec->volume);
         links__set_root(host, spec);
+        job->keeps_entry = true;
     }
-    instances__let_go(host, one, !rc || !one->fresh);
     free(id);
     free(run);
     free(logs);
@@ -168,15 +174,16 @@ static int forget_deleted_run(struct host *host, const char *key, struct error *
     return status;
 }
 
-int instances__delete(struct host *host, const InstanceSpec *spec, struct error *err)
+int instances__delete(struct host *host, const InstanceSpec *spec, struct rpc_call *call, struct error *err)
 {
-    struct instance *one = NULL;
+    AUTO(host_job_end) struct host_job *job = NULL;
     struct error held = ERROR_INIT;
-    int rc = instances__hold(host, spec, &one, &held); /* what is not known may still have left folders */
-    if (rc && rc != STATUS_NOT_FOUND) {
+    int rc = host_job_begin(host, (struct host_job_request){.kind = HOST_JOB_ROOT, .spec = spec, .call = call}, &job, &held);
+    if (rc && rc != STATUS_NOT_FOUND) { /* what is not known may still have left folders */
         *err = held;
         return rc;
     }
+    const struct instance *one = job != NULL ? job->instance : NULL;
     crash_point("delete:begun");
     rc = spec->pool ? volumes__root_delete(host, spec, err) : STATUS_OK; /* its own, also when the name is another instance's by now */
     if (!rc && one)
@@ -186,40 +193,36 @@ int instances__delete(struct host *host, const InstanceSpec *spec, struct error 
     char *id = instances__id(spec), *logs = place(host, "logs", id);
     if (!rc)
         rc = dir_remove_all(logs, err);
-    if (one)
-        instances__let_go(host, one, rc != STATUS_OK);
+    if (!rc && one)
+        job->keeps_entry = false;
     free(id);
     free(logs);
     return rc;
 }
 
-int instances__forget(struct host *host, const InstanceSpec *spec, struct error *err)
+int instances__forget(struct host_job *job, const InstanceSpec *spec, struct error *err)
 {
-    struct instance *one = NULL;
+    struct host *host = job->host;
     char *volume = NULL;
-    int rc = instances__hold(host, spec, &one, err);
-    if (rc)
-        return rc;
-    rc = spec->pool ? volumes__find_root(host, spec, VOLUME_DIRECTORY, &volume, err) : STATUS_OK;
+    int rc = spec->pool ? volumes__find_root(host, spec, VOLUME_DIRECTORY, &volume, err) : STATUS_OK;
     logs__adopt(host, spec);
     if (!rc)
-        rc = forget_run(host, one->key, err);
-    instances__let_go(host, one, rc != STATUS_OK);
+        rc = forget_run(host, job->instance->key, err);
+    if (!rc)
+        job->keeps_entry = false;
     free(volume);
     return rc;
 }
 
-int instances__give_away(struct host *host, const InstanceSpec *spec, const struct pool *pool, const char *volume, struct error *err)
+int instances__give_away(struct host_job *job, const InstanceSpec *spec, const struct pool *pool, const char *volume, struct error *err)
 {
-    struct instance *one = NULL;
-    int rc = instances__hold(host, spec, &one, err);
-    if (rc)
-        return rc;
-    rc = pool->driver->volume_release(pool, volume, err);
-    rc = rc ? rc : forget_run(host, one->key, err);
+    struct host *host = job->host;
+    int rc = pool->driver->volume_release(pool, volume, err);
+    rc = rc ? rc : forget_run(host, job->instance->key, err);
     char *id = instances__id(spec), *logs = place(host, "logs", id);
     rc = rc ? rc : dir_remove_all(logs, err);
-    instances__let_go(host, one, rc != STATUS_OK);
+    if (!rc)
+        job->keeps_entry = false;
     free(id);
     free(logs);
     return rc;
@@ -332,49 +335,34 @@ static int await_known_state(struct host *host, const InstanceSpec *spec, struct
     return unknown ? refuse_unknown_state(err) : STATUS_OK;
 }
 
-int instances__start(struct host *host, const InstanceSpec *spec, struct arena *arena, Covey__Internal__V1__StartInstanceResponse **out, struct error *err)
+int instances__begin_start(struct host *host, const InstanceSpec *spec, struct rpc_call *call, struct host_job **job, char **progress, struct error *err)
 {
-    return instances__start_from(host, spec, NULL, arena, out, err);
+    if (check_root_and_runtime(host, spec, err) != STATUS_OK || await_known_state(host, spec, err) != STATUS_OK ||
+        runtime_find(host, spec->type, err)->prepare_root(host, spec, progress, err) != STATUS_OK)
+        return (int)err->code;
+    if (*progress != NULL)
+        return STATUS_OK;
+    if (host->config.before_start && host->config.before_start(host->config.ud, spec, err) != STATUS_OK)
+        return (int)err->code;
+    return host_job_begin(host, (struct host_job_request){.kind = HOST_JOB_START, .spec = spec, .call = call}, job, err);
 }
 
-int instances__start_from(struct host *host, const InstanceSpec *spec, const struct runtime_arrival *arrival, struct arena *arena,
-                          Covey__Internal__V1__StartInstanceResponse **out, struct error *err)
+int instances__start(const struct host_job *job, const InstanceSpec *spec, const struct runtime_arrival *arrival, struct arena *arena,
+                     Covey__Internal__V1__StartInstanceResponse **out, struct error *err)
 {
     const bool waits = arrival && arrival->move;
-    struct instance *one = NULL;
-    int rc = instances__check_spec(spec, err);
-    if (!rc && !spec->pool)
-        rc = error_because(err, CAUSE_NO_ROOT_DISK, STATUS_INVALID_ARGUMENT, "Failed getting root disk: No root device could be found");
-    const struct runtime *runtime = rc ? NULL : runtime_find(host, spec->type, err);
-    if (!runtime)
-        return rc ? rc : (int)err->code;
-    char *progress = NULL;
-    rc = await_known_state(host, spec, err);
-    if (!rc)
-        rc = runtime->prepare_root(host, spec, &progress, err);
-    if (progress) {
-        *out = arena_alloc(arena, sizeof(**out));
-        covey__internal__v1__start_instance_response__init(*out);
-        (*out)->progress = arena_strdup(arena, progress);
-        free(progress);
-        return rc;
-    }
-    if (!rc && host->config.before_start)
-        rc = host->config.before_start(host->config.ud, spec, err);
-    if (!rc)
-        rc = instances__enter(host, spec, true, &one, err);
+    struct host *host = job->host;
+    struct instance *one = job->instance;
+    const struct runtime *runtime = runtime_find(host, spec->type, err);
+    int rc = exit_reason__admit_generation(host, one->key, spec->generation, err);
     if (rc)
         return rc;
-    if ((rc = exit_reason__admit_generation(host, one->key, spec->generation, err))) {
-        instances__leave(host, one);
-        return rc;
-    }
     exit_reason__forget_final_stop(host, one->key);
+    if ((rc = await_known_state(host, spec, err))) /* an attempt with saved state may have left it unknown */
+        return rc;
     int before = instances__look(host, one, NULL);
-    if (before == INSTANCE_ERROR) {
-        instances__leave(host, one);
+    if (before == INSTANCE_ERROR)
         return refuse_unknown_state(err);
-    }
     if (instances__alive(before)) {
         registry__lock(host);
         if (!str_empty(spec->operation) && str_eq(one->operation, spec->operation))
@@ -383,14 +371,11 @@ int instances__start_from(struct host *host, const InstanceSpec *spec, const str
             rc = error_set(err, STATUS_ABORTED, AUTOMATIC_START_CANCELLED);
         else
             rc = error_set(err, STATUS_FAILED_PRECONDITION, "The instance is already running");
-        instances__release(host, one);
         registry__unlock(host);
         return rc;
     }
-    if ((rc = unsettled_move__admit(host, one->key, waits ? arrival->move : NULL, err))) {
-        instances__leave(host, one);
+    if ((rc = unsettled_move__admit(host, one->key, waits ? arrival->move : NULL, err)))
         return rc;
-    }
     crash_point("start:begun");
     logs__adopt(host, spec);
     struct error sized = ERROR_INIT;
@@ -436,7 +421,6 @@ int instances__start_from(struct host *host, const InstanceSpec *spec, const str
         instances__note_run(host, one->key);
     if (!rc && pid > 0)
         (*out)->checks_health = health__follow(host, spec, true);
-    instances__leave(host, one);
     free(id);
     free(run);
     free(logs);
@@ -445,8 +429,10 @@ int instances__start_from(struct host *host, const InstanceSpec *spec, const str
 
 /* ---- stop, freeze ---- */
 
-int instances__kill_busy(struct host *host, struct instance *one, struct error *err)
+int instances__kill(const struct host_job *job, struct error *err)
 {
+    struct host *host = job->host;
+    struct instance *one = job->instance;
     exit_reason__record_stop(host, one->key);
     if (instances__look(host, one, NULL) == INSTANCE_STOPPED)
         return STATUS_OK;
@@ -464,13 +450,6 @@ int instances__kill_busy(struct host *host, struct instance *one, struct error *
     else if (one->status == INSTANCE_STOPPING)
         instances__unsettle(host, one, 0);
     registry__unlock(host);
-    return rc;
-}
-
-static int stop_by_force(struct host *host, struct instance *one, struct error *err)
-{
-    const int rc = instances__kill_busy(host, one, err);
-    instances__leave(host, one);
     return rc;
 }
 
@@ -532,40 +511,30 @@ static void record_stop(struct host *host, const char *key, bool final_stop)
     exit_reason__record_stop(host, key);
 }
 
-int instances__stop(struct host *host, const Covey__Internal__V1__StopInstanceRequest *request, struct rpc_call *call, struct error *err)
+int instances__stop(struct host_job **job, const Covey__Internal__V1__StopInstanceRequest *request, struct rpc_call *call, struct error *err)
 {
-    struct instance *one = NULL;
-    crash_point("stop:begun");
-    int rc = instances__check_spec(request->spec, err);
-    if (!rc)
-        rc = instances__enter_to_stop(host, request->spec, &one, err);
-    if (rc == STATUS_NOT_FOUND)
-        return STATUS_OK; /* never started here: stopped is what was asked for */
+    struct host *host = (*job)->host;
+    struct instance *one = (*job)->instance;
+    int rc = exit_reason__admit_generation(host, one->key, request->spec->generation, err);
     if (rc)
         return rc;
-    if ((rc = exit_reason__admit_generation(host, one->key, request->spec->generation, err))) {
-        instances__leave(host, one);
-        return rc;
-    }
     int64_t pid = 0;
     int status = instances__look(host, one, &pid);
     if (!instances__alive(status) && status != INSTANCE_ERROR) {
         record_stop(host, one->key, request->final_stop); /* it may have exited just now, after a clean stop that timed out */
+        devices__ended(host, one->key); /* the watcher may still be waiting for its turn to do that */
         registry__lock(host);
         one->halted = false;
-        instances__release(host, one);
         registry__unlock(host);
         return STATUS_OK;
     }
     const bool force = request->force || request->timeout_ms == 0;
-    if (status == INSTANCE_FROZEN && !force) {
-        instances__leave(host, one);
+    if (status == INSTANCE_FROZEN && !force)
         return error_set(err, STATUS_FAILED_PRECONDITION, "Instance is frozen");
-    }
     record_stop(host, one->key, request->final_stop);
     char *key = xstrdup(one->key);
     if (force) {
-        if ((rc = stop_by_force(host, one, err)))
+        if ((rc = instances__kill(*job, err)))
             instances__note_run(host, key);
         free(key);
         return rc;
@@ -581,8 +550,8 @@ int instances__stop(struct host *host, const Covey__Internal__V1__StopInstanceRe
     registry__lock(host);
     if (rc && one->status == INSTANCE_STOPPING)
         instances__set_status(host, one, INSTANCE_RUNNING, one->pid);
-    instances__release(host, one);
     registry__unlock(host);
+    host_job_end(job);
     if (!rc)
         rc = wait_stopped(host, key, pid, &answer, request->timeout_ms, call, err);
     if (rc != STATUS_CANCELLED && rc != STATUS_UNAVAILABLE && rc != STATUS_DEADLINE_EXCEEDED)
@@ -593,14 +562,11 @@ int instances__stop(struct host *host, const Covey__Internal__V1__StopInstanceRe
     return rc;
 }
 
-int instances__freeze(struct host *host, const InstanceSpec *spec, bool unfreeze, struct error *err)
+int instances__freeze(const struct host_job *job, bool unfreeze, struct error *err)
 {
-    struct instance *one = NULL;
-    int rc = instances__check_spec(spec, err);
-    if (!rc)
-        rc = instances__enter(host, spec, false, &one, err);
-    if (rc)
-        return rc;
+    struct host *host = job->host;
+    struct instance *one = job->instance;
+    int rc = STATUS_OK;
     int wanted = unfreeze ? INSTANCE_RUNNING : INSTANCE_FROZEN;
     int64_t pid = 0;
     int before = instances__look(host, one, &pid);
@@ -615,6 +581,5 @@ int instances__freeze(struct host *host, const InstanceSpec *spec, bool unfreeze
             instances__set_status(host, one, rc ? before : wanted, pid);
         registry__unlock(host);
     }
-    instances__leave(host, one);
     return rc;
 }

@@ -62,15 +62,15 @@ static int refuse_start(struct error *err)
     return error_hint(err, "a start with --stateless discards the state and boots the machine");
 }
 
-int saved_state__start(struct host *host, const InstanceSpec *spec, struct arena *arena,
+int saved_state__start(const struct host_job *job, const InstanceSpec *spec, struct arena *arena,
                        Covey__Internal__V1__StartInstanceResponse **out, struct error *err)
 {
+    struct host *host = job->host;
     const bool needs_state = config__bool(spec, MACHINE_NEEDS_STATE_KEY);
     const struct runtime_saving *ability = find_ability(host, spec);
     json_t *record = NULL;
-    if (ability == NULL || instances__check_spec(spec, ERROR_IGNORED) != STATUS_OK ||
-        instances__status(host, spec, NULL) != INSTANCE_STOPPED) {
-        return instances__start(host, spec, arena, out, err);
+    if (ability == NULL || instances__status(host, spec, NULL) != INSTANCE_STOPPED) {
+        return instances__start(job, spec, NULL, arena, out, err);
     }
     if (find_state(host, spec, config__get(spec, MACHINE_RUN_KEY), &record, err) != STATUS_OK) {
         return (int)err->code;
@@ -80,12 +80,12 @@ int saved_state__start(struct host *host, const InstanceSpec *spec, struct arena
         return refuse_start(err);
     }
     if (record == NULL) {
-        return instances__start(host, spec, arena, out, err);
+        return instances__start(job, spec, NULL, arena, out, err);
     }
     const struct runtime_arrival arrival = {
         .layout = json_object_get(record, "layout"), .load = ability->load, .ud = record};
     struct error why = ERROR_INIT;
-    const int status = instances__start_from(host, spec, &arrival, arena, out, &why);
+    const int status = instances__start(job, spec, &arrival, arena, out, &why);
     json_decref(record);
     if (status == STATUS_OK) {
         return STATUS_OK;
@@ -96,7 +96,7 @@ int saved_state__start(struct host *host, const InstanceSpec *spec, struct arena
     }
     log_warn("machine.state", "instance=%s project=%s text=\"trying a boot instead: %s\"", spec->name, spec->project,
              why.text);
-    return instances__start(host, spec, arena, out, err);
+    return instances__start(job, spec, NULL, arena, out, err);
 }
 
 /* ---- saving ---- */
@@ -105,6 +105,7 @@ struct saving {
     struct host *host;
     const struct runtime_saving *ability;
     struct arena arena;
+    struct host_job *job;    /* NULL if the machine is unknown here */
     struct quiesce *quiesce; /* has begun, or is zeroed */
     const char *volume;      /* NULL until the machine's state is being written */
     bool outdated;           /* the host has seen a later start or stop */
@@ -117,7 +118,7 @@ static int save(struct saving *saving, const InstanceSpec *spec, const char *run
     char *own_key = instances__key(spec->project, spec->name);
     const char *key = arena_strdup(&saving->arena, own_key);
     free(own_key);
-    if (!instances__alive(instances__status(host, spec, NULL))) {
+    if (saving->job == NULL || !instances__alive(instances__status(host, spec, NULL))) {
         return error_set(err, STATUS_FAILED_PRECONDITION, "The instance isn't running");
     }
     saving->ability = instances__runtime(host, key)->saving;
@@ -126,7 +127,7 @@ static int save(struct saving *saving, const InstanceSpec *spec, const char *run
     }
     if (unsettled_move__admit(host, key, NULL, err) != STATUS_OK ||
         saving->ability->prepare(host, key, err) != STATUS_OK ||
-        (saving->quiesce->one == NULL && quiesce__begin(host, spec, saving->quiesce, err) != STATUS_OK) ||
+        (saving->quiesce->one == NULL && quiesce__begin_in(saving->job, spec, saving->quiesce, err) != STATUS_OK) ||
         quiesce__pause(saving->quiesce, err) != STATUS_OK) {
         return (int)err->code;
     }
@@ -182,19 +183,13 @@ static bool has_stopped_with_state(struct host *host, const InstanceSpec *spec, 
            saved_state__find(host, spec, run, &found, ERROR_IGNORED) == STATUS_OK && found;
 }
 
-int saved_state__stop(struct host *host, const Covey__Internal__V1__StopInstanceRequest *request, struct error *err)
+int saved_state__stop(struct host *host, struct host_job **job, const Covey__Internal__V1__StopInstanceRequest *request,
+                      struct error *err)
 {
     Covey__Internal__V1__StopInstanceRequest forced = *request;
     struct quiesce quiesce = {0};
-    struct saving saving = {.host = host, .quiesce = &quiesce};
+    struct saving saving = {.host = host, .job = *job, .quiesce = &quiesce};
     forced.force = true;
-    if (instances__check_spec(request->spec, err) != STATUS_OK) {
-        return (int)err->code;
-    }
-    struct instance *one = NULL; /* a copy of a shared volume may have paused the guest, which must run for the save */
-    if (instances__enter_to_stop(host, request->spec, &one, ERROR_IGNORED) == STATUS_OK) {
-        instances__leave(host, one);
-    }
     arena_init(&saving.arena);
     int status = save(&saving, request->spec, request->save_as_run, err);
     if (status == STATUS_OK) {
@@ -208,13 +203,13 @@ int saved_state__stop(struct host *host, const Covey__Internal__V1__StopInstance
         return saving.outdated ? status : refuse_saving(err);
     }
     *err = (struct error)ERROR_INIT; /* an earlier call may have saved it */
-    return instances__stop(host, &forced, NULL, err);
+    return *job != NULL ? instances__stop(job, &forced, NULL, err) : STATUS_OK;
 }
 
 int saved_state__snapshot(struct quiesce *quiesce, const InstanceSpec *spec, const char *run,
                           int (*take)(void *ud, struct error *err), void *ud, struct error *err)
 {
-    struct saving saving = {.host = quiesce->host, .quiesce = quiesce};
+    struct saving saving = {.host = quiesce->host, .job = quiesce->job, .quiesce = quiesce};
     if (instances__check_spec(spec, err) != STATUS_OK) {
         return (int)err->code;
     }

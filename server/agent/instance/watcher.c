@@ -21,12 +21,8 @@ struct status_query {
     const struct runtime *runtime;
 };
 
-/* Finds out whether a container whose init exited has stopped or rebooted. A monitor that does not answer is queried
- * again later. */
-static void run_status_query(struct host *host, void *arg)
+static int probe_status(struct host *host, const struct status_query *query, int64_t *pid)
 {
-    struct status_query *query = arg;
-    int64_t pid = 0;
     int status = INSTANCE_ERROR;
     for (int i = 0; i < SETTLE_TRIES && status == INSTANCE_ERROR && !host->stopping; i++) {
         struct runtime_status answer;
@@ -36,50 +32,94 @@ static void run_status_query(struct host *host, void *arg)
             continue;
         }
         status = instances__status_of(&answer);
-        pid = answer.pid;
+        *pid = answer.pid;
     }
+    return status;
+}
+
+/* Returns NULL if the status has been updated since the query began. The caller holds the registry lock. */
+static struct instance *find_unchanged(struct host *host, const struct status_query *query)
+{
+    struct instance *one = instances__find(host, query->key);
+    return one != NULL && one->generation == query->generation ? one : NULL;
+}
+
+static bool is_unchanged(struct host *host, const struct status_query *query)
+{
+    registry__lock(host);
+    const bool unchanged = find_unchanged(host, query) != NULL;
+    registry__unlock(host);
+    return unchanged;
+}
+
+/* Releases the devices of a stopped container before anyone learns of the stop, unless the container is busy. Returns
+ * whether it has released them. */
+static bool publish_status(struct host *host, const struct status_query *query, int status, int64_t pid)
+{
+    AUTO(host_job_end) struct host_job *job = NULL;
+    const struct host_job_request request = {.key = query->key, .until_ms = HOST_JOB_NO_WAIT};
     const bool alone =
         status == INSTANCE_STOPPED && exit_reason__was_unrequested(host, query->runtime, query->key, query->pid > 0);
-    registry__lock(host);
-    struct instance *one = instances__find(host, query->key);
-    bool ends = status == INSTANCE_STOPPED && one && one->generation == query->generation && !one->busy;
-    if (ends) { /* release its devices before anyone learns that it has stopped */
-        one->busy = true;
-        registry__unlock(host);
+    const bool releases = status == INSTANCE_STOPPED &&
+                          host_job_begin(host, request, &job, ERROR_IGNORED) == STATUS_OK && is_unchanged(host, query);
+    if (releases) {
         devices__ended(host, query->key);
-        registry__lock(host);
     }
-    if (one && one->generation == query->generation) { /* otherwise the status has been updated meanwhile */
+    registry__lock(host);
+    struct instance *one = find_unchanged(host, query);
+    if (one != NULL) {
         one->halted = alone;
-        if (status == INSTANCE_ERROR)
+        if (status == INSTANCE_ERROR) {
             instances__unsettle(host, one, HOST_SETTLE_AGAIN_MS);
-        else
+        } else {
             instances__set_status(host, one, status, pid);
+        }
     }
-    if (ends)
-        instances__release(host, one);
-    const bool found = pid > 0 && query->pid <= 0; /* its status was unknown, so it may have been running all along */
-    bool rebooted = pid > 0 && pid != query->pid, late = status == INSTANCE_STOPPED && !ends;
-    bool works = one && (rebooted || late) && instances__take(host, one, ERROR_IGNORED) == STATUS_OK;
-    one = works ? instances__find(host, query->key) : NULL; /* instances__take() may have released the lock */
     registry__unlock(host);
-    if (one && found) {
-        exit_reason__follow_reboot(host, one->key, pid);
-        instances__note_run(host, one->key);
-    } else if (one && rebooted) {
-        exit_reason__forget_temporary_stop(host, one->key);
-        limits__restore(host, one->key);
-        devices__restore(host, one->key, query->runtime->watches_init ? pid : 0);
-        instances__note_run(host, one->key);
-    } else if (one && instances__look(host, one, NULL) == INSTANCE_STOPPED) {
-        devices__ended(host, one->key);
+    return releases;
+}
+
+/* After a stop, or with a new `pid`. Nobody would repeat this, so it waits as long as a copy can take. Returns false if
+ * the container is gone, or runs with another `pid`. */
+static bool follow_status(struct host *host, const struct status_query *query, int64_t pid)
+{
+    AUTO(host_job_end) struct host_job *job = NULL;
+    const struct host_job_request request = {.key = query->key, .until_ms = time_mono_ms() + HELPER_TRANSFER_MS_MAX};
+    int64_t current_pid = 0;
+    if (host_job_begin(host, request, &job, ERROR_IGNORED) != STATUS_OK) {
+        return false;
     }
-    if (one)
-        instances__leave(host, one);
-    if (one && found)
+    if (instances__look(host, job->instance, &current_pid) == INSTANCE_STOPPED) {
+        devices__ended(host, query->key);
+    } else if (pid <= 0 || pid != current_pid) {
+        return false;             /* a start or another query has taken care of the present run */
+    } else if (query->pid <= 0) { /* its status was unknown, so it may have been running all along */
+        exit_reason__follow_reboot(host, query->key, pid);
+        instances__note_run(host, query->key);
+    } else {
+        exit_reason__forget_temporary_stop(host, query->key);
+        limits__restore(host, query->key);
+        devices__restore(host, query->key, query->runtime->watches_init ? pid : 0);
+        instances__note_run(host, query->key);
+    }
+    return true;
+}
+
+/* Finds out whether a container whose init exited has stopped or rebooted. A monitor that does not answer is queried
+ * again later. */
+static void run_status_query(struct host *host, void *arg)
+{
+    struct status_query *query = arg;
+    int64_t pid = 0;
+    const int status = probe_status(host, query, &pid);
+    const bool has_released = publish_status(host, query, status, pid);
+    const bool has_news = status == INSTANCE_STOPPED ? !has_released : pid > 0 && pid != query->pid;
+    if (has_news && follow_status(host, query, pid) && pid > 0 && query->pid <= 0) {
         devices__resume(host, query->key, limits__restore);
-    if (status == INSTANCE_STOPPED)
+    }
+    if (status == INSTANCE_STOPPED) {
         query->runtime->remove_cgroups(query->groups); /* a killed monitor leaves them behind */
+    }
     json_decref(query->groups);
     free(query->key);
     free(query);

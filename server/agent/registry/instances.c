@@ -1,5 +1,5 @@
 /* Containers of this host: the table of what is known (instance/watcher.c notices what becomes of them). Operations on a container are in lifecycle.c; one at
- * a time works on it (`busy`). */
+ * a time works on it (host_job.h). */
 #include "exit_reason.h"
 #include "registry.h"
 #include "registry_state.h"
@@ -161,57 +161,6 @@ void instances__unsettle(struct host *host, struct instance *one, int64_t after_
     registry__wake_poll(host);
 }
 
-static bool is_offered(const struct instance *one, bool stops)
-{
-    return one->offer != NULL && (stops || one->status == INSTANCE_STOPPED || one->pid != one->offer->pid);
-}
-
-static void take_offer(struct host *host, struct instance *one)
-{
-    void (*undo)(struct host *host, struct instance *one) = one->offer->undo;
-    one->offer->taken = true;
-    one->offer = NULL;
-    registry__unlock(host);
-    undo(host, one);
-    registry__lock(host);
-}
-
-static int take_until(struct host *host, struct instance *one, bool stops, int64_t until, struct error *err)
-{
-    char *key = xstrdup(one->key);
-    while (one && one->busy && !is_offered(one, stops) && time_mono_ms() < until && !host->stopping) {
-        one->wanted = one->visits > 0;
-        registry__wait(host, HOST_WAIT_SLICE_MS);
-        one = instances__find(host, key); /* a deletion may have ended meanwhile */
-    }
-    free(key);
-    if (!one)
-        return error_set(err, STATUS_NOT_FOUND, "Instance not found");
-    if (is_offered(one, stops) && !host->stopping) {
-        take_offer(host, one);
-        return STATUS_OK;
-    }
-    if (one->busy || host->stopping)
-        return error_because(err, host->stopping ? CAUSE_NONE : CAUSE_BUSY, STATUS_UNAVAILABLE, "Instance is busy with another operation");
-    one->busy = true;
-    return STATUS_OK;
-}
-
-int instances__take(struct host *host, struct instance *one, struct error *err)
-{
-    return take_until(host, one, false, time_mono_ms() + HOST_BUSY_WAIT_MS, err);
-}
-
-void instances__release(struct host *host, struct instance *one)
-{
-    if (one->visits > 0 && --one->visits > 0)
-        return;
-    one->wanted = false;
-    one->busy = false;
-    one->fresh = false;
-    registry__notify(host);
-}
-
 bool instances__is_other(const struct instance *one, const InstanceSpec *spec)
 {
     return one->volume[0] && !str_empty(spec->volume) && !str_eq(one->volume, spec->volume);
@@ -222,126 +171,12 @@ void instances__set_volume(struct instance *one, const char *volume)
     snprintf(one->volume, sizeof(one->volume), "%s", volume ? volume : "");
 }
 
-int instances__take_or_add(struct host *host, const InstanceSpec *spec, const char *key, bool create, struct error *err)
+int instances__add(struct host *host, const InstanceSpec *spec, const char *key, struct instance **out, struct error *err)
 {
-    struct instance *one = instances__find(host, key);
-    if (!one && !create)
-        return error_set(err, STATUS_NOT_FOUND, "Instance not found");
-    if (!one && HASH_COUNT(host->registry->instances) >= HOST_INSTANCES_MAX)
+    if (HASH_COUNT(host->registry->instances) >= HOST_INSTANCES_MAX)
         return error_set(err, STATUS_RESOURCE_EXHAUSTED, "More than %d instances on this member", HOST_INSTANCES_MAX);
-    if (!one) {
-        one = add(host, key, project_of(spec), spec->name);
-        one->fresh = true;
-    }
-    return instances__take(host, one, err);
-}
-
-int instances__enter(struct host *host, const InstanceSpec *spec, bool create, struct instance **out, struct error *err)
-{
-    char *key = instances__key(spec->project, spec->name);
-    struct error why = ERROR_INIT;
-    registry__lock(host);
-    int rc = instances__take_or_add(host, spec, key, create, &why);
-    while (rc == STATUS_NOT_FOUND && create) /* the operation that it waited for has removed it */
-        rc = instances__take_or_add(host, spec, key, create, &why);
-    if (rc)
-        *err = why;
-    struct instance *one = rc ? NULL : instances__find(host, key);
-    if (!rc && !create && instances__is_other(one, spec)) {
-        instances__release(host, one);
-        rc = error_set(err, STATUS_NOT_FOUND, "Instance not found");
-    }
-    *out = rc ? NULL : one;
-    registry__unlock(host);
-    free(key);
-    return rc;
-}
-
-int instances__enter_key(struct host *host, const char *key, struct instance **out, struct error *err)
-{
-    registry__lock(host);
-    struct instance *one = instances__find(host, key);
-    int status = one ? instances__take(host, one, err) : error_set(err, STATUS_NOT_FOUND, "Instance not found");
-    *out = status ? NULL : instances__find(host, key); /* it may have waited */
-    registry__unlock(host);
-    return status;
-}
-
-int instances__enter_to_stop(struct host *host, const InstanceSpec *spec, struct instance **out, struct error *err)
-{
-    char *key = instances__key(spec->project, spec->name);
-    registry__lock(host);
-    struct instance *one = instances__find(host, key);
-    int status = one ? take_until(host, one, !instances__is_other(one, spec), time_mono_ms() + HOST_BUSY_WAIT_MS, err)
-                     : error_set(err, STATUS_NOT_FOUND, "Instance not found");
-    one = status ? NULL : instances__find(host, key); /* it may have waited */
-    if (one && instances__is_other(one, spec)) {
-        instances__release(host, one);
-        status = error_set(err, STATUS_NOT_FOUND, "Instance not found");
-    }
-    *out = status ? NULL : one;
-    registry__unlock(host);
-    free(key);
-    return status;
-}
-
-int instances__await_idle(struct host *host, const char *key, int64_t until_ms, struct error *err)
-{
-    struct error why = ERROR_INIT;
-    registry__lock(host);
-    struct instance *one = instances__find(host, key);
-    if (one != NULL && one->busy && take_until(host, one, false, until_ms, &why) == STATUS_OK)
-        instances__release(host, instances__find(host, key));
-    registry__unlock(host);
-    if (why.code == STATUS_OK || why.code == STATUS_NOT_FOUND)
-        return STATUS_OK;
-    *err = why;
-    return (int)why.code;
-}
-
-int instances__hold(struct host *host, const InstanceSpec *spec, struct instance **out, struct error *err)
-{
-    *out = NULL;
-    int rc = instances__check_spec(spec, err);
-    rc = rc ? rc : instances__enter(host, spec, true, out, err);
-    if (rc)
-        return rc;
-    int status = instances__look(host, *out, NULL);
-    if (instances__is_other(*out, spec))
-        rc = error_set(err, STATUS_NOT_FOUND, "Instance not found");
-    else if (instances__alive(status))
-        rc = error_set(err, STATUS_FAILED_PRECONDITION, "Instance is running");
-    else if (status == INSTANCE_ERROR) /* its processes may still use the volume */
-        rc = error_set(err, STATUS_FAILED_PRECONDITION, "The instance's state is unknown: stop it by force first");
-    if (rc) {
-        instances__let_go(host, *out, !(*out)->fresh);
-        *out = NULL;
-    }
-    return rc;
-}
-
-void instances__let_go(struct host *host, struct instance *one, bool here)
-{
-    registry__lock(host);
-    instances__release(host, one);
-    if (!here)
-        instances__drop(host, one);
-    registry__unlock(host);
-}
-
-bool instances__wanted(struct host *host, const struct instance *one)
-{
-    registry__lock(host);
-    bool wanted = one->wanted || host->stopping;
-    registry__unlock(host);
-    return wanted;
-}
-
-void instances__leave(struct host *host, struct instance *one)
-{
-    registry__lock(host);
-    instances__release(host, one);
-    registry__unlock(host);
+    *out = add(host, key, project_of(spec), spec->name);
+    return STATUS_OK;
 }
 
 void instances__change(struct host *host, struct instance *one, int status, int64_t pid)

@@ -133,26 +133,6 @@ struct instance *instances__first(struct host *host)
     return host->registry->instances;
 }
 
-void instances__offer(struct host *host, struct instance *one, struct mark_offer *offer)
-{
-    registry__lock(host);
-    offer->pid = one->pid;
-    one->offer = offer;
-    registry__notify(host);
-    registry__unlock(host);
-}
-
-bool instances__withdraw_offer(struct host *host, struct instance *one, const struct mark_offer *offer)
-{
-    registry__lock(host);
-    const bool kept = !offer->taken;
-    if (kept) {
-        one->offer = NULL;
-    }
-    registry__unlock(host);
-    return kept;
-}
-
 int instances__look_init(struct host *host, const struct instance *one, int64_t *init_pid)
 {
     registry__lock(host);

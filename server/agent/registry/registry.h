@@ -1,9 +1,9 @@
-/* The table of this host's containers, and their locks. There are two levels. The registry lock protects the table and
- * its entries, and is held only briefly. An operation that works on a container marks its entry as busy, which keeps
- * other operations away and the entry alive. */
+/* The table of this host's containers. The registry lock protects the table and its entries, and is held only briefly.
+ * Longer work on a container is a job (host_job.h), which marks its entry as busy. */
 #ifndef COVEY_SERVER_AGENT_REGISTRY_REGISTRY_H
 #define COVEY_SERVER_AGENT_REGISTRY_REGISTRY_H
 
+#include "host_job.h"
 #include "server/agent/runtime/runtime.h"
 #include "server/agent/system/host_context.h"
 #include "statuses.h"
@@ -20,17 +20,6 @@ enum instance_status {
     INSTANCE_ERROR = 112,
 };
 
-struct instance;
-
-/* Lets others take over the busy mark of an instance that a copy needs only because it writes to a shared volume: a
- * stop, and any operation once the instance has exited or rebooted. Protected by the registry lock. */
-struct mark_offer {
-    /* Called by the operation that takes over, without the registry lock. */
-    void (*undo)(struct host *host, struct instance *one);
-    int64_t pid; /* of the instance when the offer was made */
-    bool taken;  /* the former holder must not touch the entry again */
-};
-
 struct instance {
     char *key; /* <name> or <project>_<name>; names the run-time directory */
     char *project, *name;
@@ -45,11 +34,7 @@ struct instance {
     uint64_t generation;          /* counts status changes */
     bool unsettled;               /* query the runtime: `pid` could not be watched, or a query failed */
     int64_t settle_at;            /* the earliest time for that query, in monotonic ms */
-    bool busy;                    /* an operation is working on the container */
-    struct mark_offer *offer;     /* of the busy mark, or NULL */
-    unsigned visits;              /* clients that share the busy mark to access a stopped container's files */
-    bool wanted;                  /* an operation is waiting for the visits to end */
-    bool fresh;                   /* the current operation created this entry and has not succeeded yet */
+    struct host_job *jobs;        /* that have the busy mark; NULL while the entry is idle */
     bool halted;                  /* the container stopped without a request (exit_reason.h) */
     char operation[64];           /* the operation of the last start */
     struct owners_job *owners;    /* the change of file owners that holds the busy mark, or its result; may be NULL */
@@ -110,18 +95,11 @@ void registry__notify(struct host *host);
 /* Returns the first entry, or NULL. Continue with `hh.next`. */
 struct instance *instances__first(struct host *host);
 struct instance *instances__find(struct host *host, const char *key);
-void instances__drop(struct host *host, struct instance *one);
 void instances__forget_started(struct instance *one);
 /* Sets the status and the process to watch. The watcher thread reports the changes in order. */
 void instances__set_status(struct host *host, struct instance *one, int status, int64_t pid);
 /* Marks the status as unknown. The watcher thread queries the runtime after `after_ms`. */
 void instances__unsettle(struct host *host, struct instance *one, int64_t after_ms);
-/* Waits until the entry is not busy, and marks it until instances__release(). NOT_FOUND if it was removed meanwhile. */
-int instances__take(struct host *host, struct instance *one, struct error *err);
-/* The same for the entry with this key. With `create`, adds it if there is none. */
-int instances__take_or_add(struct host *host, const InstanceSpec *spec, const char *key, bool create,
-                           struct error *err);
-void instances__release(struct host *host, struct instance *one);
 void instances__unwatch(struct host *host, struct instance *one);
 /* Whether the entry belongs to another instance of this name, or to a later copy, so that the request is outdated. */
 bool instances__is_other(const struct instance *one, const InstanceSpec *spec);
@@ -129,26 +107,6 @@ void instances__set_volume(struct instance *one, const char *volume);
 
 /* ---- without the registry lock ---- */
 
-/* Marks the container as busy until instances__leave(). With `create`, adds an entry if there is none. */
-int instances__enter(struct host *host, const InstanceSpec *spec, bool create, struct instance **out,
-                     struct error *err);
-int instances__enter_key(struct host *host, const char *key, struct instance **out, struct error *err);
-/* Like instances__enter() without `create`, but takes over a mark that is offered. */
-int instances__enter_to_stop(struct host *host, const InstanceSpec *spec, struct instance **out, struct error *err);
-void instances__leave(struct host *host, struct instance *one);
-/* The holder of the mark must not use `one` until instances__withdraw_offer() has returned true. */
-void instances__offer(struct host *host, struct instance *one, struct mark_offer *offer);
-/* Returns false if another operation has taken the mark. `one` may have been freed in that case. */
-bool instances__withdraw_offer(struct host *host, struct instance *one, const struct mark_offer *offer);
-/* For a change that must not begin after its caller has given up. Fails with CAUSE_BUSY if the instance is still busy
- * at `until_ms`, a monotonic time. */
-int instances__await_idle(struct host *host, const char *key, int64_t until_ms, struct error *err);
-/* Marks a stopped container as busy until instances__let_go(). NOT_FOUND if another instance has its name here. */
-int instances__hold(struct host *host, const InstanceSpec *spec, struct instance **out, struct error *err);
-/* Ends the busy mark, and removes the entry unless `here` is set. */
-void instances__let_go(struct host *host, struct instance *one, bool here);
-/* Whether the visits should end, because an operation is waiting or the daemon is stopping. */
-bool instances__wanted(struct host *host, const struct instance *one);
 void instances__change(struct host *host, struct instance *one, int status, int64_t pid);
 /* Returns the current status. It can change even while the entry is busy, because init may exit. `pid` may be NULL. */
 int instances__look(struct host *host, const struct instance *one, int64_t *pid);

@@ -21,7 +21,8 @@ struct owners_job {     /* protected by the registry lock */
     struct error err; /* the result, once the job has ended */
 };
 struct shift_work {
-    char *key, *progress;
+    struct host_job *job;
+    char *progress;
     json_t *in;
 };
 
@@ -41,21 +42,22 @@ static void shift_main(struct host *host, void *arg)
     free(volume);
     unlink(work->progress);
     registry__lock(host);
-    struct instance *one = instances__find(host, work->key); /* the busy mark has kept the entry */
+    struct instance *one = work->job->instance;
     one->owners->running = false;
     one->owners->err = err;
-    instances__release(host, one);
     registry__unlock(host);
-    free(work->key);
+    host_job_end(&work->job);
     free(work->progress);
     free(work);
 }
 
-/* Starts the thread, which takes over the busy mark of `one`. Takes `in`. */
-static int start_shift(struct host *host, struct instance *one, const InstanceSpec *spec, json_t *in, struct error *err)
+/* Starts the thread, which ends the job. Takes `job` and `in`. */
+static int start_shift(struct host_job *job, const InstanceSpec *spec, json_t *in, struct error *err)
 {
+    struct host *host = job->host;
+    struct instance *one = job->instance;
     struct shift_work *work = xcalloc(1, sizeof(*work));
-    *work = (struct shift_work){xstrdup(one->key), progress_path(host, one->key), in};
+    *work = (struct shift_work){job, progress_path(host, one->key), in};
     json_object_set_new(in, "progress", json_string(work->progress));
     int status = file_write_atomic(work->progress, "", 0, 0600, err);
     if (!status) {
@@ -71,10 +73,9 @@ static int start_shift(struct host *host, struct instance *one, const InstanceSp
         registry__lock(host);
         free(one->owners);
         one->owners = NULL;
-        instances__release(host, one);
         registry__unlock(host);
+        host_job_end(&work->job);
         json_decref(in);
-        free(work->key);
         free(work->progress);
         free(work);
     }
@@ -152,18 +153,20 @@ static int wait_for_end(struct host *host, const InstanceSpec *spec, const char 
 int owners__follow(struct host *host, const InstanceSpec *spec, char **progress, struct error *err)
 {
     struct error local = ERROR_INIT;
-    struct instance *one = NULL;
+    struct host_job *job = NULL;
     json_t *in = NULL;
     *progress = NULL;
     char *key = instances__key(spec->project, spec->name);
     int status = wait_for_end(host, spec, key, progress, &local);
     if (!status && !*progress && !instances__alive(instances__status(host, spec, NULL)))
         status = plan_shift(host, spec, key, &in, &local);
-    if (!status && in && !(status = instances__enter(host, spec, true, &one, &local))) {
-        if (instances__alive(instances__look(host, one, NULL))) {
-            instances__leave(host, one);
+    if (!status && in &&
+        !(status =
+              host_job_begin(host, (struct host_job_request){.kind = HOST_JOB_START, .spec = spec}, &job, &local))) {
+        if (instances__alive(instances__look(host, job->instance, NULL))) {
+            host_job_end(&job);
         } else {
-            status = start_shift(host, one, spec, in, &local);
+            status = start_shift(job, spec, in, &local);
             in = NULL;
             if (status == STATUS_OK) {
                 status = wait_for_end(host, spec, key, progress, &local);
@@ -218,8 +221,10 @@ static int resume_shift(struct host *host, struct instance *one, const char *vol
     return driver__keep_volume(volume, err);
 }
 
-int owners__finish(struct host *host, struct instance *one, const InstanceSpec *spec, struct error *err)
+int owners__finish(const struct host_job *job, const InstanceSpec *spec, struct error *err)
 {
+    struct host *host = job->host;
+    struct instance *one = job->instance;
     char *volume = NULL;
     if (instances__look(host, one, NULL) != INSTANCE_STOPPED)
         return STATUS_OK;

@@ -4,14 +4,13 @@
 
 #include "server/agent/system/specs.h"
 
-struct instance;
+struct host_job;
 
 /* Before a start: shifts the files to the map that the container will use. If *progress is set, the work continues and
  * the caller must call again; the caller frees that text. */
 int owners__follow(struct host *host, const InstanceSpec *spec, char **progress, struct error *err);
-/* Before a stopped container's files are accessed: completes a shift that a crash interrupted. The caller has marked
- * `one` as busy. Blocks. */
-int owners__finish(struct host *host, struct instance *one, const InstanceSpec *spec, struct error *err);
+/* Before a stopped container's files are accessed: completes a shift that a crash interrupted. Blocks. */
+int owners__finish(const struct host_job *job, const InstanceSpec *spec, struct error *err);
 /* Interrupts all shifts. The container's next start resumes its shift. */
 void owners__stop_all(struct host *host);
 

@@ -5,6 +5,7 @@
 #include "owners.h"
 #include "proto/core/passing.h"
 #include "proto/rpc/rpc.h"
+#include "server/agent/registry/registry.h"
 #include "server/agent/runtime/abilities.h"
 #include "server/agent/runtime/unsettled_move.h"
 #include "server/agent/system/step.h"
@@ -37,27 +38,41 @@ static bool thaw_instance(struct host *host, const char *key, const char *mark)
     return status == STATUS_OK;
 }
 
-int quiesce__begin(struct host *host, const InstanceSpec *spec, struct quiesce *out, struct error *err)
+/* A failure to thaw must not keep the instance from being killed. The marker must not outlive the paused run. */
+static void undo_pause(struct host *host, const struct instance *one)
 {
-    *out = (struct quiesce){.host = host, .consistency = ""};
-    if (instances__check_spec(spec, err) != STATUS_OK ||
-        instances__enter(host, spec, true, &out->one, err) != STATUS_OK) {
+    AUTO(free_memory) char *mark = mark_path(host, one->key);
+    if (access(mark, F_OK) == 0 &&
+        (instances__look(host, one, NULL) == INSTANCE_STOPPED || !thaw_instance(host, one->key, mark))) {
+        unlink(mark);
+    }
+}
+
+int quiesce__begin_in(struct host_job *job, const InstanceSpec *spec, struct quiesce *out, struct error *err)
+{
+    struct host *host = job->host;
+    if (owners__finish(job, spec, err) != STATUS_OK) {
         return (int)err->code;
     }
-    out->known = !out->one->fresh;
-    if (instances__is_other(out->one, spec)) {
-        quiesce__end(out);
-        return error_set(err, STATUS_NOT_FOUND, "Instance not found");
-    }
-    if (owners__finish(host, out->one, spec, err) != STATUS_OK) {
-        quiesce__end(out);
-        return (int)err->code;
-    }
+    *out = (struct quiesce){.host = host, .job = job, .one = job->instance, .consistency = ""};
     const int now = instances__look(host, out->one, NULL);
     if (instances__alive(now) && out->one->runtime->capture != NULL) {
         out->consistency = CONSISTENCY_CRASH;
         out->capture = now != INSTANCE_FROZEN ? out->one->runtime->capture : NULL;
     }
+    return STATUS_OK;
+}
+
+int quiesce__begin(struct host *host, struct host_job_request request, struct quiesce *out, struct error *err)
+{
+    AUTO(host_job_end) struct host_job *job = NULL;
+    *out = (struct quiesce){.host = host, .consistency = ""};
+    if (host_job_begin(host, request, &job, err) != STATUS_OK ||
+        quiesce__begin_in(job, request.spec, out, err) != STATUS_OK) {
+        return (int)err->code;
+    }
+    out->owns_job = true;
+    job = NULL;
     return STATUS_OK;
 }
 
@@ -213,6 +228,7 @@ int quiesce__pause(struct quiesce *quiesce, struct error *err)
     if (now == INSTANCE_ERROR) {
         return error_set(err, STATUS_FAILED_PRECONDITION, "The instance's state is unknown: stop it by force first");
     }
+    quiesce->has_processes = init_pid > 0;
     if (instances__alive(now) && now != INSTANCE_FROZEN && pause_instance(quiesce, init_pid, err) != STATUS_OK) {
         return (int)err->code;
     }
@@ -226,10 +242,17 @@ void quiesce__resume(struct quiesce *quiesce)
     if (quiesce->holds && !quiesce->capture->is_frozen(&quiesce->hold)) {
         quiesce->consistency = CONSISTENCY_CRASH;
     }
-    if (quiesce->mark != NULL) {
-        thaw_instance(quiesce->host, quiesce->one->key, quiesce->mark);
-        forget_mark(quiesce);
+    const bool was_killed = quiesce->job != NULL && host_job_was_interrupted(quiesce->job);
+    if (was_killed && quiesce->has_processes) { /* a kill thaws them, and some may write before they die */
+        quiesce->consistency = CONSISTENCY_NONE;
     }
+    quiesce->has_processes = false;
+    if (quiesce->mark != NULL && was_killed) {
+        undo_pause(quiesce->host, quiesce->one);
+    } else if (quiesce->mark != NULL) {
+        thaw_instance(quiesce->host, quiesce->one->key, quiesce->mark);
+    }
+    forget_mark(quiesce);
     release_guest(quiesce);
     if (quiesce->copies) {
         try_removing_copies(quiesce->host, quiesce->one->key);
@@ -249,31 +272,20 @@ bool quiesce__notice_stop(struct quiesce *quiesce)
     return true;
 }
 
-/* A failure to thaw must not keep the instance from being killed. The marker must not outlive the paused run. */
-static void undo_pause(struct host *host, struct instance *one)
-{
-    char *mark = mark_path(host, one->key);
-    if (access(mark, F_OK) == 0 &&
-        (instances__look(host, one, NULL) == INSTANCE_STOPPED || !thaw_instance(host, one->key, mark))) {
-        unlink(mark);
-    }
-    free(mark);
-}
-
 void quiesce__offer(struct quiesce *quiesce)
 {
-    covey_assert(!quiesce->copies && !quiesce->holds);
-    quiesce->offer = (struct mark_offer){.undo = undo_pause};
-    instances__offer(quiesce->host, quiesce->one, &quiesce->offer);
+    covey_assert(quiesce->owns_job && !quiesce->copies && !quiesce->holds);
+    host_job_offer(quiesce->job, undo_pause);
 }
 
 bool quiesce__reclaim(struct quiesce *quiesce)
 {
-    if (quiesce->one != NULL && !instances__withdraw_offer(quiesce->host, quiesce->one, &quiesce->offer)) {
+    if (quiesce->job != NULL && !host_job_reclaim(quiesce->job)) {
         forget_mark(quiesce);
+        host_job_end(&quiesce->job);
         *quiesce = (struct quiesce){0};
     }
-    return quiesce->one != NULL;
+    return quiesce->job != NULL;
 }
 
 void quiesce__end(struct quiesce *quiesce)
@@ -282,14 +294,16 @@ void quiesce__end(struct quiesce *quiesce)
         return;
     }
     quiesce__resume(quiesce);
-    instances__let_go(quiesce->host, quiesce->one, quiesce->known);
+    if (quiesce->owns_job) {
+        host_job_end(&quiesce->job);
+    }
     *quiesce = (struct quiesce){0};
 }
 
-int quiesce__begin_paused(struct host *host, const InstanceSpec *spec, struct quiesce *out, struct error *err)
+int quiesce__begin_paused(struct host *host, struct host_job_request request, struct quiesce *out, struct error *err)
 {
     struct error why = ERROR_INIT;
-    if (quiesce__begin(host, spec, out, err) != STATUS_OK) {
+    if (quiesce__begin(host, request, out, err) != STATUS_OK) {
         return (int)err->code;
     }
     quiesce__freeze_guest(out);
@@ -299,6 +313,14 @@ int quiesce__begin_paused(struct host *host, const InstanceSpec *spec, struct qu
     quiesce__end(out);
     *err = why;
     return (int)err->code;
+}
+
+int quiesce__check_consistency(const char *consistency, struct error *err)
+{
+    return str_eq(consistency, CONSISTENCY_NONE)
+               ? error_set(err, STATUS_ABORTED,
+                           "The instance was stopped by force while it was being copied: try again")
+               : STATUS_OK;
 }
 
 /* ---- after a crash ---- */

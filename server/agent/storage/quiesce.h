@@ -5,26 +5,27 @@
 #ifndef COVEY_SERVER_AGENT_STORAGE_QUIESCE_H
 #define COVEY_SERVER_AGENT_STORAGE_QUIESCE_H
 
-#include "server/agent/registry/registry.h"
+#include "server/agent/registry/host_job.h"
 #include "server/agent/runtime/capture.h"
-
-struct rpc_call;
 
 struct quiesce {
     struct host *host;
-    struct instance *one;
+    struct host_job *job;
+    struct instance *one; /* the job's */
+    bool owns_job;
     char *mark;                            /* the marker file, if the instance was paused for this */
-    bool known;                            /* the registry had the instance before */
+    bool has_processes;                    /* it is a container that was running or frozen at quiesce__pause() */
     bool stopped;                          /* it has stopped meanwhile, although the registry may not know yet */
     const struct runtime_capture *capture; /* NULL unless it is a machine that runs */
     bool copies, holds;
     struct runtime_hold hold;
-    struct mark_offer offer;
     const char *consistency; /* of what was read until quiesce__resume() (server/model/consistency.h) */
 };
 
-/* Marks the instance as busy until quiesce__end(). */
-int quiesce__begin(struct host *host, const InstanceSpec *spec, struct quiesce *out, struct error *err);
+/* Begins a HOST_JOB_COPY or HOST_JOB_PAUSE, which lasts until quiesce__end(). */
+int quiesce__begin(struct host *host, struct host_job_request request, struct quiesce *out, struct error *err);
+/* The same within a job that the caller has, and ends itself. */
+int quiesce__begin_in(struct host_job *job, const InstanceSpec *spec, struct quiesce *out, struct error *err);
 
 /* Only with `capture`: begins to copy the disk of one of the machine's volumes into the empty disk of `target`. */
 int quiesce__copy_disk(struct quiesce *quiesce, const char *volume, const char *target, struct error *err);
@@ -37,14 +38,15 @@ void quiesce__freeze_guest(struct quiesce *quiesce);
 void quiesce__flush_guest(struct quiesce *quiesce);
 /* Stops the instance's processes or CPUs. The copies of its disks are complete then. */
 int quiesce__pause(struct quiesce *quiesce, struct error *err);
-/* Undoes the steps above. The copies are closed, and show the instant of the pause. Can be repeated. */
+/* Undoes the steps above. The copies are closed, and show the instant of the pause. Can be repeated. The
+ * consistency becomes CONSISTENCY_NONE if a forced stop has ended the pause of a container. */
 void quiesce__resume(struct quiesce *quiesce);
 
 /* After a failure: returns whether the machine has stopped. The steps can then be repeated as for a stopped one. */
 bool quiesce__notice_stop(struct quiesce *quiesce);
 
-/* Lets a stop take the instance, and end its pause. Only directly after quiesce__begin() or quiesce__pause(), without
- * the other steps. The struct must not move, and the next step must be quiesce__reclaim(). */
+/* Lets a stop take the instance, and end its pause. Only for HOST_JOB_PAUSE, directly after quiesce__begin() or
+ * quiesce__pause() and without the other steps. The next step must be quiesce__reclaim(). */
 void quiesce__offer(struct quiesce *quiesce);
 /* Returns false, and zeroes the struct, if another operation has taken the instance. It may have run since then. */
 bool quiesce__reclaim(struct quiesce *quiesce);
@@ -53,7 +55,10 @@ bool quiesce__reclaim(struct quiesce *quiesce);
 void quiesce__end(struct quiesce *quiesce);
 
 /* quiesce__begin(), quiesce__freeze_guest() and quiesce__pause(). Needs quiesce__end() only after a success. */
-int quiesce__begin_paused(struct host *host, const InstanceSpec *spec, struct quiesce *out, struct error *err);
+int quiesce__begin_paused(struct host *host, struct host_job_request request, struct quiesce *out, struct error *err);
+
+/* For the copy of a root that cannot be listed as inconsistent: fails if it is. */
+int quiesce__check_consistency(const char *consistency, struct error *err);
 
 /* At startup: undoes what the previous daemon has left. */
 void quiesce__recover(struct host *host);

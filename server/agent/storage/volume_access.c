@@ -190,13 +190,18 @@ static int read_volume(struct host *host, const VolumeSpec *spec, bool freeze,
     struct opened_volume volume;
     struct quiesce quiesce = {0};
     struct volume_reading reading = {0};
-    const bool ready = volume__open_existing(host, spec, VOLUME_FILES, &volume, err) == STATUS_OK &&
-                       volume__check_files(&volume, err) == STATUS_OK &&
-                       (!freeze || !volume__is_root(spec) ||
-                        quiesce__begin_paused(host, &volume.instance, &quiesce, err) == STATUS_OK) &&
-                       volumes__read_begin(volume.path, &reading, err) == STATUS_OK;
-    const int status = ready ? use(ud, volume.path, err) : (int)err->code;
+    const struct host_job_request request = {.kind = HOST_JOB_COPY, .spec = &volume.instance};
+    const bool ready =
+        volume__open_existing(host, spec, VOLUME_FILES, &volume, err) == STATUS_OK &&
+        volume__check_files(&volume, err) == STATUS_OK &&
+        (!freeze || !volume__is_root(spec) || quiesce__begin_paused(host, request, &quiesce, err) == STATUS_OK) &&
+        volumes__read_begin(volume.path, &reading, err) == STATUS_OK;
+    int status = ready ? use(ud, volume.path, err) : (int)err->code;
     volumes__read_end(&reading);
+    quiesce__resume(&quiesce);
+    if (status == STATUS_OK) {
+        status = quiesce__check_consistency(quiesce.consistency, err);
+    }
     quiesce__end(&quiesce);
     volume__close(&volume);
     return status;

@@ -19,7 +19,7 @@ enum {
     HELPER_SHIFT_MS_MAX = 14 * 24 * 60 * 60 * 1000, /* the helper exits when it makes no progress */
     HELPER_ANSWER_BYTES_MAX = 8 << 20,
 
-    HOST_BUSY_WAIT_MS = 90 * 1000, /* how long an operation waits for another on the same container */
+    HOST_BUSY_WAIT_MS = 90 * 1000, /* the longest wait of a job or a visit for another, unless it names one */
     HOST_INSTANCES_MAX = 20000,
     HOST_WATCHERS_MAX = 64,   /* WatchInstances streams */
     HOST_WAIT_SLICE_MS = 500, /* between checks whether a waiting call was cancelled */

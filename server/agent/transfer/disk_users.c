@@ -94,7 +94,8 @@ static int use_paused(void *ud, const char *path, struct error *err)
     struct quiesce quiesce = {0};
     arena_init(&arena);
     const InstanceSpec *writer = disk_users__find_writer(read->host, read->volume, path, &arena);
-    int status = writer != NULL ? quiesce__begin_paused(read->host, writer, &quiesce, err) : STATUS_OK;
+    const struct host_job_request request = {.kind = HOST_JOB_COPY, .spec = writer};
+    int status = writer != NULL ? quiesce__begin_paused(read->host, request, &quiesce, err) : STATUS_OK;
     if (status == STATUS_OK) {
         status = use_unchanged(read, path, &arena, err);
     }

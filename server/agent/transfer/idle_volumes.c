@@ -22,18 +22,6 @@ static bool is_attached(struct host *host, const char *path)
     return attached;
 }
 
-/* Access to the files of a stopped instance attaches no volumes. */
-static bool any_instance_busy(struct host *host)
-{
-    registry__lock(host);
-    const struct instance *one = instances__first(host);
-    while (one != NULL && !one->unsettled && !(one->busy && one->visits == 0)) {
-        one = one->hh.next;
-    }
-    registry__unlock(host);
-    return one != NULL;
-}
-
 static void unlock_main(struct host *host, void *unused)
 {
     const int64_t before_ms = host->transfers->idle_before_ms;
@@ -46,7 +34,8 @@ void idle_volumes__tick(struct host *host)
 {
     struct transfers *transfers = host->transfers;
     const int64_t before_ms = time_mono_ms() - IDLE_MS;
-    if (atomic_load(&transfers->unlocking) || !shared_uses__any_idle(host, before_ms) || any_instance_busy(host)) {
+    if (atomic_load(&transfers->unlocking) || !shared_uses__any_idle(host, before_ms) ||
+        host_jobs_may_use_volumes(host)) {
         return;
     }
     transfers->idle_before_ms = before_ms;
@@ -58,7 +47,7 @@ void idle_volumes__tick(struct host *host)
 
 void idle_volumes__stop(struct host *host)
 {
-    if (!storage__goes_down(host) || any_instance_busy(host)) {
+    if (!storage__goes_down(host) || host_jobs_may_use_volumes(host)) {
         return;
     }
     const int64_t began_ms = time_mono_ms();

@@ -116,9 +116,11 @@ static int list_leases(struct host *host, const InstanceSpec *spec, struct arena
 static int describe_machine(struct rpc_call *call, const LiveMove *request,
                             Covey__Internal__V1__MachineHardware **response, struct error *err, void *ud)
 {
+    AUTO(host_job_end) struct host_job *job = NULL;
     const char *layout = NULL;
     if (check_move(request, err) != STATUS_OK ||
-        machine_move__describe(ud, request->spec, rpc_arena(call), &layout, err) != STATUS_OK) {
+        host_job_begin(ud, (struct host_job_request){.spec = request->spec, .call = call}, &job, err) != STATUS_OK ||
+        machine_move__describe(job, rpc_arena(call), &layout, err) != STATUS_OK) {
         return (int)err->code;
     }
     *response = arena_alloc(rpc_arena(call), sizeof **response);

@@ -271,7 +271,7 @@ static bool is_current(const json_t *record, bool switched)
 }
 
 /* The source's volumes may stay as a replica. The other copy is complete, so a failure here changes nothing. */
-static int discard_copy(const struct part_owner *machine, struct instance *one, bool is_source, struct error *err)
+static int discard_copy(const struct part_owner *machine, const struct host_job *job, bool is_source, struct error *err)
 {
     const struct runtime_live_move *runtime = machine_move__runtime(machine->host);
     if (is_source) {
@@ -280,10 +280,10 @@ static int discard_copy(const struct part_owner *machine, struct instance *one, 
         runtime->flush_devices(machine, ERROR_IGNORED);
         json_decref(disks);
     }
-    if (instances__kill_busy(machine->host, one, err) != STATUS_OK) {
+    if (instances__kill(job, err) != STATUS_OK) {
         return (int)err->code;
     }
-    return unsettled_move__remove(machine->host, one->key, err);
+    return unsettled_move__remove(machine->host, machine->key, err);
 }
 
 /* The record is read while the entry is busy, because the same decision may arrive twice. */
@@ -291,10 +291,12 @@ static int apply_decision(const struct part_owner *machine, const InstanceSpec *
                           struct error *err)
 {
     struct host *host = machine->host;
-    struct instance *one = NULL;
-    if (instances__enter(host, spec, true, &one, err) != STATUS_OK) {
+    AUTO(host_job_end) struct host_job *job = NULL;
+    if (host_job_begin(host, (struct host_job_request){.kind = HOST_JOB_CREATE, .spec = spec}, &job, err) !=
+        STATUS_OK) {
         return (int)err->code;
     }
+    struct instance *one = job->instance;
     json_t *record = read_record(machine, move);
     int status = STATUS_OK;
     if (record != NULL && is_current(record, switched)) {
@@ -303,9 +305,8 @@ static int apply_decision(const struct part_owner *machine, const InstanceSpec *
             publish_status(host, one, was_paused(record));
         }
     } else if (record != NULL) {
-        status = discard_copy(machine, one, switched, err);
+        status = discard_copy(machine, job, switched, err);
     }
-    instances__let_go(host, one, !one->fresh);
     json_decref(record);
     return status;
 }

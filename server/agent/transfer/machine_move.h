@@ -4,6 +4,7 @@
 #ifndef COVEY_SERVER_AGENT_TRANSFER_MACHINE_MOVE_H
 #define COVEY_SERVER_AGENT_TRANSFER_MACHINE_MOVE_H
 
+#include "server/agent/registry/host_job.h"
 #include "server/agent/system/specs.h"
 
 struct machine_progress {
@@ -24,8 +25,7 @@ struct machine_sending {
 };
 
 /* On the source: returns the machine's hardware as text in `arena`. FAILED_PRECONDITION if it cannot move. */
-int machine_move__describe(struct host *host, const InstanceSpec *spec, struct arena *arena, const char **layout,
-                           struct error *err);
+int machine_move__describe(const struct host_job *job, struct arena *arena, const char **layout, struct error *err);
 /* On the target: starts a QEMU that waits for the machine, which then has the status Frozen here. The volumes of `spec`
  * must exist. The root disk and all writable block volumes must have the source's sizes, and are overwritten unless
  * both sides share them. */

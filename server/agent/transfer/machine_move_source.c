@@ -39,16 +39,10 @@ struct sender {
     int64_t mark, marked_at, report_at; /* the last progress, and its time; the time of the next report */
 };
 
-int machine_move__describe(struct host *host, const InstanceSpec *spec, struct arena *arena, const char **layout,
-                           struct error *err)
+int machine_move__describe(const struct host_job *job, struct arena *arena, const char **layout, struct error *err)
 {
-    struct instance *one = NULL;
     json_t *object = NULL;
-    if (instances__check_spec(spec, err) != STATUS_OK || instances__enter(host, spec, false, &one, err) != STATUS_OK) {
-        return (int)err->code;
-    }
-    const int status = machine_move__runtime(host)->describe(host, one->key, &object, err);
-    instances__leave(host, one);
+    const int status = machine_move__runtime(job->host)->describe(job->host, job->instance->key, &object, err);
     char *text = json_dumps(object, JSON_COMPACT);
     *layout = arena_strdup(arena, text != NULL ? text : "");
     free(text);
@@ -446,10 +440,11 @@ static int send_to_pool(struct sender *sender, struct error *err)
 static int write_record(const struct sender *sender, struct error *err)
 {
     struct host *host = sender->work.machine.host;
-    struct instance *one = NULL;
-    if (instances__enter(host, sender->sending->spec, false, &one, err) != STATUS_OK) {
+    AUTO(host_job_end) struct host_job *job = NULL;
+    if (host_job_begin(host, (struct host_job_request){.spec = sender->sending->spec}, &job, err) != STATUS_OK) {
         return (int)err->code;
     }
+    const struct instance *one = job->instance;
     const int power = instances__look(host, one, NULL);
     json_object_set_new(sender->record, "paused", json_boolean(power == INSTANCE_FROZEN));
     int status = power == INSTANCE_RUNNING || power == INSTANCE_FROZEN
@@ -458,7 +453,6 @@ static int write_record(const struct sender *sender, struct error *err)
     if (status == STATUS_OK) {
         status = unsettled_move__write(host, one->key, sender->record, err);
     }
-    instances__leave(host, one);
     return status;
 }
 

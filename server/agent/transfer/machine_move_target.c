@@ -30,10 +30,18 @@ static int begin_waiting(const struct runtime_start *start, void *ud, struct err
 static int start_waiting(const struct move_work *work, const InstanceSpec *spec, const json_t *layout,
                          struct arena *arena, Covey__Internal__V1__StartInstanceResponse **out, struct error *err)
 {
+    AUTO(host_job_end) struct host_job *job = NULL;
+    AUTO(free_memory) char *progress = NULL;
+    if (instances__begin_start(work->machine.host, spec, NULL, &job, &progress, err) != STATUS_OK) {
+        return (int)err->code;
+    }
+    if (job == NULL) { /* only a container's root takes time to prepare */
+        return error_set(err, STATUS_INVALID_ARGUMENT, "Only virtual machines can move live");
+    }
     json_t *record = json_pack("{s:s, s:s, s:b}", "move", work->move, "role", MOVE_TARGET, "paused",
                                json_is_true(json_object_get(layout, "paused")));
     const struct runtime_arrival arrival = {layout, true, work->move, begin_waiting, record};
-    const int status = instances__start_from(work->machine.host, spec, &arrival, arena, out, err);
+    const int status = instances__start(job, spec, &arrival, arena, out, err);
     json_decref(record);
     if (status == STATUS_OK) { /* if this QEMU exits, no machine has crashed */
         exit_reason__record_stop(work->machine.host, work->machine.key);

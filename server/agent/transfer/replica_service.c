@@ -112,10 +112,10 @@ static int hold_part(struct host *host, struct hold_part *part, struct error *er
     return STATUS_OK;
 }
 
-static int hold_frozen(const struct hold *hold, const char *consistency, struct rpc_call *call, struct error *err)
+static int hold_frozen(const struct hold *hold, const struct quiesce *quiesce, struct rpc_call *call, struct error *err)
 {
     Covey__Internal__V1__SnapshotVolumeResponse begun = COVEY__INTERNAL__V1__SNAPSHOT_VOLUME_RESPONSE__INIT;
-    begun.consistency = (char *)consistency;
+    begun.consistency = (char *)quiesce->consistency;
     const int64_t until_ms = time_mono_ms() + HOLD_MS_MIN + hold->bytes / HOLD_BYTES_PER_MS;
     for (size_t i = 0; i < hold->count; i++) {
         if (hold_part(hold->host, &hold->parts[i], err) != STATUS_OK) {
@@ -126,7 +126,7 @@ static int hold_frozen(const struct hold *hold, const char *consistency, struct 
     if (rpc_send(call, &begun.base, err) != STATUS_OK) {
         return (int)err->code;
     }
-    while (!rpc_call_cancelled(call) && !hold->host->stopping && time_mono_ms() < until_ms) {
+    while (!rpc_call_cancelled(call) && !host_job_is_wanted(quiesce->job) && time_mono_ms() < until_ms) {
         usleep(HOLD_POLL_MS * 1000);
     }
     return STATUS_OK;
@@ -142,10 +142,11 @@ static int hold_volumes(struct rpc_call *call, const SnapshotRequest *request,
     const char *full_pool = status == STATUS_OK ? find_full_pool(&hold) : NULL;
     if (full_pool != NULL) {
         const InstanceSpec *instance = &hold.parts[0].volume.instance;
+        const struct host_job_request pause = {.kind = HOST_JOB_PAUSE, .spec = instance, .call = call};
         const bool frozen =
-            exclude_clients(&hold, err) == STATUS_OK && quiesce__begin_paused(ud, instance, &quiesce, err) == STATUS_OK;
+            exclude_clients(&hold, err) == STATUS_OK && quiesce__begin_paused(ud, pause, &quiesce, err) == STATUS_OK;
         disk_users__report_long_pause(instance, full_pool, frozen && quiesce.capture != NULL);
-        status = frozen ? hold_frozen(&hold, quiesce.consistency, call, err) : (int)err->code;
+        status = frozen ? hold_frozen(&hold, &quiesce, call, err) : (int)err->code;
         disk_users__report_long_pause(instance, full_pool, false);
     }
     for (size_t i = 0; i < hold.count; i++) { /* before the thaw: a volume that is still held has not changed */

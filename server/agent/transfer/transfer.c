@@ -148,12 +148,11 @@ static Covey__Internal__V1__VolumeSpec root_of(const InstanceSpec *spec)
 
 int transfer__fetch(struct host *host, const InstanceSpec *spec, struct rpc_call *call, struct error *err)
 {
-    struct instance *one = NULL;
+    AUTO(host_job_end) struct host_job *job = NULL;
     char *volume = NULL;
-    int rc = instances__hold(host, spec, &one, err);
+    int rc = host_job_begin(host, (struct host_job_request){.kind = HOST_JOB_ROOT, .spec = spec, .call = call}, &job, err);
     if (rc)
         return rc;
-    bool known = !one->fresh;
     rc = volumes__root(host, spec, &volume, err);
     if (!rc && access(volume, F_OK) < 0)
         rc = error_set(err, STATUS_NOT_FOUND, "This member has no volume of instance \"%s\"", spec->name);
@@ -161,13 +160,12 @@ int transfer__fetch(struct host *host, const InstanceSpec *spec, struct rpc_call
         const VolumeSpec root = root_of(spec);
         rc = volume__check_files(&(struct opened_volume){.spec = &root, .path = volume}, err);
     }
-    rc = rc ? rc : owners__finish(host, one, spec, err);
+    rc = rc ? rc : owners__finish(job, spec, err);
     logs__adopt(host, spec);
     struct error why = ERROR_INIT; /* a move must not fail for a log */
     if (!rc && send_logs(host, spec, call, &why))
         log_warn("instance.logs", "instance=%s error=\"%s\"", spec->name, why.text);
     rc = rc ? rc : send_volume(host, volume, call, err);
-    instances__let_go(host, one, known);
     free(volume);
     malloc_trim(0);
     return rc;

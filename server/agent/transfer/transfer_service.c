@@ -97,13 +97,13 @@ static int delete_volume(struct rpc_call *call, const VolumeSpec *request, Covey
 static int resize_volume(struct rpc_call *call, const VolumeSpec *request, Covey__V1__Empty **response,
                          struct error *err, void *ud)
 {
-    return volumes__resize_attached(ud, request, err);
+    return volumes__resize_attached(ud, request, call, err);
 }
 
 static int release_volume(struct rpc_call *call, const VolumeSpec *request, Covey__V1__Empty **response,
                           struct error *err, void *ud)
 {
-    return volumes__release(ud, request, err);
+    return volumes__release(ud, request, call, err);
 }
 
 static int get_volume_usage(struct rpc_call *call, const VolumeSpec *request,
@@ -131,7 +131,7 @@ static int snapshot_machine(struct rpc_call *call, const Covey__Internal__V1__Sn
 static int restore_volume(struct rpc_call *call, const Covey__Internal__V1__RestoreVolumeRequest *request,
                           Covey__V1__Empty **response, struct error *err, void *ud)
 {
-    return volumes__restore(ud, request, err);
+    return volumes__restore(ud, request, call, err);
 }
 
 static int copy_volume(struct rpc_call *call, const Covey__Internal__V1__CopyVolumeRequest *request,

@@ -237,13 +237,14 @@ static int replace_with_snapshot(struct host *host, const struct opened_volume *
 
 /* The volume keeps its current backup.yaml. */
 static int restore_opened(struct host *host, const struct opened_volume *volume, const struct opened_volume *snapshot,
-                          struct error *err)
+                          struct rpc_call *call, struct error *err)
 {
-    struct instance *one = NULL;
+    AUTO(host_job_end) struct host_job *job = NULL;
+    const struct host_job_request request = {.kind = HOST_JOB_ROOT, .spec = &volume->instance, .call = call};
     if (snapshot->spec->kind != COVEY__INTERNAL__V1__VOLUME_KIND__VOLUME_SNAPSHOT) {
         return error_set(err, STATUS_INVALID_ARGUMENT, "The source of a restore must be a snapshot");
     }
-    if (volume__is_root(volume->spec) && instances__hold(host, &volume->instance, &one, err) != STATUS_OK) {
+    if (volume__is_root(volume->spec) && host_job_begin(host, request, &job, err) != STATUS_OK) {
         return (int)err->code;
     }
     struct buf description = {0};
@@ -257,19 +258,17 @@ static int restore_opened(struct host *host, const struct opened_volume *volume,
         log_info("volume.describe", "volume=%s text=\"%s\"", volume->spec->id, why.text);
     }
     buf_free(&description);
-    if (one != NULL) {
-        instances__let_go(host, one, !one->fresh);
-    }
     return status;
 }
 
-int volumes__restore(struct host *host, const Covey__Internal__V1__RestoreVolumeRequest *request, struct error *err)
+int volumes__restore(struct host *host, const Covey__Internal__V1__RestoreVolumeRequest *request, struct rpc_call *call,
+                     struct error *err)
 {
     struct opened_volume volume;
     struct opened_volume snapshot = {0};
     const bool opened = volume__open_existing(host, request->volume, VOLUME_DIRECTORY, &volume, err) == STATUS_OK &&
                         volume__open_existing(host, request->snapshot, VOLUME_FILES, &snapshot, err) == STATUS_OK;
-    const int status = opened ? restore_opened(host, &volume, &snapshot, err) : (int)err->code;
+    const int status = opened ? restore_opened(host, &volume, &snapshot, call, err) : (int)err->code;
     volume__close(&volume);
     volume__close(&snapshot);
     return status;
@@ -321,7 +320,9 @@ int volumes__copy_instance(struct host *host, const VolumeSpec *from, const Volu
                                                                                                     : make_instance,
                                           .ud = &(struct new_instance){host, spec},
                                           .owner = spec};
-        status = capture__one(part, &(const char *){NULL}, err);
+        const char *consistency = "";
+        status = capture__one(part, &consistency, err) == STATUS_OK ? quiesce__check_consistency(consistency, err)
+                                                                    : (int)err->code;
     }
     pool__close(&pool);
     volume__close(&source);

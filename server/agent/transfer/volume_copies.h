@@ -16,7 +16,8 @@ int volumes__snapshot_frozen(struct host *host, const Covey__Internal__V1__Snaps
                              struct error *err);
 int volumes__snapshot_machine(struct host *host, const Covey__Internal__V1__SnapshotMachineRequest *request,
                               struct rpc_call *call, struct error *err);
-int volumes__restore(struct host *host, const Covey__Internal__V1__RestoreVolumeRequest *request, struct error *err);
+int volumes__restore(struct host *host, const Covey__Internal__V1__RestoreVolumeRequest *request, struct rpc_call *call,
+                     struct error *err);
 int volumes__copy(struct host *host, const Covey__Internal__V1__CopyVolumeRequest *request, struct error *err);
 /* Creates an instance whose root is a copy of a root or a snapshot. `like` is the root that it replaces, or NULL for a
  * new or moving instance. */

@@ -13,8 +13,6 @@
 #include "server/agent/storage/volumes.h"
 #include "server/agent/system/host_context.h"
 
-enum { RESIZE_BUSY_WAIT_MS = 20 * 1000 /* well below the deadline of the leader's call */ };
-
 static int delete_opened(struct host *host, const struct opened_volume *volume, struct error *err)
 {
     if (volume__is_root(volume->spec)) {
@@ -60,19 +58,25 @@ static int release_unused(const struct pool *pool, const char *path, struct erro
     return status;
 }
 
-static int release_located(struct host *host, const struct opened_volume *volume, struct error *err)
+static int release_located(struct host *host, const struct opened_volume *volume, struct rpc_call *call,
+                           struct error *err)
 {
     if (volume->pool.driver->volume_release == NULL) {
         return error_set(err, STATUS_FAILED_PRECONDITION, "Storage pool \"%s\" is not shared between members",
                          volume->spec->pool->name);
     }
-    if (volume__is_root(volume->spec)) {
-        return instances__give_away(host, &volume->instance, &volume->pool, volume->path, err);
+    if (!volume__is_root(volume->spec)) {
+        return release_unused(&volume->pool, volume->path, err);
     }
-    return release_unused(&volume->pool, volume->path, err);
+    AUTO(host_job_end) struct host_job *job = NULL;
+    const struct host_job_request request = {.kind = HOST_JOB_ROOT, .spec = &volume->instance, .call = call};
+    if (host_job_begin(host, request, &job, err) != STATUS_OK) {
+        return (int)err->code;
+    }
+    return instances__give_away(job, &volume->instance, &volume->pool, volume->path, err);
 }
 
-int volumes__release(struct host *host, const VolumeSpec *spec, struct error *err)
+int volumes__release(struct host *host, const VolumeSpec *spec, struct rpc_call *call, struct error *err)
 {
     if (volume_visits__end_all(host, spec->id, err) != STATUS_OK) {
         return (int)err->code;
@@ -80,33 +84,22 @@ int volumes__release(struct host *host, const VolumeSpec *spec, struct error *er
     struct opened_volume volume;
     int status = volume__locate(host, spec, &volume, err);
     if (status == STATUS_OK) {
-        status = release_located(host, &volume, err);
+        status = release_located(host, &volume, call, err);
     }
     volume__close(&volume);
     return status;
 }
 
-static int grow_in_machines(struct host *host, const VolumeSpec *spec, struct growth_step step, struct error *err)
+int volumes__resize_attached(struct host *host, const VolumeSpec *spec, struct rpc_call *call, struct error *err)
 {
     if (!spec->block) {
-        return STATUS_OK;
+        return volumes__resize(host, spec, err);
     }
-    struct opened_volume volume;
-    int status = volume__locate(host, spec, &volume, err);
-    if (status == STATUS_OK) {
-        status = disk_growth__volume(host, volume.path, step, err);
-    }
-    volume__close(&volume);
-    return status;
-}
-
-int volumes__resize_attached(struct host *host, const VolumeSpec *spec, struct error *err)
-{
-    const struct growth_step before = {.admit = true, .until_ms = time_mono_ms() + RESIZE_BUSY_WAIT_MS};
-    if (grow_in_machines(host, spec, before, err) != STATUS_OK || volumes__resize(host, spec, err) != STATUS_OK) {
+    AUTO(volume__close) struct opened_volume volume;
+    if (volume__locate(host, spec, &volume, err) != STATUS_OK) {
         return (int)err->code;
     }
-    return grow_in_machines(host, spec, (struct growth_step){.admit = false}, err);
+    return disk_growth__resize_volume(host, spec, volume.path, call, err);
 }
 
 int volumes__usage(struct host *host, const VolumeSpec *spec, struct arena *arena,

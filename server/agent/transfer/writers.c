@@ -11,7 +11,6 @@
 
 enum {
     HOLD_WAIT_MS_MAX = 30 * 60 * 1000, /* an instance may be busy with another copy */
-    CANCEL_CHECK_MS = 1000,
 };
 
 struct watched_volume {
@@ -100,31 +99,14 @@ static int check_call(const struct writers *writers, struct error *err)
                : STATUS_OK;
 }
 
-/* Another operation can take the instance between the two steps. */
-static int await_and_mark(const struct writers *writers, const struct writer *writer, int64_t until_ms,
-                          struct quiesce *out, struct error *err)
-{
-    while (check_call(writers, err) == STATUS_OK) {
-        struct error why = ERROR_INIT;
-        const int64_t check_ms = time_mono_ms() + CANCEL_CHECK_MS;
-        if (instances__await_idle(writers->host, writer->key, check_ms < until_ms ? check_ms : until_ms, &why) ==
-                STATUS_OK &&
-            quiesce__begin(writers->host, writer->spec, out, &why) == STATUS_OK) {
-            return STATUS_OK;
-        }
-        if (why.cause != CAUSE_BUSY || time_mono_ms() >= until_ms) {
-            *err = why;
-            break;
-        }
-    }
-    return (int)err->code;
-}
-
 static void hold_writer(struct writers *writers, const struct writer *writer, int64_t until_ms)
 {
     struct held_writer *held = xmalloc(sizeof *held);
     struct error err = ERROR_INIT;
-    if (await_and_mark(writers, writer, until_ms, &held->quiesce, &err) != STATUS_OK) {
+    const struct host_job_request request = {
+        .kind = HOST_JOB_PAUSE, .spec = writer->spec, .call = writers->call, .until_ms = until_ms};
+    if (check_call(writers, &err) != STATUS_OK ||
+        quiesce__begin(writers->host, request, &held->quiesce, &err) != STATUS_OK) {
         log_warn("volume.writer", "instance=%s text=\"%s\"", writer->key, err.text);
         free(held);
         return;
@@ -167,7 +149,7 @@ static void hold_until(struct writers *writers, const char *end, int64_t wait_ms
     const size_t count = list_free(writers, &arena, &list);
     for (size_t i = 0; i < count && (end == NULL || strcmp(list[i].key, end) < 0); i++) {
         if (i == 0 || !str_eq(list[i].key, list[i - 1].key)) {
-            hold_writer(writers, &list[i], is_out_of_order(writers, list[i].key) ? 0 : until_ms);
+            hold_writer(writers, &list[i], is_out_of_order(writers, list[i].key) ? HOST_JOB_NO_WAIT : until_ms);
         }
     }
     arena_clear(&arena);
@@ -178,7 +160,9 @@ int writers__hold_own(struct writers *writers, const InstanceSpec *spec, struct 
     char *key = instances__key(spec->project, spec->name);
     hold_until(writers, key, HOLD_WAIT_MS_MAX);
     writers->own = key;
-    return await_and_mark(writers, &(struct writer){key, spec}, time_mono_ms() + HOLD_WAIT_MS_MAX, out, err);
+    const struct host_job_request request = {
+        .kind = HOST_JOB_COPY, .spec = spec, .call = writers->call, .until_ms = time_mono_ms() + HOLD_WAIT_MS_MAX};
+    return check_call(writers, err) == STATUS_OK ? quiesce__begin(writers->host, request, out, err) : (int)err->code;
 }
 
 /* Releases the writers that have stopped, or that a stop has taken. Returns whether there were any. */

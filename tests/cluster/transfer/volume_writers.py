@@ -8,7 +8,7 @@ from typing import Any
 import harness
 import restic_targets
 from crashes import allow_crashes, waiting_at
-from harness import Cluster, Member, busybox_image, main, needs_covey, test, wait_until
+from harness import Cluster, Member, busybox_image, main, needs_covey, refused, test, wait_until
 
 VOLUME = "/1.0/storage-pools/default/volumes/custom/data"
 LAST_PAGE = 1_000_000  # in units of 8 bytes
@@ -166,6 +166,33 @@ def a_stop_does_not_wait_for_a_copy() -> None:
     server.covey("start", "a")
     before = first_page(server, "b")
     wait_until(lambda: first_page(server, "b") != before, 60, "a write after the backup")
+
+
+@test(240)
+def a_forced_stop_does_not_wait_for_its_backup() -> None:
+    server = start_server()
+    launch(server, "a")
+
+    def stop_at(point: str, path: str, body: dict[str, Any]) -> Any:
+        with waiting_at(server, point, lambda: server.rest.post(path, body, wait=False)) as operation:
+            server.covey("stop", "--force", "a")
+        return operation
+
+    backup = ("/1.0/instances/a/backups", {"target": {"name": "off"}})
+    assert wait_for(server, stop_at("quiesce:paused", *backup))["metadata"]["consistency"] == "none"
+    server.covey("start", "a")
+    assert "consistency" not in wait_for(server, stop_at("quiesce:guest-frozen", *backup))["metadata"]
+    server.covey("start", "a")
+    wait_for(server, stop_at("quiesce:paused", "/1.0/instances/a/snapshots", {"name": "cut"}))
+    assert server.rest.get("/1.0/instances/a/snapshots/cut")["consistency"] == "none"
+
+    # A copy cannot be listed as inconsistent.
+    server.covey("start", "a")
+    operation = stop_at("quiesce:paused", "/1.0/instances",
+                        {"name": "b", "source": {"type": "copy", "source": "a", "instance_only": True}})
+    refused((400, 409, 500), "stopped by force", wait_for, server, operation)
+    server.covey("start", "a")
+    assert server.rest.get("/1.0/instances") == ["/1.0/instances/a"]
 
 
 main()

@@ -258,7 +258,7 @@ static void move(bool privileged)
     assert_same(before, describe(from, privileged ? 0 : w.host->map.uid,
                                  privileged ? 0 : w.host->map.gid)); /* nothing was taken */
     OK(transfer__pull(second, &request, NULL, &w.err));              /* again: it is there */
-    OK(instances__delete(second, target, &w.err));
+    OK(instances__delete(second, target, NULL, &w.err));
     assert_int_equal(access(to, F_OK), -1);
     OK(world_call("DeleteInstance", &source->base, NULL));
     assert_int_equal(access(from, F_OK), -1);
@@ -307,7 +307,7 @@ static void test_refused(void **state)
     second->map.size = w.host->map.size;
     WAIT_FOR(volumes_of_second() == 0);
     OK(transfer__pull(second, &request, NULL, &w.err));
-    OK(instances__delete(second, target, &w.err));
+    OK(instances__delete(second, target, NULL, &w.err));
     WAIT_FOR(volumes_of_second() == 0);
     OK(world_call("DeleteInstance", &source->base, NULL));
 }
