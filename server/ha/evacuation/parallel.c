@@ -166,7 +166,7 @@ static void note_step_failure(struct step_run *run, struct held *held, bool was_
     if (!run->failure_explained) {
         transfer_explain_failure(&run->transfer, held, why->text);
     }
-    if (run->transfer.persists || !held->locked) {
+    if (run->transfer.persists || held->job == NULL) {
         return;
     }
     const bool rests = held_rests(held);
