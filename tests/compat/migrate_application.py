@@ -208,12 +208,11 @@ def check_privileged_attributes(site):
 
 
 def check_dead_member(site, dead):
-    """The plan notices a member that is still listed as online. A name that it keeps taken is explained."""
+    """The plan notices a member that is still listed as online."""
     site.source.client("init", "--empty", "late")
     dead.kill()
     create = (site.member.rest.post, f"/1.0/instances?target={dead.name}", {"name": "lost", "source": {"type": "none"}})
     refused((400, 500, 503), dead.name, *create)
-    refused(409, f"leftover of a failed creation or deletion on {dead.name}", *create)
     host = site.source.rest.get("/1.0")["environment"]["server_name"]
     plan = site.migrate(*POOL, "--member", f"{host}={dead.name}", check=False)
     assert "nothing was changed" in plan.stderr and f'member "{dead.name}"' in plan.stdout, plan

@@ -4,6 +4,7 @@
  * (describe.c); it is kept, and `admin recover` finds it. The other volumes are deleted. Thread: the leader's sweep. */
 #include "found.h"
 
+#include "server/cluster/members.h"
 #include "server/services/instances/read/snapshots.h"
 #include "server/services/pools/pools.h"
 #include "server/services/transfer/copies.h"
@@ -118,6 +119,9 @@ static void read_description(const struct leftover_list *in, struct leftover *on
     json_t *whole = NULL;
     if (one->volume->kind == VOLUME_SNAPSHOT || one->volume->kind == VOLUME_BACKUP) {
         one->asked = one->volume->kind == VOLUME_BACKUP;
+        return;
+    }
+    if (!member_online(the_daemon, one->member)) {
         return;
     }
     int status = volume_about(one->member, one->volume, in->arena, &one->about, &err);

@@ -79,7 +79,7 @@ static void sweep_one(struct sweep *sweep, const struct leftover *one)
     }
     arena_init(&arena);
     int status = instance_find(one->project, one->name, &arena, &instance, &spec, &err);
-    if (status != STATUS_OK || instance->id != one->id || !member_online(the_daemon, instance->member)) {
+    if (status != STATUS_OK || instance->id != one->id || (one->kind == UNCLEAR && !member_online(the_daemon, instance->member))) {
         arena_clear(&arena);
         return;
     }
@@ -97,7 +97,11 @@ static void sweep_one(struct sweep *sweep, const struct leftover *one)
     }
     if (remove) {
         const bool failed = one->kind == MARKED && !instance->ephemeral; /* its creation: of a deletion the row names the operation */
-        status = failed ? instance_remove_failed(instance, spec, NULL, &err) : instance_remove(instance, spec, NULL, &err);
+        if (one->kind == UNCLEAR) {
+            status = instance_remove(instance, spec, NULL, &err);
+        } else {
+            status = failed ? instance_remove_failed(instance, spec, NULL, &err) : instance_remove_marked(instance, spec, NULL, &err);
+        }
         if (status == STATUS_OK && (instance->ephemeral || one->kind == UNCLEAR)) {
             instance_event("instance-deleted", instance, NULL, NULL);
         } else if (status != STATUS_OK) {

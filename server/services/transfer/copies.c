@@ -258,6 +258,11 @@ int copies_give_up(struct sql *sql, const char *uuid, struct error *err)
     return sql_exec(sql, err, "UPDATE volume_copies SET operation = '' WHERE uuid = ?1", "s", uuid);
 }
 
+int copies_doubt(struct sql *sql, const char *uuid, struct error *err)
+{
+    return sql_exec(sql, err, "UPDATE volume_copies SET epoch = 0 WHERE uuid = ?1", "s", uuid);
+}
+
 int copies_write_give_up(struct sql *sql, void *ud, struct buf *result, struct error *err)
 {
     return copies_give_up(sql, ud, err);

@@ -36,7 +36,9 @@ int copy_add(struct sql *sql, struct copy_owner owner, Covey__Internal__V1__Volu
 int copy_claim(struct sql *sql, const char *volume, const char *operation, struct error *err);
 /* Marks all volumes that are being created for the owner for removal, after a failure or before a retry. */
 int copies_give_up(struct sql *sql, const char *uuid, struct error *err);
-/* The same as a db_write_fn. `ud` is the owner's UUID. */
+/* Has the owner's recorded volumes examined before their removal, like those of an earlier epoch. */
+int copies_doubt(struct sql *sql, const char *uuid, struct error *err);
+/* copies_give_up() as a db_write_fn. `ud` is the owner's UUID. */
 int copies_write_give_up(struct sql *sql, void *ud, struct buf *result, struct error *err);
 
 /* ---- outside transactions ---- */

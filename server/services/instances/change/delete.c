@@ -77,6 +77,62 @@ int instance_remove(const struct instance *instance, const Covey__Internal__V1__
     return STATUS_OK;
 }
 
+struct deferral {
+    struct steps steps;
+    const char *volume; /* NULL if the instance has no root */
+    bool is_in_doubt;
+};
+
+static int write_deferred(struct sql *sql, void *ud, struct buf *result, struct error *err)
+{
+    struct deferral *in = ud;
+    const struct instance *instance = in->steps.instance;
+    int64_t marked = 0;
+    if (sql_get_int(sql, &marked, err,
+                    "SELECT count(*) FROM instances WHERE id = ?1 AND operation = '' AND phase = " SQL_PHASE_DELETING,
+                    "i", instance->id) != STATUS_OK) {
+        return (int)err->code;
+    }
+    if (marked == 0) {
+        return STATUS_OK;
+    }
+    if (in->volume != NULL &&
+        (sql_exec(sql, err, "DELETE FROM volume_copies WHERE volume = ?1", "s", in->volume) != STATUS_OK ||
+         copy_add(sql, instance_owner(instance), VOLUME_ROOT, instance->member, in->volume, "", err) != STATUS_OK)) {
+        return (int)err->code;
+    }
+    if (write_removed(sql, &in->steps, result, err) != STATUS_OK) {
+        return (int)err->code;
+    }
+    return in->is_in_doubt ? copies_doubt(sql, instance_uuid(instance), err) : STATUS_OK;
+}
+
+/* Deletes the row, and records the volumes for the sweep of copies. */
+static int remove_later(const struct instance *instance, const Covey__Internal__V1__InstanceSpec *spec,
+                        bool is_in_doubt, struct op *op, struct error *err)
+{
+    struct deferral in = {{instance}, spec->pool != NULL ? spec->volume : NULL, is_in_doubt};
+    if (in.volume != NULL &&
+        in.volume[0] == '\0') { /* until the schema gives volumes their IDs, only the row can wait */
+        return error_set(err, STATUS_FAILED_PRECONDITION, "Wait for other cluster nodes to upgrade their versions");
+    }
+    if (instance_step(op, "defer", write_deferred, &in, instance->id, err) != STATUS_OK) {
+        return (int)err->code;
+    }
+    instance_nics_publish(instance->id);
+    return STATUS_OK;
+}
+
+int instance_remove_marked(const struct instance *instance, const Covey__Internal__V1__InstanceSpec *spec,
+                           struct op *op, struct error *err)
+{
+    if (member_online(the_daemon, instance->member) &&
+        instance_remove(instance, spec, op, ERROR_IGNORED) == STATUS_OK) {
+        return STATUS_OK;
+    }
+    return remove_later(instance, spec, false, op, err);
+}
+
 static int write_stays(struct sql *sql, void *ud, struct buf *result, struct error *err)
 {
     const struct steps *in = ud;
@@ -97,7 +153,9 @@ int instance_remove_failed(const struct instance *instance, const Covey__Interna
     struct steps in = {.instance = instance};
     json_t *about = NULL;
     int status = STATUS_OK;
-    if (spec->pool != NULL) {
+    if (spec->pool != NULL && !member_online(the_daemon, instance->member)) {
+        status = STATUS_UNAVAILABLE;
+    } else if (spec->pool != NULL) {
         arena_init(&arena);
         Covey__Internal__V1__VolumeSpec *root = root_volume(spec, &arena);
         root->id = !str_empty(root->id) ? root->id : spec->uuid;
@@ -107,11 +165,11 @@ int instance_remove_failed(const struct instance *instance, const Covey__Interna
     const bool stays = about != NULL;
     json_decref(about);
     if (status != STATUS_OK && status != STATUS_NOT_FOUND && status != STATUS_UNIMPLEMENTED) {
-        *err = why; /* the sweep tries again */
-        return status;
+        /* The run that has inserted the row knows that the database is not older than the volume. */
+        return remove_later(instance, spec, op == NULL || op_taken_up(op), op, err);
     }
     if (!stays) {
-        return instance_remove(instance, spec, op, err);
+        return instance_remove_marked(instance, spec, op, err);
     }
     log_warn("instance.create", "instance=%s text=\"the instance already existed and is kept\"", instance->name);
     return instance_step(op, "stays", write_stays, &in, instance->id, err);
@@ -125,8 +183,7 @@ int instance_hint_leftover(struct sql *sql, int64_t id, struct error *err)
                      " WHERE i.id = ?1 AND i.operation = '' AND i.phase = " SQL_PHASE_DELETING,
                      "i", id) == STATUS_OK) {
         error_hint(err,
-                   "it is only the leftover of a failed creation or deletion on %s, and is removed automatically soon "
-                   "after that member responds",
+                   "it is only the leftover of a failed creation or deletion on %s, and is being removed automatically",
                    member);
     }
     free(member);

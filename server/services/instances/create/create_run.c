@@ -97,7 +97,7 @@ static int write_failed(struct sql *sql, void *ud, struct buf *result, struct er
     return end_creating(sql, ((const struct instance *)ud)->id, PHASE_DELETING, err);
 }
 
-/* The row is marked first, so that the sweep continues if the member cannot be reached now. */
+/* The row is marked first, so that the sweep continues if this is interrupted. */
 static void remove_failed(struct op *op, const struct instance *instance, const Covey__Internal__V1__InstanceSpec *spec)
 {
     struct error err = ERROR_INIT;

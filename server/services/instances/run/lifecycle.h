@@ -50,8 +50,12 @@ int instance_remove_ephemeral(struct op *op, const struct instance *instance,
 /* Removes the volume and the row of an instance in PHASE_DELETING. `op` is NULL for the sweep. */
 int instance_remove(const struct instance *instance, const Covey__Internal__V1__InstanceSpec *spec, struct op *op,
                     struct error *err);
-/* The same after a failed creation. The instance stays if its volume shows that the creation once succeeded, because a
- * restored database may be older than the instance. */
+/* The same for a row that names no operation, and so cannot return. If its member is offline or fails, only the volumes
+ * wait for their removal (copies.h), so that the name and the addresses are free at once. */
+int instance_remove_marked(const struct instance *instance, const Covey__Internal__V1__InstanceSpec *spec,
+                           struct op *op, struct error *err);
+/* The same after a failed creation. A restored database may be older than the instance, so the instance stays if its
+ * volume shows that the creation once succeeded. If the member tells that only later, the volume alone stays. */
 int instance_remove_failed(const struct instance *instance, const Covey__Internal__V1__InstanceSpec *spec,
                            struct op *op, struct error *err);
 /* Adds a hint to an error about a taken name if the instance `id` is a leftover, which lists hide. Returns the code. */

@@ -1,0 +1,39 @@
+"""The cleanup after a failed launch waits for its member without keeping anything that a new launch needs."""
+import os
+
+from crashes import allow_crashes, crash_at, wait_for_crash
+from harness import Cluster, Member, main, needs_covey, refused, test, wait_until
+
+
+def owed(member: Member) -> int:
+    answer = member.rest.post("/internal/sql", {"database": "global", "query": "SELECT count(*) FROM volume_copies"})
+    return int(answer["Results"][0]["rows"][0][0])
+
+
+@test(240)
+def failed_launch_frees_its_name() -> None:
+    needs_covey("uses covey's crash points")
+    cluster = Cluster(3)
+    cluster.import_image()
+    asked = cluster.leader()
+    lost = allow_crashes(next(member for member in cluster if member is not asked))
+    lost.restart()
+    asked.rest.post("/1.0/profiles", {"name": "own"})
+    request = {"name": "web", "source": {"type": "image", "alias": "busybox"}}
+
+    crash_at(lost, "volume:filled")
+    refused((400, 500, 503), "", asked.rest.post, f"/1.0/instances?target={lost.name}",
+            request | {"profiles": ["default", "own"]})
+    wait_for_crash(lost)
+    assert owed(asked) == 1
+    asked.rest.delete("/1.0/profiles/own")
+    asked.rest.post(f"/1.0/instances?target={asked.name}", request)
+    asked.covey("start", "web")
+
+    lost.start()
+    wait_until(lambda: owed(asked) == 0, 90, "the removal of the unfinished root")
+    assert not os.listdir(f"{lost.dir}/storage-pools/default/containers")
+    assert asked.rest.get("/1.0/instances/web")["status"] == "Running"
+
+
+main()
