@@ -114,8 +114,9 @@ static int find_relay(struct host_file *file, const struct runtime *runtime, str
 {
     const int status = instances__status(file->host, file->spec, &file->pid);
     if (!instances__alive(status)) {
-        return error_set(err, STATUS_FAILED_PRECONDITION,
-                         "Instance is not running: the files of a virtual machine are accessible only while it runs");
+        return error_because(
+            err, CAUSE_NOT_RUNNING, STATUS_FAILED_PRECONDITION,
+            "Instance is not running: the files of a virtual machine are accessible only while it runs");
     }
     file->relay = runtime->find_file_relay(err);
     if (file->relay == NULL || volumes__root(file->host, file->spec, &file->volume, err) != STATUS_OK) {

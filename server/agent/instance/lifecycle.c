@@ -370,7 +370,7 @@ int instances__start(const struct host_job *job, const InstanceSpec *spec, const
         else if (spec->automatic_start)
             rc = error_set(err, STATUS_ABORTED, AUTOMATIC_START_CANCELLED);
         else
-            rc = error_set(err, STATUS_FAILED_PRECONDITION, "The instance is already running");
+            rc = error_because(err, CAUSE_RUNNING, STATUS_FAILED_PRECONDITION, "The instance is already running");
         registry__unlock(host);
         return rc;
     }
@@ -530,7 +530,7 @@ int instances__stop(struct host_job **job, const Covey__Internal__V1__StopInstan
     }
     const bool force = request->force || request->timeout_ms == 0;
     if (status == INSTANCE_FROZEN && !force)
-        return error_set(err, STATUS_FAILED_PRECONDITION, "Instance is frozen");
+        return error_because(err, CAUSE_NOT_RUNNING, STATUS_FAILED_PRECONDITION, "Instance is frozen");
     record_stop(host, one->key, request->final_stop);
     char *key = xstrdup(one->key);
     if (force) {
@@ -571,7 +571,7 @@ int instances__freeze(const struct host_job *job, bool unfreeze, struct error *e
     int64_t pid = 0;
     int before = instances__look(host, one, &pid);
     if (!instances__alive(before)) {
-        rc = error_set(err, STATUS_FAILED_PRECONDITION, "The %s isn't running", one->runtime->watches_init ? "container" : "instance");
+        rc = error_because(err, CAUSE_NOT_RUNNING, STATUS_FAILED_PRECONDITION, "The %s isn't running", one->runtime->watches_init ? "container" : "instance");
     } else if (!(rc = unsettled_move__admit(host, one->key, NULL, err)) && before != wanted) {
         if (!unfreeze)
             instances__change(host, one, INSTANCE_FREEZING, pid);

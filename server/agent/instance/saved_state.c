@@ -119,7 +119,7 @@ static int save(struct saving *saving, const InstanceSpec *spec, const char *run
     const char *key = arena_strdup(&saving->arena, own_key);
     free(own_key);
     if (saving->job == NULL || !instances__alive(instances__status(host, spec, NULL))) {
-        return error_set(err, STATUS_FAILED_PRECONDITION, "The instance isn't running");
+        return error_because(err, CAUSE_NOT_RUNNING, STATUS_FAILED_PRECONDITION, "The instance isn't running");
     }
     saving->ability = instances__runtime(host, key)->saving;
     if (saving->ability == NULL) {

@@ -14,7 +14,7 @@ static bool root_exists(struct host *host, const InstanceSpec *spec)
 static int keep_entry(struct host_job *job, const InstanceSpec *spec, struct error *err)
 {
     if (!root_exists(job->host, spec)) {
-        return error_set(err, STATUS_NOT_FOUND, "Instance not found");
+        return error_because(err, CAUSE_NO_INSTANCE, STATUS_NOT_FOUND, "Instance not found");
     }
     job->keeps_entry = true;
     registry__lock(job->host);

@@ -72,7 +72,7 @@ static int await_turn(const struct host_job *job, const struct host_job_request 
     for (bool has_waited = false;; has_waited = true) {
         const struct instance *one = instances__find(host, job->key);
         if (one == NULL && !kinds[job->kind].adds) {
-            return error_set(err, STATUS_NOT_FOUND, "Instance not found");
+            return error_because(err, CAUSE_NO_INSTANCE, STATUS_NOT_FOUND, "Instance not found");
         }
         if (host->stopping) {
             return error_set(err, STATUS_UNAVAILABLE, "This member is shutting down");
@@ -112,10 +112,10 @@ static int check_entry(const struct host_job *job, const struct instance *one, c
 {
     const struct kind *kind = &kinds[job->kind];
     if (is_outdated(one, spec) && !kind->takes_name) {
-        return error_set(err, STATUS_NOT_FOUND, "Instance not found");
+        return error_because(err, CAUSE_NO_INSTANCE, STATUS_NOT_FOUND, "Instance not found");
     }
     if (kind->needs_stopped && instances__alive(one->status)) {
-        return error_set(err, STATUS_FAILED_PRECONDITION, "Instance is running");
+        return error_because(err, CAUSE_RUNNING, STATUS_FAILED_PRECONDITION, "Instance is running");
     }
     if (kind->needs_stopped && one->status == INSTANCE_ERROR) { /* its processes may still use the volume */
         return error_set(err, STATUS_FAILED_PRECONDITION, "The instance's state is unknown: stop it by force first");

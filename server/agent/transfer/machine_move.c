@@ -102,7 +102,8 @@ int machine_move__begin(struct move_work *work, struct host *host, const Instanc
     work->next = host->transfers->move_work;
     host->transfers->move_work = work;
     transfers__unlock(host);
-    const int status = busy ? error_set(err, STATUS_UNAVAILABLE, "The virtual machine is busy with another live move")
+    const int status = busy ? error_because(err, CAUSE_IN_PROGRESS, STATUS_UNAVAILABLE,
+                                            "The virtual machine is busy with another live move")
                             : machine_move__check_wanted(work, err);
     if (status != STATUS_OK) {
         machine_move__end(work);

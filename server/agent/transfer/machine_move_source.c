@@ -449,7 +449,7 @@ static int write_record(const struct sender *sender, struct error *err)
     json_object_set_new(sender->record, "paused", json_boolean(power == INSTANCE_FROZEN));
     int status = power == INSTANCE_RUNNING || power == INSTANCE_FROZEN
                      ? unsettled_move__admit(host, one->key, NULL, err)
-                     : error_set(err, STATUS_FAILED_PRECONDITION, "Instance is not running");
+                     : error_because(err, CAUSE_NOT_RUNNING, STATUS_FAILED_PRECONDITION, "Instance is not running");
     if (status == STATUS_OK) {
         status = unsettled_move__write(host, one->key, sender->record, err);
     }

@@ -135,8 +135,8 @@ static int read_homecoming(struct sql *sql, void *ud, struct error *err)
     if (sharing.obstacle != NULL) {
         error_set(&in->why, STATUS_FAILED_PRECONDITION, "%s", sharing.obstacle);
     } else if (!home->project_may) {
-        error_set(&in->why, STATUS_PERMISSION_DENIED, "Project isn't allowed to use this cluster member: \"%s\"",
-                  home->name);
+        error_because(&in->why, CAUSE_RESTRICTED, STATUS_PERMISSION_DENIED,
+                      "Project isn't allowed to use this cluster member: \"%s\"", home->name);
     } else if (placement_check_rules(home, &in->why) == STATUS_OK && home->name_taken) {
         error_set(&in->why, STATUS_FAILED_PRECONDITION, "%s has an instance of the same name in the same network",
                   home->name);

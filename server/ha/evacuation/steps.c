@@ -95,7 +95,7 @@ static int check_turn(struct sql *sql, void *ud, struct error *err)
     int64_t state = 0, others = 0;
     int status = sql_get_int(sql, &state, err, "SELECT state FROM nodes WHERE id = ?1", "i", (int64_t)turn->transfer->member);
     if (status == STATUS_NOT_FOUND) {
-        return error_set(err, STATUS_NOT_FOUND, "Cluster member not found");
+        return error_because(err, CAUSE_NO_MEMBER, STATUS_NOT_FOUND, "Cluster member not found");
     }
     if (status == STATUS_OK && state == MEMBER_PENDING) {
         return error_set(err, STATUS_FAILED_PRECONDITION, "Cannot evacuate or restore a pending cluster member");

@@ -114,7 +114,8 @@ static int remove_later(const struct instance *instance, const Covey__Internal__
     struct deferral in = {{instance}, spec->pool != NULL ? spec->volume : NULL, is_in_doubt};
     if (in.volume != NULL &&
         in.volume[0] == '\0') { /* until the schema gives volumes their IDs, only the row can wait */
-        return error_set(err, STATUS_FAILED_PRECONDITION, "Wait for other cluster nodes to upgrade their versions");
+        return error_because(err, CAUSE_UPGRADE_PENDING, STATUS_FAILED_PRECONDITION,
+                             "Wait for other cluster nodes to upgrade their versions");
     }
     if (instance_step(op, "defer", write_deferred, &in, instance->id, err) != STATUS_OK) {
         return (int)err->code;
