@@ -20,6 +20,7 @@ struct disk {
 struct attaching {
     struct arena *arena;
     uint64_t member;
+    enum job_wait wait;
     struct disk *disks;
     size_t count;
 };
@@ -118,7 +119,7 @@ static int bring_volumes(const struct attaching *in, struct error *err)
 
 static int claim_volumes(struct attaching *in, const struct job *within, struct job **job, struct error *err)
 {
-    struct job_request request = {.wait = JOB_WAIT_USER, .is_nested = true, .within = within};
+    struct job_request request = {.wait = in->wait, .is_nested = true, .within = within};
     for (size_t i = 0; i < in->count; i++) {
         job_request_add(&request, (struct job_claim){.kind = JOB_VOLUME_ATTACH, .id = in->disks[i].id}, in->arena);
     }
@@ -173,7 +174,9 @@ static int claim_owners(struct attaching *in, struct job **job, struct error *er
 int volumes_attach_begin(const Covey__Internal__V1__InstanceSpec *spec, uint64_t member, const struct job *within,
                          struct arena *arena, struct volume_attachment *out, struct error *err)
 {
-    struct attaching in = {.arena = arena, .member = member};
+    /* An automatic start is repeated, and must not keep a stop waiting meanwhile. */
+    struct attaching in = {
+        .arena = arena, .member = member, .wait = spec->automatic_start ? JOB_WAIT_NONE : JOB_WAIT_USER};
     for (size_t i = 0; i < spec->n_volumes; i++) {
         if (str_empty(spec->volumes[i]->busy)) { /* the host refuses the others */
             in.disks = arena_grow(arena, in.disks, in.count, sizeof *in.disks);

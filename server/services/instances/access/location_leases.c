@@ -1,5 +1,5 @@
 /* See location_leases.h. A lease is granted under JOB_LEASE. A job that does not coexist with that kind waits for
- * earlier leases when it begins.  */
+ * earlier leases when it begins. A failover waits for seconds anyway. */
 #include "location_leases.h"
 
 #include "server/cluster/cluster.h"
