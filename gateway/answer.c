@@ -222,6 +222,21 @@ static const ProtobufCMessage *operation_of(const ProtobufCMessage *response)
     return *(ProtobufCMessage *const *)((const char *)response + field->offset);
 }
 
+/* The objects are the metadata, and the envelope says how to continue. */
+static void answer_page(struct request *r, const ProtobufCMessage *response)
+{
+    const bool grouped = codec_has_field(response->descriptor, "items"); /* the whole list of operations is */
+    answer_begin(r, 200);
+    buf_add(&r->out, sync_head, sizeof(sync_head) - 1);
+    codec_field_to_json(response, grouped ? "items" : r->match.route->method->metadata_field, &r->out);
+    answer_end(r);
+    r->out.len -= strlen("}\n");
+    buf_puts(&r->out, ",\"next_page_token\":");
+    buf_json_string(&r->out, codec_get_string(response, "next_page_token"));
+    buf_printf(&r->out, ",\"event_number\":\"%llu\"", (unsigned long long)codec_get_int(response, "event_number"));
+    answer_end(r);
+}
+
 static void answer_data(struct request *r, const ProtobufCMessage *response)
 {
     const struct method *method = r->match.route->method;
@@ -290,7 +305,10 @@ void answer_message(struct request *r, const ProtobufCMessage *response)
     switch (r->handler == &handler_create_certificate ? RPC_REPLY_AUTO : method->reply) {
     case RPC_REPLY_SYNC:
     case RPC_REPLY_LIST:
-        answer_data(r, response);
+        if (codec_has_field(response->descriptor, "next_page_token") && call_asks_for_page(r->state))
+            answer_page(r, response);
+        else
+            answer_data(r, response);
         break;
     case RPC_REPLY_EMPTY:
         answer_empty(r);

@@ -25,10 +25,16 @@ static void on_list(int status, struct rpc_packed *response, const struct error 
     call.done(status, NULL, err, call.ud);
 }
 
+bool call_asks_for_page(const ProtobufCMessage *request)
+{
+    return request != NULL &&
+           (codec_get_int(request, "page_size") != 0 || !str_empty(codec_get_string(request, "page_token")));
+}
+
 /* The response's field that is the whole answer, if that is a list of objects. */
 static const struct field_info *list_field(const struct method *method, const ProtobufCMessage *request)
 {
-    if (method->reply != RPC_REPLY_LIST || codec_get_int(request, "recursion") == 0) {
+    if (method->reply != RPC_REPLY_LIST || codec_get_int(request, "recursion") == 0 || call_asks_for_page(request)) {
         return NULL;
     }
     const struct message_info *response = registry_message(method->output);

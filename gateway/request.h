@@ -195,6 +195,7 @@ void watch_remove(struct request *r); /* after it returns `gone` does not run an
 
 /* ---- call.c ---- */
 typedef void call_done(int status, const ProtobufCMessage *response, const struct error *err, void *ud);
+bool call_asks_for_page(const ProtobufCMessage *request); /* `request` may be NULL */
 /* rpc_unary_start() for the request's message, r->state. `response` is what answer_message() needs for this request. */
 struct rpc_unary *call_start(struct request *r, const struct rpc_options *options, call_done *done, void *ud);
 

@@ -15,7 +15,7 @@ enum { GROUPS_MAX = 4096, GROUP_MEMBERS_MAX = 4096, GROUP_NAME_MAX = 255 };
 
 static int need_cluster(struct error *err)
 {
-    return daemon_clustered(the_daemon) ? STATUS_OK : error_set(err, STATUS_FAILED_PRECONDITION, "This server is not clustered");
+    return daemon_clustered(the_daemon) ? STATUS_OK : error_because(err, CAUSE_NOT_CLUSTERED, STATUS_FAILED_PRECONDITION, "This server is not clustered");
 }
 
 int group_name_check(const char *name, struct error *err)
@@ -24,27 +24,27 @@ int group_name_check(const char *name, struct error *err)
         const char *bytes, *what;
     } refused[] = {{"/", "slashes"}, {" ", "spaces"}, {"_", "underscores"}, {"'\"", "quotes"}};
     if (str_empty(name)) {
-        return error_set(err, STATUS_INVALID_ARGUMENT, "No name provided");
+        return error_invalid(err, "name", "No name provided");
     }
     if (strlen(name) > GROUP_NAME_MAX) {
-        return error_set(err, STATUS_INVALID_ARGUMENT, "Cluster group names may not be longer than %d bytes", GROUP_NAME_MAX);
+        return error_invalid(err, "name", "Cluster group names may not be longer than %d bytes", GROUP_NAME_MAX);
     }
     for (size_t i = 0; i < sizeof refused / sizeof *refused; i++) {
         if (strpbrk(name, refused[i].bytes) != NULL) {
-            return error_set(err, STATUS_INVALID_ARGUMENT, "Cluster group names may not contain %s", refused[i].what);
+            return error_invalid(err, "name", "Cluster group names may not contain %s", refused[i].what);
         }
     }
     if (!str_plain(name)) {
-        return error_set(err, STATUS_INVALID_ARGUMENT, "Cluster group names may not contain control characters");
+        return error_invalid(err, "name", "Cluster group names may not contain control characters");
     }
     if (name[0] == '@') { /* it marks groups where a member's name may stand, too */
-        return error_set(err, STATUS_INVALID_ARGUMENT, "Cluster group names may not begin with \"@\"");
+        return error_invalid(err, "name", "Cluster group names may not begin with \"@\"");
     }
     if (strcmp(name, "*") == 0) {
-        return error_set(err, STATUS_INVALID_ARGUMENT, "Reserved cluster group name");
+        return error_invalid(err, "name", "Reserved cluster group name");
     }
     if (strcmp(name, ".") == 0 || strcmp(name, "..") == 0) {
-        return error_set(err, STATUS_INVALID_ARGUMENT, "Invalid cluster group name \"%s\"", name);
+        return error_invalid(err, "name", "Invalid cluster group name \"%s\"", name);
     }
     return STATUS_OK;
 }
@@ -107,11 +107,10 @@ static int list_groups(struct rpc_call *call, const Covey__V1__ListClusterGroups
     if (request->recursion != 0) {
         out->groups = read.groups;
         out->n_groups = read.count;
-    } else {
-        out->urls = arena_alloc(read.arena, (read.count + 1) * sizeof *out->urls);
-        for (size_t i = 0; i < read.count; i++) {
-            out->urls[out->n_urls++] = url_format(read.arena, "/1.0/cluster/groups/%s", read.groups[i]->name);
-        }
+    }
+    out->urls = arena_alloc(read.arena, (read.count + 1) * sizeof *out->urls);
+    for (size_t i = 0; i < read.count; i++) {
+        out->urls[out->n_urls++] = url_format(read.arena, "/1.0/cluster/groups/%s", read.groups[i]->name);
     }
     *response = out;
     return STATUS_OK;
@@ -288,7 +287,7 @@ static void lifecycle(struct rpc_call *call, const char *action, const char *nam
 
 static int check_members(const struct change *in, struct error *err)
 {
-    return in->n_members <= GROUP_MEMBERS_MAX ? STATUS_OK : error_set(err, STATUS_INVALID_ARGUMENT, "members: at most %d are allowed", GROUP_MEMBERS_MAX);
+    return in->n_members <= GROUP_MEMBERS_MAX ? STATUS_OK : error_invalid(err, "members", "members: at most %d are allowed", GROUP_MEMBERS_MAX);
 }
 
 static void created(struct rpc_call *call, const void *ud, const struct buf *result)

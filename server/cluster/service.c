@@ -9,7 +9,6 @@
 #include "server/core/operations/tokens.h"
 #include "server/core/base/keys.h"
 #include "server/core/base/etag.h"
-#include "server/core/base/filter.h"
 #include "server/core/base/identity.h"
 #include "server/core/base/state.h"
 #include "server/core/events/events.h"
@@ -52,16 +51,16 @@ static int update_cluster(struct rpc_call *call, const Covey__V1__UpdateClusterR
         *response = out;
         return str_empty(request->server_name)
                    ? cluster_disable(call, err)
-                   : error_set(err, STATUS_INVALID_ARGUMENT, "ServerName must be empty when disabling clustering");
+                   : error_invalid(err, "server_name", "ServerName must be empty when disabling clustering");
     }
     if (str_empty(request->server_name)) {
-        return error_set(err, STATUS_INVALID_ARGUMENT, "ServerName is required when enabling clustering");
+        return error_invalid(err, "server_name", "ServerName is required when enabling clustering");
     }
     if (request->server_name[0] == '@') {
-        return error_set(err, STATUS_INVALID_ARGUMENT, "ServerName may not start with \"@\"");
+        return error_invalid(err, "server_name", "ServerName may not start with \"@\"");
     }
     if (strcmp(request->server_name, "none") == 0) {
-        return error_set(err, STATUS_INVALID_ARGUMENT, "ServerName cannot be \"none\"");
+        return error_invalid(err, "server_name", "ServerName cannot be \"none\"");
     }
     if (member_name_check(request->server_name, err) != STATUS_OK) {
         return err->code;
@@ -201,7 +200,7 @@ static int read_members(struct sql *sql, void *ud, struct error *err)
 
 static int need_cluster(struct error *err)
 {
-    return daemon_clustered(the_daemon) ? STATUS_OK : error_set(err, STATUS_INVALID_ARGUMENT, "Server is not clustered");
+    return daemon_clustered(the_daemon) ? STATUS_OK : error_because(err, CAUSE_NOT_CLUSTERED, STATUS_INVALID_ARGUMENT, "Server is not clustered");
 }
 
 static int list_members(struct rpc_call *call, const Covey__V1__ListMembersRequest *request,
@@ -212,7 +211,6 @@ static int list_members(struct rpc_call *call, const Covey__V1__ListMembersReque
         return err->code;
     }
     int status = daemon_read(the_daemon, DB_LINEARIZABLE, read_members, &list, NULL, err);
-    status = status == STATUS_OK ? filter_keep(request->filter, list.members, &list.count, err) : status;
     if (status != STATUS_OK) {
         return status;
     }
@@ -221,11 +219,10 @@ static int list_members(struct rpc_call *call, const Covey__V1__ListMembersReque
     if (request->recursion != 0) {
         out->members = list.members;
         out->n_members = list.count;
-    } else {
-        out->urls = arena_alloc(list.arena, (list.count + 1) * sizeof *out->urls);
-        for (size_t i = 0; i < list.count; i++) {
-            out->urls[out->n_urls++] = url_format(list.arena, "/1.0/cluster/members/%s", list.members[i]->server_name);
-        }
+    }
+    out->urls = arena_alloc(list.arena, (list.count + 1) * sizeof *out->urls);
+    for (size_t i = 0; i < list.count; i++) {
+        out->urls[out->n_urls++] = url_format(list.arena, "/1.0/cluster/members/%s", list.members[i]->server_name);
     }
     *response = out;
     return STATUS_OK;
@@ -238,7 +235,7 @@ static int read_member(struct list *list, struct error *err)
         return err->code;
     }
     int status = daemon_read(the_daemon, DB_LINEARIZABLE, read_members, list, NULL, err);
-    return status == STATUS_OK && list->count == 0 ? error_set(err, STATUS_NOT_FOUND, "Cluster member not found") : status;
+    return status == STATUS_OK && list->count == 0 ? error_because(err, CAUSE_NO_MEMBER, STATUS_NOT_FOUND, "Cluster member not found") : status;
 }
 
 static int get_member(struct rpc_call *call, const Covey__V1__GetMemberRequest *request, Covey__V1__Member **response,
@@ -278,7 +275,7 @@ static int insert_token(struct sql *sql, void *ud, const char *uuid, struct erro
     int status = sql_get_int(sql, &taken, err, "SELECT count(*) FROM nodes WHERE name = ?1 AND state <> ?2", "si", issue->name,
                              (int64_t)MEMBER_PENDING);
     if (status == STATUS_OK && taken > 0) {
-        status = error_set(err, STATUS_INVALID_ARGUMENT, "The cluster already has a member with name: %s", issue->name);
+        status = error_invalid(err, "server_name", "The cluster already has a member with name: %s", issue->name);
     }
     if (status != STATUS_OK || token_insert(sql, uuid, TOKEN_JOIN, issue->name, issue->secret, issue->expires_ns, NULL, &issue->replaced, err) != STATUS_OK) {
         return err->code;
@@ -306,10 +303,10 @@ static int create_token(struct rpc_call *call, const Covey__V1__CreateJoinTokenR
 {
     char secret[2 * TOKEN_SECRET_BYTES + 1], fingerprint[FINGERPRINT_SIZE], expiry[64], when[48];
     if (!daemon_clustered(the_daemon)) {
-        return error_set(err, STATUS_INVALID_ARGUMENT, "This server is not clustered");
+        return error_because(err, CAUSE_NOT_CLUSTERED, STATUS_INVALID_ARGUMENT, "This server is not clustered");
     }
     if (strcmp(request->server_name, "none") == 0) {
-        return error_set(err, STATUS_INVALID_ARGUMENT, "Join token name cannot be \"none\"");
+        return error_invalid(err, "server_name", "Join token name cannot be \"none\"");
     }
     if (member_name_check(request->server_name, err) != STATUS_OK) {
         return err->code;

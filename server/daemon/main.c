@@ -1,6 +1,7 @@
 /* coveyd: one member. Starts its parts in order, waits for a signal, stops them in reverse. Running containers are left alone unless a shutdown was asked for. */
 #include "route.h"
 
+#include "lists.h"
 #include "nouns.h"
 #include "proto/rpc/open_calls.h"
 #include "server/agent/host.h"
@@ -137,6 +138,7 @@ static void bind_services(struct daemon *daemon)
     warnings_bind();
     warnings_report_bind(daemon);
     nouns_bind(daemon);
+    lists_intercept();
 }
 
 static struct rpc_server *grpc_local, *grpc_tls;

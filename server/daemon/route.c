@@ -2,6 +2,8 @@
  * here_now and confirm_call on queue threads, without waiting. */
 #include "route.h"
 
+#include "request_level.h"
+#include "request_mask.h"
 #include "request_spelling.h"
 #include "proto/rpc/bytes.h"
 #include "server/cluster/cluster.h"
@@ -186,6 +188,9 @@ int route_call(void *ud, struct rpc_call *call, const ProtobufCMessage *request,
     if (status != STATUS_OK || member == 0 || member == daemon_id(daemon)) {
         return status;
     }
+    if (request_level_check(call, request, member, err) != STATUS_OK) {
+        return (int)err->code;
+    }
     *channel = member_channel(daemon, member, err);
     const char *passage = method->route == RPC_ROUTE_HOLDER && rpc_call_forwarded(call) == 0 ? rpc_metadata(call, PASSAGE_KEY) : NULL;
     if (passage != NULL && *channel != NULL) {
@@ -206,7 +211,8 @@ struct rpc_channel *route_now(void *ud, struct rpc_call *call)
     if (leader == 0 || leader == daemon_id(daemon) || rpc_call_method(call)->own_operations) {
         return NULL;
     }
-    return member_channel(daemon, leader, ERROR_IGNORED);
+    /* Likewise, route_call() looks for fields that an older leader would ignore. */
+    return request_level_is_current(leader) ? member_channel(daemon, leader, ERROR_IGNORED) : NULL;
 }
 
 bool here_now(void *ud, struct rpc_call *call, const ProtobufCMessage *request)
@@ -252,6 +258,9 @@ int admit_call(void *ud, struct rpc_call *call, struct error *err)
 {
     db_thread_confirmed(rpc_call_confirmed(call));
     int status = gate(call, err);
+    if (status == STATUS_OK) {
+        status = request_mask_apply(call, err);
+    }
     if (status == STATUS_OK) {
         stop_count(call);
         request_spelling_normalize(call);

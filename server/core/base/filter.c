@@ -14,6 +14,7 @@ enum { KEY_BYTES_MAX = 255 }; /* of a key inside a path; without a limit, the co
 
 struct clause {
     bool or_before, not, ne;
+    bool is_list; /* the value has commas and no quotes, so it also stands for each of its items */
     char *field, *value;
     pcre2_code *regex; /* NULL: the value is not a regular expression */
 };
@@ -68,8 +69,25 @@ static void compile(struct clause *clause)
     free(pattern);
 }
 
+static bool list_has(const char *list, const char *text)
+{
+    const size_t length = strlen(text);
+    for (const char *item = list; item != NULL;) {
+        const char *comma = strchr(item, ',');
+        const size_t item_length = comma != NULL ? (size_t)(comma - item) : strlen(item);
+        if (length > 0 && item_length == length && strncasecmp(item, text, length) == 0) {
+            return true;
+        }
+        item = comma != NULL ? comma + 1 : NULL;
+    }
+    return false;
+}
+
 static bool text_equal(const struct filter *filter, const struct clause *clause, const char *text)
 {
+    if (clause->is_list && list_has(clause->value, text)) {
+        return true;
+    }
     if (clause->regex == NULL) {
         return strcasecmp(text, clause->value) == 0;
     }
@@ -87,7 +105,9 @@ static const char *parse_clause(struct clause *clause, const char **at)
     }
     clause->field = word;
     operation = next_token(at, &bad);
+    const bool quoted = (*at)[strspn(*at, " \t\n\v\f\r")] == '"';
     clause->value = next_token(at, &bad);
+    clause->is_list = clause->value != NULL && !quoted && strchr(clause->value, ',') != NULL;
     const char *why = clause->field == NULL ? "missing field" : operation == NULL ? "missing operator" : clause->value == NULL ? "missing value" : NULL;
     if (why == NULL && strcmp(operation, "eq") != 0 && strcmp(operation, "ne") != 0) {
         why = "unknown operator; use eq or ne";
@@ -129,7 +149,7 @@ int filter_parse(const char *text, struct filter **out, struct error *err)
     }
     if (why != NULL) {
         filter_free(filter);
-        return error_set(err, STATUS_INVALID_ARGUMENT, "Invalid filter: %s", why);
+        return error_invalid(err, "filter", "Invalid filter: %s", why);
     }
     filter->limits = pcre2_match_context_create(NULL);
     filter->match = pcre2_match_data_create(1, NULL);
@@ -260,25 +280,4 @@ void filter_free(struct filter *filter)
         pcre2_code_free(filter->clauses[i].regex);
     }
     free(filter);
-}
-
-int filter_keep(const char *text, void *list, size_t *count, struct error *err)
-{
-    ProtobufCMessage **messages = list;
-    struct filter *filter = NULL;
-    size_t kept = 0;
-    if (str_empty(text)) {
-        return STATUS_OK;
-    }
-    if (filter_parse(text, &filter, err) != STATUS_OK) {
-        return err->code;
-    }
-    for (size_t i = 0; i < *count; i++) {
-        if (filter_match_message(filter, messages[i])) {
-            messages[kept++] = messages[i];
-        }
-    }
-    *count = kept;
-    filter_free(filter);
-    return STATUS_OK;
 }

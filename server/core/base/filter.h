@@ -24,7 +24,5 @@ enum filter_verdict filter_match_fields(const struct filter *filter, const struc
  * text is printable ASCII. The word belongs to the filter. */
 const char *filter_required_word(const struct filter *filter, const char *field);
 void filter_free(struct filter *filter);
-/* Leaves in a list of pointers to messages what matches; an empty text is no filter. INVALID_ARGUMENT as above. */
-int filter_keep(const char *text, void *list, size_t *count, struct error *err);
 
 #endif

@@ -100,7 +100,7 @@ int project_setting(const char *project, const char *key, char *out, size_t size
 }
 
 int project_each(struct sql *sql, const struct caller *caller, const char *feature,
-                 int (*each)(struct sql *sql, void *ud, int64_t project, struct error *err), void *ud,
+                 int (*each)(struct sql *sql, void *ud, int64_t project, const char *name, struct error *err), void *ud,
                  struct error *err)
 {
     int status = STATUS_OK;
@@ -108,7 +108,7 @@ int project_each(struct sql *sql, const struct caller *caller, const char *featu
     while (status == STATUS_OK && sql_next(s)) {
         int64_t id = sql_int(s, 0);
         if (rpc_sees(caller, sql_text(s, 1)) && project_of_feature(sql, id, feature) == id) {
-            status = each(sql, ud, id, err);
+            status = each(sql, ud, id, sql_text(s, 1), err);
         }
     }
     int done = sql_done(s, status == STATUS_OK ? err : ERROR_IGNORED);

@@ -24,7 +24,7 @@ char *project_own_setting(struct sql *sql, int64_t project, const char *key, str
 /* Calls `each`, in order of names, for every project that the caller may see and that has `feature` enabled. Stops at
  * the first error. */
 int project_each(struct sql *sql, const struct caller *caller, const char *feature,
-                 int (*each)(struct sql *sql, void *ud, int64_t project, struct error *err), void *ud,
+                 int (*each)(struct sql *sql, void *ud, int64_t project, const char *name, struct error *err), void *ud,
                  struct error *err);
 /* Returns the path, followed by ?project= unless the project is the default one. */
 char *project_url(struct arena *arena, const char *path, const char *project);

@@ -61,7 +61,7 @@ enum column {
     " n.online, CASE type_code WHEN ?3 THEN EXISTS (SELECT 1 FROM instances WHERE node_id = n.id) END, "               \
     "n.id, " later_columns                                                                                             \
     " FROM warnings w LEFT JOIN nodes n ON n.id = w.node_id LEFT JOIN projects p ON p.id = w.project_id"               \
-    " WHERE (?1 IS NULL OR uuid = ?1) AND (?2 IS NULL OR p.name = ?2) ORDER BY w.id"
+    " WHERE (?1 IS NULL OR uuid = ?1) AND (?2 IS NULL OR p.name = ?2)"
 
 static bool affects_instances(struct sql_stmt *row)
 {
@@ -160,9 +160,12 @@ int warnings_read(struct sql *sql, void *ud, struct error *err)
     const char *select = current ? SELECT_WARNINGS("holder, fix, part, n.state = " SQL_MEMBER_EVACUATED
                                                    " AND n.id IN (SELECT node_id FROM nodes_healed)")
                                  : SELECT_WARNINGS("0, '', '', 0");
-    struct sql_stmt *row = sql_query(sql, select, "ssi", query->uuid, query->project, (int64_t)WARNING_OFFLINE_MEMBER);
+    const char *order = list_window_is_page(query->window) ? "uuid >= ?4 ORDER BY uuid" : "?4 = '' ORDER BY w.id";
+    struct sql_stmt *row =
+        sql_query(sql, arena_printf(query->arena, "%s AND %s", select, order), "ssis", query->uuid, query->project,
+                  (int64_t)WARNING_OFFLINE_MEMBER, list_window_from(query->window, LIST_START));
     query->count = 0;
-    while (sql_next(row)) {
+    while (sql_next(row) && list_window_take(query->window, LIST_KEY(sql_text(row, UUID)))) {
         if (!query->only_stored_conditions || is_stored_condition(row)) {
             if (query->with_identities) {
                 query->identities =

@@ -3,6 +3,7 @@
 #define COVEY_SERVER_WARNINGS_LIST_H
 
 #include "covey/v1/warning.pb-c.h"
+#include "server/core/base/list_window.h"
 #include "warnings.h"
 
 enum { CONDITIONS_SCHEMA = 23 }; /* the step in storage/schema */
@@ -31,6 +32,7 @@ struct warning_query {
     /* Selects the current conditions that no online member has in memory. An acknowledged event is not current. */
     bool only_stored_conditions;
     bool with_identities;
+    struct list_window *window; /* may be NULL; a page is ordered by UUID */
 
     Covey__V1__Warning **list;           /* the result, oldest first, in `arena` */
     struct warning_identity *identities; /* in the same order, if requested */

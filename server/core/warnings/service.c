@@ -3,8 +3,8 @@
 
 #include "covey/v1/warning.rpc.h"
 #include "server/core/base/change.h"
+#include "server/core/base/mask.h"
 #include "server/core/base/etag.h"
-#include "server/core/base/filter.h"
 #include "server/core/events/events.h"
 #include <stdlib.h>
 #include <string.h>
@@ -12,9 +12,9 @@
 static int list_warnings(struct rpc_call *call, const Covey__V1__ListWarningsRequest *request,
                          Covey__V1__ListWarningsResponse **response, struct error *err, void *ud)
 {
-    struct warning_query read = {.arena = rpc_arena(call), .project = str_empty(request->project) ? NULL : request->project, .details = request->details};
+    struct warning_query read = {.arena = rpc_arena(call), .project = str_empty(request->project) ? NULL : request->project, .details = request->details,
+                                 .window = list_window_of(call)};
     int status = daemon_read(the_daemon, DB_LINEARIZABLE, warnings_read, &read, NULL, err);
-    status = status == STATUS_OK ? filter_keep(request->filter, read.list, &read.count, err) : status;
     if (status != STATUS_OK) {
         return status;
     }
@@ -23,11 +23,10 @@ static int list_warnings(struct rpc_call *call, const Covey__V1__ListWarningsReq
     if (request->recursion != 0) {
         out->warnings = read.list;
         out->n_warnings = read.count;
-    } else {
-        out->urls = arena_alloc(read.arena, (read.count + 1) * sizeof *out->urls);
-        for (size_t i = 0; i < read.count; i++) {
-            out->urls[out->n_urls++] = arena_printf(read.arena, "/1.0/warnings/%s", read.list[i]->uuid);
-        }
+    }
+    out->urls = arena_alloc(read.arena, (read.count + 1) * sizeof *out->urls);
+    for (size_t i = 0; i < read.count; i++) {
+        out->urls[out->n_urls++] = arena_printf(read.arena, "/1.0/warnings/%s", read.list[i]->uuid);
     }
     *response = out;
     return STATUS_OK;
@@ -103,6 +102,9 @@ static int update_warning(struct rpc_call *call, const Covey__V1__UpdateWarningR
     struct change in = {.arena = rpc_arena(call), .uuid = request->uuid, .if_match = request->if_match};
     if (warning_status_parse(request->status, &in.status) != 0 || in.status == WARNING_RESOLVED) {
         return error_set(err, STATUS_PERMISSION_DENIED, "The status of a warning may only be set to \"acknowledged\" or \"new\"");
+    }
+    if (request->update_mask != NULL && request->update_mask->n_paths > 0 && !mask_has(request->update_mask, "status")) {
+        return error_invalid(err, "update_mask", "update_mask: must name status, the only field that can change");
     }
     return change_start(call, &update, &in, sizeof in, err);
 }

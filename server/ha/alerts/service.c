@@ -82,7 +82,6 @@ static int list_receivers(struct rpc_call *call, const Covey__V1__ListAlertRecei
     if (request->recursion != 0) {
         out->receivers = listing.list;
         out->n_receivers = listing.count;
-        return STATUS_OK;
     }
     out->urls = arena_alloc(listing.arena, (listing.count + 1) * sizeof *out->urls);
     for (size_t i = 0; i < listing.count; i++) {

@@ -11,6 +11,7 @@
 #include "server/core/events/events.h"
 #include "server/cluster/members.h"
 #include "server/cluster/noun.h"
+#include "server/core/base/list_window.h"
 #include <stdlib.h>
 #include <string.h>
 
@@ -29,9 +30,9 @@ enum certificate_type certificate_type_of(const char *name)
 int certificate_name_check(const char *name, struct error *err)
 {
     if (strlen(name) > CERTIFICATE_NAME_BYTES_MAX) {
-        return error_set(err, STATUS_INVALID_ARGUMENT, "Certificate name is longer than %d bytes", CERTIFICATE_NAME_BYTES_MAX);
+        return error_invalid(err, "name", "Certificate name is longer than %d bytes", CERTIFICATE_NAME_BYTES_MAX);
     }
-    return str_plain(name) ? STATUS_OK : error_set(err, STATUS_INVALID_ARGUMENT, "Certificate names may not contain control characters");
+    return str_plain(name) ? STATUS_OK : error_invalid(err, "name", "Certificate names may not contain control characters");
 }
 
 const char *certificate_type_name(int64_t type)
@@ -67,6 +68,7 @@ int certificate_set_projects(struct sql *sql, int64_t id, char *const *projects,
 
 struct read {
     struct arena *arena;
+    struct list_window *window; /* of a list; may be NULL */
     const char *prefix; /* NULL = all */
     const char *only;   /* exact fingerprint that the caller may see, NULL = any */
     Covey__V1__Certificate **list;
@@ -96,8 +98,9 @@ static int read_certificates(struct sql *sql, void *ud, struct error *err)
     read->count = 0;
     struct sql_stmt *s = sql_query(sql,
         "SELECT id, name, type, restricted, certificate, fingerprint FROM certificates WHERE (?1 IS NULL OR substr(fingerprint, 1, length(?1)) = ?1)"
-        " AND (?2 IS NULL OR fingerprint = ?2) ORDER BY fingerprint", "ss", read->prefix, read->only);
-    while (status == STATUS_OK && sql_next(s)) {
+        " AND (?2 IS NULL OR fingerprint = ?2) AND fingerprint >= ?3 ORDER BY fingerprint", "sss", read->prefix, read->only,
+        list_window_from(read->window, LIST_START));
+    while (status == STATUS_OK && sql_next(s) && list_window_take(read->window, LIST_KEY(sql_text(s, 5)))) {
         Covey__V1__Certificate *out = arena_alloc(read->arena, sizeof *out);
         covey__v1__certificate__init(out);
         out->name = arena_strdup(read->arena, sql_text(s, 1));
@@ -128,7 +131,7 @@ static int pick(const struct read *read, struct error *err)
     if (read->count == 0) {
         return error_set(err, STATUS_NOT_FOUND, "Certificate not found");
     }
-    return read->count == 1 ? STATUS_OK : error_set(err, STATUS_INVALID_ARGUMENT, "More than one certificate matches \"%.64s\"", read->prefix);
+    return read->count == 1 ? STATUS_OK : error_invalid(err, "fingerprint", "More than one certificate matches \"%.64s\"", read->prefix);
 }
 
 static int check_prefix(const char *fingerprint, struct error *err)
@@ -148,7 +151,7 @@ static const char *visible(const struct rpc_call *call)
 static int list(struct rpc_call *call, const Covey__V1__ListCertificatesRequest *request, Covey__V1__ListCertificatesResponse **response,
     struct error *err, void *ud)
 {
-    struct read read = {.arena = rpc_arena(call), .only = visible(call)};
+    struct read read = {.arena = rpc_arena(call), .only = visible(call), .window = list_window_of(call)};
     int status = daemon_read(the_daemon, DB_LINEARIZABLE, read_certificates, &read, NULL, err);
     if (status != STATUS_OK) {
         return status;
@@ -158,11 +161,10 @@ static int list(struct rpc_call *call, const Covey__V1__ListCertificatesRequest 
     if (request->recursion != 0) {
         out->certificates = read.list;
         out->n_certificates = read.count;
-    } else {
-        out->urls = arena_alloc(read.arena, (read.count + 1) * sizeof *out->urls);
-        for (size_t i = 0; i < read.count; i++) {
-            out->urls[out->n_urls++] = arena_printf(read.arena, "/1.0/certificates/%s", read.list[i]->fingerprint);
-        }
+    }
+    out->urls = arena_alloc(read.arena, (read.count + 1) * sizeof *out->urls);
+    for (size_t i = 0; i < read.count; i++) {
+        out->urls[out->n_urls++] = arena_printf(read.arena, "/1.0/certificates/%s", read.list[i]->fingerprint);
     }
     *response = out;
     return STATUS_OK;
@@ -230,7 +232,7 @@ static int update_write(struct sql *sql, void *ud, struct buf *result, struct er
     bool restricted = mask_has(request->update_mask, "restricted") ? request->restricted : now->restricted;
     const char *fingerprint = in->pem != NULL ? in->new_fingerprint : now->fingerprint;
     if (certificate_type_of(type) == 0) {
-        return error_choice(err, "client metrics", "Invalid certificate type");
+        return error_invalid_choice(err, "type", "client metrics", "Invalid certificate type");
     }
     if (certificate_name_check(request->name, err) != STATUS_OK) {
         return err->code;
@@ -273,7 +275,7 @@ static int update(struct rpc_call *call, const Covey__V1__UpdateCertificateReque
     }
     if (mask_has(request->update_mask, "certificate") && !str_empty(request->certificate)) {
         if (cert_check_pem(request->certificate, fingerprint, NULL, err) != STATUS_OK) {
-            return error_set(err, STATUS_INVALID_ARGUMENT, "Invalid certificate");
+            return error_invalid(err, "certificate", "Invalid certificate");
         }
         if (!str_prefix(fingerprint, request->fingerprint)) { /* the same one is sent back by read-modify-write */
             char *block = cert_pem_block(request->certificate);

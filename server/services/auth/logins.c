@@ -53,7 +53,8 @@ static int require_table(struct sql *sql, const char **account_column, struct er
         return err->code;
     }
     if (*account_column == NULL) {
-        return error_set(err, STATUS_FAILED_PRECONDITION, "Logins are unavailable until all members are upgraded");
+        return error_because(err, CAUSE_UPGRADE_PENDING, STATUS_FAILED_PRECONDITION,
+                             "Logins are unavailable until all members are upgraded");
     }
     return STATUS_OK;
 }
@@ -139,7 +140,8 @@ static int attach_account(struct sql *sql, const struct login_write *in, struct 
 {
     const struct account *account = in->caller->account;
     if (!str_eq(in->account_column, "account")) {
-        return error_set(err, STATUS_FAILED_PRECONDITION, "OIDC logins are unavailable until all members are upgraded");
+        return error_because(err, CAUSE_UPGRADE_PENDING, STATUS_FAILED_PRECONDITION,
+                             "OIDC logins are unavailable until all members are upgraded");
     }
     if (sql_exec(sql, err, "UPDATE logins SET account = ?2 WHERE uuid = ?1", "ss", in->uuid, account->text) !=
             STATUS_OK ||
@@ -454,12 +456,9 @@ static int list_logins(struct rpc_call *call, const Covey__V1__ListLoginsRequest
         (request->handover && add_handover(call, out, err) != STATUS_OK)) {
         return err->code;
     }
-    if (request->recursion == 0) {
-        out->urls = arena_alloc(arena, (out->n_logins + 1) * sizeof *out->urls);
-        for (; out->n_urls < out->n_logins; out->n_urls++) {
-            out->urls[out->n_urls] = arena_printf(arena, "/1.0/auth/logins/%s", out->logins[out->n_urls]->id);
-        }
-        out->n_logins = 0;
+    out->urls = arena_alloc(arena, (out->n_logins + 1) * sizeof *out->urls);
+    for (; out->n_urls < out->n_logins; out->n_urls++) {
+        out->urls[out->n_urls] = arena_printf(arena, "/1.0/auth/logins/%s", out->logins[out->n_urls]->id);
     }
     *response = out;
     return STATUS_OK;

@@ -19,9 +19,8 @@ static int load_volume(struct sql *sql, const ProtobufCMessage *request, struct 
     struct volume_filter filter = {
         .pool = codec_get_string(request, "pool"), .project = out->project, .name = out->name};
     if (strcmp(codec_get_string(request, "type"), "custom") != 0) {
-        return error_set(err, STATUS_INVALID_ARGUMENT,
-                         "Invalid storage volume type \"%.64s\": only custom volumes have backups",
-                         codec_get_string(request, "type"));
+        return error_invalid(err, "type", "Invalid storage volume type \"%.64s\": only custom volumes have backups",
+                             codec_get_string(request, "type"));
     }
     if (target_resolve(the_daemon, codec_get_string(request, "target"), &filter.member, err) != STATUS_OK ||
         volume_find(sql, &filter, arena, &out->volume, err) != STATUS_OK) {
@@ -180,9 +179,8 @@ static int list_backups(struct rpc_call *call, const ProtobufCMessage *message,
     for (size_t i = 0; i < in.count; i++) {
         if (codec_get_int(message, "recursion") != 0) {
             out->backups[out->n_backups++] = backup_show(&in.list[i], &catalog.backups[i], in.arena);
-        } else {
-            out->urls[out->n_urls++] = url_of(&in.owner, in.list[i].name, in.arena);
         }
+        out->urls[out->n_urls++] = url_of(&in.owner, in.list[i].name, in.arena);
     }
     *response = out;
     return STATUS_OK;

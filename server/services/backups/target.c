@@ -116,15 +116,17 @@ static int list_backup_targets(struct rpc_call *call, const Covey__V1__ListBacku
     out->urls = arena_alloc(arena, (count + 1) * sizeof *out->urls);
     out->targets = arena_alloc(arena, (count + 1) * sizeof(void *));
     for (size_t i = 0; i < count; i++) {
-        if (request->recursion == 0) {
-            out->urls[out->n_urls++] = url_format(arena, "/1.0/backup-targets/%s", names[i]);
-        } else if (show_target(names[i], arena, &out->targets[out->n_targets], err) == STATUS_OK) {
-            out->n_targets++;
-        } else if (err->code == STATUS_NOT_FOUND) { /* it has just been removed */
+        const bool full = request->recursion != 0;
+        const int status = full ? show_target(names[i], arena, &out->targets[out->n_targets], err) : STATUS_OK;
+        if (status == STATUS_NOT_FOUND) { /* it has just been removed */
             *err = (struct error)ERROR_INIT;
-        } else {
-            return (int)err->code;
+            continue;
         }
+        if (status != STATUS_OK) {
+            return status;
+        }
+        out->n_targets += full ? 1 : 0;
+        out->urls[out->n_urls++] = url_format(arena, "/1.0/backup-targets/%s", names[i]);
     }
     *response = out;
     return STATUS_OK;
@@ -169,10 +171,11 @@ int target_store(struct rpc_call *call, const char *name, const struct settings 
     ProtobufCMessage *response = NULL;
     pthread_mutex_lock(&lock);
     const struct settings now = bucket_settings(name, arena);
-    const int status = settings_same(&now, before)
-                           ? call_own_dispatcher(&options, "covey.internal.v1.Control", "SetConfig", &request.base,
-                                                 &response, arena, err)
-                           : error_set(err, STATUS_ABORTED, "Backup target \"%s\" was changed meanwhile", name);
+    const int status =
+        settings_same(&now, before)
+            ? call_own_dispatcher(&options, "covey.internal.v1.Control", "SetConfig", &request.base, &response, arena,
+                                  err)
+            : error_because(err, CAUSE_CONFLICT, STATUS_ABORTED, "Backup target \"%s\" was changed meanwhile", name);
     pthread_mutex_unlock(&lock);
     return status;
 }
@@ -190,7 +193,7 @@ static int delete_backup_target(struct rpc_call *call, const Covey__V1__DeleteBa
     if (target->n_used_by == 0 || request->force) {
         return target_store(call, request->name, &before, &none, err);
     }
-    error_set(err, STATUS_FAILED_PRECONDITION, "Backup target \"%s\" is in use", request->name);
+    error_because(err, CAUSE_IN_USE, STATUS_FAILED_PRECONDITION, "Backup target \"%s\" is in use", request->name);
     const size_t objects = target->n_used_by - str_eq(target->used_by[target->n_used_by - 1], "/1.0");
     return objects > 0
                ? error_hint_users(err, target->used_by, objects < HINT_ITEMS_MAX ? objects : HINT_ITEMS_MAX, objects)

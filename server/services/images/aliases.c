@@ -4,6 +4,7 @@
 #include "proto/core/hint.h"
 #include "server/core/base/change.h"
 #include "server/core/base/etag.h"
+#include "server/core/base/list_window.h"
 #include "server/core/base/mask.h"
 #include "server/core/base/project.h"
 #include "server/core/events/events.h"
@@ -14,6 +15,7 @@ struct alias_work {
     struct arena *arena;
     const char *project, *name, *new_name, *target, *description, *if_match; /* target, description NULL = keep */
     bool public_only;
+    struct list_window *window; /* of a list; may be NULL */
     Covey__V1__ImageAliasEntry **aliases;
     size_t count, capacity;
 };
@@ -21,20 +23,19 @@ struct alias_work {
 static int read_aliases(struct sql *sql, void *ud, struct error *err)
 {
     struct alias_work *in = ud;
-    int64_t project = 0, count = 0;
+    int64_t project = 0;
     int status = project_using(sql, in->project, "features.images", &project, err);
-    status = status == STATUS_OK ? sql_get_int(sql, &count, err, "SELECT count(*) FROM images_aliases WHERE project_id = ?1 AND (?2 IS NULL OR name = ?2)", "is", project, in->name)
-                                 : status;
     if (status != STATUS_OK) {
         return status;
     }
     in->count = 0;
-    in->aliases = arena_alloc(in->arena, ((size_t)count + 1) * sizeof *in->aliases);
+    in->aliases = NULL;
     struct sql_stmt *s = sql_query(sql,
         "SELECT images_aliases.name, description, fingerprint, type FROM images_aliases JOIN images ON images.id = image_id"
-        " WHERE images_aliases.project_id = ?1 AND (?2 IS NULL OR images_aliases.name = ?2) AND (?3 = 0 OR public = 1) ORDER BY 1",
-        "iso", project, in->name, in->public_only);
-    while (sql_next(s) && in->count < (size_t)count) {
+        " WHERE images_aliases.project_id = ?1 AND (?2 IS NULL OR images_aliases.name = ?2) AND (?3 = 0 OR public = 1)"
+        " AND images_aliases.name >= ?4 ORDER BY 1",
+        "isos", project, in->name, in->public_only, list_window_from(in->window, LIST_START));
+    while (sql_next(s) && list_window_take(in->window, LIST_KEY(sql_text(s, 0)))) {
         Covey__V1__ImageAliasEntry *alias = arena_alloc(in->arena, sizeof *alias);
         covey__v1__image_alias_entry__init(alias);
         alias->name = arena_strdup(in->arena, sql_text(s, 0));
@@ -42,6 +43,7 @@ static int read_aliases(struct sql *sql, void *ud, struct error *err)
         alias->target = arena_strdup(in->arena, sql_text(s, 2));
         alias->type = arena_strdup(in->arena, instance_type_name((enum instance_type)sql_int(s, 3)));
         alias->etag = etag_make(in->arena, &alias->base, "description,target");
+        in->aliases = arena_grow(in->arena, in->aliases, in->count, sizeof *in->aliases);
         in->aliases[in->count++] = alias;
     }
     return sql_done(s, err);
@@ -51,6 +53,7 @@ int alias_list(struct rpc_call *call, const Covey__V1__ListImageAliasesRequest *
 {
     struct alias_work in = {.arena = rpc_arena(call), .project = project_or_default(request->project)};
     in.public_only = !rpc_sees(rpc_caller(call), in.project);
+    in.window = list_window_of(call);
     int status = daemon_read(the_daemon, DB_LINEARIZABLE, read_aliases, &in, NULL, err);
     if (status != STATUS_OK) {
         return status;
@@ -60,11 +63,10 @@ int alias_list(struct rpc_call *call, const Covey__V1__ListImageAliasesRequest *
     if (request->recursion != 0) {
         out->aliases = in.aliases;
         out->n_aliases = in.count;
-    } else {
-        out->urls = arena_alloc(in.arena, (in.count + 1) * sizeof *out->urls);
-        for (size_t i = 0; i < in.count; i++) {
-            out->urls[out->n_urls++] = image_url(in.arena, "images/aliases", in.aliases[i]->name, in.project);
-        }
+    }
+    out->urls = arena_alloc(in.arena, (in.count + 1) * sizeof *out->urls);
+    for (size_t i = 0; i < in.count; i++) {
+        out->urls[out->n_urls++] = image_url(in.arena, "images/aliases", in.aliases[i]->name, in.project);
     }
     *response = out;
     return STATUS_OK;
@@ -72,7 +74,7 @@ int alias_list(struct rpc_call *call, const Covey__V1__ListImageAliasesRequest *
 
 static int alias_missing(struct error *err)
 {
-    return error_set(err, STATUS_NOT_FOUND, "Image alias not found");
+    return error_because(err, CAUSE_NO_IMAGE, STATUS_NOT_FOUND, "Image alias not found");
 }
 
 int alias_get(struct rpc_call *call, const Covey__V1__GetImageAliasRequest *request, Covey__V1__ImageAliasEntry **response, struct error *err, void *ud)
@@ -126,10 +128,10 @@ int alias_create(struct rpc_call *call, const Covey__V1__CreateImageAliasRequest
         return err->code;
     }
     if (str_empty(in.target)) {
-        return error_set(err, STATUS_INVALID_ARGUMENT, "No target provided");
+        return error_invalid(err, "target", "No target provided");
     }
     if (!instance_type_valid(request->type)) {
-        return error_choice(err, INSTANCE_TYPE_NAMES, "Invalid image type \"%.32s\"", request->type);
+        return error_invalid_choice(err, "type", INSTANCE_TYPE_NAMES, "Invalid image type \"%.32s\"", request->type);
     }
     static const struct change_kind creation = {.step = "create", .write = create_write, .tell = created};
     return change_start(call, &creation, &in, sizeof in, err);
@@ -176,7 +178,7 @@ int alias_update(struct rpc_call *call, const Covey__V1__UpdateImageAliasRequest
         return err->code;
     }
     if (in.target != NULL && in.target[0] == '\0') {
-        return error_set(err, STATUS_INVALID_ARGUMENT, "The target field is required");
+        return error_invalid(err, "target", "The target field is required");
     }
     static const struct change_kind update = {.step = "update", .write = update_write, .tell = updated};
     return change_start(call, &update, &in, sizeof in, err);

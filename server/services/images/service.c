@@ -7,10 +7,10 @@
 #include "registry.h"
 #include "server/core/base/change.h"
 #include "server/core/base/etag.h"
-#include "server/core/base/filter.h"
 #include "server/core/base/mask.h"
 #include "server/core/base/project.h"
 #include "server/cluster/noun.h"
+#include "server/core/base/list_window.h"
 #include "server/core/events/events.h"
 #include "server/model/oci_rules.h"
 #include <stdlib.h>
@@ -31,6 +31,7 @@ struct lookup {
     const char *secret; /* opens one that is not public */
     bool public_only, full;
     bool everywhere; /* in all projects that the caller sees */
+    struct list_window *window; /* of a list; may be NULL */
     Covey__V1__Image **images;
     size_t count;
 };
@@ -49,19 +50,19 @@ static int read_one(struct sql *sql, void *ud, struct error *err)
     }
     bool good = false;
     status = image_secret_check(sql, in->images[0]->fingerprint, in->secret, &good, err);
-    return status == STATUS_OK && !good ? error_set(err, STATUS_NOT_FOUND, "Image not found") : status;
+    return status == STATUS_OK && !good ? error_because(err, CAUSE_NO_IMAGE, STATUS_NOT_FOUND, "Image not found") : status;
 }
 
-static int read_project(struct sql *sql, void *ud, int64_t project, struct error *err)
+static int read_project(struct sql *sql, void *ud, int64_t project, const char *name, struct error *err)
 {
     struct lookup *in = ud;
     int status = STATUS_OK;
     struct sql_stmt *s = sql_query(sql,
                                    "SELECT images.id, fingerprint, projects.name FROM images JOIN projects ON"
                                    " projects.id = project_id WHERE project_id = ?1 AND (?2 = 0 OR public = 1)"
-                                   " ORDER BY fingerprint",
-                                   "io", project, in->public_only);
-    while (status == STATUS_OK && sql_next(s)) {
+                                   " AND fingerprint >= ?3 ORDER BY fingerprint",
+                                   "ios", project, in->public_only, list_window_from(in->window, LIST_KEY(name)));
+    while (status == STATUS_OK && sql_next(s) && list_window_take(in->window, LIST_KEY(name, sql_text(s, 1)))) {
         Covey__V1__Image *image = NULL;
         if (in->full) {
             status = image_load(sql, sql_int(s, 0), in->everywhere ? sql_text(s, 2) : in->project, &image, in->arena, err);
@@ -88,7 +89,7 @@ static int read_all(struct sql *sql, void *ud, struct error *err)
         return project_each(sql, in->caller, "features.images", read_project, in, err);
     }
     int status = project_using(sql, in->project, "features.images", &project, err);
-    return status == STATUS_OK ? read_project(sql, in, project, err) : status;
+    return status == STATUS_OK ? read_project(sql, in, project, in->project, err) : status;
 }
 
 /* The URL of an image's server can hold a password, which only the server's administrators see. */
@@ -110,7 +111,8 @@ static int list_images(struct rpc_call *call, const Covey__V1__ListImagesRequest
     struct lookup in = {.arena = rpc_arena(call),
                         .project = project_or_default(request->project),
                         .caller = rpc_caller(call),
-                        .full = request->recursion != 0 || !str_empty(request->filter),
+                        .full = request->recursion != 0,
+                        .window = list_window_of(call),
                         .everywhere = request->all_projects};
     if (in.everywhere && in.caller->class == CALLER_NONE) {
         return error_set(err, STATUS_PERMISSION_DENIED, "Untrusted callers can list the public images of only one project");
@@ -121,20 +123,16 @@ static int list_images(struct rpc_call *call, const Covey__V1__ListImagesRequest
         return status;
     }
     conceal_credentials(&in, in.caller, in.count);
-    if (filter_keep(request->filter, in.images, &in.count, err) != STATUS_OK) {
-        return (int)err->code;
-    }
     Covey__V1__ListImagesResponse *out = arena_alloc(in.arena, sizeof *out);
     covey__v1__list_images_response__init(out);
     if (request->recursion != 0) {
         out->images = in.images;
         out->n_images = in.count;
-    } else {
-        out->urls = arena_alloc(in.arena, (in.count + 1) * sizeof *out->urls);
-        for (size_t i = 0; i < in.count; i++) {
-            out->urls[out->n_urls++] = image_url(in.arena, "images", in.images[i]->fingerprint,
-                                                  in.everywhere ? in.images[i]->project : in.project);
-        }
+    }
+    out->urls = arena_alloc(in.arena, (in.count + 1) * sizeof *out->urls);
+    for (size_t i = 0; i < in.count; i++) {
+        out->urls[out->n_urls++] = image_url(in.arena, "images", in.images[i]->fingerprint,
+                                              in.everywhere ? in.images[i]->project : in.project);
     }
     *response = out;
     return STATUS_OK;

@@ -5,6 +5,7 @@
 #include "proto/rpc/roles.h"
 #include "server/model/oci_rules.h"
 #include "server/services/instances/run/ready.h"
+#include "server/services/instances/read/page.h"
 #include "server/services/instances/read/record.h"
 #include "server/services/instances/read/scan.h"
 #include "server/services/instances/read/snapshots.h"
@@ -58,6 +59,7 @@ struct listing {
     const char *type; /* empty = all */
     const char *filter_text;
     const struct filter *filter; /* that of the first share */
+    struct list_window *window;
     struct instance_selection selection;
 };
 
@@ -358,8 +360,12 @@ static int read_list(struct sql *sql, void *ud, struct error *err)
         in->filter = in->shares[0].filter;
         scan.name_in_any_case = filter_required_word(in->filter, "name"); /* names are ASCII */
     }
-    if (instances_select(sql, &scan, &in->selection, &in->arena, err) != STATUS_OK) {
-        return (int)err->code;
+    const struct instance_page page = {&scan, in->caller, in->window, &in->arena};
+    const int status = list_window_is_page(in->window) && scan.name_in_any_case == NULL
+                           ? instances_select_page(sql, &page, &in->selection, err)
+                           : instances_select(sql, &scan, &in->selection, &in->arena, err);
+    if (status != STATUS_OK) {
+        return status;
     }
     void *shares[DB_READ_THREADS_MAX];
     for (size_t i = 0; i < DB_READ_THREADS_MAX; i++) {
@@ -445,6 +451,19 @@ static void pack_list(struct listing *in)
         rpc_parts_add(&in->packed, packed_since(bytes, offset));
         rpc_parts_add(&in->packed, one->snapshots);
     }
+    Covey__V1__ListInstancesResponse rest = COVEY__V1__LIST_INSTANCES_RESPONSE__INIT;
+    rest.event_number = in->window->event_number;
+    const size_t offset = bytes->len;
+    protobuf_c_message_pack(&rest.base, (uint8_t *)buf_grow(bytes, protobuf_c_message_get_packed_size(&rest.base)));
+    rpc_parts_add(&in->packed, packed_since(bytes, offset));
+}
+
+static void show_page(struct listing *in, Covey__V1__ListInstancesResponse *out, struct arena *arena)
+{
+    out->instances = arena_alloc(arena, (in->count + 1) * sizeof(Covey__V1__Instance *));
+    for (size_t i = 0; i < in->count; i++) {
+        out->instances[out->n_instances++] = show_listed(in, in->items[i], in->full, arena);
+    }
 }
 
 /* A filter sees the objects of recursion 1, or with `full` those of recursion 2. */
@@ -495,7 +514,7 @@ static void listing_clear(struct listing *in)
 
 /* ---- handlers ---- */
 
-/* Returns like a handler. Without recursion it adds the URLs to `*response`. */
+/* Returns like a handler. It adds the objects of a page to `*response`, and without recursion the URLs. */
 static int make_list(struct rpc_call *call, const Covey__V1__ListInstancesRequest *request, struct listing *in,
                      Covey__V1__ListInstancesResponse **response, struct error *err)
 {
@@ -515,6 +534,10 @@ static int make_list(struct rpc_call *call, const Covey__V1__ListInstancesReques
     if (in->full && !filters_states) {
         add_states(in);
     }
+    if (list_window_is_page(in->window)) {
+        show_page(in, *response, rpc_arena(call));
+        return STATUS_OK;
+    }
     if (request->recursion != 0) {
         pack_list(in);
         return rpc_finish_packed(call, &in->packed, (ProtobufCMessage **)response, err);
@@ -532,7 +555,7 @@ int list_instances(struct rpc_call *call, const Covey__V1__ListInstancesRequest 
                    Covey__V1__ListInstancesResponse **response, struct error *err, void *ud)
 {
     if (!instance_type_valid(request->instance_type)) {
-        return error_choice(err, INSTANCE_TYPE_NAMES, "Invalid instance type");
+        return error_invalid_choice(err, "instance_type", INSTANCE_TYPE_NAMES, "Invalid instance type");
     }
     *response = arena_alloc(rpc_arena(call), sizeof **response);
     covey__v1__list_instances_response__init(*response);
@@ -541,7 +564,8 @@ int list_instances(struct rpc_call *call, const Covey__V1__ListInstancesRequest 
                          .caller = rpc_caller(call),
                          .project = request->all_projects ? NULL : project_or_default(request->project),
                          .type = request->instance_type,
-                         .filter_text = request->filter};
+                         .filter_text = request->filter,
+                         .window = list_window_of(call)};
     listing_init(&in);
     const int status = make_list(call, request, &in, response, err);
     listing_clear(&in);

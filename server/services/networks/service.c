@@ -21,6 +21,7 @@
 #include "server/cluster/members.h"
 #include "networks_member.h"
 #include "server/cluster/join.h"
+#include "server/core/base/list_window.h"
 #include <stdlib.h>
 #include <string.h>
 
@@ -31,6 +32,8 @@ struct lookup {
     const char *project;
     uint64_t target; /* 0 = the cluster's view of it */
     bool full, all_projects;
+    char **names; /* sorted; only these are needed, unless there are none */
+    size_t name_count;
     Covey__V1__Network **networks;
     size_t count;
 };
@@ -95,6 +98,16 @@ static int fill_network(struct sql *sql, struct lookup *in, int64_t id, Covey__V
 }
 
 /* Adds the networks that one project uses. */
+static int by_text(const void *a, const void *b)
+{
+    return strcmp(*(const char *const *)a, *(const char *const *)b);
+}
+
+static bool is_needed(const struct lookup *in, const char *name)
+{
+    return in->name_count == 0 || bsearch(&name, in->names, in->name_count, sizeof *in->names, by_text) != NULL;
+}
+
 static int add_networks(struct sql *sql, struct lookup *in, const char *project, struct error *err)
 {
     struct restrictions restrictions;
@@ -107,7 +120,7 @@ static int add_networks(struct sql *sql, struct lookup *in, const char *project,
     struct sql_stmt *s =
         sql_query(sql, "SELECT id, name, type, description FROM networks WHERE project_id = ?2 AND (?1 IS NULL OR name = ?1) ORDER BY name", "si", in->name, owner);
     while (status == STATUS_OK && sql_next(s)) {
-        if (!restriction_network(&restrictions, sql_text(s, 1), true)) {
+        if (!is_needed(in, sql_text(s, 1)) || !restriction_network(&restrictions, sql_text(s, 1), true)) {
             continue;
         }
         Covey__V1__Network *network = arena_alloc(in->arena, sizeof *network);
@@ -149,6 +162,11 @@ static int read_managed(struct rpc_call *call, const Covey__V1__ReadNetworksRequ
         .full = request->recursion != 0, .all_projects = request->all_projects};
     Covey__V1__ListNetworksResponse *out = arena_alloc(in.arena, sizeof *out);
     covey__v1__list_networks_response__init(out);
+    if (request->n_names > 0) {
+        in.names = arena_memdup(in.arena, request->names, request->n_names * sizeof *in.names);
+        in.name_count = request->n_names;
+        qsort(in.names, in.name_count, sizeof *in.names, by_text);
+    }
     int status = target_resolve(the_daemon, request->target, &in.target, err);
     status = status == STATUS_OK ? daemon_read(the_daemon, DB_LINEARIZABLE, read_networks, &in, NULL, err) : status;
     out->networks = in.networks;
@@ -157,23 +175,15 @@ static int read_managed(struct rpc_call *call, const Covey__V1__ReadNetworksRequ
     return status;
 }
 
-/* A `project` of NULL stands for all that the caller may see. */
-static int ask_leader(struct rpc_call *call, const char *name, const char *project, const char *target, int64_t recursion, Covey__V1__ListNetworksResponse **out,
-                      struct error *err)
+static int ask_leader(struct rpc_call *call, const Covey__V1__ReadNetworksRequest *request, Covey__V1__ListNetworksResponse **out, struct error *err)
 {
-    Covey__V1__ReadNetworksRequest request = COVEY__V1__READ_NETWORKS_REQUEST__INIT;
     struct rpc_options options = {.on_behalf_of = call};
     ProtobufCMessage *response = NULL;
-    request.name = (char *)name;
-    request.project = project != NULL ? (char *)project : request.project;
-    request.all_projects = project == NULL;
-    request.target = (char *)target;
-    request.recursion = recursion;
     struct rpc_channel *self = member_channel(the_daemon, daemon_id(the_daemon), err); /* goes on to whoever leads */
     if (self == NULL) {
         return err->code;
     }
-    int status = rpc_unary(self, "covey.v1.Networks", "ReadNetworks", &request.base, &response, rpc_arena(call), &options, err);
+    int status = rpc_unary(self, "covey.v1.Networks", "ReadNetworks", &request->base, &response, rpc_arena(call), &options, err);
     rpc_channel_unref(self);
     *out = (Covey__V1__ListNetworksResponse *)response;
     return status;
@@ -198,6 +208,33 @@ static int by_name(const void *a, const void *b)
     return order != 0 ? order : strcmp(left->project, right->project);
 }
 
+/* For a page, the names are read first, because they cost little, and then the networks that are in the window. */
+static int list_managed(struct rpc_call *call, const Covey__V1__ListNetworksRequest *request, Covey__V1__ListNetworksResponse **out, struct error *err)
+{
+    struct list_window *window = list_window_of(call);
+    Covey__V1__ReadNetworksRequest read = COVEY__V1__READ_NETWORKS_REQUEST__INIT;
+    read.project = request->all_projects ? read.project : (char *)project_or_default(request->project);
+    read.all_projects = request->all_projects;
+    read.target = request->target;
+    if (list_window_is_page(window)) {
+        if (ask_leader(call, &read, out, err) != STATUS_OK) {
+            return (int)err->code;
+        }
+        read.names = arena_alloc(rpc_arena(call), ((*out)->n_networks + 1) * sizeof *read.names);
+        for (size_t i = 0; i < (*out)->n_networks; i++) {
+            const Covey__V1__Network *network = (*out)->networks[i];
+            if (list_window_take(window, LIST_KEY(network->project, network->name))) {
+                read.names[read.n_names++] = network->name;
+            }
+        }
+        if (read.n_names == 0) { /* they are all outside the window */
+            return STATUS_OK;
+        }
+    }
+    read.recursion = request->recursion;
+    return ask_leader(call, &read, out, err);
+}
+
 static int list_networks(struct rpc_call *call, const Covey__V1__ListNetworksRequest *request,
         Covey__V1__ListNetworksResponse **response, struct error *err, void *ud)
 {
@@ -206,7 +243,7 @@ static int list_networks(struct rpc_call *call, const Covey__V1__ListNetworksReq
     struct host_interface *interfaces = NULL;
     size_t count = 0;
     const char *project = project_or_default(request->project);
-    int status = ask_leader(call, "", request->all_projects ? NULL : project, "", request->recursion, &managed, err);
+    int status = list_managed(call, request, &managed, err);
     status = status == STATUS_OK ? network_interfaces(call, project, &interfaces, &count, err) : status;
     if (status != STATUS_OK) {
         return status;
@@ -235,11 +272,10 @@ static int list_networks(struct rpc_call *call, const Covey__V1__ListNetworksReq
     if (request->recursion != 0) {
         out->networks = all;
         out->n_networks = total;
-    } else {
-        out->urls = arena_alloc(arena, (total + 1) * sizeof *out->urls);
-        for (size_t i = 0; i < total; i++) {
-            out->urls[out->n_urls++] = project_url(arena, url_format(arena, "/1.0/networks/%s", all[i]->name), request->all_projects ? all[i]->project : project);
-        }
+    }
+    out->urls = arena_alloc(arena, (total + 1) * sizeof *out->urls);
+    for (size_t i = 0; i < total; i++) {
+        out->urls[out->n_urls++] = project_url(arena, url_format(arena, "/1.0/networks/%s", all[i]->name), request->all_projects ? all[i]->project : project);
     }
     *response = out;
     return STATUS_OK;
@@ -252,7 +288,12 @@ static int get_network(struct rpc_call *call, const Covey__V1__GetNetworkRequest
     struct host_interface *interfaces = NULL;
     size_t count = 0;
     const char *project = project_or_default(request->project);
-    int status = ask_leader(call, request->name, project, request->target, 1, &managed, err);
+    Covey__V1__ReadNetworksRequest read = COVEY__V1__READ_NETWORKS_REQUEST__INIT;
+    read.name = request->name;
+    read.project = (char *)project;
+    read.target = request->target;
+    read.recursion = 1;
+    int status = ask_leader(call, &read, &managed, err);
     if (status != STATUS_OK) {
         return status;
     }
@@ -267,7 +308,7 @@ static int get_network(struct rpc_call *call, const Covey__V1__GetNetworkRequest
             return STATUS_OK;
         }
     }
-    return status == STATUS_OK ? error_set(err, STATUS_NOT_FOUND, "Network not found") : status;
+    return status == STATUS_OK ? error_because(err, CAUSE_NO_NETWORK, STATUS_NOT_FOUND, "Network not found") : status;
 }
 
 /* NOT_FOUND unless it is a network that the project may use, managed or not. */
@@ -276,7 +317,10 @@ static int check_seen(struct rpc_call *call, const char *name, const char *proje
     Covey__V1__ListNetworksResponse *managed = NULL;
     struct host_interface *interfaces = NULL;
     size_t count = 0;
-    int status = ask_leader(call, name, project, "", 0, &managed, err);
+    Covey__V1__ReadNetworksRequest read = COVEY__V1__READ_NETWORKS_REQUEST__INIT;
+    read.name = (char *)name;
+    read.project = (char *)project;
+    int status = ask_leader(call, &read, &managed, err);
     if (status != STATUS_OK || managed->n_networks > 0) {
         *is_ovn = status == STATUS_OK && str_eq(managed->networks[0]->type, network_type_name(NETWORK_OVN));
         return status;
@@ -287,7 +331,7 @@ static int check_seen(struct rpc_call *call, const char *name, const char *proje
             return STATUS_OK;
         }
     }
-    return status == STATUS_OK ? error_set(err, STATUS_NOT_FOUND, "Network not found") : status;
+    return status == STATUS_OK ? error_because(err, CAUSE_NO_NETWORK, STATUS_NOT_FOUND, "Network not found") : status;
 }
 
 static int get_state(struct rpc_call *call, const Covey__V1__GetNetworkStateRequest *request,
@@ -466,6 +510,31 @@ static int add_dynamic(struct leases *in, struct error *err)
     return status;
 }
 
+/* A project that shares a network is not shown the leases of other projects' instances. */
+static int keep_leases_of_project(struct sql *sql, void *ud, struct error *err)
+{
+    struct leases *in = ud;
+    size_t kept = 0;
+    for (size_t i = 0; i < in->out->n_leases; i++) {
+        Covey__V1__NetworkLease *lease = in->out->leases[i];
+        int64_t foreign = 0;
+        if (str_eq(lease->type, "dynamic") &&
+            sql_get_int(sql, &foreign, err,
+                        "SELECT coalesce(min(p.name <> ?2), 0) FROM instances i JOIN projects p ON p.id = i.project_id WHERE i.id IN ("
+                        "SELECT instance_id FROM instances_config WHERE key LIKE 'volatile.%.hwaddr' AND value = ?1 COLLATE NOCASE UNION ALL"
+                        " SELECT d.instance_id FROM instances_devices_config c JOIN instances_devices d ON d.id = c.instance_device_id"
+                        " WHERE c.key = 'hwaddr' AND c.value = ?1 COLLATE NOCASE)",
+                        "ss", lease->hwaddr, in->project) != STATUS_OK) {
+            return (int)err->code;
+        }
+        if (foreign == 0) {
+            in->out->leases[kept++] = lease;
+        }
+    }
+    in->out->n_leases = kept;
+    return STATUS_OK;
+}
+
 static int list_leases(struct rpc_call *call, const Covey__V1__ListNetworkLeasesRequest *request,
         Covey__V1__ListNetworkLeasesResponse **response, struct error *err, void *ud)
 {
@@ -475,6 +544,9 @@ static int list_leases(struct rpc_call *call, const Covey__V1__ListNetworkLeases
     int status = daemon_read(the_daemon, DB_LINEARIZABLE, read_leases, &in, NULL, err);
     /* A restricted client sees the addresses of its own instances; leases do not tell whose they are. */
     status = status == STATUS_OK && rpc_views_server(in.caller) ? add_dynamic(&in, err) : status;
+    if (status == STATUS_OK && !str_eq(in.project, in.network.project)) {
+        status = daemon_read(the_daemon, DB_LINEARIZABLE, keep_leases_of_project, &in, NULL, err);
+    }
     *response = in.out;
     return status;
 }

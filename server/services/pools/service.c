@@ -4,9 +4,11 @@
 #include "proto/core/url.h"
 #include "proto/rpc/roles.h"
 #include "server/core/base/change.h"
+#include "server/core/base/etag.h"
 #include "server/core/base/mask.h"
 #include "server/core/events/events.h"
 #include "server/cluster/members.h"
+#include "server/core/base/list_window.h"
 #include "join.h"
 #include "server/model/spelling.h"
 #include <stdlib.h>
@@ -14,6 +16,7 @@
 
 struct lookup {
     struct arena *arena;
+    struct list_window *window; /* of a list; may be NULL */
     const struct caller *caller;
     const char *name; /* NULL = all */
     uint64_t target;  /* 0 = the cluster's view of it */
@@ -54,6 +57,14 @@ static int fill_locations(struct sql *sql, struct arena *arena, const struct pha
     return status == STATUS_OK ? done : status;
 }
 
+static char *pool_etag(const char *description, const struct settings *config, struct arena *arena)
+{
+    Covey__V1__StoragePool pool = COVEY__V1__STORAGE_POOL__INIT;
+    pool.description = (char *)description;
+    pool.config = settings_to_map(config, &covey__v1__storage_pool__config_entry__descriptor, &pool.n_config, arena);
+    return etag_make(arena, &pool.base, "config,description");
+}
+
 static int fill_pool(struct sql *sql, struct lookup *in, const struct phased_row *row, Covey__V1__StoragePool *pool, struct error *err)
 {
     struct settings config = {0};
@@ -67,6 +78,7 @@ static int fill_pool(struct sql *sql, struct lookup *in, const struct phased_row
         status = phased_load_config(sql, &pool_kind, row->id, (int64_t)member, &config, in->arena, err);
     }
     pool->config = settings_to_map(&config, &covey__v1__storage_pool__config_entry__descriptor, &pool->n_config, in->arena);
+    pool->etag = pool_etag(row->description, &config, in->arena);
     return status == STATUS_OK ? pool_used_by(sql, row, (int64_t)in->target, in->caller, in->arena, &pool->used_by, &pool->n_used_by, err) : status;
 }
 
@@ -75,8 +87,9 @@ static int read_pools(struct sql *sql, void *ud, struct error *err)
     struct lookup *in = ud;
     int status = STATUS_OK;
     in->count = 0;
-    struct sql_stmt *s = sql_query(sql, "SELECT id, name, driver, description, state FROM storage_pools WHERE ?1 IS NULL OR name = ?1 ORDER BY name", "s", in->name);
-    while (status == STATUS_OK && sql_next(s)) {
+    struct sql_stmt *s = sql_query(sql, "SELECT id, name, driver, description, state FROM storage_pools WHERE (?1 IS NULL OR name = ?1) AND name >= ?2 ORDER BY name",
+                                   "ss", in->name, list_window_from(in->window, LIST_START));
+    while (status == STATUS_OK && sql_next(s) && list_window_take(in->window, LIST_KEY(sql_text(s, 1)))) {
         Covey__V1__StoragePool *pool = arena_alloc(in->arena, sizeof *pool);
         covey__v1__storage_pool__init(pool);
         pool->name = arena_strdup(in->arena, sql_text(s, 1));
@@ -93,7 +106,7 @@ static int read_pools(struct sql *sql, void *ud, struct error *err)
 
 static int list_pools(struct rpc_call *call, const Covey__V1__ListStoragePoolsRequest *request, Covey__V1__ListStoragePoolsResponse **response, struct error *err, void *ud)
 {
-    struct lookup in = {.arena = rpc_arena(call), .caller = rpc_caller(call), .full = request->recursion != 0};
+    struct lookup in = {.arena = rpc_arena(call), .caller = rpc_caller(call), .full = request->recursion != 0, .window = list_window_of(call)};
     int status = daemon_read(the_daemon, DB_LINEARIZABLE, read_pools, &in, NULL, err);
     if (status != STATUS_OK) {
         return status;
@@ -103,11 +116,10 @@ static int list_pools(struct rpc_call *call, const Covey__V1__ListStoragePoolsRe
     if (in.full) {
         out->pools = in.pools;
         out->n_pools = in.count;
-    } else {
-        out->urls = arena_alloc(in.arena, (in.count + 1) * sizeof *out->urls);
-        for (size_t i = 0; i < in.count; i++) {
-            out->urls[out->n_urls++] = url_format(in.arena, "/1.0/storage-pools/%s", in.pools[i]->name);
-        }
+    }
+    out->urls = arena_alloc(in.arena, (in.count + 1) * sizeof *out->urls);
+    for (size_t i = 0; i < in.count; i++) {
+        out->urls[out->n_urls++] = url_format(in.arena, "/1.0/storage-pools/%s", in.pools[i]->name);
     }
     *response = out;
     return STATUS_OK;
@@ -121,7 +133,7 @@ static int get_pool(struct rpc_call *call, const Covey__V1__GetStoragePoolReques
     }
     int status = daemon_read(the_daemon, DB_LINEARIZABLE, read_pools, &in, NULL, err);
     if (status == STATUS_OK && in.count == 0) {
-        status = error_set(err, STATUS_NOT_FOUND, "Storage pool not found");
+        status = error_because(err, CAUSE_NO_POOL, STATUS_NOT_FOUND, "Storage pool not found");
     }
     if (status == STATUS_OK) {
         *response = in.pools[0];
@@ -139,6 +151,7 @@ struct update {
     struct phased_row row;
     int64_t local_state;
     struct error down; /* a member is missing; found out before, since the transaction may not ask */
+    struct error stale; /* the ETag did not match before the transaction, so the hosts were not changed */
     struct settings shared, local; /* as they are */
     struct effect {
         uint64_t member;
@@ -183,10 +196,10 @@ static int check_keys(const struct update *in, uint64_t member, struct error *er
             return err->code;
         }
         if (local && member == 0) {
-            return error_set(err, STATUS_INVALID_ARGUMENT, "Config key \"%s\" is cluster member specific", key);
+            return error_invalid(err, "config", "Config key \"%s\" is cluster member specific", key);
         }
         if (!local && !standalone && member != 0 && !same) {
-            return error_set(err, STATUS_INVALID_ARGUMENT, "Config key \"%s\" may not be used as cluster member specific key", key);
+            return error_invalid(err, "config", "Config key \"%s\" may not be used as cluster member specific key", key);
         }
         if (!same && !is_pending(in, member) && is_place(key)) {
             return error_set(err, STATUS_FAILED_PRECONDITION, "Pool source cannot be changed when not in pending state");
@@ -220,6 +233,17 @@ static uint64_t member_of(const struct update *in)
     return in->target != 0 ? in->target : daemon_clustered(the_daemon) ? 0 : daemon_id(the_daemon);
 }
 
+static int check_match(const struct update *in, struct error *err)
+{
+    if (str_empty(in->request->if_match)) {
+        return STATUS_OK;
+    }
+    struct settings config = {0};
+    settings_overlay(&config, &in->shared, in->arena);
+    settings_overlay(&config, &in->local, in->arena);
+    return etag_check(in->request->if_match, pool_etag(in->row.description, &config, in->arena), err);
+}
+
 /* Loads the pool and judges the request. */
 static int update_check(struct sql *sql, struct update *in, struct error *err)
 {
@@ -241,7 +265,10 @@ static int update_check(struct sql *sql, struct update *in, struct error *err)
         }
         status = status == STATUS_OK ? phased_load_config(sql, &pool_kind, in->row.id, (int64_t)member, &in->local, in->arena, err) : status;
     }
-    return status == STATUS_OK && in->has_config ? check_keys(in, member, err) : status;
+    if (status != STATUS_OK || check_match(in, err) != STATUS_OK) {
+        return (int)err->code;
+    }
+    return in->has_config ? check_keys(in, member, err) : STATUS_OK;
 }
 
 static void add_settings(struct settings *to, const struct settings *from, struct arena *arena)
@@ -295,6 +322,10 @@ static int read_effects(struct sql *sql, void *ud, struct error *err)
 static int put_in_force(struct update *in, struct error *err)
 {
     int status = daemon_read(the_daemon, DB_LINEARIZABLE, read_effects, in, NULL, err);
+    if (status == STATUS_ABORTED && err->cause == CAUSE_ETAG) { /* only the transaction knows a repeated request */
+        in->stale = *err;
+        return STATUS_OK;
+    }
     for (size_t i = 0; i < in->effect_count && status == STATUS_OK; i++) {
         ProtobufCMessage *response = NULL;
         status = agent_call(the_daemon, in->effects[i].member, "UpdatePool", &in->effects[i].spec->base, &response, in->arena, POOL_AGENT_TIMEOUT_MS, err);
@@ -306,6 +337,10 @@ static int update_write(struct sql *sql, void *ud, struct buf *result, struct er
 {
     struct update *in = ud;
     uint64_t member = member_of(in);
+    if (in->stale.code != STATUS_OK) {
+        *err = in->stale;
+        return (int)err->code;
+    }
     int status = update_check(sql, in, err);
     if (status == STATUS_OK && in->has_config) {
         status = in->target == 0 ? store_level(sql, in, 0, err) : status;

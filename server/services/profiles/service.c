@@ -16,6 +16,7 @@
 #include "server/services/instances/rules.h"
 #include "server/core/base/settings.h"
 #include "server/cluster/noun.h"
+#include "server/core/base/list_window.h"
 #include "server/services/instances/admission/nics.h"
 #include "server/services/networks/read/ovn_wait.h"
 #include "server/services/snapshots/references.h"
@@ -28,6 +29,7 @@ struct work {
     struct arena *arena;
     const struct caller *caller; /* of reads */
     const char *project, *name, *new_name, *if_match;
+    const Google__Protobuf__FieldMask *mask;
     const char *description; /* NULL = keep */
     bool patch;
     bool hosts_agree; /* … of its instances to the change, or need not be asked */
@@ -35,6 +37,7 @@ struct work {
     struct settings changes; /* the request's keys, with the empty values that remove keys */
     bool full; /* objects, not only names */
     bool everywhere; /* in all projects that the caller sees */
+    struct list_window *window; /* of a list; may be NULL */
     Covey__V1__Profile **profiles;
     size_t count;
 };
@@ -87,14 +90,15 @@ static int fill_profile(struct sql *sql, struct arena *arena, int64_t id, const 
     return status;
 }
 
-static int read_project(struct sql *sql, void *ud, int64_t project, struct error *err)
+static int read_project(struct sql *sql, void *ud, int64_t project, const char *name, struct error *err)
 {
     struct work *work = ud;
     int status = STATUS_OK;
     struct sql_stmt *s = sql_query(sql,
         "SELECT profiles.id, profiles.name, profiles.description, projects.name FROM profiles JOIN projects ON projects.id = project_id"
-        " WHERE project_id = ?1 AND (?2 IS NULL OR profiles.name = ?2) ORDER BY profiles.name", "is", project, work->name);
-    while (status == STATUS_OK && sql_next(s)) {
+        " WHERE project_id = ?1 AND (?2 IS NULL OR profiles.name = ?2) AND profiles.name >= ?3 ORDER BY profiles.name", "iss", project, work->name,
+        list_window_from(work->window, LIST_KEY(name)));
+    while (status == STATUS_OK && sql_next(s) && list_window_take(work->window, LIST_KEY(name, sql_text(s, 1)))) {
         Covey__V1__Profile *profile = arena_alloc(work->arena, sizeof *profile);
         covey__v1__profile__init(profile);
         profile->name = arena_strdup(work->arena, sql_text(s, 1));
@@ -118,13 +122,13 @@ static int read_profiles(struct sql *sql, void *ud, struct error *err)
         return project_each(sql, work->caller, "features.profiles", read_project, work, err);
     }
     int status = project_using(sql, work->project, "features.profiles", &project, err);
-    return status == STATUS_OK ? read_project(sql, work, project, err) : status;
+    return status == STATUS_OK ? read_project(sql, work, project, project_or_default(work->project), err) : status;
 }
 
 static int list_profiles(struct rpc_call *call, const Covey__V1__ListProfilesRequest *request, Covey__V1__ListProfilesResponse **response, struct error *err, void *ud)
 {
     struct work work = {.arena = rpc_arena(call), .caller = rpc_caller(call), .project = project_or_default(request->project), .full = request->recursion != 0,
-        .everywhere = request->all_projects};
+        .everywhere = request->all_projects, .window = list_window_of(call)};
     int status = daemon_read(the_daemon, DB_LINEARIZABLE, read_profiles, &work, NULL, err);
     if (status != STATUS_OK) {
         return status;
@@ -134,14 +138,13 @@ static int list_profiles(struct rpc_call *call, const Covey__V1__ListProfilesReq
     if (work.full) {
         out->profiles = work.profiles;
         out->n_profiles = work.count;
-    } else {
-        out->urls = arena_alloc(work.arena, (work.count + 1) * sizeof *out->urls);
-        for (size_t i = 0; i < work.count; i++) {
-            struct buf url = {0};
-            profile_url(&url, "profiles", work.profiles[i]->name, work.everywhere ? work.profiles[i]->project : work.project);
-            out->urls[out->n_urls++] = arena_strdup(work.arena, url.data);
-            buf_free(&url);
-        }
+    }
+    out->urls = arena_alloc(work.arena, (work.count + 1) * sizeof *out->urls);
+    for (size_t i = 0; i < work.count; i++) {
+        struct buf url = {0};
+        profile_url(&url, "profiles", work.profiles[i]->name, work.everywhere ? work.profiles[i]->project : work.project);
+        out->urls[out->n_urls++] = arena_strdup(work.arena, url.data);
+        buf_free(&url);
     }
     *response = out;
     return STATUS_OK;
@@ -149,7 +152,7 @@ static int list_profiles(struct rpc_call *call, const Covey__V1__ListProfilesReq
 
 static int not_found(struct error *err)
 {
-    return error_set(err, STATUS_NOT_FOUND, "Fetch profile: Profile not found");
+    return error_because(err, CAUSE_NO_PROFILE, STATUS_NOT_FOUND, "Fetch profile: Profile not found");
 }
 
 static int get_profile(struct rpc_call *call, const Covey__V1__GetProfileRequest *request, Covey__V1__Profile **response, struct error *err, void *ud)
@@ -280,6 +283,7 @@ static int update_write(struct sql *sql, void *ud, struct buf *result, struct er
     }
     if (work->patch) {
         spec_overlay(&next, &now, work->arena);
+        mask_remove_devices(work->mask, &next.devices, work->arena);
     }
     spec_overlay(&next, &work->spec, work->arena);
     changes_apply(&next.config, &work->changes, work->arena);
@@ -316,6 +320,7 @@ static int read_next(struct sql *sql, void *ud, struct error *err)
     }
     if (in->work->patch) {
         spec_overlay(&in->next, &in->now, in->work->arena);
+        mask_remove_devices(in->work->mask, &in->next.devices, in->work->arena);
     }
     spec_overlay(&in->next, &in->work->spec, in->work->arena);
     changes_apply(&in->next.config, &in->work->changes, in->work->arena);
@@ -392,6 +397,7 @@ static int update_profile(struct rpc_call *call, const Covey__V1__UpdateProfileR
     struct work work = work_of(call, request->project, request->name);
     work.hosts_agree = rehearsal_active();
     work.if_match = request->if_match;
+    work.mask = request->update_mask;
     work.patch = request->update_mask != NULL;
     work.description = mask_has(request->update_mask, "description") ? request->description : NULL;
     if (admission_check_size(request->n_config, request->devices, request->n_devices, 0, err) != STATUS_OK) {
@@ -486,7 +492,7 @@ static int delete_write(struct sql *sql, void *ud, struct buf *result, struct er
         status = sql_get_int(sql, &users, err, "SELECT count(*) FROM instances_profiles WHERE profile_id = ?1", "i", id);
     }
     if (status == STATUS_OK && users > 0) {
-        error_set(err, STATUS_FAILED_PRECONDITION, "Profile is currently in use");
+        error_because(err, CAUSE_IN_USE, STATUS_FAILED_PRECONDITION, "Profile is currently in use");
         return hint_users(sql, work, id, (size_t)users, err);
     }
     return status == STATUS_OK ? sql_exec(sql, err, "DELETE FROM profiles WHERE id = ?1", "i", id) : status;

@@ -12,6 +12,7 @@ struct projects_read {
     const char *only;            /* a name; NULL means all */
     Covey__V1__Project **list;
     size_t count;
+    struct list_window *window; /* of a list; may be NULL */
 };
 /* A db_read_fn, also called inside write transactions. */
 int projects__read(struct sql *sql, void *ud, struct error *err);

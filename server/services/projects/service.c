@@ -3,6 +3,7 @@
 #include "proto/core/url.h"
 #include "server/core/base/etag.h"
 #include "server/cluster/noun.h"
+#include "server/core/base/list_window.h"
 #include "server/services/networks/delivery/rules.h"
 #include "server/services/zones/zones.h"
 
@@ -72,10 +73,14 @@ int projects__read(struct sql *sql, void *ud, struct error *err)
     struct projects_read *read = ud;
     int status = STATUS_OK;
     read->count = 0;
-    struct sql_stmt *s = sql_query(sql, "SELECT id, name, description FROM projects WHERE ?1 IS NULL OR name = ?1 ORDER BY name", "s", read->only);
+    struct sql_stmt *s = sql_query(sql, "SELECT id, name, description FROM projects WHERE (?1 IS NULL OR name = ?1) AND name >= ?2 ORDER BY name", "ss", read->only,
+                                   list_window_from(read->window, LIST_START));
     while (status == STATUS_OK && sql_next(s)) {
         if (!rpc_sees(read->caller, sql_text(s, 1))) {
             continue;
+        }
+        if (!list_window_take(read->window, LIST_KEY(sql_text(s, 1)))) {
+            break;
         }
         Covey__V1__Project *out = arena_alloc(read->arena, sizeof *out);
         covey__v1__project__init(out);
@@ -93,7 +98,7 @@ int projects__read(struct sql *sql, void *ud, struct error *err)
 
 static int list(struct rpc_call *call, const Covey__V1__ListProjectsRequest *request, Covey__V1__ListProjectsResponse **response, struct error *err, void *ud)
 {
-    struct projects_read read = {.arena = rpc_arena(call), .caller = rpc_caller(call)};
+    struct projects_read read = {.arena = rpc_arena(call), .caller = rpc_caller(call), .window = list_window_of(call)};
     int status = daemon_read(the_daemon, DB_LINEARIZABLE, projects__read, &read, NULL, err);
     if (status != STATUS_OK) {
         return status;
@@ -103,11 +108,10 @@ static int list(struct rpc_call *call, const Covey__V1__ListProjectsRequest *req
     if (request->recursion != 0) {
         out->projects = read.list;
         out->n_projects = read.count;
-    } else {
-        out->urls = arena_alloc(read.arena, (read.count + 1) * sizeof *out->urls);
-        for (size_t i = 0; i < read.count; i++) {
-            out->urls[out->n_urls++] = url_format(read.arena, "/1.0/projects/%s", read.list[i]->name);
-        }
+    }
+    out->urls = arena_alloc(read.arena, (read.count + 1) * sizeof *out->urls);
+    for (size_t i = 0; i < read.count; i++) {
+        out->urls[out->n_urls++] = url_format(read.arena, "/1.0/projects/%s", read.list[i]->name);
     }
     *response = out;
     return STATUS_OK;
@@ -118,7 +122,7 @@ static int get(struct rpc_call *call, const Covey__V1__GetProjectRequest *reques
     struct projects_read read = {.arena = rpc_arena(call), .caller = rpc_caller(call), .only = request->name};
     int status = daemon_read(the_daemon, DB_LINEARIZABLE, projects__read, &read, NULL, err);
     if (status == STATUS_OK && read.count == 0) {
-        status = error_set(err, STATUS_NOT_FOUND, "Project not found");
+        status = error_because(err, CAUSE_NO_PROJECT, STATUS_NOT_FOUND, "Project not found");
     }
     if (status == STATUS_OK) {
         *response = read.list[0];

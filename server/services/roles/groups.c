@@ -3,6 +3,7 @@
 #include "private.h"
 
 #include "server/core/base/etag.h"
+#include "server/core/base/list_window.h"
 #include "server/core/base/project.h"
 
 #include <string.h>
@@ -11,6 +12,7 @@ typedef Covey__V1__AuthGroup auth_group;
 
 struct group_work {
     struct rpc_call *call;
+    struct list_window *window;                 /* of a list; may be NULL */
     const char *name;                           /* NULL for all groups */
     const Covey__V1__AuthGroupRequest *request; /* of a write */
     bool creates, replaces;
@@ -104,11 +106,13 @@ static int read_groups(struct sql *sql, void *ud, struct error *err)
         (work->name != NULL && roles__find(sql, &roles__group_kind, work->name, &id, err) != STATUS_OK)) {
         return (int)err->code;
     }
-    struct sql_stmt *rows = work->name != NULL
-                                ? sql_query(sql, "SELECT id, name, description FROM auth_groups WHERE id = ?1", "i", id)
-                                : sql_query(sql, "SELECT id, name, description FROM auth_groups ORDER BY name", "");
+    struct sql_stmt *rows =
+        work->name != NULL
+            ? sql_query(sql, "SELECT id, name, description FROM auth_groups WHERE id = ?1", "i", id)
+            : sql_query(sql, "SELECT id, name, description FROM auth_groups WHERE name >= ?1 ORDER BY name", "s",
+                        list_window_from(work->window, LIST_START));
     work->count = 0;
-    while (sql_next(rows)) {
+    while (sql_next(rows) && list_window_take(work->window, LIST_KEY(sql_text(rows, 1)))) {
         work->groups = arena_grow(arena, work->groups, work->count, sizeof(auth_group *));
         auth_group *group = work->groups[work->count++] = arena_alloc(arena, sizeof *group);
         if (read_group(sql, work, rows, group, err) != STATUS_OK) {
@@ -123,7 +127,7 @@ static int list_groups(struct rpc_call *call, const Covey__V1__ListAuthRequest *
                        Covey__V1__ListAuthGroupsResponse **response, struct error *err, void *ud)
 {
     struct arena *arena = rpc_arena(call);
-    struct group_work work = {.call = call, .names_only = request->recursion == 0};
+    struct group_work work = {.call = call, .window = list_window_of(call), .names_only = request->recursion == 0};
     if (daemon_read(the_daemon, DB_LINEARIZABLE, read_groups, &work, NULL, err) != STATUS_OK) {
         return (int)err->code;
     }
@@ -132,7 +136,6 @@ static int list_groups(struct rpc_call *call, const Covey__V1__ListAuthRequest *
     if (!work.names_only) {
         out->groups = work.groups;
         out->n_groups = work.count;
-        return STATUS_OK;
     }
     out->urls = arena_alloc(arena, (work.count + 1) * sizeof *out->urls);
     for (; out->n_urls < work.count; out->n_urls++) {
@@ -238,7 +241,7 @@ static int write_permissions(struct sql *sql, const struct group_work *work, int
         return (int)err->code;
     }
     if (count > ROLES_LIST_MAX || request->n_permissions > ROLES_LIST_MAX) {
-        return error_set(err, STATUS_INVALID_ARGUMENT, "permissions: a group may have at most %d", ROLES_LIST_MAX);
+        return error_invalid(err, "permissions", "permissions: a group may have at most %d", ROLES_LIST_MAX);
     }
     return STATUS_OK;
 }
@@ -272,8 +275,7 @@ static int write_description(struct sql *sql, const struct group_work *work, int
         return (int)err->code;
     }
     if (strlen(description) > ROLES_DESCRIPTION_BYTES_MAX) {
-        return error_set(err, STATUS_INVALID_ARGUMENT, "description: may have at most %d bytes",
-                         ROLES_DESCRIPTION_BYTES_MAX);
+        return error_invalid(err, "description", "description: may have at most %d bytes", ROLES_DESCRIPTION_BYTES_MAX);
     }
     return sql_exec(sql, err, "UPDATE auth_groups SET description = ?2 WHERE id = ?1", "is", id, description);
 }

@@ -67,7 +67,7 @@ static int find_authentication(const char *method, const struct authentication *
             return STATUS_OK;
         }
     }
-    error_choice(err, "oidc tls", "Invalid authentication method \"%.64s\"", method);
+    error_invalid_choice(err, "authentication_method", "oidc tls", "Invalid authentication method \"%.64s\"", method);
     return STATUS_INVALID_ARGUMENT;
 }
 
@@ -124,8 +124,7 @@ static int read_identity(struct sql *sql, void *ud, struct error *err)
         return str_eq(work->method, "oidc") ? error_hint(err, "a user is known after the first login") : (int)err->code;
     }
     if (ambiguous) {
-        return error_set(err, STATUS_INVALID_ARGUMENT, "More than one identity matches \"%.255s\"; use its ID",
-                         work->id);
+        return error_invalid(err, "id", "More than one identity matches \"%.255s\"; use its ID", work->id);
     }
     work->found[0]->etag = etag_make(rpc_arena(work->call), &work->found[0]->base, "groups");
     return STATUS_OK;
@@ -171,7 +170,6 @@ static int list_identities(struct rpc_call *call, const Covey__V1__ListIdentitie
     if (request->recursion != 0) {
         out->identities = work.found;
         out->n_identities = work.count;
-        return STATUS_OK;
     }
     out->urls = arena_alloc(arena, (work.count + 1) * sizeof *out->urls);
     for (; out->n_urls < work.count; out->n_urls++) {
@@ -231,8 +229,8 @@ static int write_groups(struct sql *sql, void *ud, struct buf *result, struct er
         return (int)err->code;
     }
     if (!work->restricted && request->n_groups > 0) {
-        return error_set(err, STATUS_INVALID_ARGUMENT,
-                         "groups: an unrestricted certificate administers the server; restrict it first");
+        return error_invalid(err, "groups",
+                             "groups: an unrestricted certificate administers the server; restrict it first");
     }
     if (roles__link(sql, &links, work->row, request->groups, request->n_groups, work->replaces, err) != STATUS_OK ||
         (work->linked_row != 0 && roles__link(sql, &links, work->linked_row, request->groups, request->n_groups,
@@ -326,7 +324,7 @@ static int update_state(struct rpc_call *call, const Covey__V1__UpdateIdentitySt
                                        .id = request->id,
                                        .blocks = str_eq(request->action, "block")};
     if (!work.blocks && !str_eq(request->action, "unblock")) {
-        return error_choice(err, "block unblock", "Invalid action \"%.64s\"", request->action);
+        return error_invalid_choice(err, "action", "block unblock", "Invalid action \"%.64s\"", request->action);
     }
     return roles__change(call, write_state, &work, sizeof work, err);
 }

@@ -74,7 +74,6 @@ static int list_provider_groups(struct rpc_call *call, const Covey__V1__ListAuth
     if (request->recursion != 0) {
         out->provider_groups = work.found;
         out->n_provider_groups = work.count;
-        return STATUS_OK;
     }
     out->urls = arena_alloc(arena, (work.count + 1) * sizeof *out->urls);
     for (; out->n_urls < work.count; out->n_urls++) {

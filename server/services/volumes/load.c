@@ -11,6 +11,7 @@
 #include <string.h>
 
 #define FEATURE "features.storage.volumes"
+#define VOLUME_NAME_HIGHEST "\xff" /* sorts after all text in UTF-8 */
 
 int volumes_known(struct sql *sql, bool *known, struct error *err)
 {
@@ -68,6 +69,18 @@ static int take_rows(struct sql *sql, struct sql_stmt *s, struct arena *arena, s
     return status;
 }
 
+static const char *first_name(const struct volume_filter *filter)
+{
+    const char *name = filter->name != NULL ? filter->name : filter->first_name;
+    return name != NULL ? name : "";
+}
+
+static const char *last_name(const struct volume_filter *filter)
+{
+    const char *name = filter->name != NULL ? filter->name : filter->last_name;
+    return name != NULL ? name : VOLUME_NAME_HIGHEST;
+}
+
 int volumes_load(struct sql *sql, const struct volume_filter *filter, struct arena *arena, struct volume **out,
                  size_t *count, struct error *err)
 {
@@ -86,9 +99,11 @@ int volumes_load(struct sql *sql, const struct volume_filter *filter, struct are
     }
     struct sql_stmt *s =
         sql_query(sql,
-                  COLUMNS " AND v.storage_pool_id = ?1 AND v.project_id = ?2 AND (?3 IS NULL OR"
-                          " v.name = ?3) AND (?4 = 0 OR v.node_id = ?4) ORDER BY v.name, n.name",
-                  "iisi", pool.id, project, filter->name, pool_driver_remote(pool.type) ? 0 : (int64_t)filter->member);
+                  COLUMNS " AND v.storage_pool_id = ?1 AND v.project_id = ?2 AND v.name BETWEEN ?3 AND ?4"
+                          " AND v.name <> ''" /* for the index storage_volumes_name */
+                          " AND (?5 = 0 OR v.node_id = ?5) ORDER BY v.name, n.name",
+                  "iissi", pool.id, project, first_name(filter), last_name(filter),
+                  pool_driver_remote(pool.type) ? 0 : (int64_t)filter->member);
     return take_rows(sql, s, arena, out, count, err);
 }
 
@@ -108,7 +123,7 @@ int volumes_load_all(struct sql *sql, struct arena *arena, struct volume **out, 
 
 static int not_found(struct error *err)
 {
-    return error_set(err, STATUS_NOT_FOUND, "Storage pool volume not found");
+    return error_because(err, CAUSE_NO_VOLUME, STATUS_NOT_FOUND, "Storage pool volume not found");
 }
 
 int volume_load(struct sql *sql, int64_t id, struct arena *arena, struct volume **out, struct error *err)
@@ -124,8 +139,8 @@ int volume_load(struct sql *sql, int64_t id, struct arena *arena, struct volume 
 
 int volume_ambiguous(const char *name, struct error *err)
 {
-    return error_set(err, STATUS_INVALID_ARGUMENT,
-                     "More than one cluster member has a volume named \"%s\". Please target a specific member", name);
+    return error_invalid(
+        err, "target", "More than one cluster member has a volume named \"%s\". Please target a specific member", name);
 }
 
 int volume_name_free(struct sql *sql, const struct volume *volume, struct error *err)
@@ -149,7 +164,7 @@ int volumes_of_instances(struct sql *sql, const struct volume_filter *filter, st
     static const char text[] = "SELECT i.id, i.name, n.id, n.name, i.creation_date, %s, i.type FROM instances i JOIN "
                                "nodes n ON n.id = i.node_id"
                                " WHERE i.storage_pool_id = ?1 AND i.project_id = ?2 AND (?3 = 0 OR i.node_id = ?3)"
-                               " AND (?4 IS NULL OR i.name = ?4) AND (?5 < 0 OR i.type = ?5) ORDER BY 2, 4";
+                               " AND i.name BETWEEN ?4 AND ?6 AND (?5 < 0 OR i.type = ?5) ORDER BY 2, 4";
     struct phased_row pool = {0};
     int64_t project = 0;
     *out = NULL;
@@ -159,9 +174,10 @@ int volumes_of_instances(struct sql *sql, const struct volume_filter *filter, st
         return (int)err->code;
     }
     bool settings = volume_snapshots_ready(sql, ERROR_IGNORED) == STATUS_OK, remote = pool_driver_remote(pool.type);
-    struct sql_stmt *s = sql_query(sql, arena_printf(arena, text, settings ? "i.volume_settings" : "NULL"), "iiisi",
-                                   pool.id, project, remote ? 0 : (int64_t)filter->member, filter->name,
-                                   str_empty(filter->type) ? -1 : (int64_t)instance_type_of(filter->type));
+    struct sql_stmt *s =
+        sql_query(sql, arena_printf(arena, text, settings ? "i.volume_settings" : "NULL"), "iiisis", pool.id, project,
+                  remote ? 0 : (int64_t)filter->member, first_name(filter),
+                  str_empty(filter->type) ? -1 : (int64_t)instance_type_of(filter->type), last_name(filter));
     while (sql_next(s)) {
         *out = arena_grow(arena, *out, *count, sizeof **out);
         struct volume *one = &(*out)[(*count)++];

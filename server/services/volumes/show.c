@@ -1,12 +1,13 @@
 /* Lists and shows volumes: custom volumes, the root volumes of instances, and unpacked images. */
 #include "handlers.h"
 #include "image_list.h"
+#include "page.h"
 
 #include "proto/core/url.h"
 #include "server/cluster/agents.h"
 #include "server/cluster/members.h"
 #include "server/core/base/etag.h"
-#include "server/core/base/filter.h"
+#include "server/core/base/list_window.h"
 #include "server/core/base/project.h"
 #include "server/core/base/timestamp.h"
 #include "server/model/instance_type.h"
@@ -26,6 +27,7 @@ struct listing {
     struct arena *arena;
     const char *type; /* "" = all */
     struct volume_filter filter;
+    struct list_window *window; /* may be NULL */
     struct shown *list;
     size_t count;
 };
@@ -78,11 +80,11 @@ static void add_of_instance(struct listing *in, const struct volume *volume, con
 static int list_of_instances(struct sql *sql, struct listing *in, struct error *err)
 {
     enum { STEP_SNAPSHOTS = 7 };
-    static const char snapshots[] =
-        "SELECT i.name, s.name, n.name, s.creation_date, %s FROM instances_snapshots s"
-        " JOIN instances i ON i.id = s.instance_id JOIN nodes n ON n.id = i.node_id"
-        " WHERE i.storage_pool_id = ?1 AND i.project_id = ?2 AND (?3 = 0 OR i.node_id = ?3)"
-        " AND (?4 < 0 OR i.type = ?4) AND s.operation = '' ORDER BY 1, s.creation_date, s.id";
+    static const char snapshots[] = "SELECT i.name, s.name, n.name, s.creation_date, %s FROM instances_snapshots s"
+                                    " JOIN instances i ON i.id = s.instance_id JOIN nodes n ON n.id = i.node_id"
+                                    " WHERE i.storage_pool_id = ?1 AND i.project_id = ?2 AND (?3 = 0 OR i.node_id = ?3)"
+                                    " AND (?4 < 0 OR i.type = ?4) AND i.name BETWEEN ?5 AND ?6 AND s.operation = '' "
+                                    "ORDER BY 1, s.creation_date, s.id";
     struct volume *roots = NULL;
     size_t count = 0, next = 0;
     bool known = false, settings = volume_snapshots_ready(sql, ERROR_IGNORED) == STATUS_OK;
@@ -100,8 +102,9 @@ static int list_of_instances(struct sql *sql, struct listing *in, struct error *
     char *text = arena_printf(in->arena, snapshots, settings ? "s.volume_settings" : "NULL");
     const int64_t member =
         str_empty(roots->member_name) ? 0 : (int64_t)in->filter.member; /* a shared pool lists all members */
-    struct sql_stmt *s = sql_query(sql, text, "iiii", roots->pool_id, roots->project_id, member,
-                                   str_empty(in->type) ? -1 : (int64_t)instance_type_of(in->type));
+    struct sql_stmt *s =
+        sql_query(sql, text, "iiiiss", roots->pool_id, roots->project_id, member,
+                  str_empty(in->type) ? -1 : (int64_t)instance_type_of(in->type), roots[0].name, roots[count - 1].name);
     while (sql_next(s)) { /* both lists are sorted by instance name */
         while (next < count && strcmp(roots[next].name, sql_text(s, 0)) <= 0) {
             add_of_instance(in, &roots[next++], NULL);
@@ -146,16 +149,52 @@ static int list_of_custom(struct sql *sql, struct listing *in, struct error *err
     return status;
 }
 
+static bool wants_type(const struct listing *in, const char *type)
+{
+    return str_empty(in->type) || str_eq(in->type, type);
+}
+
+/* Adds the volumes of one type that are in the window. */
+static int add_page_of_type(struct sql *sql, struct listing *in, const char *type, struct error *err)
+{
+    struct listing part = *in;
+    part.type = part.filter.type = type;
+    if (volume_page_select(sql, in->window, &part.filter, in->arena, err) != STATUS_OK) {
+        return (int)err->code;
+    }
+    if (part.filter.first_name == NULL) {
+        return STATUS_OK;
+    }
+    const int status = str_eq(type, "custom") ? list_of_custom(sql, &part, err) : list_of_instances(sql, &part, err);
+    in->list = part.list;
+    in->count = part.count;
+    return status;
+}
+
+/* Adds the volumes of the filter's project that are in the database. */
+static int add_stored(struct sql *sql, struct listing *in, bool with_custom, struct error *err)
+{
+    static const char *const types[] = {"container", "custom", "virtual-machine"}; /* in the order of pages */
+    if (!list_window_is_page(in->window)) {
+        if (instance_type_valid(in->type) && list_of_instances(sql, in, err) != STATUS_OK) {
+            return (int)err->code;
+        }
+        return with_custom && wants_type(in, "custom") ? list_of_custom(sql, in, err) : STATUS_OK;
+    }
+    for (size_t i = 0; i < sizeof types / sizeof *types; i++) {
+        if (wants_type(in, types[i]) && (with_custom || !str_eq(types[i], "custom")) &&
+            add_page_of_type(sql, in, types[i], err) != STATUS_OK) {
+            return (int)err->code;
+        }
+    }
+    return STATUS_OK;
+}
+
 static int read_list(struct sql *sql, void *ud, struct error *err)
 {
     struct listing *in = ud;
     in->count = 0;
-    bool all = str_empty(in->type);
-    int status = instance_type_valid(in->type) ? list_of_instances(sql, in, err) : STATUS_OK;
-    if (status != STATUS_OK || (!all && strcmp(in->type, "custom") != 0)) {
-        return status;
-    }
-    return list_of_custom(sql, in, err);
+    return add_stored(sql, in, true, err);
 }
 
 /* Unpacked images are not in the database. */
@@ -163,7 +202,7 @@ static int add_images(struct listing *in, struct error *err)
 {
     struct volume *list = NULL;
     size_t count = 0;
-    if (!str_empty(in->type) && strcmp(in->type, "image") != 0) {
+    if (!wants_type(in, "image") || list_window_from(in->window, LIST_KEY(in->filter.project, "image")) == NULL) {
         return STATUS_OK;
     }
     int status = volumes_of_images(&in->filter, in->arena, &list, &count, err);
@@ -174,21 +213,6 @@ static int add_images(struct listing *in, struct error *err)
         out->type = "image";
         add_volume(in, out, volume_url(&list[i], "image", in->arena));
     }
-    return status;
-}
-
-static int apply_filter(const char *text, struct listing *in, struct error *err)
-{
-    struct filter *filter = NULL;
-    size_t kept = 0;
-    int status = filter_parse(text, &filter, err);
-    for (size_t i = 0; i < in->count && status == STATUS_OK; i++) {
-        if (filter_match_message(filter, &in->list[i].volume->base)) {
-            in->list[kept++] = in->list[i];
-        }
-    }
-    in->count = status == STATUS_OK ? kept : 0;
-    filter_free(filter);
     return status;
 }
 
@@ -207,12 +231,7 @@ static int list_of_project(struct sql *sql, struct project_listing *all, int64_t
         all->with_images = arena_grow(in->arena, all->with_images, all->with_images_count, sizeof(void *));
         all->with_images[all->with_images_count++] = in->filter.project;
     }
-    if (instance_type_valid(in->type) && list_of_instances(sql, in, err) != STATUS_OK) {
-        return (int)err->code;
-    }
-    const bool has_volumes = project_of_feature(sql, project, "features.storage.volumes") == project;
-    return has_volumes && (str_empty(in->type) || str_eq(in->type, "custom")) ? list_of_custom(sql, in, err)
-                                                                              : STATUS_OK;
+    return add_stored(sql, in, project_of_feature(sql, project, "features.storage.volumes") == project, err);
 }
 
 static int read_all_projects(struct sql *sql, void *ud, struct error *err)
@@ -228,7 +247,9 @@ static int read_all_projects(struct sql *sql, void *ud, struct error *err)
     struct sql_stmt *s = sql_query(sql, "SELECT id, name FROM projects ORDER BY name", "");
     while (sql_next(s)) {
         in->filter.project = arena_strdup(in->arena, sql_text(s, 1));
-        if (rpc_sees(all->caller, in->filter.project) && list_of_project(sql, all, sql_int(s, 0), err) != STATUS_OK) {
+        const bool in_window = list_window_from(in->window, LIST_KEY(in->filter.project)) != NULL;
+        if (in_window && rpc_sees(all->caller, in->filter.project) &&
+            list_of_project(sql, all, sql_int(s, 0), err) != STATUS_OK) {
             sql_done(s, ERROR_IGNORED);
             return (int)err->code;
         }
@@ -260,12 +281,12 @@ int list_storage_volumes(struct rpc_call *call, const Covey__V1__ListStorageVolu
 {
     struct listing in = {.arena = rpc_arena(call),
                          .type = request->type,
+                         .window = list_window_of(call),
                          .filter = {.pool = request->pool, .project = project_or_default(request->project)}};
     if (volume_type_check(request->type, err) != STATUS_OK ||
         target_resolve(the_daemon, request->target, &in.filter.member, err) != STATUS_OK ||
         (request->all_projects ? list_all_projects(rpc_caller(call), &in, err) : list_one_project(&in, err)) !=
-            STATUS_OK ||
-        (!str_empty(request->filter) && apply_filter(request->filter, &in, err) != STATUS_OK)) {
+            STATUS_OK) {
         return (int)err->code;
     }
     Covey__V1__ListStorageVolumesResponse *out = arena_alloc(in.arena, sizeof *out);
@@ -276,7 +297,7 @@ int list_storage_volumes(struct rpc_call *call, const Covey__V1__ListStorageVolu
         out->urls[i] = (char *)in.list[i].url;
         out->volumes[i] = in.list[i].volume;
     }
-    *(request->recursion == 0 ? &out->n_urls : &out->n_volumes) = in.count;
+    out->n_urls = out->n_volumes = in.count;
     *response = out;
     return STATUS_OK;
 }
@@ -306,7 +327,7 @@ int get_storage_volume(struct rpc_call *call, const Covey__V1__StorageVolumeRequ
         return volume_ambiguous(request->name, err);
     }
     if (in.count == 0) {
-        return error_set(err, STATUS_NOT_FOUND, "Storage pool volume not found");
+        return error_because(err, CAUSE_NO_VOLUME, STATUS_NOT_FOUND, "Storage pool volume not found");
     }
     *response = in.list[0].volume;
     return STATUS_OK;

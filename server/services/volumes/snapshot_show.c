@@ -104,9 +104,8 @@ int list_storage_volume_snapshots(struct rpc_call *call, const Covey__V1__ListSt
             one->name =
                 arena_printf(in.arena, "%s/%s", in.volume->name, one->name); /* clients split the name at the slash */
             out->snapshots[out->n_snapshots++] = one;
-        } else {
-            out->urls[out->n_urls++] = volume_snapshot_url(in.volume, in.type, in.list[i].name, in.arena);
         }
+        out->urls[out->n_urls++] = volume_snapshot_url(in.volume, in.type, in.list[i].name, in.arena);
     }
     *response = out;
     return STATUS_OK;

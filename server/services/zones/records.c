@@ -3,6 +3,7 @@
 #include "entries.h"
 #include "server/core/base/change.h"
 #include "server/core/base/etag.h"
+#include "server/core/base/list_window.h"
 #include "server/core/base/mask.h"
 #include "server/core/base/project.h"
 #include "server/core/events/events.h"
@@ -29,6 +30,7 @@ struct record_work {
     Record given; /* the request's description and entries */
     struct settings changes;
     bool full;
+    struct list_window *window; /* of a list; may be NULL */
     struct zone_row zone;
     Record *record; /* as it is stored; NULL if there is none */
     int64_t size;   /* of that record */
@@ -116,18 +118,17 @@ static int read_records(struct sql *sql, void *ud, struct error *err)
     }
     covey__v1__list_network_zone_records_response__init(list);
     bool valid = true;
-    struct sql_stmt *rows =
-        sql_query(sql, "SELECT name, content FROM networks_zones_records WHERE network_zone_id = ?1 ORDER BY name", "i",
-                  work->zone.id);
-    while (valid && sql_next(rows)) {
+    struct sql_stmt *rows = sql_query(
+        sql, "SELECT name, content FROM networks_zones_records WHERE network_zone_id = ?1 AND name >= ?2 ORDER BY name",
+        "is", work->zone.id, list_window_from(work->window, LIST_START));
+    while (valid && sql_next(rows) && list_window_take(work->window, LIST_KEY(sql_text(rows, 0)))) {
         if (work->full) {
             list->records = (Record **)arena_grow(work->arena, (void *)list->records, list->n_records, sizeof(void *));
             list->records[list->n_records] = parse_record(sql_text(rows, 1), work->arena);
             valid = list->records[list->n_records++] != NULL;
-        } else {
-            list->urls = (char **)arena_grow(work->arena, (void *)list->urls, list->n_urls, sizeof(void *));
-            list->urls[list->n_urls++] = zone_url(work->arena, work->zone.name, sql_text(rows, 0), work->project);
         }
+        list->urls = (char **)arena_grow(work->arena, (void *)list->urls, list->n_urls, sizeof(void *));
+        list->urls[list->n_urls++] = zone_url(work->arena, work->zone.name, sql_text(rows, 0), work->project);
     }
     const int status = sql_done(rows, err);
     return valid ? status : damaged(err);
@@ -138,6 +139,7 @@ static int list_records(struct rpc_call *call, const Covey__V1__ListNetworkZoneR
 {
     struct record_work work = work_of(call, request->project, request->zone, NULL);
     work.full = request->recursion != 0;
+    work.window = list_window_of(call);
     work.list = arena_alloc(work.arena, sizeof *work.list);
     const int status = daemon_read(the_daemon, DB_LINEARIZABLE, read_records, &work, NULL, err);
     *response = status == STATUS_OK ? work.list : NULL;
@@ -160,7 +162,7 @@ static int read_changes(struct record_work *work, void *map, size_t count, struc
     }
     for (size_t i = 0; i < work->changes.count; i++) {
         if (key_find(&user_only_keys, NULL, work->changes.items[i].key) == NULL) {
-            error_set(err, STATUS_INVALID_ARGUMENT, "Invalid config option \"%.100s\"", work->changes.items[i].key);
+            error_invalid(err, "config", "Invalid config option \"%.100s\"", work->changes.items[i].key);
             return key_hint_name(&user_only_keys, NULL, work->changes.items[i].key, err);
         }
     }
@@ -284,7 +286,7 @@ static int store_record(struct sql *sql, const struct record_work *work, struct 
         changes_apply(&config, &work->changes, work->arena);
     }
     if (config.count > ZONE_KEYS_MAX) {
-        return error_set(err, STATUS_INVALID_ARGUMENT, "config has more than %d keys", ZONE_KEYS_MAX);
+        return error_invalid(err, "config", "config has more than %d keys", ZONE_KEYS_MAX);
     }
     next.config = (Covey__V1__NetworkZoneRecord__ConfigEntry **)settings_to_map(
         &config, &covey__v1__network_zone_record__config_entry__descriptor, &next.n_config, work->arena);

@@ -7,6 +7,7 @@
 #include "server/core/base/change.h"
 #include "server/core/base/conceal.h"
 #include "server/core/base/etag.h"
+#include "server/core/base/list_window.h"
 #include "server/core/base/mask.h"
 #include "server/core/base/project.h"
 #include "server/core/base/restrictions.h"
@@ -14,6 +15,9 @@
 #include "server/model/syntax.h"
 #include "server/model/zone_keys.h"
 #include "zones.h"
+
+#include <stdlib.h>
+#include <string.h>
 
 typedef Covey__V1__NetworkZone Zone;
 
@@ -25,7 +29,8 @@ struct zone_work {
     const Google__Protobuf__FieldMask *mask;
     struct settings changes;
     bool all_projects, full;
-    struct zone_row row; /* the zone that was found or created */
+    struct list_window *window; /* of a list; may be NULL */
+    struct zone_row row;        /* the zone that was found or created */
     Zone *zone;
     Covey__V1__ListNetworkZonesResponse *list;
 };
@@ -79,6 +84,13 @@ static int describe_zone(struct sql *sql, const struct zone_work *work, const st
     return fill_used_by(sql, work, zone, err);
 }
 
+static int by_project_and_name(const void *a, const void *b)
+{
+    const struct zone_row *left = a, *right = b;
+    const int order = strcmp(left->project, right->project);
+    return order != 0 ? order : strcmp(left->name, right->name);
+}
+
 static int read_zones(struct sql *sql, void *ud, struct error *err)
 {
     const struct zone_work *work = ud;
@@ -92,17 +104,20 @@ static int read_zones(struct sql *sql, void *ud, struct error *err)
         zones_load(sql, owner, NULL, work->arena, &rows, &count, err) != STATUS_OK) {
         return (int)err->code;
     }
+    if (list_window_is_page(work->window) && count > 1) {
+        qsort(rows, count, sizeof *rows, by_project_and_name);
+    }
     covey__v1__list_network_zones_response__init(list);
     list->urls = (char **)arena_alloc(work->arena, (count + 1) * sizeof(void *));
     list->zones = (Zone **)arena_alloc(work->arena, (count + 1) * sizeof(void *));
     for (size_t i = 0; i < count; i++) {
-        if (!rpc_sees(work->caller, rows[i].project)) {
+        if (!rpc_sees(work->caller, rows[i].project) ||
+            !list_window_take(work->window, LIST_KEY(rows[i].project, rows[i].name))) {
             continue;
         }
-        if (!work->full) {
-            list->urls[list->n_urls++] =
-                zone_url(work->arena, rows[i].name, NULL, work->all_projects ? rows[i].project : work->project);
-        } else if (describe_zone(sql, work, &rows[i], &list->zones[list->n_zones++], err) != STATUS_OK) {
+        list->urls[list->n_urls++] =
+            zone_url(work->arena, rows[i].name, NULL, work->all_projects ? rows[i].project : work->project);
+        if (work->full && describe_zone(sql, work, &rows[i], &list->zones[list->n_zones++], err) != STATUS_OK) {
             return (int)err->code;
         }
     }
@@ -115,6 +130,7 @@ static int list_zones(struct rpc_call *call, const Covey__V1__ListNetworkZonesRe
     struct zone_work work = work_of(call, request->project, NULL);
     work.all_projects = request->all_projects;
     work.full = request->recursion != 0;
+    work.window = list_window_of(call);
     work.list = arena_alloc(work.arena, sizeof *work.list);
     const int status = daemon_read(the_daemon, DB_LINEARIZABLE, read_zones, &work, NULL, err);
     *response = status == STATUS_OK ? work.list : NULL;
@@ -161,7 +177,7 @@ static int store_config(struct sql *sql, const struct zone_work *work, struct se
 {
     changes_apply(config, &work->changes, work->arena);
     if (config->count > ZONE_KEYS_MAX) {
-        return error_set(err, STATUS_INVALID_ARGUMENT, "config has more than %d keys", ZONE_KEYS_MAX);
+        return error_invalid(err, "config", "config has more than %d keys", ZONE_KEYS_MAX);
     }
     int status = sql_exec(sql, err, "DELETE FROM networks_zones_config WHERE network_zone_id = ?1", "i", work->row.id);
     for (size_t i = 0; i < config->count && status == STATUS_OK; i++) {
@@ -195,8 +211,8 @@ static int check_restrictions(struct sql *sql, const struct zone_work *work, int
             return STATUS_OK;
         }
     }
-    return error_set(err, STATUS_PERMISSION_DENIED,
-                     "Project isn't allowed to use this DNS zone: it is not within restricted.networks.zones");
+    return error_because(err, CAUSE_RESTRICTED, STATUS_PERMISSION_DENIED,
+                         "Project isn't allowed to use this DNS zone: it is not within restricted.networks.zones");
 }
 
 static int admit_zone(struct sql *sql, const struct zone_work *work, int64_t *owner, struct error *err)
@@ -209,8 +225,8 @@ static int admit_zone(struct sql *sql, const struct zone_work *work, int64_t *ow
         return (int)err->code;
     }
     if (!known) {
-        return error_set(err, STATUS_FAILED_PRECONDITION,
-                         "Network zones require all cluster members to be upgraded first");
+        return error_because(err, CAUSE_UPGRADE_PENDING, STATUS_FAILED_PRECONDITION,
+                             "Network zones require all cluster members to be upgraded first");
     }
     if (!visible) {
         return error_set(err, STATUS_PERMISSION_DENIED,
@@ -308,7 +324,7 @@ static int delete_write(struct sql *sql, void *ud, struct buf *result, struct er
         if (fill_used_by(sql, work, &zone, err) != STATUS_OK) {
             return (int)err->code;
         }
-        error_set(err, STATUS_FAILED_PRECONDITION, "Cannot delete a zone that is in use");
+        error_because(err, CAUSE_IN_USE, STATUS_FAILED_PRECONDITION, "Cannot delete a zone that is in use");
         return error_hint_users(err, zone.used_by, zone.n_used_by, (size_t)users);
     }
     return sql_exec(sql, err, "DELETE FROM networks_zones WHERE id = ?1", "i", work->row.id);

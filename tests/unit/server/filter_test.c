@@ -105,22 +105,15 @@ static void required_words(void **state)
     }
 }
 
-static void lists_keep_what_matches(void **state)
+/* As the incus client sends them. */
+static void values_separated_by_commas(void **state)
 {
-    Covey__V1__Profile a = COVEY__V1__PROFILE__INIT, b = COVEY__V1__PROFILE__INIT, c = COVEY__V1__PROFILE__INIT;
-    Covey__V1__Profile *list[] = {&a, &b, &c};
-    struct error err = ERROR_INIT;
-    size_t count = 3;
-    a.name = "a";
-    b.name = "b";
-    c.name = "c";
-    assert_int_equal(filter_keep("", list, &count, &err), STATUS_OK);
-    assert_int_equal(count, 3);
-    assert_int_equal(filter_keep("name eq", list, &count, &err), STATUS_INVALID_ARGUMENT);
-    assert_int_equal(filter_keep("name eq c or name eq a", list, &count, &err), STATUS_OK);
-    assert_int_equal(count, 2);
-    assert_ptr_equal(list[0], &a);
-    assert_ptr_equal(list[1], &c);
+    assert_true(matches("name eq c2,C1"));
+    assert_true(matches("name eq c1,c2"));
+    assert_false(matches("name eq c,c11"));
+    assert_false(matches("name ne c2,c1"));
+    assert_false(matches("name eq \"c1,c2\""));
+    assert_true(matches("name eq c{1,2}1"));
 }
 
 /* Only the fields that a filter names are converted. */
@@ -148,7 +141,7 @@ int main(void)
     object = json_loads("{\"name\":\"c1\",\"status_code\":103,\"ephemeral\":false,\"description\":\"two words\",\"config\":{\"image.os\":\"BusyBox\",\"long\":\"aaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaa\"},"
                         "\"devices\":{\"eth0\":{\"network\":\"br0\"},\"eth0.7\":{\"ipv4.address\":\"auto\"}}}", 0, NULL);
     const struct CMUnitTest tests[] = {cmocka_unit_test(clauses), cmocka_unit_test(refused), cmocka_unit_test(expensive), cmocka_unit_test(verdicts_agree_with_matches), cmocka_unit_test(required_words),
-                                       cmocka_unit_test(lists_keep_what_matches), cmocka_unit_test(messages_match_like_their_json)};
+                                       cmocka_unit_test(values_separated_by_commas), cmocka_unit_test(messages_match_like_their_json)};
     int failed = cmocka_run_group_tests(tests, NULL, NULL);
     json_decref(object);
     return failed;

@@ -368,6 +368,13 @@ static int by_id(const void *a, const void *b)
     return (x > y) - (x < y);
 }
 
+void instance_selection_sort(struct instance_selection *selection)
+{
+    if (selection->count > 1) {
+        qsort(selection->ids, selection->count, sizeof *selection->ids, by_id);
+    }
+}
+
 /* The columns are the ID, the name and, at least if the filter has no project, the project's name. */
 static struct sql_stmt *query_names(struct sql *sql, const struct instance_scan *scan, int64_t project)
 {
@@ -412,9 +419,7 @@ int instances_select(struct sql *sql, const struct instance_scan *scan, struct i
             out->ids[out->count++] = sql_int(s, 0);
         }
     }
-    if (out->count > 1) {
-        qsort(out->ids, out->count, sizeof *out->ids, by_id);
-    }
+    instance_selection_sort(out);
     return sql_done(s, err);
 }
 

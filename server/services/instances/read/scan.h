@@ -27,6 +27,8 @@ struct instance_selection {
 /* Finds the instances that the scan wants. NOT_FOUND if the filter names an unknown project. */
 int instances_select(struct sql *sql, const struct instance_scan *scan, struct instance_selection *out,
                      struct arena *arena, struct error *err);
+/* Sorts the IDs of a selection that was made in another order. */
+void instance_selection_sort(struct instance_selection *selection);
 /* Visits selected instances in the order of their IDs until none is left. Threads that see the same state of the
  * database may share a selection; each instance is then visited by one of them. After an error, the last ones may have
  * been incomplete. */

@@ -122,6 +122,30 @@ int snapshot_insert(struct sql *sql, const struct snapshot *snapshot, const char
     return status;
 }
 
+int snapshots_adopt_profiles(struct sql *sql, int64_t instance, struct arena *arena, struct error *err)
+{
+    struct instance *now = NULL;
+    void *rows = NULL;
+    size_t count = 0;
+    const struct snapshot_selection all = {.object = instance};
+    if (instance_load_id(sql, instance, arena, &now, err) != STATUS_OK ||
+        snapshot_rows_load(sql, &instance_snapshot_table, all, arena, &rows, &count, err) != STATUS_OK) {
+        return (int)err->code;
+    }
+    for (size_t i = 0; i < count; i++) {
+        const struct snapshot *snapshot = (const struct snapshot *)rows + i;
+        snapshot->was->profiles = now->profiles;
+        snapshot->was->n_profiles = now->profile_count;
+        uint8_t *packed = arena_alloc(arena, protobuf_c_message_get_packed_size(&snapshot->was->base) + 1);
+        const size_t len = protobuf_c_message_pack(&snapshot->was->base, packed);
+        if (sql_exec(sql, err, "UPDATE instances_snapshots SET instance = ?2 WHERE id = ?1", "ib", snapshot->id, packed,
+                     len) != STATUS_OK) {
+            return (int)err->code;
+        }
+    }
+    return STATUS_OK;
+}
+
 int snapshots_drop(struct sql *sql, const struct snapshot_filter *filter, int64_t *count, struct error *err)
 {
     return snapshot_rows_drop(sql, &instance_snapshot_table, selection_of(filter), count, err);
@@ -222,9 +246,8 @@ int list_instance_snapshots(struct rpc_call *call, const Covey__V1__ListInstance
     for (size_t i = 0; i < in.count; i++) {
         if (request->recursion != 0) {
             out->snapshots[out->n_snapshots++] = snapshot_show(&in.list[i], in.arena);
-        } else {
-            out->urls[out->n_urls++] = snapshot_url(in.project, in.instance, in.list[i].name, in.arena);
         }
+        out->urls[out->n_urls++] = snapshot_url(in.project, in.instance, in.list[i].name, in.arena);
     }
     *response = out;
     return STATUS_OK;

@@ -31,6 +31,8 @@ int snapshot_load(struct sql *sql, int64_t instance, const char *name, struct ar
                   struct error *err);
 /* `operation` is going to create the volume; "" if it exists. If snapshot->volume is NULL, a new ID is generated. */
 int snapshot_insert(struct sql *sql, const struct snapshot *snapshot, const char *operation, struct error *err);
+/* Makes all snapshots of an instance name the profiles that the instance has now. */
+int snapshots_adopt_profiles(struct sql *sql, int64_t instance, struct arena *arena, struct error *err);
 /* Deletes the rows and records their volumes for copies_remove(). `count` may be NULL. */
 int snapshots_drop(struct sql *sql, const struct snapshot_filter *filter, int64_t *count, struct error *err);
 /* FAILED_PRECONDITION until all members support snapshots of instances. */

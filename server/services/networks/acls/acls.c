@@ -5,6 +5,8 @@
 #include "proto/core/url.h"
 #include "server/core/base/change.h"
 #include "server/core/base/etag.h"
+#include "server/core/base/list_window.h"
+#include "server/core/base/mask.h"
 #include "server/core/base/project.h"
 #include "server/core/events/events.h"
 #include "server/services/chassis/chassis.h"
@@ -20,8 +22,10 @@ struct acl_work {
     struct arena *arena;
     const struct caller *caller;
     const char *project, *name, *new_name, *if_match;
+    const Google__Protobuf__FieldMask *mask; /* NULL unless it limits the update, which only a mask with keys does */
     bool patch, all_projects;
-    Acl *acl; /* the content to write */
+    Acl *acl;                   /* the content to write */
+    struct list_window *window; /* of a list; may be NULL */
     Acl **acls;
     size_t count;
     int64_t id; /* for the log */
@@ -52,6 +56,10 @@ static void fill_used_by(const struct acl_work *work, struct acl_users users, Ac
     }
 }
 
+#define SELECT_ACLS(order)                                                                                             \
+    "SELECT a.name, a.content, p.name, p.id FROM networks_acls AS a JOIN projects AS p ON p.id = a.project_id"         \
+    " WHERE (?3 OR p.id = ?1) AND (?2 IS NULL OR a.name = ?2) ORDER BY " order
+
 static int read_acls(struct sql *sql, void *ud, struct error *err)
 {
     struct acl_work *work = ud;
@@ -71,12 +79,11 @@ static int read_acls(struct sql *sql, void *ud, struct error *err)
         return (int)err->code;
     }
     struct sql_stmt *s = sql_query(
-        sql,
-        "SELECT a.name, a.content, p.name, p.id FROM networks_acls AS a JOIN projects AS p ON p.id = a.project_id"
-        " WHERE (?3 OR p.id = ?1) AND (?2 IS NULL OR a.name = ?2) ORDER BY a.name, p.name",
-        "isi", project, work->name, (int64_t)work->all_projects);
+        sql, list_window_is_page(work->window) ? SELECT_ACLS("p.name, a.name") : SELECT_ACLS("a.name, p.name"), "isi",
+        project, work->name, (int64_t)work->all_projects);
     while (sql_next(s)) {
-        if (work->all_projects && !rpc_sees(work->caller, sql_text(s, 2))) {
+        if ((work->all_projects && !rpc_sees(work->caller, sql_text(s, 2))) ||
+            !list_window_take(work->window, LIST_KEY(sql_text(s, 2), sql_text(s, 0)))) {
             continue;
         }
         Acl *acl = acl_read(sql_text(s, 0), sql_text(s, 1), work->arena, err);
@@ -99,7 +106,8 @@ static int list_acls(struct rpc_call *call, const Covey__V1__ListNetworkAclsRequ
     struct acl_work work = {.arena = rpc_arena(call),
                             .caller = rpc_caller(call),
                             .project = project_or_default(request->project),
-                            .all_projects = request->all_projects};
+                            .all_projects = request->all_projects,
+                            .window = list_window_of(call)};
     if (daemon_read(the_daemon, DB_LINEARIZABLE, read_acls, &work, NULL, err) != STATUS_OK) {
         return (int)err->code;
     }
@@ -109,7 +117,6 @@ static int list_acls(struct rpc_call *call, const Covey__V1__ListNetworkAclsRequ
     if (request->recursion != 0) {
         out->acls = work.acls;
         out->n_acls = work.count;
-        return STATUS_OK;
     }
     out->urls = arena_alloc(work.arena, (work.count + 1) * sizeof *out->urls);
     for (size_t i = 0; i < work.count; i++) {
@@ -207,7 +214,7 @@ static int check_unused(struct sql *sql, const struct acl_work *work, int64_t pr
             urls[named++] = (char *)users.items[i].url;
         }
     }
-    error_set(err, STATUS_FAILED_PRECONDITION, "Cannot rename or delete an ACL that is in use");
+    error_because(err, CAUSE_IN_USE, STATUS_FAILED_PRECONDITION, "Cannot rename or delete an ACL that is in use");
     return error_hint_users(err, urls, named, users.count);
 }
 
@@ -260,6 +267,24 @@ static int create_acl(struct rpc_call *call, const Covey__V1__CreateNetworkAclRe
                : (int)err->code;
 }
 
+/* The request's ACL, with the stored values of the fields that its mask leaves alone. */
+static Acl masked_acl(const struct acl_work *work, const Acl *stored)
+{
+    Acl acl = *work->acl;
+    if (!mask_has(work->mask, "description")) {
+        acl.description = stored->description;
+    }
+    if (!mask_has(work->mask, "egress")) {
+        acl.egress = stored->egress;
+        acl.n_egress = stored->n_egress;
+    }
+    if (!mask_has(work->mask, "ingress")) {
+        acl.ingress = stored->ingress;
+        acl.n_ingress = stored->n_ingress;
+    }
+    return acl;
+}
+
 static int update_write(struct sql *sql, void *ud, struct buf *result, struct error *err)
 {
     struct acl_work *work = ud;
@@ -283,7 +308,7 @@ static int update_write(struct sql *sql, void *ud, struct buf *result, struct er
     for (size_t i = 0; i < work->acl->n_config; i++) {
         settings_set(&config, work->acl->config[i]->key, work->acl->config[i]->value, work->arena);
     }
-    Acl next = *work->acl;
+    Acl next = masked_acl(work, now.acls[0]);
     next.config =
         settings_to_map(&config, &covey__v1__network_acl__config_entry__descriptor, &next.n_config, work->arena);
     return sql_exec(sql, err, "UPDATE networks_acls SET content = ?2 WHERE id = ?1", "is", id,
@@ -305,6 +330,7 @@ static int update_acl(struct rpc_call *call, const Covey__V1__UpdateNetworkAclRe
                             .project = project_or_default(request->project),
                             .name = request->name,
                             .if_match = request->if_match,
+                            .mask = mask_has_keys(request->update_mask) ? request->update_mask : NULL,
                             .patch = request->update_mask != NULL};
     work.acl = arena_alloc(work.arena, sizeof *work.acl);
     covey__v1__network_acl__init(work.acl);

@@ -53,8 +53,8 @@ int balancers_need_schema(struct sql *sql, struct error *err)
         return (int)err->code;
     }
     return known ? STATUS_OK
-                 : error_set(err, STATUS_UNAVAILABLE,
-                             "Network load balancers and peers require all cluster members to be upgraded first");
+                 : error_because(err, CAUSE_UPGRADE_PENDING, STATUS_UNAVAILABLE,
+                                 "Network load balancers and peers require all cluster members to be upgraded first");
 }
 
 static char *content_of(const Balancer *balancer, struct arena *arena)
@@ -170,7 +170,6 @@ static int list_balancers(struct rpc_call *call, const Covey__V1__ListNetworkLoa
     if (request->recursion != 0) {
         out->load_balancers = work.found.items;
         out->n_load_balancers = work.found.count;
-        return STATUS_OK;
     }
     out->urls = arena_alloc(work.arena, (work.found.count + 1) * sizeof *out->urls);
     for (size_t i = 0; i < work.found.count; i++) {
@@ -323,7 +322,7 @@ static int check_listen_address(struct sql *sql, const struct balancer_work *wor
     if (address_has_listener(sql, work->network.row.id, &address, &taken, err) != STATUS_OK) {
         return (int)err->code;
     }
-    return taken ? error_set(err, STATUS_INVALID_ARGUMENT, "Listen address \"%s\" is used by a forward", work->address)
+    return taken ? error_invalid(err, "listen_address", "Listen address \"%s\" is used by a forward", work->address)
                  : external_check_forward(sql, &work->network, &address, work->arena, err);
 }
 

@@ -116,7 +116,6 @@ static int list_forwards(struct rpc_call *call, const Covey__V1__ListNetworkForw
     if (request->recursion != 0) {
         out->forwards = work.forwards;
         out->n_forwards = work.count;
-        return STATUS_OK;
     }
     out->urls = arena_alloc(work.arena, (work.count + 1) * sizeof *out->urls);
     for (size_t i = 0; i < work.count; i++) {
@@ -172,9 +171,9 @@ static int check_forward(const struct settings *config, bool is_ovn, Forward *fo
         ports += port_list_count(forward->ports[i]->listen_port);
     }
     if (ports > OVN_LISTEN_PORTS_MAX) {
-        return error_set(err, STATUS_INVALID_ARGUMENT,
-                         "Invalid listen_port: a forward of an OVN network can have at most %d listen ports",
-                         OVN_LISTEN_PORTS_MAX);
+        return error_invalid(err, "ports",
+                             "Invalid listen_port: a forward of an OVN network can have at most %d listen ports",
+                             OVN_LISTEN_PORTS_MAX);
     }
     return STATUS_OK;
 }

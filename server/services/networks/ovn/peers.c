@@ -226,7 +226,6 @@ static int list_peers(struct rpc_call *call, const Covey__V1__ListNetworkPeersRe
     if (request->recursion != 0) {
         out->peers = work.found;
         out->n_peers = work.count;
-        return STATUS_OK;
     }
     out->urls = arena_alloc(work.arena, (work.count + 1) * sizeof *out->urls);
     for (size_t i = 0; i < work.count; i++) {
@@ -307,21 +306,21 @@ static int set_config(Peer *peer, struct settings config, void *entries, size_t 
 static int check_creation(const Covey__V1__CreateNetworkPeerRequest *request, struct error *err)
 {
     if (!str_empty(request->type) && !str_eq(request->type, "local")) {
-        return error_set(err, STATUS_INVALID_ARGUMENT, "Invalid type \"%.64s\": only \"local\" peers are supported",
-                         request->type);
+        return error_invalid(err, "type", "Invalid type \"%.64s\": only \"local\" peers are supported", request->type);
     }
     if (str_empty(request->target_network)) {
-        return error_set(err, STATUS_INVALID_ARGUMENT, "Target network is required");
+        return error_invalid(err, "target_network", "Target network is required");
     }
     if (ovn_network_name_check(request->target_network, err) != STATUS_OK) {
-        return error_prefix(err, "Invalid target_network");
+        error_prefix(err, "Invalid target_network");
+        return error_field(err, "target_network");
     }
     if (!str_empty(request->target_project) && project_name_check(request->target_project, err) != STATUS_OK) {
-        return error_prefix(err, "Invalid target_project");
+        error_prefix(err, "Invalid target_project");
+        return error_field(err, "target_project");
     }
     if (str_eq(request->name, "internal") || str_eq(request->name, "external")) {
-        return error_set(err, STATUS_INVALID_ARGUMENT,
-                         "Name cannot be one of the reserved network subjects: [internal external]");
+        return error_invalid(err, "name", "Name cannot be one of the reserved network subjects: [internal external]");
     }
     return acl_name_check(request->name, err);
 }
@@ -399,7 +398,7 @@ static int create_write(struct sql *sql, void *ud, struct buf *result, struct er
     const char *named = work->creation->target_project;
     const char *target_project = str_empty(named) ? work->network.project : named;
     if (str_eq(target_project, work->network.project) && str_eq(work->creation->target_network, work->network_name)) {
-        return error_set(err, STATUS_INVALID_ARGUMENT, "A network cannot be its own peer");
+        return error_invalid(err, "target_network", "A network cannot be its own peer");
     }
     if (insert_peer(sql, work, target_project, err) != STATUS_OK) {
         return (int)err->code;
@@ -480,7 +479,7 @@ static int delete_write(struct sql *sql, void *ud, struct buf *result, struct er
         return (int)err->code;
     }
     if (peer->n_used_by > 0) {
-        return error_set(err, STATUS_FAILED_PRECONDITION, "Cannot delete a Peer that is in use");
+        return error_because(err, CAUSE_IN_USE, STATUS_FAILED_PRECONDITION, "Cannot delete a Peer that is in use");
     }
     const int64_t id = work->network.row.id;
     int64_t target = 0;
