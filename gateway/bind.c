@@ -4,6 +4,7 @@
 #include "google/protobuf/field_mask.pb-c.h"
 #include "proto/core/file_name.h"
 #include "proto/rpc/omitted.h"
+#include "unsupported.h"
 #include <ctype.h>
 #include <stdlib.h>
 #include <string.h>
@@ -92,7 +93,7 @@ static const struct field_info *query_field(const struct message_info *info, con
         if (strcmp(field->json_name, name) != 0 && strcmp(field->field->name, name) != 0)
             continue;
         bool scalar = field->field->type != PROTOBUF_C_TYPE_MESSAGE && field->field->type != PROTOBUF_C_TYPE_BYTES;
-        return scalar && *field->header == '\0' ? field : NULL;
+        return scalar && *field->header == '\0' && !field->grpc_only ? field : NULL;
     }
     return NULL;
 }
@@ -123,11 +124,14 @@ static int set_query(struct request *r, const struct message_info *info, Protobu
         int64_t number;
         if (*param->value == '\0')
             continue; /* e.g. "filter=": as if absent */
-        if (strcmp(param->name, "recursion") == 0 && parse_i64(param->value, INT32_MIN, INT32_MAX, &number) != 0)
+        const bool is_recursion = strcmp(param->name, "recursion") == 0;
+        /* LXD's clients may append ";fields=…" to leave out costly fields. They get all fields. */
+        const char *value = is_recursion ? arena_strndup(&r->arena, param->value, strcspn(param->value, ";")) : param->value;
+        if (is_recursion && parse_i64(value, INT32_MIN, INT32_MAX, &number) != 0)
             continue; /* not a number: 0 */
         if (strcmp(param->name, "force") == 0 && field->field->type != PROTOBUF_C_TYPE_STRING && strcmp(param->value, "1") != 0)
             continue; /* only 1 is a yes (spec/cluster.md 19) */
-        if (codec_set_text(message, field->field->name, param->value, &r->arena, err) != STATUS_OK)
+        if (codec_set_text(message, field->field->name, value, &r->arena, err) != STATUS_OK)
             return err->code;
     }
     return STATUS_OK;
@@ -276,7 +280,9 @@ static int set_body(struct request *r, ProtobufCMessage *message, struct error *
         object = json_object();
     ProtobufCMessage *part = body_part(r, message);
     use_body_names(registry_message(part->descriptor), object);
-    rc = codec_merge_json(part, object, &r->arena, err);
+    rc = unsupported_check_body(r, object, err);
+    if (rc == STATUS_OK)
+        rc = codec_merge_json(part, object, &r->arena, err);
     if (rc == STATUS_OK) {
         set_mask(r, message, part, object);
         set_omitted(r, message, object);
@@ -293,7 +299,9 @@ int bind_message(struct request *r, ProtobufCMessage **out, struct error *err)
     ProtobufCMessage *message = arena_alloc(&r->arena, input->sizeof_message);
 
     protobuf_c_message_init(input, message);
-    int rc = set_query(r, info, message, err);
+    int rc = unsupported_check_url_and_headers(r, err);
+    if (rc == STATUS_OK)
+        rc = set_query(r, info, message, err);
     if (rc == STATUS_OK && route->rule->body && query_field(info, "to_project") != NULL) /* only the body's project is a destination */
         rc = codec_set_text(message, "project", "", &r->arena, err);
     if (rc == STATUS_OK && route->rule->body) {

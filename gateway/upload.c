@@ -145,6 +145,28 @@ static int read_profiles(struct request *r, Covey__V1__UploadImageHeader *header
     return STATUS_OK;
 }
 
+/* "alias=a&alias=b", or one name. The incus command sends the header when it relays an image, but then creates the same aliases itself, and fails if they exist. */
+static int read_aliases(struct request *r, Covey__V1__UploadImageHeader *header, struct error *err)
+{
+    const char *text = request_header(r, GATEWAY_INCUS_PREFIX "aliases"), *client = request_header(r, "User-Agent");
+    size_t count;
+    if (str_empty(text) || (client != NULL && str_prefix(client, "Incus ")))
+        return STATUS_OK;
+    struct param *params = arena_alloc(&r->arena, UPLOAD_PROPERTIES_MAX * sizeof(*params));
+    if (params_parse(&r->arena, text, params, UPLOAD_PROPERTIES_MAX, &count, err) != STATUS_OK)
+        return error_prefix(err, GATEWAY_INCUS_PREFIX "aliases");
+    const bool one_name = strchr(text, '=') == NULL;
+    header->aliases = arena_alloc(&r->arena, (count + 1) * sizeof(*header->aliases));
+    for (size_t i = 0; i < count; i++) {
+        if (!one_name && !str_eq(params[i].name, "alias"))
+            continue;
+        Covey__V1__ImageAlias *alias = header->aliases[header->n_aliases++] = arena_alloc(&r->arena, sizeof(*alias));
+        covey__v1__image_alias__init(alias);
+        alias->name = (char *)(one_name ? params[i].name : params[i].value);
+    }
+    return STATUS_OK;
+}
+
 static int read_text(struct request *r, const char *name, char **out, struct error *err)
 {
     const char *value = request_header(r, name);
@@ -172,7 +194,8 @@ static int send_header(struct request *r, struct upload *u, bool split, struct e
     header.split = split;
     if (project != NULL)
         header.project = (char *)project;
-    if (read_text(r, GATEWAY_HEADER_PREFIX "secret", &header.secret, err) != STATUS_OK || read_profiles(r, &header, err) != STATUS_OK)
+    if (read_text(r, GATEWAY_HEADER_PREFIX "secret", &header.secret, err) != STATUS_OK || read_profiles(r, &header, err) != STATUS_OK ||
+        read_aliases(r, &header, err) != STATUS_OK)
         return err->code;
     message.header = &header;
     return rpc_try_send(u->call, &message.base, err);

@@ -194,6 +194,8 @@ static int write_switch(struct sql *sql, void *ud, struct buf *result, struct er
         (!move->shared && switch_volumes(sql, move, err) != STATUS_OK) ||
         replica_swap_switch(sql, &move->cargo.swap, err) != STATUS_OK ||
         destination_store(sql, now, there, move->arena, err) != STATUS_OK ||
+        (move->to->more != NULL && move->to->more->override_snapshot_profiles &&
+         snapshots_adopt_profiles(sql, now->id, move->arena, err) != STATUS_OK) ||
         (move->to->live && live_switch(sql, &move->live, now->id, err) != STATUS_OK)) {
         return (int)err->code;
     }

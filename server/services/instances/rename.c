@@ -95,7 +95,10 @@ static int write_there(struct sql *sql, void *ud, struct buf *result, struct err
         snapshots_drop(sql, &(struct snapshot_filter){.instance = run->instance->id}, NULL, err) != STATUS_OK) {
         return err->code;
     }
-    return destination_store(sql, run->instance, &run->there, op_arena(run->op), err);
+    if (destination_store(sql, run->instance, &run->there, op_arena(run->op), err) != STATUS_OK) {
+        return err->code;
+    }
+    return run->request.override_snapshot_profiles ? snapshots_adopt_profiles(sql, run->instance->id, op_arena(run->op), err) : STATUS_OK;
 }
 
 /* Whether it has the configuration, devices and profiles that the request asks for. After read_there. */

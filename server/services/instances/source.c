@@ -10,7 +10,7 @@
 static int by_alias(struct sql *sql, int64_t project, const char *alias, int64_t *id, struct error *err)
 {
     int status = sql_get_int(sql, id, err, "SELECT image_id FROM images_aliases WHERE project_id = ?1 AND name = ?2", "is", project, alias);
-    return status == STATUS_NOT_FOUND ? error_set(err, STATUS_NOT_FOUND, "Image alias not found") : status;
+    return status == STATUS_NOT_FOUND ? error_because(err, CAUSE_NO_IMAGE, STATUS_NOT_FOUND, "Image alias not found") : status;
 }
 
 static int by_fingerprint(struct sql *sql, int64_t project, const char *given, int64_t *id, struct error *err)
@@ -23,7 +23,8 @@ static int by_fingerprint(struct sql *sql, int64_t project, const char *given, i
         prefix[i] = (char)tolower((unsigned char)given[i]);
     }
     if (!hex) {
-        return error_set(err, STATUS_INVALID_ARGUMENT, "Image not provided for instance creation");
+        error_because(err, CAUSE_NO_IMAGE, STATUS_INVALID_ARGUMENT, "Image not provided for instance creation");
+        return error_field(err, "source");
     }
     prefix[len] = '\0';
     int64_t found = 0;
@@ -35,9 +36,10 @@ static int by_fingerprint(struct sql *sql, int64_t project, const char *given, i
     }
     int status = sql_done(s, err);
     if (status == STATUS_OK && found == 0) {
-        return error_set(err, STATUS_INVALID_ARGUMENT, "Image not provided for instance creation");
+        error_because(err, CAUSE_NO_IMAGE, STATUS_INVALID_ARGUMENT, "Image not provided for instance creation");
+        return error_field(err, "source");
     }
-    return status == STATUS_OK && found > 1 ? error_set(err, STATUS_INVALID_ARGUMENT, "Image fingerprint prefix matches more than one image") : status;
+    return status == STATUS_OK && found > 1 ? error_invalid(err, "source", "Image fingerprint prefix matches more than one image") : status;
 }
 
 /* The newest image that has all of them. */
@@ -58,7 +60,7 @@ static int by_properties(struct sql *sql, int64_t project, const Covey__V1__Inst
     }
     int done = sql_done(s, status == STATUS_OK ? err : ERROR_IGNORED);
     status = status == STATUS_OK ? done : status;
-    return status == STATUS_OK && *id == 0 ? error_set(err, STATUS_NOT_FOUND, "Image not found") : status;
+    return status == STATUS_OK && *id == 0 ? error_because(err, CAUSE_NO_IMAGE, STATUS_NOT_FOUND, "Image not found") : status;
 }
 
 /* An image that several projects use may name profiles of one of them: the others do not go by its list. `project`: whose profiles the instance uses. */
@@ -105,6 +107,9 @@ int image_find(struct sql *sql, int64_t project, const Covey__V1__InstanceSource
     int64_t profiles = project_of_feature(sql, project, "features.profiles");
     const int64_t user = project;
     bool needs_credentials = false;
+    if (!str_empty(source->project) && project_id(sql, source->project, &project, err) != STATUS_OK) {
+        return (int)err->code;
+    }
     project = project_of_feature(sql, project, "features.images");
     if (!str_empty(source->alias)) {
         status = by_alias(sql, project, source->alias, &out->id, err);
@@ -113,7 +118,7 @@ int image_find(struct sql *sql, int64_t project, const Covey__V1__InstanceSource
     } else if (source->n_properties > 0) {
         status = by_properties(sql, project, source, &out->id, err);
     } else {
-        status = error_set(err, STATUS_INVALID_ARGUMENT, "Must specify one of alias, fingerprint or properties for init from image");
+        status = error_invalid(err, "source", "Must specify one of alias, fingerprint or properties for init from image");
     }
     status = status == STATUS_OK ? image_needs_credentials(sql, out->id, user, &needs_credentials, err) : status;
     status = status == STATUS_OK && needs_credentials ? image_refuse_private(err) : status;
@@ -124,8 +129,8 @@ int image_find(struct sql *sql, int64_t project, const Covey__V1__InstanceSource
 int source_check_type(const char *what, enum instance_type source, enum instance_type instance, struct error *err)
 {
     return source == instance ? STATUS_OK
-                              : error_set(err, STATUS_INVALID_ARGUMENT, "Requested %s's type \"%s\" doesn't match instance type \"%s\"", what,
-                                          instance_type_name(source), instance_type_name(instance));
+                              : error_invalid(err, "type", "Requested %s's type \"%s\" doesn't match instance type \"%s\"", what,
+                                              instance_type_name(source), instance_type_name(instance));
 }
 
 void name_make(char *out, size_t size)

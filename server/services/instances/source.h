@@ -14,7 +14,7 @@ struct image_record {
     size_t profile_count;
     bool has_profiles; /* the list is for instances of this project, also when it is empty */
 };
-/* By alias, fingerprint (prefix) or properties; texts of spec/api.md 7.4. `project` is the instance's. */
+/* By alias, fingerprint (prefix) or properties; texts of spec/api.md 7.4. `project` is the instance's; the image is looked up there unless the source names another. */
 int image_find(struct sql *sql, int64_t project, const Covey__V1__InstanceSource *source, struct arena *arena, struct image_record *out, struct error *err);
 /* Refuses an image or an original, named by `what`, whose type is not the instance's. */
 int source_check_type(const char *what, enum instance_type source, enum instance_type instance, struct error *err);

@@ -54,6 +54,9 @@ static int compose_settings(struct sql *sql, const struct rebuild *in, struct in
     struct image_record image = {0};
     Covey__V1__InstanceSource source = COVEY__V1__INSTANCE_SOURCE__INIT;
     source.fingerprint = (char *)in->image;
+    if (in->source != NULL && !rebuild_is_remote(in->source)) {
+        source.project = in->source->project;
+    }
     if (instance_load_id(sql, in->instance->id, in->arena, now, err) != STATUS_OK ||
         (*in->image != '\0' && image_find(sql, (*now)->project_id, &source, in->arena, &image, err) != STATUS_OK) ||
         (*in->image != '\0' && source_check_type("image", image.type, (*now)->type, err) != STATUS_OK)) {
@@ -213,6 +216,7 @@ static int rebuild_run(struct op *op, struct error *err)
                          .op = op,
                          .image = list->values[ARG_IMAGE],
                          .volume = list->values[ARG_VOLUME],
+                         .source = options != NULL ? options->source : NULL,
                          .discards_data = options != NULL && options->discard_data};
     if (options == NULL || instance_find(project, name, op_arena(op), &instance, &spec, err) != STATUS_OK ||
         rebuild_download(op, instance, options->source, &in.image, err) != STATUS_OK) {

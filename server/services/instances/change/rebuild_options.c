@@ -3,6 +3,7 @@
 
 #include "covey/internal/v1/application.call.h"
 #include "server/cluster/agents.h"
+#include "server/core/base/project.h"
 #include "server/model/oci_rules.h"
 #include "server/services/images/images.h"
 #include "server/services/instances/create/create.h"
@@ -16,7 +17,10 @@ bool rebuild_is_remote(const Covey__V1__InstanceSource *source)
 
 char *rebuild_options_write(const Covey__V1__RebuildInstanceRequest *request, struct arena *arena)
 {
-    if (!request->discard_data && !request->prepare && !rebuild_is_remote(request->source)) {
+    const char *image_project = request->source != NULL ? request->source->project : "";
+    const bool other_project =
+        !str_empty(image_project) && !str_eq(image_project, project_or_default(request->project));
+    if (!request->discard_data && !request->prepare && !rebuild_is_remote(request->source) && !other_project) {
         return NULL;
     }
     uint8_t *packed = arena_alloc(arena, covey__v1__rebuild_instance_request__get_packed_size(request));

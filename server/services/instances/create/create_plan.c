@@ -42,10 +42,10 @@ int creation_set_target(struct creation *work, struct error *err)
 static int check_target(const struct creation *work, const struct placement_member *target, struct error *err)
 {
     if (target == NULL || target->state == MEMBER_PENDING) {
-        return error_set(err, STATUS_NOT_FOUND, "Cluster member not found");
+        return error_because(err, CAUSE_NO_MEMBER, STATUS_NOT_FOUND, "Cluster member not found");
     }
     if (target->state == MEMBER_EVACUATED) {
-        return error_set(err, STATUS_PERMISSION_DENIED, "Cluster member is evacuated");
+        return error_because(err, CAUSE_MEMBER_EVACUATED, STATUS_PERMISSION_DENIED, "Cluster member is evacuated");
     }
     if (!target->online) {
         return error_set(err, STATUS_FAILED_PRECONDITION,
@@ -53,8 +53,8 @@ static int check_target(const struct creation *work, const struct placement_memb
                                               : "Target cluster member is offline");
     }
     if (!target->project_may) {
-        return error_set(err, STATUS_PERMISSION_DENIED, "Project isn't allowed to use this cluster member: \"%.128s\"",
-                         target->name);
+        return error_because(err, CAUSE_RESTRICTED, STATUS_PERMISSION_DENIED,
+                             "Project isn't allowed to use this cluster member: \"%.128s\"", target->name);
     }
     return placement_check_rules(target, err);
 }
@@ -206,9 +206,9 @@ static int apply_request(struct sql *sql, struct creation *work, struct error *e
         return (int)err->code;
     }
     if (work->type == INSTANCE_TYPE_MACHINE && settings_get(&limits, "limits.cpu.allowance") != NULL) {
-        return error_set(err, STATUS_INVALID_ARGUMENT,
-                         "Instance type \"%.64s\" has a fraction of a CPU, but a virtual machine needs whole CPUs",
-                         request->instance_type);
+        return error_invalid(err, "instance_type",
+                             "Instance type \"%.64s\" has a fraction of a CPU, but a virtual machine needs whole CPUs",
+                             request->instance_type);
     }
     for (size_t i = 0; i < limits.count; i++) {
         settings_set(&work->own.config, limits.items[i].key, limits.items[i].value, arena);
@@ -289,6 +289,8 @@ static int insert_instance(struct sql *sql, struct creation *work, const char *u
     }
     if (spec_store(sql, "instance", id, &work->own, work->arena, err) != STATUS_OK ||
         (work->source->insert != NULL && work->source->insert(sql, work, id, uuid, err) != STATUS_OK) ||
+        (is_copy(work) && work->request->source->override_snapshot_profiles &&
+         snapshots_adopt_profiles(sql, id, work->arena, err) != STATUS_OK) ||
         instance_nics_hook(sql, is_copy(work) ? NIC_COPY : NIC_CREATE, id, err) != STATUS_OK) {
         return (int)err->code;
     }

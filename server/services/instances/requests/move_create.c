@@ -27,19 +27,20 @@ struct move_plan {
 static int check_target(const struct move_plan *plan, const struct placement_member *target, struct error *err)
 {
     if (target == NULL || target->state == MEMBER_PENDING) {
-        return error_set(err, STATUS_NOT_FOUND, "Cluster member not found");
+        return error_because(err, CAUSE_NO_MEMBER, STATUS_NOT_FOUND, "Cluster member not found");
     }
     if (target->id == plan->member) {
         return error_set(err, STATUS_FAILED_PRECONDITION, "Target must be different than instance's current location");
     }
     if (target->state == MEMBER_EVACUATED) {
-        return error_set(err, STATUS_PERMISSION_DENIED, "Cluster member is evacuated");
+        return error_because(err, CAUSE_MEMBER_EVACUATED, STATUS_PERMISSION_DENIED, "Cluster member is evacuated");
     }
     if (!target->online) {
-        return error_set(err, STATUS_FAILED_PRECONDITION, "Target node is offline");
+        return error_because(err, CAUSE_MEMBER_OFFLINE, STATUS_FAILED_PRECONDITION, "Target node is offline");
     }
     if (!target->project_may) {
-        return error_set(err, STATUS_PERMISSION_DENIED, "Project isn't allowed to use this cluster member");
+        return error_because(err, CAUSE_RESTRICTED, STATUS_PERMISSION_DENIED,
+                             "Project isn't allowed to use this cluster member");
     }
     return placement_check_rules(target, err);
 }
@@ -63,7 +64,8 @@ static int place(struct sql *sql, struct move_plan *plan, const char *uuid, stru
         return status;
     }
     if (!kept && query->group != NULL) {
-        return error_set(err, STATUS_FAILED_PRECONDITION, "Wait for other cluster nodes to upgrade their versions");
+        return error_because(err, CAUSE_UPGRADE_PENDING, STATUS_FAILED_PRECONDITION,
+                             "Wait for other cluster nodes to upgrade their versions");
     }
     status = target_choice_decide(sql, &plan->choice, uuid, err);
     if (status != STATUS_OK ||
@@ -94,7 +96,8 @@ static int check_stay(struct sql *sql, const struct move_plan *plan, struct erro
     }
     const struct placement_member *here = placement_member_of(&query, there->member);
     if (here != NULL && !here->project_may) {
-        return error_set(err, STATUS_PERMISSION_DENIED, "Project isn't allowed to use this cluster member");
+        return error_because(err, CAUSE_RESTRICTED, STATUS_PERMISSION_DENIED,
+                             "Project isn't allowed to use this cluster member");
     }
     return there->project_id != plan->from ? check_neighbours(sql, plan, there->member, err) : STATUS_OK;
 }
@@ -141,7 +144,7 @@ static int prepare_move(struct sql *sql, void *ud, const char *uuid, struct erro
 bool move_has_changes(const Covey__V1__RenameInstanceRequest *request)
 {
     return !str_empty(request->pool) || !str_empty(request->target_project) || request->n_config > 0 ||
-           request->n_devices > 0 || request->profiles != NULL;
+           request->n_devices > 0 || request->profiles != NULL || request->override_snapshot_profiles;
 }
 
 static void read_changes(const Covey__V1__RenameInstanceRequest *request, MoveRequest *out, struct arena *arena)
@@ -158,12 +161,13 @@ static void read_changes(const Covey__V1__RenameInstanceRequest *request, MoveRe
     out->devices = devices_to_map(&given.devices, &covey__internal__v1__move_request__devices_entry__descriptor,
                                   &out->n_devices, arena);
     out->profiles = request->profiles;
+    out->override_snapshot_profiles = request->override_snapshot_profiles;
 }
 
 static int choose_target(const Covey__V1__RenameInstanceRequest *request, struct move_plan *plan, struct error *err)
 {
     if (str_eq(request->target, "@")) {
-        return error_set(err, STATUS_INVALID_ARGUMENT, "Cluster group \"\" doesn't exist");
+        return error_invalid(err, "target", "Cluster group \"\" doesn't exist");
     }
     if (request->target[0] == '@' && daemon_clustered(the_daemon)) {
         plan->choice.query.group = plan->request.group = request->target + 1;
