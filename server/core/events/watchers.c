@@ -3,6 +3,7 @@
  */
 #include "covey/v1/event.rpc.h"
 #include "events_private.h"
+#include "lifecycle.h"
 #include "proto/rpc/open_calls.h"
 #include "proto/rpc/roles.h"
 #include "redact.h"
@@ -114,6 +115,7 @@ static int send_event(const struct watcher *watcher, const Covey__V1__Event *eve
     if (watcher->instance == NULL && rpc_role_in(rpc_caller(watcher->call), event->project) < RPC_ROLE_OPERATOR) {
         plain.metadata = redact_event_metadata(event, &arena);
     }
+    plain.lifecycle = events__lifecycle_of(event, &arena);
     const int status = rpc_try_send(watcher->call, &plain.base, err);
     arena_clear(&arena);
     return status;
@@ -257,7 +259,8 @@ static struct watcher *watcher_create(struct rpc_call *call, const Covey__V1__Wa
 
 static int refuse_resume(uint64_t from, struct error *err)
 {
-    return error_set(err, STATUS_OUT_OF_RANGE, "events after number %" PRIu64 " are no longer available", from);
+    return error_because(err, CAUSE_EXPIRED, STATUS_OUT_OF_RANGE,
+                         "events after number %" PRIu64 " are no longer available", from);
 }
 
 /* Returns the newest stored events that match the watcher, oldest first. */
@@ -344,16 +347,20 @@ static int watch_events(struct rpc_call *call, const Covey__V1__WatchRequest *re
     if (event_types_parse(request->type, &types, err) != STATUS_OK) {
         return err->code;
     }
+    const uint64_t from = request->after != 0 ? request->after : request->from;
+    if (request->from != 0 && request->from != from) {
+        return error_invalid(err, "after", "The fields after and from must not have different values");
+    }
     /* A member may lag behind its client. A standalone server cannot, so a later number is from another history. */
     uint64_t start = 0;
-    if (!daemon_clustered(the_daemon) && !events_follow(request->from, &start)) {
-        return refuse_resume(request->from, err);
+    if (!daemon_clustered(the_daemon) && !events_follow(from, &start)) {
+        return refuse_resume(from, err);
     }
     /* Clients abort a command when its event stream ends, so a group's other projects must not disturb the stream. */
     if (rpc_caller(call)->permissions != NULL && !request->all_projects) {
         rpc_call_needs_project(call, project_or_default(request->project));
     }
-    return watcher_start(watcher_create(call, request, types), request->from, err);
+    return watcher_start(watcher_create(call, request, types), from, err);
 }
 
 int events_watch_guest(struct rpc_call *call, const char *project, const char *instance, const char *types,
