@@ -178,7 +178,7 @@ def repository_upgrade():
     made = run_package("--key", KEY, "--url", URL, repository.output, **repository.environment)
     assert made.returncode == 0, made.stdout + made.stderr
     checked = output("sha256sum", "--check", "SHA256SUMS", cwd=repository.directory)
-    assert checked.count(".tar.gz: OK") == 2, checked
+    assert [checked.count(f".{ending}: OK") for ending in ("tar.gz", "tgz", "whl")] == [3, 1, 1], checked
     host("apt update; apt upgrade")
     release = hosts.outer.covey("--version").stdout.strip()
     lines = host("covey version").stdout.splitlines()
