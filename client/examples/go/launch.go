@@ -1,111 +1,84 @@
-// See ../README.md. protoc -I PROTO --go_out=GOPATH/src --go-grpc_out=GOPATH/src covey/v1/*.proto
+// See ../README.md. Needs the Go module of deploy/package-clients.
 package main
 
 import (
 	"context"
-	"crypto/tls"
-	"crypto/x509"
 	"fmt"
 	"io"
 	"log"
 	"os"
-	"path/filepath"
+	"time"
 
 	"covey/v1"
-	"google.golang.org/grpc"
-	"google.golang.org/grpc/credentials"
+	"google.golang.org/grpc/codes"
+	"google.golang.org/grpc/status"
 )
 
-func must(err error) {
+func must[T any](value T, err error) T {
 	if err != nil {
 		log.Fatal(err)
 	}
+	return value
 }
 
-// Mutual TLS; the cluster's certificate carries this name on every member.
-func connect(address, folder string) *grpc.ClientConn {
-	own, err := tls.LoadX509KeyPair(filepath.Join(folder, "client.crt"), filepath.Join(folder, "client.key"))
-	must(err)
-	cluster, err := os.ReadFile(filepath.Join(folder, "cluster.crt"))
-	must(err)
-	roots := x509.NewCertPool()
-	roots.AppendCertsFromPEM(cluster)
-	config := &tls.Config{Certificates: []tls.Certificate{own}, RootCAs: roots, ServerName: "127.0.0.1"}
-	connection, err := grpc.Dial(address, grpc.WithTransportCredentials(credentials.NewTLS(config)))
-	must(err)
-	return connection
-}
-
-type cloud struct {
-	context.Context
-	operations covey.OperationsClient
-}
-
-// done waits for an operation and treats its failure as an error.
-func (c cloud) done(operation *covey.Operation, err error) *covey.Operation {
-	must(err)
-	ended, err := c.operations.WaitOperation(c, &covey.WaitOperationRequest{Id: operation.Id})
-	must(err)
-	if ended.Err != "" {
-		log.Fatal(ended.Err)
-	}
-	return ended
-}
-
-// attach opens one stream of a command, sends data, closes the input and returns the output.
-func (c cloud) attach(operation *covey.Operation, stream string, data []byte) string {
-	both, err := c.operations.Connect(c)
-	must(err)
-	secret := operation.Metadata.Fields["fds"].GetStructValue().Fields[stream].GetStringValue()
-	must(both.Send(&covey.StreamFrame{Id: operation.Id, Secret: secret}))
-	if data != nil {
-		must(both.Send(&covey.StreamFrame{Data: data, End: true}))
-	}
-	must(both.CloseSend())
-	text := ""
+func run(ctx context.Context, instances covey.InstancesClient, request *covey.RunCommandRequest) {
+	command := must(instances.RunCommand(ctx))
+	_ = command.Send(request) // Recv reports a failure
+	_ = command.CloseSend()
 	for {
-		frame, err := both.Recv()
-		if err == io.EOF {
-			return text
+		part := must(command.Recv())
+		os.Stdout.Write(part.Stdout)
+		if part.ExitStatus != nil {
+			fmt.Println("exit status:", *part.ExitStatus)
+			return
 		}
-		must(err)
-		text += string(frame.Data)
+	}
+}
+
+// follow passes the lifecycle events after position to handle until that returns false, and resumes the stream when its
+// member is lost.
+func follow(ctx context.Context, events covey.EventsClient, position uint64, handle func(*covey.LifecycleEvent) bool) {
+	for {
+		stream, err := events.Watch(ctx, &covey.WatchRequest{Type: "lifecycle", After: position})
+		for err == nil {
+			var event *covey.Event
+			if event, err = stream.Recv(); err == nil {
+				position = event.Number
+				if event.Lifecycle != nil && !handle(event.Lifecycle) {
+					return
+				}
+			}
+		}
+		if err != io.EOF && status.Code(err) != codes.Unavailable {
+			log.Fatal(err)
+		}
+		time.Sleep(time.Second)
 	}
 }
 
 func main() {
-	if len(os.Args) != 5 {
-		log.Fatal("usage: launch HOST:PORT DIRECTORY IMAGE NAME")
+	if len(os.Args) < 3 {
+		log.Fatal("usage: launch IMAGE NAME [REMOTE]")
 	}
-	connection, image, name := connect(os.Args[1], os.Args[2]), os.Args[3], os.Args[4]
-	c := cloud{context.Background(), covey.NewOperationsClient(connection)}
-	instances := covey.NewInstancesClient(connection)
-	found, err := instances.ListInstances(c, &covey.ListInstancesRequest{Recursion: 1})
-	must(err)
-	fmt.Print("before:")
-	for _, one := range found.Instances {
-		fmt.Print(" ", one.Name)
+	ctx, image, name := context.Background(), os.Args[1], os.Args[2]
+	options := covey.ConnectOptions{Token: os.Getenv("COVEY_TOKEN")}
+	if len(os.Args) > 3 {
+		options.Remote = os.Args[3]
 	}
-	fmt.Println()
+	channel := must(covey.Connect(ctx, options))
+	defer channel.Close()
+	instances := covey.NewInstancesClient(channel)
+	position := must(instances.ListInstances(ctx, &covey.ListInstancesRequest{PageSize: 1})).EventNumber
+	instance := must(instances.LaunchInstance(ctx, &covey.LaunchInstanceRequest{Name: name, Image: image}))
+	fmt.Println("launched on", instance.Location)
 
-	events, err := covey.NewEventsClient(connection).Watch(c, &covey.WatchRequest{Type: "lifecycle"})
-	must(err)
-	_, err = events.Recv() // an empty event confirms the watch; no later event is missed
-	must(err)
-	source := &covey.InstanceSource{Type: "image", Alias: image}
-	c.done(instances.CreateInstance(c, &covey.CreateInstanceRequest{Name: name, Source: source}))
-	c.done(instances.UpdateInstanceState(c, &covey.UpdateInstanceStateRequest{Name: name, Action: "start"}))
-	for action := ""; action != "instance-started"; {
-		event, err := events.Recv()
-		must(err)
-		action = event.Metadata.Fields["action"].GetStringValue()
-		fmt.Println("event:", action)
-	}
+	run(ctx, instances, &covey.RunCommandRequest{Name: name, Command: []string{"cat"}, Stdin: []byte("hello from Go\n")})
 
-	running, err := instances.ExecInstance(c, &covey.ExecInstanceRequest{Name: name, Command: []string{"cat"}, WaitForWebsocket: true})
-	must(err)
-	go c.attach(running, "0", []byte("hello from Go\n"))
-	go c.attach(running, "2", nil)
-	fmt.Print("output: ", c.attach(running, "1", nil))
-	fmt.Println("exit code:", c.done(running, nil).Metadata.Fields["return"].GetNumberValue())
+	follow(ctx, covey.NewEventsClient(channel), position, func(event *covey.LifecycleEvent) bool {
+		if event.Name != name {
+			return true
+		}
+		fmt.Println("event:", event.Action)
+		return event.Action != "instance-deleted"
+	})
 }

@@ -1,61 +1,48 @@
-// See ../README.md. npm install @grpc/grpc-js @grpc/proto-loader; PROTO is taken from the environment.
-import { readFileSync, readdirSync } from "node:fs";
-import { join } from "node:path";
-import grpc from "@grpc/grpc-js";
-import loader from "@grpc/proto-loader";
+// See ../README.md. Needs the npm package of deploy/package-clients.
+import { setTimeout as sleep } from "node:timers/promises";
+import { Code, connect, ConnectError, createClient, Events, Instances } from "covey";
 
-const [address, folder, image, name] = process.argv.slice(2);
-const files = readdirSync(join(process.env.PROTO, "covey/v1")).filter((one) => one.endsWith(".proto"));
-const contract = loader.loadSync(files.map((one) => `covey/v1/${one}`), { includeDirs: [process.env.PROTO], keepCase: true, defaults: true });
-const covey = grpc.loadPackageDefinition(contract).covey.v1;
+const [image, name, remote] = process.argv.slice(2);
+const transport = await connect({ remote, token: process.env.COVEY_TOKEN });
+const instances = createClient(Instances, transport);
 
-// Mutual TLS; the cluster's certificate carries this name on every member.
-const [cluster, key, certificate] = ["cluster.crt", "client.key", "client.crt"].map((one) => readFileSync(join(folder, one)));
-const trusted = grpc.credentials.createSsl(cluster, key, certificate);
-const client = (service) => new covey[service](address, trusted, { "grpc.ssl_target_name_override": "127.0.0.1", "grpc.default_authority": "127.0.0.1" });
-const instances = client("Instances");
-const operations = client("Operations");
-
-const call = (service, method, request) =>
-  new Promise((resolve, reject) => service[method](request, (error, answer) => (error ? reject(error) : resolve(answer))));
-
-// Waits for an operation and throws if it fails.
-async function done(operation) {
-  const ended = await call(operations, "WaitOperation", { id: operation.id });
-  if (ended.err) throw new Error(ended.err);
-  return ended;
+/**
+ * Yields the lifecycle events after `position`, and resumes the stream when its member is lost.
+ * @param {bigint} position
+ */
+async function* follow(position) {
+  const finished = new AbortController(); // leaving a loop does not cancel its stream
+  try {
+    for (; ; await sleep(1000)) {
+      try {
+        const request = { type: "lifecycle", after: position };
+        for await (const event of createClient(Events, transport).watch(request, { signal: finished.signal })) {
+          position = event.number;
+          if (event.lifecycle) yield event.lifecycle;
+        }
+      } catch (error) {
+        if (ConnectError.from(error).code !== Code.Unavailable) throw error;
+      }
+    }
+  } finally {
+    finished.abort();
+  }
 }
 
-// Opens one stream of a command, sends `data`, closes the input and returns the output.
-function attach(operation, stream, data) {
-  return new Promise((resolve, reject) => {
-    const both = operations.Connect();
-    const received = [];
-    both.on("data", (frame) => received.push(frame.data));
-    both.on("error", reject);
-    both.on("end", () => resolve(Buffer.concat(received).toString()));
-    both.write({ id: operation.id, secret: operation.metadata.fields.fds.structValue.fields[stream].stringValue });
-    if (data !== undefined) both.write({ data: Buffer.from(data), end: true });
-    both.end();
-  });
+const { eventNumber } = await instances.listInstances({ pageSize: 1 });
+const instance = await instances.launchInstance({ name, image });
+console.log("launched on", instance.location);
+
+async function* input() {
+  yield { name, command: ["cat"], stdin: Buffer.from("hello from Node.js\n") };
+}
+for await (const part of instances.runCommand(input())) {
+  process.stdout.write(part.stdout);
+  if (part.exitStatus !== undefined) console.log(`exit status: ${part.exitStatus}`);
 }
 
-const found = await call(instances, "ListInstances", { recursion: 1 });
-console.log("before:", ...found.instances.map((one) => one.name));
-
-const events = client("Events").Watch({ type: "lifecycle" });
-events.on("error", () => {}); // cancelled below
-const actions = events[Symbol.asyncIterator]();
-await actions.next(); // an empty event confirms the watch; no later event is missed
-await done(await call(instances, "CreateInstance", { name, source: { type: "image", alias: image } }));
-await done(await call(instances, "UpdateInstanceState", { name, action: "start" }));
-for (let action = ""; action !== "instance-started"; ) {
-  action = (await actions.next()).value.metadata.fields.action.stringValue;
-  console.log("event:", action);
+for await (const event of follow(eventNumber)) {
+  if (event.name !== name) continue;
+  console.log("event:", event.action);
+  if (event.action === "instance-deleted") break;
 }
-events.cancel();
-
-const running = await call(instances, "ExecInstance", { name, command: ["cat"], wait_for_websocket: true });
-const [, output] = await Promise.all([attach(running, "0", "hello from Node.js\n"), attach(running, "1"), attach(running, "2")]);
-process.stdout.write(`output: ${output}`);
-console.log("exit code:", (await done(running)).metadata.fields.return.numberValue);
