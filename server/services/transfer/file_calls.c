@@ -12,7 +12,7 @@
 
 static int check_path(const char *path, struct error *err)
 {
-    return *path != '\0' ? STATUS_OK : error_set(err, STATUS_INVALID_ARGUMENT, "Missing path argument");
+    return *path != '\0' ? STATUS_OK : error_invalid(err, "path", "Missing path argument");
 }
 
 static void emit_file_event(const struct file_call *in, const char *verb, const char *path)
@@ -123,10 +123,10 @@ static int read_change(const ProtobufCMessage *request, const Covey__V1__FileAtt
                                      .gid = file != NULL && file->_gid_case ? file->gid : -1,
                                      .mode = file != NULL && file->_mode_case ? file->mode : -1};
     if (!str_eq(out->type, "file") && !str_eq(out->type, "directory") && !str_eq(out->type, "symlink")) {
-        return error_choice(err, "file directory symlink", "Bad file type: %.100s", out->type);
+        return error_invalid_choice(err, "type", "file directory symlink", "Bad file type: %.100s", out->type);
     }
     if (!str_eq(out->write, "overwrite") && !str_eq(out->write, "append")) {
-        return error_choice(err, "overwrite append", "Bad file write mode: %.100s", out->write);
+        return error_invalid_choice(err, "write", "overwrite append", "Bad file write mode: %.100s", out->write);
     }
     return STATUS_OK;
 }
