@@ -9,6 +9,7 @@
 #include "covey/version.h"
 #include "covey/v1/event.pb-c.h"
 #include "server/model/spelling.h"
+#include "proto/core/cleanup.h"
 #include "proto/core/hint.h"
 #include <stdlib.h>
 #include <string.h>
@@ -212,11 +213,37 @@ static int check_fields(const struct method *method, const json_t *request, stru
     return STATUS_OK;
 }
 
-static void print_json(const json_t *value, size_t flags)
+/* Unlike other commands, `rpc` also shows the fields that REST does not have. */
+static int print_response(const ProtobufCMessage *response, size_t flags, struct error *err)
 {
-    char *text = json_dumps(value, flags | JSON_ENCODE_ANY);
+    AUTO(buf_free) struct buf compact = {0};
+    codec_to_grpc_json(response, &compact);
+    json_error_t where;
+    json_t *value = json_loadb(compact.data, compact.len, JSON_DECODE_ANY | JSON_ALLOW_NUL, &where);
+    if (value == NULL) {
+        return error_set(err, STATUS_INTERNAL, "cannot convert the response to JSON: %s", where.text);
+    }
+    AUTO(free_memory) char *text = json_dumps(value, flags | JSON_ENCODE_ANY);
+    json_decref(value);
     puts(text ? text : "null");
-    free(text);
+    fflush(stdout);
+    return STATUS_OK;
+}
+
+/* Consumes `request`. */
+static int run_unary(struct covey_client *client, const struct method *method, json_t *request, int64_t timeout_ms,
+                     struct error *err)
+{
+    AUTO(arena_clear) struct arena arena;
+    arena_init(&arena);
+    const ProtobufCMessage *message = client_message(method, request, &arena, err);
+    json_decref(request);
+    ProtobufCMessage *response = NULL;
+    const struct covey_options options = {.timeout_ms = timeout_ms};
+    if (message == NULL || client_call_message(client, method, message, &response, &arena, &options, err) != STATUS_OK) {
+        return (int)err->code;
+    }
+    return print_response(response, JSON_INDENT(2), err);
 }
 
 /* One JSON message a line goes out, then the answers come in. */
@@ -250,12 +277,7 @@ static int run_stream(struct cli *cli, struct covey_client *client, const struct
         (void)rpc_half_close(stream->call); /* the status tells */
     ProtobufCMessage *reply;
     while (!status && !(status = client_stream_receive(stream, &reply, err))) {
-        json_t *json = client_json(reply, err);
-        status = json ? STATUS_OK : (int)err->code;
-        if (json)
-            print_json(json, JSON_COMPACT);
-        fflush(stdout);
-        json_decref(json);
+        status = print_response(reply, JSON_COMPACT, err);
     }
     if (status == STATUS_OUT_OF_RANGE)
         status = rpc_status(stream->call, err);
@@ -271,7 +293,7 @@ int run_rpc(struct cli *cli, struct error *err)
         return error_because(err, CAUSE_TOO_FEW_ARGUMENTS, STATUS_INVALID_ARGUMENT, "Missing required arguments");
     struct covey_client *client;
     char *name = NULL;
-    json_t *request = NULL, *reply = NULL;
+    json_t *request = NULL;
     const char *seconds = cli_flag(cli, "timeout");
     int64_t timeout = 0;
     int status = read_request(cli, cli->argc > 1 ? cli->argv[1] : NULL, &request, err);
@@ -290,11 +312,7 @@ int run_rpc(struct cli *cli, struct error *err)
     if (method->client_streaming || method->server_streaming) {
         status = run_stream(cli, client, method, name, request, err);
     } else {
-        struct covey_options options = {.timeout_ms = timeout * 1000};
-        status = client_call_options(client, name, request, &reply, NULL, &options, err);
-        if (!status)
-            print_json(reply, JSON_INDENT(2));
-        json_decref(reply);
+        status = run_unary(client, method, request, timeout * 1000, err);
     }
     free(name);
     return status;
