@@ -123,7 +123,7 @@ static int read_change(const ProtobufCMessage *request, const Covey__V1__FileAtt
                                      .gid = file != NULL && file->_gid_case ? file->gid : -1,
                                      .mode = file != NULL && file->_mode_case ? file->mode : -1};
     if (!str_eq(out->type, "file") && !str_eq(out->type, "directory") && !str_eq(out->type, "symlink")) {
-        return error_invalid_choice(err, "type", "file directory symlink", "Bad file type: %.100s", out->type);
+        return error_invalid_choice(err, "file.type", "file directory symlink", "Bad file type: %.100s", out->type);
     }
     if (!str_eq(out->write, "overwrite") && !str_eq(out->write, "append")) {
         return error_invalid_choice(err, "write", "overwrite append", "Bad file write mode: %.100s", out->write);
