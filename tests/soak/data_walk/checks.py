@@ -41,7 +41,10 @@ def list_instances(walk):
 
 
 def list_names(walk, disk, kind):
-    return sorted(url.split("?")[0].rpartition("/")[2] for url in walk.rest.get(disk.url(f"/{kind}")))
+    """An update of replicas adds a snapshot to an emptied volume at a time that the model cannot know. Those snapshots
+    are left out here; tests/soak/promises checks them."""
+    names = (url.split("?")[0].rpartition("/")[2] for url in walk.rest.get(disk.url(f"/{kind}")))
+    return sorted(name for name in names if not name.startswith("last-contents-"))
 
 
 def attached_volume(record):
@@ -123,9 +126,9 @@ def wait_for_operations(walk):
 
 
 def problems(walk):
-    """A machine is often copied before its agent has started."""
+    """A machine is often copied before its agent has started, and a restore can empty a volume."""
     return [one for one in walk.rest.get("/1.0/cluster/problems")
-            if not is_about_the_test_host(one) and one["check"] != "crash-consistent"]
+            if not is_about_the_test_host(one) and one["check"] not in ("crash-consistent", "replica-emptied")]
 
 
 def check_doctor_names(walk, word, *kinds):
