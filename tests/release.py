@@ -2,8 +2,11 @@
 
 Without names, it runs the shards that have not passed on this commit, beginning with the oldest pass."""
 import argparse
+import dataclasses
+import json
 import math
 import os
+import pathlib
 import re
 import shlex
 import subprocess
@@ -17,6 +20,7 @@ sys.dont_write_bytecode = True
 import suites  # noqa: E402
 
 RECORD = suites.DIRECTORY / "passed"
+UNFINISHED = pathlib.Path(ROOT, "build", "shards")
 NEVER = "-"
 MINUTES_MAX = 80  # of a shard on a new machine with two cores
 # With one of these, a pass would not show that this commit's own build passes all tests of the shard.
@@ -61,34 +65,87 @@ def steps(shard):
     return ([f"tests/run --shard {shard}"] if section.patterns else []) + section.commands
 
 
-def run_step(step):
+@dataclasses.dataclass
+class Progress:
+    """What has passed of a shard so far, for --resume. The runner keeps the single tests in a file of its own."""
+    shard: str
+    commit: str | None  # of the first attempt
+    obstacle: str = ""  # why the pass cannot be recorded
+    seconds: float = 0  # of all attempts
+    passed_steps: list[str] = dataclasses.field(default_factory=list)
+
+    @classmethod
+    def begin(cls, shard, resume):
+        progress = cls(shard, clean_commit())
+        if resume and progress.file("json").exists():
+            return cls(**json.loads(progress.file("json").read_text(encoding="utf-8")))
+        UNFINISHED.mkdir(parents=True, exist_ok=True)
+        progress.forget()
+        return progress
+
+    def file(self, ending):
+        return UNFINISHED / f"{self.shard}.{ending}"
+
+    def save(self):
+        self.file("json").write_text(json.dumps(dataclasses.asdict(self)), encoding="utf-8")
+
+    def forget(self):
+        for ending in "json", "tests":
+            self.file(ending).unlink(missing_ok=True)
+
+
+def run_step(step, **variables):
     print(f"== {step}", flush=True)
     try:
-        return subprocess.run(shlex.split(step), cwd=ROOT, stdin=subprocess.DEVNULL, check=False).returncode == 0
+        return subprocess.run(shlex.split(step), cwd=ROOT, stdin=subprocess.DEVNULL, env=os.environ | variables,
+                              check=False).returncode == 0
     except OSError as error:
         print(f"cannot run {step}: {error}", flush=True)
         return False
 
 
-def run_shard(shard):
+def find_obstacle(commit):
+    """Why an attempt that began on this commit proves nothing about it, or ""."""
+    shortcuts = [name for name in SHORTCUTS if os.environ.get(name)]
+    if shortcuts:
+        return f"the environment set {', '.join(shortcuts)}"
+    return "" if commit is not None and commit == clean_commit() else "the files were not those of one commit"
+
+
+def run_steps(progress):
+    """Runs the steps that have not passed yet, and returns those that fail."""
+    commit, failed = clean_commit(), []
+    progress.obstacle = progress.obstacle or find_obstacle(commit)
+    progress.save()
+    for step in [one for one in steps(progress.shard) if one not in progress.passed_steps]:
+        began = time.monotonic()
+        variables = {"COVEY_TEST_PASSED": str(progress.file("tests"))} if step.startswith("tests/run --shard") else {}
+        (progress.passed_steps if run_step(step, **variables) else failed).append(step)
+        progress.seconds += time.monotonic() - began
+        progress.obstacle = progress.obstacle or find_obstacle(commit)
+        progress.save()
+    return failed
+
+
+def run_shard(shard, resume):
     """Returns the steps that have failed."""
-    began, commit = time.monotonic(), clean_commit()
+    began, progress = time.monotonic(), Progress.begin(shard, resume)
     if not os.environ.get("COVEY_SKIP_DEPS") and not run_step("deploy/deps release"):
         return ["deploy/deps release"]
-    failed = [step for step in steps(shard) if not run_step(step)]
-    minutes = math.ceil((time.monotonic() - began) / 60)
+    progress.seconds += time.monotonic() - began
+    failed = run_steps(progress)
+    minutes = math.ceil(progress.seconds / 60)
     print(f"== {shard} {'FAILED' if failed else 'passed'} after {minutes} minutes")
     if minutes > MINUTES_MAX:
         print(f"A shard should end within {MINUTES_MAX} minutes. Split {shard} in tests/suites/shards.")
     if failed:
+        print(f"Commit a fix, and repeat only what has failed with: tests/run --release --resume {shard}")
         return failed
-    shortcuts = [name for name in SHORTCUTS if os.environ.get(name)]
-    if shortcuts:
-        print(f"The pass is not recorded, because the environment sets {', '.join(shortcuts)}.")
-    elif commit is None or commit != clean_commit():
-        print("The pass is not recorded, because the files were not those of one commit throughout the run.")
+    if progress.obstacle:
+        print(f"The pass is not recorded, because {progress.obstacle}.")
     else:
-        record_pass(shard, commit, minutes)
+        record_pass(shard, progress.commit, minutes)
+    progress.forget()
     return []
 
 
@@ -105,6 +162,7 @@ def main():
     parser = argparse.ArgumentParser(prog="tests/run --release", description=__doc__)
     parser.add_argument("shards", nargs="*", metavar="SHARD", help=f"one of {', '.join(suites.shards())}")
     parser.add_argument("--list", action="store_true", help="only print the last passes, or the named shards' steps")
+    parser.add_argument("--resume", action="store_true", help="skip what has passed in a failed or interrupted run")
     options = parser.parse_intermixed_args()
     for shard in options.shards:
         if shard not in suites.shards():
@@ -122,7 +180,7 @@ def main():
     if not options.shards:
         is_clean = clean_commit() is not None
         due = sorted((shard for shard in wanted if age(shard) > 0 or not is_clean), key=age, reverse=True)
-    failures = {shard: failed for shard in due if (failed := run_shard(shard))}
+    failures = {shard: failed for shard in due if (failed := run_shard(shard, options.resume))}
     print()
     print_table()
     for shard, failed in failures.items():

@@ -196,6 +196,28 @@ def release_shards_record_their_passes():
     assert tree.passes() == recorded | {"heavy": third}
 
 
+@test(300)
+def release_shards_resume():
+    tree = Tree()
+    first = tree.git("rev-parse", "--short=12", "HEAD")
+    for broken in "long_3", "heavy":
+        tree.write(f"build/exit-{broken}", "1")
+    tree.run("tests/run --release ordinary heavy", status=1)
+    for broken in "long_3", "heavy":
+        (tree.path / f"build/exit-{broken}").unlink()
+    second = tree.commit("fix")
+    tree.run("tests/run --release --resume ordinary heavy")
+    assert tree.scenarios_ran() == ["heavy", "long_3"] and "run 5" not in tree.ran, tree.ran
+    assert tree.passes() == {"heavy": first, "ordinary": first, "others": "-"}
+    tree.run("tests/run --release --resume heavy")
+    assert "run 5" in tree.ran and tree.passes()["heavy"] == second, "a pass leaves nothing to resume"
+
+    tree.write("build/exit-5", "1")
+    tree.run("tests/run --release heavy", status=1, COVEY_SKIP_BUILD="1")
+    (tree.path / "build/exit-5").unlink()
+    assert "not recorded" in tree.run("tests/run --release --resume heavy"), "the first attempt took a shortcut"
+
+
 @test(120)
 def linter_finds_tests_that_never_run():
     tree, lint = Tree(), "/usr/bin/python3 -B tests/lib/lint_suites.py build/release"
