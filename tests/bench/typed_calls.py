@@ -79,8 +79,8 @@ def measure_commands(kind: str, _options: argparse.Namespace) -> Rows:
 def run_operations(api: "Api", name: str) -> None:
     for _ in range(OPERATIONS_PER_PHASE // CLIENTS):
         began = time.monotonic()
-        ended = api.wait(api.call("Instances/UpdateInstanceState", name=name, action="freeze"))  # fails: it is stopped
-        assert ended.status_code >= 200, ended
+        ended = api.wait(api.call("Instances/UpdateInstance", name=name, profiles=["default"]).operation)
+        assert ended.status == "Success", ended
         time.sleep(max(0.0, began + CLIENTS / PER_SECOND_MAX - time.monotonic()))
 
 

@@ -26,7 +26,7 @@ def end_operations(api):
     created = api.wait(api.call("Instances/CreateInstance", **INSTANCE))
     assert created.done and not created.HasField("error"), created
     name = api.call("Instances/GetInstance", name=created.result.instance).name
-    failed = api.wait(api.call("Instances/UpdateInstanceState", name=name, action="freeze"))
+    failed = api.wait(api.call("Instances/UpdateInstanceState", name=name, action="start"))  # it has no files
     assert failed.done and failed.error.code != 0 and failed.error.message == failed.err, failed
     assert unpack(failed.error.details[0]).reason, failed
     api.call("Instances/LaunchInstance", name="c1", image="busybox")
@@ -102,6 +102,7 @@ def check_launch(api, other, fingerprint):
     assert again.name == first.name and len(api.call("Instances/ListInstances").urls) == 1
     fails("ALREADY_EXISTS", "", api.call, "Instances/LaunchInstance", name=first.name, image="busybox")
     fails("NOT_FOUND", "", api.call, "Instances/LaunchInstance", image="absent")
+    fails("PERMISSION_DENIED", "", api.call, "Instances/LaunchInstance", image="busybox", project="absent")
     fails("INVALID_ARGUMENT", "image must be", api.call, "Instances/LaunchInstance")
     fails("INVALID_ARGUMENT", "type must be", api.call, "Instances/LaunchInstance", image="busybox", type=99)
     return first
