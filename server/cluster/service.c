@@ -3,7 +3,7 @@
 #include "cluster.h"
 #include "covey/v1/cluster.rpc.h"
 
-#include "healed.h"
+#include "failover_mark.h"
 #include "proto/core/url.h"
 #include "server/core/base/levels.h"
 #include "server/core/operations/tokens.h"
@@ -185,7 +185,7 @@ static int read_members(struct sql *sql, void *ud, struct error *err)
         status = member_stored(sql, list->arena, sql_int(s, 0), member, err);
         bool healed = false;
         if (status == STATUS_OK && sql_int(s, 4) == MEMBER_EVACUATED) {
-            status = member_healed(sql, (uint64_t)sql_int(s, 0), &healed, err);
+            status = member_has_failed_over(sql, (uint64_t)sql_int(s, 0), &healed, err);
         }
         member_live(list->arena, (uint64_t)sql_int(s, 0), sql_int(s, 4), healed, member);
         if (list->only != NULL) { /* a header of the single object */

@@ -13,8 +13,8 @@
 enum {
     ALERTS_SCHEMA = 41,
     SILENT_MS = 4000,         /* two reports are missing; a new leader knows that before it runs the job */
-    FAILOVER_WAIT_S_MAX = 90, /* with a longer healing threshold, the failovers get a message of their own */
-    FAILOVER_S = 10,          /* from the healing to the first failover */
+    FAILOVER_WAIT_S_MAX = 90, /* with a longer cluster.healing_threshold, the failovers get a message of their own */
+    FAILOVER_S = 10,          /* from that threshold to the first start elsewhere */
 };
 
 struct stored {
@@ -93,15 +93,15 @@ static bool is_any_member_silent(void)
 /* Whether an offline member has instances that may be about to fail over. */
 static int read_failover(struct sql *sql, struct update *update, struct error *err)
 {
-    const int64_t healing_s = config_int("cluster.healing_threshold");
+    const int64_t failover_s = config_int("cluster.healing_threshold");
     int64_t members = 0;
-    if (healing_s > 0 && healing_s <= FAILOVER_WAIT_S_MAX &&
+    if (failover_s > 0 && failover_s <= FAILOVER_WAIT_S_MAX &&
         sql_get_int(sql, &members, err,
                     "SELECT count(*) FROM nodes n JOIN warnings w ON w.node_id = n.id AND w.type_code = ?1"
                     " WHERE NOT n.online AND abs(?2 - w.last_seen_date) / 1000000000 < ?3"
                     " AND EXISTS (SELECT 1 FROM instances WHERE node_id = n.id)",
                     "iii", (int64_t)WARNING_OFFLINE_MEMBER, update->shared.now_ns,
-                    healing_s + FAILOVER_S) != STATUS_OK) {
+                    failover_s + FAILOVER_S) != STATUS_OK) {
         return (int)err->code;
     }
     update->shared.awaits_member = update->shared.awaits_member || members > 0;

@@ -8,7 +8,7 @@
 
 #include "covey/internal/v1/healing.rpc.h"
 #include "ping.h"
-#include "server/cluster/healed.h"
+#include "server/cluster/failover_mark.h"
 #include "server/cluster/members.h"
 #include "server/core/base/keys.h"
 #include "unattended.h"
@@ -180,7 +180,7 @@ static int write_dead(struct sql *sql, void *ud, const char *uuid, struct error 
             (int64_t)MEMBER_CREATED);
         if (status == STATUS_OK && sql_changes(sql) > 0) {
             changed++;
-            status = member_mark_healed(sql, request->members[i], err);
+            status = member_mark_failed_over(sql, request->members[i], err);
             status = status == STATUS_OK ? unattended_unmark(sql, request->members[i], err) : status; /* its boot must not undo this */
         }
     }

@@ -2,7 +2,7 @@
 #include "homecoming.h"
 
 #include "departure.h"
-#include "server/cluster/healed.h"
+#include "server/cluster/failover_mark.h"
 #include "server/cluster/members.h"
 #include "server/services/instances/relocation/stop_order.h"
 #include "server/services/instances/run/due_start.h"
@@ -12,17 +12,17 @@
 
 int homecoming_is_due(struct sql *sql, uint64_t member, bool *due, struct error *err)
 {
-    bool marked = false, healed = false;
+    bool marked = false, failed_over = false;
     int64_t away = 0;
     if (member_has_shutdown_mark(sql, member, &marked, err) != STATUS_OK ||
-        member_has_healed_mark(sql, member, &healed, err) != STATUS_OK ||
+        member_has_failover_mark(sql, member, &failed_over, err) != STATUS_OK ||
         sql_get_int(sql, &away, err,
                     "SELECT count(*) FROM instances_config WHERE key = '" EVACUATION_ORIGIN "'"
                     " AND value = (SELECT name FROM nodes WHERE id = ?1)",
                     "i", (int64_t)member) != STATUS_OK) {
         return (int)err->code;
     }
-    *due = marked || healed || away > 0;
+    *due = marked || failed_over || away > 0;
     return STATUS_OK;
 }
 

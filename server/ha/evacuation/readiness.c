@@ -2,7 +2,7 @@
 #include "readiness.h"
 
 #include "covey/v1/maintenance.rpc.h"
-#include "server/cluster/healed.h"
+#include "server/cluster/failover_mark.h"
 #include "server/cluster/members.h"
 #include "server/services/ceph/ceph.h"
 #include "server/services/instances/run/power.h"
@@ -37,9 +37,9 @@ static void add_obstacle(struct inspection *in, const char *member, const char *
  * obstacle: it may be the one that goes next. */
 static int describe_member(struct sql *sql, uint64_t member, int64_t operation, const char **out, struct error *err)
 {
-    bool marked = false, healed = false;
+    bool marked = false, failed_over = false;
     if (member_has_shutdown_mark(sql, member, &marked, err) != STATUS_OK ||
-        member_healed(sql, member, &healed, err) != STATUS_OK) {
+        member_has_failed_over(sql, member, &failed_over, err) != STATUS_OK) {
         return (int)err->code;
     }
     *out = NULL;
@@ -49,7 +49,7 @@ static int describe_member(struct sql *sql, uint64_t member, int64_t operation, 
         *out = operation == KIND_RESTORE ? "is being restored" : "is being evacuated";
     } else if (marked) {
         *out = "has not been restored since its evacuation for a shutdown";
-    } else if (healed) {
+    } else if (failed_over) {
         *out = "has not been restored since it failed";
     }
     return STATUS_OK;

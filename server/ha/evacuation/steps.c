@@ -3,7 +3,7 @@
 #include "steps.h"
 
 #include "homecoming.h"
-#include "server/cluster/healed.h"
+#include "server/cluster/failover_mark.h"
 #include "server/cluster/members.h"
 #include "server/services/instances/relocation/stop_order.h"
 #include "server/services/pools/remote.h"
@@ -123,7 +123,7 @@ static int write_begin(struct sql *sql, void *ud, struct buf *result, struct err
     }
     status = check_turn(sql, ud, err);
     status = status == STATUS_OK ? unattended_unmark(sql, turn->transfer->member, err) : status;
-    status = status == STATUS_OK ? member_unmark_healed(sql, turn->transfer->member, err) : status;
+    status = status == STATUS_OK ? member_unmark_failed_over(sql, turn->transfer->member, err) : status;
     status = status == STATUS_OK ? sql_exec(sql, err, "UPDATE nodes SET state = ?2 WHERE id = ?1", "ii", (int64_t)turn->transfer->member, (int64_t)turn->state) : status;
     return status == STATUS_OK ? sql_exec(sql, err, "UPDATE operations SET metadata = '" TRANSFER_BEGUN_METADATA "' WHERE uuid = ?1", "s", uuid) : status;
 }

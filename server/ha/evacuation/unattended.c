@@ -3,7 +3,7 @@
 #include "unattended.h"
 
 #include "covey/internal/v1/unattended.rpc.h"
-#include "server/cluster/healed.h"
+#include "server/cluster/failover_mark.h"
 #include "server/cluster/members.h"
 #include "server/core/base/cluster_calls.h"
 #include "server/core/base/keys.h"
@@ -17,9 +17,9 @@ enum {
     MARK_API_LEVEL = 5,  /* a leader of an earlier level would keep the mark in a manual restore */
     HOLDERS_MS = 120000, /* how much later than this member the others may boot */
     HOLDERS_POLL_MS = 500,
-    HEALED_POLL_MS = 1000,
-    HEALED_IDLE_POLL_MS = 3000, /* while no member is evacuated */
-    HEALED_GAP_MS = 10000,      /* a longer pause between two looks: nobody has watched the members */
+    RETURN_POLL_MS = 1000,
+    RETURN_IDLE_POLL_MS = 3000, /* while no member is evacuated */
+    RETURN_GAP_MS = 10000,      /* a longer pause between two looks: nobody has watched the members */
 };
 
 typedef Covey__Internal__V1__UnattendedRequest UnattendedRequest;
@@ -154,16 +154,16 @@ static int prepare_return(struct sql *sql, void *ud, const char *uuid, struct er
                                                              : (int)err->code;
 }
 
-/* The restore ends the member's mark as healed when it begins, so one that fails is not repeated. */
-static int prepare_healed(struct sql *sql, void *ud, const char *uuid, struct error *err)
+/* The restore ends the member's failover mark when it begins, so one that fails is not repeated. */
+static int prepare_after_failover(struct sql *sql, void *ud, const char *uuid, struct error *err)
 {
     const uint64_t member = *(const uint64_t *)ud;
-    bool healed = false;
-    if (member_has_healed_mark(sql, member, &healed, err) != STATUS_OK ||
+    bool failed_over = false;
+    if (member_has_failover_mark(sql, member, &failed_over, err) != STATUS_OK ||
         check_idle(sql, member, uuid, err) != STATUS_OK) {
         return (int)err->code;
     }
-    if (!healed) {
+    if (!failed_over) {
         return error_set(err, STATUS_ALREADY_EXISTS, "The member has been restored meanwhile");
     }
     if (change_state(sql, member, MEMBER_EVACUATED, MEMBER_CREATED, err) != STATUS_OK) {
@@ -227,8 +227,8 @@ static int restore_after_shutdown(struct rpc_call *call, const UnattendedRequest
     return status;
 }
 
-static int restore_healed(struct rpc_call *call, const UnattendedRequest *request, Covey__V1__Operation **response,
-                          struct error *err, void *ud)
+static int restore_after_failover(struct rpc_call *call, const UnattendedRequest *request,
+                                  Covey__V1__Operation **response, struct error *err, void *ud)
 {
     struct holders holders = {.member = request->member};
     if (daemon_read(the_daemon, DB_LINEARIZABLE, read_holders, &holders, NULL, err) != STATUS_OK) {
@@ -237,17 +237,17 @@ static int restore_healed(struct rpc_call *call, const UnattendedRequest *reques
     if (!holders.ready) {
         return error_set(err, STATUS_ABORTED, "A member that has some of the instances does not respond");
     }
-    return create_operation(call, request->member, &restore_kind, "", prepare_healed, response, err);
+    return create_operation(call, request->member, &restore_kind, "", prepare_after_failover, response, err);
 }
 
-/* ---- watching healed members ---- */
+/* ---- watching members that have failed over ---- */
 
 struct returned {
     uint64_t member;
     int64_t since_ms;
 };
 
-/* The healed members that were in contact with this leader at the last look. Belongs to the job. */
+/* The members that have failed over and were in contact with this leader at the last look. Belongs to the job. */
 static struct {
     struct returned *list;
     size_t count;
@@ -277,12 +277,12 @@ static int read_returned(struct sql *sql, void *ud, struct error *err)
     struct sql_stmt *rows = sql_query(sql, "SELECT id FROM nodes WHERE state <> ?1", "i", (int64_t)MEMBER_PENDING);
     while (sql_next(rows)) {
         const uint64_t member = (uint64_t)sql_int(rows, 0);
-        bool healed = false;
-        if (member_has_healed_mark(sql, member, &healed, err) != STATUS_OK) {
+        bool failed_over = false;
+        if (member_has_failover_mark(sql, member, &failed_over, err) != STATUS_OK) {
             sql_done(rows, ERROR_IGNORED);
             return (int)err->code;
         }
-        if (healed && attach_member_ready(member)) {
+        if (failed_over && attach_member_ready(member)) {
             look->list = arena_grow(&look->arena, look->list, look->count, sizeof *look->list);
             look->list[look->count++] = (struct returned){member, back_since_ms(member)};
         }
@@ -304,12 +304,12 @@ static void request_restore(uint64_t member, struct arena *arena)
     }
 }
 
-static void watch_healed(void)
+static void watch_returned(void)
 {
     const uint64_t term = daemon_term(the_daemon);
     const int64_t delay_ms = config_int("cluster.healing_restore_delay") * 1000;
     struct look look = {0};
-    if (term != watch.term || time_mono_ms() - watch.looked_ms > HEALED_GAP_MS) {
+    if (term != watch.term || time_mono_ms() - watch.looked_ms > RETURN_GAP_MS) {
         watch.count = 0;
     }
     arena_init(&look.arena);
@@ -332,11 +332,11 @@ static void watch_healed(void)
 
 static bool is_look_due(int64_t elapsed_ms)
 {
-    if (elapsed_ms < HEALED_POLL_MS || config_int("cluster.healing_restore_delay") == 0) {
+    if (elapsed_ms < RETURN_POLL_MS || config_int("cluster.healing_restore_delay") == 0) {
         return false;
     }
     const struct view *view = view_get();
-    bool found = elapsed_ms >= HEALED_IDLE_POLL_MS;
+    bool found = elapsed_ms >= RETURN_IDLE_POLL_MS;
     for (size_t i = 0; i < view->message->n_members; i++) {
         found = found || view->message->members[i]->state == MEMBER_EVACUATED;
     }
@@ -349,9 +349,9 @@ void unattended_bind(void)
     static const struct rpc_binding bindings[] = {
         RPC_METHOD(Internal_UnattendedMaintenance, EvacuateForShutdown, evacuate_for_shutdown),
         RPC_METHOD(Internal_UnattendedMaintenance, RestoreAfterShutdown, restore_after_shutdown),
-        RPC_METHOD(Internal_UnattendedMaintenance, RestoreHealed, restore_healed),
+        RPC_METHOD(Internal_UnattendedMaintenance, RestoreHealed, restore_after_failover),
     };
-    static const struct scheduler_job job = {.name = "healed", .is_due = is_look_due, .run = watch_healed};
+    static const struct scheduler_job job = {.name = "healed", .is_due = is_look_due, .run = watch_returned};
     rpc_bind(UNATTENDED_SERVICE, bindings, sizeof bindings / sizeof *bindings, NULL);
     scheduler_add(&job);
 }

@@ -1,5 +1,5 @@
 /* The leader's part of the evacuations and restores that no administrator requests: before a member's shutdown, at its
- * next start, and after it has been healed. They are the ordinary operations with another `cause`. */
+ * next start, and after its failover. They are the ordinary operations with another `cause`. */
 #ifndef COVEY_SERVER_EVACUATION_UNATTENDED_H
 #define COVEY_SERVER_EVACUATION_UNATTENDED_H
 

@@ -23,8 +23,8 @@ struct forecast {
     size_t member_count;
     struct online_members survivors;    /* the members that may receive instances */
     struct placement_assumptions moves; /* the failovers that it has predicted so far */
-    bool healing;                       /* cluster.healing_threshold is set */
-    bool majority;                      /* more than half of all members survive, as healing requires */
+    bool has_threshold;                 /* cluster.healing_threshold is set */
+    bool majority;                      /* more than half of all members survive, as a failover requires */
     Covey__V1__FailureForecast *answer;
 };
 

@@ -1,8 +1,8 @@
-/* Predicts the fate of each instance, with the rules and in the order of a takeover (server/ha/replicas): member by
+/* Predicts the fate of each instance, with the rules and in the order of a failover (server/ha/replicas): member by
  * member, first the instances in shared pools and then those with replicas. */
 #include "forecast.h"
 
-#include "server/cluster/healed.h"
+#include "server/cluster/failover_mark.h"
 #include "server/cluster/members.h"
 #include "server/ha/evacuation/rules.h"
 #include "server/ha/evacuation/start_order.h"
@@ -67,7 +67,7 @@ static const char *find_obstacle(const struct forecast *forecast, const struct s
     if (subject->stalled) {
         return "Ceph would stop serving its disk.";
     }
-    if (!forecast->healing) {
+    if (!forecast->has_threshold) {
         return "Automatic failover is off, because cluster.healing_threshold is not set.";
     }
     if (!forecast->majority) {
@@ -238,7 +238,7 @@ static int by_project_and_name(const void *a, const void *b)
     return order != 0 ? order : strcmp(x->name, y->name);
 }
 
-static int by_takeover_order(const void *a, const void *b)
+static int by_failover_order(const void *a, const void *b)
 {
     const struct subject *x = a, *y = b;
     if (x->member->id != y->member->id) {
@@ -296,7 +296,7 @@ int forecast_instances(struct sql *sql, struct forecast *forecast, struct error 
                 (char *)"Its member survives, but Ceph would stop serving its disk.";
         }
     }
-    qsort(lost, lost_count, sizeof *lost, by_takeover_order);
+    qsort(lost, lost_count, sizeof *lost, by_failover_order);
     for (size_t i = 0; i < lost_count; i++) {
         if (predict_failover(sql, forecast, &lost[i], remote_pools, err) != STATUS_OK) {
             return (int)err->code;

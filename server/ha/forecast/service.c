@@ -135,7 +135,7 @@ static int read_forecast(struct sql *sql, void *ud, struct error *err)
 
 static void begin_forecast(struct forecast *forecast)
 {
-    forecast->healing = config_int("cluster.healing_threshold") > 0;
+    forecast->has_threshold = config_int("cluster.healing_threshold") > 0;
     forecast->answer = arena_alloc(forecast->arena, sizeof *forecast->answer);
     covey__v1__failure_forecast__init(forecast->answer);
     load_members(forecast);

@@ -1,7 +1,7 @@
 /* The leader's checks of the members, and of the instances that are down with them. */
 #include "health.h"
 
-#include "server/cluster/healed.h"
+#include "server/cluster/failover_mark.h"
 #include "server/cluster/members.h"
 #include "server/core/base/levels.h"
 #include "server/core/operations/operations.h"
@@ -15,7 +15,7 @@
 struct absent {
     uint64_t id;
     const char *name;
-    bool online, evacuated, healed;
+    bool online, evacuated, failed_over;
     bool shut_down; /* it has reported that its instances have stopped */
 };
 
@@ -32,8 +32,8 @@ static const char *describe_stranded(const struct absent *member, struct arena *
                             member->name);
     }
     return arena_printf(arena,
-                        member->healed ? "It should run, but its member %s has not been restored since it failed."
-                                       : "It should run, but the evacuation of %s has left it stopped.",
+                        member->failed_over ? "It should run, but its member %s has not been restored since it failed."
+                                            : "It should run, but the evacuation of %s has left it stopped.",
                         member->name);
 }
 
@@ -82,7 +82,7 @@ static int check_absent(struct sql *sql, struct findings *findings, struct absen
     int64_t operations = 0;
     struct planned_shutdown shutdown;
     if (planned_shutdown_load(sql, member->id, &shutdown, err) != STATUS_OK ||
-        member_healed(sql, member->id, &member->healed, err) != STATUS_OK ||
+        member_has_failed_over(sql, member->id, &member->failed_over, err) != STATUS_OK ||
         sql_get_int(sql, &operations, err,
                     "SELECT count(*) FROM operations WHERE node_id = ?1 AND type IN (?2, ?3) AND status = ?4", "iiii",
                     (int64_t)member->id, (int64_t)KIND_EVACUATE, (int64_t)KIND_RESTORE,
@@ -102,7 +102,7 @@ static int check_absent(struct sql *sql, struct findings *findings, struct absen
                                    .member = member->id,
                                    .cause = arena_printf(
                                        findings->arena,
-                                       member->healed
+                                       member->failed_over
                                            ? "%s is back after a failure, and starts no instances until it is restored."
                                            : "%s is evacuated, and starts no instances until it is restored.",
                                        member->name)});

@@ -115,12 +115,12 @@ static int assess_failover(struct sql *sql, const struct online_members *online,
                     out->instance->pool_id) != STATUS_OK ||
         sql_get_int(sql, &threshold_s, err,
                     "SELECT coalesce(max(CAST(value AS INTEGER)), 0) FROM config WHERE key = ?1", "s",
-                    HEALING_THRESHOLD_KEY) != STATUS_OK ||
+                    FAILOVER_THRESHOLD_KEY) != STATUS_OK ||
         protection__count_members(sql, &members, err) != STATUS_OK) {
         return (int)err->code;
     }
     out->shared = shared > 0;
-    out->automatic = threshold_s > 0 && members >= HEALING_MEMBERS_MIN;
+    out->automatic = threshold_s > 0 && members >= FAILOVER_MEMBERS_MIN;
     return out->shared ? assess_shared(sql, out, arena, err) : assess_replicas(sql, online, out, arena, err);
 }
 

@@ -165,7 +165,7 @@ static void compare_failover(const struct comparison *in)
         return;
     }
     if (in->before->automatic && !in->after->automatic) {
-        WARN(in, "It no longer fails over automatically, which needs " HEALING_THRESHOLD_KEY " and three members.");
+        WARN(in, "It no longer fails over automatically, which needs " FAILOVER_THRESHOLD_KEY " and three members.");
     }
     if (!in->after->shared) {
         compare_replicas(in);

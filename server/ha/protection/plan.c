@@ -13,7 +13,7 @@
 static const char *const instance_key_names[] = {
     "backups.freeze",  "backups.keep",     "backups.schedule", "backups.target",
     "replica.members", "replica.schedule", VOLUMES_FOLLOW,     NULL};
-static const char *const cluster_key_names[] = {HEALING_RESTORE_KEY, HEALING_THRESHOLD_KEY, NULL};
+static const char *const cluster_key_names[] = {FAILOVER_RESTORE_KEY, FAILOVER_THRESHOLD_KEY, NULL};
 
 static const char *const *keys_of(const struct protection_step *step)
 {
@@ -149,7 +149,7 @@ static int load_cluster(struct sql *sql, struct protection_plan *plan, struct er
     *step = (struct protection_step){0};
     begin_step(step, "", plan->arena);
     struct sql_stmt *rows = sql_query(sql, "SELECT key, value FROM config WHERE key IN (?1, ?2)", "ss",
-                                      HEALING_RESTORE_KEY, HEALING_THRESHOLD_KEY);
+                                      FAILOVER_RESTORE_KEY, FAILOVER_THRESHOLD_KEY);
     while (sql_next(rows)) {
         settings_set(&step->before, sql_text(rows, 0), sql_text(rows, 1), plan->arena);
     }

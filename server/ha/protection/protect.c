@@ -221,12 +221,12 @@ static int64_t number_of(const struct protection_step *cluster, const char *key)
     return key_integer(&server_keys, key, value_of(cluster, key));
 }
 
-static void describe_healing(struct protection_plan *plan, bool was_on)
+static void describe_automatic_failover(struct protection_plan *plan, bool was_on)
 {
     struct protection_step *cluster = &plan->cluster;
     struct arena *arena = plan->arena;
-    const int64_t after_s = protection__failover_s(number_of(cluster, HEALING_THRESHOLD_KEY)),
-                  restore_s = number_of(cluster, HEALING_RESTORE_KEY);
+    const int64_t after_s = protection__failover_s(number_of(cluster, FAILOVER_THRESHOLD_KEY)),
+                  restore_s = number_of(cluster, FAILOVER_RESTORE_KEY);
     if (plan->shown->automatic) {
         ADD_TEXT(cluster->shown, effects, arena,
                  "Automatic failover %s for all instances with replicas or on shared storage. They start elsewhere "
@@ -243,34 +243,34 @@ static void describe_healing(struct protection_plan *plan, bool was_on)
              protection__duration_text(lease_length(after_s * MS_PER_S) / MS_PER_S, arena));
 }
 
-static int choose_healing(struct protection_plan *plan, struct error *err)
+static int choose_automatic_failover(struct protection_plan *plan, struct error *err)
 {
     struct protection_step *cluster = &plan->cluster;
     const int64_t requested_s = plan->request->failover_after;
-    const bool was_on = number_of(cluster, HEALING_THRESHOLD_KEY) > 0;
+    const bool was_on = number_of(cluster, FAILOVER_THRESHOLD_KEY) > 0;
     if (requested_s > 0 && plan->caller->restricted) {
         return error_set(err, STATUS_PERMISSION_DENIED,
                          "failover_after: applies to the whole cluster, so only an administrator may set it");
     }
-    if (plan->member_count < HEALING_MEMBERS_MIN) {
+    if (plan->member_count < FAILOVER_MEMBERS_MIN) {
         ADD_TEXT(cluster->shown, warnings, plan->arena,
                  "Nothing fails over automatically with two members, because one alone is no majority. Add a third, "
                  "which need not run instances, and protect the instances again.");
     } else if (!was_on && plan->caller->restricted) {
         ADD_TEXT(cluster->shown, warnings, plan->arena,
-                 "Nothing fails over automatically until an administrator sets " HEALING_THRESHOLD_KEY ".");
+                 "Nothing fails over automatically until an administrator sets " FAILOVER_THRESHOLD_KEY ".");
     } else {
         plan->shown->automatic = true;
         if (!was_on || requested_s > 0) {
-            set_number(plan, cluster, HEALING_THRESHOLD_KEY,
-                       requested_s > 0 ? requested_s : HEALING_THRESHOLD_DEFAULT_S);
+            set_number(plan, cluster, FAILOVER_THRESHOLD_KEY,
+                       requested_s > 0 ? requested_s : FAILOVER_THRESHOLD_DEFAULT_S);
         }
-        if (!was_on && number_of(cluster, HEALING_RESTORE_KEY) == 0) {
-            set_number(plan, cluster, HEALING_RESTORE_KEY, HEALING_RESTORE_DEFAULT_S);
+        if (!was_on && number_of(cluster, FAILOVER_RESTORE_KEY) == 0) {
+            set_number(plan, cluster, FAILOVER_RESTORE_KEY, FAILOVER_RESTORE_DEFAULT_S);
         }
     }
     if (was_on || plan->shown->automatic) {
-        describe_healing(plan, was_on);
+        describe_automatic_failover(plan, was_on);
     }
     return STATUS_OK;
 }
@@ -281,7 +281,7 @@ static int share_cluster_record(struct sql *sql, struct protection_plan *plan, s
     struct settings former = {0};
     struct sql_stmt *row =
         sql_query(sql, "SELECT value FROM instances_config WHERE key = ?1 AND instr(value, ?2) > 0 ORDER BY id LIMIT 1",
-                  "ss", PROTECTION_RECORD_KEY, HEALING_THRESHOLD_KEY "=");
+                  "ss", PROTECTION_RECORD_KEY, FAILOVER_THRESHOLD_KEY "=");
     if (sql_next(row)) {
         const struct settings other = protection__read_record(sql_text(row, 0), plan->arena);
         protection__inherit(&former, &other, plan->arena);
@@ -363,7 +363,7 @@ int protection__choose(struct sql *sql, struct protection_plan *plan, struct err
         }
     }
     if (plan->shown->failover &&
-        (choose_healing(plan, err) != STATUS_OK || share_cluster_record(sql, plan, err) != STATUS_OK)) {
+        (choose_automatic_failover(plan, err) != STATUS_OK || share_cluster_record(sql, plan, err) != STATUS_OK)) {
         return (int)err->code;
     }
     return check_receivers(sql, plan, err);

@@ -195,7 +195,7 @@ static Covey__V1__LossCost *judge_failover(const struct report *in, const Covey_
 {
     struct arena *arena = in->arena;
     Covey__V1__LossCost *cost = new_cost("automatic", arena);
-    cost->downtime_seconds = protection__failover_s(config_int(HEALING_THRESHOLD_KEY));
+    cost->downtime_seconds = protection__failover_s(config_int(FAILOVER_THRESHOLD_KEY));
     const char *after = protection__duration_text(cost->downtime_seconds, arena);
     if (in->now.shared) {
         cost->summary =

@@ -103,9 +103,9 @@ static bool changes_target_access(const struct changed_row *row)
     return str_eq(field, ".encryption_key");
 }
 
-static bool changes_healing(const struct changed_row *row)
+static bool changes_failover(const struct changed_row *row)
 {
-    return str_eq(changed_row_text(row, ROW_SIDE_OLD, 1), HEALING_THRESHOLD_KEY);
+    return str_eq(changed_row_text(row, ROW_SIDE_OLD, 1), FAILOVER_THRESHOLD_KEY);
 }
 
 /* A device's row is replaced whenever an option changes. */
@@ -126,7 +126,7 @@ static const struct row_rule {
     {"projects_config", changes_restrictions, TOUCH_PROJECT, 1},
     {"config", changes_target_access, TOUCH_ACCESS, -1},
     {"config", removes_target_key, TOUCH_TARGETS, -1},
-    {"config", changes_healing, TOUCH_MEMBERS, -1},
+    {"config", changes_failover, TOUCH_MEMBERS, -1},
     {"nodes", is_deletion, TOUCH_MEMBERS, -1},
     {"nodes_config", changes_scheduler, TOUCH_MEMBERS, -1},
     {"nodes_cluster_groups", is_deletion, TOUCH_MEMBERS, -1},

@@ -60,14 +60,14 @@ static int count_dependents(struct sql *sql, const struct protection_plan *plan,
         const struct settings record =
             protection__read_record(settings_get(&all[i].own.config, PROTECTION_RECORD_KEY), plan->arena);
         *out += !is_planned(plan, all[i].id) &&
-                (replicas_wanted(&all[i]) > 0 || settings_get(&record, HEALING_THRESHOLD_KEY) != NULL);
+                (replicas_wanted(&all[i]) > 0 || settings_get(&record, FAILOVER_THRESHOLD_KEY) != NULL);
     }
     return status;
 }
 
-static bool is_healing(const struct settings *config)
+static bool has_automatic_failover(const struct settings *config)
 {
-    return key_integer(&server_keys, HEALING_THRESHOLD_KEY, settings_get(config, HEALING_THRESHOLD_KEY)) > 0;
+    return key_integer(&server_keys, FAILOVER_THRESHOLD_KEY, settings_get(config, FAILOVER_THRESHOLD_KEY)) > 0;
 }
 
 static int revert_cluster(struct sql *sql, struct protection_plan *plan, const struct settings *former,
@@ -88,7 +88,7 @@ static int revert_cluster(struct sql *sql, struct protection_plan *plan, const s
         return STATUS_OK;
     }
     protection__revert(plan, cluster, former);
-    if (is_healing(&cluster->next.own.config) || !is_healing(&cluster->before)) {
+    if (has_automatic_failover(&cluster->next.own.config) || !has_automatic_failover(&cluster->before)) {
         ADD_TEXT(cluster->shown, effects, plan->arena, "Automatic failover gets its former settings.");
     } else {
         ADD_TEXT(cluster->shown, warnings, plan->arena,
@@ -108,9 +108,9 @@ int protection__choose_undo(struct sql *sql, struct protection_plan *plan, struc
             return (int)err->code;
         }
     }
-    if (former.count == 0 && had_failover && is_healing(&plan->cluster.before)) {
+    if (former.count == 0 && had_failover && has_automatic_failover(&plan->cluster.before)) {
         ADD_TEXT(plan->cluster.shown, effects, plan->arena,
-                 "Automatic failover and fencing stay on until an administrator unsets " HEALING_THRESHOLD_KEY ".");
+                 "Automatic failover and fencing stay on until an administrator unsets " FAILOVER_THRESHOLD_KEY ".");
     }
     return former.count > 0 ? revert_cluster(sql, plan, &former, err) : STATUS_OK;
 }

@@ -2,9 +2,9 @@
  * be waiting for the removal of the dead member. The instances therefore only switch to their replicas, with the usual
  * writes. Each member starts those that were running once it serves (server/services/instances/sweep.c).
  *
- * Meanwhile, the row of a takeover keeps the dead member from getting a lease. It is deleted with the member. If the
+ * Meanwhile, the row of a failover keeps the dead member from getting a lease. It is deleted with the member. If the
  * removal fails, the first leader that serves runs it. */
-#include "takeover.h"
+#include "failover.h"
 
 #include "server/cluster/members.h"
 
@@ -46,13 +46,13 @@ static void living_members(struct online_members *out, struct arena *arena)
     view_unref(view);
 }
 
-static int change_over(const struct takeover_due *due, size_t index, struct error *err)
+static int switch_instance(const struct failover_due *due, size_t index, struct error *err)
 {
-    struct change_over over = {.arena = due->arena, .instance = due->ids[index], .from = due->member, .gone = true};
+    struct failover_switch over = {.arena = due->arena, .instance = due->ids[index], .from = due->member, .gone = true};
     struct instance *now = NULL;
     Covey__Internal__V1__InstanceSpec *spec = NULL;
     living_members(&over.online, over.arena);
-    if (daemon_write(the_daemon, NULL, change_over_write, &over, NULL, NULL, NULL, err) != STATUS_OK) {
+    if (daemon_write(the_daemon, NULL, failover_switch_write, &over, NULL, NULL, NULL, err) != STATUS_OK) {
         return (int)err->code;
     }
     if (!over.done) {
@@ -62,21 +62,21 @@ static int change_over(const struct takeover_due *due, size_t index, struct erro
         return (int)err->code;
     }
     instance_names_follow(over.instance);
-    takeover_tell(&over, now, NULL);
+    failover_emit_events(&over, now, NULL);
     return STATUS_OK;
 }
 
-int takeover_blocked(const Covey__Internal__V1__TakeOverRequest *request, struct arena *arena, struct error *err)
+int failover_while_blocked(const Covey__Internal__V1__TakeOverRequest *request, struct arena *arena, struct error *err)
 {
-    struct takeover_due due = {.arena = arena, .member = request->member, .gone = true};
+    struct failover_due due = {.arena = arena, .member = request->member, .gone = true};
     if (daemon_write(the_daemon, NULL, write_record, (void *)(uintptr_t)request, NULL, NULL, NULL, err) != STATUS_OK ||
         lease_await_end(request->member, request->gone, err) != STATUS_OK ||
         shared_take_blocked(request->member, arena, err) != STATUS_OK ||
-        daemon_read(the_daemon, DB_LINEARIZABLE, takeover_read_due, &due, NULL, err) != STATUS_OK) {
+        daemon_read(the_daemon, DB_LINEARIZABLE, failover_read_due, &due, NULL, err) != STATUS_OK) {
         return (int)err->code;
     }
     for (size_t i = 0; i < due.count; i++) {
-        if (change_over(&due, i, err) != STATUS_OK) {
+        if (switch_instance(&due, i, err) != STATUS_OK) {
             return (int)err->code;
         }
     }

@@ -1,6 +1,5 @@
-/* The part of a failover (change_over.c) that switches custom volumes to their replicas. Each volume keeps its name and
- * its row. The copy on the lost member becomes another volume, with the snapshots and backups that only it has.
- */
+/* The part of a failover (failover_switch.c) that switches custom volumes to their replicas. Each volume keeps its name
+ * and its row. The copy on the lost member becomes another volume, with the snapshots and backups that only it has. */
 #ifndef COVEY_SERVER_REPLICAS_CHANGE_VOLUMES_H
 #define COVEY_SERVER_REPLICAS_CHANGE_VOLUMES_H
 

@@ -1,8 +1,8 @@
 /* Relocates the instances of a dead member. Those in shared pools move as they are, and the others switch to a replica
- * (change_over.c). Both kinds share one start order. A new leader starts those that have arrived but do not run. */
-#include "takeover.h"
+ * (failover_switch.c). Both kinds share one start order. A new leader starts those that have arrived but do not run. */
+#include "failover.h"
 
-#include "server/cluster/healed.h"
+#include "server/cluster/failover_mark.h"
 #include "server/cluster/members.h"
 #include "server/ha/evacuation/departure.h"
 #include "server/services/instances/machines/state_files.h"
@@ -12,17 +12,17 @@
 
 enum { PLACES_MAX = 8 }; /* members that are tried for an instance that fails to start */
 
-/* ---- one instance; transfer->ud is the model of its struct change_over ---- */
+/* ---- one instance; transfer->ud is the model of its struct failover_switch ---- */
 
 static int switch_to_replica(struct relocation *relocation, struct error *err)
 {
-    struct change_over *over = relocation->ud;
+    struct failover_switch *over = relocation->ud;
     char id[37];
     replicas_probe(relocation->held->instance->project, relocation->held->instance->name);
     online_members(&over->online, over->arena);
     uuid_new(id); /* every run performs the step again */
-    if (op_write(relocation->held->op, arena_printf(over->arena, "take-%s", id), change_over_write, over, NULL, err) !=
-        STATUS_OK) {
+    if (op_write(relocation->held->op, arena_printf(over->arena, "take-%s", id), failover_switch_write, over, NULL,
+                 err) != STATUS_OK) {
         return (int)err->code;
     }
     relocation->state.no_target = !over->done;
@@ -35,13 +35,13 @@ static int announce_replica(struct relocation *relocation, struct error *err)
     struct held *held = relocation->held;
     instance_names_follow(held->id);
     state_files_check(held->instance, held->spec, &held->arena);
-    takeover_tell(relocation->ud, held->instance, op_requestor(held->op));
+    failover_emit_events(relocation->ud, held->instance, op_requestor(held->op));
     return STATUS_OK;
 }
 
 static int take_replicated(const struct transfer *transfer, struct held *held, struct error *err)
 {
-    struct change_over over = *(const struct change_over *)transfer->ud;
+    struct failover_switch over = *(const struct failover_switch *)transfer->ud;
     struct relocation relocation = {.held = held,
                                     .to = {.abandoned = true},
                                     .state = {.method = METHOD_REPLICA, .starts = true},
@@ -62,7 +62,7 @@ static bool is_pinned(const struct instance *instance, const char *remote_pools)
 
 static int take_shared(struct transfer *transfer, struct held *held, struct error *err)
 {
-    const bool gone = ((const struct change_over *)transfer->ud)->gone;
+    const bool gone = ((const struct failover_switch *)transfer->ud)->gone;
     held->home = gone ? 0 : transfer->member;
     if (held_mark_home(held, err) != STATUS_OK) {
         return (int)err->code;
@@ -78,7 +78,7 @@ static int take_shared(struct transfer *transfer, struct held *held, struct erro
         *err = (struct error)ERROR_INIT;
         return shared_keep(held->id, err);
     }
-    /* A takeover that began during the move has removed the mark, as it does for an instance that was left there. */
+    /* A failover that began during the move has removed the mark, as it does for an instance that was left there. */
     if (held->instance->member != transfer->member) {
         held_mark_home(held, ERROR_IGNORED); /* without it, a restore only leaves the instance where it is */
     }
@@ -130,13 +130,13 @@ static int take_one(struct transfer *transfer, struct held *held, struct error *
 
 struct failover {
     struct transfer transfer;
-    struct change_over model;
+    struct failover_switch model;
     bool fenced; /* the shared pools are closed to the member */
     int64_t *instances;
     size_t count;
 };
 
-static void failover_init(struct failover *out, struct op *op, const struct change_over *model)
+static void failover_init(struct failover *out, struct op *op, const struct failover_switch *model)
 {
     const struct view *view = view_get();
     const Covey__Internal__V1__ViewMember *member = view_member_by_id(view, model->from);
@@ -165,13 +165,13 @@ static void add_instances(struct failover *failover, const int64_t *ids, size_t 
 static int read_remaining(struct sql *sql, void *ud, struct error *err)
 {
     struct failover *failover = ud;
-    struct takeover_due due = {
+    struct failover_due due = {
         .arena = op_arena(failover->transfer.op), .member = failover->model.from, .gone = failover->model.gone};
     int64_t *shared = NULL;
     size_t count = 0;
     if (pools_remote(sql, due.arena, &failover->transfer.remote_pools, err) != STATUS_OK ||
         (failover->fenced && shared_list(sql, due.member, due.gone, due.arena, &shared, &count, err) != STATUS_OK) ||
-        takeover_read_due(sql, &due, err) != STATUS_OK) {
+        failover_read_due(sql, &due, err) != STATUS_OK) {
         return (int)err->code;
     }
     add_instances(failover, shared, count);
@@ -218,7 +218,7 @@ int failover_run(struct op *op, struct error *err)
     if (request == NULL || lease_await_end(op_member(op), request->gone, err) != STATUS_OK) {
         return (int)err->code;
     }
-    failover_init(&failover, op, &(struct change_over){.from = op_member(op), .gone = request->gone});
+    failover_init(&failover, op, &(struct failover_switch){.from = op_member(op), .gone = request->gone});
     /* Replicas do not depend on the shared pools, so they start even if this fails. */
     failover.fenced = shared_fence(op_member(op), request->gone, op_arena(op), &unfenced) == STATUS_OK;
     crash_point("takeover:shut_out");
@@ -233,7 +233,7 @@ int failover_run(struct op *op, struct error *err)
     return (int)unfenced.code;
 }
 
-int failover_promote(struct op *op, const struct change_over *wanted, struct error *err)
+int failover_promote(struct op *op, const struct failover_switch *wanted, struct error *err)
 {
     struct failover failover;
     failover_init(&failover, op, wanted);
@@ -242,14 +242,14 @@ int failover_promote(struct op *op, const struct change_over *wanted, struct err
 
 /* ---- before the operation ---- */
 
-/* A pinned instance in a shared pool keeps its mark, so that it causes no further takeovers. */
+/* A pinned instance in a shared pool keeps its mark, so that it causes no further failovers. */
 static int release_marks(struct sql *sql, uint64_t member, struct arena *arena, struct error *err)
 {
-    struct takeover_due replicated = {.arena = arena, .member = member, .gone = true};
+    struct failover_due replicated = {.arena = arena, .member = member, .gone = true};
     const char *remote_pools = NULL;
     int64_t *shared = NULL;
     size_t count = 0;
-    if (takeover_read_due(sql, &replicated, err) != STATUS_OK ||
+    if (failover_read_due(sql, &replicated, err) != STATUS_OK ||
         pools_remote(sql, arena, &remote_pools, err) != STATUS_OK ||
         shared_list(sql, member, true, arena, &shared, &count, err) != STATUS_OK) {
         return (int)err->code;
@@ -279,7 +279,7 @@ int failover_prepare(struct sql *sql, uint64_t member, struct error *err)
     if (in_maintenance) {
         return STATUS_OK;
     }
-    if (!shut_down && member_mark_healed(sql, member, err) != STATUS_OK) { /* a boot restores the others */
+    if (!shut_down && member_mark_failed_over(sql, member, err) != STATUS_OK) { /* a boot restores the others */
         return (int)err->code;
     }
     struct arena arena;

@@ -68,7 +68,7 @@ struct renewal {
     int64_t barred, longest_ms; /* longest_ms as it is stored; -1 = no row */
 };
 
-/* A member gets no lease while a takeover or promotion from it exists, or a move has this metadata. */
+/* A member gets no lease while a failover or promotion from it exists, or a move has this metadata. */
 #define FENCING_METADATA "'{\"fencing\":' || ?1 || '}'"
 
 static int count_bars(struct sql *sql, int64_t member, int64_t *count, struct error *err)
@@ -211,9 +211,9 @@ static int write_shutdown(struct sql *sql, void *ud, struct buf *result, struct 
 
 static int64_t length_now(void)
 {
-    const int64_t healing_s = config_int("cluster.healing_threshold"),
+    const int64_t failover_s = config_int("cluster.healing_threshold"),
                   offline_s = config_int("cluster.offline_threshold");
-    return healing_s == 0 ? 0 : lease_length((healing_s > offline_s ? healing_s : offline_s) * 1000);
+    return failover_s == 0 ? 0 : lease_length((failover_s > offline_s ? failover_s : offline_s) * 1000);
 }
 
 static int renew(struct renewal *in, struct error *err)

@@ -1,5 +1,5 @@
 /* The warning about a failover. If writes were lost, it lasts as long as the instance that has them. */
-#include "takeover.h"
+#include "failover.h"
 
 #include "server/core/warnings/warnings.h"
 
@@ -16,7 +16,7 @@ static const char *name_left_volumes(const struct changed_volumes *volumes, stru
     return text;
 }
 
-static const char *describe(const struct change_over *over, const struct replica_status *chosen)
+static const char *describe(const struct failover_switch *over, const struct replica_status *chosen)
 {
     struct arena *arena = over->arena;
     char taken[40];
@@ -35,7 +35,7 @@ static const char *describe(const struct change_over *over, const struct replica
                         moved, over->was->member_name, over->left, name_left_volumes(&over->volumes, arena));
 }
 
-int failover_warning_raise(struct sql *sql, struct change_over *over, const struct replica_status *chosen,
+int failover_warning_raise(struct sql *sql, struct failover_switch *over, const struct replica_status *chosen,
                            struct error *err)
 {
     const struct instance *was = over->was;

@@ -1,6 +1,6 @@
-/* The failover of one instance at an administrator's request. It needs no healing threshold and overrides a suspension,
- * but is fenced like any other: its row keeps the former member from getting a lease. */
-#include "takeover.h"
+/* The failover of one instance at an administrator's request. It needs no cluster.healing_threshold and overrides a
+ * suspension, but is fenced like any other: its row keeps the former member from getting a lease. */
+#include "failover.h"
 
 #include "server/cluster/members.h"
 #include "server/core/base/timestamp.h"
@@ -19,7 +19,8 @@ static int promote_run(struct op *op, struct error *err)
         (request->uses_shared_pool && shared_fence(op_member(op), false, op_arena(op), err) != STATUS_OK)) {
         return (int)err->code;
     }
-    const struct change_over wanted = {.instance = request->instance, .from = op_member(op), .target = request->target};
+    const struct failover_switch wanted = {
+        .instance = request->instance, .from = op_member(op), .target = request->target};
     return failover_promote(op, &wanted, err);
 }
 

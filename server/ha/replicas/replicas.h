@@ -1,4 +1,4 @@
-/* What the files of this directory share. takeover.h has the failover itself. */
+/* What the files of this directory share. failover.h has the failover itself. */
 #ifndef COVEY_SERVER_REPLICAS_H
 #define COVEY_SERVER_REPLICAS_H
 
@@ -73,9 +73,9 @@ Api_Replicas_PromoteInstanceReplica promote_instance_replica;
 void promote_register(void);
 
 /* ---- lost_writes.c ---- */
-struct change_over;
+struct failover_switch;
 /* Inside the write of a failover, after the switch. */
-int failover_warning_raise(struct sql *sql, struct change_over *over, const struct replica_status *chosen,
+int failover_warning_raise(struct sql *sql, struct failover_switch *over, const struct replica_status *chosen,
                            struct error *err);
 int failover_warnings_resolve(struct error *err); /* those that have ended; may write */
 

@@ -1,5 +1,5 @@
 /* Binds covey.v1.Replicas and its internal counterpart, and lists the replicas of an instance. */
-#include "takeover.h"
+#include "failover.h"
 
 #include "repair.h"
 #include "server/cluster/noun.h"
@@ -81,7 +81,7 @@ static const struct rpc_binding between_members[] = {
 static void bind(struct daemon *daemon)
 {
     replicas_send_register();
-    takeover_register();
+    failover_register();
     repair_register();
     verify_register();
     promote_register();

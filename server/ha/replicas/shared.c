@@ -1,7 +1,7 @@
 /* Failover for a dead member's instances and volumes in shared pools. No data is lost, so other members take them as
  * they are. After the member's last lease has ended, the pools are closed to it: others may then break its locks, and
  * it can no longer write. Only then do the rows change. */
-#include "takeover.h"
+#include "failover.h"
 
 #include "server/cluster/agents.h"
 #include "server/cluster/members.h"

@@ -1,6 +1,6 @@
 /* The leader's periodic look at all replicas. It requests the updates that are due, deletes replicas that are no longer
  * wanted, and keeps their conditions current. */
-#include "takeover.h"
+#include "failover.h"
 
 #include "idle_round.h"
 #include "last_contents.h"

@@ -1,5 +1,5 @@
-/* The leader starts a takeover for members that have been silent for too long. */
-#include "takeover.h"
+/* The leader starts a failover for members that have been silent for too long. */
+#include "failover.h"
 
 #include "proto/core/speedup.h"
 #include "server/cluster/members.h"
@@ -10,20 +10,20 @@
 
 enum {
     DECIDE_GAP_MS = 1000,  /* between two checks of the silent members */
-    TAKEN_GAP_MS = 30000,  /* after a takeover has begun, until the remaining instances are tried again */
-    REFUSED_GAP_MS = 5000, /* after a dead member turned out to have nothing to take over */
+    TAKEN_GAP_MS = 30000,  /* after a failover has begun, until the remaining instances are tried again */
+    REFUSED_GAP_MS = 5000, /* after a dead member turned out to have nothing that can fail over */
     SILENT_GAP_MS = 5000,  /* a member that was not silent for this long has been back in between */
     DECIDED_MAX = 64,
 };
 
-struct takeover_attempt { /* owned by its thread */
+struct failover_attempt { /* owned by its thread */
     uint64_t term, *members;
     size_t count;
 };
 
 static atomic_bool deciding;
 
-/* A member for which a takeover was attempted. The next attempt waits, unless the member has been back in between. */
+/* A member for which a failover was attempted. The next attempt waits, unless the member has been back in between. */
 struct decided {
     uint64_t member;
     int64_t until_ms, silent_ms; /* when it was last seen among the silent ones */
@@ -50,9 +50,9 @@ static struct decided *decided_of(uint64_t member)
     return found;
 }
 
-static void *takeover_main(void *ud)
+static void *failover_main(void *ud)
 {
-    struct takeover_attempt *attempt = ud;
+    struct failover_attempt *attempt = ud;
     for (size_t i = 0; i < attempt->count; i++) {
         struct decided *decided = decided_of(attempt->members[i]);
         if (decided != NULL && time_mono_ms() < decided->until_ms) {
@@ -70,7 +70,8 @@ static void *takeover_main(void *ud)
         if (decided != NULL) {
             decided->until_ms = time_mono_ms() + speedup_shorten(err.code == STATUS_OK ? TAKEN_GAP_MS : REFUSED_GAP_MS);
         }
-        if (err.code != STATUS_OK && err.code != STATUS_FAILED_PRECONDITION) { /* the latter: nothing to take over */
+        if (err.code != STATUS_OK &&
+            err.code != STATUS_FAILED_PRECONDITION) { /* the latter: nothing that can fail over */
             log_warn("replicas.takeover", "member=%" PRIu64 " error=\"%s\"", request.member, err.text);
         }
         arena_clear(&arena);
@@ -81,16 +82,16 @@ static void *takeover_main(void *ud)
     return NULL;
 }
 
-static void start_takeovers(const uint64_t *members, size_t count)
+static void start_failovers(const uint64_t *members, size_t count)
 {
-    struct takeover_attempt *attempt = xcalloc(1, sizeof *attempt);
-    *attempt = (struct takeover_attempt){
+    struct failover_attempt *attempt = xcalloc(1, sizeof *attempt);
+    *attempt = (struct failover_attempt){
         .term = daemon_term(the_daemon), .members = xcalloc(count, sizeof *members), .count = count};
     for (size_t i = 0; i < count; i++) {
         attempt->members[i] = members[i];
     }
     atomic_store(&deciding, true);
-    if (background_start("takeover", takeover_main, attempt) != 0) {
+    if (background_start("takeover", failover_main, attempt) != 0) {
         free(attempt->members);
         free(attempt);
         atomic_store(&deciding, false);
@@ -109,6 +110,6 @@ void replicas_watch(struct daemon *daemon, bool serves)
     const size_t count = healing_silent(&silent);
     if (count > 0 && now >= decide_ms && !atomic_load(&deciding)) {
         decide_ms = now + DECIDE_GAP_MS;
-        start_takeovers(silent, count);
+        start_failovers(silent, count);
     }
 }

@@ -61,7 +61,7 @@ static enum placement_verdict find_refusal(const struct placement_member *member
     if (member->state == MEMBER_PENDING) {
         return VERDICT_PENDING;
     }
-    if (!member->online) { /* healing marks a dead member as evacuated, which is not the cause */
+    if (!member->online) { /* a failover marks a dead member as evacuated, which is not the cause */
         return VERDICT_OFFLINE;
     }
     if (member->state != MEMBER_CREATED) {

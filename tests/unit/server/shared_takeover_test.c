@@ -1,5 +1,5 @@
 /* The instances of a removed member in a shared pool get a new member, and their overlay NICs follow them. */
-#include "server/ha/replicas/takeover.h"
+#include "server/ha/replicas/failover.h"
 
 #include "memory_database.h"
 #include "proto/rpc/registry.h"

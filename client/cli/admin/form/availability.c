@@ -24,14 +24,14 @@ int availability_offer(struct form *form, const struct plan *plan, struct availa
     if (client_call(form->daemon, "Server/GetServer", NULL, &server, err) != STATUS_OK) {
         return (int)err->code;
     }
-    const bool has_failover = *json_text(json_object_get(server, "config"), HEALING_THRESHOLD_KEY) != '\0',
+    const bool has_failover = *json_text(json_object_get(server, "config"), FAILOVER_THRESHOLD_KEY) != '\0',
                has_action = *json_text(json_object_get(server, "config"), SHUTDOWN_ACTION_KEY) != '\0';
     json_decref(server);
-    if (!has_failover && plan->host_count >= HEALING_MEMBERS_MIN) {
+    if (!has_failover && plan->host_count >= FAILOVER_MEMBERS_MIN) {
         printf("\nWhen a host has been silent for %d s, its instances with replicas or on Ceph can\n"
                "start elsewhere. So that none runs twice, a host then kills those instances if it\n"
                "has no quorum, or no running daemon, for about as long.\n",
-               HEALING_THRESHOLD_DEFAULT_S);
+               FAILOVER_THRESHOLD_DEFAULT_S);
         if (ask(form, "Fail over automatically? (yes/no) [default=yes]: ", &out->failover, err) != STATUS_OK) {
             return (int)err->code;
         }
@@ -51,8 +51,8 @@ int availability_apply(struct form *form, const struct availability *chosen, str
     }
     json_t *config = json_object();
     if (chosen->failover) {
-        json_object_set_new(config, HEALING_THRESHOLD_KEY, json_sprintf("%d", HEALING_THRESHOLD_DEFAULT_S));
-        json_object_set_new(config, HEALING_RESTORE_KEY, json_sprintf("%d", HEALING_RESTORE_DEFAULT_S));
+        json_object_set_new(config, FAILOVER_THRESHOLD_KEY, json_sprintf("%d", FAILOVER_THRESHOLD_DEFAULT_S));
+        json_object_set_new(config, FAILOVER_RESTORE_KEY, json_sprintf("%d", FAILOVER_RESTORE_DEFAULT_S));
     }
     if (chosen->evacuation) {
         json_object_set_new(config, SHUTDOWN_ACTION_KEY, json_string("evacuate"));

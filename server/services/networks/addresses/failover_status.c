@@ -191,7 +191,7 @@ int failover_addresses_list_risks(struct arena *arena, const char ***out, size_t
 static json_t *suspected;      /* the causes that the last check has found; only the job uses it */
 static atomic_bool has_faults; /* whether there were any */
 
-/* A fault counts when two checks in a row find it, because the reports of a takeover in progress disagree. */
+/* A fault counts when two checks in a row find it, because the reports of a failover in progress disagree. */
 static void check_addresses(void)
 {
     struct arena arena;

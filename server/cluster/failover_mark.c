@@ -1,10 +1,10 @@
-/* See healed.h. */
-#include "healed.h"
+/* See failover_mark.h. */
+#include "failover_mark.h"
 
 #include "server/core/base/daemon.h"
 #include "server/core/warnings/list.h"
 
-int member_mark_healed(struct sql *sql, uint64_t member, struct error *err)
+int member_mark_failed_over(struct sql *sql, uint64_t member, struct error *err)
 {
     bool known = false;
     if (db_schema_has(sql, CONDITIONS_SCHEMA, &known, err) != STATUS_OK) {
@@ -14,16 +14,17 @@ int member_mark_healed(struct sql *sql, uint64_t member, struct error *err)
                  : STATUS_OK;
 }
 
-int member_unmark_healed(struct sql *sql, uint64_t member, struct error *err)
+int member_unmark_failed_over(struct sql *sql, uint64_t member, struct error *err)
 {
-    bool healed = false;
-    if (member_has_healed_mark(sql, member, &healed, err) != STATUS_OK) {
+    bool failed_over = false;
+    if (member_has_failover_mark(sql, member, &failed_over, err) != STATUS_OK) {
         return (int)err->code;
     }
-    return healed ? sql_exec(sql, err, "DELETE FROM nodes_healed WHERE node_id = ?1", "i", (int64_t)member) : STATUS_OK;
+    return failed_over ? sql_exec(sql, err, "DELETE FROM nodes_healed WHERE node_id = ?1", "i", (int64_t)member)
+                       : STATUS_OK;
 }
 
-int member_has_healed_mark(struct sql *sql, uint64_t member, bool *healed, struct error *err)
+int member_has_failover_mark(struct sql *sql, uint64_t member, bool *failed_over, struct error *err)
 {
     bool known = false;
     int64_t count = 0;
@@ -32,7 +33,7 @@ int member_has_healed_mark(struct sql *sql, uint64_t member, bool *healed, struc
                               (int64_t)member) != STATUS_OK)) {
         return (int)err->code;
     }
-    *healed = count > 0;
+    *failed_over = count > 0;
     return STATUS_OK;
 }
 
@@ -42,14 +43,14 @@ static int count_evacuated(struct sql *sql, uint64_t member, int64_t *count, str
                        (int64_t)member, (int64_t)MEMBER_EVACUATED);
 }
 
-int member_healed(struct sql *sql, uint64_t member, bool *healed, struct error *err)
+int member_has_failed_over(struct sql *sql, uint64_t member, bool *failed_over, struct error *err)
 {
     int64_t evacuated = 0;
-    *healed = false;
+    *failed_over = false;
     if (count_evacuated(sql, member, &evacuated, err) != STATUS_OK) {
         return (int)err->code;
     }
-    return evacuated > 0 ? member_has_healed_mark(sql, member, healed, err) : STATUS_OK;
+    return evacuated > 0 ? member_has_failover_mark(sql, member, failed_over, err) : STATUS_OK;
 }
 
 int member_has_shutdown_mark(struct sql *sql, uint64_t member, bool *marked, struct error *err)
@@ -65,12 +66,12 @@ int member_has_shutdown_mark(struct sql *sql, uint64_t member, bool *marked, str
 int member_in_maintenance(struct sql *sql, uint64_t member, bool *out, struct error *err)
 {
     int64_t evacuated = 0;
-    bool healed = false, marked = false;
+    bool failed_over = false, marked = false;
     if (count_evacuated(sql, member, &evacuated, err) != STATUS_OK ||
-        member_has_healed_mark(sql, member, &healed, err) != STATUS_OK ||
+        member_has_failover_mark(sql, member, &failed_over, err) != STATUS_OK ||
         member_has_shutdown_mark(sql, member, &marked, err) != STATUS_OK) {
         return (int)err->code;
     }
-    *out = evacuated > 0 && !healed && !marked;
+    *out = evacuated > 0 && !failed_over && !marked;
     return STATUS_OK;
 }

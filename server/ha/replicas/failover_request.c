@@ -1,6 +1,6 @@
 /* Decides on a failover. The row of its operation keeps the dead member from getting a lease. failover.c relocates the
  * instances once the last lease has ended. */
-#include "takeover.h"
+#include "failover.h"
 
 #include "server/cluster/agents.h"
 #include "server/cluster/members.h"
@@ -22,7 +22,8 @@ enum {
 
 /* ---- one instance ---- */
 
-void takeover_tell(const struct change_over *over, const struct instance *now, const struct caller *requestor)
+void failover_emit_events(const struct failover_switch *over, const struct instance *now,
+                          const struct caller *requestor)
 {
     struct arena *arena = over->arena;
     log_warn("replicas.started", "text=\"%s\"", over->report);
@@ -32,9 +33,9 @@ void takeover_tell(const struct change_over *over, const struct instance *now, c
 
 /* ---- the operation ---- */
 
-int takeover_read_due(struct sql *sql, void *ud, struct error *err)
+int failover_read_due(struct sql *sql, void *ud, struct error *err)
 {
-    struct takeover_due *in = ud;
+    struct failover_due *in = ud;
     struct arena *arena = in->arena;
     in->count = 0;
     struct sql_stmt *s = sql_query(sql,
@@ -51,7 +52,7 @@ int takeover_read_due(struct sql *sql, void *ud, struct error *err)
     return sql_done(s, err);
 }
 
-static const struct op_kind takeover_kind = {
+static const struct op_kind failover_kind = {
     .type = KIND_TAKEOVER, .description = "Starting instances from replicas", .class = OP_TASK, .run = failover_run};
 
 /* ---- the decision ---- */
@@ -66,8 +67,8 @@ static const char *without_missed_stops(bool known)
                  : "";
 }
 
-/* The member's lease must be limited, and it must have something to take over. */
-static int check_takeover(struct sql *sql, void *ud, const char *uuid, struct error *err)
+/* The member's lease must be limited, and it must have something that can fail over. */
+static int check_failover(struct sql *sql, void *ud, const char *uuid, struct error *err)
 {
     const Covey__Internal__V1__TakeOverRequest *request = ud;
     int64_t due = 0, shared = 0, longest_ms = 0;
@@ -85,7 +86,7 @@ static int check_takeover(struct sql *sql, void *ud, const char *uuid, struct er
         shared_count(sql, request->member, request->gone, &shared, err) != STATUS_OK) {
         return (int)err->code;
     }
-    /* change_over_write() decides on a suspension. This only avoids takeovers that could do nothing. */
+    /* failover_switch_write() decides on a suspension. This only avoids failovers that could do nothing. */
     char *query = xasprintf(
         "SELECT count(*) FROM instances i LEFT JOIN nodes_leases l ON l.node_id = i.node_id"
         " WHERE (?2 OR l.longest_ms > 0) AND (NOT ?3 OR (?4 > 0 AND NOT i.stateful AND EXISTS"
@@ -109,10 +110,10 @@ int take_over(struct rpc_call *call, const Covey__Internal__V1__TakeOverRequest 
     if (request->gone ? attach_member_ready(request->member) : member_online(the_daemon, request->member)) {
         return error_set(err, STATUS_FAILED_PRECONDITION, "The member has come back online");
     }
-    const struct op_spec spec = {.kind = &takeover_kind,
+    const struct op_spec spec = {.kind = &failover_kind,
                                  .member = request->member,
                                  .request = &request->base,
-                                 .prepare = check_takeover,
+                                 .prepare = check_failover,
                                  .ud = (void *)(uintptr_t)request};
     return op_create(call, &spec, response, err);
 }
@@ -224,7 +225,7 @@ int replicas_secure(struct daemon *daemon, uint64_t member, bool force, struct e
     request.only_bar = left.count + left.shared == 0; /* others adopt the volumes that it still had to remove */
     /* no operation runs, and this removal may be what unblocks the cluster */
     if (daemon_phase() == DAEMON_BLOCKED) {
-        takeover_blocked(&request, &arena, &why);
+        failover_while_blocked(&request, &arena, &why);
     } else {
         const struct self_request asked = {
             .service = "covey.internal.v1.Replicas",
@@ -256,8 +257,8 @@ int replicas_secure(struct daemon *daemon, uint64_t member, bool force, struct e
                      left.count, why.code != STATUS_OK ? ": " : "", why.text, way);
 }
 
-void takeover_register(void)
+void failover_register(void)
 {
-    op_register(&takeover_kind);
+    op_register(&failover_kind);
     instance_moves_fenced_by(fence_for_move);
 }

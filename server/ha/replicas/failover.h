@@ -1,6 +1,6 @@
 /* Failover: the instances of a dead member start on other members. */
-#ifndef COVEY_SERVER_REPLICAS_TAKEOVER_H
-#define COVEY_SERVER_REPLICAS_TAKEOVER_H
+#ifndef COVEY_SERVER_REPLICAS_FAILOVER_H
+#define COVEY_SERVER_REPLICAS_FAILOVER_H
 
 #include "change_volumes.h"
 #include "replicas.h"
@@ -8,12 +8,12 @@
 #include "server/model/sql_values.h"
 #include "server/services/instances/move/move.h"
 
-/* ---- takeover.c ---- */
+/* ---- failover_request.c ---- */
 Internal_Replicas_TakeOver take_over;
 /* The `secure` hook: before a dead member is removed, its instances fail over to their replicas. */
 int replicas_secure(struct daemon *daemon, uint64_t member, bool force, struct error *err);
-void takeover_register(void);
-struct takeover_due { /* a member's instances that are to be taken over */
+void failover_register(void);
+struct failover_due { /* a member's instances that are to fail over */
     struct arena *arena;
     uint64_t member;
     bool gone; /* the member is removed for good */
@@ -21,19 +21,20 @@ struct takeover_due { /* a member's instances that are to be taken over */
     int64_t *ids;
     size_t count;
 };
-int takeover_read_due(struct sql *sql, void *ud, struct error *err);
-struct change_over;
+int failover_read_due(struct sql *sql, void *ud, struct error *err);
+struct failover_switch;
 /* After the write: emits events about the new member and the copies that stay behind. */
-void takeover_tell(const struct change_over *over, const struct instance *now, const struct caller *requestor);
+void failover_emit_events(const struct failover_switch *over, const struct instance *now,
+                          const struct caller *requestor);
 
 /* ---- failover.c ---- */
-/* The operation of a takeover. */
+/* The operation of a failover. */
 int failover_run(struct op *op, struct error *err);
 /* In an operation, after the leases of wanted->from have ended: locks wanted->instance, switches it to a replica and
  * starts it. `arena`, `operation` and `online` need not be set. May be repeated. */
-int failover_promote(struct op *op, const struct change_over *wanted, struct error *err);
-/* In the write that creates a takeover: marks the member as healed, and releases the instances that an interrupted
- * evacuation or restore has marked as staying there. */
+int failover_promote(struct op *op, const struct failover_switch *wanted, struct error *err);
+/* In the write that creates a failover: gives the member the failover mark, and releases the instances that an
+ * interrupted evacuation or restore has marked as staying there. */
 int failover_prepare(struct sql *sql, uint64_t member, struct error *err);
 
 /* ---- shared.c: shared pools; the member's leases have ended ---- */
@@ -52,17 +53,17 @@ int shared_take_blocked(uint64_t member, struct arena *arena, struct error *err)
 int shared_reassign(struct sql *sql, uint64_t member, uint64_t heir, struct arena *arena, struct error *err);
 
 /* ---- blocked.c ---- */
-/* A takeover while an upgrade blocks the cluster. The instances are switched, and start once their members serve. */
-int takeover_blocked(const Covey__Internal__V1__TakeOverRequest *request, struct arena *arena, struct error *err);
+/* A failover while an upgrade blocks the cluster. The instances are switched, and start once their members serve. */
+int failover_while_blocked(const Covey__Internal__V1__TakeOverRequest *request, struct arena *arena, struct error *err);
 
-/* ---- change_over.c ---- */
-struct change_over {
+/* ---- failover_switch.c ---- */
+struct failover_switch {
     struct arena *arena;
     int64_t instance;
     uint64_t from;                /* the lost member */
     bool gone;                    /* it is removed for good */
     uint64_t target;              /* the member whose replica an administrator promotes, or 0 */
-    const char *operation;        /* the takeover that will start the instance; NULL if none runs */
+    const char *operation;        /* the failover that will start the instance; NULL if none runs */
     struct online_members online; /* the candidates */
 
     struct instance *was;    /* The write sets the rest: the instance before the switch, */
@@ -71,11 +72,11 @@ struct change_over {
     const char *report;      /* the text of the warning, */
     const char *left;        /* and the name of the instance that keeps the lost member's copy. */
     struct changed_volumes volumes;
-    bool done; /* false if the instance no longer needed a takeover */
+    bool done; /* false if the instance no longer needed a failover */
 };
 /* A db_write_fn that switches the instance to a replica. FAILED_PRECONDITION if no member with a replica is suitable.
  */
-int change_over_write(struct sql *sql, void *ud, struct buf *result, struct error *err);
+int failover_switch_write(struct sql *sql, void *ud, struct buf *result, struct error *err);
 /* The condition on `instances i` for a dead member's instances that have replicas elsewhere. ?1 is the member, and ?2
  * whether it is gone for good. If it is not, instances that an evacuation has left there stay. */
 #define TO_BE_TAKEN                                                                                                    \

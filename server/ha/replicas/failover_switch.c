@@ -1,7 +1,7 @@
 /* The write that switches an instance to its replica on another member. The copy on the lost member becomes a separate,
  * stopped instance, with the snapshots and backups that only that member has. Nothing is discarded, and that instance
  * never starts automatically. */
-#include "takeover.h"
+#include "failover.h"
 
 #include "server/core/base/quota.h"
 #include "server/services/instances/admission/nics.h"
@@ -18,7 +18,7 @@
 enum { NAME_BYTES_MAX = 63 };
 
 struct switchover {
-    struct change_over *in;
+    struct failover_switch *in;
     struct instance *now;
     struct replica_assessment replicas;
     const struct replica *chosen;
@@ -158,9 +158,9 @@ static int switch_to_replica(struct sql *sql, struct switchover *work, struct er
                : instance_came_home(sql, now->id, chosen->member, err);
 }
 
-int change_over_write(struct sql *sql, void *ud, struct buf *result, struct error *err)
+int failover_switch_write(struct sql *sql, void *ud, struct buf *result, struct error *err)
 {
-    struct change_over *in = ud;
+    struct failover_switch *in = ud;
     struct switchover work = {.in = in};
     const bool ordered = in->gone || in->target != 0; /* by an administrator */
     int64_t due = 0;
