@@ -108,6 +108,26 @@ int homecoming_restart(struct transfer *transfer, struct error *err)
     return transfer_each(transfer, list, count, restart_one, err);
 }
 
+static int write_released(struct sql *sql, void *ud, struct buf *result, struct error *err)
+{
+    const struct transfer *transfer = ud;
+    for (size_t i = 0; i < transfer->failures.count; i++) {
+        if (sql_exec(sql, err,
+                     "DELETE FROM instances_config WHERE instance_id = ?1 AND key = '" EVACUATION_ORIGIN "'"
+                     " AND value = (SELECT name FROM nodes WHERE id = ?2)"
+                     " AND (SELECT node_id FROM instances WHERE id = ?1) = ?2",
+                     "ii", transfer->failures.instances[i], (int64_t)transfer->member) != STATUS_OK) {
+            return (int)err->code;
+        }
+    }
+    return STATUS_OK;
+}
+
+int homecoming_release_failed(struct transfer *transfer, struct error *err)
+{
+    return daemon_write(the_daemon, NULL, write_released, transfer, NULL, NULL, NULL, err);
+}
+
 /* ---- instances that are away ---- */
 
 struct homecoming {
@@ -196,17 +216,17 @@ static int confirm_home(struct relocation *relocation, struct error *err)
     return instance_reachable(held->instance, err);
 }
 
-/* The instance ran until its move, and its home may be unable to start any. It keeps its mark for the next restore. */
-static int leave_again(struct transfer *transfer, struct held *held, struct error *err)
+/* The instance ran until its move, and its home may be unable to start any. It keeps its mark for the next restore.
+ * `err` has the failure of the start, and is replaced only if the operation runs again. */
+static void leave_again(struct transfer *transfer, struct held *held, struct error *err)
 {
     struct error why = ERROR_INIT;
     if (departure_move(transfer, held, &transfer->member, 1, &why) == RELOCATION_RESUMES) {
         *err = why;
-        return (int)why.code;
+        return;
     }
     transfer_explain_failure(transfer, held,
                              arena_printf(&held->arena, "the start failed on %s: %s", transfer->name, err->text));
-    return name_instance(held, err);
 }
 
 int homecoming_run(struct transfer *transfer, struct held *held, struct error *err)
@@ -232,10 +252,10 @@ int homecoming_run(struct transfer *transfer, struct held *held, struct error *e
         return relocation_status(result, err);
     }
     if (relocation.state.place == PLACE_TARGET && was_alive && held_rests(held)) {
-        return leave_again(transfer, held, err);
+        leave_again(transfer, held, err);
     }
-    /* A lost member is evacuated again. With the mark, the instance would count as left there, and never fail over. */
-    if (relocation.state.place == PLACE_TARGET && transfer->cause == TRANSFER_REQUESTED &&
+    /* As homecoming_release_failed() does, but at once, because a new leader would not know of this failure. */
+    if (held->instance->member == transfer->member && transfer->cause == TRANSFER_REQUESTED &&
         relocation_target_is_lost(transfer->member)) {
         held_forget_home(held, ERROR_IGNORED);
     }

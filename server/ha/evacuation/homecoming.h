@@ -12,6 +12,9 @@ int homecoming_note_state(struct op *op, enum member_state *state, struct error 
 
 /* Starts the member's stopped instances that should run. On the operation's worker. */
 int homecoming_restart(struct transfer *transfer, struct error *err);
+/* Before the member is evacuated again: removes the marks of the failed instances that are on it. With its mark, an
+ * instance would count as left there, and never fail over. */
+int homecoming_release_failed(struct transfer *transfer, struct error *err);
 /* Moves an instance back to the member. One that was running and does not start there is moved away again. */
 transfer_step homecoming_run;
 

@@ -13,9 +13,9 @@
 
 enum {
     START_ORDER_POLL_MS = 50,
-    /* Running instances that the steps have left stopped, without a successful start in between. So many point to a
-     * fault of their destination, which would take the remaining ones down too. */
-    LEFT_STOPPED_MAX = 3,
+    /* Running instances that have not started at their destination, without a successful start there in between. So
+     * many point to a fault of the destination, which would take the remaining ones down too. */
+    FAILED_STARTS_MAX = 3,
 };
 
 struct batch {
@@ -28,7 +28,7 @@ struct batch {
     bool second_pass, ends_early;
     pthread_mutex_t lock; /* protects the rest, and the runs' `state` and `ready_ms` */
     pthread_cond_t changed;
-    size_t done, left_stopped;
+    size_t done, failed_starts;
     struct error failure;
 };
 
@@ -41,7 +41,7 @@ struct step_run {
     enum run_state state;
     struct op_branch *branch;
     struct transfer transfer; /* its outcomes live in the branch's arena */
-    bool deferred, failed;
+    bool deferred, failed, start_failed;
     bool failure_explained; /* in its outcome */
     Outcome *outcome;       /* a copy in the operation's arena, or NULL */
 };
@@ -65,7 +65,7 @@ static int check_batch(struct batch *batch, struct error *err)
     const struct transfer *transfer = batch->transfer;
     pthread_mutex_lock(&batch->lock);
     const bool failed = batch->failure.code != STATUS_OK, resumes = relocation_resumes_after(&batch->failure);
-    const bool spreads = batch->left_stopped >= LEFT_STOPPED_MAX;
+    const bool spreads = batch->failed_starts >= FAILED_STARTS_MAX;
     pthread_mutex_unlock(&batch->lock);
     if (resumes || (failed && !transfer->persists &&
                     (spreads || op_cancelled(transfer->op) || !attach_member_ready(transfer->member)))) {
@@ -137,11 +137,14 @@ static void note_start(struct held *held, const struct error *result)
     if (result->code == STATUS_OK) {
         pthread_mutex_lock(&run->batch->lock);
         run->ready_ms = time_mono_ms() + run->slot->delay_ms;
-        run->batch->left_stopped = 0;
+        if (!run->start_failed) { /* a start on the way back says nothing about the destination */
+            run->batch->failed_starts = 0;
+        }
         pthread_mutex_unlock(&run->batch->lock);
     } else if (instance_stays_stopped(held->instance)) { /* a user has stopped it meanwhile */
         outcomes_entry(&run->transfer.outcomes, held->instance)->was_running = false;
     } else {
+        run->start_failed = true;
         transfer_explain_failure(&run->transfer, held,
                                  arena_printf(&held->arena, "the start failed: %s", result->text));
     }
@@ -172,7 +175,7 @@ static void note_step_failure(struct step_run *run, struct held *held, bool was_
     const bool rests = held_rests(held);
     stop_order_keep_outage(held, rests);
     pthread_mutex_lock(&batch->lock);
-    batch->left_stopped += was_running && rests;
+    batch->failed_starts += was_running && (rests || run->start_failed);
     pthread_mutex_unlock(&batch->lock);
 }
 
@@ -384,8 +387,9 @@ int transfer_each(struct transfer *transfer, const int64_t *instances, size_t co
         return STATUS_OK;
     }
     *err = batch.failure;
-    if (batch.left_stopped >= LEFT_STOPPED_MAX && !transfer->persists && !relocation_resumes_after(err)) {
-        return error_prefix(err, "Ended early, because %zu instances in a row did not start again", batch.left_stopped);
+    if (batch.failed_starts >= FAILED_STARTS_MAX && !transfer->persists && !relocation_resumes_after(err)) {
+        return error_prefix(err, "Ended early, because %zu instances in a row did not start again",
+                            batch.failed_starts);
     }
     return (int)err->code;
 }

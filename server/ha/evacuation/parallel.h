@@ -13,7 +13,7 @@ typedef int transfer_step(struct transfer *transfer, struct held *held, struct e
 
 /* Handles all instances, and adds those whose step fails to transfer->failures. Deleted instances are skipped. Fails
  * only if it has ended early: the operation runs again or was cancelled, or, unless the transfer `persists`, the member
- * is lost or several instances in a row were left stopped. On the operation's worker. */
+ * is lost or several instances in a row have not started again. On the operation's worker. */
 int transfer_each(struct transfer *transfer, const int64_t *instances, size_t count, transfer_step *step,
                   struct error *err);
 /* Fails with the first of transfer->failures and their number, if there are any. */

@@ -44,6 +44,9 @@ int restore_run(struct op *op, struct error *err)
         if (status != STATUS_OK && !relocation_resumes_after(err)) {
             struct error ignored = ERROR_INIT; /* the operation reports its first failure */
             transfer_list_undone(&transfer, &ignored);
+            if (!stays_in_service && transfer.cause == TRANSFER_REQUESTED && transfer.failures.count > 0) {
+                homecoming_release_failed(&transfer, &ignored);
+            }
         }
     }
     if (status != STATUS_OK) {

@@ -25,11 +25,11 @@ def where(member: HostMember) -> dict[str, str]:
             for one in member.rest.get("/1.0/instances?recursion=1")}
 
 
-def fail(member: HostMember, action: str, text: str) -> dict[str, str]:
+def fail(member: HostMember, action: str, text: str, status: str = "Online") -> dict[str, str]:
     """Returns the reasons by instance."""
     result = member.covey("cluster", action, "node2", "--force", "-f", "json", check=False)
     assert result.returncode == 1 and text in result.stderr, result
-    assert member.members()["node2"]["status"] == "Online"
+    assert member.members()["node2"]["status"] == status
     return {one["name"]: one["why"] for one in json.loads(result.stdout)}
 
 
@@ -74,6 +74,15 @@ def batches_end_when_nothing_starts() -> None:
     fail(refuge, "evacuate", "3 instances in a row did not start")
     assert where(refuge) == dict.fromkeys("abc", "Stopped on node1") | {"d": "Running on node2"}, where(refuge)
     assert pid_of(home, "d") == pid
+
+    add_lan(refuge)
+    refuge.covey("start", *"abc")
+    refuge.covey("cluster", "evacuate", "node2", "--force")
+    home.shell("ip", "link", "delete", "lan")
+    pid = pid_of(refuge, "d")
+    fail(refuge, "restore", "3 instances in a row did not start", "Evacuated")
+    assert where(refuge) == dict.fromkeys("abcd", "Running on node1"), where(refuge)
+    assert pid_of(refuge, "d") == pid
 
 
 main()
