@@ -236,6 +236,15 @@ int quiesce__pause(struct quiesce *quiesce, struct error *err)
     return quiesce->copies ? quiesce->capture->finish_copies(quiesce->host, quiesce->one->key, err) : STATUS_OK;
 }
 
+/* A kill thaws the processes, and some may write before they die. */
+int quiesce__check_pause(const struct quiesce *quiesce, struct error *err)
+{
+    if (quiesce->has_processes && host_job_was_interrupted(quiesce->job)) {
+        return error_set(err, STATUS_ABORTED, "The instance was stopped by force while it was being copied: try again");
+    }
+    return STATUS_OK;
+}
+
 /* QEMU closes the files of the copies only while the guest runs. */
 void quiesce__resume(struct quiesce *quiesce)
 {
@@ -243,7 +252,7 @@ void quiesce__resume(struct quiesce *quiesce)
         quiesce->consistency = CONSISTENCY_CRASH;
     }
     const bool was_killed = quiesce->job != NULL && host_job_was_interrupted(quiesce->job);
-    if (was_killed && quiesce->has_processes) { /* a kill thaws them, and some may write before they die */
+    if (quiesce__check_pause(quiesce, ERROR_IGNORED) != STATUS_OK) {
         quiesce->consistency = CONSISTENCY_NONE;
     }
     quiesce->has_processes = false;
@@ -313,14 +322,6 @@ int quiesce__begin_paused(struct host *host, struct host_job_request request, st
     quiesce__end(out);
     *err = why;
     return (int)err->code;
-}
-
-int quiesce__check_consistency(const char *consistency, struct error *err)
-{
-    return str_eq(consistency, CONSISTENCY_NONE)
-               ? error_set(err, STATUS_ABORTED,
-                           "The instance was stopped by force while it was being copied: try again")
-               : STATUS_OK;
 }
 
 /* ---- after a crash ---- */

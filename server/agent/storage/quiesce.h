@@ -57,8 +57,9 @@ void quiesce__end(struct quiesce *quiesce);
 /* quiesce__begin(), quiesce__freeze_guest() and quiesce__pause(). Needs quiesce__end() only after a success. */
 int quiesce__begin_paused(struct host *host, struct host_job_request request, struct quiesce *out, struct error *err);
 
-/* For the copy of a root that cannot be listed as inconsistent: fails if it is. */
-int quiesce__check_consistency(const char *consistency, struct error *err);
+/* After a read in the pause, for a copy that cannot be listed as inconsistent: fails if a forced stop has ended the
+ * pause of a container. */
+int quiesce__check_pause(const struct quiesce *quiesce, struct error *err);
 
 /* At startup: undoes what the previous daemon has left. */
 void quiesce__recover(struct host *host);

@@ -198,9 +198,8 @@ static int read_volume(struct host *host, const VolumeSpec *spec, bool freeze,
         volumes__read_begin(volume.path, &reading, err) == STATUS_OK;
     int status = ready ? use(ud, volume.path, err) : (int)err->code;
     volumes__read_end(&reading);
-    quiesce__resume(&quiesce);
     if (status == STATUS_OK) {
-        status = quiesce__check_consistency(quiesce.consistency, err);
+        status = quiesce__check_pause(&quiesce, err);
     }
     quiesce__end(&quiesce);
     volume__close(&volume);

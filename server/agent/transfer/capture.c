@@ -58,14 +58,19 @@ static int copy_files(void *ud, const char *source, struct error *err)
     return status;
 }
 
+/* A new instance cannot be listed as inconsistent, so its root must not be completed in that case. */
 static int fill_with_files(void *ud, const char *folder, struct error *err)
 {
     struct capture_part *part = ud;
     const struct opened_volume *source = part->source;
     part->folder = folder;
-    return part->method == CAPTURE_UNUSED_DISK
-               ? disk_users__pause_for(part->capture->host, source->spec, source->path, copy_files, part, err)
-               : copy_files(part, source->path, err);
+    if (part->method == CAPTURE_UNUSED_DISK) {
+        return disk_users__pause_for(part->capture->host, source->spec, source->path, copy_files, part, err);
+    }
+    if (copy_files(part, source->path, err) != STATUS_OK) {
+        return (int)err->code;
+    }
+    return part->create != NULL ? quiesce__check_pause(&part->capture->quiesce, err) : STATUS_OK;
 }
 
 static int create_volume(struct capture_part *part, struct error *err)

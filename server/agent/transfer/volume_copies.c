@@ -320,9 +320,7 @@ int volumes__copy_instance(struct host *host, const VolumeSpec *from, const Volu
                                                                                                     : make_instance,
                                           .ud = &(struct new_instance){host, spec},
                                           .owner = spec};
-        const char *consistency = "";
-        status = capture__one(part, &consistency, err) == STATUS_OK ? quiesce__check_consistency(consistency, err)
-                                                                    : (int)err->code;
+        status = capture__one(part, &(const char *){NULL}, err);
     }
     pool__close(&pool);
     volume__close(&source);
