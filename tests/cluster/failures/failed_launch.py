@@ -1,13 +1,18 @@
 """The cleanup after a failed launch waits for its member without keeping anything that a new launch needs."""
 import os
+import pathlib
+from typing import Any
 
 from crashes import allow_crashes, crash_at, wait_for_crash
 from harness import Cluster, Member, main, needs_covey, refused, test, wait_until
 
 
+def sql(member: Member, query: str) -> Any:
+    return member.rest.post("/internal/sql", {"database": "global", "query": query})["Results"][0]
+
+
 def owed(member: Member) -> int:
-    answer = member.rest.post("/internal/sql", {"database": "global", "query": "SELECT count(*) FROM volume_copies"})
-    return int(answer["Results"][0]["rows"][0][0])
+    return int(sql(member, "SELECT count(*) FROM volume_copies")["rows"][0][0])
 
 
 @test(240)
@@ -34,6 +39,14 @@ def failed_launch_frees_its_name() -> None:
     wait_until(lambda: owed(asked) == 0, 90, "the removal of the unfinished root")
     assert not os.listdir(f"{lost.dir}/storage-pools/default/containers")
     assert asked.rest.get("/1.0/instances/web")["status"] == "Running"
+
+    # A restored database can show a complete instance as unfinished. Its row waits for the member.
+    asked.rest.post(f"/1.0/instances?target={lost.name}", request | {"name": "whole"})
+    lost.kill()
+    sql(asked, "UPDATE cluster SET epoch = 2")
+    sql(asked, "UPDATE instances SET phase = 2 WHERE name = 'whole'")
+    wait_until(lambda: "can tell whether" in pathlib.Path(asked.logfile).read_text(encoding="utf-8"), 60, "the sweep")
+    assert sql(asked, "SELECT phase FROM instances WHERE name = 'whole'")["rows"] == [[2]]
 
 
 main()

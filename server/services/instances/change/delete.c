@@ -1,6 +1,7 @@
 /* Deletes an instance: its member removes the volume, and then the row is deleted. A new leader may repeat the run. */
 #include "proto/core/hint.h"
 #include "server/cluster/agents.h"
+#include "server/cluster/backup_identity.h"
 #include "server/model/sql_values.h"
 #include "server/services/instances/admission/nics.h"
 #include "server/services/instances/create/create.h"
@@ -80,8 +81,23 @@ int instance_remove(const struct instance *instance, const Covey__Internal__V1__
 struct deferral {
     struct steps steps;
     const char *volume; /* NULL if the instance has no root */
-    bool is_in_doubt;
+    bool is_in_doubt;   /* another leadership has begun the creation */
 };
+
+/* A restored database may show an instance as unfinished that has been completed since, and may be running. */
+static int check_never_restored(struct sql *sql, const struct instance *instance, struct error *err)
+{
+    AUTO(arena_clear) struct arena arena;
+    struct backup_identity identity;
+    arena_init(&arena);
+    if (backup_identity_read(sql, &arena, &identity, err) != STATUS_OK) {
+        return (int)err->code;
+    }
+    return identity.epoch <= 1 ? STATUS_OK
+                               : error_set(err, STATUS_UNAVAILABLE,
+                                           "Only %s can tell whether the creation was completed, and does not answer",
+                                           instance->member_name);
+}
 
 static int write_deferred(struct sql *sql, void *ud, struct buf *result, struct error *err)
 {
@@ -95,6 +111,9 @@ static int write_deferred(struct sql *sql, void *ud, struct buf *result, struct 
     }
     if (marked == 0) {
         return STATUS_OK;
+    }
+    if (in->is_in_doubt && check_never_restored(sql, instance, err) != STATUS_OK) {
+        return (int)err->code;
     }
     if (in->volume != NULL &&
         (sql_exec(sql, err, "DELETE FROM volume_copies WHERE volume = ?1", "s", in->volume) != STATUS_OK ||
@@ -166,7 +185,6 @@ int instance_remove_failed(const struct instance *instance, const Covey__Interna
     const bool stays = about != NULL;
     json_decref(about);
     if (status != STATUS_OK && status != STATUS_NOT_FOUND && status != STATUS_UNIMPLEMENTED) {
-        /* The run that has inserted the row knows that the database is not older than the volume. */
         return remove_later(instance, spec, op == NULL || op_taken_up(op), op, err);
     }
     if (!stays) {

@@ -55,7 +55,7 @@ int instance_remove(const struct instance *instance, const Covey__Internal__V1__
 int instance_remove_marked(const struct instance *instance, const Covey__Internal__V1__InstanceSpec *spec,
                            struct op *op, struct error *err);
 /* The same after a failed creation. A restored database may be older than the instance, so the instance stays if its
- * volume shows that the creation once succeeded. If the member tells that only later, the volume alone stays. */
+ * volume shows that the creation once succeeded. In such a database, the row waits for the member. */
 int instance_remove_failed(const struct instance *instance, const Covey__Internal__V1__InstanceSpec *spec,
                            struct op *op, struct error *err);
 /* Adds a hint to an error about a taken name if the instance `id` is a leftover, which lists hide. Returns the code. */
