@@ -1,0 +1,80 @@
+"""A failed call has a reason, the field of bad input and a retry delay, also when a member has forwarded it."""
+import pathlib
+import re
+
+from detailed_api import DetailedApi
+from harness import ROOT, Cluster, main, needs_covey, test, wait_until
+
+EMPTY = {"name": "new", "source": {"type": "none"}}
+BAD = "INVALID_ARGUMENT"
+# The method and its request, then the reason and the field.
+FAILURES = [
+    ("GetInstance", {"name": "absent"}, "INSTANCE_NOT_FOUND", None),
+    ("GetProfile", {"name": "absent"}, "PROFILE_NOT_FOUND", None),
+    ("GetProfile", {"name": "default", "project": "absent"}, "PROJECT_NOT_FOUND", None),
+    ("GetStoragePool", {"name": "absent"}, "POOL_NOT_FOUND", None),
+    ("GetNetwork", {"name": "absent"}, "NETWORK_NOT_FOUND", None),
+    ("GetImage", {"fingerprint": "abcd"}, "IMAGE_NOT_FOUND", None),
+    ("GetMember", {"name": "absent"}, "MEMBER_NOT_FOUND", None),
+    ("GetStorageVolume", {"pool": "default", "type": "custom", "name": "absent"}, "VOLUME_NOT_FOUND", None),
+    ("GetInstanceSnapshot", {"instance": "c1", "name": "absent"}, "SNAPSHOT_NOT_FOUND", None),
+    ("GetOperation", {"id": "00000000-0000-4000-8000-000000000000"}, "OPERATION_NOT_FOUND", None),
+    ("GetNetworkZone", {"name": "absent"}, "NOT_FOUND", None),
+    ("CreateProfile", {"name": "default"}, "ALREADY_EXISTS", None),
+    ("CreateProfile", {"name": "a/b"}, BAD, "name"),
+    ("CreateProfile", {"name": "a", "config": {"limits.cpu": "two"}}, BAD, "config.limits.cpu"),
+    ("CreateProfile", {"name": "a", "config": {"größe": "1"}}, "UNKNOWN_KEY", "config.größe"),
+    ("CreateProfile", {"name": "a", "config": {"k" * 200: "1"}}, "UNKNOWN_KEY", "config"),
+    ("CreateProfile", {"name": "a", "devices": {"d": {"options": {"type": "dsk"}}}}, BAD, "devices.d"),
+    ("CreateProject", {"name": "a b"}, BAD, "name"),
+    ("CreateProject", {"name": "a", "config": {"limits.cpu": "x"}}, BAD, "config.limits.cpu"),
+    ("CreateInstance", EMPTY | {"name": "1st"}, BAD, "name"),
+    ("CreateInstance", EMPTY | {"type": "jail"}, BAD, "type"),
+    ("CreateInstance", EMPTY | {"source": {"type": "tape"}}, BAD, "source.type"),
+    ("CreateInstance", EMPTY | {"source": {"type": "image", "alias": "absent"}}, "IMAGE_NOT_FOUND", "source"),
+    ("CreateInstance", EMPTY | {"project": "full"}, "PROJECT_LIMIT_REACHED", None),
+    ("UpdateInstance", {"name": "c1", "profiles": ["absent"]}, "PROFILE_NOT_FOUND", "profiles"),
+    ("UpdateInstanceState", {"name": "c1", "action": "kill"}, BAD, "action"),
+    ("ExecInstance", {"name": "c1", "command": ["true"]}, "INSTANCE_NOT_RUNNING", None),
+    ("DeleteInstance", {"name": "c1"}, "INSTANCE_PROTECTED", None),
+    ("DeleteStoragePool", {"name": "default"}, "RESOURCE_IN_USE", None),
+    ("CreateNetworkAcl", {"name": "a", "egress": [{"action": "dance", "state": "enabled"}]}, BAD, "egress[0]"),
+    ("UpdateServer", {"config": {"colour": "red"}}, "UNKNOWN_KEY", "config.colour"),
+    ("UpdateStoragePool", {"name": "default", "config": {"volume.size": "x"}}, BAD, "config.volume.size"),
+]
+
+
+def check_reference_page():
+    source = pathlib.Path(ROOT, "proto/rpc/error_details.c").read_text(encoding="utf-8")
+    page = pathlib.Path(ROOT, "docs/reference/errors.md").read_text(encoding="utf-8")
+    reasons = set(re.findall(r'"([A-Z_]{4,})"', source))
+    assert len(reasons) > 20 and not reasons - set(re.findall(r"^\| `([A-Z_]+)`", page, re.M)), reasons
+
+
+def wrong_details(api):
+    for method, request, reason, field in FAILURES:
+        failure = api.failure(method, request)
+        if (failure.reason, failure.field, failure.retry_seconds) != (reason, field, None):
+            yield f"{method} {request}: expected {reason} {field}, got {failure}"
+
+
+@test(180)
+def error_details():
+    needs_covey("LXD has no gRPC API")
+    check_reference_page()
+    cluster = Cluster(2)
+    leader, follower = cluster.leader(), cluster.followers()[0]
+    leader.rest.post("/1.0/instances", EMPTY | {"name": "c1", "config": {"security.protection.delete": "true"}})
+    limits = {"limits.instances": "0", "features.profiles": "false"}
+    leader.rest.post("/1.0/projects", {"name": "full", "config": limits})
+    wrong = [line for member in (leader, follower) for line in wrong_details(DetailedApi(member))]
+    assert not wrong, "\n" + "\n".join(wrong)
+
+    api = DetailedApi(follower)
+    leader.kill()
+    failure = wait_until(lambda: (one := api.failure("GetProfile", {"name": "default"})).reason == "NO_LEADER" and one,
+                         60, "an error without a leader")
+    assert failure.code == "UNAVAILABLE" and failure.retry_seconds == 1, failure
+
+
+main()

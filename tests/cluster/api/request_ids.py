@@ -1,0 +1,59 @@
+"""A write that is repeated with the same covey-request-id happens once, through any member and under any leader."""
+import concurrent.futures
+import uuid
+
+from detailed_api import DetailedApi
+from harness import Cluster, main, needs_covey, test
+
+
+def send_writes(api, ids, etag):
+    """Writes that would fail or act again if they ran twice. Returns the IDs of their operations."""
+    profile, update, deletion, instance, snapshot = ids
+    api.call("CreateProfile", {"name": "web"}, request_id=profile)
+    api.call("UpdateProfile", {"name": "default", "description": "first", "if_match": etag}, ["description"], update)
+    api.call("DeleteProfile", {"name": "old"}, request_id=deletion)
+    creation = api.call("CreateInstance", {"name": "c1", "source": {"type": "none"}}, request_id=instance)
+    assert api.call("WaitOperation", {"id": creation.id}).status == "Success"
+    copy = api.call("CreateInstanceSnapshot", {"instance": "c1"}, request_id=snapshot)
+    assert api.call("WaitOperation", {"id": copy.id}).status == "Success"
+    return creation.id, copy.id
+
+
+def check_state(rest):
+    assert rest.get("/1.0/profiles/default")["description"] == "second"
+    assert rest.get("/1.0/profiles/old")["description"] == "created again"
+    assert len(rest.get("/1.0/instances/c1/snapshots")) == 1
+
+
+@test(180)
+def request_ids():
+    needs_covey("LXD has no gRPC API")
+    cluster = Cluster(3)
+    leader, followers = cluster.leader(), cluster.followers()
+    api, rest = DetailedApi(followers[0]), followers[0].rest
+    # The instance must outlive the leader.
+    leader.rest.patch(f"/1.0/cluster/members/{leader.name}", {"config": {"scheduler.instance": "manual"}})
+    rest.post("/1.0/profiles", {"name": "old"})
+    etag = api.call("GetProfile", {"name": "default"}).etag
+    ids = [str(uuid.uuid4()) for _ in range(5)]
+    operations = send_writes(api, ids, etag)
+    rest.patch("/1.0/profiles/default", {"description": "second"})
+    rest.post("/1.0/profiles", {"name": "old", "description": "created again"})
+
+    assert send_writes(DetailedApi(leader), ids, etag) == operations
+    check_state(rest)
+    leader.kill()
+    assert send_writes(DetailedApi(followers[1]), ids, etag) == operations
+    check_state(rest)
+
+    assert api.failure("CreateProfile", {"name": "web"}, request_id=str(uuid.uuid4())).code == "ALREADY_EXISTS"
+    assert api.failure("CreateProfile", {"name": "new"}, request_id="7").code == "INVALID_ARGUMENT"
+    shared = str(uuid.uuid4())
+    assert api.failure("CreateProfile", {"name": "old"}, request_id=shared).code == "ALREADY_EXISTS"
+    rest.delete("/1.0/profiles/old")
+    with concurrent.futures.ThreadPoolExecutor(8) as pool:  # a refusal is not remembered; attempts may overlap
+        list(pool.map(lambda _: api.call("CreateProfile", {"name": "old"}, request_id=shared), range(8)))
+    assert rest.get("/1.0/profiles/old")["description"] == ""
+
+
+main()
