@@ -47,7 +47,7 @@ target_link_options(test_server_change PRIVATE "LINKER:--wrap=raft_node_propose"
 target_link_options(test_server_own_volumes PRIVATE
   "LINKER:--wrap=member_channel,--wrap=rpc_channel_unref,--wrap=rpc_unary,--wrap=host_folder_move")
 target_link_options(test_server_operation_load PRIVATE "LINKER:--wrap=daemon_read")
-target_link_options(test_server_remote_volumes PRIVATE "LINKER:--wrap=daemon_read")
+target_link_options(test_server_remote_volumes PRIVATE "LINKER:--wrap=daemon_read,--wrap=project_id,--wrap=volumes_attached")
 target_link_options(test_server_jobs PRIVATE
   "LINKER:--wrap=time_mono_ms,--wrap=time_deadline,--wrap=daemon_leads,--wrap=daemon_leader_id")
 target_link_options(test_server_rehearsal PRIVATE "LINKER:--wrap=daemon_read")

@@ -8,7 +8,9 @@ static const struct job_kind_info kinds[JOB_KINDS] = {
     [JOB_START] = {"start", "start", "starts the instance"},
     [JOB_STOP] = {"stop", "stop", "shuts the instance down, or saves its state"},
     [JOB_FORCE_STOP] = {"force-stop", "stop", "kills the instance", true},
-    [JOB_FORCE_STOP_EPHEMERAL] = {"force-stop-ephemeral", "stop", "kills an ephemeral instance, and deletes it", true},
+    [JOB_FORCE_STOP_EPHEMERAL] =
+        {"force-stop-ephemeral", "stop",
+         "kills and deletes an ephemeral instance; also any forced stop on a member before 0.4", true},
     [JOB_RESTART] = {"restart", "restart", "shuts the instance down, and starts it"},
     [JOB_FORCE_RESTART] = {"force-restart", "restart", "kills the instance, and starts it", true},
     [JOB_FREEZE] = {"freeze", "freeze", "pauses the instance"},
@@ -56,11 +58,12 @@ _Static_assert(JOB_KINDS < 64, "a set of kinds is one word");
 #define KIND(name) (UINT64_C(1) << JOB_##name)
 #define ANY UINT64_MAX
 
-#define FORCED (KIND(FORCE_STOP) | KIND(FORCE_STOP_EPHEMERAL) | KIND(FORCE_RESTART))
-#define STOPS (KIND(STOP) | KIND(FORCE_STOP) | KIND(FORCE_STOP_EPHEMERAL))
+#define FORCED_STOPS (KIND(FORCE_STOP) | KIND(FORCE_STOP_EPHEMERAL))
+#define STOPS (KIND(STOP) | FORCED_STOPS)
 #define RESTARTS (KIND(RESTART) | KIND(FORCE_RESTART))
-/* These only read the instance, and must cope with its crash anyway. */
-#define READERS (KIND(SNAPSHOT) | KIND(COPY) | KIND(SEND) | KIND(PUBLISH) | KIND(REPLICATE) | KIND(BACKUP))
+/* These only read the instance, and must cope with its crash anyway. A replica is not among them, because a torn one
+ * would replace the last good one. */
+#define READERS (KIND(SNAPSHOT) | KIND(COPY) | KIND(SEND) | KIND(PUBLISH) | KIND(BACKUP))
 #define MAY_START (KIND(START) | RESTARTS | KIND(RESTORE) | KIND(MIGRATE))
 #define KEEP_LOCATION                                                                                                  \
     (KIND(CREATE) | KIND(START) | STOPS | RESTARTS | KIND(FREEZE) | KIND(UNFREEZE) | KIND(SNAPSHOT) | KIND(INSPECT))
@@ -73,7 +76,8 @@ static const struct rule {
     enum job_relation relation;
     bool is_one_way; /* it applies only if `first` is requested while `second` is held */
 } rules[] = {
-    {FORCED, STOPS | KIND(INSPECT), JOB_COEXISTS, true},
+    {FORCED_STOPS | KIND(FORCE_RESTART), STOPS, JOB_COEXISTS, true},
+    {FORCED_STOPS, KIND(INSPECT), JOB_COEXISTS, true},
     {KIND(FORCE_STOP), KIND(RESTART) | READERS, JOB_COEXISTS, true},
     {KIND(INSPECT), KIND(INSPECT) | KIND(CHECK), JOB_COEXISTS},
     {KIND(VISIT), ANY & ~(KIND(MIGRATE) | KIND(SEND)), JOB_COEXISTS},

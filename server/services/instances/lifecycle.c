@@ -165,11 +165,21 @@ static int stop_and_tell(struct op *op, const struct change *change, const struc
     return status;
 }
 
+/* A member before version 0.4 would keep the stop waiting for a copy, and carry it out after the leader has given up. */
+static bool can_kill_beside_copies(const struct instance *instance)
+{
+    const struct view *view = view_get();
+    const Covey__Internal__V1__ViewMember *member = view_member_by_id(view, instance->member);
+    const bool can = member == NULL || member->api_extensions >= COVEY_API_0_4;
+    view_unref(view);
+    return can && !instance->ephemeral;
+}
+
 static enum job_kind job_kind_of(const struct change *change, const struct instance *instance)
 {
     const bool forced = !change->stateful && (change->force || change->timeout_s == 0);
     if (str_eq(change->action, "stop")) {
-        const enum job_kind kill = instance->ephemeral ? JOB_FORCE_STOP_EPHEMERAL : JOB_FORCE_STOP;
+        const enum job_kind kill = can_kill_beside_copies(instance) ? JOB_FORCE_STOP : JOB_FORCE_STOP_EPHEMERAL;
         return forced ? kill : JOB_STOP;
     }
     if (str_eq(change->action, "restart")) {

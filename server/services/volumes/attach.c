@@ -1,8 +1,10 @@
 /* See attach.h. */
 #include "attach.h"
 
+#include "devices.h"
 #include "files.h"
 #include "remote.h"
+#include "server/core/base/project.h"
 #include "server/services/pools/pools.h"
 #include "server/services/pools/remote.h"
 #include "server/services/pools/rules.h"
@@ -19,6 +21,8 @@ struct disk {
 
 struct attaching {
     struct arena *arena;
+    const char *project;
+    struct device_set devices;
     uint64_t member;
     enum job_wait wait;
     struct disk *disks;
@@ -42,12 +46,26 @@ static int refuse_changed(const struct disk *disk, struct error *err)
                          "The storage volume of device \"%s\" was changed meanwhile: try again", disk->device->device);
 }
 
+/* Only the name has an index. The whole table is searched for a volume that was renamed since `spec` was read. */
 static int read_ids(struct sql *sql, void *ud, struct error *err)
 {
     const struct attaching *in = ud;
+    int64_t project = 0;
+    if (project_id(sql, in->project, &project, err) != STATUS_OK) {
+        return (int)err->code;
+    }
     for (struct disk *disk = in->disks; disk < in->disks + in->count; disk++) {
-        if (sql_get_int(sql, &disk->id, err, "SELECT coalesce(max(id), 0) FROM storage_volumes WHERE volume = ?1", "s",
-                        disk->device->volume->id) != STATUS_OK) {
+        const struct device_set one = {.items = devices_find(&in->devices, disk->device->device), .count = 1};
+        size_t found = 0;
+        if (one.items != NULL &&
+            volumes_attached(sql, project, in->member, &one, in->arena, &disk->volume, &found, err) != STATUS_OK) {
+            return (int)err->code;
+        }
+        if (found > 0 && str_eq(disk->volume->volume, disk->device->volume->id)) {
+            disk->id = disk->volume->id;
+        } else if (sql_get_int(sql, &disk->id, err,
+                               "SELECT coalesce(max(id), 0) FROM storage_volumes WHERE volume = ?1", "s",
+                               disk->device->volume->id) != STATUS_OK) {
             return (int)err->code;
         }
         if (disk->id == 0) {
@@ -175,8 +193,10 @@ int volumes_attach_begin(const Covey__Internal__V1__InstanceSpec *spec, uint64_t
                          struct arena *arena, struct volume_attachment *out, struct error *err)
 {
     /* An automatic start is repeated, and must not keep a stop waiting meanwhile. */
-    struct attaching in = {
-        .arena = arena, .member = member, .wait = spec->automatic_start ? JOB_WAIT_NONE : JOB_WAIT_USER};
+    struct attaching in = {.arena = arena,
+                           .project = spec->project,
+                           .member = member,
+                           .wait = spec->automatic_start ? JOB_WAIT_NONE : JOB_WAIT_USER};
     for (size_t i = 0; i < spec->n_volumes; i++) {
         if (str_empty(spec->volumes[i]->busy)) { /* the host refuses the others */
             in.disks = arena_grow(arena, in.disks, in.count, sizeof *in.disks);
@@ -186,6 +206,7 @@ int volumes_attach_begin(const Covey__Internal__V1__InstanceSpec *spec, uint64_t
     if (in.count == 0) {
         return STATUS_OK;
     }
+    devices_from_map(&in.devices, spec->devices, spec->n_devices, arena);
     if (daemon_read(the_daemon, DB_LINEARIZABLE, read_ids, &in, NULL, err) != STATUS_OK ||
         claim_volumes(&in, within, &out->volumes, err) != STATUS_OK) {
         return (int)err->code;

@@ -171,6 +171,8 @@ static void the_table_protects_data(void **state)
     expect_exclusion(KINDS(WRITERS), KINDS(WRITERS, READERS, JOB_START, JOB_STOP, JOB_FORCE_STOP, JOB_RESTART,
                                            JOB_FORCE_RESTART, JOB_FORCE_STOP_EPHEMERAL, JOB_CHECK, JOB_INSPECT));
     expect_exclusion(KINDS(JOB_FORCE_STOP_EPHEMERAL), KINDS(READERS, JOB_RESTART));
+    expect_exclusion(KINDS(JOB_FORCE_STOP), KINDS(JOB_REPLICATE));
+    expect_exclusion(KINDS(JOB_INSPECT), KINDS(JOB_RESTART, JOB_FORCE_RESTART, JOB_START));
     expect_exclusion(KINDS(JOB_START), KINDS(JOB_STOP, JOB_FORCE_STOP));
     expect_exclusion(KINDS(JOB_VISIT), KINDS(JOB_MIGRATE, JOB_SEND));
     expect_exclusion(KINDS(JOB_READ_DATA), KINDS(JOB_UPDATE));

@@ -8,12 +8,11 @@
 
 #include "server/core/base/daemon.h"
 #include "server/services/volumes/attach.h"
-#include "storage/sql.h"
+#include "server/services/volumes/volumes.h"
 
 enum { VOLUME = 7 };
 
 struct daemon *the_daemon;
-static struct sql *sql;
 static int answers; /* reads that succeed before the database becomes unreachable */
 
 int __wrap_daemon_read(struct daemon *daemon, enum db_consistency consistency, db_read_fn fn, void *ud,
@@ -22,7 +21,26 @@ int __wrap_daemon_read(struct daemon *daemon, enum db_consistency consistency, d
 int __wrap_daemon_read(struct daemon *daemon, enum db_consistency consistency, db_read_fn fn, void *ud,
                        uint64_t *revision, struct error *err)
 {
-    return answers-- > 0 ? fn(sql, ud, err) : error_set(err, STATUS_UNAVAILABLE, "no leader");
+    return answers-- > 0 ? fn(NULL, ud, err) : error_set(err, STATUS_UNAVAILABLE, "no leader");
+}
+
+int __wrap_project_id(struct sql *sql, const char *name, int64_t *id, struct error *err);
+int __wrap_volumes_attached(struct sql *sql, int64_t project, uint64_t member, const struct device_set *devices,
+                            struct arena *arena, struct volume **out, size_t *count, struct error *err);
+
+int __wrap_project_id(struct sql *sql, const char *name, int64_t *id, struct error *err)
+{
+    *id = 1;
+    return STATUS_OK;
+}
+
+int __wrap_volumes_attached(struct sql *sql, int64_t project, uint64_t member, const struct device_set *devices,
+                            struct arena *arena, struct volume **out, size_t *count, struct error *err)
+{
+    static struct volume volume = {.id = VOLUME, .volume = "v"};
+    *out = &volume;
+    *count = 1;
+    return STATUS_OK;
 }
 
 /* Otherwise no other member could use the volume until this daemon restarts. */
@@ -31,7 +49,7 @@ static void nothing_is_held_after_a_failure(void **state)
     Covey__Internal__V1__PoolSpec pool = COVEY__INTERNAL__V1__POOL_SPEC__INIT;
     Covey__Internal__V1__VolumeSpec volume = COVEY__INTERNAL__V1__VOLUME_SPEC__INIT;
     Covey__Internal__V1__DeviceVolume device = COVEY__INTERNAL__V1__DEVICE_VOLUME__INIT, *list[] = {&device};
-    const Covey__Internal__V1__InstanceSpec spec = {.volumes = list, .n_volumes = 1};
+    Covey__Internal__V1__InstanceSpec spec = {.volumes = list, .n_volumes = 1};
     struct volume_attachment volumes = {0};
     struct arena arena;
     struct error err = ERROR_INIT;
@@ -40,6 +58,11 @@ static void nothing_is_held_after_a_failure(void **state)
     volume.id = "v";
     device.volume = &volume;
     arena_init(&arena);
+    struct device_set devices = {0};
+    device.device = "data";
+    settings_set(&devices_add(&devices, device.device, &arena)->options, "type", "disk", &arena);
+    spec.devices = devices_to_map(&devices, &covey__internal__v1__instance_spec__devices_entry__descriptor,
+                                  &spec.n_devices, &arena);
     answers = 1;
     assert_int_equal(volumes_attach_begin(&spec, 2, NULL, &arena, &volumes, &err), STATUS_UNAVAILABLE);
     assert_null(job_try(JOB_VOLUME_HAND_OVER, VOLUME));
@@ -52,14 +75,5 @@ static void nothing_is_held_after_a_failure(void **state)
 int main(void)
 {
     const struct CMUnitTest tests[] = {cmocka_unit_test(nothing_is_held_after_a_failure)};
-    struct error err = ERROR_INIT;
-    if (sql_open(":memory:", SQL_CREATE, &sql, &err) != STATUS_OK ||
-        sql_script(
-            sql, "CREATE TABLE storage_volumes (id INTEGER, volume TEXT); INSERT INTO storage_volumes VALUES (7, 'v')",
-            &err) != STATUS_OK) {
-        return 1;
-    }
-    const int failed = cmocka_run_group_tests(tests, NULL, NULL);
-    sql_close(sql);
-    return failed;
+    return cmocka_run_group_tests(tests, NULL, NULL);
 }

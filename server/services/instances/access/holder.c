@@ -46,12 +46,14 @@ static int locate_instance(struct rpc_call *call, const Covey__Internal__V1__Loc
     return STATUS_OK;
 }
 
-/* Members below this API level cannot serve such calls. */
-static bool serves_holder_calls(uint64_t member)
+/* Whether the member's version has the method, and serves it as a holder. */
+static bool serves_holder_call(uint64_t member, const ProtobufCMessage *request)
 {
+    const int level =
+        request->descriptor == &covey__v1__run_command_request__descriptor ? COVEY_API_0_4 : COVEY_API_HOLDER;
     const struct view *view = view_get();
     const Covey__Internal__V1__ViewMember *known = view_member_by_id(view, member);
-    bool takes = member == daemon_id(the_daemon) || known == NULL || known->api_extensions >= COVEY_API_HOLDER;
+    bool takes = member == daemon_id(the_daemon) || known == NULL || known->api_extensions >= level;
     view_unref(view);
     return takes;
 }
@@ -111,7 +113,7 @@ static int find_holder(struct rpc_call *call, const ProtobufCMessage *request, u
     }
     const uint64_t holder = location->answer->member;
     rpc_call_set_object(call, location);
-    *member = serves_holder_calls(holder) ? holder : 0;
+    *member = serves_holder_call(holder, request) ? holder : 0;
     return STATUS_OK;
 }
 

@@ -224,11 +224,17 @@ static int copy_volumes(struct transfer *transfer, const struct instance *instan
                         const Covey__V1__InstanceSource *source, struct error *err)
 {
     struct copy_source from;
-    if (copy_source_open(transfer, instance->project, source, instance->job, &from, err) != STATUS_OK) {
+    /* Only now, because the creation may first have waited for MAAS. */
+    struct job_request request = {.wait = JOB_WAIT_USER, .is_nested = true};
+    AUTO(job_end) struct job *job = NULL;
+    if (copy_source_add_claim(&request, JOB_COPY, instance->project, source, op_arena(transfer->op), err) !=
+            STATUS_OK ||
+        job_begin(&request, &job, err) != STATUS_OK ||
+        copy_source_open(transfer, instance->project, source, job, &from, err) != STATUS_OK) {
         return (int)err->code;
     }
     const int status = copy_while_locked(transfer, instance, &from, err);
-    job_release(instance->job, JOB_COPY);
+    job_end(&job);
     if (status != STATUS_OK) {
         return status;
     }
@@ -241,7 +247,6 @@ static int copy_volumes(struct transfer *transfer, const struct instance *instan
 }
 
 const struct instance_source source_copy = {.has_original = true,
-                                            .claims_original = true,
                                             .links_snapshots = true,
                                             .trigger = "copy",
                                             .resolve = resolve_copy,
