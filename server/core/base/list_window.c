@@ -92,6 +92,11 @@ bool list_window_take(struct list_window *window, struct list_key key)
     return true;
 }
 
+bool list_window_select(struct list_window *window, struct list_key key)
+{
+    return !list_window_is_page(window) || (list_window_contains(window, &key) && list_window_take(window, key));
+}
+
 bool list_window_matches(const struct list_window *window, const ProtobufCMessage *object)
 {
     return window == NULL || window->filter == NULL || filter_match_message(window->filter, object);

@@ -48,6 +48,8 @@ bool list_window_is_page(const struct list_window *window);
 const char *list_window_from(const struct list_window *window, struct list_key prefix);
 /* Counts the next row. Returns false if the window ends before this row. Keys must not descend, and are copied. */
 bool list_window_take(struct list_window *window, struct list_key key);
+/* For a handler that visits all rows in order, with their whole keys: counts the row if it is in the window. */
+bool list_window_select(struct list_window *window, struct list_key key);
 /* Applies the request's filter, for a response that does not hold its objects in a plain list. */
 bool list_window_matches(const struct list_window *window, const ProtobufCMessage *object);
 

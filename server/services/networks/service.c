@@ -223,7 +223,7 @@ static int list_managed(struct rpc_call *call, const Covey__V1__ListNetworksRequ
         read.names = arena_alloc(rpc_arena(call), ((*out)->n_networks + 1) * sizeof *read.names);
         for (size_t i = 0; i < (*out)->n_networks; i++) {
             const Covey__V1__Network *network = (*out)->networks[i];
-            if (list_window_take(window, LIST_KEY(network->project, network->name))) {
+            if (list_window_select(window, LIST_KEY(network->project, network->name))) {
                 read.names[read.n_names++] = network->name;
             }
         }

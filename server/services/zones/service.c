@@ -112,7 +112,7 @@ static int read_zones(struct sql *sql, void *ud, struct error *err)
     list->zones = (Zone **)arena_alloc(work->arena, (count + 1) * sizeof(void *));
     for (size_t i = 0; i < count; i++) {
         if (!rpc_sees(work->caller, rows[i].project) ||
-            !list_window_take(work->window, LIST_KEY(rows[i].project, rows[i].name))) {
+            !list_window_select(work->window, LIST_KEY(rows[i].project, rows[i].name))) {
             continue;
         }
         list->urls[list->n_urls++] =

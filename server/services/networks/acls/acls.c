@@ -83,7 +83,7 @@ static int read_acls(struct sql *sql, void *ud, struct error *err)
         project, work->name, (int64_t)work->all_projects);
     while (sql_next(s)) {
         if ((work->all_projects && !rpc_sees(work->caller, sql_text(s, 2))) ||
-            !list_window_take(work->window, LIST_KEY(sql_text(s, 2), sql_text(s, 0)))) {
+            !list_window_select(work->window, LIST_KEY(sql_text(s, 2), sql_text(s, 0)))) {
             continue;
         }
         Acl *acl = acl_read(sql_text(s, 0), sql_text(s, 1), work->arena, err);
