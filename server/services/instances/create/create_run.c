@@ -1,6 +1,5 @@
 /* The operation that creates an instance. Its source fills the volumes, and one write then sets PHASE_CREATED. After a
  * failure, volumes and row are removed. A new leader may repeat every step. */
-#include "copy_source.h"
 #include "create.h"
 #include "server/cluster/cluster.h"
 #include "server/model/oci_rules.h"
@@ -151,18 +150,6 @@ static int find_new_instance(struct op *op, const Covey__V1__CreateInstanceReque
     return status;
 }
 
-static int claim_instances(const struct instance *instance, const Covey__V1__InstanceSource *from, struct arena *arena,
-                           struct job **job, struct error *err)
-{
-    struct job_request request = {.wait = JOB_WAIT_USER};
-    job_request_add(&request, (struct job_claim){.kind = JOB_CREATE, .id = instance->id}, arena);
-    if (source_find(from)->claims_original &&
-        copy_source_add_claim(&request, JOB_COPY, instance->project, from, arena, err) != STATUS_OK) {
-        return (int)err->code;
-    }
-    return job_begin(&request, job, err);
-}
-
 static int create_stopped(struct op *op, const Covey__V1__CreateInstanceRequest *request, struct error *err)
 {
     const struct instance_source *source = source_find(request->source);
@@ -185,17 +172,11 @@ static int create_stopped(struct op *op, const Covey__V1__CreateInstanceRequest 
         return error_set(err, STATUS_ABORTED, "Failed creating instance");
     }
     AUTO(job_end) struct job *job = NULL;
-    if (claim_instances(instance, request->source, op_arena(op), &job, err) == STATUS_OK) {
-        instance->job = job;
-        return fill_locked(op, request->source, instance, spec, err);
+    if (job_begin_one(JOB_CREATE, instance->id, JOB_WAIT_USER, &job, err) != STATUS_OK) {
+        return (int)err->code;
     }
-    /* A busy original must not leave the new name taken. */
-    if (source->claims_original && !transfer_will_resume(err) &&
-        job_begin_one(JOB_CREATE, instance->id, JOB_WAIT_USER, &job, ERROR_IGNORED) == STATUS_OK) {
-        spec->operation = (char *)op_uuid(op);
-        remove_failed(op, instance, spec);
-    }
-    return (int)err->code;
+    instance->job = job;
+    return fill_locked(op, request->source, instance, spec, err);
 }
 
 static int start_locked(struct op *op, int64_t id, const Covey__V1__CreateInstanceRequest *request,

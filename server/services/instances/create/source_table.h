@@ -11,7 +11,6 @@ struct creation;
 /* Every function except `fill` may be NULL. */
 struct instance_source {
     bool has_original;    /* the settings are those of another instance, so protected keys are dropped, not refused */
-    bool claims_original; /* that instance is in this cluster, and `fill` reads it */
     bool links_snapshots; /* the member must be told the names of the snapshots afterwards */
     bool leaves_files;    /* a successful creation leaves something for copies_remove() */
     const char *trigger;  /* the templates that the first start applies, or NULL */
@@ -32,7 +31,7 @@ struct instance_source {
     /* The operation calls these. All must be repeatable. */
     /* For a source that is unknown until it has been downloaded: fetches it and only then inserts the instance. */
     int (*download)(struct op *op, const Covey__V1__CreateInstanceRequest *request, struct error *err);
-    /* Creates the root volume and the snapshots. The transfer has its destination, and the instance its job. */
+    /* Creates the root volume and the snapshots. The transfer has its destination, and the instance is claimed. */
     int (*fill)(struct transfer *transfer, const struct instance *instance, const Covey__V1__InstanceSource *source,
                 struct error *err);
     /* Writes further rows in the transaction that completes the instance `id`. */
