@@ -1,5 +1,6 @@
 /* Connections and unary calls. Any thread. Fails with the server's status and text, or UNAVAILABLE when it cannot be reached. */
 #include "client.h"
+#include "covey/v1/server.pb-c.h"
 #include "proto/rpc/backoff.h"
 #include "warnings.h"
 #include <errno.h>
@@ -247,7 +248,7 @@ json_t *client_json(const ProtobufCMessage *message, struct error *err)
     return json;
 }
 
-int client_call_message(struct covey_client *client, const struct method *method, const ProtobufCMessage *request, ProtobufCMessage **response,
+static int call_message(struct covey_client *client, const struct method *method, const ProtobufCMessage *request, ProtobufCMessage **response,
                         struct arena *arena, const struct covey_options *options, struct error *err)
 {
     if (method->client_streaming || method->server_streaming)
@@ -280,6 +281,39 @@ int client_call_message(struct covey_client *client, const struct method *method
     }
     free(authorization.value);
     return status;
+}
+
+static bool masks_a_key(const ProtobufCMessage *request)
+{
+    const ProtobufCFieldDescriptor *field = request ? protobuf_c_message_descriptor_get_field_by_name(request->descriptor, "update_mask") : NULL;
+    const Google__Protobuf__FieldMask *mask = field ? *(Google__Protobuf__FieldMask *const *)((const char *)request + field->offset) : NULL;
+    for (size_t i = 0; mask && i < mask->n_paths; i++)
+        if (strchr(mask->paths[i], '.'))
+            return true;
+    return false;
+}
+
+/* An older server would apply the whole map or nothing, and report success. */
+static int check_masks_keys(struct covey_client *client, struct arena *arena, struct error *err)
+{
+    Covey__V1__GetServerRequest request = COVEY__V1__GET_SERVER_REQUEST__INIT;
+    request.with_covey_version = true;
+    ProtobufCMessage *server = NULL;
+    if (call_message(client, registry_method_by_name("covey.v1.Server", "GetServer"), &request.base, &server, arena, NULL, err))
+        return (int)err->code;
+    const char *version = codec_get_string(server, "environment.covey_version"); /* empty in 0.1, and for untrusted clients */
+    if (strverscmp(version, "0.4") >= 0 || !str_eq(codec_get_string(server, "auth"), "trusted"))
+        return STATUS_OK;
+    error_because(err, CAUSE_UPGRADE_PENDING, STATUS_FAILED_PRECONDITION, "update_mask: single keys need version 0.4 on the server; name the whole field instead");
+    return error_field(err, "update_mask");
+}
+
+int client_call_message(struct covey_client *client, const struct method *method, const ProtobufCMessage *request, ProtobufCMessage **response,
+                        struct arena *arena, const struct covey_options *options, struct error *err)
+{
+    if (masks_a_key(request) && check_masks_keys(client, arena, err))
+        return (int)err->code;
+    return call_message(client, method, request, response, arena, options, err);
 }
 
 int client_call_options(struct covey_client *client, const char *name, json_t *request, json_t **response, char **etag,

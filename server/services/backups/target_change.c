@@ -411,6 +411,9 @@ int update_backup_target(struct rpc_call *call, const Covey__V1__UpdateBackupTar
         return (int)err->code;
     }
     if (store(call, &draft, &before, err) != STATUS_OK) {
+        if (err->cause == CAUSE_CONFLICT && !str_empty(request->if_match)) { /* a retry could not match */
+            err->cause = CAUSE_ETAG;
+        }
         return (int)err->code;
     }
     *response = draft.report;

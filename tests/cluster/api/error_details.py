@@ -31,7 +31,7 @@ FAILURES = [
     ("CreateInstance", EMPTY | {"name": "1st"}, BAD, "name"),
     ("CreateInstance", EMPTY | {"type": "jail"}, BAD, "type"),
     ("CreateInstance", EMPTY | {"source": {"type": "tape"}}, BAD, "source.type"),
-    ("CreateInstance", EMPTY | {"source": {"type": "image", "alias": "absent"}}, "IMAGE_NOT_FOUND", "source"),
+    ("CreateInstance", EMPTY | {"source": {"type": "image", "alias": "absent"}}, "IMAGE_NOT_FOUND", None),
     ("CreateInstance", EMPTY | {"project": "full"}, "PROJECT_LIMIT_REACHED", None),
     ("UpdateInstance", {"name": "c1", "profiles": ["absent"]}, "PROFILE_NOT_FOUND", "profiles"),
     ("UpdateInstanceState", {"name": "c1", "action": "kill"}, BAD, "action"),

@@ -158,6 +158,8 @@ def update_masks():
         check_object(api, noun, identity, field)
     check_devices(api, "Profile", "web")
     check_devices(DetailedApi(cluster.leader()), "Instance", "c1")
+    follower.covey("rpc", "Projects/UpdateProject", '{"name": "p"}', "--mask", "config.user.d")
+    assert "user.d" not in api.call("GetProject", {"name": "p"}).config
     check_metadata(api)
     check_backup_target(api, follower)
     for noun, identity, _ in OBJECTS:
