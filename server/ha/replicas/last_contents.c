@@ -67,6 +67,7 @@ struct keeping {
     const struct replica *replica; /* that is being examined */
     VolumeSpec *base;              /* its hidden snapshot on the instance's member, or NULL */
     VolumeSpec *copy;              /* NULL if the replica lacks the part */
+    bool follows_empty;            /* a newer replica is empty, so the last contents may have been kept from there */
     bool is_kept;                  /* by an earlier attempt */
 
     uint64_t from;
@@ -96,8 +97,8 @@ static int read_copies(struct sql *sql, void *ud, struct error *err)
     const struct replica *replica = in->replica;
     const struct replica_parts *parts = &in->all->volumes->parts;
     const struct replica_part *custom = replica_parts_find(parts, replica->member, in->part.of, 0);
-    const char *count =
-        arena_printf(in->arena, "SELECT count(*)%s AND creation_date = ?2", kept_snapshots(&in->part, in->arena));
+    const char *count = arena_printf(in->arena, "SELECT count(*)%s AND creation_date %s ?2",
+                                     kept_snapshots(&in->part, in->arena), in->follows_empty ? ">=" : "=");
     int64_t kept = 0;
     in->base = replica_source_spec(parts, in->live, in->part.of, replica->taken_ns, in->arena);
     in->copy = NULL;
@@ -244,7 +245,11 @@ static int keep_emptied(struct keeping *in, struct error *err)
     struct last_contents *all = in->all;
     for (size_t i = 0; i < all->replica_count; i++) {
         in->replica = &all->replicas[i];
-        if (in->replica->snapshot != 0 || replica_part_is_empty(in->replica, in->part.of)) {
+        if (in->replica->snapshot != 0) {
+            continue;
+        }
+        if (replica_part_is_empty(in->replica, in->part.of)) {
+            in->follows_empty = true;
             continue;
         }
         if (daemon_read(the_daemon, DB_LINEARIZABLE, read_copies, in, NULL, err) != STATUS_OK) {

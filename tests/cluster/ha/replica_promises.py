@@ -88,13 +88,17 @@ def emptied_volume_keeps_its_last_contents() -> None:
     assert not problems(first, "replica-emptied")
 
 
+def empty_root(home: Member, name: str) -> None:
+    home.run(["find", f"{home.dir}/containers/{name}/rootfs/", "!", "-type", "d", "-delete"])
+
+
 @test(300)
 def emptied_root_keeps_its_first_and_last_contents() -> None:
     first, _, home = start_cluster({})
     create(home, "db", count=1)
     settle(first)
     for turn in range(3):
-        home.run(["find", f"{home.dir}/containers/db/rootfs/", "!", "-type", "d", "-delete"])
+        empty_root(home, "db")
         first.covey("replica", "update", "db")
         assert "root disk has become empty" in problems(first, "replica-emptied")[0]
         first.covey("file", "push", "-", "db/order", stdin=f"turn {turn}")
@@ -108,6 +112,36 @@ def emptied_root_keeps_its_first_and_last_contents() -> None:
     assert read(first, "db") == "turn 1"
     first.covey("restore", "db", oldest)
     first.covey("start", "db")
+
+
+@test(300)
+def last_contents_survive_moves_and_stale_replicas() -> None:
+    first, second, home = cluster = start_cluster({"cluster.offline_threshold": "6"})
+    for name, count in (("single", 1), ("db", 2)):
+        create(home, name, "-c", "replica.schedule=@never", count=count)
+        first.covey("file", "push", "-", f"{name}/order", stdin="early")
+        first.covey("replica", "update", name)
+
+    holder, = replicas(first, "single")
+    empty_root(home, "single")
+    fails(first, "The root disk has become empty", "move", "single", "--target", holder)
+    first.covey("replica", "update", "single")
+    first.covey("move", "single", "--target", holder)
+    assert len(problems(first, "replica-emptied")) == 1
+
+    second.kill()
+    wait_until(lambda: first.members()[second.name]["status"] == "Offline", SECONDS, "an offline member")
+    first.covey("file", "push", "-", "db/order", stdin="late")
+    first.covey("replica", "update", "db", check=False)
+    empty_root(home, "db")
+    first.covey("replica", "update", "db", check=False)
+    second.start()
+    cluster.wait_online()
+    first.covey("replica", "update", "db")
+    for name, text in (("single", "early"), ("db", "late")):
+        snapshot, = first.rest.get(f"/1.0/instances/{name}/snapshots")
+        first.covey("restore", name, snapshot.rpartition("/")[2])
+        assert read(first, name) == text
 
 
 @test(300)

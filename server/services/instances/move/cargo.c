@@ -126,7 +126,7 @@ static int plan_follower(struct sql *sql, struct cargo *cargo, struct follower *
     if (moved.remote) {
         transfer_keep_snapshots(transfer);
     }
-    replica_swap_plan_volume(&cargo->swap, moved.id, transfer);
+    replica_swap_plan_volume(&cargo->swap, &moved, transfer);
     return transfer_record(sql, transfer, err);
 }
 

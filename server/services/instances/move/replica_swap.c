@@ -13,14 +13,17 @@ enum { RELEASE_MS = 5000 }; /* the instance is stopped meanwhile */
 struct swapped_volume {
     int64_t row; /* of a custom volume; 0 for the root */
     const struct transfer *transfer;
+    bool keeps_contents;
 };
 
 /* ---- planning ---- */
 
-static void add_volume(struct replica_swap *swap, int64_t row, struct transfer *transfer, const char *replica)
+static void add_volume(struct replica_swap *swap, int64_t row, const struct settings *config, struct transfer *transfer,
+                       const char *replica)
 {
     swap->volumes = arena_grow(op_arena(transfer->op), swap->volumes, swap->count, sizeof *swap->volumes);
-    swap->volumes[swap->count++] = (struct swapped_volume){row, transfer};
+    swap->volumes[swap->count++] =
+        (struct swapped_volume){row, transfer, config_flag(config, KEEP_LAST_CONTENTS_KEY, true) != 0};
     transfer->replica = replica != NULL ? replica_volume(transfer, replica) : NULL;
     transfer->compare = !swap->exact;
 }
@@ -42,6 +45,22 @@ static const struct replica *find_replica(const struct replica *rows, size_t cou
     return NULL;
 }
 
+static int find_other_replica(struct sql *sql, struct replica_swap *swap, const struct transfer *root,
+                              struct error *err)
+{
+    struct replica *rows = NULL;
+    size_t count = 0;
+    const int status = replicas_load(sql, &(struct replica_filter){.instance = swap->instance}, op_arena(root->op),
+                                     &rows, &count, err);
+    swap->is_only_replica = true;
+    for (size_t i = 0; i < count; i++) {
+        if (rows[i].snapshot == 0 && rows[i].member != root->member && rows[i].state != REPLICA_DAMAGED) {
+            swap->is_only_replica = false;
+        }
+    }
+    return status;
+}
+
 int replica_swap_plan_root(struct sql *sql, struct replica_swap *swap, const struct instance *now,
                            struct transfer *root, struct error *err)
 {
@@ -60,11 +79,13 @@ int replica_swap_plan_root(struct sql *sql, struct replica_swap *swap, const str
         return STATUS_OK;
     }
     if (replica_is_exact(sql, replica, &swap->exact, err) != STATUS_OK ||
+        find_other_replica(sql, swap, root, err) != STATUS_OK ||
         replica_parts_load(sql, now->id, arena, &swap->parts, err) != STATUS_OK) {
         return (int)err->code;
     }
     swap->exact = swap->exact && !replica_predates_evidence(replica);
-    add_volume(swap, 0, root, replica->volume);
+    swap->empty_parts = replica->empty_parts;
+    add_volume(swap, 0, &now->expanded.config, root, replica->volume);
     for (size_t i = 0; i < root->snapshot_count && swap->exact; i++) {
         const struct replica *copy = find_replica(rows, count, now->pool_id, root->snapshots[i].row);
         if (copy != NULL) {
@@ -74,13 +95,14 @@ int replica_swap_plan_root(struct sql *sql, struct replica_swap *swap, const str
     return STATUS_OK;
 }
 
-void replica_swap_plan_volume(struct replica_swap *swap, int64_t row, struct transfer *transfer)
+void replica_swap_plan_volume(struct replica_swap *swap, const struct volume *volume, struct transfer *transfer)
 {
+    const int64_t row = volume->id;
     if (swap->count == 0) {
         return;
     }
     const struct replica_part *replica = replica_parts_find(&swap->parts, transfer->member, row, 0);
-    add_volume(swap, row, transfer, replica != NULL ? replica->volume : NULL);
+    add_volume(swap, row, &volume->config, transfer, replica != NULL ? replica->volume : NULL);
     for (size_t i = 0; i < transfer->snapshot_count && swap->exact; i++) {
         const struct replica_part *copy =
             replica_parts_find(&swap->parts, transfer->member, row, transfer->snapshots[i].row);
@@ -171,12 +193,31 @@ int replica_check_source(struct op *op, uint64_t member, const Covey__Internal__
                      why.text);
 }
 
-static bool is_replica_empty(const struct transfer *root)
+static bool is_empty(const struct transfer *transfer, uint64_t member, const Covey__Internal__V1__VolumeSpec *volume)
 {
     Covey__Internal__V1__VolumeContents *answer = NULL;
-    const struct agent_route route = to_agent_until_cancelled(root->op, root->member, TRANSFER_MS);
-    return replica_agent_examine_contents(route, root->replica, &answer, ERROR_IGNORED) == STATUS_OK &&
+    const struct agent_route route = to_agent_until_cancelled(transfer->op, member, TRANSFER_MS);
+    return replica_agent_examine_contents(route, volume, &answer, ERROR_IGNORED) == STATUS_OK &&
            answer->contents == CONTENTS_EMPTY;
+}
+
+static bool is_replica_empty(const struct transfer *transfer)
+{
+    return is_empty(transfer, transfer->member, transfer->replica);
+}
+
+/* Only an update saves the last contents of an emptied volume, and it takes them from a replica. */
+static int check_last_contents(const struct swapped_volume *volume, struct error *err)
+{
+    const struct transfer *transfer = volume->transfer;
+    if (!volume->keeps_contents || transfer->replica == NULL ||
+        !is_empty(transfer, transfer->from, transfer->volume.source) || is_replica_empty(transfer)) {
+        return STATUS_OK;
+    }
+    return error_set(err, STATUS_FAILED_PRECONDITION,
+                     "%s has become empty, and the move would replace the only replica with its last contents. Run "
+                     "\"covey replica update\" first, which saves them as a snapshot",
+                     volume->row == 0 ? "The root disk" : transfer->subject);
 }
 
 /* A move keeps no last contents, so a root without any entry may replace only a replica that is empty too. */
@@ -199,6 +240,9 @@ int replica_swap_check_snapshots(const struct replica_swap *swap, struct error *
     }
     for (size_t i = 0; i < swap->count; i++) {
         const struct transfer *transfer = swap->volumes[i].transfer;
+        if (swap->is_only_replica && check_last_contents(&swap->volumes[i], err) != STATUS_OK) {
+            return (int)err->code;
+        }
         for (size_t k = 0; k < transfer->snapshot_count; k++) {
             struct transfer_part *snapshot = &transfer->snapshots[k];
             if (!snapshot->recorded && check_snapshot(transfer, snapshot, err) != STATUS_OK) {
@@ -280,7 +324,7 @@ int replica_swap_switch(struct sql *sql, const struct replica_swap *swap, struct
         return STATUS_OK;
     }
     const struct transfer *root = swap->volumes[0].transfer;
-    struct replica kept = {.instance = swap->instance, .member = root->from};
+    struct replica kept = {.instance = swap->instance, .member = root->from, .empty_parts = swap->empty_parts};
     const int64_t now_ns = time_unix_ns();
     /* An earlier version may have left a replica beside the instance. */
     if (replicas_drop(sql, &(struct replica_filter){.instance = swap->instance, .member = root->from}, err) !=

@@ -9,10 +9,14 @@
 #include "server/services/transfer/transfer.h"
 #include "server/services/volumes/replica_parts.h"
 
+struct volume;
+
 struct replica_swap { /* starts zeroed; its memory belongs to the operation's arena */
     int64_t instance;
-    int64_t rest_mark; /* before the copy */
-    bool exact;        /* see replica_exact.h */
+    int64_t rest_mark;       /* before the copy */
+    bool exact;              /* see replica_exact.h */
+    bool is_only_replica;    /* no other member could supply the last contents of an emptied volume */
+    const char *empty_parts; /* of the replica */
     struct replica_parts parts;
     struct swapped_volume *volumes; /* the root first */
     size_t count;                   /* 0 if the move does not start from a replica */
@@ -21,8 +25,9 @@ struct replica_swap { /* starts zeroed; its memory belongs to the operation's ar
 /* Inside the first write, before each transfer is recorded: the root, and then each custom volume with its row. */
 int replica_swap_plan_root(struct sql *sql, struct replica_swap *swap, const struct instance *now,
                            struct transfer *root, struct error *err);
-void replica_swap_plan_volume(struct replica_swap *swap, int64_t row, struct transfer *transfer);
-/* Before the first pass: a snapshot whose copy differs is sent instead of taken over. Blocks. */
+void replica_swap_plan_volume(struct replica_swap *swap, const struct volume *volume, struct transfer *transfer);
+/* Before the first pass: a snapshot whose copy differs is sent instead of taken over. Fails if the move would replace
+ * the last contents of a volume. Blocks. */
 int replica_swap_check_snapshots(const struct replica_swap *swap, struct error *err);
 /* After the last pass: makes the source forget the instance, as the removal of its root would. Blocks. */
 void replica_swap_release_source(const struct replica_swap *swap);
