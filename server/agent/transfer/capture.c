@@ -461,10 +461,13 @@ int capture__begin(struct capture *capture, struct error *err)
     capture->quiesce = (struct quiesce){.consistency = ""};
     capture->writers = (struct writers){.host = capture->host, .call = capture->call};
     arena_init(&capture->arena);
+    /* Each snapshot is atomic, but another instance could write to both volumes between the two. */
+    const bool has_several_volumes = capture->count > (volume__is_root(first->spec) ? 2U : 1U);
     for (size_t i = 0; i < capture->count; i++) {
         const struct capture_part *part = &capture->parts[i];
         if (volume__check_files(part->source, err) != STATUS_OK ||
-            (!is_atomic(part) && writers__watch(&capture->writers, part->source, err) != STATUS_OK)) {
+            ((has_several_volumes || !is_atomic(part)) &&
+             writers__watch(&capture->writers, part->source, err) != STATUS_OK)) {
             return (int)err->code;
         }
     }

@@ -3,6 +3,7 @@ import os
 import pathlib
 import subprocess
 import tarfile
+import time
 from typing import Any
 
 import harness
@@ -105,6 +106,27 @@ def copies_pause_all_writers() -> None:
             server.covey("storage", "volume", "file", "pull", "default", f"{name}/{file}", str(top / "pulled"))
             assert_whole((top / "pulled").read_bytes())
     assert not frozen(server)
+
+
+@test(240)
+def snapshots_of_shared_volumes_show_one_instant() -> None:
+    """Each snapshot on btrfs is atomic, but b must not write between the two."""
+    server = start_server()
+    server.covey("storage", "create", "fast", "btrfs", "size=300MiB")
+    for volume in ("data", "log"):
+        server.covey("storage", "volume", "create", "fast", volume)
+    for name in ("a", "b"):
+        server.covey("launch", "busybox", name, "--storage", "fast")
+        for volume in ("data", "log"):
+            server.covey("storage", "volume", "attach", "fast", volume, name, f"/{volume}")
+    server.covey("exec", "b", "--", "sh", "-c", WRITER, "b")
+    with waiting_at(server, "writers:paused", lambda: server.rest.post(
+            "/1.0/instances/a/backups", {"target": {"name": "off"}}, wait=False)) as operation:
+        before = first_page(server, "b")
+        time.sleep(0.5)
+        assert first_page(server, "b") == before
+    assert "consistency" not in wait_for(server, operation)["metadata"]
+    wait_until(lambda: first_page(server, "b") != before, 60, "a write of the other instance")
 
 
 @test(240)
