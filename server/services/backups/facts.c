@@ -4,17 +4,32 @@
 #include "listing.h"
 #include "rehearse.h"
 #include "retention.h"
+#include "server/services/volumes/volumes.h"
 
 struct rehearsed {
-    const struct instance *instance;
+    const struct backup_owner *owner;
     struct arena *arena;
     bool holds;
 };
 
+/* A volume is rehearsed with each instance that attaches it. */
 static int read_rehearsed(struct sql *sql, void *ud, struct error *err)
 {
     struct rehearsed *in = ud;
-    return backup_rehearsal_holds(sql, in->instance, in->arena, &in->holds, err);
+    struct volume_user *users = NULL;
+    size_t count = 0;
+    if (in->owner->instance != NULL) {
+        return backup_rehearsal_holds(sql, in->owner->instance, in->arena, &in->holds, err);
+    }
+    const int status = volume_users(sql, in->owner->volume, in->arena, &users, &count, err);
+    for (size_t i = 0; i < count && status == STATUS_OK && !in->holds; i++) {
+        struct instance *user = NULL;
+        if (users[i].instance != 0 && (instance_load_id(sql, users[i].instance, in->arena, &user, err) != STATUS_OK ||
+                                       backup_rehearsal_holds(sql, user, in->arena, &in->holds, err) != STATUS_OK)) {
+            return (int)err->code;
+        }
+    }
+    return status;
 }
 
 /* An ISO never changes, so it shows every instant. */
@@ -34,7 +49,7 @@ static int64_t count_other_volumes(const struct backup_set *set)
 int facts_begin(const struct bucket *bucket, struct backup_set *set, struct arena *arena, struct error *err)
 {
     struct backup_part *last = &set->parts[set->count - 1];
-    struct rehearsed rehearsed = {.instance = last->owner.instance, .arena = arena};
+    struct rehearsed rehearsed = {.owner = &last->owner, .arena = arena};
     struct backup_facts common = {0};
     if (marks_choose_order(bucket, last->name.created_ms, arena, &common, err) != STATUS_OK) {
         return (int)err->code;
@@ -42,14 +57,13 @@ int facts_begin(const struct bucket *bucket, struct backup_set *set, struct aren
     for (size_t i = 0; i < set->count; i++) {
         set->parts[i].facts = common;
     }
-    if (last->owner.instance == NULL) {
-        return STATUS_OK;
-    }
     if (daemon_read(the_daemon, DB_LOCAL, read_rehearsed, &rehearsed, NULL, err) != STATUS_OK) {
         return (int)err->code;
     }
-    last->facts.volumes = (int64_t)set->count - 1;
-    last->facts.other_volumes = count_other_volumes(set);
+    if (last->owner.instance != NULL) {
+        last->facts.volumes = (int64_t)set->count - 1;
+        last->facts.other_volumes = count_other_volumes(set);
+    }
     last->facts.holds_rehearsed = rehearsed.holds;
     return STATUS_OK;
 }

@@ -98,8 +98,12 @@ static void mark_backup(const struct rehearsal_run *run, bool passed)
     if (run->key == NULL) {
         return;
     }
-    if (bucket_of_target(run->request->backup_target, arena, &bucket, &err) != STATUS_OK ||
-        marks_store_rehearsal(&bucket, run->key, passed, arena, &err) != STATUS_OK) {
+    int status = bucket_of_target(run->request->backup_target, arena, &bucket, &err);
+    for (size_t i = 0; i <= run->volume_key_count && status == STATUS_OK; i++) {
+        const char *key = i < run->volume_key_count ? run->volume_keys[i] : run->key;
+        status = marks_store_rehearsal(&bucket, key, passed, arena, &err);
+    }
+    if (status != STATUS_OK) {
         log_warn("backups.rehearsal", "key=%s error=\"%s\"", run->key, err.text);
         op_warn(run->op, "Lists and retention do not know the result of this rehearsal: %s.", err.text);
     }

@@ -165,6 +165,19 @@ static int read_completeness(struct sql *sql, void *ud, struct error *err)
 
 /* ---- the recovery ---- */
 
+/* A volume with its own schedule has its own retention, which must know the result too. */
+static void list_volume_keys(struct rehearsal_run *run, const Plan *plan, const struct stored_name *chosen)
+{
+    struct arena *arena = op_arena(run->op);
+    run->volume_keys = arena_alloc(arena, plan->n_objects * sizeof *run->volume_keys);
+    for (size_t i = 1; i < plan->n_objects; i++) {
+        struct stored_name name;
+        if (stored_parse(plan->objects[i]->key, arena, &name) && name.created_ms != chosen->created_ms) {
+            run->volume_keys[run->volume_key_count++] = plan->objects[i]->key;
+        }
+    }
+}
+
 int rehearse__restore(struct rehearsal_run *run, struct error *err)
 {
     Recovery request = COVEY__V1__RECOVER_BACKUP_REQUEST__INIT;
@@ -190,6 +203,7 @@ int rehearse__restore(struct rehearsal_run *run, struct error *err)
     struct stored_name chosen = {0};
     run->source_id = stored_parse(plan->objects[0]->key, op_arena(run->op), &chosen) ? chosen.id : 0;
     list_pools(run, plan);
+    list_volume_keys(run, plan, &chosen);
     run->has_begun = true;
     run->key = plan->objects[0]->key;
     request.key = plan->objects[0]->key;

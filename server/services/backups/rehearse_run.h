@@ -19,7 +19,9 @@ struct rehearsal_run {
     const char *source_project; /* of the original */
     const char *project;        /* the temporary one, in which the copy has the original's name */
     int64_t project_id, attempt;
-    const char *key;   /* of the chosen backup, once its restore has begun */
+    const char *key;          /* of the chosen backup, once its restore has begun */
+    const char **volume_keys; /* of the restored volumes that are not in its set */
+    size_t volume_key_count;
     int64_t source_id; /* of the instance in the chosen backup */
     uint64_t member;   /* 0 until it is chosen */
     const char **pools;

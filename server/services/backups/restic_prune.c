@@ -158,6 +158,11 @@ int restic_prune_repository(struct maintenance *in, struct error *err)
     if (state->source == STATE_UNREADABLE) { /* storing the time would discard the verdicts */
         return error_set(err, STATUS_FAILED_PRECONDITION, "%s", state->obstacle);
     }
+    if (state->source == STATE_DAMAGED) { /* the same; and the next verification must read all data */
+        return error_set(err, STATUS_FAILED_PRECONDITION,
+                         "The results of the last verification are damaged; run \"covey backup verify %s\"",
+                         in->bucket.name);
+    }
     state->done_ms[TASK_PRUNE] = time_unix_ns() / 1000000;
     return group_store_state(&in->bucket, in->current, err);
 }

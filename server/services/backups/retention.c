@@ -260,12 +260,16 @@ static struct backup_catalog build_of_rows(const struct backup *rows, size_t cou
 {
     struct stored *backups = arena_alloc(arena, (count + 1) * sizeof *backups);
     bool had_contents = false;
+    int64_t last_empty = 0;
     for (size_t i = 0; i < count; i++) {
+        last_empty = rows[i].contents == CONTENTS_EMPTY && rows[i].id > last_empty ? rows[i].id : last_empty;
         had_contents = had_contents || rows[i].contents == CONTENTS_PRESENT;
     }
     for (size_t i = 0; i < count; i++) {
         const struct backup *row = &rows[i];
         const bool empty = row->contents == CONTENTS_EMPTY;
+        /* A backup that expires must not be the only one that is held for its contents. */
+        const bool is_passing = !empty && row->expires_ns > 0 && row->id < last_empty;
         backups[i] = (struct stored){.key = row->name,
                                      .name = {.cluster = "",
                                               .kind = row->volume != 0 ? STORED_VOLUME : STORED_INSTANCE,
@@ -278,7 +282,7 @@ static struct backup_catalog build_of_rows(const struct backup *rows, size_t cou
                                                .empty = empty,
                                                .emptied = empty && had_contents,
                                                .is_spool = !keeps_contents,
-                                               .unmeasured = row->contents == CONTENTS_UNKNOWN}};
+                                               .unmeasured = row->contents == CONTENTS_UNKNOWN || is_passing}};
     }
     return catalog_build(backups, count, time_unix_ns() / NS_PER_MS, arena);
 }

@@ -94,6 +94,7 @@ def retention_keeps_the_last_contents() -> None:
     create_web(member)
     filled = nightly(member)
     member.rest.post(f"{DATA}/backups", {"name": "filled", "scheduled": True})
+    member.rest.post(f"{DATA}/backups", {"name": "expiring", "expires_at": "2099-01-01T00:00:00Z"})
     member.covey("storage", "volume", "file", "delete", "default", "data/note")
     for number in range(2):
         last = nightly(member)
@@ -103,7 +104,8 @@ def retention_keeps_the_last_contents() -> None:
         (filled, "last-contents", False), (last, "", True)]
     assert "volume default/data is empty" in plan_of(member)[1]
     assert [(one["name"], one.get("hold")) for one in member.rest.get(f"{DATA}/backups?recursion=1")] == [
-        ("filled", "last-contents"), ("empty1", None)]
+        ("filled", "last-contents"), ("expiring", "last-contents"), ("empty1", None)]
+    member.rest.delete(f"{DATA}/backups/expiring")
 
     member.covey("storage", "volume", "set", "default", "data", "protection.keep_last_contents=false")
     last = nightly(member)
@@ -135,6 +137,25 @@ def retention_keeps_the_last_rehearsed_backup() -> None:
     member.covey("backup", "rehearse", "off", "web", "--timeout", "60")
     last = nightly(member)
     assert keys_of(member, "web") == [last]
+
+
+@test(240)
+def retention_keeps_the_rehearsed_backup_of_a_volume() -> None:
+    """The volume has its own schedule, so it is in no set."""
+    member = start()
+    create_web(member, "backups.rehearsal.command=grep -q orders /data/note", "backups.rehearsal.timeout=2")
+    member.covey("storage", "volume", "set", "default", "data", "backups.target=off", "backups.schedule=0 1 29 2 *",
+                 "backups.keep=1")
+    good = back_up(member, DATA, scheduled=True)
+    nightly(member)
+    member.covey("backup", "rehearse", "off", "web", "--timeout", "60")
+    write_volume(member, "broken")
+    bad = back_up(member, DATA)
+    nightly(member)
+    assert member.covey("backup", "rehearse", "off", "web", check=False).returncode == 1
+    member.rest.delete(f"{TARGET}/backups?key={bad}")
+    last = back_up(member, DATA, scheduled=True)
+    assert [(one["key"], one["hold"]) for one in listed(member, "data")] == [(good, "last-rehearsed"), (last, "")]
 
 
 @test(180)

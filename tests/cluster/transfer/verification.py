@@ -129,6 +129,20 @@ def store_state_of_0_3(member: Member, damaged: str) -> None:
                    stdout=subprocess.DEVNULL)
 
 
+@test(300)
+def prune_keeps_a_damaged_state() -> None:
+    """The state may have named damaged backups, so only a verification may replace it."""
+    use_restic()
+    member, _ = start(directory_config())
+    back_up(member, VOLUME)
+    assert verify(member)["err"] == ""
+    state, = files_in(pathlib.Path(member.test.dir, "backups/restic/state"))
+    spoil(state)
+    assert "covey backup verify off" in member.covey("backup", "prune", "off", check=False).stderr
+    assert verify(member)["err"] == ""
+    member.covey("backup", "prune", "off")
+
+
 @test(600)
 def restic_verification_rebuilds_a_lost_index() -> None:
     """After a read error, version 0.3 has emptied the index and called the backups damaged."""
