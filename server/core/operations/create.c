@@ -18,6 +18,8 @@ struct create {
     const struct op_spec *spec;
     struct op *op;
     char *requestor;
+    const char *request_key; /* may be NULL */
+    bool has_keys;           /* the table has a column for it */
     bool inserted; /* by a transaction that need not have been committed */
 };
 
@@ -32,6 +34,30 @@ static void tell_created(const struct create *in)
     arena_clear(&arena);
 }
 
+/* Tokens have none, because their answer is a secret and they live for long. */
+static const char *request_key_of(struct rpc_call *call, const struct op_spec *spec)
+{
+    if (spec->kind->class == OP_TOKEN || str_empty(rpc_request_id(call))) {
+        return NULL;
+    }
+    return arena_printf(rpc_arena(call), "%s/%.16s", rpc_request_id(call), rpc_caller(call)->username);
+}
+
+#define INSERT_OPERATION(column, value) \
+    "INSERT INTO operations (uuid, node_id, project_id, type, class, status, created_at, updated_at, resources, metadata, may_cancel, requestor, request" column ")" \
+    " VALUES (?1, ?2, (SELECT id FROM projects WHERE name = ?3), ?4, ?5, ?6, ?7, ?7, ?8, ?9, ?10, ?11, ?12" value ")"
+
+static int insert_values(struct sql *sql, const struct create *in, const char *project, struct error *err)
+{
+    const struct op *op = in->op;
+    const struct op_spec *spec = in->spec;
+    /* The types say how many arguments are read. */
+    return sql_exec(sql, err, in->has_keys ? INSERT_OPERATION(", request_key", ", ?13") : INSERT_OPERATION("", ""), in->has_keys ? "sisiiiissisbs" : "sisiiiissisb",
+        op->uuid, (int64_t)op->member, project, (int64_t)op->kind->type, (int64_t)op->kind->class, (int64_t)OP_RUNNING, op->created_ns,
+        spec->resources_json != NULL ? spec->resources_json : "", spec->metadata_json != NULL ? spec->metadata_json : "", (int64_t)op->kind->may_cancel, in->requestor,
+        op->request != NULL ? op->request : (const uint8_t *)"", op->request_len, in->request_key);
+}
+
 static int insert_prepared(struct sql *sql, void *ud, struct buf *result, struct error *err)
 {
     struct create *in = ud;
@@ -42,12 +68,7 @@ static int insert_prepared(struct sql *sql, void *ud, struct buf *result, struct
         return err->code;
     }
     const struct op_spec *spec = in->spec;
-    int status = sql_exec(sql, err,
-        "INSERT INTO operations (uuid, node_id, project_id, type, class, status, created_at, updated_at, resources, metadata, may_cancel, requestor, request)"
-        " VALUES (?1, ?2, (SELECT id FROM projects WHERE name = ?3), ?4, ?5, ?6, ?7, ?7, ?8, ?9, ?10, ?11, ?12)",
-        "sisiiiissisb", op->uuid, (int64_t)op->member, name, (int64_t)op->kind->type, (int64_t)op->kind->class, (int64_t)OP_RUNNING, op->created_ns,
-        spec->resources_json != NULL ? spec->resources_json : "", spec->metadata_json != NULL ? spec->metadata_json : "", (int64_t)op->kind->may_cancel, in->requestor,
-        op->request != NULL ? op->request : (const uint8_t *)"", op->request_len);
+    int status = insert_values(sql, in, name, err);
     const char *resources = spec->resources_json;
     if (status == STATUS_OK && spec->prepare != NULL) {
         status = spec->prepare(sql, spec->ud, op->uuid, err);
@@ -68,6 +89,10 @@ static int insert_prepared(struct sql *sql, void *ud, struct buf *result, struct
 static int insert_row(struct sql *sql, void *ud, struct buf *result, struct error *err)
 {
     struct create *in = ud;
+    const int status = op__find_by_request(sql, in->request_key, result, &in->has_keys, err);
+    if (status != STATUS_OK || result->len > 0) {
+        return status;
+    }
     return review_write(sql, &(struct reviewed_write){op__review(in->op), insert_prepared, in}, result, err);
 }
 
@@ -251,7 +276,7 @@ int op_create(struct rpc_call *call, const struct op_spec *spec, Covey__V1__Oper
         return err->code;
     }
     struct op *op = make(call, spec);
-    struct create create = {.spec = spec, .op = op, .requestor = op__requestor_text(op)};
+    struct create create = {.spec = spec, .op = op, .requestor = op__requestor_text(op), .request_key = request_key_of(call, spec)};
     struct buf uuid = {0};
     int status = daemon_write_call(call, "op", insert_row, &create, &uuid, NULL, err);
     free(create.requestor);
@@ -294,22 +319,25 @@ int op_start(struct rpc_call *call, const struct op_spec *spec, op_answer_fn ans
     struct op *op = make(call, spec);
     char *requestor = op__requestor_text(op);
     const struct start in = {
-        .create = {.spec = arena_memdup(arena, spec, sizeof *spec), .op = op, .requestor = arena_strdup(arena, requestor)}, .op = op, .answer = answer};
+        .create = {.spec = arena_memdup(arena, spec, sizeof *spec), .op = op, .requestor = arena_strdup(arena, requestor), .request_key = request_key_of(call, spec)},
+        .op = op, .answer = answer};
     free(requestor);
     return change_start(call, &creation, &in, sizeof in, err);
 }
 
-/* Runs only when no operation was made for this request. */
+/* Runs only when the database does not remember the request, whose key is `ud`. */
 static int not_seen(struct sql *sql, void *ud, struct buf *result, struct error *err)
 {
-    return STATUS_NOT_FOUND;
+    bool has_keys = false;
+    const int status = op__find_by_request(sql, ud, result, &has_keys, err);
+    return status == STATUS_OK && result->len == 0 ? STATUS_NOT_FOUND : status;
 }
 
 int op_create_checked(struct rpc_call *call, const struct op_spec *spec, int checks, Covey__V1__Operation **out, struct error *err)
 {
     if (checks != STATUS_OK) {
         struct error lookup = ERROR_INIT;
-        const int status = daemon_write_call(call, "op", not_seen, NULL, NULL, NULL, &lookup);
+        const int status = daemon_write_call(call, "op", not_seen, (void *)(uintptr_t)request_key_of(call, spec), NULL, NULL, &lookup);
         if (status == STATUS_NOT_FOUND || (status != STATUS_OK && err->not_leader)) {
             return checks;
         }

@@ -11,7 +11,7 @@ enum {
     SCHEMA_STEP = 47, /* storage/schema/047_operation_history.sql */
     HISTORY_KEEP_S = 3600,
     HISTORY_BYTES_MAX = 16 << 20, /* every snapshot of the database contains the history */
-    ROW_OVERHEAD_BYTES = 128,     /* the other columns and the index */
+    ROW_OVERHEAD_BYTES = 256,     /* the other columns and the indexes */
     OPERATION_BYTES_MAX = 256 << 10,
     EXPIRED_PER_WRITE_MAX = 16, /* keeps the first write after a quiet hour small */
 };
@@ -89,9 +89,10 @@ int op__history_add(struct sql *sql, const Covey__V1__Operation *operation, bool
     arena_init(&arena);
     const ProtobufCBinaryData packed = pack_operation(operation, &arena);
     if (sql_exec(sql, err,
-                 "INSERT INTO operations_history (position, uuid, project_id, ended_at, operation)"
+                 "INSERT INTO operations_history (position, uuid, project_id, ended_at, operation, request_key)"
                  " VALUES ((SELECT coalesce(max(position), 0) FROM operations_history) + ?1, ?2,"
-                 " (SELECT project_id FROM operations WHERE uuid = ?2), ?3, ?4) ON CONFLICT (uuid) DO NOTHING",
+                 " (SELECT project_id FROM operations WHERE uuid = ?2), ?3, ?4,"
+                 " (SELECT request_key FROM operations WHERE uuid = ?2)) ON CONFLICT (uuid) DO NOTHING",
                  "isib", (int64_t)(packed.len + ROW_OVERHEAD_BYTES), operation->id, time_unix_ns(), packed.data,
                  packed.len) != STATUS_OK) {
         return (int)err->code;
@@ -157,4 +158,20 @@ void op__history_load_error(struct sql *sql, struct op *op)
         lookup.operation != NULL) {
         op->error = lookup.operation->error;
     }
+}
+
+int op__find_by_request(struct sql *sql, const char *request_key, struct buf *uuid, bool *has_keys, struct error *err)
+{
+    const int status = db_schema_has(sql, SCHEMA_STEP, has_keys, err);
+    if (status != STATUS_OK || !*has_keys || request_key == NULL) {
+        return status;
+    }
+    struct sql_stmt *row = sql_query(sql,
+                                     "SELECT uuid FROM operations WHERE request_key = ?1 UNION ALL"
+                                     " SELECT uuid FROM operations_history WHERE request_key = ?1 AND ended_at >= ?2",
+                                     "si", request_key, time_unix_ns() - (int64_t)DB_REQUEST_KEEP_S * 1000000000);
+    if (sql_next(row)) {
+        buf_puts(uuid, sql_text(row, 0));
+    }
+    return sql_done(row, err);
 }

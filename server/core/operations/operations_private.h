@@ -188,6 +188,10 @@ int op__history_add(struct sql *sql, const Covey__V1__Operation *operation, bool
 int op__history_find(struct rpc_call *call, const char *uuid, Covey__V1__Operation **out, struct error *err);
 /* Within a transaction: restores `error` of a failed operation that was loaded from its row. */
 void op__history_load_error(struct sql *sql, struct op *op);
+/* Within a write: appends the uuid of the operation that this request has created, if it runs or has ended recently. The
+ * database's own memory of request IDs counts from the request, and so expires during a long operation. *has_keys
+ * stays false while a member lacks the column `request_key`. */
+int op__find_by_request(struct sql *sql, const char *request_key, struct buf *uuid, bool *has_keys, struct error *err);
 int op__not_found(struct error *err);
 bool op__project_visible(const struct caller *caller, const char *project); /* "" is the project of none */
 

@@ -86,11 +86,40 @@ def operation_history_is_bounded():
     api = Api(member)
     old = api.wait(api.call("Instances/CreateInstance", **INSTANCE))
     member.admin("sql", "global", f"INSERT INTO operations_history SELECT max(position) + {HISTORY_BYTES}, 'large', "
-                 "NULL, max(ended_at), x'' FROM operations_history")
+                 "NULL, max(ended_at), x'', NULL FROM operations_history")
     new = api.wait(api.call("Instances/CreateInstance", **INSTANCE))
     wait_until(lambda: not listed(member), SECONDS, "an empty list of operations")
     fails("NOT_FOUND", "", fetch, api, old)
     assert fetch(api, new).done
+
+
+@test(120)
+def request_id_lasts_as_long_as_its_operation():
+    needs_covey("LXD has no request IDs")
+    clock = Clock()
+    os.environ["COVEY_TEST_CLOCK_OFFSET_S"] = f"@{clock.path}"
+    cluster = Cluster(1)
+    cluster.import_image()
+    member, api = cluster[1], Api(cluster[1])
+    api.call("Instances/LaunchInstance", name="c1", image="busybox")
+    request = {"name": "c1", "command": ["sleep", "600"]}
+    first = api.call("Instances/ExecInstance", **request)
+
+    def repeat_at(minute):
+        """Request IDs expire by a clock that no test can shift. A new ID is as unknown as an expired one."""
+        clock.set(minute)
+        unknown = str(uuid.uuid4())
+        for table in ("operations", "operations_history"):
+            member.admin("sql", "global", f"UPDATE {table} SET request_key = '{unknown}' || substr(request_key, 37)"
+                         f" WHERE uuid = '{first.id}'")
+        return api.call("Instances/ExecInstance", request_id=unknown, **request)
+
+    assert repeat_at(35).id == first.id
+    api.wait(api.call("Instances/UpdateInstanceState", name="c1", action="stop", force=True))
+    api.wait(first)
+    wait_until(lambda: not listed(member), SECONDS, "an empty list of operations")
+    assert repeat_at(44).id == first.id
+    fails("FAILED_PRECONDITION", "not running", repeat_at, 46)
 
 
 def check_launch(api, other, fingerprint):

@@ -24,6 +24,7 @@ struct sequence {
     const char *project;                    /* of the operation */
     Covey__V1__WaitOperationRequest wait;   /* for it */
     Covey__V1__GetInstanceRequest instance; /* as it is afterwards; no name if the operation generates one */
+    bool ephemeral;
     unsigned retries;
 };
 
@@ -45,11 +46,25 @@ static void retry_or_fail(struct sequence *sequence, void (*step)(void *ud), int
 
 static void fetch_instance(void *ud);
 
+/* An ephemeral instance may have run, and been deleted, before it can be fetched. */
+static void answer_with_stopped(struct sequence *sequence)
+{
+    Covey__V1__Instance instance = COVEY__V1__INSTANCE__INIT;
+    instance.name = sequence->instance.name;
+    instance.project = (char *)sequence->project;
+    instance.ephemeral = true;
+    instance.status = "Stopped";
+    instance.status_code = CODE_STOPPED;
+    rpc_settle(sequence->call, &instance.base, STATUS_OK, NULL);
+}
+
 static void on_fetched(int status, const ProtobufCMessage *response, const struct error *err, void *ud)
 {
     struct sequence *sequence = ud;
     if (status == STATUS_OK) {
         rpc_settle(sequence->call, response, STATUS_OK, NULL);
+    } else if (status == STATUS_NOT_FOUND && sequence->ephemeral) {
+        answer_with_stopped(sequence);
     } else {
         retry_or_fail(sequence, fetch_instance, status, err);
     }
@@ -64,6 +79,20 @@ static void fetch_instance(void *ud)
 
 static void await_operation(void *ud);
 
+/* The failure is final, so it must not look like a lost connection, after which clients repeat the call. */
+static int read_failure(const Covey__V1__Operation *operation, struct error *failure)
+{
+    if (operation->error == NULL) { /* a leader of version 0.3 reports only the text */
+        return error_set(failure, STATUS_FAILED_PRECONDITION, "%s", operation->err);
+    }
+    const int code = error_details_read(operation->error, failure);
+    if (code == STATUS_UNAVAILABLE || code == STATUS_UNKNOWN || code == STATUS_DEADLINE_EXCEEDED) {
+        failure->code = STATUS_ABORTED;
+    }
+    failure->retry_ms = 0;
+    return (int)failure->code;
+}
+
 static void on_ended(int status, const ProtobufCMessage *response, const struct error *err, void *ud)
 {
     struct sequence *sequence = ud;
@@ -73,10 +102,8 @@ static void on_ended(int status, const ProtobufCMessage *response, const struct 
         retry_or_fail(sequence, await_operation, status, err);
         return;
     }
-    if (operation->status_code != OP_SUCCESS) { /* a leader of version 0.3 reports only the text */
-        status = operation->error != NULL ? error_details_read(operation->error, &failure)
-                                          : error_set(&failure, STATUS_FAILED_PRECONDITION, "%s", operation->err);
-        rpc_settle(sequence->call, NULL, status, &failure);
+    if (operation->status_code != OP_SUCCESS) {
+        rpc_settle(sequence->call, NULL, read_failure(operation, &failure), &failure);
         return;
     }
     for (size_t i = 0; i < operation->n_warnings; i++) {
@@ -129,6 +156,7 @@ static int start_sequence(struct rpc_call *call, const char *path, const Protobu
                                   .project = project_or_default(codec_get_string(request, "project")),
                                   .wait = COVEY__V1__WAIT_OPERATION_REQUEST__INIT,
                                   .instance = COVEY__V1__GET_INSTANCE_REQUEST__INIT};
+    sequence->ephemeral = codec_get_int(request, "ephemeral") != 0;
     sequence->instance.name = name;
     sequence->instance.project = project;
     own_call_start(call, path, request, 0, on_accepted, sequence);
