@@ -15,6 +15,8 @@
 #include <stdlib.h>
 #include <string.h>
 
+enum { PASSED_BY_MAX = 64 }; /* far below EVENTS_KEPT_MAX, so that a client's position stays among the kept events */
+
 struct watcher { /* the list and the call's done hook each hold a reference */
     atomic_int references;
     struct rpc_call *call;
@@ -24,9 +26,11 @@ struct watcher { /* the list and the call's done hook each hold a reference */
     char **projects;
     struct token_watch *token; /* NULL without a bearer token */
     bool listed;
-    bool stands;    /* the first message was sent; false while this member has no position in the event order */
-    uint64_t after; /* it resumed after this number; 0 for a new stream */
-    size_t recent;  /* how many earlier events a new stream begins with */
+    bool stands;          /* the first message was sent; false while this member has no position in the event order */
+    uint64_t after;       /* it resumed after this number; 0 for a new stream */
+    size_t recent;        /* how many earlier events a new stream begins with */
+    bool wants_positions; /* set by the field `after`; earlier clients expect an empty message only at the start */
+    unsigned passed_by;   /* events that did not match since the last message with only a position */
     struct watcher *prev, *next;
 };
 
@@ -121,17 +125,40 @@ static int send_event(const struct watcher *watcher, const Covey__V1__Event *eve
     return status;
 }
 
+/* A client that receives no events could not resume once its last one has left the ring. */
+static int pass_by(struct watcher *watcher, const Covey__V1__Event *event, struct error *err)
+{
+    if (!watcher->wants_positions || event->number == 0) {
+        return STATUS_OK;
+    }
+    watcher->passed_by++;
+    if (watcher->passed_by < PASSED_BY_MAX) {
+        return STATUS_OK;
+    }
+    watcher->passed_by = 0;
+    Covey__V1__Event position = COVEY__V1__EVENT__INIT;
+    position.number = event->number;
+    return rpc_try_send(watcher->call, &position.base, err);
+}
+
 void watchers__tell_locked(const Covey__V1__Event *event, struct watcher **slow)
 {
     struct watcher *next;
     for (struct watcher *watcher = watchers.first; watcher != NULL; watcher = next) {
         next = watcher->next;
         struct error err = ERROR_INIT;
-        if (!watcher->stands || (event->number != 0 && event->number <= watcher->after) ||
-            !event_matches(&watcher->filter, event) || !token_watch_passes(watcher->token, event)) {
+        if (!watcher->stands || (event->number != 0 && event->number <= watcher->after)) {
             continue;
         }
-        if (send_event(watcher, event, &err) != STATUS_OK) {
+        int status = STATUS_OK;
+        if (!event_matches(&watcher->filter, event)) {
+            status = pass_by(watcher, event, &err);
+        } else if (token_watch_passes(watcher->token, event)) {
+            status = send_event(watcher, event, &err);
+        } else {
+            watcher->wants_positions = false; /* the client must resume before this event, with its next token */
+        }
+        if (status != STATUS_OK) {
             watcher_remove_locked(watcher);
             watcher->next = *slow;
             *slow = watcher;
@@ -235,6 +262,7 @@ static struct watcher *watcher_create(struct rpc_call *call, const Covey__V1__Wa
     atomic_init(&watcher->references, 2);
     watcher->call = call;
     watcher->recent = request->recent;
+    watcher->wants_positions = request->after != 0;
     watcher->project = xstrdup(project_or_default(request->project));
     const bool over_rest = rpc_metadata(call, "covey-caller-protocol") != NULL;
     watcher->token = token_watch_create(caller, !over_rest || request->numbered);
@@ -295,10 +323,13 @@ static int start_locked(struct watcher *watcher, uint64_t from, struct error *er
     if (watchers.count >= EVENTS_WATCHERS_MAX) {
         return error_set(err, STATUS_RESOURCE_EXHAUSTED, "more than %d event watchers", EVENTS_WATCHERS_MAX);
     }
+    if (from != 0 && !placed) {
+        return error_set(err, STATUS_UNAVAILABLE, "This member cannot resume events before it has reached a leader");
+    }
     arena_init(&arena);
     int status = STATUS_OK;
     watcher->after = from;
-    if (from != 0 && (!placed || !events__kept_locked(from, &arena, &list, &count))) {
+    if (from != 0 && !events__kept_locked(from, &arena, &list, &count)) {
         status = refuse_resume(from, err);
     }
     if (from == 0 && placed && watcher->recent > 0) {
@@ -308,7 +339,8 @@ static int start_locked(struct watcher *watcher, uint64_t from, struct error *er
         status = send_greeting(watcher, last, err);
     }
     for (size_t i = 0; i < count && status == STATUS_OK; i++) {
-        status = event_matches(&watcher->filter, list[i]) ? send_event(watcher, list[i], err) : STATUS_OK;
+        status = event_matches(&watcher->filter, list[i]) ? send_event(watcher, list[i], err)
+                                                          : pass_by(watcher, list[i], err);
     }
     arena_clear(&arena);
     if (status == STATUS_OK) {

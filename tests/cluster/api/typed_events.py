@@ -23,4 +23,27 @@ def lifecycle_events_are_typed():
     fails("INVALID_ARGUMENT", "after and from", next, conflicting)
 
 
+@test(60)
+def quiet_watch_keeps_its_position():
+    """Only a watch with `after` gets the numbers of events that pass it by, both stored and new ones."""
+    needs_covey("covey's own API")
+    api = Api(Cluster(1)[1])
+    api.call("Projects/CreateProject", name="quiet")
+    watch, request = api.stub(api.channel.unary_stream, "Events/Watch")
+    start = next(watch(request(), timeout=SECONDS)).number
+
+    def resume(field):
+        events = watch(request(type="lifecycle", project="quiet", **{field: start}), timeout=SECONDS)
+        assert next(events).number == start
+        return events
+    live, released = resume("after"), resume("from")
+    for number in range(70):
+        api.call("Profiles/CreateProfile", name=f"p{number}")
+    api.call("Projects/UpdateProject", name="quiet", description="new", update_mask={"paths": ["description"]})
+    for events in live, resume("after"):
+        position = next(events)
+        assert position.type == "" and position.number > start, position
+    assert next(released).lifecycle.action == "project-updated"
+
+
 main()
