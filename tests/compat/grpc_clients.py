@@ -13,6 +13,7 @@ from harness import Cluster, Skip, main, test, wait_until
 from self_signed import self_signed
 
 SECONDS = 90
+MISSING_IMAGE = "Image alias not found"
 GRPCURL = pathlib.Path(os.environ.get("COVEY_CACHE_DIR", "/var/cache/covey"), "grpcurl", "bin", "grpcurl")
 
 
@@ -44,7 +45,7 @@ class Client:
 
     def connects(self, *remote, **variables):
         """Only a trusted client learns that the image is missing."""
-        self.fails("not found", *remote, **variables)
+        self.fails(MISSING_IMAGE, *remote, **variables)
 
     def covey(self, member, *arguments):
         return member.covey(*arguments, env={"COVEY_CONF": str(self.config)})
@@ -121,12 +122,12 @@ def client_packages_fail_over():
 
 
 def issued_certificate():
-    """Returns the paths of an authority and of a wildcard certificate from it, without their endings."""
+    """Returns the path of a wildcard certificate from an authority that no client knows, without its ending."""
     authority, base = self_signed("authority"), os.path.join(harness.CURRENT.dir, "issued")
     run("openssl", "req", "-x509", "-newkey", "ec", "-pkeyopt", "ec_paramgen_curve:prime256v1", "-nodes", "-subj",
         "/CN=cloud", "-addext", "subjectAltName=DNS:*.cloud.example", "-addext", "basicConstraints=CA:FALSE",
         "-CA", f"{authority}.crt", "-CAkey", f"{authority}.key", "-keyout", f"{base}.key", "-out", f"{base}.crt")
-    return authority, base
+    return base
 
 
 @test(900, real_network=True)
@@ -157,7 +158,7 @@ def client_packages_connect():
     for client in clients:
         client.start("absent", "never")
     for client in clients:
-        client.prints("not found")
+        client.prints(MISSING_IMAGE)
     silent.resume()
     cluster.wait_online()
 
@@ -167,11 +168,11 @@ def client_packages_connect():
     for client in clients:
         client.fails("does not trust", "cloud")
 
-    authority, issued = issued_certificate()
+    issued = issued_certificate()
     leader.covey("cluster", "update-certificate", f"{issued}.crt", f"{issued}.key")
     for client in clients:
         client.fails("its certificate is not the cluster's", "cloud")
-        client.connects(COVEY_TOKEN=new_token(leader, client.language), SSL_CERT_FILE=f"{authority}.crt")
+        client.connects(COVEY_TOKEN=new_token(leader, client.language))
 
 
 @test(300)

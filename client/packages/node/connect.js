@@ -20,6 +20,7 @@ const CONNECT_MS = 3000; // for each address
 const DISCOVERY = { timeoutMs: 5000 };
 const ENROLL = { timeoutMs: 30000 };
 const RETRY_MS = [100, 200, 400, 800, 1600, 3200];
+const REQUEST_ID_MS = 540000; // the cluster remembers a request ID for ten minutes
 
 export async function connect({ remote, token } = {}) {
   if (remote && token !== undefined) throw new Error("pass a remote or a token, not both");
@@ -149,11 +150,13 @@ async function openTransport(dial) {
 const retry = (next) => async (request) => {
   if (request.stream) return next(request);
   if (!request.header.has("covey-request-id")) request.header.set("covey-request-id", crypto.randomUUID());
+  const began = performance.now();
   for (const pause of RETRY_MS) {
     try {
       return await next(request);
     } catch (error) {
       if (error.code !== Code.Unavailable && error.code !== Code.Unknown) throw error;
+      if (performance.now() - began > REQUEST_ID_MS) throw error;
       await sleep(pause, undefined, { signal: request.signal });
     }
   }

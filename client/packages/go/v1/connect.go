@@ -41,6 +41,7 @@ const (
 	enrollTimeout    = 30 * time.Second
 	firstRetryPause  = 100 * time.Millisecond // doubles
 	retries          = 6
+	requestIDLife    = 9 * time.Minute // the cluster remembers a request ID for ten minutes
 )
 
 // ConnectOptions selects a server. The zero value selects the current remote of the covey command.
@@ -267,9 +268,11 @@ func retry(ctx context.Context, method string, request, response interface{}, ch
 		text := fmt.Sprintf("%x-%x-%x-%x-%x", id[:4], id[4:6], id[6:8], id[8:10], id[10:])
 		ctx = metadata.AppendToOutgoingContext(ctx, "covey-request-id", text)
 	}
+	began := time.Now()
 	for attempt := 0; ; attempt++ {
 		err := invoke(ctx, method, request, response, channel, options...)
-		if code := status.Code(err); attempt == retries || code != codes.Unavailable && code != codes.Unknown {
+		code := status.Code(err)
+		if code != codes.Unavailable && code != codes.Unknown || attempt == retries || time.Since(began) > requestIDLife {
 			return err
 		}
 		select {

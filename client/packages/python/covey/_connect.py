@@ -25,6 +25,7 @@ CONNECT_SECONDS = 3  # for each address
 DISCOVERY_SECONDS = 5
 ENROLL_SECONDS = 30
 RETRY_SECONDS = (0.1, 0.2, 0.4, 0.8, 1.6, 3.2)
+REQUEST_ID_SECONDS = 540  # the cluster remembers a request ID for ten minutes
 RETRIED = (grpc.StatusCode.UNAVAILABLE, grpc.StatusCode.UNKNOWN)
 OPTIONS = {"grpc.max_receive_message_length": -1, "grpc.enable_http_proxy": 0,
            "grpc.initial_reconnect_backoff_ms": 100, "grpc.max_reconnect_backoff_ms": 1000,
@@ -95,8 +96,8 @@ def _connect_cluster(config: Path, cluster: _Cluster, token: Optional[str]) -> g
     known = cluster.addresses + (cache.read_text().split() if cache.exists() else [])
     first, certificate = _reach(known, cluster.fingerprint)
     key, own = _identity(config)
-    credentials = grpc.ssl_channel_credentials(_roots(certificate), key, own)
-    # gRPC for Python cannot compare fingerprints. It verifies the pinned certificate as a root, under its own name.
+    credentials = grpc.ssl_channel_credentials(certificate.public_bytes(serialization.Encoding.PEM), key, own)
+    # gRPC for Python cannot compare fingerprints. The pinned certificate is its only root, under its own name.
     options = [*OPTIONS.items(), ("grpc.default_authority", _name(certificate))]
 
     def open_channel(addresses: list[str]) -> grpc.Channel:
@@ -137,13 +138,6 @@ def _reach(addresses: list[str], fingerprint: str) -> tuple[str, x509.Certificat
         except OSError as error:
             failures.append(f"{address}: {error}")
     raise ConnectionError("no member is reachable: " + "; ".join(failures))
-
-
-def _roots(certificate: x509.Certificate) -> bytes:
-    """OpenSSL accepts only self-signed roots, so a certificate from an authority also needs the system's."""
-    authorities = ssl.get_default_verify_paths().cafile
-    issued = authorities and certificate.issuer != certificate.subject
-    return certificate.public_bytes(serialization.Encoding.PEM) + (Path(authorities).read_bytes() if issued else b"")
 
 
 def _name(certificate: x509.Certificate) -> str:
@@ -221,15 +215,16 @@ class _Retry(grpc.UnaryUnaryClientInterceptor):  # type: ignore[misc]
         metadata: Sequence[tuple[str, Any]] = details.metadata or ()
         if "covey-request-id" not in dict(metadata):
             details = details._replace(metadata=(*metadata, ("covey-request-id", str(uuid.uuid4()))))
-        deadline = None if details.timeout is None else time.monotonic() + details.timeout
+        began, timeout = time.monotonic(), details.timeout
         call = continuation(details, request)
         for pause in RETRY_SECONDS:
             if not call.done() or call.code() not in RETRIED:  # waiting for a future would block its caller
                 break
-            if deadline is not None:
-                details = details._replace(timeout=deadline - time.monotonic() - pause)
-                if details.timeout <= 0:
-                    break
+            elapsed = time.monotonic() + pause - began
+            if elapsed >= min(REQUEST_ID_SECONDS, timeout or REQUEST_ID_SECONDS):
+                break
+            if timeout is not None:
+                details = details._replace(timeout=timeout - elapsed)
             time.sleep(pause)
             call = continuation(details, request)
         return call
