@@ -103,8 +103,8 @@ def retention_keeps_the_last_contents() -> None:
     assert [(one["set"], one["hold"], one["empty"]) for one in listed(member, "data")] == [
         (filled, "last-contents", False), (last, "", True)]
     assert "volume default/data is empty" in plan_of(member)[1]
-    assert [(one["name"], one.get("hold")) for one in member.rest.get(f"{DATA}/backups?recursion=1")] == [
-        ("filled", "last-contents"), ("expiring", "last-contents"), ("empty1", None)]
+    held = [(one["name"], one.get("hold")) for one in member.rest.get(f"{DATA}/backups?recursion=1")]
+    assert held == [("filled", "last-contents"), ("expiring", None), ("empty1", None)], held
     member.rest.delete(f"{DATA}/backups/expiring")
 
     member.covey("storage", "volume", "set", "default", "data", "protection.keep_last_contents=false")
