@@ -19,7 +19,7 @@ from cryptography import x509
 from cryptography.hazmat.primitives import hashes, serialization
 from cryptography.hazmat.primitives.asymmetric import ec
 
-from . import v1
+from . import v1  # type: ignore[attr-defined]
 
 CONNECT_SECONDS = 3  # for each address
 DISCOVERY_SECONDS = 5
