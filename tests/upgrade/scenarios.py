@@ -506,4 +506,22 @@ def client_chooses_backups_of_earlier_server():
     assert new.covey("storage", "volume", "file", "pull", "default", "data/note", "-").stdout == "complete"
 
 
+@test(180)
+def pages_beside_an_earlier_leader():
+    """The earlier leader would ignore the new fields of a list, so an upgraded member refuses them."""
+    cluster = Hosts(2)
+    leader, (upgraded,) = cluster.leader(), cluster.followers()
+    if "next_page_token" in leader.rest.request("GET", "/1.0/projects?page_size=1").json:
+        raise Skip("the earlier version has pages")
+    upgraded.upgrade()
+    cluster.wait_online()
+    refused(400, '"filter"', upgraded.rest.get, "/1.0/projects?filter=name+eq+x")
+    refused(400, '"page_size"', upgraded.rest.get, "/1.0/instances?page_size=1")
+    assert upgraded.rest.get("/1.0/projects") == ["/1.0/projects/default"]
+    assert [one["name"] for one in upgraded.rest.get("/1.0/networks?page_size=1&filter=name+eq+lo")] == ["lo"]
+    leader.upgrade()
+    cluster.wait_online()
+    wait_until(lambda: upgraded.rest.request("GET", "/1.0/projects?filter=name+eq+x").code == 200, SECONDS, "filters")
+
+
 main()

@@ -66,6 +66,23 @@ def check_snapshot_profiles(member: Member) -> None:
     assert profiles("kept", "shop") == both
 
 
+def check_networks(member: Member) -> None:
+    member.rest.post("/1.0/networks", {"name": "net0", "config": {"ipv4.address": "10.201.0.1/24",
+                                                                  "ipv6.address": "none"}})
+    lines = []
+    for number, project in enumerate(("default", "shop"), 2):
+        nic = {"type": "nic", "network": "net0", "hwaddr": f"00:16:3e:00:00:0{number}"}
+        member.rest.post(f"/1.0/instances?project={project}",
+                         {"name": f"db{number}", "source": EMPTY, "devices": {"eth0": nic}})
+        lines.append(f"4000000000 {nic['hwaddr']} 10.201.0.{number} {project} *\n")
+    pathlib.Path(member.dir, "networks/net0/dnsmasq.leases").write_text("".join(lines), encoding="utf-8")
+    for project, expected in (("default", ["default", "shop"]), ("shop", ["shop"])):
+        leases = member.rest.get(f"/1.0/networks/net0/leases?project={project}&filter=type+eq+dynamic")
+        assert [lease["hostname"] for lease in leases] == expected, leases
+    assert "/1.0/networks/net0" in member.rest.get(f"/1.0/networks?target={member.name}")
+    refused(404, "member", member.rest.get, "/1.0/networks?target=absent")
+
+
 def upload(member: Member, headers: dict[str, str]) -> str:
     operation = member.rest.post("/1.0/images", pathlib.Path(busybox_image()).read_bytes(),
                                  headers={"Content-Type": "application/octet-stream", **headers})
@@ -87,7 +104,7 @@ def newer_parameters() -> None:
     check_refusals(member)
     check_image_of_other_project(member, image)
     check_snapshot_profiles(member)
-    refused(404, "member", member.rest.get, "/1.0/networks?target=absent")
+    check_networks(member)
 
 
 main()

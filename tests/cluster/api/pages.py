@@ -42,6 +42,7 @@ LISTS = {
     "/1.0/network-zones?": "name",
     "/1.0/network-zones/a.example/records?": "name",
     "/1.0/certificates?": "fingerprint",
+    "/1.0/warnings?project=shop": "uuid",
     "/1.0/cluster/members?": "server_name",
     "/1.0/cluster/groups?": "name",
     "/1.0/auth/groups?": "name",
@@ -92,6 +93,8 @@ def populate(cluster: Cluster) -> None:
         post("/1.0/network-zones", {"name": f"{name.lower()}.example"})
     for number, name in enumerate(NAMES, 1):
         post("/1.0/network-zones/a.example/records", {"name": name})
+        cluster[1].admin("sql", "global", "INSERT INTO warnings (uuid, project_id, type_code, first_seen_date,"
+                         f" last_seen_date) SELECT '{name}', id, 9999, 1, 1 FROM projects WHERE name = 'shop'")
         post("/1.0/networks/net0/forwards", {"listen_address": f"198.51.100.{number}"})
         for path in ("/1.0/instances/a/snapshots", f"{VOLUMES}/custom/a/snapshots"):
             post(path, {"name": name})
@@ -163,6 +166,8 @@ def pages_of_every_list() -> None:
     shop = holder(member, "shop", {"shop": "viewer"}).client(member)
     for path, field in LISTS.items():
         check_list(member.rest, path, field)
+    for path in ("/1.0/network-allocations?", "/1.0/networks/net0/leases?", "/1.0/auth/permissions?"):  # without URLs
+        assert sorted(map(repr, walk(member.rest, path, 2))) == sorted(map(repr, member.rest.get(path))) != [], path
     for path in ("/1.0/instances", "/1.0/profiles", VOLUMES):
         assert {one["project"] for one in walk(shop, f"{path}?all-projects=true", 1)} == {"shop"}, path
     page = api.call("Instances/ListInstances", page_size=3)
