@@ -101,7 +101,7 @@ static void containers_alias(void **state)
 static void query_fills_fields(void **state)
 {
     EXPECT("GET", "/1.0/instances?filter=&recursion=2&all-projects=true&instance-type=container&unknown=1&target=%40gpu", NULL, NULL, 200, NULL);
-    EXPECT_SEEN("{\"project\":\"\",\"all-projects\":true,\"recursion\":2,\"filter\":\"\",\"instance-type\":\"container\"}");
+    EXPECT_SEEN("{\"project\":\"\",\"all-projects\":true,\"recursion\":2,\"filter\":\"\",\"instance-type\":\"container\",\"page_size\":0,");
     EXPECT("GET", "/1.0/instances?recursion=abc&project=a+b%2Bc&project=second", NULL, NULL, 200, NULL);
     EXPECT_SEEN("\"project\":\"a b+c\",\"all-projects\":false,\"recursion\":0");
     EXPECT("GET", "/1.0?target=node2", NULL, NULL, 200, NULL);

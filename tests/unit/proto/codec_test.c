@@ -319,7 +319,7 @@ static void test_by_name(void **state)
     assert_int_equal(codec_set_text(message, "all-projects", "true", &arena, &err), STATUS_OK);
     assert_int_equal(codec_set_text(message, "recursion", "2", &arena, &err), STATUS_OK);
     assert_int_equal(codec_set_text(message, "project", "p", &arena, &err), STATUS_OK);
-    expect_json(message, "{\"project\":\"p\",\"all-projects\":true,\"recursion\":2}");
+    expect_json(message, "{\"project\":\"p\",\"all-projects\":true,\"recursion\":2,\"filter\":\"\",\"page_size\":0,\"page_token\":\"\"}");
     assert_int_equal(codec_get_int(message, "all_projects"), 1);
     assert_string_equal(codec_get_string(message, "project"), "p");
     assert_string_equal(codec_get_string(message, "recursion"), "");
