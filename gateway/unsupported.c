@@ -14,7 +14,6 @@ struct unsupported {
 };
 
 static const struct unsupported table[] = {
-    {{"CreateCertificate", "UpdateCertificate"}, IN_BODY, "description", NULL, "certificates have only a name"},
     {{"CreateClusterGroup", "UpdateClusterGroup"}, IN_BODY, "config", NULL, "cluster groups have no configuration"},
     {{"CreateImage"}, IN_BODY, "format", "unified", "an instance is published as a unified image"},
     {{"CreateImage"}, IN_BODY, "source.copy_aliases", NULL, "name the aliases in \"aliases\""},
