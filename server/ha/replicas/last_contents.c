@@ -248,12 +248,13 @@ static int keep_emptied(struct keeping *in, struct error *err)
         if (in->replica->snapshot != 0) {
             continue;
         }
-        if (replica_part_is_empty(in->replica, in->part.of)) {
-            in->follows_empty = true;
-            continue;
-        }
         if (daemon_read(the_daemon, DB_LINEARIZABLE, read_copies, in, NULL, err) != STATUS_OK) {
             return (int)err->code;
+        }
+        /* A move passes the mark on to a replica that may have contents. */
+        if (replica_part_is_empty(in->replica, in->part.of) && examine_replica(in) != CONTENTS_PRESENT) {
+            in->follows_empty = true;
+            continue;
         }
         if (in->is_kept) {
             return STATUS_OK;

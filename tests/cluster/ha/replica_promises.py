@@ -128,6 +128,10 @@ def last_contents_survive_moves_and_stale_replicas() -> None:
     first.covey("replica", "update", "single")
     first.covey("move", "single", "--target", holder)
     assert len(problems(first, "replica-emptied")) == 1
+    first.covey("file", "push", "-", "single/order", stdin="refilled")
+    first.covey("move", "single", "--target", home.name)  # leaves a replica with contents that no update has seen
+    empty_root(home, "single")
+    first.covey("replica", "update", "single")
 
     second.kill()
     wait_until(lambda: first.members()[second.name]["status"] == "Offline", SECONDS, "an offline member")
@@ -138,10 +142,10 @@ def last_contents_survive_moves_and_stale_replicas() -> None:
     second.start()
     cluster.wait_online()
     first.covey("replica", "update", "db")
-    for name, text in (("single", "early"), ("db", "late")):
-        snapshot, = first.rest.get(f"/1.0/instances/{name}/snapshots")
-        first.covey("restore", name, snapshot.rpartition("/")[2])
-        assert read(first, name) == text
+    for name, texts in (("single", ["early", "refilled"]), ("db", ["late"])):
+        for snapshot, text in zip(first.rest.get(f"/1.0/instances/{name}/snapshots"), texts, strict=True):
+            first.covey("restore", name, snapshot.rpartition("/")[2])
+            assert read(first, name) == text
 
 
 @test(300)

@@ -50,9 +50,12 @@ static int find_other_replica(struct sql *sql, struct replica_swap *swap, const 
 {
     struct replica *rows = NULL;
     size_t count = 0;
+    /* Until every member is upgraded, no update keeps last contents. */
+    if (replica_evidence_known(sql, &swap->is_only_replica, err) != STATUS_OK) {
+        return (int)err->code;
+    }
     const int status = replicas_load(sql, &(struct replica_filter){.instance = swap->instance}, op_arena(root->op),
                                      &rows, &count, err);
-    swap->is_only_replica = true;
     for (size_t i = 0; i < count; i++) {
         if (rows[i].snapshot == 0 && rows[i].member != root->member && rows[i].state != REPLICA_DAMAGED) {
             swap->is_only_replica = false;
