@@ -9,6 +9,7 @@
 #include "server/core/operations/tokens.h"
 #include "server/core/base/keys.h"
 #include "server/core/base/etag.h"
+#include "server/core/base/list_window.h"
 #include "server/core/base/identity.h"
 #include "server/core/base/state.h"
 #include "server/core/events/events.h"
@@ -79,6 +80,7 @@ static int update_cluster(struct rpc_call *call, const Covey__V1__UpdateClusterR
 struct list {
     struct arena *arena;
     const char *only; /* NULL = all */
+    struct list_window *window; /* may be NULL */
     Covey__V1__Member **members;
     size_t count;
 };
@@ -166,15 +168,18 @@ static void member_live(struct arena *arena, uint64_t id, int64_t state, bool he
     }
 }
 
+#define SELECT_MEMBERS \
+    "SELECT nodes.id, nodes.name, nodes.description, address, state, arch, coalesce(nodes_failure_domains.name, 'default') FROM nodes" \
+    " LEFT JOIN nodes_failure_domains ON nodes_failure_domains.id = failure_domain_id WHERE state <> 1"
+
 static int read_members(struct sql *sql, void *ud, struct error *err)
 {
     struct list *list = ud;
-    struct sql_stmt *s = sql_query(sql,
-        "SELECT nodes.id, nodes.name, nodes.description, address, state, arch, coalesce(nodes_failure_domains.name, 'default') FROM nodes"
-        " LEFT JOIN nodes_failure_domains ON nodes_failure_domains.id = failure_domain_id WHERE state <> 1 AND (?1 IS NULL OR nodes.name = ?1) ORDER BY nodes.id",
-        "s", list->only);
+    struct sql_stmt *s = list_window_is_page(list->window)
+        ? sql_query(sql, SELECT_MEMBERS " AND nodes.name >= ?1 ORDER BY nodes.name", "s", list_window_from(list->window, LIST_START))
+        : sql_query(sql, SELECT_MEMBERS " AND (?1 IS NULL OR nodes.name = ?1) ORDER BY nodes.id", "s", list->only);
     int status = STATUS_OK;
-    while (status == STATUS_OK && sql_next(s)) {
+    while (status == STATUS_OK && sql_next(s) && list_window_take(list->window, LIST_KEY(sql_text(s, 1)))) {
         Covey__V1__Member *member = arena_alloc(list->arena, sizeof *member);
         covey__v1__member__init(member);
         member->server_name = arena_strdup(list->arena, sql_text(s, 1));
@@ -206,7 +211,7 @@ static int need_cluster(struct error *err)
 static int list_members(struct rpc_call *call, const Covey__V1__ListMembersRequest *request,
                         Covey__V1__ListMembersResponse **response, struct error *err, void *ud)
 {
-    struct list list = {.arena = rpc_arena(call)};
+    struct list list = {.arena = rpc_arena(call), .window = list_window_of(call)};
     if (need_cluster(err) != STATUS_OK) {
         return err->code;
     }

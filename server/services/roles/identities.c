@@ -6,6 +6,7 @@
 #include "proto/core/hint.h"
 #include "proto/rpc/account.h"
 #include "server/core/base/etag.h"
+#include "server/core/base/list_window.h"
 
 #include <string.h>
 
@@ -29,10 +30,11 @@ enum { COLUMN_ROW, COLUMN_ID, COLUMN_NAME, COLUMN_BLOCKED, COLUMN_RESTRICTED, CO
     "SELECT i.id, fingerprint, name, blocked, restricted, '', fingerprint IS NOT ?1 AS rank FROM certificates c"       \
     " LEFT JOIN identities i ON certificate_id = c.id WHERE type = 1"
 static const struct authentication {
-    const char *method, *list, *find;
+    const char *method, *list, *page, *find;
 } authentications[] = {
-    {"oidc", USERS " ORDER BY label, subject", USERS " AND (subject = ?1 OR label = ?1) ORDER BY rank LIMIT 3"},
-    {"tls", CERTIFICATES " ORDER BY name, fingerprint",
+    {"oidc", USERS " ORDER BY label, subject", USERS " AND subject >= ?2 ORDER BY subject, issuer",
+     USERS " AND (subject = ?1 OR label = ?1) ORDER BY rank LIMIT 3"},
+    {"tls", CERTIFICATES " ORDER BY name, fingerprint", CERTIFICATES " AND fingerprint >= ?2 ORDER BY fingerprint",
      CERTIFICATES " AND (fingerprint = ?1 OR name = ?1 OR (length(?1) >= 12 AND instr(fingerprint, ?1) = 1))"
                   " ORDER BY rank LIMIT 2"},
 };
@@ -40,6 +42,7 @@ static const struct authentication {
 struct identity_work {
     struct rpc_call *call;
     const char *method, *id;
+    struct list_window *window; /* of a list; may be NULL */
     auth_identity **found;
     size_t count;
     int64_t row;        /* of the identity that was looked up; 0 if it has none yet */
@@ -130,6 +133,24 @@ static int read_identity(struct sql *sql, void *ud, struct error *err)
     return STATUS_OK;
 }
 
+static int add_identities(struct sql *sql, struct identity_work *work, const struct authentication *authentication,
+                          struct error *err)
+{
+    const char *method = authentication->method;
+    struct sql_stmt *rows =
+        list_window_is_page(work->window)
+            ? sql_query(sql, authentication->page, "ns", list_window_from(work->window, LIST_KEY(method)))
+            : sql_query(sql, authentication->list, "n");
+    while (sql_next(rows) &&
+           list_window_take(work->window, LIST_KEY(method, sql_text(rows, COLUMN_ID), sql_text(rows, COLUMN_ISSUER)))) {
+        if (add_identity(sql, work, method, rows, err) != STATUS_OK) {
+            sql_done(rows, ERROR_IGNORED);
+            return (int)err->code;
+        }
+    }
+    return sql_done(rows, err);
+}
+
 static int read_identities(struct sql *sql, void *ud, struct error *err)
 {
     struct identity_work *work = ud;
@@ -143,14 +164,7 @@ static int read_identities(struct sql *sql, void *ud, struct error *err)
         if (only != NULL && only != &authentications[i]) {
             continue;
         }
-        struct sql_stmt *rows = sql_query(sql, authentications[i].list, "n");
-        while (sql_next(rows)) {
-            if (add_identity(sql, work, authentications[i].method, rows, err) != STATUS_OK) {
-                sql_done(rows, ERROR_IGNORED);
-                return (int)err->code;
-            }
-        }
-        if (sql_done(rows, err) != STATUS_OK) {
+        if (add_identities(sql, work, &authentications[i], err) != STATUS_OK) {
             return (int)err->code;
         }
     }
@@ -161,7 +175,8 @@ static int list_identities(struct rpc_call *call, const Covey__V1__ListIdentitie
                            Covey__V1__ListIdentitiesResponse **response, struct error *err, void *ud)
 {
     struct arena *arena = rpc_arena(call);
-    struct identity_work work = {.call = call, .method = request->authentication_method};
+    struct identity_work work = {
+        .call = call, .method = request->authentication_method, .window = list_window_of(call)};
     if (daemon_read(the_daemon, DB_LINEARIZABLE, read_identities, &work, NULL, err) != STATUS_OK) {
         return (int)err->code;
     }

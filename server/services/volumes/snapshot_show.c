@@ -6,6 +6,7 @@
 #include "server/core/base/etag.h"
 #include "server/core/base/project.h"
 #include "server/core/base/timestamp.h"
+#include "server/services/snapshots/page.h"
 #include <string.h>
 
 typedef Covey__V1__StorageVolumeSnapshot Snapshot;
@@ -14,32 +15,38 @@ struct snapshot_query {
     struct arena *arena;
     const char *type, *name; /* a NULL name selects all */
     struct volume_filter filter;
-    struct volume *volume; /* a root volume has only name, project, pool and member */
+    struct list_window *window; /* of a list; may be NULL */
+    struct volume *volume;      /* a root volume has only name, project, pool and member */
     struct volume_snapshot *list;
     size_t count;
 };
 
-static int read_custom(struct sql *sql, struct snapshot_query *in, struct error *err)
+static int add_custom(struct sql *sql, struct snapshot_query *in, const char *name, struct error *err)
 {
-    struct volume_snapshot_filter filter = {.name = in->name, .operation = ""};
-    if (volume_find(sql, &in->filter, in->arena, &in->volume, err) != STATUS_OK) {
+    const struct volume_snapshot_filter filter = {.volume = in->volume->id, .name = name, .operation = ""};
+    struct volume_snapshot *found = NULL;
+    size_t count = 0;
+    if (volume_snapshots_load(sql, &filter, in->arena, &found, &count, err) != STATUS_OK) {
         return (int)err->code;
     }
-    filter.volume = in->volume->id;
-    return volume_snapshots_load(sql, &filter, in->arena, &in->list, &in->count, err);
+    for (size_t i = 0; i < count; i++) {
+        in->list = arena_grow(in->arena, in->list, in->count, sizeof *in->list);
+        in->list[in->count++] = found[i];
+    }
+    return STATUS_OK;
 }
 
-static int read_of_instance(struct sql *sql, struct snapshot_query *in, struct error *err)
+#define SELECT_OF_INSTANCE(condition)                                                                                  \
+    "SELECT name, creation_date, expiry_date, volume_settings FROM instances_snapshots"                                \
+    " WHERE instance_id = ?1 AND operation = '' AND " condition " ORDER BY creation_date, id"
+
+static int add_of_instance(struct sql *sql, struct snapshot_query *in, const char *name, struct error *err)
 {
-    int status = volume_find_instance(sql, &in->filter, in->arena, &in->volume, err);
-    if (status != STATUS_OK || volume_snapshots_ready(sql, ERROR_IGNORED) != STATUS_OK) {
-        return status;
+    if (volume_snapshots_ready(sql, ERROR_IGNORED) != STATUS_OK) {
+        return STATUS_OK;
     }
-    struct sql_stmt *s = sql_query(sql,
-                                   "SELECT name, creation_date, expiry_date, volume_settings FROM instances_snapshots "
-                                   "WHERE instance_id = ?1 AND operation = '' AND (?2 IS NULL OR name = ?2) "
-                                   "ORDER BY creation_date, id",
-                                   "is", in->volume->id, in->name);
+    const char *query = name != NULL ? SELECT_OF_INSTANCE("name = ?2") : SELECT_OF_INSTANCE("?2 IS NULL");
+    struct sql_stmt *s = sql_query(sql, query, "is", in->volume->id, name);
     while (sql_next(s)) {
         in->list = arena_grow(in->arena, in->list, in->count, sizeof *in->list);
         struct volume_snapshot *one = &in->list[in->count++];
@@ -50,13 +57,48 @@ static int read_of_instance(struct sql *sql, struct snapshot_query *in, struct e
     return sql_done(s, err);
 }
 
+static bool is_custom(const struct snapshot_query *in)
+{
+    return strcmp(in->type, "custom") == 0;
+}
+
+/* Appends the snapshot with this name to the list, or all if `name` is NULL. */
+static int add_snapshots(struct sql *sql, struct snapshot_query *in, const char *name, struct error *err)
+{
+    return is_custom(in) ? add_custom(sql, in, name, err) : add_of_instance(sql, in, name, err);
+}
+
+static int add_page(struct sql *sql, struct snapshot_query *in, struct error *err)
+{
+    static const struct snapshot_table of_instances = {
+        .name = "instances_snapshots", .object_column = "instance_id", .schema_step = 7};
+    struct snapshot_page page = {.table = is_custom(in) ? &volume_snapshot_table : &of_instances,
+                                 .object = in->volume->id,
+                                 .prefix = arena_printf(in->arena, "%s/", in->volume->name),
+                                 .window = in->window};
+    if (snapshot_page_read(sql, &page, in->arena, err) != STATUS_OK) {
+        return (int)err->code;
+    }
+    for (size_t i = 0; i < page.count; i++) {
+        if (add_snapshots(sql, in, page.names[i], err) != STATUS_OK) {
+            return (int)err->code;
+        }
+    }
+    return STATUS_OK;
+}
+
 static int read_snapshots(struct sql *sql, void *ud, struct error *err)
 {
     struct snapshot_query *in = ud;
     in->list = NULL;
     in->count = 0;
     in->filter.type = in->type;
-    return strcmp(in->type, "custom") == 0 ? read_custom(sql, in, err) : read_of_instance(sql, in, err);
+    const int status = is_custom(in) ? volume_find(sql, &in->filter, in->arena, &in->volume, err)
+                                     : volume_find_instance(sql, &in->filter, in->arena, &in->volume, err);
+    if (status != STATUS_OK) {
+        return status;
+    }
+    return list_window_is_page(in->window) ? add_page(sql, in, err) : add_snapshots(sql, in, in->name, err);
 }
 
 static int run_query(struct snapshot_query *in, const char *target, struct error *err)
@@ -90,6 +132,7 @@ int list_storage_volume_snapshots(struct rpc_call *call, const Covey__V1__ListSt
     struct snapshot_query in = {
         .arena = rpc_arena(call),
         .type = request->type,
+        .window = list_window_of(call),
         .filter = {.pool = request->pool, .project = project_or_default(request->project), .name = request->volume}};
     if (run_query(&in, request->target, err) != STATUS_OK) {
         return (int)err->code;

@@ -35,6 +35,7 @@ LISTS = {
     f"{VOLUMES}?all-projects=true": "name",
     f"{VOLUMES}/custom?project=shop": "name",
     f"{VOLUMES}/custom/a/snapshots?": "name",
+    f"{VOLUMES}/container/a/snapshots?": "name",
     "/1.0/networks?": "name",
     "/1.0/networks?all-projects=true": "name",
     "/1.0/networks/net0/forwards?": "listen_address",
@@ -47,6 +48,7 @@ LISTS = {
     "/1.0/cluster/groups?": "name",
     "/1.0/auth/groups?": "name",
     "/1.0/auth/identities?": "id",
+    "/1.0/auth/identities/oidc?": "id",
     "/1.0/auth/identity-provider-groups?": "name",
 }
 # Their responses are not lists of resources: versions, file names, audit records and the doctor's findings.
@@ -96,8 +98,11 @@ def populate(cluster: Cluster) -> None:
         cluster[1].admin("sql", "global", "INSERT INTO warnings (uuid, project_id, type_code, first_seen_date,"
                          f" last_seen_date) SELECT '{name}', id, 9999, 1, 1 FROM projects WHERE name = 'shop'")
         post("/1.0/networks/net0/forwards", {"listen_address": f"198.51.100.{number}"})
-        for path in ("/1.0/instances/a/snapshots", f"{VOLUMES}/custom/a/snapshots"):
-            post(path, {"name": name})
+        cluster[1].admin("sql", "global", "INSERT INTO identities (issuer, subject, label) VALUES"
+                         f" ('https://b.example', '{name}', '{number}'), ('https://a.example', '{name}', '{number}a')")
+        for path in ("/1.0/instances/a", f"{VOLUMES}/custom/a"):
+            cluster[1].rest.patch(path, {"config": {"user.taken": name}})
+            post(f"{path}/snapshots", {"name": name})
     for name in NAMES[:2]:
         post("/1.0/instances/a/backups", {"name": name, "instance_only": True})
 
@@ -147,13 +152,28 @@ def check_refusals(member: Member, api: Api) -> None:
     fails("INVALID_ARGUMENT", "filter", api.call, "Replicas/UpdateInstanceReplicas", instance="a", filter="a eq b")
 
 
-def check_operations(member: Member) -> None:
+def check_snapshots(client: Client) -> None:
+    """Each snapshot on a page has the configuration that it has recorded, and a filter can select by that."""
+    for path, prefix in (("/1.0/instances/a/snapshots?", ""), (f"{VOLUMES}/custom/a/snapshots?", "a/")):
+        paged = [(one["name"], one["config"]["user.taken"]) for one in walk(client, path, 1)]
+        assert paged == [(prefix + name, name) for name in sorted(NAMES)], paged
+        last = walk(client, with_filter(path, "config.user.taken eq b"), 1)  # lies beyond the first window
+        assert [one["name"] for one in last] == [f"{prefix}b"], last
+
+
+def check_operations(member: Member, api: Api) -> None:
     for name in ("x", "y", "z"):
         member.token(name)
     tokens = with_filter("/1.0/operations?", "class eq token")
     listed = sorted(one["id"] for one in member.rest.get(f"{tokens}&recursion=1")["running"])
     assert len(listed) == 3 and [one["id"] for one in walk(member.rest, tokens, 2)] == listed
     assert member.rest.get(with_filter("/1.0/operations?", "class eq nothing")) == {}
+    ends = f"id eq {listed[0]},{listed[2]}"
+    first = api.call("Operations/ListOperations", filter=ends, page_size=1)
+    second = api.call("Operations/ListOperations", filter=ends, page_size=1, page_token=first.next_page_token)
+    assert [[one.id for one in page.items] for page in (first, second)] == [[listed[0]], [listed[2]]], (first, second)
+    assert not second.next_page_token and not first.HasField("operations"), (first, second)
+    assert not api.call("Operations/ListOperations", filter="class eq nothing", page_size=1).items
 
 
 @test(180)
@@ -177,7 +197,8 @@ def pages_of_every_list() -> None:
     assert api.call("Instances/ListInstances", recursion=1).event_number > 0
     check_every_method(api)
     check_refusals(member, api)
-    check_operations(member)
+    check_snapshots(member.rest)
+    check_operations(member, api)
 
 
 @test(240)
@@ -186,6 +207,8 @@ def pages_across_leader_change() -> None:
     needs_covey("LXD has no pages")
     cluster = Cluster(3)
     leader, (first, second) = cluster.leader(), cluster.followers()
+    members = [one["server_name"] for one in walk(first.rest, "/1.0/cluster/members?", 1)]
+    assert members == sorted(member.name for member in cluster), members
     records.fill(leader, 1200)
     assert len(first.rest.get("/1.0/instances?page_size=5000")) == 1000
     rare = with_filter("/1.0/instances?", "config.volatile.uuid eq .*000000000[0-9a-f]00")

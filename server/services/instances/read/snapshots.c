@@ -7,6 +7,7 @@
 #include "server/core/base/timestamp.h"
 #include "server/model/machine_state_keys.h"
 #include "server/model/sql_values.h"
+#include "server/services/snapshots/page.h"
 #include "server/services/snapshots/references.h"
 #include <stdlib.h>
 
@@ -213,9 +214,30 @@ Covey__Internal__V1__VolumeSpec *root_volume(const Covey__Internal__V1__Instance
 struct snapshot_query {
     struct arena *arena;
     const char *project, *instance, *name; /* a NULL name selects all */
+    struct list_window *window;            /* of a list; may be NULL */
     struct snapshot *list;
     size_t count;
 };
+
+static int read_page(struct sql *sql, struct snapshot_query *in, int64_t instance, struct error *err)
+{
+    struct snapshot_page page = {
+        .table = &instance_snapshot_table, .object = instance, .prefix = "", .window = in->window};
+    if (snapshot_page_read(sql, &page, in->arena, err) != STATUS_OK) {
+        return (int)err->code;
+    }
+    in->list = arena_alloc(in->arena, (page.count + 1) * sizeof *in->list);
+    for (in->count = 0; in->count < page.count; in->count++) {
+        struct snapshot *one = NULL;
+        const int status = snapshot_load(sql, instance, page.names[in->count], in->arena, &one, err);
+        if (status != STATUS_OK) {
+            return status;
+        }
+        covey_assert(one != NULL);
+        in->list[in->count] = *one;
+    }
+    return STATUS_OK;
+}
 
 static int read_snapshots(struct sql *sql, void *ud, struct error *err)
 {
@@ -224,6 +246,9 @@ static int read_snapshots(struct sql *sql, void *ud, struct error *err)
     int status = instance_load(sql, in->project, in->instance, in->arena, &instance, err);
     if (status != STATUS_OK) {
         return status;
+    }
+    if (list_window_is_page(in->window)) {
+        return read_page(sql, in, instance->id, err);
     }
     struct snapshot_filter filter = {.instance = instance->id, .operation = ""};
     in->count = 1;
@@ -234,8 +259,10 @@ static int read_snapshots(struct sql *sql, void *ud, struct error *err)
 int list_instance_snapshots(struct rpc_call *call, const Covey__V1__ListInstanceSnapshotsRequest *request,
                             Covey__V1__ListInstanceSnapshotsResponse **response, struct error *err, void *ud)
 {
-    struct snapshot_query in = {
-        .arena = rpc_arena(call), .project = project_or_default(request->project), .instance = request->instance};
+    struct snapshot_query in = {.arena = rpc_arena(call),
+                                .project = project_or_default(request->project),
+                                .instance = request->instance,
+                                .window = list_window_of(call)};
     if (daemon_read(the_daemon, DB_LINEARIZABLE, read_snapshots, &in, NULL, err) != STATUS_OK) {
         return err->code;
     }
