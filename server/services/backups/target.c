@@ -8,6 +8,7 @@
 #include "server/core/base/etag.h"
 #include "server/core/base/project.h"
 #include "server/model/spelling.h"
+#include "server/services/config/retry.h"
 #include <string.h>
 
 typedef Covey__V1__BackupTarget Target;
@@ -187,7 +188,7 @@ static int delete_backup_target(struct rpc_call *call, const Covey__V1__DeleteBa
     const struct settings before = bucket_settings(request->name, arena), none = {0};
     Target *target = NULL;
     if (show_target(request->name, arena, &target, err) != STATUS_OK) {
-        return (int)err->code;
+        return err->code == STATUS_NOT_FOUND ? config_accept_retry(call, err) : (int)err->code;
     }
     covey_assert(target != NULL);
     if (target->n_used_by == 0 || request->force) {

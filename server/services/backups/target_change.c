@@ -7,6 +7,7 @@
 #include "server/core/base/mask.h"
 #include "server/model/server_keys.h"
 #include "server/model/spelling.h"
+#include "server/services/config/retry.h"
 #include "server/services/volumes/admission.h"
 #include <inttypes.h>
 #include <string.h>
@@ -383,6 +384,16 @@ static int check_change(struct draft *draft, const struct settings *before, stru
     return STATUS_OK;
 }
 
+/* `err` has the refusal. The first attempt's report is not stored, so a retry gets an empty one. */
+static int accept_retry(struct rpc_call *call, const char *name, Report **response, struct error *err)
+{
+    if (config_accept_retry(call, err) != STATUS_OK) {
+        return (int)err->code;
+    }
+    *response = draft_begin(call, name).report;
+    return STATUS_OK;
+}
+
 int update_backup_target(struct rpc_call *call, const Covey__V1__UpdateBackupTargetRequest *request, Report **response,
                          struct error *err, void *ud)
 {
@@ -392,7 +403,7 @@ int update_backup_target(struct rpc_call *call, const Covey__V1__UpdateBackupTar
     struct settings before;
     if (target_find(request->name, draft.arena, &before, err) != STATUS_OK ||
         etag_check(request->if_match, target_etag(&before, draft.arena), err) != STATUS_OK) {
-        return (int)err->code;
+        return accept_retry(call, request->name, response, err);
     }
     if (request->update_mask != NULL) {
         settings_overlay(&draft.keys, &before, draft.arena);
@@ -411,10 +422,13 @@ int update_backup_target(struct rpc_call *call, const Covey__V1__UpdateBackupTar
         return (int)err->code;
     }
     if (store(call, &draft, &before, err) != STATUS_OK) {
-        if (err->cause == CAUSE_CONFLICT && !str_empty(request->if_match)) { /* a retry could not match */
+        if (err->cause != CAUSE_CONFLICT) {
+            return (int)err->code;
+        }
+        if (!str_empty(request->if_match)) { /* a retry could not match */
             err->cause = CAUSE_ETAG;
         }
-        return (int)err->code;
+        return accept_retry(call, request->name, response, err); /* the other writer may be the first attempt */
     }
     *response = draft.report;
     return STATUS_OK;

@@ -5,6 +5,7 @@
 #include "proto/rpc/roles.h"
 #include "server/core/base/conceal.h"
 #include "server/core/base/keys.h"
+#include "retry.h"
 #include "server.h"
 #include "proto/rpc/account.h"
 #include "server/core/base/view.h"
@@ -241,6 +242,20 @@ static int apply(struct rpc_call *call, const struct config_change *change, cons
     return status;
 }
 
+/* The request ID does not record whether the first attempt has also stored the member's own keys, so a retry succeeds
+ * only if these have the requested values. `err` has the refusal. */
+static int accept_retry(struct rpc_call *call, const struct config_change *change, struct error *err)
+{
+    json_t *local = server__local_config();
+    bool stored = true;
+    for (size_t i = 0; i < server_keys.count && stored; i++) {
+        const char *key = server_keys.keys[i].name;
+        stored = !server_keys.keys[i].local || str_eq(after(change, local, key), before(local, key));
+    }
+    json_decref(local);
+    return stored ? config_accept_retry(call, err) : (int)err->code;
+}
+
 static int update_server(struct rpc_call *call, const Covey__V1__UpdateServerRequest *request, Covey__V1__Empty **response, struct error *err, void *ud)
 {
     struct config_change change;
@@ -258,7 +273,7 @@ static int update_server(struct rpc_call *call, const Covey__V1__UpdateServerReq
         json_t *now = visible_config();
         status = etag_check(request->if_match, server__config_etag(rpc_arena(call), now), err); /* the leader looks again at the global keys */
         json_decref(now);
-        status = status == STATUS_OK ? apply(call, &change, request->if_match, err) : status;
+        status = status == STATUS_OK ? apply(call, &change, request->if_match, err) : accept_retry(call, &change, err);
         server__update_end();
     }
     config_change_clear(&change);

@@ -1,9 +1,13 @@
 """A write that is repeated with the same covey-request-id happens once, through any member and under any leader."""
 import concurrent.futures
+import os
 import uuid
 
+import harness
 from detailed_api import DetailedApi
 from harness import Cluster, main, needs_covey, test
+
+UNUSED_ID = "00000000-0000-4000-8000-000000000001"
 
 
 def send_writes(api, ids, etag):
@@ -25,12 +29,47 @@ def check_state(rest):
     assert len(rest.get("/1.0/instances/c1/snapshots")) == 1
 
 
+def check_server(first, other):
+    """The member compares the ETag before the leader sees the request ID."""
+    api, request_id = DetailedApi(first), str(uuid.uuid4())
+    request = {"target": first.name, "if_match": api.call("GetServer").etag,
+               "config": {"user.a": "first", "core.bgp_routerid": "192.0.2.1"}}
+    api.call("UpdateServer", request, ["config"], request_id)
+    first.rest.patch("/1.0", {"config": {"user.a": "second"}})
+    DetailedApi(other).call("UpdateServer", request, ["config"], request_id)
+    for _ in range(2):  # looking up an unknown ID must not store it
+        assert api.failure("UpdateServer", request, mask=["config"], request_id=UNUSED_ID).reason == "ETAG_MISMATCH"
+    first.rest.patch("/1.0", {"config": {"core.bgp_routerid": "192.0.2.2"}})  # the ID does not cover a member's key
+    assert api.failure("UpdateServer", request, mask=["config"], request_id=request_id).reason == "ETAG_MISMATCH"
+    config = first.rest.get("/1.0")["config"]
+    assert (config["user.a"], config["core.bgp_routerid"]) == ("second", "192.0.2.2"), config
+
+
+def check_backup_target(member):
+    api, update, deletion = DetailedApi(member), str(uuid.uuid4()), str(uuid.uuid4())
+    directory = os.path.join(harness.CURRENT.dir, "target")
+    os.mkdir(directory)
+    member.covey("backup", "target", "add", "off", directory, "format=archive", stdin="")
+    name = {"name": "off"}
+    request = name | {"config": {"verify_schedule": "@never"}, "if_match": api.call("GetBackupTarget", name).etag}
+    api.call("UpdateBackupTarget", request, ["config"], update)
+    api.call("UpdateBackupTarget", name | {"config": {"verify_schedule": "@daily"}}, ["config"])
+    api.call("UpdateBackupTarget", request, ["config"], update)
+    assert api.failure("UpdateBackupTarget", request, mask=["config"], request_id=UNUSED_ID).reason == "ETAG_MISMATCH"
+    assert api.call("GetBackupTarget", name).config["verify_schedule"] == "@daily"
+    for _ in range(2):
+        api.call("DeleteBackupTarget", name | {"force": True}, request_id=deletion)
+    assert api.failure("DeleteBackupTarget", name, request_id=UNUSED_ID).code == "NOT_FOUND"
+
+
 @test(180)
 def request_ids():
     needs_covey("LXD has no gRPC API")
     cluster = Cluster(3)
     leader, followers = cluster.leader(), cluster.followers()
     api, rest = DetailedApi(followers[0]), followers[0].rest
+    check_server(*followers)
+    check_backup_target(followers[0])
     # The instance must outlive the leader.
     leader.rest.patch(f"/1.0/cluster/members/{leader.name}", {"config": {"scheduler.instance": "manual"}})
     rest.post("/1.0/profiles", {"name": "old"})
