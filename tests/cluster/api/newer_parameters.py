@@ -50,6 +50,29 @@ def check_image_of_other_project(member: Member, image: str) -> None:
     assert [one["config"]["volatile.base_image"] for one in instances] == [image, image]
 
 
+def check_arriving_snapshots(member: Member) -> None:
+    """Refreshes, and copies from another server, for which the member stands in. Present snapshots do not change."""
+    def copy(name: str, remote: bool, override: bool, **fields: Any) -> list[list[str]]:
+        source: dict[str, Any] = {"type": "copy", "source": "web"}
+        if remote:
+            offer = member.rest.post("/1.0/instances/web", {"migration": True}, wait=False)
+            source = {"type": "migration", "mode": "pull", "certificate": member.certificate(),
+                      "secrets": offer["metadata"],
+                      "operation": f"https://{member.core_address}/1.0/operations/{offer['id']}"}
+        source |= {"refresh": fields.pop("refresh", False), "override_snapshot_profiles": override}
+        member.rest.post("/1.0/instances", {"name": name, "source": source, **fields})
+        return [one["profiles"] for one in member.rest.get(f"/1.0/instances/{name}/snapshots?recursion=1")]
+
+    own, both, reverse = ["default"], ["default", "extra"], ["extra", "default"]
+    assert copy("pulled", True, False, profiles=both) == [own]
+    assert copy("adopted", True, True, profiles=both) == [both]
+    member.rest.post("/1.0/instances/web/snapshots", {"name": "t"})
+    refused(400, '"absent" doesn\'t exist', copy, "pulled", False, True, refresh=True, profiles=["absent"])
+    assert copy("pulled", False, True, refresh=True) == [own, both]
+    assert copy("adopted", True, True, refresh=True, profiles=reverse) == [both, reverse]
+    assert copy("changed", False, False, refresh=True, profiles=both) == [both, own]
+
+
 def check_snapshot_profiles(member: Member) -> None:
     def profiles(name: str, project: str = "default") -> list[str]:
         return list(member.rest.get(f"/1.0/instances/{name}/snapshots/s?project={project}")["profiles"])
@@ -60,6 +83,7 @@ def check_snapshot_profiles(member: Member) -> None:
         source = {"type": "copy", "source": "web", "override_snapshot_profiles": override}
         member.rest.post("/1.0/instances", {"name": name, "profiles": both, "source": source})
     assert (profiles("web"), profiles("kept"), profiles("changed")) == (["default"], ["default"], both)
+    check_arriving_snapshots(member)
     member.rest.post("/1.0/instances/kept", {"name": "kept", "migration": True, "project": "shop", "Profiles": both,
                                              "override_snapshot_profiles": True})
     assert profiles("kept", "shop") == both

@@ -46,7 +46,7 @@ struct filling {
     struct transfer transfer;
     const struct instance *instance;
     const struct instance_source *source;
-    bool from_image;
+    bool from_image, overrides_profiles;
 };
 
 /* The default of oci.streams serves applications of earlier versions and their copies, so a new one gets the key. */
@@ -79,6 +79,9 @@ static int write_created(struct sql *sql, void *ud, struct buf *result, struct e
             return (int)err->code;
         }
     }
+    if (in->overrides_profiles) { /* the snapshots of a copy within the cluster have rows already, with the profiles */
+        root_transfer_set_profiles(&in->transfer, instance->profiles, instance->profile_count);
+    }
     if (root_transfer_store(sql, &in->transfer, instance->id, err) != STATUS_OK ||
         (in->source->complete != NULL && in->source->complete(sql, &in->transfer, instance->id, err) != STATUS_OK) ||
         creation_keep_snapshots(sql, instance, err) != STATUS_OK) {
@@ -110,8 +113,10 @@ static int fill_locked(struct op *op, const Covey__V1__InstanceSource *from, con
                        Covey__Internal__V1__InstanceSpec *spec, struct error *err)
 {
     const struct instance_source *source = source_find(from);
-    struct filling in = {
-        .instance = instance, .source = source, .from_image = str_eq(from != NULL ? from->type : "", "image")};
+    struct filling in = {.instance = instance,
+                         .source = source,
+                         .from_image = str_eq(from != NULL ? from->type : "", "image"),
+                         .overrides_profiles = from != NULL && from->override_snapshot_profiles};
     spec->operation = (char *)op_uuid(op);
     transfer_init(&in.transfer, op);
     root_transfer_to(&in.transfer, instance, spec);

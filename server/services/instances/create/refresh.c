@@ -96,6 +96,17 @@ static int write_give_up(struct sql *sql, void *ud, struct buf *result, struct e
     return copies_give_up(sql, instance_uuid(now), err);
 }
 
+/* The request's profiles take precedence, because the client gives them to the instance after the refresh. */
+static void override_profiles(const struct refresh *in)
+{
+    const Covey__V1__StringList *requested = in->request->profiles;
+    if (requested != NULL) {
+        root_transfer_set_profiles(&in->transfer, requested->values, requested->n_values);
+    } else {
+        root_transfer_set_profiles(&in->transfer, in->now->profiles, in->now->profile_count);
+    }
+}
+
 /* The transfer has its source, with all snapshots that are wanted. */
 static int transfer_and_switch(struct refresh *in, struct error *err)
 {
@@ -121,6 +132,9 @@ static int transfer_and_switch(struct refresh *in, struct error *err)
     if (agent_forget_instance(to_agent_as_leader(in->now->member, in->arena, 0), in->spec, NULL, err) !=
         STATUS_OK) { /* its runtime state for the former root */
         return (int)err->code;
+    }
+    if (in->request->source->override_snapshot_profiles) {
+        override_profiles(in);
     }
     return transfer_write(transfer, "refresh-over", write_switch, in, err);
 }
@@ -226,6 +240,12 @@ struct refresh_request {
     InstanceSpec *spec;
 };
 
+/* The profiles that the request names for the arriving snapshots, or NULL. */
+static Covey__V1__StringList *snapshot_profiles(const Covey__V1__CreateInstanceRequest *request)
+{
+    return request->source->override_snapshot_profiles ? request->profiles : NULL;
+}
+
 static int check_request(struct sql *sql, void *ud, struct error *err)
 {
     struct refresh_request *in = ud;
@@ -243,6 +263,12 @@ static int check_request(struct sql *sql, void *ud, struct error *err)
     if (in->target->phase != PHASE_CREATED) {
         return error_because(err, CAUSE_IN_PROGRESS, STATUS_FAILED_PRECONDITION,
                              "The instance is being created or deleted");
+    }
+    const Covey__V1__StringList *profiles = snapshot_profiles(in->request);
+    int64_t ids[INSTANCE_PROFILES_MAX];
+    if (profiles != NULL &&
+        profiles_resolve(sql, in->target->project_id, profiles->values, profiles->n_values, ids, err) != STATUS_OK) {
+        return (int)err->code;
     }
     if (source_is_migration(in->request->source)) {
         return source_check_type("source", instance_type_of(in->request->type), in->target->type, err);
@@ -283,6 +309,7 @@ int instance_refresh(struct rpc_call *call, const Covey__V1__CreateInstanceReque
                          .request = &stored.base};
     stored.name = request->name;
     stored.project = (char *)in.project;
+    stored.profiles = snapshot_profiles(request);
     stored.source = source_stored(request->source, &op.metadata_json, in.arena);
     return op_create_checked(call, &op, checks, out, err);
 }

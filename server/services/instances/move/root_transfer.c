@@ -91,6 +91,17 @@ int root_transfer_discard_state(const struct transfer *transfer, const struct in
     return state_files_discard(instance, transfer->volume.target, arena, err);
 }
 
+void root_transfer_set_profiles(const struct transfer *transfer, char **profiles, size_t count)
+{
+    for (size_t i = 0; i < transfer->snapshot_count; i++) {
+        const struct transfer_part *part = &transfer->snapshots[i];
+        if (part->recorded) {
+            part->was->profiles = profiles;
+            part->was->n_profiles = count;
+        }
+    }
+}
+
 /* Only user.* keys are stored: the others belong to the sender's storage. */
 static int store_received_settings(struct sql *sql, const struct transfer_part *part, int64_t instance,
                                    struct arena *arena, struct error *err)

@@ -29,6 +29,9 @@ int root_transfer_begin(struct sql *sql, const struct transfer *transfer, const 
 /* Before root_transfer_store(): deletes the saved state in the new volumes, which a copy cannot use. Blocks. */
 int root_transfer_discard_state(const struct transfer *transfer, const struct instance *instance, struct error *err);
 
+/* Before root_transfer_store(): makes the arriving snapshots name these profiles, which are borrowed. */
+void root_transfer_set_profiles(const struct transfer *transfer, char **profiles, size_t count);
+
 /* Inside a write: claims the new volumes, replaces the stale snapshots of the instance with the new ones, and stores
  * the volume settings that another server has sent. */
 int root_transfer_store(struct sql *sql, const struct transfer *transfer, int64_t instance, struct error *err);
