@@ -57,8 +57,11 @@ def page_rows(clients: dict[int, rest.Client]) -> Rows:
         medians = {count: statistics.median(found) for count, found in times.items()}
         for count, median in medians.items():
             rows[f"{position} page of {PAGE_SIZE} from {count:,} instances"] = (1000 * median, "ms", False)
+        ratio = medians[long] / medians[short]
         rows[f"{position} page: long list relative to short one (target: at most {RATIO_MAX})"] = (
-            medians[long] / medians[short], "times", False)
+            ratio, "times", False)
+        if ratio > RATIO_MAX:
+            loads.FAILURES.append(f"The {position} page of the long list takes {ratio:.2f} times as long.")
     return rows
 
 

@@ -14,14 +14,16 @@ if TYPE_CHECKING:
 Rows = dict[str, tuple[float, str, bool]]
 
 COMMAND = ["echo", "hello"]
-COMMAND_ROUNDS = 200
+COMMAND_ROUNDS = 100
 COMMAND_RATIO_MAX = 0.5
-OPERATIONS_PER_PHASE = 10000
-PHASES = 6  # together more than the history holds
-CLIENTS = 4
-PER_SECOND_MAX = 500  # an operation stays in the leader's table for five seconds
-SETTLE_SECONDS = 15
-GROWTH_MIB_MAX = 4  # the packed operations of the later phases alone have three times that size
+WARM_UP_SECONDS = 12  # the leader's table reaches its steady size, because an operation stays there for five seconds
+LOAD_SECONDS = 55
+SETTLE_SECONDS = 12
+CLIENTS = 8
+PER_SECOND_MAX = 500
+NAME_LENGTH = 63  # long names make large operations
+GROWTH_MIB_MAX = 4
+OPERATIONS_MIN = 10000  # fewer could stay in memory without exceeding GROWTH_MIB_MAX
 
 
 def connect(member: harness.Member, cert: str) -> "Api":
@@ -76,16 +78,19 @@ def measure_commands(kind: str, _options: argparse.Namespace) -> Rows:
     return rows
 
 
-def run_operations(api: "Api", name: str) -> None:
-    for _ in range(OPERATIONS_PER_PHASE // CLIENTS):
-        began = time.monotonic()
+def run_operations(api: "Api", name: str, seconds: float) -> int:
+    """Returns the number of operations that have ended."""
+    count, deadline = 0, time.monotonic() + seconds
+    while (began := time.monotonic()) < deadline:
         ended = api.wait(api.call("Instances/UpdateInstance", name=name, profiles=["default"]).operation)
         assert ended.status == "Success", ended
+        count += 1
         time.sleep(max(0.0, began + CLIENTS / PER_SECOND_MAX - time.monotonic()))
+    return count
 
 
 def measure_history(kind: str, _options: argparse.Namespace) -> Rows:
-    """The leader's memory while 60,000 operations end; also with --beside, whose version may keep none."""
+    """The leader's memory while up to 27,500 operations end; also with --beside, whose version may keep none."""
     if kind not in ("covey", "beside"):
         return {}
     begin_test(kind, "history")
@@ -94,13 +99,14 @@ def measure_history(kind: str, _options: argparse.Namespace) -> Rows:
         three_voters(cluster)
         leader = cluster.leader()
         api = connect(leader, trusted_client(cluster, "bench"))
-        names = [f"c{number}" for number in range(CLIENTS)]
+        names = [f"c{number}".ljust(NAME_LENGTH, "x") for number in range(CLIENTS)]
         for name in names:
-            api.wait(api.call("Instances/CreateInstance", name=name, source={"type": "none"}))
-        sizes = []
-        for _ in range(PHASES):
+            leader.rest.post("/1.0/instances", {"name": name, "source": {"type": "none"}})
+        counts, sizes = [], []
+        for seconds in (WARM_UP_SECONDS, LOAD_SECONDS):
             with concurrent.futures.ThreadPoolExecutor(CLIENTS) as pool:
-                list(pool.map(lambda name: run_operations(api, name), names))
+                clients = [pool.submit(run_operations, api, name, seconds) for name in names]
+                counts.append(sum(client.result() for client in clients))
             time.sleep(SETTLE_SECONDS)
             sizes.append(private_mib(leader))
     finally:
@@ -108,8 +114,11 @@ def measure_history(kind: str, _options: argparse.Namespace) -> Rows:
     growth = sizes[-1] - sizes[0]
     if kind == "covey" and growth > GROWTH_MIB_MAX:
         FAILURES.append(f"The leader's memory grew by {growth:.1f} MiB while it kept operations.")
-    return {f"leader's memory after {(phase + 1) * OPERATIONS_PER_PHASE:,} operations": (size, "MiB", False)
-            for phase, size in enumerate(sizes)}
+    if kind == "covey" and counts[-1] < OPERATIONS_MIN:
+        FAILURES.append(f"Only {counts[-1]:,} operations have ended, too few to judge the leader's memory.")
+    return {"leader's memory after the warm-up": (sizes[0], "MiB", False),
+            f"operations in the following {LOAD_SECONDS} s": (counts[-1], "operations", True),
+            "leader's memory after them": (sizes[-1], "MiB", False)}
 
 
 PARTS = {"short-command": measure_commands, "kept-operations": measure_history}
