@@ -76,11 +76,11 @@ def relocation_reports_missing_files():
     leader, home = create_cluster(2)
     launch(home, "c1")
     leader.covey("snapshot", "c1", "old")
-    for action, holder, status in (("evacuate", home, "Online"), ("restore", leader, "Evacuated")):
+    for action, holder in (("evacuate", home), ("restore", leader)):
         snapshot, = glob.glob(f"{holder.dir}/storage-pools/default/snapshots/*")
         os.rename(snapshot, f"{holder.dir}/aside")
         assert leader.covey("cluster", action, home.name, "--force", check=False).returncode == 1, action
-        assert where(leader, "c1") == (holder.name, "Running") and leader.members()[home.name]["status"] == status
+        assert where(leader, "c1") == (holder.name, "Running") and leader.members()[home.name]["status"] == "Online"
         os.rename(f"{holder.dir}/aside", snapshot)
         change(leader, home, action)
 
