@@ -4,7 +4,7 @@ import json
 from harness import Cluster, main, needs_covey, refused, test, wait_until
 
 LISTS = ("projects", "profiles", "networks", "instances?all-projects=true", "storage-pools/default/volumes",
-         "network-zones", "operations")
+         "network-zones")
 ARRIVES = {"type": "migration", "mode": "push"}
 ROOT = {"root": {"type": "disk", "pool": "default", "path": "/"}}
 UUID = "63accdd3-0000-4000-8000-000000000001"
@@ -14,6 +14,10 @@ def rehearse(member, *calls):
     """Each call is a method, its request, and optionally `discard`."""
     body = [{"method": call[0], "request": json.dumps(call[1]), "discard": len(call) > 2} for call in calls]
     return member.rest.post("/1.0/rehearsals", {"calls": body})["results"]
+
+
+def operations(member):
+    return {url for urls in member.rest.get("/1.0/operations").values() for url in urls}
 
 
 def instance(name, **fields):
@@ -26,6 +30,7 @@ def rehearsals():
     cluster = Cluster(2)
     member = cluster[2]
     before = {name: member.rest.get(f"/1.0/{name}") for name in LISTS}
+    earlier = operations(member)  # those that formed the cluster leave the list after five seconds
     disk = {"data": {"type": "disk", "pool": "default", "source": "data", "path": "/data"}}
     nic = {"eth0": {"type": "nic", "network": "net0", "ipv4.address": "10.9.0.5"}}
     volume = {"pool": "default", "name": "data", "target": "node2", "source": ARRIVES}
@@ -65,6 +70,7 @@ def rehearsals():
     assert results[5]["location"] == "node2", results[5]
     refused(400, "cannot be rehearsed", rehearse, member, ("DeleteProfile", {"name": "default"}))
     assert {name: member.rest.get(f"/1.0/{name}") for name in LISTS} == before
+    assert operations(member) <= earlier
     member.rest.post("/1.0/profiles", {"name": "real"})
     seen = wait_until(lambda: events.matching(lambda event: "-created" in event["metadata"]["action"]), 30, "the event")
     assert [event["metadata"]["source"] for event in seen] == ["/1.0/profiles/real"], seen
