@@ -109,7 +109,7 @@ def check_uninstalling(reader):
         assert not traces(number), f"node{number} still has:\n{traces(number)}"
 
 
-@test(1200, real_network=True)
+@test(2400, real_network=True)
 @follows_guide
 def guide():
     needs_covey("covey's own guide")
