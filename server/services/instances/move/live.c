@@ -46,6 +46,20 @@ static int check_changes(const struct instance *instance, const struct destinati
                           : error_set(err, STATUS_FAILED_PRECONDITION, "A live move cannot change the %s", change);
 }
 
+/* The move's claims on the volumes exclude attachments, and the new devices may change which volumes follow. */
+static int follow_devices(const struct live_move *live, const struct instance *now, struct error *err)
+{
+    struct op *op = live->root->op;
+    if (!now->follows) {
+        return STATUS_OK;
+    }
+    cargo_unlock(live->cargo);
+    if (machine_follow_devices(now, op_arena(op), err) != STATUS_OK) {
+        return (int)err->code;
+    }
+    return cargo_lock(live->cargo, op, now, live->cargo->to, err);
+}
+
 static int check_machine(const struct live_move *live, const struct instance *instance, struct error *err)
 {
     const struct destination *to = live->cargo->to;
@@ -62,7 +76,7 @@ static int check_machine(const struct live_move *live, const struct instance *in
     if (machine_check_live_move(now, spec, to->member, arena, err) != STATUS_OK) {
         return (int)err->code;
     }
-    return machine_follow_devices(now, arena, err);
+    return follow_devices(live, now, err);
 }
 
 int live_begin(struct live_move *live, const struct instance *instance, struct error *err)

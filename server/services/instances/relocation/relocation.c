@@ -4,7 +4,6 @@
 #include "crash_watch.h"
 #include "server/agent/runtimes.h"
 #include "server/cluster/members.h"
-#include "server/services/instances/machines/mobility.h"
 #include "server/services/instances/run/automatic_start.h"
 #include "server/services/instances/run/due_start.h"
 #include "server/services/instances/run/halted.h"
@@ -144,11 +143,7 @@ static int move_running(struct relocation_work *work, struct error *err)
                          held->instance->name);
     }
     to.live = true;
-    /* Pending devices come first, because the move's claims on the volumes exclude attachments. */
-    const bool leaves = to.member != 0 && to.member != held->instance->member;
-    if (held_mark_home(held, err) != STATUS_OK ||
-        (leaves && machine_follow_devices(held->instance, &held->arena, err) != STATUS_OK) ||
-        move_live(held->op, held->instance, &to, err) != STATUS_OK) {
+    if (held_mark_home(held, err) != STATUS_OK || move_live(held->op, held->instance, &to, err) != STATUS_OK) {
         /* Another target can then take the machine live. */
         work->state->no_target = work->state->method == METHOD_LIVE_OR_COLD && relocation_target_is_lost(to.member);
         return (int)err->code;
