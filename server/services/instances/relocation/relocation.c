@@ -137,10 +137,10 @@ static int move_running(struct relocation_work *work, struct error *err)
     struct held *held = work->held;
     struct destination to = work->relocation->to;
     if (!runtimes_can_move_live(held->instance->type)) {
-        return error_set(err, STATUS_FAILED_PRECONDITION,
-                         "Failed stopping instance \"%s\": Unable to perform container live migration; --stateless "
-                         "stops it and starts it there",
-                         held->instance->name);
+        return error_because(err, CAUSE_RUNNING, STATUS_FAILED_PRECONDITION,
+                             "Failed stopping instance \"%s\": Unable to perform container live migration; --stateless "
+                             "stops it and starts it there",
+                             held->instance->name);
     }
     to.live = true;
     if (held_mark_home(held, err) != STATUS_OK || move_live(held->op, held->instance, &to, err) != STATUS_OK) {
@@ -255,7 +255,8 @@ static int undo_stop(struct relocation_work *work, struct error *err)
 {
     const struct instance *instance = work->held->instance;
     if (work->state->activity == ACTIVITY_UNKNOWN && !attach_member_ready(instance->member)) {
-        return error_set(err, STATUS_UNAVAILABLE, "Cluster member %s does not answer", instance->member_name);
+        return error_because(err, CAUSE_MEMBER_OFFLINE, STATUS_UNAVAILABLE, "Cluster member %s does not answer",
+                             instance->member_name);
     }
     return held_restart(work->held, err);
 }
