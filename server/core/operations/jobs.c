@@ -28,6 +28,8 @@ struct job {
     enum rank rank;
     uint64_t arrival;
     bool is_granted;
+    bool awaits_replica;        /* a user's wait, whose last check found an update of replicas in the way */
+    int64_t began_ms, until_ms; /* of its wait */
     pthread_cond_t changed;
     size_t count;
     struct entry entries[];
@@ -87,7 +89,7 @@ static bool goes_before(const struct job *first, const struct job *second)
     return first->rank != second->rank ? first->rank < second->rank : first->arrival < second->arrival;
 }
 
-static bool blocks(const struct entry *other, const struct entry *own)
+static bool blocks(const struct entry *other, const struct entry *own, int64_t now_ms)
 {
     if (other->job == own->job) { /* as in a refresh of an object from itself */
         return other->claim.kind != own->claim.kind && must_wait(&own->claim, &other->claim);
@@ -95,17 +97,20 @@ static bool blocks(const struct entry *other, const struct entry *own)
     if (other->job->is_granted) {
         return must_wait(&own->claim, &other->claim);
     }
+    if (now_ms >= other->job->until_ms) { /* its thread may wake later than those of the jobs behind it */
+        return false;
+    }
     return own->job->rank != RANK_URGENT && goes_before(other->job, own->job) && must_wait(&other->claim, &own->claim);
 }
 
 /* Returns NULL if the job can begin. Prefers a running job, which explains the wait better than a waiting one. */
-static const struct entry *find_blocker(const struct job *job, struct job_request *request)
+static const struct entry *find_blocker(const struct job *job, struct job_request *request, int64_t now_ms)
 {
     const struct entry *found = NULL;
     for (size_t i = 0; i < job->count; i++) {
         const struct entry *own = &job->entries[i];
         for (const struct entry *other = own->object->entries; other != NULL; other = other->next) {
-            if (other->job == request->within || !blocks(other, own)) {
+            if (other->job == request->within || !blocks(other, own, now_ms)) {
                 continue;
             }
             found = other;
@@ -118,16 +123,48 @@ static const struct entry *find_blocker(const struct job *job, struct job_reques
     return found;
 }
 
-/* Waits until the job is granted or `until_ms` has passed. Returns false if more time could help. */
-static bool try_until(struct job *job, struct job_request *request, int64_t until_ms, struct error *why)
+static bool delays_for_replica(const struct job *job)
+{
+    if (!job->is_granted) {
+        return job->awaits_replica;
+    }
+    for (size_t i = 0; i < job->count; i++) {
+        if (job->entries[i].claim.kind == JOB_REPLICATE) {
+            return true;
+        }
+    }
+    return false;
+}
+
+static int64_t earlier_of(int64_t first_ms, int64_t second_ms)
+{
+    return first_ms < second_ms ? first_ms : second_ms;
+}
+
+/* A user cannot foresee an update of replicas, so the user's time begins only when that has ended. */
+static void extend_wait(struct job *job, const struct job *blocker, int64_t now_ms)
+{
+    const bool has_awaited = job->awaits_replica;
+    job->awaits_replica = delays_for_replica(blocker);
+    if (has_awaited || job->awaits_replica) {
+        job->until_ms = earlier_of(now_ms + JOB_WAIT_USER_MS, job->began_ms + JOB_WAIT_AUTOMATIC_MS);
+    }
+}
+
+/* Waits until the job is granted, its time is up, or `check_ms` has passed. Returns false if more time could help. */
+static bool try_until(struct job *job, struct job_request *request, int64_t check_ms, struct error *why)
 {
     for (;;) {
-        const struct entry *blocker = find_blocker(job, request);
+        const int64_t now_ms = time_mono_ms();
+        const struct entry *blocker = find_blocker(job, request, now_ms);
         if (blocker == NULL) {
             job->is_granted = true;
             return true;
         }
-        const int64_t left_ms = until_ms - time_mono_ms();
+        if (request->wait == JOB_WAIT_USER) {
+            extend_wait(job, blocker->job, now_ms);
+        }
+        const int64_t left_ms = earlier_of(check_ms, job->until_ms) - now_ms;
         if (left_ms <= 0 || blocker->job == job) {
             const enum job_kind kind = blocker->claim.kind;
             error_because(why, CAUSE_BUSY, STATUS_FAILED_PRECONDITION, "%s is busy running a \"%s\" operation",
@@ -151,26 +188,20 @@ static enum rank rank_of(const struct job_request *request)
     return request->is_nested ? RANK_NESTED : RANK_ORDINARY;
 }
 
-/* A long wait checks the leadership at intervals. */
-static int64_t next_check_ms(int64_t until_ms)
-{
-    const int64_t next_ms = time_mono_ms() + JOB_WAIT_USER_MS;
-    return next_ms < until_ms ? next_ms : until_ms;
-}
-
-/* Queues the job, which keeps its place during those checks. */
+/* Queues the job. A long wait checks the leadership at intervals, and the job keeps its place meanwhile. */
 static int wait_for_turn(struct job *job, struct job_request *request, struct error *err)
 {
     static const int64_t limits_ms[] = {
         [JOB_WAIT_USER] = JOB_WAIT_USER_MS, [JOB_WAIT_AUTOMATIC] = JOB_WAIT_AUTOMATIC_MS, [JOB_WAIT_NONE] = 0};
-    const int64_t until_ms = time_mono_ms() + limits_ms[request->wait];
     struct error why = ERROR_INIT;
     pthread_mutex_lock(&table.lock);
     job->arrival = table.arrivals++;
+    job->began_ms = time_mono_ms();
+    job->until_ms = job->began_ms + limits_ms[request->wait];
     for (size_t i = 0; i < job->count; i++) {
         add_entry(&job->entries[i]);
     }
-    while (!try_until(job, request, next_check_ms(until_ms), &why) && time_mono_ms() < until_ms) {
+    while (!try_until(job, request, time_mono_ms() + JOB_WAIT_USER_MS, &why) && time_mono_ms() < job->until_ms) {
         pthread_mutex_unlock(&table.lock);
         if (!daemon_leads(the_daemon)) {
             return error_not_leader(err, daemon_leader_id(the_daemon));

@@ -322,6 +322,46 @@ static void waits_end(void **state)
     polls = false;
 }
 
+/* Nothing wakes the restore when its time is up, as on a busy machine. */
+static void a_waiter_whose_time_is_up_delays_nobody(void **state)
+{
+    struct waiter restore = {.claims = {{JOB_VOLUME_RESTORE, ID}, {JOB_INSPECT, ID}}};
+    AUTO(job_end) struct job *holder = hold(JOB_VOLUME_COPY, ID);
+    assert_true(arrive(&restore));
+    now_ms += JOB_WAIT_USER_MS;
+    assert_true(is_free(JOB_START, ID));
+    assert_int_equal(result_of(&restore), STATUS_FAILED_PRECONDITION);
+}
+
+static void users_wait_for_an_update_of_replicas(void **state)
+{
+    struct waiter start = {.claims = {{JOB_START, ID}}};
+    struct waiter rename = {.claims = {{JOB_RENAME, ID}}};
+    struct waiter late = {.claims = {{JOB_START, ID}}};
+    struct job *holder = hold(JOB_REPLICATE, ID);
+    polls = true;
+    assert_true(arrive(&start));
+    assert_true(arrive(&rename));
+    assert_true(still_waits_after(&start, INT64_C(3) * JOB_WAIT_USER_MS));
+    assert_true(still_waits_after(&rename, 0));
+    job_end(&holder);
+    assert_int_equal(result_of(&start), STATUS_OK);
+    assert_true(still_waits_after(&rename, 0)); /* it has seen the start, and its time begins */
+    assert_true(still_waits_after(&rename, JOB_WAIT_USER_MS - 1));
+    now_ms++;
+    assert_int_equal(result_of(&rename), STATUS_FAILED_PRECONDITION);
+    assert_string_equal(rename.err.text, "Instance is busy running a \"start\" operation");
+    job_end(&start.job);
+
+    holder = hold(JOB_REPLICATE, ID);
+    assert_true(arrive(&late));
+    assert_true(still_waits_after(&late, JOB_WAIT_AUTOMATIC_MS - 1));
+    now_ms++;
+    assert_int_equal(result_of(&late), STATUS_FAILED_PRECONDITION);
+    job_end(&holder);
+    polls = false;
+}
+
 int main(void)
 {
     const struct CMUnitTest tests[] = {
@@ -334,6 +374,8 @@ int main(void)
         cmocka_unit_test(a_job_that_excludes_itself_fails_at_once),
         cmocka_unit_test(nested_requests_pass_those_that_wait_for_the_caller),
         cmocka_unit_test(waits_end),
+        cmocka_unit_test(a_waiter_whose_time_is_up_delays_nobody),
+        cmocka_unit_test(users_wait_for_an_update_of_replicas),
     };
     alarm(TEST_SECONDS_MAX); /* a waiter that never gets its turn would hang the test */
     return cmocka_run_group_tests(tests, NULL, NULL);
