@@ -1,6 +1,8 @@
 /* See mask.h. */
 #include "mask.h"
 
+#include "covey/v1/certificate.pb-c.h"
+#include "covey/v1/image.pb-c.h"
 #include "covey/v1/instance.pb-c.h"
 #include "covey/v1/network_acl.pb-c.h"
 #include "google/protobuf/struct.pb-c.h"
@@ -123,13 +125,48 @@ static const struct field_info *find_field(const struct message_info *message, c
     return NULL;
 }
 
+/* Whether a field identifies the object or controls the call. A mask may name such a field, without an effect. */
+static bool is_parameter(const ProtobufCMessageDescriptor *message, const char *name)
+{
+    static const char *const parameters[] = {
+        MASK_FIELD, "if_match", "etag", "omitted", "client", "force", "restore", "restore_disk_volumes_mode",
+        "name", "project", "target", "fingerprint", "uuid", "network", "listen_address", "zone", "pool", "type",
+        "volume"};
+    if (message == &covey__v1__update_certificate_request__descriptor &&
+        (str_eq(name, "name") || str_eq(name, "type"))) {
+        return false;
+    }
+    if (message == &covey__v1__update_image_alias_request__descriptor && str_eq(name, "target")) {
+        return false;
+    }
+    for (size_t i = 0; i < sizeof parameters / sizeof *parameters; i++) {
+        if (str_eq(name, parameters[i])) {
+            return true;
+        }
+    }
+    return false;
+}
+
+static int hint_paths(const ProtobufCMessageDescriptor *message, struct error *err)
+{
+    struct buf names = {0};
+    for (unsigned i = 0; i < message->n_fields; i++) {
+        if (!is_parameter(message, message->fields[i].name)) {
+            buf_printf(&names, "%s ", message->fields[i].name);
+        }
+    }
+    error_hint_choices(err, names.data);
+    buf_free(&names);
+    return (int)err->code;
+}
+
 static int check_path(const struct message_info *message, const char *path, struct error *err)
 {
     const struct field_info *info = find_field(message, path);
     if (info == NULL) {
         error_invalid(err, MASK_FIELD, MASK_FIELD ": there is no field \"%.200s\"", path);
         return str_eq(path, "*") ? error_hint(err, "omit the mask to replace all fields")
-                                 : error_hint_fields(err, message->descriptor);
+                                 : hint_paths(message->descriptor, err);
     }
     const char *name = info->field->name, *key = mask_path_key(path, name);
     if (key == NULL) {

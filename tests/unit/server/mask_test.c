@@ -86,11 +86,27 @@ static void malformed_paths(void **state)
     }
 }
 
+static void assert_hint(const char *method, const char *expected)
+{
+    struct error err = ERROR_INIT;
+    mask_apply(make_request(registry_method_by_path(method)->input, "{}", "colour"), &arena, &err);
+    assert_string_equal(strstr(err.text, "; use ") + strlen("; use "), expected);
+}
+
+static void hint_has_only_writable_fields(void **state)
+{
+    assert_hint("/covey.v1.Profiles/UpdateProfile", "description, config or devices");
+    assert_hint("/covey.v1.Networks/UpdateNetwork", "config or description");
+    assert_hint("/covey.v1.Images/UpdateImageAlias", "description or target");
+    assert_hint("/covey.v1.Certificates/UpdateCertificate", "name, type, restricted, projects or certificate");
+}
+
 int main(void)
 {
     registry_init();
     arena_init(&arena);
-    const struct CMUnitTest tests[] = {cmocka_unit_test(every_request), cmocka_unit_test(malformed_paths)};
+    const struct CMUnitTest tests[] = {cmocka_unit_test(every_request), cmocka_unit_test(malformed_paths),
+                                       cmocka_unit_test(hint_has_only_writable_fields)};
     const int failed = cmocka_run_group_tests(tests, NULL, NULL);
     arena_clear(&arena);
     return failed;
