@@ -302,6 +302,30 @@ static int complete_keys(struct draft *draft, const char *format, const Covey__V
     return STATUS_OK;
 }
 
+static bool gives_key(const Covey__V1__CreateBackupTargetRequest *request)
+{
+    for (size_t i = 0; i < request->n_config; i++) {
+        if (str_eq(request->config[i]->key, "encryption_key") && !str_empty(request->config[i]->value)) {
+            return true;
+        }
+    }
+    return false;
+}
+
+/* An earlier attempt with the same request ID may have stored the target, with another key than this one generated. */
+static Report *report_stored(struct draft *draft, const Covey__V1__CreateBackupTargetRequest *request)
+{
+    const struct settings stored = bucket_settings(draft->name, draft->arena);
+    const char *format = settings_get(&stored, "format"), *key = settings_get(&stored, "encryption_key");
+    if (format != NULL) {
+        draft->report->format = (char *)format;
+    }
+    if (key != NULL && !gives_key(request)) {
+        draft->report->encryption_key = (char *)key;
+    }
+    return draft->report;
+}
+
 int create_backup_target(struct rpc_call *call, const Covey__V1__CreateBackupTargetRequest *request, Report **response,
                          struct error *err, void *ud)
 {
@@ -312,8 +336,15 @@ int create_backup_target(struct rpc_call *call, const Covey__V1__CreateBackupTar
         return error_prefix(err, "Invalid target name");
     }
     if (bucket_settings(request->name, draft.arena).count > 0) {
-        return error_set(err, STATUS_ALREADY_EXISTS, "A backup target with the name \"%s\" already exists",
-                         request->name);
+        error_set(err, STATUS_ALREADY_EXISTS, "A backup target with the name \"%s\" already exists", request->name);
+        if (request->dry_run) {
+            return STATUS_ALREADY_EXISTS;
+        }
+        if (config_accept_retry(call, err) != STATUS_OK) {
+            return (int)err->code;
+        }
+        *response = report_stored(&draft, request);
+        return STATUS_OK;
     }
     if (apply_keys(&draft, &none, request->config, request->n_config, err) != STATUS_OK) {
         return (int)err->code;
@@ -328,10 +359,11 @@ int create_backup_target(struct rpc_call *call, const Covey__V1__CreateBackupTar
         return (int)err->code;
     }
     draft.report->format = (char *)settings_get(&draft.keys, "format");
-    if (!request->dry_run && store(call, &draft, &none, err) != STATUS_OK) {
+    if (!request->dry_run && store(call, &draft, &none, err) != STATUS_OK &&
+        (err->cause != CAUSE_CONFLICT || config_accept_retry(call, err) != STATUS_OK)) {
         return (int)err->code;
     }
-    *response = draft.report;
+    *response = request->dry_run ? draft.report : report_stored(&draft, request);
     return STATUS_OK;
 }
 

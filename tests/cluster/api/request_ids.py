@@ -49,8 +49,12 @@ def check_backup_target(member):
     api, update, deletion = DetailedApi(member), str(uuid.uuid4()), str(uuid.uuid4())
     directory = os.path.join(harness.CURRENT.dir, "target")
     os.mkdir(directory)
-    member.covey("backup", "target", "add", "off", directory, "format=archive", stdin="")
-    name = {"name": "off"}
+    name, creation = {"name": "off"}, str(uuid.uuid4())
+    request = name | {"config": {"directory": directory, "format": "archive"}}
+    reports = [api.call("CreateBackupTarget", request, request_id=creation) for _ in range(2)]
+    key = api.call("GetServer").config["backups.target.off.encryption_key"]
+    assert [(report.format, report.encryption_key) for report in reports] == [("archive", key)] * 2, reports
+    assert api.failure("CreateBackupTarget", request, request_id=UNUSED_ID).code == "ALREADY_EXISTS"
     request = name | {"config": {"verify_schedule": "@never"}, "if_match": api.call("GetBackupTarget", name).etag}
     api.call("UpdateBackupTarget", request, ["config"], update)
     api.call("UpdateBackupTarget", name | {"config": {"verify_schedule": "@daily"}}, ["config"])
