@@ -146,6 +146,7 @@ def client_packages_connect():
         token = new_token(leader, client.language)
         client.fails("not both", "cloud", COVEY_TOKEN=token)
         client.connects(COVEY_TOKEN=token)
+        client.fails("has refused the token (not authorized)", COVEY_TOKEN=token, COVEY_CONF=f"{client.config}.other")
         assert (client.config / "client.key").stat().st_mode & 0o777 == 0o600
         stored, = (client.config / "members").iterdir()
         assert sorted(stored.read_text().split()) == sorted(member.core_address for member in cluster)
@@ -183,7 +184,7 @@ def guide_programming():
     reader = Reader()
     leader, (host, _) = reader.hosts.leader(), reader.hosts.followers()
     place_only_on(reader.hosts, host)
-    reader.words |= {"deploy/": f"COVEY_SKIP_DEPS=1 {harness.ROOT}/deploy/",
+    reader.words |= {"~/covey/deploy/": f"COVEY_SKIP_DEPS=1 {harness.ROOT}/deploy/",
                      "python launch.py": "python -u launch.py >launch.log 2>&1 &"}
     reader.follow("programming.md")
     log = reader.home / "launch.log"

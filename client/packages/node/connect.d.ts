@@ -8,7 +8,7 @@ export interface ConnectOptions {
   remote?: string;
   /**
    * A token from `covey config trust add`. `connect` makes the cluster that issued it trust this user's client
-   * certificate. The token can be passed again afterwards.
+   * certificate. The token can be passed again afterwards. A refused token gives `Code.PermissionDenied`.
    */
   token?: string;
 }

@@ -76,7 +76,7 @@ async function connectCluster(config, { addresses: given, fingerprint }, token) 
   });
   if ((await createClient(Server, transport).getServer({}, ENROLL)).auth !== "trusted") {
     if (token === undefined) throw new Error(`${addresses[0]} does not trust ${join(config, "client.crt")}`);
-    await createClient(Certificates, transport).createCertificate({ type: "client", trustToken: token.trim() }, ENROLL);
+    await redeem(transport, token);
   }
   try {
     const members = await discover(transport, given);
@@ -88,6 +88,16 @@ async function connectCluster(config, { addresses: given, fingerprint }, token) 
     // The cluster cannot list its members now, or the directory is read-only. The known addresses remain.
   }
   return transport;
+}
+
+async function redeem(transport, token) {
+  try {
+    await createClient(Certificates, transport).createCertificate({ type: "client", trustToken: token.trim() }, ENROLL);
+  } catch (error) {
+    if (error.code !== Code.PermissionDenied && error.code !== Code.FailedPrecondition) throw error;
+    const advice = "a token works for one client and may expire, so get a new one with `covey config trust add`";
+    throw new ConnectError(`the cluster has refused the token (${error.rawMessage}); ${advice}`, Code.PermissionDenied);
+  }
 }
 
 async function established(socket, event) {

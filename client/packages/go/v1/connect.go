@@ -49,7 +49,7 @@ type ConnectOptions struct {
 	// Remote names a remote of the covey command. "local" is the local socket.
 	Remote string
 	// Token is a token from `covey config trust add`. Connect makes the cluster that issued it trust this user's client
-	// certificate. The token can be passed again afterwards.
+	// certificate. The token can be passed again afterwards. A refused token gives codes.PermissionDenied.
 	Token string
 }
 
@@ -295,6 +295,11 @@ func enroll(ctx context.Context, channel *grpc.ClientConn, config, token string)
 	}
 	request := &CreateCertificateRequest{Type: "client", TrustToken: token}
 	_, err = NewCertificatesClient(channel).CreateCertificate(ctx, request)
+	refusal := status.Convert(err)
+	if refusal.Code() == codes.PermissionDenied || refusal.Code() == codes.FailedPrecondition {
+		return status.Errorf(codes.PermissionDenied, "the cluster has refused the token (%s); a token works for one client "+
+			"and may expire, so get a new one with `covey config trust add`", refusal.Message())
+	}
 	return err
 }
 

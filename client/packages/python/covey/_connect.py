@@ -42,7 +42,7 @@ def connect(remote: Optional[str] = None, *, token: Optional[str] = None) -> grp
 
     The channel moves to another member when its member is lost, and repeats blocking unary calls there. A stream ends
     with UNAVAILABLE. Raises ValueError for a bad argument, ConnectionError if no member is reachable, PermissionError
-    if the client is not trusted, and grpc.RpcError if the token is refused.
+    if the client is not trusted or the token is refused, and grpc.RpcError for other failures of the cluster.
     """
     if token is not None and remote:
         raise ValueError("pass a remote or a token, not both")
@@ -108,13 +108,23 @@ def _connect_cluster(config: Path, cluster: _Cluster, token: Optional[str]) -> g
         if server.auth != "trusted":
             if token is None:
                 raise PermissionError(f"{first} does not trust {config / 'client.crt'}")
-            request = v1.CreateCertificateRequest(type="client", trust_token=token.strip())
-            v1.CertificatesStub(channel).CreateCertificate(request, timeout=ENROLL_SECONDS)
+            _redeem(channel, token)
         members = _discover(channel, cluster.addresses)
     if members:
         with contextlib.suppress(OSError):  # a read-only directory only loses the cache
             _write(cache, "".join(f"{address}\n" for address in members).encode(), os.replace)
     return open_channel([first, *(cluster.addresses + members if members else known)])
+
+
+def _redeem(channel: grpc.Channel, token: str) -> None:
+    request = v1.CreateCertificateRequest(type="client", trust_token=token.strip())
+    try:
+        v1.CertificatesStub(channel).CreateCertificate(request, timeout=ENROLL_SECONDS)
+    except grpc.RpcError as error:
+        if error.code() not in (grpc.StatusCode.PERMISSION_DENIED, grpc.StatusCode.FAILED_PRECONDITION):
+            raise
+        raise PermissionError(f"the cluster has refused the token ({error.details()}); a token works for one client "
+                              "and may expire, so get a new one with `covey config trust add`") from None
 
 
 def _split(address: str) -> tuple[str, int]:
