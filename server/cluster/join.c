@@ -470,7 +470,7 @@ int server_idle_check(struct daemon *daemon, const char *text, struct error *err
         running += instances[i]->status_code != 102;
     }
     arena_clear(&arena);
-    return running == 0 ? STATUS_OK : error_set(err, STATUS_INVALID_ARGUMENT, "%s", text);
+    return running == 0 ? STATUS_OK : error_because(err, CAUSE_RUNNING, STATUS_INVALID_ARGUMENT, "%s", text);
 }
 
 /* Opens the listener for `address` and stores what follows from it (spec/cluster.md 4.1). Kept when the join fails later. */

@@ -144,7 +144,7 @@ int member_find(const char *name, uint64_t *member, struct error *err)
 
 int member_refuse_down(const char *name, const char *address, struct error *err)
 {
-    error_set(err, STATUS_UNAVAILABLE, "peer node %s is down", address);
+    error_because(err, CAUSE_MEMBER_OFFLINE, STATUS_UNAVAILABLE, "peer node %s is down", address);
     return error_hint(err, "start the member %s, or remove it with \"covey cluster remove --force %s\" if it is lost for good", name, name);
 }
 

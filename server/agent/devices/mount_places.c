@@ -163,10 +163,10 @@ int mount_places__check_change(const json_t *from, const json_t *to, struct erro
         const json_t *part = json_array_get(from, i);
         if (str_eq(part_text(part, "type"), "tmpfs") && parts__have(to, part) &&
             mount_places__is_displaced(part, from, to)) {
-            return error_set(err, STATUS_FAILED_PRECONDITION,
-                             "Disk \"%s\" is in memory and would lose its files: a disk that contains its path can "
-                             "only be changed while the instance is stopped",
-                             part_text(part, "device"));
+            return error_because(err, CAUSE_RUNNING, STATUS_FAILED_PRECONDITION,
+                                 "Disk \"%s\" is in memory and would lose its files: a disk that contains its path can "
+                                 "only be changed while the instance is stopped",
+                                 part_text(part, "device"));
         }
     }
     return STATUS_OK;

@@ -427,9 +427,9 @@ static int check_live(const json_t *nic, struct error *err)
     const char *const names[] = {part_text(nic, "name"), part_text(nic, "host_name"), part_text(nic, "parent")};
     for (size_t i = 0; i < sizeof names / sizeof *names; i++) {
         if (!nic_name_plain(names[i])) {
-            return error_set(err, STATUS_FAILED_PRECONDITION,
-                             "Interface \"%s\" can be changed only while the instance is stopped, because of its name",
-                             names[i]);
+            return error_because(
+                err, CAUSE_RUNNING, STATUS_FAILED_PRECONDITION,
+                "Interface \"%s\" can be changed only while the instance is stopped, because of its name", names[i]);
         }
     }
     return STATUS_OK;

@@ -101,9 +101,9 @@ const struct runtime_device hardware_devices[] = {
 
 int hardware__refuse_change(const struct part_owner *owner, const json_t *part, struct error *err)
 {
-    return error_set(err, STATUS_FAILED_PRECONDITION,
-                     "Device \"%s\" can be added, changed or removed only while the virtual machine is stopped",
-                     part_text(part, "device"));
+    return error_because(err, CAUSE_RUNNING, STATUS_FAILED_PRECONDITION,
+                         "Device \"%s\" can be added, changed or removed only while the virtual machine is stopped",
+                         part_text(part, "device"));
 }
 
 int hardware__add_fixed(struct device_view *view, json_t *part, struct error *err)
@@ -349,9 +349,9 @@ static int check_running(const struct part_owner *owner, const json_t *part, str
     const bool running = hardware__flag(result, "running");
     json_decref(result);
     return running ? STATUS_OK
-                   : error_set(err, STATUS_FAILED_PRECONDITION,
-                               "Device \"%s\" cannot be removed while the virtual machine is frozen",
-                               part_text(part, "device"));
+                   : error_because(err, CAUSE_NOT_RUNNING, STATUS_FAILED_PRECONDITION,
+                                   "Device \"%s\" cannot be removed while the virtual machine is frozen",
+                                   part_text(part, "device"));
 }
 
 int hardware__remove_device(const struct part_owner *owner, const json_t *part, struct error *err)

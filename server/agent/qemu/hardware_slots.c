@@ -103,9 +103,9 @@ int hardware__choose_port(struct device_view *view, json_t *part, bool is_nic, s
         port = find_free_port(view, device, is_nic);
     }
     if (port < 0 && count < HARDWARE_PORTS_MAX) {
-        return error_set(err, STATUS_FAILED_PRECONDITION,
-                         "Failed to start device \"%s\": The virtual machine has no free PCI port; restart it first",
-                         device);
+        return error_because(
+            err, CAUSE_RUNNING, STATUS_FAILED_PRECONDITION,
+            "Failed to start device \"%s\": The virtual machine has no free PCI port; restart it first", device);
     }
     if (port < 0) {
         return error_set(err, STATUS_FAILED_PRECONDITION,

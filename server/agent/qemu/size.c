@@ -242,16 +242,18 @@ static int set_cpu_count(const struct machine *machine, int64_t wanted, struct e
     }
     /* The firmware sets up a new CPU in System Management Mode, and never returns from that under emulation. */
     if (wanted > count && has_fact(machine, "emulated") && has_fact(machine, "smm")) {
-        return error_set(err, STATUS_FAILED_PRECONDITION,
-                         "CPUs cannot be added to a virtual machine that is running with Secure Boot under emulation");
+        return error_because(
+            err, CAUSE_RUNNING, STATUS_FAILED_PRECONDITION,
+            "CPUs cannot be added to a virtual machine that is running with Secure Boot under emulation");
     }
     if (wanted > count) {
         return plug_cpus(machine, wanted - count, err);
     }
     /* QEMU's emulator never reuses the resources of a removed CPU, and aborts when they run out. */
     if (wanted < count && (has_fact(machine, "emulated") || is_paused(machine))) {
-        return error_set(err, STATUS_FAILED_PRECONDITION, "CPUs cannot be removed from a virtual machine that is %s",
-                         is_paused(machine) ? "frozen" : "running under emulation");
+        return error_because(err, has_fact(machine, "emulated") ? CAUSE_RUNNING : CAUSE_NOT_RUNNING,
+                             STATUS_FAILED_PRECONDITION, "CPUs cannot be removed from a virtual machine that is %s",
+                             is_paused(machine) ? "frozen" : "running under emulation");
     }
     for (; count > wanted && !machine->dry_run; count--) {
         if (unplug_last_cpu(machine, count, err) != STATUS_OK) {
@@ -408,8 +410,9 @@ static int await_shrinking(const struct machine *machine, int64_t from, int64_t 
 static int set_memory(const struct machine *machine, int64_t from, int64_t wanted, struct error *err)
 {
     if (wanted < from && (has_fact(machine, "hugepages") || is_paused(machine))) {
-        return error_set(err, STATUS_FAILED_PRECONDITION, "Memory cannot be removed from a virtual machine that %s",
-                         is_paused(machine) ? "is frozen" : "runs on huge pages");
+        return error_because(err, has_fact(machine, "hugepages") ? CAUSE_RUNNING : CAUSE_NOT_RUNNING,
+                             STATUS_FAILED_PRECONDITION, "Memory cannot be removed from a virtual machine that %s",
+                             is_paused(machine) ? "is frozen" : "runs on huge pages");
     }
     if (machine->dry_run) {
         return plug_memory(machine, wanted, err);
@@ -463,7 +466,8 @@ static int change_limits(struct host *host, const char *key, json_t *values, boo
 int machine__check_limits(struct host *host, const char *key, json_t *values, struct error *err)
 {
     struct error why = ERROR_INIT;
-    if (change_limits(host, key, values, true, &why) != STATUS_FAILED_PRECONDITION || why.cause != CAUSE_NONE) {
+    if (change_limits(host, key, values, true, &why) != STATUS_FAILED_PRECONDITION ||
+        (why.cause != CAUSE_NONE && why.cause != CAUSE_RUNNING && why.cause != CAUSE_NOT_RUNNING)) {
         return STATUS_OK; /* without the busy mark, a machine that is starting or stopping may not answer */
     }
     *err = why;

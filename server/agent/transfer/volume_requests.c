@@ -48,8 +48,8 @@ static int release_unused(const struct pool *pool, const char *path, struct erro
     struct arena arena;
     arena_init(&arena);
     const char *user = disks__user(pool->host, path, &arena);
-    int status = user ? error_set(err, STATUS_FAILED_PRECONDITION,
-                                  "The running instance \"%s\" uses it on another cluster member", user)
+    int status = user ? error_because(err, CAUSE_IN_USE, STATUS_FAILED_PRECONDITION,
+                                      "The running instance \"%s\" uses it on another cluster member", user)
                       : pool->driver->volume_release(pool, path, err);
     if (status == STATUS_OK) {
         links__tidy(pool->host, path);

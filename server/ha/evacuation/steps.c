@@ -105,7 +105,8 @@ static int check_turn(struct sql *sql, void *ud, struct error *err)
         status = homecoming_is_due(sql, turn->transfer->member, &unfinished, err);
     }
     if (status == STATUS_OK && state == (int64_t)turn->state && !unfinished) {
-        return error_set(err, STATUS_FAILED_PRECONDITION, "Cluster member is already %s", state == MEMBER_EVACUATED ? "evacuated" : "restored");
+        return error_because(err, state == MEMBER_EVACUATED ? CAUSE_MEMBER_EVACUATED : CAUSE_NONE, STATUS_FAILED_PRECONDITION,
+                             "Cluster member is already %s", state == MEMBER_EVACUATED ? "evacuated" : "restored");
     }
     status = status == STATUS_OK ? sql_get_int(sql, &others, err, "SELECT count(*) FROM operations WHERE node_id = ?1 AND uuid <> ?2 AND type IN (?3, ?4) AND status = ?5 AND metadata <> ''",
         "isiii", (int64_t)turn->transfer->member, operation_of(turn->transfer), (int64_t)KIND_EVACUATE, (int64_t)KIND_RESTORE, (int64_t)OP_RUNNING) : status;

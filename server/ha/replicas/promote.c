@@ -47,10 +47,10 @@ static int check_stopped(struct sql *sql, const struct promotion_check *in, stru
     }
     const bool may_run = shutdown.stopped_ns == 0 && member_online(the_daemon, instance->member);
     if (may_run && !member_connected(instance->member)) {
-        return error_set(err, STATUS_FAILED_PRECONDITION,
-                         "The instance's member %s does not answer, but is not offline yet; "
-                         "try again after cluster.offline_threshold",
-                         instance->member_name);
+        return error_because(err, CAUSE_MEMBER_OFFLINE, STATUS_FAILED_PRECONDITION,
+                             "The instance's member %s does not answer, but is not offline yet; "
+                             "try again after cluster.offline_threshold",
+                             instance->member_name);
     }
     if (may_run) {
         return error_set(

@@ -235,6 +235,7 @@ static int check_request(const Request *request, struct arena *arena, struct err
     struct bucket bucket;
     uint64_t member = 0;
     if (instance_name_check(request->instance, err) != STATUS_OK) {
+        error_field(err, "instance");
         return error_prefix(err, "instance");
     }
     if (!str_empty(request->command) && check_command(request->command, err) != STATUS_OK) {

@@ -255,8 +255,9 @@ static int holders_online(const char *fingerprint, struct error *err)
     for (size_t i = 0; i < holders->count && status == STATUS_OK; i++) {
         const Covey__Internal__V1__ViewMember *member = view_member_by_id(view, holders->members[i]);
         if (!member_online(the_daemon, holders->members[i])) {
-            status = member != NULL ? member_refuse_down(member->name, member->address, err)
-                                    : error_set(err, STATUS_UNAVAILABLE, "peer node (unknown) is down");
+            status = member != NULL
+                         ? member_refuse_down(member->name, member->address, err)
+                         : error_because(err, CAUSE_MEMBER_OFFLINE, STATUS_UNAVAILABLE, "peer node (unknown) is down");
         }
     }
     view_unref(view);

@@ -33,9 +33,9 @@ int registry_check_source(const Covey__V1__ImageSource *source, struct error *er
     const int status = oci_registry_parse(source->server, &arena, &registry, err);
     arena_clear(&arena);
     if (status != STATUS_OK) {
-        return status;
+        return error_field(err, "source.server");
     }
-    return oci_reference_parse(name_of(source), &reference, err);
+    return oci_reference_parse(name_of(source), &reference, err) == STATUS_OK ? STATUS_OK : error_field(err, "source");
 }
 
 int64_t registry_unpacked_bytes_max(void)

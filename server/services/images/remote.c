@@ -38,7 +38,7 @@ int image_source_check(const Covey__V1__ImageSource *source, struct error *err)
                                     source->image_type);
     }
     if (!str_prefix(server, "https://")) {
-        return error_invalid(err, "source",
+        return error_invalid(err, url ? "source.url" : "source.server",
                              url ? "Only https:// is supported for remote image import"
                                  : "Image servers must be https:// URLs");
     }

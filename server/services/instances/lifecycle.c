@@ -122,7 +122,7 @@ static int do_freeze(const struct change *change, const struct instance *instanc
 {
     bool unfreeze = strcmp(change->action, "unfreeze") == 0;
     if (!unfreeze && change->was == CODE_FROZEN) {
-        return error_set(err, STATUS_FAILED_PRECONDITION, "The container is already frozen");
+        return error_because(err, CAUSE_NOT_RUNNING, STATUS_FAILED_PRECONDITION, "The container is already frozen");
     }
     Covey__Internal__V1__FreezeInstanceRequest request = COVEY__INTERNAL__V1__FREEZE_INSTANCE_REQUEST__INIT;
     ProtobufCMessage *answer = NULL;
@@ -679,7 +679,8 @@ static int refuse_in_vain(const struct change *change, struct error *err)
     } else if (change->was == CODE_FROZEN && strcmp(change->action, "freeze") == 0) {
         reason = "The container is already frozen";
     }
-    return reason == NULL ? STATUS_OK : error_set(err, STATUS_FAILED_PRECONDITION, "%s", reason);
+    const enum error_cause cause = str_eq(change->action, "start") ? CAUSE_RUNNING : CAUSE_NOT_RUNNING;
+    return reason == NULL ? STATUS_OK : error_because(err, cause, STATUS_FAILED_PRECONDITION, "%s", reason);
 }
 
 /* A user's start without `stateful` discards the state, as in LXD. Automatic starts use it if they can. */

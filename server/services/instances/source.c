@@ -24,7 +24,7 @@ static int by_fingerprint(struct sql *sql, int64_t project, const char *given, i
     }
     if (!hex) {
         error_because(err, CAUSE_NO_IMAGE, STATUS_INVALID_ARGUMENT, "Image not provided for instance creation");
-        return error_field(err, "source");
+        return error_field(err, "source.fingerprint");
     }
     prefix[len] = '\0';
     int64_t found = 0;
@@ -37,9 +37,9 @@ static int by_fingerprint(struct sql *sql, int64_t project, const char *given, i
     int status = sql_done(s, err);
     if (status == STATUS_OK && found == 0) {
         error_because(err, CAUSE_NO_IMAGE, STATUS_INVALID_ARGUMENT, "Image not provided for instance creation");
-        return error_field(err, "source");
+        return error_field(err, "source.fingerprint");
     }
-    return status == STATUS_OK && found > 1 ? error_invalid(err, "source", "Image fingerprint prefix matches more than one image") : status;
+    return status == STATUS_OK && found > 1 ? error_invalid(err, "source.fingerprint", "Image fingerprint prefix matches more than one image") : status;
 }
 
 /* The newest image that has all of them. */

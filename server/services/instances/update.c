@@ -69,7 +69,7 @@ static int check_live(const struct spec *old, const struct spec *next, struct ar
     }
     return settings_same(&before->options, &same)
                ? STATUS_OK
-               : error_set(err, STATUS_FAILED_PRECONDITION,
+               : error_because(err, CAUSE_RUNNING, STATUS_FAILED_PRECONDITION,
                            "Only the size and limits of the root disk \"%s\" can be changed while the instance runs", now->name);
 }
 

@@ -53,9 +53,9 @@ static int check_other_members(const struct holding *in, struct error *err)
         }
         asked[count++] = member;
         if (!member_online(the_daemon, member)) {
-            return error_set(err, STATUS_FAILED_PRECONDITION,
-                             "Storage volume \"%s\" may be in use by %s, whose cluster member is offline",
-                             in->volume->name, in->users[i].url);
+            return error_because(err, CAUSE_MEMBER_OFFLINE, STATUS_FAILED_PRECONDITION,
+                                 "Storage volume \"%s\" may be in use by %s, whose cluster member is offline",
+                                 in->volume->name, in->users[i].url);
         }
         if (check_member(in, member, err) != STATUS_OK) {
             return (int)err->code;

@@ -33,6 +33,17 @@ FAILURES = [
     ("CreateInstance", EMPTY | {"source": {"type": "tape"}}, BAD, "source.type"),
     ("CreateInstance", EMPTY | {"source": {"type": "image", "alias": "absent"}}, "IMAGE_NOT_FOUND", None),
     ("CreateInstance", EMPTY | {"project": "full"}, "PROJECT_LIMIT_REACHED", None),
+    ("CreateInstance", EMPTY | {"source": {"type": "image", "fingerprint": "ab"}}, "IMAGE_NOT_FOUND",
+     "source.fingerprint"),
+    ("LaunchInstance", {"image": "0123456789abcdef"}, "IMAGE_NOT_FOUND", "image"),
+    ("LaunchInstance", {"image": "absent"}, "IMAGE_NOT_FOUND", "image"),
+    ("LaunchInstance", {"image": "a", "image_server": "ftp:"}, BAD, "image_server"),
+    ("MoveInstance", {"pool": "default"}, BAD, "name"),
+    ("MoveInstance", {"name": "c1", "pool": "default", "new_name": "1st"}, BAD, "new_name"),
+    ("MoveInstance", {"name": "c1", "pool": "absent"}, "POOL_NOT_FOUND", "pool"),
+    ("WaitInstance", {}, BAD, "name"),
+    ("UpdateInstanceState", {"name": "c1", "action": "stop"}, "INSTANCE_NOT_RUNNING", None),
+    ("UpdateInstanceState", {"name": "c1", "action": "freeze"}, "INSTANCE_NOT_RUNNING", None),
     ("UpdateInstance", {"name": "c1", "profiles": ["absent"]}, "PROFILE_NOT_FOUND", "profiles"),
     ("UpdateInstanceState", {"name": "c1", "action": "kill"}, BAD, "action"),
     ("ExecInstance", {"name": "c1", "command": ["true"]}, "INSTANCE_NOT_RUNNING", None),
@@ -62,15 +73,21 @@ def wrong_details(api):
 def error_details():
     needs_covey("LXD has no gRPC API")
     check_reference_page()
-    cluster = Cluster(2)
-    leader, follower = cluster.leader(), cluster.followers()[0]
-    leader.rest.post("/1.0/instances", EMPTY | {"name": "c1", "config": {"security.protection.delete": "true"}})
+    cluster = Cluster(3)
+    leader, (follower, spare) = cluster.leader(), cluster.followers()
+    leader.rest.post(f"/1.0/instances?target={follower.name}",
+                     EMPTY | {"name": "c1", "config": {"security.protection.delete": "true"}})
     limits = {"limits.instances": "0", "features.profiles": "false"}
     leader.rest.post("/1.0/projects", {"name": "full", "config": limits})
     wrong = [line for member in (leader, follower) for line in wrong_details(DetailedApi(member))]
     assert not wrong, "\n" + "\n".join(wrong)
 
     api = DetailedApi(follower)
+    spare.kill()
+    wait_until(lambda: api.call("GetMember", {"name": spare.name}).status == "Offline", 90, "an offline member")
+    failure = api.failure("CreateInstance", EMPTY | {"target": spare.name})
+    assert (failure.reason, failure.retry_seconds) == ("MEMBER_OFFLINE", 10), failure
+
     leader.kill()
     failure = wait_until(lambda: (one := api.failure("GetProfile", {"name": "default"})).reason == "NO_LEADER" and one,
                          60, "an error without a leader")

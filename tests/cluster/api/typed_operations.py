@@ -168,7 +168,8 @@ def launch_move_and_wait():
     assert plan.done and unpack(plan.result.report).member, plan
     if not cluster.single:
         target = next(member.name for member in members if member.name != instance.location)
-        fails("FAILED_PRECONDITION", "", api.call, "Instances/MoveInstance", name=name, target=target)
+        fails("FAILED_PRECONDITION", "set the field restart", api.call, "Instances/MoveInstance", name=name,
+              target=target)
         moved = api.call("Instances/MoveInstance", name=name, target=target, new_name="moved", restart=True)
         assert (moved.name, moved.location, moved.status) == ("moved", target, "Running"), moved
         name = moved.name

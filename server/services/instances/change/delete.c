@@ -93,10 +93,11 @@ static int check_never_restored(struct sql *sql, const struct instance *instance
     if (backup_identity_read(sql, &arena, &identity, err) != STATUS_OK) {
         return (int)err->code;
     }
-    return identity.epoch <= 1 ? STATUS_OK
-                               : error_set(err, STATUS_UNAVAILABLE,
-                                           "Only %s can tell whether the creation was completed, and does not answer",
-                                           instance->member_name);
+    return identity.epoch <= 1
+               ? STATUS_OK
+               : error_because(err, CAUSE_MEMBER_OFFLINE, STATUS_UNAVAILABLE,
+                               "Only %s can tell whether the creation was completed, and does not answer",
+                               instance->member_name);
 }
 
 static int write_deferred(struct sql *sql, void *ud, struct buf *result, struct error *err)

@@ -47,10 +47,12 @@ static int check_target(const struct creation *work, const struct placement_memb
     if (target->state == MEMBER_EVACUATED) {
         return error_because(err, CAUSE_MEMBER_EVACUATED, STATUS_PERMISSION_DENIED, "Cluster member is evacuated");
     }
+    if (!target->online && work->target_blocked) {
+        return error_because(err, CAUSE_UPGRADE_PENDING, STATUS_FAILED_PRECONDITION,
+                             "Target cluster member waits for other members to be upgraded");
+    }
     if (!target->online) {
-        return error_set(err, STATUS_FAILED_PRECONDITION,
-                         work->target_blocked ? "Target cluster member waits for other members to be upgraded"
-                                              : "Target cluster member is offline");
+        return error_because(err, CAUSE_MEMBER_OFFLINE, STATUS_FAILED_PRECONDITION, "Target cluster member is offline");
     }
     if (!target->project_may) {
         return error_because(err, CAUSE_RESTRICTED, STATUS_PERMISSION_DENIED,

@@ -10,8 +10,9 @@
 static int check_migration(const Covey__V1__InstanceSource *source, struct error *err)
 {
     if (source->live) {
-        return error_set(err, STATUS_FAILED_PRECONDITION,
-                         "Unable to perform container live migration. CRIU isn't installed on the destination server");
+        return error_because(
+            err, CAUSE_RUNNING, STATUS_FAILED_PRECONDITION,
+            "Unable to perform container live migration. CRIU isn't installed on the destination server");
     }
     if (migration_check_links(source->hard_links.len, err) != STATUS_OK) {
         return (int)err->code;

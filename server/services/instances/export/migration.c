@@ -88,8 +88,8 @@ static int check_sendable(const Covey__V1__RenameInstanceRequest *request, const
     }
     op->member = instance->member;
     if (live && code_alive(instance_live_status(instance, spec, arena))) {
-        return error_set(err, STATUS_FAILED_PRECONDITION,
-                         "Unable to perform container live migration. CRIU isn't installed on the source server");
+        return error_because(err, CAUSE_RUNNING, STATUS_FAILED_PRECONDITION,
+                             "Unable to perform container live migration. CRIU isn't installed on the source server");
     }
     return STATUS_OK;
 }

@@ -2,6 +2,7 @@
  * would, waits for its end, and fetches the instance. One step runs at a time, so a sequence needs no lock. */
 #include "own_call.h"
 
+#include "proto/core/hint.h"
 #include "proto/rpc/error_details.h"
 #include "proto/rpc/later.h"
 #include "proto/rpc/response_warnings.h"
@@ -18,15 +19,27 @@ enum {
     FINGERPRINT_DIGITS_MAX = 64,
 };
 
+/* Adapts an error about the operation's request to the client's request, which has other fields. */
+typedef void error_adapter(const ProtobufCMessage *client_request, struct error *err);
+
 /* Lives in the call's arena, and holds the handler's reference. */
 struct sequence {
     struct rpc_call *call;
+    const ProtobufCMessage *client_request;
+    error_adapter *adapt;
     const char *project;                    /* of the operation */
     Covey__V1__WaitOperationRequest wait;   /* for it */
     Covey__V1__GetInstanceRequest instance; /* as it is afterwards; no name if the operation generates one */
     bool ephemeral;
     unsigned retries;
 };
+
+static void fail(const struct sequence *sequence, int status, const struct error *err)
+{
+    struct error adapted = *err;
+    sequence->adapt(sequence->client_request, &adapted);
+    rpc_settle(sequence->call, NULL, status, &adapted);
+}
 
 /* The work has begun, so the client must not get an error that says nothing was done. */
 static void retry_or_fail(struct sequence *sequence, void (*step)(void *ud), int status, const struct error *err)
@@ -103,7 +116,7 @@ static void on_ended(int status, const ProtobufCMessage *response, const struct 
         return;
     }
     if (operation->status_code != OP_SUCCESS) {
-        rpc_settle(sequence->call, NULL, read_failure(operation, &failure), &failure);
+        fail(sequence, read_failure(operation, &failure), &failure);
         return;
     }
     for (size_t i = 0; i < operation->n_warnings; i++) {
@@ -139,7 +152,7 @@ static void on_accepted(int status, const ProtobufCMessage *response, const stru
 {
     struct sequence *sequence = ud;
     if (status != STATUS_OK) {
-        rpc_settle(sequence->call, NULL, status, err);
+        fail(sequence, status, err);
         return;
     }
     sequence->wait.id = arena_strdup(rpc_arena(sequence->call), ((const Covey__V1__Operation *)response)->id);
@@ -147,20 +160,21 @@ static void on_accepted(int status, const ProtobufCMessage *response, const stru
     await_operation(sequence);
 }
 
-/* `name` and `project` identify the instance after the operation. Returns like a handler. */
-static int start_sequence(struct rpc_call *call, const char *path, const ProtobufCMessage *request, char *name,
-                          char *project)
+/* `name` and `project` identify the instance after the operation. */
+static struct sequence *sequence_create(struct rpc_call *call, const ProtobufCMessage *client_request,
+                                        error_adapter *adapt, char *name, char *project)
 {
     struct sequence *sequence = arena_alloc(rpc_arena(call), sizeof *sequence);
     *sequence = (struct sequence){.call = call,
-                                  .project = project_or_default(codec_get_string(request, "project")),
+                                  .client_request = client_request,
+                                  .adapt = adapt,
+                                  .project = project_or_default(codec_get_string(client_request, "project")),
                                   .wait = COVEY__V1__WAIT_OPERATION_REQUEST__INIT,
                                   .instance = COVEY__V1__GET_INSTANCE_REQUEST__INIT};
-    sequence->ephemeral = codec_get_int(request, "ephemeral") != 0;
+    sequence->ephemeral = codec_get_int(client_request, "ephemeral") != 0;
     sequence->instance.name = name;
     sequence->instance.project = project;
-    own_call_start(call, path, request, 0, on_accepted, sequence);
-    return RPC_LATER;
+    return sequence;
 }
 
 /* ---- launching ---- */
@@ -210,6 +224,17 @@ static int read_type(const Covey__V1__LaunchInstanceRequest *request, char **nam
     }
 }
 
+static void adapt_launch_error(const ProtobufCMessage *client_request, struct error *err)
+{
+    if (str_eq(err->field, "source.server")) {
+        error_field(err, "image_server");
+    } else if (str_eq(err->field, "source.protocol")) {
+        error_field(err, "image_protocol");
+    } else if (str_prefix(err->field, "source") || err->cause == CAUSE_NO_IMAGE) {
+        error_field(err, "image");
+    }
+}
+
 int launch_instance(struct rpc_call *call, const Covey__V1__LaunchInstanceRequest *request,
                     Covey__V1__Instance **response, struct error *err, void *ud)
 {
@@ -234,15 +259,33 @@ int launch_instance(struct rpc_call *call, const Covey__V1__LaunchInstanceReques
     create.ephemeral = request->ephemeral;
     create.description = request->description;
     create.start = true;
-    return start_sequence(call, "/covey.v1.Instances/CreateInstance", &create.base, request->name, request->project);
+    struct sequence *sequence =
+        sequence_create(call, &request->base, adapt_launch_error, request->name, request->project);
+    own_call_start(call, "/covey.v1.Instances/CreateInstance", &create.base, 0, on_accepted, sequence);
+    return RPC_LATER;
 }
 
 /* ---- moving ---- */
+
+static void adapt_move_error(const ProtobufCMessage *client_request, struct error *err)
+{
+    const Covey__V1__MoveInstanceRequest *request = (const Covey__V1__MoveInstanceRequest *)client_request;
+    if (str_eq(err->field, "name") && !str_empty(request->new_name)) {
+        error_field(err, "new_name");
+    } else if (err->cause == CAUSE_NO_POOL && !str_empty(request->pool)) {
+        error_field(err, "pool");
+    } else if (err->cause == CAUSE_RUNNING && !request->restart) {
+        error_hint(err, "in MoveInstance, set the field restart");
+    }
+}
 
 int move_instance(struct rpc_call *call, const Covey__V1__MoveInstanceRequest *request, Covey__V1__Instance **response,
                   struct error *err, void *ud)
 {
     Covey__V1__RenameInstanceRequest move = COVEY__V1__RENAME_INSTANCE_REQUEST__INIT;
+    if (str_empty(request->name)) {
+        return error_invalid(err, "name", "name must be the name of an instance");
+    }
     if (str_empty(request->target) && str_empty(request->pool) && str_empty(request->target_project)) {
         return error_invalid(err, "target", "A move needs target, pool or target_project");
     }
@@ -255,6 +298,8 @@ int move_instance(struct rpc_call *call, const Covey__V1__MoveInstanceRequest *r
     move.target_project = request->target_project;
     move._live_case = COVEY__V1__RENAME_INSTANCE_REQUEST___LIVE_LIVE;
     move.live = !request->restart;
-    return start_sequence(call, "/covey.v1.Instances/RenameInstance", &move.base, move.name,
-                          str_empty(request->target_project) ? request->project : request->target_project);
+    char *project = str_empty(request->target_project) ? request->project : request->target_project;
+    struct sequence *sequence = sequence_create(call, &request->base, adapt_move_error, move.name, project);
+    own_call_start(call, "/covey.v1.Instances/RenameInstance", &move.base, 0, on_accepted, sequence);
+    return RPC_LATER;
 }

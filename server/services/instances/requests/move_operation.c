@@ -129,6 +129,9 @@ static int relocate_held(struct rename_run *run, struct held *held, struct error
     }
     if (result == RELOCATION_FAILED && relocation.state.failed == RELOCATION_LIVE &&
         err->code == STATUS_FAILED_PRECONDITION && runtimes_can_move_live(held->instance->type)) {
+        if (err->cause == CAUSE_NONE) {
+            err->cause = CAUSE_RUNNING;
+        }
         return error_hint(err, "--stateless moves it with a restart");
     }
     return relocation_status(result, err);

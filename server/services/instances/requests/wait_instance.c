@@ -106,6 +106,9 @@ static void read_state(void *ud)
 int wait_instance(struct rpc_call *call, const Covey__V1__WaitInstanceRequest *request,
                   Covey__V1__InstanceState **response, struct error *err, void *ud)
 {
+    if (str_empty(request->name)) {
+        return error_invalid(err, "name", "name must be the name of an instance");
+    }
     if (protobuf_c_enum_descriptor_get_value(&covey__v1__instance_condition__descriptor, (int)request->condition) ==
         NULL) {
         return error_invalid(err, "condition", "condition must be a value of InstanceCondition");

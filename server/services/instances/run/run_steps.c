@@ -54,7 +54,8 @@ int instance_check_member_answers(const struct instance *instance, struct arena 
 {
     const int status = call_member(instance, MEMBER_ANSWER_MS, arena, err);
     if (status == STATUS_DEADLINE_EXCEEDED || status == STATUS_UNKNOWN) {
-        return error_set(err, STATUS_UNAVAILABLE, "Cluster member %s does not answer", instance->member_name);
+        return error_because(err, CAUSE_MEMBER_OFFLINE, STATUS_UNAVAILABLE, "Cluster member %s does not answer",
+                             instance->member_name);
     }
     return status;
 }
