@@ -23,8 +23,9 @@
 
 enum {
     MARK_BYTES_MAX = 4096,
-    REMOVED_MAX = 16384, /* more than a cluster removes while a former leader is stalled */
-    READ_WAIT_MS = 3000, /* enough for a cancelled backup to end */
+    REMOVED_MAX = 16384,         /* more than a cluster removes while a former leader is stalled */
+    READ_WAIT_MS = 3000,         /* enough for a cancelled backup to end */
+    REPLACE_WAIT_MS = 10 * 1000, /* for a read that has begun meanwhile, such as the snapshot of a scheduled backup */
     READ_POLL_MS = 50,
 };
 
@@ -328,17 +329,24 @@ bool volumes__take_attachment(struct volume_reading *reading)
     return attached;
 }
 
-void volumes__read_wait(const char *path)
+/* The caller holds removed.lock, which is released while this waits. Returns false if the volume is still read. */
+static bool wait_for_readers(const char *path, int64_t limit_ms)
 {
     const uint64_t number = hash_path(path);
-    const int64_t until = time_mono_ms() + READ_WAIT_MS;
-    for (bool read = true; read && time_mono_ms() < until;) {
-        pthread_mutex_lock(&removed.lock);
-        read = is_read(number);
+    const int64_t until_ms = time_mono_ms() + limit_ms;
+    while (is_read(number) && time_mono_ms() < until_ms) {
         pthread_mutex_unlock(&removed.lock);
-        if (read)
-            usleep(READ_POLL_MS * 1000);
+        usleep(READ_POLL_MS * 1000);
+        pthread_mutex_lock(&removed.lock);
     }
+    return !is_read(number);
+}
+
+void volumes__read_wait(const char *path)
+{
+    pthread_mutex_lock(&removed.lock);
+    wait_for_readers(path, READ_WAIT_MS); /* put_new() refuses a volume that is still read */
+    pthread_mutex_unlock(&removed.lock);
 }
 
 static int note_removed(uint64_t number, struct error *err)
@@ -409,9 +417,10 @@ static int put_new(const struct volume_plan *plan, const char *folder, struct er
 {
     int status = STATUS_OK;
     pthread_mutex_lock(&removed.lock);
+    const bool is_busy = plan->replace && !wait_for_readers(plan->path, REPLACE_WAIT_MS);
     if (was_removed(plan->path))
         status = error_set(err, STATUS_ABORTED, "The volume was removed while it was being created");
-    else if (plan->replace && is_read(hash_path(plan->path)))
+    else if (is_busy)
         status = error_set(err, STATUS_FAILED_PRECONDITION,
                            "The volume is being read for a backup or a copy: try again when it has finished");
     else if (rename_into_place(folder, plan->path, plan->replace) < 0 && !made_meanwhile(plan, errno))

@@ -303,6 +303,44 @@ static int read_undisturbed(void *ud, const char *path, struct error *err)
     return STATUS_OK;
 }
 
+struct late_reader {
+    const char *path;
+    struct volume_reading reading;
+    pthread_t thread;
+};
+
+static void *end_read_later(void *ud)
+{
+    enum { READ_MS = 500 };
+    usleep(READ_MS * 1000);
+    volumes__read_end(ud);
+    return NULL;
+}
+
+static int begin_late_read(void *ud, const char *folder, struct error *err)
+{
+    struct late_reader *in = ud;
+    OK(volumes__read_begin(in->path, &in->reading, err));
+    assert_int_equal(pthread_create(&in->thread, NULL, end_read_later, &in->reading), 0);
+    return STATUS_OK;
+}
+
+/* A short read that begins while the replacement of a volume is being filled only delays the replacement. */
+static void replace_during_a_read(const Volume *one)
+{
+    struct opened_volume opened;
+    OK(volume__open_existing(w.host, one, VOLUME_FILES, &opened, &w.err));
+    struct late_reader reader = {.path = opened.path};
+    const struct volume_content content = {.fill = begin_late_read, .ud = &reader};
+    struct volume_plan plan = volume__plan(&opened);
+    plan.content = &content;
+    plan.replace = true;
+    const int status = volumes__make(&plan, &w.err);
+    assert_int_equal(pthread_join(reader.thread, NULL), 0);
+    volume__close(&opened);
+    OK(status);
+}
+
 /* A volume that a backup or a copy is reading cannot be removed or restored until the read has ended. */
 static void test_read(void **state)
 {
@@ -319,6 +357,9 @@ static void test_read(void **state)
     OK(volumes__still(w.host, saved, read_undisturbed, &reader, &w.err));
     assert_int_equal(reader.times, 2);
     has_text(saved, "a", "first");
+    if (str_eq(driver, "dir")) {
+        replace_during_a_read(one);
+    }
     OK(restore(one, saved));
     OK(world_call("DeleteVolume", &saved->base, NULL));
     OK(world_call("DeleteVolume", &one->base, NULL));
