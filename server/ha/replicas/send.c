@@ -146,7 +146,7 @@ static bool has_moved(const struct instance *before, const struct instance *now)
     return now->member != before->member || now->pool_id != before->pool_id || !str_eq(now->volume, before->volume);
 }
 
-/* The former holder of the lock may have given the instance another root. */
+/* The job before may have given the instance another root, or other volumes. */
 static int read_root(struct sql *sql, void *ud, struct error *err)
 {
     struct sending *in = ud;
@@ -160,7 +160,8 @@ static int read_root(struct sql *sql, void *ud, struct error *err)
         return error_set(err, STATUS_ABORTED, "The instance was moved meanwhile");
     }
     in->instance = now;
-    if (replica_date_next(sql, now, &in->date, err) != STATUS_OK) {
+    if (sent_volumes_check(sql, &in->volumes, now, err) != STATUS_OK ||
+        replica_date_next(sql, now, &in->date, err) != STATUS_OK) {
         return (int)err->code;
     }
     return instance_agent_spec(sql, now, arena, &in->spec, err);
@@ -195,10 +196,37 @@ static int snapshot_locked(struct sending *in, struct error *err)
     return STATUS_OK;
 }
 
+/* Returns ABORTED when the volumes are free, because the jobs that had them have probably changed them. */
+static int wait_for_volumes(const struct sending *in, struct error *err)
+{
+    struct job_request request = {.wait = JOB_WAIT_AUTOMATIC};
+    AUTO(job_end) struct job *job = NULL;
+    sent_volumes_claim(&in->volumes, &request);
+    if (job_begin(&request, &job, err) != STATUS_OK) {
+        return (int)err->code;
+    }
+    return error_set(err, STATUS_ABORTED, "The instance's volumes were changed meanwhile");
+}
+
+/* Claims the instance and its volumes. Other requests for the instance would queue behind a job that waited for both,
+ * and a volume can be busy for hours. */
+static int begin_job(struct sending *in, struct error *err)
+{
+    struct job *turn = NULL;
+    if (job_begin_one(JOB_REPLICATE, in->instance->id, JOB_WAIT_AUTOMATIC, &turn, err) != STATUS_OK) {
+        return (int)err->code;
+    }
+    struct job_request request = {.wait = JOB_WAIT_NONE, .within = turn};
+    job_request_add(&request, (struct job_claim){.kind = JOB_REPLICATE, .id = in->instance->id}, op_arena(in->op));
+    sent_volumes_claim(&in->volumes, &request);
+    const bool is_busy = job_begin(&request, &in->job, ERROR_IGNORED) != STATUS_OK;
+    job_end(&turn);
+    return is_busy ? wait_for_volumes(in, err) : STATUS_OK;
+}
+
 static int snapshot_source(struct sending *in, struct error *err)
 {
-    if (write_step(in, "source", write_source, err) != STATUS_OK ||
-        job_begin_one(JOB_REPLICATE, in->instance->id, JOB_WAIT_AUTOMATIC, &in->job, err) != STATUS_OK) {
+    if (write_step(in, "source", write_source, err) != STATUS_OK || begin_job(in, err) != STATUS_OK) {
         return (int)err->code;
     }
     const int status = snapshot_locked(in, err);
@@ -472,6 +500,9 @@ static int read_repeat(struct sql *sql, void *ud, struct error *err)
         status = sql_get_int(sql, &count, err, "SELECT count(*) FROM instances_snapshots WHERE id = ?1", "i",
                              in->snapshots[i].id);
         in->repeat = status == STATUS_OK && count == 0;
+    }
+    if (status == STATUS_OK && !in->repeat) {
+        in->repeat = sent_volumes_check(sql, &in->volumes, now, ERROR_IGNORED) == STATUS_ABORTED;
     }
     return status;
 }

@@ -104,6 +104,55 @@ int sent_volumes_load(struct sql *sql, struct op *op, const struct instance *ins
     return replica_parts_load(sql, instance->id, arena, &out->parts, err);
 }
 
+static bool is_same_volume(const struct volume *before, const struct volume *now)
+{
+    return now->id == before->id && now->member == before->member && now->pool_id == before->pool_id &&
+           str_eq(now->volume, before->volume);
+}
+
+static int check_snapshots(struct sql *sql, const struct sent_volume *one, struct error *err)
+{
+    for (size_t i = 0; i < one->snapshot_count; i++) {
+        int64_t count = 0;
+        if (sql_get_int(sql, &count, err, "SELECT count(*) FROM storage_volumes_snapshots WHERE id = ?1", "i",
+                        one->snapshots[i].id) != STATUS_OK) {
+            return (int)err->code;
+        }
+        if (count == 0) {
+            return error_set(err, STATUS_ABORTED, "A snapshot of storage volume \"%s\" was deleted meanwhile",
+                             one->volume->name);
+        }
+    }
+    return STATUS_OK;
+}
+
+int sent_volumes_check(struct sql *sql, const struct sent_volumes *volumes, const struct instance *now,
+                       struct error *err)
+{
+    struct followers followers;
+    if (followers_load(sql, now, op_arena(volumes->op), &followers, err) != STATUS_OK) {
+        return (int)err->code;
+    }
+    bool same = followers.count == volumes->count;
+    for (size_t i = 0; i < volumes->count && same; i++) {
+        same = is_same_volume(volumes->items[i].volume, &followers.volumes[i]);
+    }
+    int status = same ? STATUS_OK : error_set(err, STATUS_ABORTED, "The instance's volumes were changed meanwhile");
+    for (size_t i = 0; i < volumes->count && status == STATUS_OK; i++) {
+        status = check_snapshots(sql, &volumes->items[i], err);
+    }
+    return status;
+}
+
+void sent_volumes_claim(const struct sent_volumes *volumes, struct job_request *request)
+{
+    for (size_t i = 0; i < volumes->count; i++) {
+        const struct volume *volume = volumes->items[i].volume;
+        const struct job_claim claim = {.kind = JOB_VOLUME_VISIT, .id = volume->id, .member = volume->member};
+        job_request_add(request, claim, op_arena(volumes->op));
+    }
+}
+
 static struct copy_owner owner_of(const struct sent_volumes *volumes, const struct sent_volume *one)
 {
     return (struct copy_owner){.uuid = volumes->uuid, .project = "", .name = "", .pool_id = one->volume->pool_id};

@@ -3,6 +3,7 @@
 #define COVEY_SERVER_REPLICAS_SEND_VOLUMES_H
 
 #include "followers.h"
+#include "server/core/operations/jobs.h"
 #include "server/services/transfer/transfer.h"
 
 struct sent_volume {
@@ -26,6 +27,12 @@ struct sent_volumes {
 int sent_volumes_load(struct sql *sql, struct op *op, const struct instance *instance, struct sent_volumes *out,
                       struct error *err);
 int sent_volumes_load_snapshots(struct sql *sql, struct sent_volumes *volumes, struct error *err);
+/* Inside a transaction: ABORTED if other volumes follow the instance now, or if one has been moved or replaced, or has
+ * lost a snapshot. */
+int sent_volumes_check(struct sql *sql, const struct sent_volumes *volumes, const struct instance *now,
+                       struct error *err);
+/* Appends the claims that keep other jobs from replacing or moving the volumes. */
+void sent_volumes_claim(const struct sent_volumes *volumes, struct job_request *request);
 /* Inside a write: records the hidden snapshots as being created. */
 int sent_volumes_record_sources(struct sql *sql, const struct sent_volumes *volumes, struct error *err);
 /* Adds the volumes to the request for the root's snapshot. */

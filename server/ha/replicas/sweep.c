@@ -10,6 +10,7 @@
 #include "server/core/base/keys.h"
 #include "server/core/base/names.h"
 #include "server/core/base/table_watch.h"
+#include "server/core/operations/jobs.h"
 #include "server/core/scheduler/scheduler.h"
 #include "server/core/scheduler/timetable.h"
 #include "server/core/warnings/warnings.h"
@@ -253,14 +254,35 @@ static int write_cleanup(struct sql *sql, void *ud, struct buf *result, struct e
     return status;
 }
 
+/* A move may have started from a replica, so its instance is left to a later round. Returns a job for each instance
+ * that remains in `unwanted`. */
+static struct job **claim_unwanted(struct sweep *in)
+{
+    struct job **jobs = (struct job **)arena_alloc(&in->arena, (in->unwanted_count + 1) * sizeof(void *));
+    size_t count = 0;
+    for (size_t i = 0; i < in->unwanted_count; i++) {
+        jobs[count] = job_try(JOB_VISIT, in->unwanted[i]->id);
+        if (jobs[count] != NULL) {
+            in->unwanted[count++] = in->unwanted[i];
+        }
+    }
+    in->unwanted_count = count;
+    return jobs;
+}
+
 static int clean_up(struct sweep *in, struct error *err)
 {
+    struct job **jobs = claim_unwanted(in);
     bool needed = in->orphans + in->orphan_parts > 0 || in->unwanted_count > 0;
     for (size_t i = 0; i < in->warned_count; i++) {
         needed = needed || !in->warned[i].applies;
     }
-    if (needed && daemon_write(the_daemon, NULL, write_cleanup, in, NULL, NULL, NULL, err) != STATUS_OK) {
-        return (int)err->code;
+    const int status = needed ? daemon_write(the_daemon, NULL, write_cleanup, in, NULL, NULL, NULL, err) : STATUS_OK;
+    for (size_t i = 0; i < in->unwanted_count; i++) {
+        job_end(&jobs[i]);
+    }
+    if (status != STATUS_OK) {
+        return status;
     }
     return failover_warnings_resolve(err);
 }

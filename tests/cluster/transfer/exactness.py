@@ -261,6 +261,48 @@ def move_replaces_an_altered_snapshot():
 
 
 @test(300)
+def automatic_work_on_replicas_fails_no_request():
+    """An update meets the restore of a volume and the deletion of a snapshot. Then the cleanup meets a move."""
+    first, second = cluster = start_cluster("dir")
+    subject = Subject(cluster, "own")
+    early, late = subject.snapshot("early"), subject.change()
+    subject.replicate()
+    subject.covey("config", "set", "c1", "replica.schedule=@never")  # the test begins all updates itself
+    subject.covey("stop", "--force", "c1")
+
+    def wait(operation):
+        first.rest.wait(f"/1.0/operations/{operation['id']}", 120)
+
+    restore = ("storage", "volume", "restore", "own", "data", "early")
+    with concurrent.futures.ThreadPoolExecutor() as threads:
+        with waiting_at(first, "volume:filled", lambda: threads.submit(subject.covey, *restore)) as client:
+            subject.covey("config", "set", "c1", "user.note=changed")  # so that the update has something to send
+            operation = start_update(first)
+            url = f"/1.0/operations/{operation['id']}"
+            with contextlib.suppress(RestError):
+                first.rest.get(f"{url}/wait?timeout=5")
+            assert first.rest.get(url)["status"] == "Running", "the update has read a volume during its restore"
+            subject.covey("snapshot", "c1", "meanwhile")  # the waiting update does not hold the instance up
+        client.result()
+    wait(operation)
+    subject.check_replica([late[0], early[1]], second)
+
+    subject.covey("storage", "volume", "snapshot", "own", "data", "brief")
+    with waiting_at(first, "snapshot:one-of-several", lambda: start_update(first)) as operation:
+        subject.covey("storage", "volume", "delete", "own", "data/brief")
+    wait(operation)
+
+    subject.covey("start", "c1")
+    with waiting_at(first, "move:passed",
+                    lambda: first.rest.post("/1.0/instances/c1?target=node2", MOVE, wait=False)) as operation:
+        sql(first, "UPDATE instances_config SET value = '0' WHERE key = 'replica.members'")
+        first.rest.get("/1.0/cluster/problems")  # this drops unwanted replicas at once
+    wait(operation)
+    subject.check([late[0], early[1]])
+    wait_until(lambda: not sql(first, "SELECT id FROM instances_replicas"), 120, "the deletion of the replica")
+
+
+@test(300)
 def move_back_is_a_stream():
     """On btrfs, the stream that has brought a volume is the base for its way back, so no files are compared."""
     first, second = cluster = start_cluster("btrfs")
