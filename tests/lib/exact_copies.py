@@ -7,6 +7,7 @@ from typing import Any
 import harness
 from harness import Cluster, Member
 from hostile_writer import OLD_NS, Writer, assert_same, describe, files_of
+from replicated import wait_for_updates
 
 SECONDS = 900
 HOLE_BYTES = 4 << 20
@@ -74,6 +75,7 @@ class Subject:
     def replicate(self, members: int = 1) -> None:
         self.covey("config", "set", "c1", f"replica.members={members}")
         self.covey("replica", "update", "c1")
+        wait_for_updates(self.asked)
 
     def move(self, target: Member) -> None:
         self.covey("move", "c1", "--target", target.name, "--stateless")

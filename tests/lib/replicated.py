@@ -28,6 +28,16 @@ def settle(member: Member) -> str:
     return member.covey("cluster", "wait", "--timeout", str(SECONDS), seconds=2 * SECONDS).stderr
 
 
+def wait_for_updates(member: Member) -> None:
+    """An automatic update may have been requested together with the test's own. It then runs afterwards, and would
+    send whatever the test changes next."""
+    def are_running() -> bool:
+        listed = member.rest.get("/1.0/operations?recursion=1&all-projects=true")
+        return any(one["description"] == "Replicating instance"
+                   for status in ("pending", "running") for one in listed.get(status, []))
+    wait_until(lambda: not are_running(), 2 * SECONDS, "the end of all replica updates")
+
+
 def shell(member: Member, name: str, command: str) -> str:
     return member.covey("exec", name, "--", "sh", "-c", command).stdout.strip()
 

@@ -261,8 +261,12 @@ def failover_avoids_a_replica_without_files():
     settle(first)
     assert '"local" is not replicated' in forecast(first, home)["x1"]["reason"]
     shutil.rmtree(root_of(first, "x1"))
-    first.covey("admin", "doctor", check=False)
-    assert "replicas.damaged" in pathlib.Path(first.logfile).read_text()
+
+    def doctor_finds_it():
+        """The doctor draws no conclusion about a member that answers slowly."""
+        first.covey("admin", "doctor", check=False)
+        return "replicas.damaged" in pathlib.Path(first.logfile).read_text()
+    wait_until(doctor_finds_it, SECONDS, "the damage", every=1)
     settle(first)
     first.covey("replica", "update", *names)
     for member, suffix in ((first, "1"), (second, "2")):

@@ -8,6 +8,7 @@ import worlds
 from background import speed_up
 from harness import execute, main, refused, test, volumes_in, wait_until
 from namespaces import NetworkCluster
+from replicated import SECONDS, wait_for_updates
 
 
 NAME_LOOKS = 100
@@ -97,6 +98,7 @@ def replicate(member, text):
     """Updates the replicas with this text, and then changes the text in the running instance."""
     run(member, "c1", f"echo {text} > /root/data")
     member.rest.post("/1.0/instances/c1/replicas", {})
+    wait_for_updates(member)
     run(member, "c1", "echo newer > /root/data")
 
 
@@ -126,7 +128,7 @@ def none_on_its_own_member(member, first, other):
     assert other not in replicas(member, "rests"), replicas(member, "rests")
     assert lacking(member, "rests")
     member.rest.patch(path, {"config": {"replica.members": "0"}})
-    wait_until(lambda: not lacking(member, "rests"), 15, "no word of replicas that are not wanted")
+    wait_until(lambda: not lacking(member, "rests"), SECONDS, "no word of replicas that are not wanted")
     member.lxc("move", "rests", "--target", first.name)
     member.rest.patch(path, {"config": {"replica.members": "1"}})
     member.rest.post(f"{path}/replicas", {})
@@ -148,7 +150,7 @@ def needs_a_link(rest, first, other):
         "name": "picky", "source": {"type": "image", "alias": "busybox"}, "config": {"replica.members": "2"},
         "devices": devices})
     rest.put("/1.0/instances/picky/state", {"action": "start"})
-    wait_until(lambda: len(rest.get("/1.0/instances/picky/replicas")) == 2, 30, "two replicas")
+    wait_until(lambda: len(rest.get("/1.0/instances/picky/replicas")) == 2, SECONDS, "two replicas")
 
 
 @test(400)
@@ -174,7 +176,7 @@ def replicas_take_over():
 
     # Replicas are created and updated automatically.
     others = sorted(one.name for one in cluster if one is not first)
-    then = wait_until(lambda: len(replicas(leader)) == 2 and replicas(leader), 30, "two replicas")
+    then = wait_until(lambda: len(replicas(leader)) == 2 and replicas(leader), SECONDS, "two replicas")
     assert sorted(then) == others, then
     several_at_once(leader)
     leader.lxc("snapshot", "c1", "s0")
@@ -249,7 +251,7 @@ def replicas_take_over():
 
     # A member that leaves keeps no replica.
     last = next(one for one in cluster if one not in (fourth, fifth))
-    wait_until(lambda: last.name in replicas(fifth), 30, "a replica on the other member")
+    wait_until(lambda: last.name in replicas(fifth), SECONDS, "a replica on the other member")
     for one in fifth.rest.get("/1.0/instances?recursion=1"):
         if one["location"] == last.name:
             fifth.rest.delete(f"/1.0/instances/{one['name']}")
