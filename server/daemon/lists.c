@@ -279,14 +279,27 @@ static uint64_t current_event_number(void)
     return last != 0 ? last : 1;
 }
 
+/* `*filter` stays NULL if there is nothing to apply here. The caller frees it, also after an error. */
+static int read_filter(const struct list_method *list, const ProtobufCMessage *request, struct filter **filter,
+                       struct error *err)
+{
+    const char *text = codec_get_string(request, "filter");
+    if (str_empty(text) || list->type->handler_filters) {
+        return STATUS_OK;
+    }
+    if (filter_parse(text, filter, err) != STATUS_OK) {
+        return (int)err->code;
+    }
+    return filter_check(*filter, list->objects->descriptor, err);
+}
+
 static int run_list(struct rpc_call *call, const ProtobufCMessage *request, ProtobufCMessage **response,
                     struct error *err, void *ud)
 {
     const struct list_method *list = ud;
-    const char *filter_text = codec_get_string(request, "filter");
     struct filter *filter = NULL;
-    if (!str_empty(filter_text) && !list->type->handler_filters &&
-        filter_parse(filter_text, &filter, err) != STATUS_OK) {
+    if (read_filter(list, request, &filter, err) != STATUS_OK) {
+        filter_free(filter);
         return (int)err->code;
     }
     struct list_window *window = arena_alloc(rpc_arena(call), sizeof *window);
@@ -299,9 +312,10 @@ static int run_list(struct rpc_call *call, const ProtobufCMessage *request, Prot
                                    .arena = rpc_arena(call)};
     rpc_call_set_object(call, window);
     const struct listing in = {list, call, rpc_arena(call), request, window};
-    const int status = window->is_page ? read_page(&in, response, err) : read_whole_list(&in, response, err);
+    int status = window->is_page ? read_page(&in, response, err) : read_whole_list(&in, response, err);
     if (status == STATUS_OK) {
         *(uint64_t *)value_of(*response, list->event_number) = window->event_number;
+        status = filter_check_matches(filter, err);
     }
     filter_free(filter);
     return status;

@@ -1,6 +1,8 @@
 /* Filters: `[not] FIELD eq|ne VALUE`, joined by and/or, strictly from left to right. Pure. */
 #include "filter.h"
 
+#include "filter_fields.h"
+
 #include <ctype.h>
 #define PCRE2_CODE_UNIT_WIDTH 8
 #include <pcre2.h>
@@ -8,21 +10,28 @@
 #include <string.h>
 #include <strings.h>
 
-/* Expressions come from users: what they may cost is limited. An expression or a match beyond it counts as none. */
-enum { REGEX_BYTES_MAX = 1024, REGEX_STEPS_MAX = 20000, REGEX_HEAP_KIB_MAX = 1024 };
+/* Expressions come from users, so a match may cost only so much. The steps grow with the text, which `.*` passes once. */
+enum { REGEX_STEPS_MAX = 20000, REGEX_STEPS_PER_BYTE = 4, REGEX_HEAP_KIB_MAX = 1024 };
+enum { LONG_VALUE_BYTES = 1024 }; /* a longer value also equals its own text, as in released versions */
 enum { KEY_BYTES_MAX = 255 }; /* of a key inside a path; without a limit, the cost of a path would grow with its square */
 
 struct clause {
     bool or_before, not, ne;
     bool is_list; /* the value has commas and no quotes, so it also stands for each of its items */
     char *field, *value;
+    bool is_long;
     pcre2_code *regex; /* NULL: the value is not a regular expression */
+    int regex_error;   /* PCRE2's reason for that */
+};
+struct outcome {
+    const struct clause *too_costly; /* it has left an object undecided */
 };
 struct filter {
     struct clause clauses[FILTER_CLAUSES_MAX];
     size_t count;
     pcre2_match_context *limits;
     pcre2_match_data *match; /* reused, because creating it costs more than most matches */
+    struct outcome *outcome; /* like `match`, written while the filter is applied */
 };
 
 /* The next token, malloc'ed; NULL at the end. *bad: a quote that is not closed. */
@@ -59,13 +68,10 @@ static char *next_token(const char **at, bool *bad)
 static void compile(struct clause *clause)
 {
     bool anchored = strpbrk(clause->value, "^$") != NULL;
-    size_t len = strlen(clause->value);
     char *pattern = anchored ? xstrdup(clause->value) : xasprintf("^(?:%s)$", clause->value);
-    int why = 0;
     PCRE2_SIZE where = 0;
-    if (len <= REGEX_BYTES_MAX) {
-        clause->regex = pcre2_compile((PCRE2_SPTR)pattern, PCRE2_ZERO_TERMINATED, PCRE2_CASELESS | PCRE2_UTF | PCRE2_NEVER_BACKSLASH_C, &why, &where, NULL);
-    }
+    clause->is_long = strlen(clause->value) > LONG_VALUE_BYTES;
+    clause->regex = pcre2_compile((PCRE2_SPTR)pattern, PCRE2_ZERO_TERMINATED, PCRE2_CASELESS | PCRE2_UTF | PCRE2_NEVER_BACKSLASH_C, &clause->regex_error, &where, NULL);
     free(pattern);
 }
 
@@ -83,15 +89,28 @@ static bool list_has(const char *list, const char *text)
     return false;
 }
 
-static bool text_equal(const struct filter *filter, const struct clause *clause, const char *text)
+static bool clause_holds(const struct clause *clause, bool equal)
 {
-    if (clause->is_list && list_has(clause->value, text)) {
-        return true;
+    return (clause->ne ? !equal : equal) != clause->not;
+}
+
+static enum filter_verdict verdict_of(const struct clause *clause, bool equal)
+{
+    return clause_holds(clause, equal) ? FILTER_MATCHES : FILTER_EXCLUDES;
+}
+
+/* FILTER_UNDECIDED if the match has reached a limit. */
+static enum filter_verdict text_verdict(const struct filter *filter, const struct clause *clause, const char *text)
+{
+    const bool as_text = clause->regex == NULL || clause->is_long;
+    const bool equal = (clause->is_list && list_has(clause->value, text)) || (as_text && strcasecmp(text, clause->value) == 0);
+    if (equal || clause->regex == NULL) {
+        return verdict_of(clause, equal);
     }
-    if (clause->regex == NULL) {
-        return strcasecmp(text, clause->value) == 0;
-    }
-    return pcre2_match(clause->regex, (PCRE2_SPTR)text, strlen(text), 0, 0, filter->match, filter->limits) >= 0;
+    const size_t length = strlen(text);
+    pcre2_set_match_limit(filter->limits, (uint32_t)(REGEX_STEPS_MAX + REGEX_STEPS_PER_BYTE * length));
+    const int result = pcre2_match(clause->regex, (PCRE2_SPTR)text, length, 0, 0, filter->match, filter->limits);
+    return result >= 0 || result == PCRE2_ERROR_NOMATCH ? verdict_of(clause, result >= 0) : FILTER_UNDECIDED;
 }
 
 static const char *parse_clause(struct clause *clause, const char **at)
@@ -151,14 +170,29 @@ int filter_parse(const char *text, struct filter **out, struct error *err)
         filter_free(filter);
         return error_invalid(err, "filter", "Invalid filter: %s", why);
     }
+    filter->outcome = xcalloc(1, sizeof *filter->outcome);
     filter->limits = pcre2_match_context_create(NULL);
     filter->match = pcre2_match_data_create(1, NULL);
     if (filter->limits == NULL || filter->match == NULL) {
         core_oom();
     }
-    pcre2_set_match_limit(filter->limits, REGEX_STEPS_MAX);
     pcre2_set_heap_limit(filter->limits, REGEX_HEAP_KIB_MAX);
     *out = filter;
+    return STATUS_OK;
+}
+
+int filter_check(const struct filter *filter, const ProtobufCMessageDescriptor *type, struct error *err)
+{
+    for (size_t i = 0; i < filter->count; i++) {
+        const struct clause *clause = &filter->clauses[i];
+        PCRE2_UCHAR fault[256] = "";
+        if (clause->regex == NULL) {
+            pcre2_get_error_message(clause->regex_error, fault, sizeof fault);
+        }
+        if (filter_field_check(type, clause->field, clause->regex == NULL ? (const char *)fault : NULL, err) != STATUS_OK) {
+            return (int)err->code;
+        }
+    }
     return STATUS_OK;
 }
 
@@ -173,17 +207,12 @@ static const json_t *lookup(const json_t *object, const char *path)
     return found;
 }
 
-static bool clause_holds(const struct clause *clause, bool equal)
-{
-    return (clause->ne ? !equal : equal) != clause->not;
-}
-
-static bool clause_match(const struct filter *filter, const struct clause *clause, const json_t *object)
+static enum filter_verdict clause_match(const struct filter *filter, const struct clause *clause, const json_t *object)
 {
     const json_t *value = lookup(object, clause->field);
     bool equal = false;
     if (json_is_string(value)) {
-        equal = text_equal(filter, clause, json_string_value(value));
+        return text_verdict(filter, clause, json_string_value(value));
     } else if (value != NULL) {
         char *literal = json_dumps(value, JSON_COMPACT | JSON_ENCODE_ANY);
         equal = literal != NULL && strcmp(literal, clause->value) == 0;
@@ -191,38 +220,54 @@ static bool clause_match(const struct filter *filter, const struct clause *claus
     } else {
         equal = clause->value[0] == '\0';
     }
-    return clause_holds(clause, equal);
+    return verdict_of(clause, equal);
+}
+
+/* In the order of the verdicts, "and" is the minimum and "or" the maximum. */
+static enum filter_verdict join_verdict(enum filter_verdict before, const struct clause *clause, enum filter_verdict own)
+{
+    return (clause->or_before ? own > before : own < before) ? own : before;
 }
 
 bool filter_match(const struct filter *filter, const json_t *object)
 {
-    bool result = true;
+    enum filter_verdict result = FILTER_MATCHES;
+    const struct clause *undecided = NULL;
     for (size_t i = 0; i < filter->count; i++) {
-        bool one = clause_match(filter, &filter->clauses[i], object);
-        result = i == 0 ? one : filter->clauses[i].or_before ? result || one : result && one;
+        const struct clause *clause = &filter->clauses[i];
+        const enum filter_verdict one = clause_match(filter, clause, object);
+        undecided = one == FILTER_UNDECIDED ? clause : undecided;
+        result = join_verdict(result, clause, one);
     }
-    return result;
+    if (result == FILTER_UNDECIDED) {
+        filter->outcome->too_costly = undecided;
+    }
+    return result == FILTER_MATCHES;
+}
+
+int filter_check_matches(const struct filter *filter, struct error *err)
+{
+    if (filter == NULL || filter->outcome->too_costly == NULL) {
+        return STATUS_OK;
+    }
+    return error_invalid(err, "filter", "Invalid filter: the regular expression for \"%.100s\" needs too many steps or too much memory; simplify its repetitions", filter->outcome->too_costly->field);
 }
 
 static enum filter_verdict clause_verdict(const struct filter *filter, const struct clause *clause, const struct filter_field *fields, size_t count)
 {
     for (size_t i = 0; i < count; i++) {
         if (strcmp(fields[i].name, clause->field) == 0) {
-            return clause_holds(clause, text_equal(filter, clause, fields[i].value)) ? FILTER_MATCHES : FILTER_EXCLUDES;
+            return text_verdict(filter, clause, fields[i].value);
         }
     }
     return FILTER_UNDECIDED;
 }
 
-/* In the order of the verdicts, "and" is the minimum and "or" the maximum. */
 enum filter_verdict filter_match_fields(const struct filter *filter, const struct filter_field *fields, size_t count)
 {
     enum filter_verdict result = FILTER_MATCHES;
     for (size_t i = 0; i < filter->count; i++) {
-        const enum filter_verdict one = clause_verdict(filter, &filter->clauses[i], fields, count);
-        if (filter->clauses[i].or_before ? one > result : one < result) {
-            result = one;
-        }
+        result = join_verdict(result, &filter->clauses[i], clause_verdict(filter, &filter->clauses[i], fields, count));
     }
     return result;
 }
@@ -272,6 +317,7 @@ void filter_free(struct filter *filter)
     if (filter == NULL) {
         return;
     }
+    free(filter->outcome);
     pcre2_match_data_free(filter->match);
     pcre2_match_context_free(filter->limits);
     for (size_t i = 0; i < filter->count; i++) {

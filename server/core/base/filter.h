@@ -9,7 +9,12 @@ enum { FILTER_CLAUSES_MAX = 64, FILTER_BYTES_MAX = 4096 };
 struct filter;
 /* INVALID_ARGUMENT `Invalid filter: <reason>`. The caller frees with filter_free (NULL is fine). */
 int filter_parse(const char *text, struct filter **out, struct error *err);
+/* Refuses fields and patterns that would give a wrong result for objects of this type; see filter_fields.h. */
+int filter_check(const struct filter *filter, const ProtobufCMessageDescriptor *type, struct error *err);
+/* Also returns false if a pattern costs too much to decide, so call filter_check_matches() after the last object. */
 bool filter_match(const struct filter *filter, const json_t *object);
+/* Fails if filter_match() has left an object undecided. Accepts NULL. */
+int filter_check_matches(const struct filter *filter, struct error *err);
 /* Whether a clause names this top-level field, or something in it. */
 bool filter_reads(const struct filter *filter, const char *name);
 /* Like filter_match(), over the JSON of a message. */

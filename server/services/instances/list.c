@@ -354,10 +354,14 @@ static int read_list(struct sql *sql, void *ud, struct error *err)
     int64_t id = 0;
     if (!str_empty(in->filter_text)) { /* an unknown project is reported before an invalid filter */
         if ((in->project != NULL && project_id(sql, in->project, &id, err) != STATUS_OK) ||
-            filter_parse(in->filter_text, &in->shares[0].filter, err) != STATUS_OK) {
+            filter_parse(in->filter_text, &in->shares[0].filter, err) != STATUS_OK ||
+            filter_check(in->shares[0].filter, &covey__v1__instance__descriptor, err) != STATUS_OK) {
             return (int)err->code;
         }
         in->filter = in->shares[0].filter;
+        if (!in->full && filter_reads(in->filter, "state")) {
+            return error_invalid(err, "filter", "Invalid filter: instances have \"state\" only with recursion 2; set that, or use \"status\"");
+        }
         scan.name_in_any_case = filter_required_word(in->filter, "name"); /* names are ASCII */
     }
     const struct instance_page page = {&scan, in->caller, in->window, &in->arena};
@@ -531,6 +535,9 @@ static int make_list(struct rpc_call *call, const Covey__V1__ListInstancesReques
         add_states(in);
     }
     apply_filter(in, filters_states);
+    if (filter_check_matches(in->filter, err) != STATUS_OK) {
+        return (int)err->code;
+    }
     if (in->full && !filters_states) {
         add_states(in);
     }

@@ -59,7 +59,7 @@ def check_filters(member, listed):
             ("name eq r1 or config.user.b eq own", lambda one: one["name"] == "r1" or "user.b" in one["config"]),
             ("expanded_config.user.both eq 2 and name ne r.*", lambda one: one["name"] == "Web-2"),
             ("status eq stopped and location eq node2", lambda one: one["location"] == "node2"),
-            ("name eq (", lambda one: False)):
+            ("description eq (", lambda one: False)):
         query = ALL + "&filter=" + urllib.parse.quote(text)
         expected = list(filter(wanted, listed))
         assert member.rest.get(query + "&recursion=2") == expected, text
@@ -68,6 +68,8 @@ def check_filters(member, listed):
     assert stopped and member.rest.get(ALL + "&recursion=2&filter=state.status+eq+stopped") == stopped
     assert member.rest.get("/1.0/instances?project=shop&filter=name+eq+wEb") == ["/1.0/instances/web?project=shop"]
     refused(400, "Invalid filter", member.rest.get, "/1.0/instances?filter=name")
+    refused(400, '"name" must be a regular expression', member.rest.get, "/1.0/instances?filter=name+eq+*web")
+    refused(400, "only with recursion 2", member.rest.get, ALL + "&recursion=1&filter=state.status+eq+stopped")
     refused(404, "Project not found", member.rest.get, "/1.0/instances?filter=name&project=none")
 
 

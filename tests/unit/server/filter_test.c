@@ -1,7 +1,9 @@
 /* The filter grammar of spec/api.md 1.7. */
 #include "server/core/base/daemon.h"
 #include "covey/v1/instance.pb-c.h"
+#include "covey/v1/operation.pb-c.h"
 #include "covey/v1/profile.pb-c.h"
+#include "covey/v1/volume.pb-c.h"
 #include "proto/rpc/registry.h"
 #include "server/core/base/filter.h"
 
@@ -64,6 +66,67 @@ static void expensive(void **state)
     assert_false(matches("name eq ((((C{1,1000}){1,1000}){1,1000}){1,1000})"));
     assert_false(matches("config.long eq (a+)+b"));
     assert_true(matches("config.long eq a+"));
+}
+
+/* Returns whether the filter could decide, and compares its result with `expected`. */
+static bool decides(const char *text, const json_t *subject, bool expected)
+{
+    struct filter *filter = NULL;
+    assert_int_equal(filter_parse(text, &filter, ERROR_IGNORED), STATUS_OK);
+    assert_int_equal(filter_match(filter, subject), expected);
+    const int status = filter_check_matches(filter, ERROR_IGNORED);
+    filter_free(filter);
+    return status == STATUS_OK;
+}
+
+static void limits_give_no_wrong_result(void **state)
+{
+    assert_false(decides("config.long eq (a+)+[bc]|a+", object, false));
+    assert_false(decides("config.long ne (a+)+[bc]|a+", object, false));
+    assert_true(decides("config.long eq (a+)+[bc]|a+ and name eq c2", object, false));
+    assert_true(decides("name eq c1 or config.long eq (a+)+[bc]|a+", object, true));
+
+    char *text = xasprintf("needle%0100000d", 0), *sum = xasprintf("1+%02000d", 0);
+    char *alternatives = xasprintf("name eq %02000d|c1", 0), *same_sum = xasprintf("sum eq %s", sum);
+    json_t *large = json_pack("{s:s,s:s}", "text", text, "sum", sum);
+    assert_true(decides("text eq .*?1|.*[n]eedle.*", large, true));
+    assert_true(decides(same_sum, large, true));
+    assert_true(decides(alternatives, object, true));
+    json_decref(large);
+    free(text);
+    free(sum);
+    free(alternatives);
+    free(same_sum);
+}
+
+static void fields_and_patterns(void **state)
+{
+    const ProtobufCMessageDescriptor *instance = &covey__v1__instance__descriptor, *volume = &covey__v1__storage_volume__descriptor;
+    const struct {
+        const ProtobufCMessageDescriptor *type;
+        const char *text, *refusal;
+    } cases[] = {
+        {instance, "name eq a or status_enum eq INSTANCE_STATUS_RUNNING", "\"status_enum\" cannot be filtered; use \"status\""},
+        {instance, "state.health_enum ne 1", "use \"state.health\""},
+        {&covey__v1__operation__descriptor, "done eq false", "\"done\" cannot be filtered"},
+        {&covey__v1__operation__descriptor, "error.code eq 5", "\"error.code\" cannot be filtered"},
+        {instance, "name eq *web", "\"name\" must be a regular expression"},
+        {instance, "status ne (Running", "\"status\" must be a regular expression"},
+        {volume, "type eq [", "\"type\" must be a regular expression"},
+        {instance, "name eq (^web$|^web.*) and status eq running,stopped", NULL},
+        {instance, "config.user.status_enum eq 1 and unknown eq (", NULL},
+        {instance, "config.user.host eq *.example.com and description eq \"draft (old\"", NULL},
+        {instance, "devices.eth0.name eq (", NULL},
+        {volume, "name eq a(b", NULL},
+    };
+    for (size_t i = 0; i < sizeof cases / sizeof *cases; i++) {
+        struct filter *filter = NULL;
+        struct error err = ERROR_INIT;
+        assert_int_equal(filter_parse(cases[i].text, &filter, &err), STATUS_OK);
+        assert_int_equal(filter_check(filter, cases[i].type, &err), cases[i].refusal != NULL ? STATUS_INVALID_ARGUMENT : STATUS_OK);
+        assert_true(cases[i].refusal == NULL || strstr(err.text, cases[i].refusal) != NULL);
+        filter_free(filter);
+    }
 }
 
 static enum filter_verdict verdict_by_name(const char *text)
@@ -141,7 +204,8 @@ int main(void)
     object = json_loads("{\"name\":\"c1\",\"status_code\":103,\"ephemeral\":false,\"description\":\"two words\",\"config\":{\"image.os\":\"BusyBox\",\"long\":\"aaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaa\"},"
                         "\"devices\":{\"eth0\":{\"network\":\"br0\"},\"eth0.7\":{\"ipv4.address\":\"auto\"}}}", 0, NULL);
     const struct CMUnitTest tests[] = {cmocka_unit_test(clauses), cmocka_unit_test(refused), cmocka_unit_test(expensive), cmocka_unit_test(verdicts_agree_with_matches), cmocka_unit_test(required_words),
-                                       cmocka_unit_test(values_separated_by_commas), cmocka_unit_test(messages_match_like_their_json)};
+                                       cmocka_unit_test(values_separated_by_commas), cmocka_unit_test(messages_match_like_their_json),
+                                       cmocka_unit_test(limits_give_no_wrong_result), cmocka_unit_test(fields_and_patterns)};
     int failed = cmocka_run_group_tests(tests, NULL, NULL);
     json_decref(object);
     return failed;
