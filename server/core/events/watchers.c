@@ -8,6 +8,7 @@
 #include "proto/rpc/roles.h"
 #include "redact.h"
 #include "server/core/base/project.h"
+#include "server/model/project_name.h"
 #include "token_watch.h"
 
 #include <inttypes.h>
@@ -372,6 +373,81 @@ static int watcher_start(struct watcher *watcher, uint64_t from, struct error *e
     return RPC_LATER;
 }
 
+static int read_nothing(struct sql *sql, void *ud, struct error *err)
+{
+    return STATUS_OK;
+}
+
+static bool is_ahead(uint64_t number)
+{
+    uint64_t start = 0;
+    return !events_follow(number, &start) && number > events_last();
+}
+
+/* Returns whether this member has led without a break since before the call, so that no member has later events. */
+static bool has_newest_events(void)
+{
+    const uint64_t term = daemon_leading_term(the_daemon);
+    return term != 0 &&
+           daemon_read(the_daemon, DB_LINEARIZABLE, read_nothing, NULL, NULL, ERROR_IGNORED) == STATUS_OK &&
+           daemon_leading_term(the_daemon) == term;
+}
+
+/* Starts the same watch on the leader, and fails only if the leader refuses the number. */
+static int check_number_on_leader(uint64_t leader, uint64_t from, struct arena *arena, struct error *err)
+{
+    Covey__V1__WatchRequest request = COVEY__V1__WATCH_REQUEST__INIT;
+    request.type = "lifecycle";
+    request.from = from;
+    struct rpc_channel *channel = member_channel(the_daemon, leader, ERROR_IGNORED);
+    if (channel == NULL) {
+        return STATUS_OK;
+    }
+    struct rpc_call *watch = rpc_open(channel, "covey.v1.Events", "Watch", &request.base,
+                                      &(struct rpc_options){.timeout_ms = LEADER_WAIT_MS}, ERROR_IGNORED);
+    rpc_channel_unref(channel);
+    if (watch == NULL) {
+        return STATUS_OK;
+    }
+    ProtobufCMessage *greeting = NULL;
+    struct error why = ERROR_INIT;
+    const bool ended = rpc_recv(watch, &greeting, arena, ERROR_IGNORED) == STATUS_OUT_OF_RANGE;
+    const bool refused = ended && rpc_status(watch, &why) == STATUS_OUT_OF_RANGE;
+    rpc_cancel(watch);
+    rpc_call_unref(watch);
+    return refused ? error_because(err, CAUSE_EXPIRED, STATUS_OUT_OF_RANGE, "%s", why.text) : STATUS_OK;
+}
+
+/* A watch would silently skip all events up to a number from another history. A member may lag behind its client, so
+ * only a standalone server or the leader can recognize such a number. Without their answer, the number is accepted. */
+static int check_number(struct rpc_call *call, uint64_t from, struct error *err)
+{
+    if (!is_ahead(from)) {
+        return STATUS_OK;
+    }
+    if (!daemon_clustered(the_daemon) || (has_newest_events() && is_ahead(from))) {
+        return error_because(err, CAUSE_EXPIRED, STATUS_OUT_OF_RANGE,
+                             "events after number %" PRIu64 " are no longer available: the number is ahead of the "
+                             "newest event, so it comes from another cluster or from before a restore",
+                             from);
+    }
+    const uint64_t leader = daemon_leader_id(the_daemon);
+    if (leader == 0 || leader == daemon_id(the_daemon) || rpc_caller(call)->class == CALLER_MEMBER) {
+        return STATUS_OK;
+    }
+    return check_number_on_leader(leader, from, rpc_arena(call), err);
+}
+
+/* A project may be watched before its creation and after its deletion, but some names never belong to a project. */
+static int check_project(const char *project, struct error *err)
+{
+    struct error why = ERROR_INIT;
+    if (project_name_check(project_or_default(project), &why) != STATUS_OK) {
+        return error_invalid(err, "project", "%s", why.text);
+    }
+    return STATUS_OK;
+}
+
 static int watch_events(struct rpc_call *call, const Covey__V1__WatchRequest *request, Covey__V1__Event **response,
                         struct error *err, void *ud)
 {
@@ -383,10 +459,8 @@ static int watch_events(struct rpc_call *call, const Covey__V1__WatchRequest *re
     if (request->from != 0 && request->from != from) {
         return error_invalid(err, "after", "The fields after and from must not have different values");
     }
-    /* A member may lag behind its client. A standalone server cannot, so a later number is from another history. */
-    uint64_t start = 0;
-    if (!daemon_clustered(the_daemon) && !events_follow(from, &start)) {
-        return refuse_resume(from, err);
+    if (check_project(request->project, err) != STATUS_OK || check_number(call, from, err) != STATUS_OK) {
+        return (int)err->code;
     }
     /* Clients abort a command when its event stream ends, so a group's other projects must not disturb the stream. */
     if (rpc_caller(call)->permissions != NULL && !request->all_projects) {

@@ -24,6 +24,11 @@ def create_profile(member, stream, name):
     return number_of(stream, "profile-created", name)
 
 
+def check_refused(member, request, text):
+    result = member.covey("rpc", "Events/Watch", json.dumps(request), check=False, seconds=SECONDS)
+    assert result.returncode != 0 and text in result.stderr, result
+
+
 @test(180)
 def events_resume_after_local_event():
     """A member that leaves emits `cluster-disabled` only to its own watchers, which then continue at another member."""
@@ -31,6 +36,8 @@ def events_resume_after_local_event():
     staying, leaving = Cluster(2)
     stream, _ = watch(leaving)
     before = create_profile(staying, stream, "before")
+    for member in (staying, leaving):  # the leader, and a member that must ask the leader
+        check_refused(member, {"after": before + 1000 * REVISION}, "ahead of the newest event")
     staying.rest.delete(f"/1.0/cluster/members/{leaving.name}")
     position = number_of(stream, "cluster-disabled", leaving.name)
     assert position >= before, (position, before)
@@ -60,8 +67,11 @@ def events_resume_refuses_foreign_number():
     server = Cluster(1, formed=False)[1]
     stream, _ = watch(server)
     foreign = create_profile(server, stream, "own") + 1000 * REVISION
-    result = server.covey("rpc", "Events/Watch", json.dumps({"from": foreign}), check=False, seconds=20)
-    assert result.returncode != 0 and "no longer available" in result.stderr, result
+    check_refused(server, {"from": foreign}, "no longer available")
+    check_refused(server, {"project": "my_shop"}, 'Invalid project name "my_shop"')
+    early = server.events("lifecycle", "&project=later")
+    server.rest.post("/1.0/projects", {"name": "later"})
+    early.wait_for(lambda one: one["metadata"]["action"] == "project-created", SECONDS, "the project's creation")
 
 
 @test(180)
