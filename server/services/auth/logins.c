@@ -10,6 +10,7 @@
 #include "proto/core/login_secret.h"
 #include "server/cluster/members.h"
 #include "server/core/audit/audit.h"
+#include "server/core/base/list_window.h"
 #include "server/core/base/timestamp.h"
 #include "server/core/base/view.h"
 #include "server/core/events/events.h"
@@ -400,6 +401,7 @@ static int read_logins(struct sql *sql, void *ud, struct error *err)
     const struct caller *caller = rpc_caller(list->call);
     struct arena *arena = rpc_arena(list->call);
     Covey__V1__ListLoginsResponse *out = list->out;
+    struct list_window *window = list_window_of(list->call);
     const char *account_column = NULL;
     if (require_table(sql, &account_column, err) != STATUS_OK) {
         return err->code;
@@ -408,12 +410,12 @@ static int read_logins(struct sql *sql, void *ud, struct error *err)
         arena_printf(arena,
                      "SELECT uuid, owner, coalesce(name, ''), active, address, created_at, expires_at, digest = ?3, %s"
                      " FROM logins LEFT JOIN certificates ON fingerprint = owner"
-                     " WHERE expires_at > ?1 AND (?2 IS NULL OR (owner = ?2 AND NOT local)) ORDER BY logins.id",
-                     account_column);
-    struct sql_stmt *row =
-        sql_query(sql, query, "iss", time_unix_ns() / NS_PER_S, visible_owner(caller), caller->fingerprint);
+                     " WHERE expires_at > ?1 AND (?2 IS NULL OR (owner = ?2 AND NOT local)) AND uuid >= ?4 ORDER BY %s",
+                     account_column, list_window_is_page(window) ? "uuid" : "logins.id");
+    struct sql_stmt *row = sql_query(sql, query, "isss", time_unix_ns() / NS_PER_S, visible_owner(caller),
+                                     caller->fingerprint, list_window_from(window, LIST_START));
     out->n_logins = 0;
-    while (out->n_logins < ALL_LOGINS_MAX && sql_next(row)) {
+    while (out->n_logins < ALL_LOGINS_MAX && sql_next(row) && list_window_take(window, LIST_KEY(sql_text(row, 0)))) {
         Covey__V1__Login *login = out->logins[out->n_logins++] = arena_alloc(arena, sizeof *login);
         covey__v1__login__init(login);
         login->id = arena_strdup(arena, sql_text(row, 0));

@@ -3,8 +3,10 @@
 
 #include "proto/core/hint.h"
 #include "proto/core/url.h"
+#include "server/core/base/list_window.h"
 #include "server/core/base/project.h"
 
+#include <stdlib.h>
 #include <string.h>
 
 #define SERVER_URL "/1.0"
@@ -20,12 +22,17 @@ static const enum rpc_role *roles_of(const char *project)
     return *project != '\0' ? project_roles : server_roles;
 }
 
+static char *url_of(const char *project, struct arena *arena)
+{
+    return *project != '\0' ? roles__url(PROJECTS_URL, project, arena) : (char *)SERVER_URL;
+}
+
 Covey__V1__Permission *roles__permission(const char *project, enum rpc_role role, struct arena *arena)
 {
     Covey__V1__Permission *out = arena_alloc(arena, sizeof *out);
     covey__v1__permission__init(out);
     out->entity_type = (char *)(*project != '\0' ? "project" : "server");
-    out->url = *project != '\0' ? roles__url(PROJECTS_URL, project, arena) : (char *)SERVER_URL;
+    out->url = url_of(project, arena);
     out->entitlement = (char *)role_entitlement(role);
     return out;
 }
@@ -77,14 +84,22 @@ int roles__permission_parse(const Covey__V1__Permission *permission, struct gran
 
 /* ---- the permissions that can be granted ---- */
 
+struct entity {
+    int64_t id;          /* 0 for the server */
+    const char *project; /* "" for the server */
+    const char *url;
+};
+
 struct permission_list {
     struct rpc_call *call;
     const Covey__V1__ListPermissionsRequest *request;
     Covey__V1__ListPermissionsResponse *out;
+    struct entity *entities;
+    size_t entity_count;
 };
 
-static int add_entity(struct sql *sql, const struct permission_list *list, int64_t id, const char *project,
-                      struct error *err)
+static int add_permissions(struct sql *sql, const struct permission_list *list, int64_t id, const char *project,
+                           struct error *err)
 {
     struct arena *arena = rpc_arena(list->call);
     Covey__V1__ListPermissionsResponse *out = list->out;
@@ -107,28 +122,58 @@ static int add_entity(struct sql *sql, const struct permission_list *list, int64
     return STATUS_OK;
 }
 
-static int read_permissions(struct sql *sql, void *ud, struct error *err)
+static void add_entity(struct permission_list *list, int64_t id, const char *project)
 {
-    const struct permission_list *list = ud;
+    struct arena *arena = rpc_arena(list->call);
+    list->entities = arena_grow(arena, list->entities, list->entity_count, sizeof *list->entities);
+    list->entities[list->entity_count++] = (struct entity){id, arena_strdup(arena, project), url_of(project, arena)};
+}
+
+static int read_entities(struct sql *sql, struct permission_list *list, struct error *err)
+{
     const struct caller *caller = rpc_caller(list->call);
     const char *type = list->request->entity_type, *project = list->request->project;
-    const bool with_server = rpc_views_server(caller) && *project == '\0' && !str_eq(type, "project");
-    covey__v1__list_permissions_response__init(list->out);
-    if (roles__require_upgrade(sql, err) != STATUS_OK ||
-        (with_server && add_entity(sql, list, 0, "", err) != STATUS_OK)) {
-        return (int)err->code;
+    list->entities = NULL;
+    list->entity_count = 0;
+    if (rpc_views_server(caller) && *project == '\0' && !str_eq(type, "project")) {
+        add_entity(list, 0, "");
     }
     struct sql_stmt *rows =
         sql_query(sql, "SELECT id, name FROM projects WHERE ?1 IN ('', name) AND ?2 <> 'server' ORDER BY name", "ss",
                   project, type);
     while (sql_next(rows)) {
-        if ((rpc_views_server(caller) || rpc_sees(caller, sql_text(rows, 1))) &&
-            add_entity(sql, list, sql_int(rows, 0), sql_text(rows, 1), err) != STATUS_OK) {
-            sql_done(rows, ERROR_IGNORED);
-            return (int)err->code;
+        if (rpc_views_server(caller) || rpc_sees(caller, sql_text(rows, 1))) {
+            add_entity(list, sql_int(rows, 0), sql_text(rows, 1));
         }
     }
     return sql_done(rows, err);
+}
+
+static int by_url(const void *a, const void *b)
+{
+    return strcmp(((const struct entity *)a)->url, ((const struct entity *)b)->url);
+}
+
+static int read_permissions(struct sql *sql, void *ud, struct error *err)
+{
+    struct permission_list *list = ud;
+    struct list_window *window = list_window_of(list->call);
+    covey__v1__list_permissions_response__init(list->out);
+    if (roles__require_upgrade(sql, err) != STATUS_OK || read_entities(sql, list, err) != STATUS_OK) {
+        return (int)err->code;
+    }
+    if (list_window_is_page(window) && list->entity_count > 1) { /* escaped names sort differently */
+        qsort(list->entities, list->entity_count, sizeof *list->entities, by_url);
+    }
+    for (size_t i = 0; i < list->entity_count; i++) {
+        const struct entity *entity = &list->entities[i];
+        if (list_window_from(window, LIST_KEY(entity->url)) != NULL &&
+            list_window_take(window, LIST_KEY(entity->url)) &&
+            add_permissions(sql, list, entity->id, entity->project, err) != STATUS_OK) {
+            return (int)err->code;
+        }
+    }
+    return STATUS_OK;
 }
 
 int roles__list_permissions(struct rpc_call *call, const Covey__V1__ListPermissionsRequest *request,
@@ -138,7 +183,7 @@ int roles__list_permissions(struct rpc_call *call, const Covey__V1__ListPermissi
         return (int)err->code;
     }
     *response = arena_alloc(rpc_arena(call), sizeof **response);
-    struct permission_list list = {call, request, *response};
+    struct permission_list list = {.call = call, .request = request, .out = *response};
     return daemon_read(the_daemon, DB_LINEARIZABLE, read_permissions, &list, NULL, err);
 }
 

@@ -16,6 +16,7 @@ import records  # noqa: E402
 
 SECONDS = 60
 LEVEL_OF_0_3 = 7
+YEAR_2100 = 4102444800
 NAMES = ("b", "a-1", "C", "a")  # created out of order; "a/snapshot" sorts after "a-1", but "a" before it
 VOLUMES = "/1.0/storage-pools/default/volumes"
 # Every list that `populate` fills, and a field that tells its objects apart.
@@ -47,6 +48,7 @@ LISTS = {
     "/1.0/cluster/members?": "server_name",
     "/1.0/cluster/groups?": "name",
     "/1.0/auth/groups?": "name",
+    "/1.0/auth/logins?": "id",
     "/1.0/auth/identities?": "id",
     "/1.0/auth/identities/oidc?": "id",
     "/1.0/auth/identity-provider-groups?": "name",
@@ -81,6 +83,7 @@ def populate(cluster: Cluster) -> None:
     post = cluster[1].rest.post
     image = cluster.import_image()
     post("/1.0/projects", {"name": "shop"})
+    post("/1.0/projects", {"name": "äpfel"})  # the last by name, but the first by URL
     post("/1.0/storage-pools", {"name": "a", "driver": "dir"})
     post("/1.0/networks", {"name": "net0", "config": {"ipv4.address": "10.201.0.1/24", "ipv6.address": "none"}})
     root = {"root": {"type": "disk", "path": "/", "pool": "default"}}
@@ -97,6 +100,8 @@ def populate(cluster: Cluster) -> None:
         post("/1.0/network-zones/a.example/records", {"name": name})
         cluster[1].admin("sql", "global", "INSERT INTO warnings (uuid, project_id, type_code, first_seen_date,"
                          f" last_seen_date) SELECT '{name}', id, 9999, 1, 1 FROM projects WHERE name = 'shop'")
+        cluster[1].admin("sql", "global", "INSERT INTO logins (uuid, digest, owner, local, certificate, created_at,"
+                         f" expires_at) VALUES ('{name}', '{number}', 'root', 1, '', 1, {YEAR_2100})")
         post("/1.0/networks/net0/forwards", {"listen_address": f"198.51.100.{number}"})
         cluster[1].admin("sql", "global", "INSERT INTO identities (issuer, subject, label) VALUES"
                          f" ('https://b.example', '{name}', '{number}'), ('https://a.example', '{name}', '{number}a')")
@@ -152,6 +157,18 @@ def check_refusals(member: Member, api: Api) -> None:
     fails("INVALID_ARGUMENT", "filter", api.call, "Replicas/UpdateInstanceReplicas", instance="a", filter="a eq b")
 
 
+def check_filter_refusals(member: Member, api: Api) -> None:
+    for method in ("Instances/ListInstances", "Networks/ListNetworks", "Operations/ListOperations"):
+        fails("INVALID_ARGUMENT", 'use "status"', api.call, method, filter="status_enum eq 1", page_size=1)
+    fails("INVALID_ARGUMENT", '"name" must be a regular', api.call, "Profiles/ListProfiles", filter="name eq [")
+    for path in ("/1.0/instances", "/1.0/profiles"):
+        member.rest.patch(f"{path}/b", {"config": {"user.host": "*.example", "user.long": "a" * 60}})
+        assert member.rest.get(with_filter(f"{path}?", "config.user.host eq *.example")) == [f"{path}/b"]
+        costly = with_filter(f"{path}?", "config.user.long eq (a+)+[bc]|a+")
+        for form in ("", "&recursion=1", "&page_size=1"):
+            refused(400, '"config.user.long" needs too many steps', member.rest.get, costly + form)
+
+
 def check_snapshots(client: Client) -> None:
     """Each snapshot on a page has the configuration that it has recorded, and a filter can select by that."""
     for path, prefix in (("/1.0/instances/a/snapshots?", ""), (f"{VOLUMES}/custom/a/snapshots?", "a/")):
@@ -197,6 +214,7 @@ def pages_of_every_list() -> None:
     assert api.call("Instances/ListInstances", recursion=1).event_number > 0
     check_every_method(api)
     check_refusals(member, api)
+    check_filter_refusals(member, api)
     check_snapshots(member.rest)
     check_operations(member, api)
 

@@ -57,6 +57,12 @@ def check_balancer_commands(cluster):
     assert stock("get", "net", LISTEN6, "user.b") == covey("get", "net", LISTEN6, "user.b") == "2\n"
     assert covey("list", "net", "-f", "csv").split() == [f"{LISTEN},shop,2,2", f"{LISTEN6},,0,0"]
     assert json.loads(stock("list", "net", "-f", "json")) == member.rest.get(f"{BALANCERS}?recursion=1&project=blue")
+    token = ""
+    for address in sorted((LISTEN, LISTEN6)):
+        page = member.rest.request("GET", f"{BALANCERS}?project=blue&page_size=1&page_token={token}").json
+        assert [one["listen_address"] for one in page["metadata"]] == [address], page
+        token = page["next_page_token"]
+    assert not token
 
     router = member.rest.get("/1.0/networks/net?project=blue")["config"]
     announced = {one["prefix"]: one["nexthop"] for one in member.rest.get("/internal/testing/bgp")["prefixes"]}

@@ -12,6 +12,7 @@
 #include "proxy_ports.h"
 #include "server/core/base/change.h"
 #include "server/core/base/etag.h"
+#include "server/core/base/list_window.h"
 #include "server/core/base/mask.h"
 #include "server/core/base/project.h"
 #include "server/core/events/events.h"
@@ -25,7 +26,8 @@ struct balancer_work {
     struct arena *arena;
     const struct caller *caller;
     const char *project, *network_name;
-    const char *address; /* canonical; NULL for a list */
+    const char *address;        /* canonical; NULL for a list */
+    struct list_window *window; /* of a list; otherwise NULL */
     const Covey__V1__CreateNetworkLoadBalancerRequest *creation;
     const Covey__V1__UpdateNetworkLoadBalancerRequest *update;
     struct stored_network network;
@@ -63,9 +65,9 @@ static char *content_of(const Balancer *balancer, struct arena *arena)
                          arena);
 }
 
-/* Loads the load balancer with this address, or all if it is NULL. */
-static int load_rows(struct sql *sql, int64_t network_id, const char *address, enum target_form form,
-                     struct balancer_list *out, struct arena *arena, struct error *err)
+/* Loads the load balancer with this address, or all in the window if the address is NULL. */
+static int load_rows(struct sql *sql, int64_t network_id, const char *address, struct list_window *window,
+                     enum target_form form, struct balancer_list *out, struct arena *arena, struct error *err)
 {
     bool known = false;
     *out = (struct balancer_list){0};
@@ -75,9 +77,10 @@ static int load_rows(struct sql *sql, int64_t network_id, const char *address, e
     }
     struct sql_stmt *rows = sql_query(sql,
                                       "SELECT listen_address, content FROM networks_load_balancers"
-                                      " WHERE network_id = ?1 AND (?2 IS NULL OR listen_address = ?2) ORDER BY 1",
-                                      "is", network_id, address);
-    while (sql_next(rows)) {
+                                      " WHERE network_id = ?1 AND (?2 IS NULL OR listen_address = ?2)"
+                                      " AND listen_address >= ?3 ORDER BY 1",
+                                      "iss", network_id, address, list_window_from(window, LIST_START));
+    while (sql_next(rows) && list_window_take(window, LIST_KEY(sql_text(rows, 0)))) {
         Balancer *balancer = balancer_read(sql_text(rows, 0), sql_text(rows, 1), form, arena, err);
         if (balancer == NULL) {
             sql_done(rows, ERROR_IGNORED);
@@ -92,7 +95,7 @@ static int load_rows(struct sql *sql, int64_t network_id, const char *address, e
 int balancers_load(struct sql *sql, int64_t network_id, struct balancer_list *out, struct arena *arena,
                    struct error *err)
 {
-    return load_rows(sql, network_id, NULL, TARGETS_NAMED, out, arena, err);
+    return load_rows(sql, network_id, NULL, NULL, TARGETS_NAMED, out, arena, err);
 }
 
 /* A network without a subnet of a family contains no target of it. */
@@ -128,8 +131,8 @@ static int find_balancers(struct sql *sql, struct balancer_work *work, struct er
                   network_type_name(work->network.row.type_id));
         return error_hint(err, "use an overlay (bridge.mode=overlay) or an OVN network");
     }
-    if (load_rows(sql, work->network.row.id, work->address, rules_form_for(work->caller, &work->network), &work->found,
-                  work->arena, err) != STATUS_OK) {
+    if (load_rows(sql, work->network.row.id, work->address, work->window, rules_form_for(work->caller, &work->network),
+                  &work->found, work->arena, err) != STATUS_OK) {
         return (int)err->code;
     }
     for (size_t i = 0; i < work->found.count; i++) {
@@ -162,6 +165,7 @@ static int list_balancers(struct rpc_call *call, const Covey__V1__ListNetworkLoa
                           Covey__V1__ListNetworkLoadBalancersResponse **response, struct error *err, void *ud)
 {
     struct balancer_work work = work_for(call, request->project, request->network, NULL);
+    work.window = list_window_of(call);
     if (daemon_read(the_daemon, DB_LINEARIZABLE, read_balancers, &work, NULL, err) != STATUS_OK) {
         return (int)err->code;
     }

@@ -8,6 +8,7 @@
 #include "server/cluster/members.h"
 #include "server/core/base/change.h"
 #include "server/core/base/etag.h"
+#include "server/core/base/list_window.h"
 #include "server/core/base/mask.h"
 #include "server/core/base/project.h"
 #include "server/core/events/events.h"
@@ -27,7 +28,8 @@ struct forward_work {
     const char *project, *network, *address, *if_match;
     const Google__Protobuf__FieldMask *mask;
     uint64_t target;
-    Forward *forward; /* the content to write */
+    Forward *forward;           /* the content to write */
+    struct list_window *window; /* of a list; otherwise NULL */
     Forward **forwards;
     size_t count;
     struct stored_network stored;
@@ -73,12 +75,14 @@ static int read_forwards(struct sql *sql, void *ud, struct error *err)
     if (!known) {
         return STATUS_OK;
     }
-    struct sql_stmt *s = sql_query(sql,
-                                   "SELECT listen_address, content, coalesce(nodes.name, '') FROM networks_forwards f "
-                                   "LEFT JOIN nodes ON nodes.id = f.node_id"
-                                   " WHERE network_id = ?1 AND (?2 IS NULL OR listen_address = ?2) ORDER BY 1",
-                                   "is", work->stored.row.id, work->address);
-    while (sql_next(s)) {
+    struct sql_stmt *s =
+        sql_query(sql,
+                  "SELECT listen_address, content, coalesce(nodes.name, '') FROM networks_forwards f "
+                  "LEFT JOIN nodes ON nodes.id = f.node_id"
+                  " WHERE network_id = ?1 AND (?2 IS NULL OR listen_address = ?2)"
+                  " AND listen_address >= ?3 ORDER BY 1",
+                  "iss", work->stored.row.id, work->address, list_window_from(work->window, LIST_START));
+    while (sql_next(s) && list_window_take(work->window, LIST_KEY(sql_text(s, 0)))) {
         const enum target_form form =
             work->reader != NULL ? rules_form_for(work->reader, &work->stored) : TARGETS_NAMED;
         Forward *forward = forward_read_as(sql_text(s, 0), sql_text(s, 1), form, work->arena, err);
@@ -106,7 +110,8 @@ static int list_forwards(struct rpc_call *call, const Covey__V1__ListNetworkForw
     struct forward_work work = {.arena = rpc_arena(call),
                                 .reader = rpc_caller(call),
                                 .project = project_or_default(request->project),
-                                .network = request->network};
+                                .network = request->network,
+                                .window = list_window_of(call)};
     if (daemon_read(the_daemon, DB_LINEARIZABLE, read_forwards, &work, NULL, err) != STATUS_OK) {
         return (int)err->code;
     }
