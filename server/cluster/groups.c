@@ -158,7 +158,7 @@ static int add_member(struct sql *sql, int64_t group, const char *name, struct e
     int64_t node = 0, groups = 0;
     int status = sql_get_int(sql, &node, err, "SELECT id FROM nodes WHERE name = ?1 AND state <> 1", "s", name);
     if (status == STATUS_NOT_FOUND) {
-        return error_set(err, STATUS_NOT_FOUND, "Failed to add member to cluster group: Failed to get cluster member: Cluster member not found");
+        return error_because(err, CAUSE_NO_MEMBER, STATUS_NOT_FOUND, "Failed to add member to cluster group: Failed to get cluster member: Cluster member not found");
     }
     if (status == STATUS_OK) {
         status = sql_exec(sql, err, "INSERT OR IGNORE INTO nodes_cluster_groups (node_id, group_id) VALUES (?1, ?2)", "ii", node, group);

@@ -106,8 +106,8 @@ static int check_members(struct error *err)
         const Covey__Internal__V1__ViewMember *member = view->message->members[i];
         if (member->state != MEMBER_PENDING && member->id != daemon_id(the_daemon) &&
             member->api_extensions < COVEY_API_IDENTITIES) {
-            status =
-                error_set(err, STATUS_FAILED_PRECONDITION, "acme.domain: upgrade the member %s first", member->name);
+            status = error_because(err, CAUSE_UPGRADE_PENDING, STATUS_FAILED_PRECONDITION,
+                                   "acme.domain: upgrade the member %s first", member->name);
         }
     }
     view_unref(view);

@@ -125,7 +125,8 @@ static int read_permission(struct sql *sql, void *ud, struct error *err)
         project_blocks(sql, project, "restricted.backups", &blocked, err) != STATUS_OK) {
         return (int)err->code;
     }
-    return blocked ? error_set(err, STATUS_PERMISSION_DENIED, SCHEDULE_KEY " needs restricted.backups=allow")
+    return blocked ? error_because(err, CAUSE_RESTRICTED, STATUS_PERMISSION_DENIED,
+                                   SCHEDULE_KEY " needs restricted.backups=allow")
                    : STATUS_OK;
 }
 

@@ -76,9 +76,9 @@ static int read_server_admitted(struct sql *sql, void *ud, struct error *err)
     }
     return *allowed == '\0'
                ? STATUS_OK
-               : error_set(err, STATUS_PERMISSION_DENIED,
-                           "Image server \"%.*s\" isn't allowed in this project (restricted.images.servers)",
-                           (int)(length < 200 ? length : 200), host);
+               : error_because(err, CAUSE_RESTRICTED, STATUS_PERMISSION_DENIED,
+                               "Image server \"%.*s\" isn't allowed in this project (restricted.images.servers)",
+                               (int)(length < 200 ? length : 200), host);
 }
 
 int image_server_admit(const char *project, const Covey__V1__ImageSource *source, struct error *err)

@@ -332,7 +332,8 @@ static int read_count(struct sql *sql, void *ud, struct error *err)
                      ? STATUS_OK
                      : sql_get_int(sql, &id, err, "SELECT id FROM nodes WHERE name = ?1", "s", in->location);
     if (status != STATUS_OK) {
-        return status == STATUS_NOT_FOUND ? error_set(err, status, "Cluster member not found") : status;
+        return status == STATUS_NOT_FOUND ? error_because(err, CAUSE_NO_MEMBER, status, "Cluster member not found")
+                                          : status;
     }
     status = sql_get_int(sql, &in->count, err,
                          "SELECT count(*) FROM instances JOIN projects ON projects.id = project_id"

@@ -38,11 +38,12 @@ static int check_shared_volume(struct sql *sql, const struct volume_lookup *in, 
     }
     const bool blocked =
         restrictions.on && str_eq(restriction_value(&restrictions, "restricted.devices.disk"), "block");
-    return blocked ? error_set(err, STATUS_PERMISSION_DENIED,
+    return blocked
+               ? error_because(err, CAUSE_RESTRICTED, STATUS_PERMISSION_DENIED,
                                "Project \"%s\" has restricted.devices.disk=block, which forbids access to the files of "
                                "the default project's volumes",
                                in->filter.project)
-                   : STATUS_OK;
+               : STATUS_OK;
 }
 
 static int read_accessible(struct sql *sql, void *ud, struct error *err)

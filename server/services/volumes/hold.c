@@ -76,8 +76,8 @@ static int check_unused(struct holding *in, enum job_kind kind, struct error *er
         return (int)err->code;
     }
     if (in->count > 0 && in->users->server) {
-        return error_set(err, STATUS_FAILED_PRECONDITION, "Storage volume \"%s\" is used by LXD itself",
-                         in->volume->name);
+        return error_because(err, CAUSE_IN_USE, STATUS_FAILED_PRECONDITION,
+                             "Storage volume \"%s\" is used by LXD itself", in->volume->name);
     }
     if (check_member(in, in->volume->member, err) != STATUS_OK ||
         (in->volume->concurrent && check_other_members(in, err) != STATUS_OK)) {

@@ -24,7 +24,8 @@ static int check_users(struct sql *sql, const struct volume_user *users, size_t 
 {
     bool remote = false;
     if (count > 0 && users->server) {
-        return error_set(err, STATUS_FAILED_PRECONDITION, "Volume is used by LXD itself and cannot be renamed");
+        return error_because(err, CAUSE_IN_USE, STATUS_FAILED_PRECONDITION,
+                             "Volume is used by LXD itself and cannot be renamed");
     }
     if (pool_is_remote(sql, task->pool, &remote, err) != STATUS_OK) {
         return (int)err->code;

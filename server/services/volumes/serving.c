@@ -40,7 +40,8 @@ int volume_check_copy(struct sql *sql, const struct volume *volume, struct error
     if (status != STATUS_OK || !serves) {
         return status;
     }
-    return error_set(err, STATUS_FAILED_PRECONDITION, "Storage volume \"%s\" is used by LXD itself", volume->name);
+    return error_because(err, CAUSE_IN_USE, STATUS_FAILED_PRECONDITION, "Storage volume \"%s\" is used by LXD itself",
+                         volume->name);
 }
 
 /* The volume must have no snapshots and no other users. */
@@ -62,8 +63,8 @@ static int check_free(struct sql *sql, const struct volume *volume, struct arena
         return error_set(err, STATUS_INVALID_ARGUMENT, "Storage volumes for use by LXD itself cannot have snapshots");
     }
     if (user_count > 0 && !users->server) {
-        return error_set(err, STATUS_FAILED_PRECONDITION, "Storage volume \"%s\" is used by %s", volume->name,
-                         users->url);
+        return error_because(err, CAUSE_IN_USE, STATUS_FAILED_PRECONDITION, "Storage volume \"%s\" is used by %s",
+                             volume->name, users->url);
     }
     AUTO(job_end) struct job *job = job_try(JOB_VOLUME_VISIT, volume->id);
     return job == NULL ? error_set(err, STATUS_FAILED_PRECONDITION,

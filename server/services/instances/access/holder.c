@@ -131,8 +131,8 @@ int instance_held_here(const struct rpc_call *call, Covey__Internal__V1__Instanc
     *spec = instance_located(call, &member);
     return member == daemon_id(the_daemon)
                ? STATUS_OK
-               : error_set(err, STATUS_UNIMPLEMENTED,
-                           "The instance's cluster member must be upgraded to support this request");
+               : error_because(err, CAUSE_UPGRADE_PENDING, STATUS_UNIMPLEMENTED,
+                               "The instance's cluster member must be upgraded to support this request");
 }
 
 int instance_stays(struct rpc_call *call, const Covey__Internal__V1__InstanceSpec *spec, struct error *err)

@@ -265,8 +265,8 @@ static int check_allowed(const struct external_subnet *item, const struct restri
                          family == FAMILY_IPV4 ? "IPv4" : "IPv6", prefix_min);
     }
     if (*subnets != '\0' && !list_contains(subnets, uplink->name, &item->subnet)) {
-        return error_set(err, STATUS_INVALID_ARGUMENT,
-                         "Project doesn't contain \"%s\" in its restricted uplink subnets", text);
+        return error_because(err, CAUSE_RESTRICTED, STATUS_INVALID_ARGUMENT,
+                             "Project doesn't contain \"%s\" in its restricted uplink subnets", text);
     }
     if (!list_contains(settings_get(&uplink->config, family_keys[family].routes), NULL, &item->subnet)) {
         return error_set(err, STATUS_INVALID_ARGUMENT, "Uplink network doesn't contain \"%s\" in its routes", text);
