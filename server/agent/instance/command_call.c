@@ -128,7 +128,8 @@ int host_run_command(struct host *host, struct rpc_call *call, const Covey__Inte
     if (check_input(first, err) != STATUS_OK) {
         return (int)err->code;
     }
-    struct exec_session *session = exec__begin_call(host, call, command, err);
+    const unsigned options = str_empty(first->cwd) ? 0 : EXEC_NEEDS_CWD; /* many images lack the default directory */
+    struct exec_session *session = exec__begin_call(host, call, command, options, err);
     if (session == NULL) {
         return (int)err->code;
     }
@@ -163,6 +164,8 @@ void command_call__finish(struct exec_session *session)
     }
     if (cancelled) {
         rpc_finish(session->call, NULL, error_set(&err, STATUS_CANCELLED, "The command was cancelled"), &err);
+    } else if (session->bad_cwd) {
+        rpc_finish(session->call, NULL, error_invalid(&err, "cwd", "%s", session->error), &err);
     } else if (session->result < 0) {
         rpc_finish(session->call, NULL, error_set(&err, STATUS_FAILED_PRECONDITION, "%s", session->error), &err);
     } else {

@@ -67,6 +67,7 @@ struct exec_session {
     unsigned channels;      /* that a screen has open */
     bool kill, cancelled;
     bool call_ended;        /* `call` has its status */
+    bool bad_cwd;           /* `error` says why the command cannot enter its directory */
     bool finished;
     int64_t finished_ms;
     int64_t result;
@@ -82,7 +83,11 @@ struct exec_table {
     const struct migration_lookup *migrations; /* constant */
 };
 
-enum exec_option { EXEC_FORCE = 1 << 0, EXEC_SCREEN = 1 << 1 };
+enum exec_option {
+    EXEC_FORCE = 1 << 0,
+    EXEC_SCREEN = 1 << 1,
+    EXEC_NEEDS_CWD = 1 << 2, /* a command that cannot enter its directory fails, instead of running in "/" */
+};
 
 /* Returns a session without streams and with one reference, or NULL. */
 struct exec_session *exec__new(struct host *host, const char *operation, struct error *err);
@@ -90,7 +95,8 @@ struct exec_session *exec__new(struct host *host, const char *operation, struct 
 int exec__begin(struct host *host, struct rpc_call *call, const Covey__Internal__V1__ExecRequest *request, const char *console, unsigned options,
                 Covey__Internal__V1__ExecResponse **response, struct error *err);
 /* Starts the session of a RunCommand call, and returns it with a reference for the caller; or NULL. */
-struct exec_session *exec__begin_call(struct host *host, struct rpc_call *call, const Covey__Internal__V1__ExecRequest *request, struct error *err);
+struct exec_session *exec__begin_call(struct host *host, struct rpc_call *call, const Covey__Internal__V1__ExecRequest *request, unsigned options,
+                                      struct error *err);
 /* What stream__send() and stream__finish_all() do for such a session. */
 int command_call__send(struct exec_session *session, int stream, const void *data, size_t len);
 void command_call__finish(struct exec_session *session);

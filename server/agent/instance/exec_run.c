@@ -192,7 +192,10 @@ static void take_requests(struct run *run)
         signal_command(run, signals[i]);
     if (kill_it) {
         run->killed = true;
-        signal_command(run, SIGKILL);
+        if (s->call) /* ExecInstance leaves the command's children, as LXD does */
+            send_to_helper(run, "{\"signal\":9,\"group\":true}\n");
+        else
+            signal_command(run, SIGKILL);
     }
 }
 
@@ -291,6 +294,7 @@ static void helper_said(struct run *run, const char *text, size_t len)
         pthread_mutex_lock(&s->lock);
         s->result = json_integer_value(json_object_get(root, "return"));
         snprintf(s->error, sizeof(s->error), "%s", error ? error : "");
+        s->bad_cwd = json_is_true(json_object_get(root, "bad_cwd"));
         pthread_mutex_unlock(&s->lock);
     }
     json_decref(root);

@@ -20,6 +20,7 @@ static const struct agent_service_entry {
     bool killed_with_session; /* it could take a stream that was cut off for complete */
 } services[] = {
     {SERVICE_EXEC, command__serve, EXEC_STREAM_COUNT, false},
+    {SERVICE_EXEC_IN_CWD, command__serve, EXEC_STREAM_COUNT, false},
     {SERVICE_FILE, file_access__serve, FILE_STREAM_COUNT, true},
     {SERVICE_STATE, measure__state, 1, false},
     {SERVICE_METRICS, measure__metrics, 1, false},

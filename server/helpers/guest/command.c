@@ -32,6 +32,11 @@ struct guest_command {
     int wait_status;
 };
 
+struct start_failure {
+    int reason; /* an errno; 0 if the command runs */
+    bool bad_cwd;
+};
+
 static void close_fd(int *fd)
 {
     if (*fd >= 0) {
@@ -93,8 +98,8 @@ static char **string_list(const json_t *array)
     return list;
 }
 
-/* Returns only on failure, with errno. As in a container, a missing working directory is replaced by "/". */
-static void execute(const struct guest_command *command)
+/* Returns only on failure, with errno. */
+static void execute(const struct guest_command *command, bool *bad_cwd)
 {
     const json_t *request = command->call->request;
     sigset_t none;
@@ -109,8 +114,11 @@ static void execute(const struct guest_command *command)
     }
     if (setsid() < 0 || (command->terminal >= 0 && ioctl(STDIN_FILENO, TIOCSCTTY, 0) < 0) || setgroups(0, NULL) < 0 ||
         setgid((gid_t)helper__number(request, "gid", 0)) < 0 || setuid((uid_t)helper__number(request, "uid", 0)) < 0 ||
-        prctl(PR_SET_PDEATHSIG, SIGKILL) < 0 || sigprocmask(SIG_SETMASK, &none, NULL) < 0 ||
-        (chdir(helper__text(request, "cwd")) < 0 && chdir("/") < 0)) {
+        prctl(PR_SET_PDEATHSIG, SIGKILL) < 0 || sigprocmask(SIG_SETMASK, &none, NULL) < 0 || chdir("/") < 0) {
+        return;
+    }
+    if (chdir(helper__text(request, "cwd")) < 0 && json_is_true(json_object_get(request, "needs_cwd"))) {
+        *bad_cwd = true;
         return;
     }
     char **arguments = string_list(json_object_get(request, "command"));
@@ -119,8 +127,8 @@ static void execute(const struct guest_command *command)
     free(arguments);
 }
 
-/* Sets *reason to the errno of a command that could not be executed. */
-static int start(struct guest_command *command, int *reason, struct error *err)
+/* Fills *failure if the command could not be executed. */
+static int start(struct guest_command *command, struct start_failure *failure, struct error *err)
 {
     int report[2];
     sigset_t signals;
@@ -131,13 +139,13 @@ static int start(struct guest_command *command, int *reason, struct error *err)
         return error_errno(err, errno, "Failed to start a process in the guest");
     }
     if (command->pid == 0) {
-        execute(command);
-        *reason = errno;
-        _exit(write(report[1], reason, sizeof *reason) < 0 ? 2 : 1);
+        execute(command, &failure->bad_cwd);
+        failure->reason = errno;
+        _exit(write(report[1], failure, sizeof *failure) < 0 ? 2 : 1);
     }
     close(report[1]);
-    if (TEMP_FAILURE_RETRY(read(report[0], reason, sizeof *reason)) != (ssize_t)sizeof *reason) {
-        *reason = 0;
+    if (TEMP_FAILURE_RETRY(read(report[0], failure, sizeof *failure)) != (ssize_t)sizeof *failure) {
+        failure->reason = 0;
     }
     close(report[0]);
     return STATUS_OK;
@@ -157,7 +165,7 @@ static void follow_control(struct guest_command *command)
     for (json_t *line = NULL; (line = lines_next(command->call->control)) != NULL; json_decref(line)) {
         const int64_t number = helper__number(line, "signal", 0);
         if (command->pid > 0 && number > 0 && number < NSIG) {
-            kill(command->pid, (int)number);
+            kill(json_is_true(json_object_get(line, "group")) ? -command->pid : command->pid, (int)number);
         }
         resize(command, line);
     }
@@ -223,9 +231,16 @@ static void relay(struct guest_command *command)
     }
 }
 
-static void describe_failure(int reason, json_t *answer)
+static void describe_failure(const struct start_failure *failure, json_t *answer)
 {
-    const bool missing = reason == ENOENT || reason == ENOTDIR;
+    if (failure->bad_cwd) {
+        struct error err = ERROR_INIT;
+        error_errno(&err, failure->reason, "Cannot enter the working directory (cwd)");
+        json_object_set_new(answer, "error", json_string(err.text));
+        json_object_set_new(answer, "bad_cwd", json_true());
+        return;
+    }
+    const bool missing = failure->reason == ENOENT || failure->reason == ENOTDIR;
     json_object_set_new(answer, "return", json_integer(missing ? EXIT_NOT_FOUND : EXIT_NOT_EXECUTABLE));
     json_object_set_new(answer, "error", json_string(missing ? "Command not found" : "Command not executable"));
 }
@@ -233,16 +248,16 @@ static void describe_failure(int reason, json_t *answer)
 int command__serve(const struct agent_call *call, json_t *answer, struct error *err)
 {
     static struct guest_command command;
-    int reason = 0;
+    struct start_failure failure = {0};
     command.call = call;
     command.terminal = -1;
     const bool interactive = json_is_true(json_object_get(call->request, "pty"));
     if ((interactive ? open_terminal : open_pipes)(&command, err) != STATUS_OK ||
-        start(&command, &reason, err) != STATUS_OK) {
+        start(&command, &failure, err) != STATUS_OK) {
         return (int)err->code;
     }
-    if (reason != 0) {
-        describe_failure(reason, answer);
+    if (failure.reason != 0) {
+        describe_failure(&failure, answer);
         return STATUS_OK;
     }
     if (!interactive) {

@@ -6,6 +6,10 @@
 #include <sys/socket.h>
 #include <unistd.h>
 
+/* An agent refuses an unknown service by closing its streams. */
+#define CWD_REFUSED                                                                                                    \
+    "The VM agent did not accept the command. If the machine was started with version 0.3, restart it or omit cwd"
+
 enum {
     LINE_BYTES_MAX = 16 << 10,
     SEND_MS_MAX = 10 * 1000,
@@ -21,7 +25,7 @@ struct exec_relay {
     int ours[STANDARD_STREAMS]; /* the daemon's side of each standard stream, or -1 */
     struct pump pumps[STANDARD_STREAMS];
     struct lines agent, daemon;
-    bool started, killed;
+    bool needs_cwd, started, killed;
     int64_t deadline_ms; /* for the start, or for the exit after SIGKILL; otherwise 0 */
     json_t *result;      /* the last line for the daemon */
 };
@@ -36,6 +40,9 @@ static json_t *read_result(const json_t *line)
     struct error err = ERROR_INIT;
     const int64_t code = helper__number(line, "return", -1);
     const bool failed = guest_reports__status(line, &err) != STATUS_OK;
+    if (failed && json_is_true(json_object_get(line, "bad_cwd"))) {
+        return json_pack("{s:i, s:s, s:b}", "return", -1, "error", err.text, "bad_cwd", true);
+    }
     if (code < 0 || code > EXIT_CODE_MAX) {
         return failure(failed ? err.text : GUEST_INVALID);
     }
@@ -57,9 +64,13 @@ static void follow_agent(struct exec_relay *relay)
     if (relay->result != NULL || !relay->agent.ended) {
         return;
     }
-    relay->result = relay->started && !relay->agent.invalid
-                        ? json_pack("{s:i, s:s}", "return", EXIT_CODE_HUNG_UP, "error", GUEST_LOST)
-                        : failure(relay->agent.invalid ? GUEST_INVALID : GUEST_LOST);
+    if (relay->agent.invalid) {
+        relay->result = failure(GUEST_INVALID);
+    } else if (relay->started) {
+        relay->result = json_pack("{s:i, s:s}", "return", EXIT_CODE_HUNG_UP, "error", GUEST_LOST);
+    } else {
+        relay->result = failure(relay->needs_cwd ? CWD_REFUSED : GUEST_LOST);
+    }
 }
 
 static void follow_daemon(struct exec_relay *relay)
@@ -142,7 +153,8 @@ static int open_terminal(struct exec_relay *relay, struct error *err)
 /* The guest learns nothing about the host. */
 static json_t *describe_command(const json_t *in)
 {
-    static const char *const keys[] = {"command", "environment", "uid", "gid", "cwd", "pty", "width", "height"};
+    static const char *const keys[] = {"command",   "environment", "uid",   "gid",   "cwd",
+                                       "needs_cwd", "pty",         "width", "height"};
     json_t *request = json_object();
     for (size_t i = 0; i < sizeof keys / sizeof *keys; i++) {
         json_object_set(request, keys[i], json_object_get(in, keys[i]));
@@ -155,7 +167,9 @@ int guest_exec__run(const json_t *in)
     static struct exec_relay relay = {.ours = {STDIN_FILENO, STDOUT_FILENO, STDERR_FILENO}};
     struct error err = ERROR_INIT;
     relay.deadline_ms = time_mono_ms() + START_MS_MAX;
-    if (guest_client__call(helper__text(in, "directory"), SERVICE_EXEC, describe_command(in), relay.streams,
+    relay.needs_cwd = json_is_true(json_object_get(in, "needs_cwd"));
+    const char *service = relay.needs_cwd ? SERVICE_EXEC_IN_CWD : SERVICE_EXEC;
+    if (guest_client__call(helper__text(in, "directory"), service, describe_command(in), relay.streams,
                            EXEC_STREAM_COUNT, &err) != STATUS_OK ||
         (json_is_true(json_object_get(in, "pty")) && open_terminal(&relay, &err) != STATUS_OK)) {
         return lines_send(HELPER_CONTROL_FD, failure(err.text), SEND_MS_MAX) ? 0 : 1;

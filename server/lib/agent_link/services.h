@@ -6,9 +6,13 @@
 #define AGENT_PORT "org.covey.agent" /* the name of the virtio-serial port */
 
 /* Runs a command. The request has "command", "environment", "uid", "gid", "cwd", "pty", "width" and "height". Further
- * lines have "signal", or "width" and "height". The agent sends "started" with the PID, and at last "return", with
- * "error" if the command could not run. The end of the first stream kills the command. */
+ * lines have "signal", with "group" for the command's process group, or "width" and "height". The agent sends "started"
+ * with the PID, and at last "return", with "error" if the command could not run. The end of the first stream kills the
+ * command. A command that cannot enter "cwd" runs in "/". */
 #define SERVICE_EXEC "exec"
+/* The same for a request with "needs_cwd", which an older agent would ignore. If the command cannot enter "cwd", it
+ * does not run, and the answer has "error" and "bad_cwd". */
+#define SERVICE_EXEC_IN_CWD "exec-in-cwd"
 enum { EXEC_STREAM_CONTROL, EXEC_STREAM_INPUT, EXEC_STREAM_OUTPUT, EXEC_STREAM_ERRORS, EXEC_STREAM_COUNT };
 
 /* Runs a command of server/helpers/instance/files/serve.h, whose descriptors are the further streams. */

@@ -72,6 +72,21 @@ def check_streams(api):
     assert (last.exit_status, last.error) == (127, "Command not found"), last
 
 
+def check_directories(api):
+    touch = ["sh", "-c", "touch /tmp/ran"]
+    assert run(api, ["sh", "-c", "mkdir -m 700 /closed && ln -s /tmp /link && pwd"], cwd="/")[0] == b"/\n"
+    for cwd, user, reason in (("/absent", 0, "No such file"), ("/bin/sh", 0, "Not a directory"),
+                              ("/closed", 7, "Permission denied")):
+        fails("INVALID_ARGUMENT", f"(cwd): {reason}", run, api, touch, cwd=cwd, user=user)
+    fails("FAILED_PRECONDITION", "Failed to attach", run, api, touch, user=4_000_000_000)  # outside the UID map
+    assert run(api, ["test", "-e", "/tmp/ran"])[2].exit_status == 1
+    assert run(api, ["sh", "-c", "pwd -P"], cwd="link")[0] == b"/tmp\n"
+    assert run(api, ["pwd"], environment={"HOME": "/absent"})[0] == b"/\n"
+    released = api.call("Instances/ExecInstance", name="c1", command=["sh", "-c", '[ "$PWD" = / ]'], cwd="/absent")
+    result = api.wait(released).result
+    assert result.HasField("exit_status") and result.exit_status == 0, result
+
+
 def check_controls(api):
     session = Session(api, "cat; echo closed; exec sleep 600", close_stdin=True)
     session.expect(b"closed")
@@ -84,10 +99,10 @@ def check_controls(api):
     session.send(terminal={"width": 50, "height": 20}, stdin=b"\n")
     out, err, _ = session.finish()
     assert b"20 50" in out and not err, (out, err)
-    session = Session(api, "echo started; cat; touch /whole; sleep 601")
+    session = Session(api, "sleep 601 & echo started; cat; touch /whole; sleep 601")
     session.expect(b"started")
     session.responses.cancel()
-    wait_until(lambda: not is_running(api, b"sleep 601"), SECONDS, "the end of the cancelled command")
+    wait_until(lambda: not is_running(api, b"sleep 601"), SECONDS, "the end of the cancelled command and its child")
     assert run(api, ["test", "-e", "/whole"])[2].exit_status == 1, "the cancellation looked like the end of the input"
 
 
@@ -109,6 +124,7 @@ def run_command_streams():
     _, entry = start(2)
     api = Api(entry)
     check_streams(api)
+    check_directories(api)
     check_controls(api)
     check_refusals(api)
 

@@ -13,6 +13,7 @@ import machines
 from harness import Cluster, execute, main, refused, test, wait_until
 from machines import shell
 from rest import Console, Execution
+from typed_api import Api, fails as call_fails
 
 NO_AGENT = "VM agent isn't currently running"
 ADD_ADDRESS = "ip link set lan0 up; ip address add 10.97.0.2/24 dev lan0"
@@ -64,6 +65,22 @@ def fails(member, text, *arguments):
 
 def state(member):
     return member.rest.get("/1.0/instances/v1/state")
+
+
+def check_run_command(member):
+    api = Api(member)
+
+    def run(script, **fields):
+        return api.stream("Instances/RunCommand", [{"name": "v1", "command": ["sh", "-c", script], **fields}])
+
+    assert b"".join(part.stdout for part in run("pwd", cwd="/tmp")) == b"/tmp\n"
+    assert b"".join(part.stdout for part in run("pwd", environment={"HOME": "/absent"})) == b"/\n"
+    call_fails("INVALID_ARGUMENT", "(cwd): No such file", list, run("touch /tmp/ran", cwd="/absent"))
+    assert execute(member.rest, "v1", ["sh", "-c", "pwd; test -e /tmp/ran"], cwd="/absent")[:2] == (1, b"/\n")
+    responses = run("sleep 1001 & echo $!; wait")
+    program = f"/proc/{int(next(responses).stdout)}/exe"
+    responses.cancel()
+    wait_until(lambda: execute(member.rest, "v1", ["test", "-e", program])[0] == 1, 60, "the end of the child")
 
 
 def check_commands(member):
@@ -275,6 +292,7 @@ def machine_guest_agent():
     shell(member, "v1", f"touch /etc/no-dhcp; killall udhcpc; {ADD_ADDRESS}")
 
     check_commands(member)
+    check_run_command(member)
     check_files(member, holder, directory)
     check_state(member, holder)
     check_guest_api(member, directory)

@@ -1,8 +1,10 @@
 /* `exec`: one command inside a container, or its console. Descriptors 0, 1, 2 are its streams (unless a pty is asked for), descriptor 3 is a stream socket to the daemon
  * that carries lines of JSON:
- *   daemon: {"lxcpath","name","command":[…],"environment":[…],"uid","gid","cwd","pty","width","height","sets_home"}, later {"signal":N};
+ *   daemon: {"lxcpath","name","command":[…],"environment":[…],"uid","gid","cwd","needs_cwd","pty","width","height","sets_home"},
+ *           later {"signal":N}, with "group":true for the command's whole process group;
  *           of a console {"lxcpath","name","console":true,"pty":true,"width","height"}
- *   helper: {"pty":true} with the pty's master as SCM_RIGHTS, {"started":PID}, at last {"return":N} or {"return":N,"error":"text"}
+ *   helper: {"pty":true} with the pty's master as SCM_RIGHTS, {"started":PID}, at last {"return":N} or {"return":N,"error":"text"};
+ *           with "bad_cwd":true if the command needs its directory and cannot enter it
  * The end of the socket (the daemon died or gave up) kills the command. The command dies with this process. */
 #include "commands.h"
 #include "container.h"
@@ -37,14 +39,23 @@ enum {
     CONSOLE_HANGUP_MS_MAX = 5000, /* for the monitor to pass on what the console showed last */
 };
 
+/* What the process inside reports on the pipe `status`. */
+enum start_step { START_NOTHING, START_ATTACHED, START_BAD_CWD, START_NOT_EXECUTED };
+struct start_report {
+    enum start_step step;
+    int reason; /* the errno of a failure */
+};
+
 struct session {
     const json_t *in;
     char **argv, **envp;
     bool pty;
-    int status[2]; /* close-on-exec: the errno of a failed exec, or end of file once the command runs */
+    int status[2]; /* close-on-exec: start reports, and end of file once the command runs or the process has exited */
     int go[2];     /* a byte when liblxc is ready and the command may run; end of file: it may not */
     int slave;
     struct buf input;
+    char log[HELPER_PATH_BYTES_MAX]; /* liblxc's */
+    int64_t log_size;                /* before the attach */
 };
 
 static int tell(json_t *line, int fd)
@@ -120,6 +131,28 @@ static char **texts(const json_t *list)
     return out;
 }
 
+/* liblxc stays in "/" if it cannot enter the directory. This only looks: a chdir() here could follow a link of the container's to a descriptor of the host. */
+static bool is_in_directory(const char *path)
+{
+    struct stat wanted, here;
+    char *inside = xasprintf("/%s/.", path); /* needs the same permissions as chdir() */
+    int reason = 0;
+    if (stat(inside, &wanted) < 0 || stat(".", &here) < 0)
+        reason = errno;
+    else if (here.st_dev != wanted.st_dev || here.st_ino != wanted.st_ino)
+        reason = ENOENT;
+    free(inside);
+    errno = reason;
+    return reason == 0;
+}
+
+static void report_start(const struct session *s, enum start_step step, int reason)
+{
+    const struct start_report report = {step, reason};
+    if (write(s->status[1], &report, sizeof(report)) < 0)
+        _exit(EXIT_NOT_EXECUTABLE);
+}
+
 /* Runs inside the container, with its ids and folder. */
 static int run_inside(void *ud)
 {
@@ -130,6 +163,11 @@ static int run_inside(void *ud)
         goto failed;
     if (read(s->go[0], &go, 1) != 1)
         _exit(EXIT_NOT_EXECUTABLE);
+    report_start(s, START_ATTACHED, 0);
+    if (json_is_true(json_object_get(s->in, "needs_cwd")) && !is_in_directory(helper__text(s->in, "cwd"))) {
+        report_start(s, START_BAD_CWD, errno);
+        _exit(EXIT_NOT_EXECUTABLE);
+    }
     if (s->pty && ioctl(STDIN_FILENO, TIOCSCTTY, 0) < 0)
         goto failed;
     sigset_t none;
@@ -143,8 +181,7 @@ static int run_inside(void *ud)
     execvp(s->argv[0], s->argv);
 failed:;
     int reason = errno;
-    if (write(s->status[1], &reason, sizeof(reason)) < 0)
-        _exit(EXIT_NOT_EXECUTABLE);
+    report_start(s, START_NOT_EXECUTED, reason);
     _exit(reason == ENOENT || reason == ENOTDIR ? EXIT_NOT_FOUND : EXIT_NOT_EXECUTABLE);
 }
 
@@ -230,23 +267,31 @@ static bool attach_once(struct session *s, struct lxc_container *c, lxc_attach_o
     return attached;
 }
 
+/* Returns whether liblxc has logged a reason. */
+static bool describe_failed_attach(const struct session *s, struct error *err)
+{
+    struct buf why = {0};
+    helper__log_errors(s->log, s->log_size, &why);
+    const bool logged = why.len > 0;
+    error_set(err, STATUS_INTERNAL, "Failed to attach to the container: %s", logged ? why.data : "liblxc gave no reason");
+    buf_free(&why);
+    return logged;
+}
+
 /* When system calls of the container are intercepted and the host has no security module, liblxc's process inside may send its listener before the one
  * that made it has told its pid on the same socket. liblxc takes one for the other and gives up, without a word in its log. So this is tried again. */
 static int attach_surely(struct session *s, struct lxc_container *c, const lxc_attach_options_t *options, pid_t *pid, struct error *err)
 {
-    char log[HELPER_PATH_BYTES_MAX] = "";
-    struct buf why = {0};
-    c->get_config_item(c, "lxc.log.file", log, sizeof(log));
-    int64_t before = helper__log_size(log);
-    for (int i = 0; i < ATTACH_ATTEMPTS_MAX && !why.len; i++) {
+    c->get_config_item(c, "lxc.log.file", s->log, sizeof(s->log));
+    s->log_size = helper__log_size(s->log);
+    for (int i = 0; i < ATTACH_ATTEMPTS_MAX; i++) {
         if (attach_once(s, c, *options, pid))
             return STATUS_OK;
         if (!c->is_running(c))
             return error_set(err, STATUS_FAILED_PRECONDITION, "Instance is not running");
-        helper__log_errors(log, before, &why);
+        if (describe_failed_attach(s, err))
+            break;
     }
-    error_set(err, STATUS_INTERNAL, "Failed to attach to the container: %s", why.len ? why.data : "liblxc gave no reason");
-    buf_free(&why);
     return err->code;
 }
 
@@ -285,10 +330,40 @@ static int attach(struct session *s, struct lxc_container *c, pid_t *pid, struct
     return rc;
 }
 
-/* Waits for the command; passes signals on. The pid stays ours until waitpid, so a signal cannot reach another process. */
+/* Replaces *last with the next report. Returns false if there are no more. */
+static bool read_report(const struct session *s, struct start_report *last)
+{
+    struct start_report next;
+    if (TEMP_FAILURE_RETRY(read(s->status[0], &next, sizeof(next))) != (ssize_t)sizeof(next))
+        return false;
+    *last = next;
+    return next.step == START_ATTACHED;
+}
+
+/* `status` is that of waitpid(). */
+static int tell_result(const struct session *s, const struct start_report *report, int status)
+{
+    struct error err = ERROR_INIT;
+    if (report->step == START_NOTHING && !WIFSIGNALED(status)) { /* liblxc's last steps, such as setting the user, follow its report of success */
+        describe_failed_attach(s, &err);
+        return finish(-1, err.text);
+    }
+    if (report->step == START_BAD_CWD) {
+        error_errno(&err, report->reason, "Cannot enter the working directory (cwd)");
+        return tell(json_pack("{s:i, s:s, s:b}", "return", -1, "error", err.text, "bad_cwd", 1), -1) ? 1 : 0;
+    }
+    if (report->reason == ENOENT || report->reason == ENOTDIR)
+        return finish(EXIT_NOT_FOUND, "Command not found");
+    if (report->reason)
+        return finish(EXIT_NOT_EXECUTABLE, "Command not executable");
+    return finish(WIFSIGNALED(status) ? 128 + WTERMSIG(status) : WEXITSTATUS(status), NULL);
+}
+
+/* Waits for the command; passes signals on. The pid stays ours until waitpid, so a signal cannot reach another process or process group. */
 static int supervise(struct session *s, pid_t pid)
 {
-    int pidfd = (int)syscall(SYS_pidfd_open, pid, 0), reason = 0;
+    int pidfd = (int)syscall(SYS_pidfd_open, pid, 0);
+    struct start_report report = {START_NOTHING, 0};
     bool starting = true, lost = false;
     if (pidfd < 0)
         kill(pid, SIGKILL);
@@ -297,20 +372,19 @@ static int supervise(struct session *s, pid_t pid)
         if (poll(fds, 3, -1) < 0 && errno != EINTR)
             break;
         if (fds[2].revents) {
-            if (read(s->status[0], &reason, sizeof(reason)) != (ssize_t)sizeof(reason))
-                reason = 0;
-            starting = false;
-            if (!reason && tell(json_pack("{s:i}", "started", (int)pid), -1) < 0)
+            starting = read_report(s, &report);
+            if (!starting && report.step == START_ATTACHED && tell(json_pack("{s:i}", "started", (int)pid), -1) < 0)
                 lost = true;
         }
-        if (fds[0].revents)
+        if (fds[0].revents && !(starting && fds[2].revents)) /* "started" comes before the result */
             break;
         json_t *line = NULL;
         while (fds[1].revents && (line = next_line(s, &lost))) {
             int64_t signo = helper__number(line, "signal", 0);
+            const bool group = json_is_true(json_object_get(line, "group"));
             json_decref(line);
             if (signo > 0 && signo < NSIG)
-                kill(pid, (int)signo);
+                kill(group ? -pid : pid, (int)signo);
         }
         if (lost)
             kill(pid, SIGKILL);
@@ -318,13 +392,9 @@ static int supervise(struct session *s, pid_t pid)
     int status = 0;
     while (waitpid(pid, &status, 0) < 0 && errno == EINTR)
         ;
-    if (starting && read(s->status[0], &reason, sizeof(reason)) != (ssize_t)sizeof(reason))
-        reason = 0;
-    if (reason == ENOENT || reason == ENOTDIR)
-        return finish(EXIT_NOT_FOUND, "Command not found");
-    if (reason)
-        return finish(EXIT_NOT_EXECUTABLE, "Command not executable");
-    return finish(WIFSIGNALED(status) ? 128 + WTERMSIG(status) : WEXITSTATUS(status), NULL);
+    while (starting)
+        starting = read_report(s, &report);
+    return tell_result(s, &report, status);
 }
 
 /* ---- the console ---- */
