@@ -11,9 +11,15 @@ struct named_field {
     const char *name;               /* points into the path */
 };
 
+/* In JSON, the fields of such a field's message stand in its place. */
+static bool is_flattened(const struct field_info *field)
+{
+    return field->message != NULL && field->message->json_flatten;
+}
+
 static bool is_in_json(const struct field_info *field)
 {
-    return !field->grpc_only && str_empty(field->header);
+    return !field->grpc_only && str_empty(field->header) && !is_flattened(field);
 }
 
 static struct named_field first_field_of(const struct message_info *message, const char *path)
@@ -21,13 +27,14 @@ static struct named_field first_field_of(const struct message_info *message, con
     const size_t length = strcspn(path, ".");
     for (unsigned i = 0; i < message->descriptor->n_fields; i++) {
         const struct field_info *field = &message->fields[i];
-        if (field->message != NULL && field->message->json_flatten) {
+        if (strlen(field->json_name) == length && strncmp(field->json_name, path, length) == 0) {
+            return (struct named_field){message, field, path};
+        }
+        if (is_flattened(field)) {
             const struct named_field inner = first_field_of(field->message, path);
             if (inner.field != NULL) {
                 return inner;
             }
-        } else if (strlen(field->json_name) == length && strncmp(field->json_name, path, length) == 0) {
-            return (struct named_field){message, field, path};
         }
     }
     return (struct named_field){message, NULL, path};
@@ -78,6 +85,11 @@ int filter_field_check(const ProtobufCMessageDescriptor *type, const char *path,
         return error_invalid(err, "filter",
                              "Invalid filter: \"%.100s\" cannot be filtered; use \"%.*s%s\" with its text", path,
                              (int)(found.name - path), path, found.field->enum_of->name);
+    }
+    if (is_flattened(found.field)) {
+        return error_invalid(err, "filter",
+                             "Invalid filter: \"%.100s\" cannot be filtered; name the field without \"%s.\"", path,
+                             found.field->json_name);
     }
     if (!is_in_json(found.field)) {
         return error_invalid(err, "filter",

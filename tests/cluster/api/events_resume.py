@@ -5,6 +5,7 @@ from harness import Cluster, main, needs_covey, test, wait_until
 
 SECONDS = 60
 REVISION = 1 << 24  # the difference between the event numbers of two consecutive log entries
+LAST_PLACE = (1 << 23) - 1  # of an event within its log entry
 
 
 def watch(member, after=0):
@@ -38,6 +39,8 @@ def events_resume_after_local_event():
     before = create_profile(staying, stream, "before")
     for member in (staying, leaving):  # the leader, and a member that must ask the leader
         check_refused(member, {"after": before + 1000 * REVISION}, "ahead of the newest event")
+    unseen = before | LAST_PLACE  # only the leader has reached this number, as if the follower lagged
+    assert watch(leaving, unseen)[1] == unseen
     staying.rest.delete(f"/1.0/cluster/members/{leaving.name}")
     position = number_of(stream, "cluster-disabled", leaving.name)
     assert position >= before, (position, before)

@@ -110,6 +110,7 @@ static void fields_and_patterns(void **state)
         {instance, "state.health_enum ne 1", "use \"state.health\""},
         {&covey__v1__operation__descriptor, "done eq false", "\"done\" cannot be filtered"},
         {&covey__v1__operation__descriptor, "error.code eq 5", "\"error.code\" cannot be filtered"},
+        {instance, "full.state.pid eq 0", "without \"full.\""},
         {instance, "name eq *web", "\"name\" must be a regular expression"},
         {instance, "status ne (Running", "\"status\" must be a regular expression"},
         {volume, "type eq [", "\"type\" must be a regular expression"},
