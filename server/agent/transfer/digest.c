@@ -18,6 +18,7 @@ static int run_helper(void *ud, const char *path, struct error *err)
 {
     struct digest_job *job = ud;
     job->opened = true;
+    crash_point("digest:reading");
     json_t *request = json_pack("{s:s, s:I, s:b}", "volume", path, "size", (json_int_t)job->host->map.size, "disk",
                                 job->volume->block || job->volume->machine);
     return host__helper(job->host, "digest", request, DIGEST_MS, &job->answer, err);
