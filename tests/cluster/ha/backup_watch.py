@@ -4,7 +4,7 @@ import re
 import subprocess
 
 import harness
-from background import speed_up
+from background import speed_up, wait_for_background
 from clock import Clock
 from exact_copies import sql
 from harness import Cluster, Member, main, needs_covey, test, wait_until
@@ -51,11 +51,11 @@ def failed_backup_lasts_until_a_success() -> None:
         failure, = wait_until(lambda: problems(holder, "backup"), SECONDS, "the failure", every=0.5)
         assert f"on {holder.name}" in failure, failure
         holder.covey("config", "set", "db", "backups.schedule=@yearly")
-        holder.covey("admin", "sql", "global", "UPDATE scheduled_runs SET start_at = 0")
+        holder.covey("admin", "sql", "global", "DELETE FROM scheduled_runs")
+        wait_for_background(leader, "backups.queue")  # it may be starting a repetition
         wait_until(lambda: not sql(holder, "SELECT id FROM backups"), SECONDS, "the end of the attempts")
     finally:
         subprocess.run(["chattr", "-i", directory], check=True, timeout=SECONDS)
-    holder.covey("admin", "sql", "global", "DELETE FROM scheduled_runs")
     holder.covey("rename", "db", "renamed")
     leader.stop()
     wait_until(lambda: any("renamed" in text for text in problems(holder, "backup")), SECONDS,
@@ -83,6 +83,17 @@ def age_s(member: Member) -> int:
     return int(found[1]) if found else -1
 
 
+def wait_for_scheduler(member: Member) -> None:
+    """Returns when the schedules have seen the present time, which they must after the clock has gone back. The job
+    that runs them deletes expired backups first."""
+    volumes = "/1.0/storage-pools/default/volumes/custom"
+    member.rest.post(volumes, {"name": "probe"})
+    member.rest.post(f"{volumes}/probe/backups", {"name": "expired"})
+    sql(member, "UPDATE backups SET expiry_date = 1 WHERE name = 'expired'")
+    wait_until(lambda: not sql(member, "SELECT id FROM backups WHERE name = 'expired'"), SECONDS, "the expiry")
+    wait_for_background(member, "backups")
+
+
 @test(180)
 def backup_from_the_future_is_not_fresh() -> None:
     """The clock is a day ahead for one scheduled backup, and an instance is created meanwhile."""
@@ -99,6 +110,7 @@ def backup_from_the_future_is_not_fresh() -> None:
     loss = member.rest.get("/1.0/instances/db/protection")["total_loss"]
     assert loss["age_unknown"] and "dated in the future" in loss["summary"] and loss["data_loss_seconds"] > 1500, loss
     wait_until(lambda: age_s(member) > 1500, SECONDS, "an age that counts from the creation", every=0.5)
+    wait_for_scheduler(member)
     clock.next_hour()
     wait_for_backups(member, {"db": 2, "young": 1})
     assert "age_unknown" not in member.rest.get("/1.0/instances/db/protection")["total_loss"]

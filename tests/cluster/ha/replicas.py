@@ -252,6 +252,7 @@ def replicas_take_over():
     # A member that leaves keeps no replica.
     last = next(one for one in cluster if one not in (fourth, fifth))
     wait_until(lambda: last.name in replicas(fifth), SECONDS, "a replica on the other member")
+    wait_for_updates(fifth)
     for one in fifth.rest.get("/1.0/instances?recursion=1"):
         if one["location"] == last.name:
             fifth.rest.delete(f"/1.0/instances/{one['name']}")
