@@ -6,10 +6,6 @@
 #include <sys/socket.h>
 #include <unistd.h>
 
-/* An agent refuses an unknown service by closing its streams. */
-#define CWD_REFUSED                                                                                                    \
-    "The VM agent did not accept the command. If the machine was started with version 0.3, restart it or omit cwd"
-
 enum {
     LINE_BYTES_MAX = 16 << 10,
     SEND_MS_MAX = 10 * 1000,
@@ -33,6 +29,13 @@ struct exec_relay {
 static json_t *failure(const char *text)
 {
     return json_pack("{s:i, s:s}", "return", -1, "error", text);
+}
+
+/* An older agent refuses SERVICE_EXEC_IN_CWD by closing the streams, before or after the request is sent. */
+static json_t *unanswered(const struct exec_relay *relay, const char *text)
+{
+    static const char advice[] = ". If the machine was started with version 0.3, restart it or omit cwd";
+    return json_pack("{s:i, s:s+}", "return", -1, "error", text, relay->needs_cwd ? advice : "");
 }
 
 static json_t *read_result(const json_t *line)
@@ -69,7 +72,7 @@ static void follow_agent(struct exec_relay *relay)
     } else if (relay->started) {
         relay->result = json_pack("{s:i, s:s}", "return", EXIT_CODE_HUNG_UP, "error", GUEST_LOST);
     } else {
-        relay->result = failure(relay->needs_cwd ? CWD_REFUSED : GUEST_LOST);
+        relay->result = unanswered(relay, GUEST_LOST);
     }
 }
 
@@ -172,7 +175,8 @@ int guest_exec__run(const json_t *in)
     if (guest_client__call(helper__text(in, "directory"), service, describe_command(in), relay.streams,
                            EXEC_STREAM_COUNT, &err) != STATUS_OK ||
         (json_is_true(json_object_get(in, "pty")) && open_terminal(&relay, &err) != STATUS_OK)) {
-        return lines_send(HELPER_CONTROL_FD, failure(err.text), SEND_MS_MAX) ? 0 : 1;
+        json_t *result = err.code == STATUS_UNAVAILABLE ? unanswered(&relay, err.text) : failure(err.text);
+        return lines_send(HELPER_CONTROL_FD, result, SEND_MS_MAX) ? 0 : 1;
     }
     relay.agent = (struct lines){.fd = relay.streams[EXEC_STREAM_CONTROL], .bytes_max = LINE_BYTES_MAX};
     relay.daemon = (struct lines){.fd = HELPER_CONTROL_FD, .bytes_max = LINE_BYTES_MAX};
