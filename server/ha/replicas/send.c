@@ -279,8 +279,10 @@ static int write_begin(struct sql *sql, void *ud, struct buf *result, struct err
     struct transfer *transfer = &to->transfer;
     struct arena *arena = op_arena(in->op);
     InstanceSpec *spec = NULL;
+    struct instance *now = NULL; /* nothing is sent for a deleted instance */
     bool trusted = false;
-    if (replicas_exact_known(sql, &to->exact, err) != STATUS_OK ||
+    if (instance_load_id(sql, in->instance->id, arena, &now, err) != STATUS_OK ||
+        replicas_exact_known(sql, &to->exact, err) != STATUS_OK ||
         replica_is_exact(sql, to->former, &trusted, err) != STATUS_OK ||
         instance_agent_spec(sql, &to->there, arena, &spec, err) != STATUS_OK ||
         transfer_from_member(sql, transfer, in->instance->member, snapshot_volume(in->source, in->spec, arena), err) !=
@@ -558,14 +560,18 @@ static int send_all(struct sending *in, struct error *err)
     if (status != STATUS_OK) {
         return status;
     }
-    if (first.code != STATUS_OK && in->may_repeat) { /* if the read fails, the first failure is reported */
+    bool is_deleted = false;
+    if (first.code != STATUS_OK) { /* if the read fails, the first failure is reported */
         in->repeat = first.code == STATUS_ABORTED;
-        daemon_read(the_daemon, DB_LINEARIZABLE, read_repeat, in, NULL, ERROR_IGNORED);
+        is_deleted = daemon_read(the_daemon, DB_LINEARIZABLE, read_repeat, in, NULL, ERROR_IGNORED) == STATUS_NOT_FOUND;
+        in->repeat = in->repeat && in->may_repeat;
     }
     if (in->repeat) {
         return STATUS_OK;
     }
-    update_warning(in, &first);
+    if (!is_deleted) {
+        update_warning(in, &first);
+    }
     if (first.code == STATUS_OK) {
         return STATUS_OK;
     }

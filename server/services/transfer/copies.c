@@ -10,16 +10,20 @@
 #include "covey/internal/v1/agent.pb-c.h"
 #include "server/cluster/agents.h"
 #include "server/cluster/members.h"
+#include "server/core/operations/operations.h"
 #include "server/core/scheduler/scheduler.h"
 #include "server/services/pools/pools.h"
 #include <stdlib.h>
 #include <string.h>
+#include <unistd.h>
 
 enum {
     STEP_COPIES = 4,       /* storage/schema/004_volume_copies.sql */
     STEP_KINDS = 7,        /* storage/schema/007_snapshots.sql: before it, all rows are roots */
     COPIES_ROUND_MAX = 64, /* rows in one read */
     REMOVE_MS = 600000,
+    UPDATE_WAIT_MS = 60000, /* for a replica update that uses a pool that is being deleted */
+    UPDATE_POLL_MS = 250,
 };
 
 typedef Covey__Internal__V1__VolumeSpec VolumeSpec;
@@ -211,9 +215,34 @@ void copies_remove_from(uint64_t member)
     remove_copies("", member, 0);
 }
 
+struct pool_emptying {
+    int64_t pool;
+    int64_t is_updated; /* the pool has copies, which a running replica update may be using */
+};
+
+static int read_is_updated(struct sql *sql, void *ud, struct error *err)
+{
+    struct pool_emptying *in = ud;
+    return sql_get_int(sql, &in->is_updated, err,
+                       "SELECT EXISTS (SELECT 1 FROM volume_copies WHERE storage_pool_id = ?1)"
+                       " AND EXISTS (SELECT 1 FROM operations WHERE type = ?2 AND status < ?3)",
+                       "iii", in->pool, (int64_t)KIND_REPLICATE, (int64_t)OP_SUCCESS);
+}
+
+/* A replica update outlasts its deleted instance, and the volumes that it reads cannot be removed meanwhile. The
+ * deletion of the pool reports whatever remains. */
 void copies_remove_in(int64_t pool)
 {
-    remove_copies("", 0, pool);
+    const int64_t until_ms = time_mono_ms() + UPDATE_WAIT_MS;
+    struct pool_emptying in = {.pool = pool};
+    for (;;) {
+        const int status = daemon_read(the_daemon, DB_LINEARIZABLE, read_is_updated, &in, NULL, ERROR_IGNORED);
+        remove_copies("", 0, pool);
+        if (status != STATUS_OK || in.is_updated == 0 || time_mono_ms() >= until_ms) {
+            return;
+        }
+        usleep(UPDATE_POLL_MS * 1000);
+    }
 }
 
 void copies_sweep(void)

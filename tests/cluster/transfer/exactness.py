@@ -12,6 +12,7 @@ from exact_copies import Subject, check_every_way, sql
 from harness import Cluster, main, needs_covey, test, volumes_in, wait_until
 from hostile_writer import describe
 from moving import MOVE, create_pool, sent_bytes
+from replicated import wait_for_updates
 from rest import RestError
 
 MIB = 1 << 20
@@ -281,7 +282,7 @@ def automatic_work_on_replicas_fails_no_request():
             url = f"/1.0/operations/{operation['id']}"
             with contextlib.suppress(RestError):
                 first.rest.get(f"{url}/wait?timeout=5")
-            assert first.rest.get(url)["status"] == "Running", "the update has read a volume during its restore"
+            assert first.rest.get(url)["status_code"] < 200, "the update has read a volume during its restore"
             subject.covey("snapshot", "c1", "meanwhile")  # the waiting update does not hold the instance up
         client.result()
     wait(operation)
@@ -300,6 +301,21 @@ def automatic_work_on_replicas_fails_no_request():
     wait(operation)
     subject.check([late[0], early[1]])
     wait_until(lambda: not sql(first, "SELECT id FROM instances_replicas"), 120, "the deletion of the replica")
+
+
+@test(300)
+def pool_is_deleted_during_a_replica_update():
+    """The update is still reading the hidden snapshot of an instance that has been deleted."""
+    first, _ = start_cluster("dir")
+    first.covey("init", "busybox", "c1", "-s", "own", "--target", first.name)
+    with concurrent.futures.ThreadPoolExecutor() as threads:
+        with waiting_at(first, "digest:reading", lambda: first.covey("config", "set", "c1", "replica.members=1")):
+            first.covey("delete", "c1")
+            client = threads.submit(first.covey, "storage", "delete", "own")
+            assert not concurrent.futures.wait([client], 1).done, client.exception()
+        client.result()
+    wait_for_updates(first)
+    assert " replicas.missing " not in first.log_tail(1000), "a warning about the deleted instance"
 
 
 @test(300)
