@@ -5,6 +5,7 @@ import contextlib
 import os
 import pathlib
 import re
+import time
 from typing import NamedTuple
 
 from crashes import allow_crashes
@@ -18,6 +19,7 @@ VOLUMES = "/1.0/storage-pools/default/volumes/custom"
 IMAGE = {"type": "image", "alias": "busybox"}
 COPY = {"type": "copy"}
 REFRESH = COPY | {"refresh": True}
+WAIT_SECONDS = 10  # of a user's request for a busy object
 
 
 class Request(NamedTuple):
@@ -206,10 +208,17 @@ def jobs_let_a_forced_stop_end_a_restart():
     share = make_share(member)
     launch(member, "deaf", share, {})
     restart, = request_halt(member, share, {"deaf": "restart"})
-    move = member.rest.post(f"{INSTANCES}/deaf", {"name": "deaf", "migration": True, "pool": "other"}, wait=False)
+    body, began = {"name": "deaf", "migration": True, "pool": "other"}, time.monotonic()
+    move = member.rest.post(f"{INSTANCES}/deaf", body, wait=False)
     member.rest.put(f"{INSTANCES}/deaf/state", {"action": "stop", "force": True})
     refused(400, "replaced by another request", member.rest.wait, f"/1.0/operations/{restart}")
-    member.rest.wait(f"/1.0/operations/{move['id']}")
+    was_slow = time.monotonic() - began >= WAIT_SECONDS
+    try:
+        member.rest.wait(f"/1.0/operations/{move['id']}")
+    except RestError as error:
+        if not (was_slow and "is busy running" in error.text):
+            raise
+        member.rest.post(f"{INSTANCES}/deaf", body)
     assert state(member, "deaf")["status"] == "Stopped"
     assert member.rest.get(f"{INSTANCES}/deaf")["expanded_devices"]["root"]["pool"] == "other"
 

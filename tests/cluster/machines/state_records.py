@@ -168,6 +168,27 @@ def profile_changes_during_live_moves():
     machine.expect(machine.member())
 
 
+@test(300)
+def profile_changes_during_the_claims_of_a_live_move():
+    """The move has claimed the volume, and the new device needs the volume to be attached again."""
+    leader, target = cluster = HostCluster(2)
+    machines.allow_emulation(*cluster)
+    leader.covey("storage", "volume", "create", "default", "data", "--type=block", "size=1MiB", "--target", leader.name)
+    leader.rest.post(f"/1.0/instances?target={leader.name}", {
+        "name": "v1", "type": "virtual-machine", "source": {"type": "none"},
+        "config": machines.BIOS | {"limits.memory": str(MEMORY)},
+        "devices": {"root": {"type": "disk", "path": "/", "pool": "default", "size": str(DISK)},
+                    "data": {"type": "disk", "pool": "default", "source": "data"}}})
+    leader.covey("start", "v1")
+    with waiting_at(leader, "job:volume:move", lambda: leader.rest.post(
+            f"/1.0/instances/v1?target={target.name}", {"migration": True}, wait=False)) as operation:
+        leader.covey("profile", "device", "add", "default", "eth1", "nic", "nictype=p2p")
+    leader.rest.wait(f"/1.0/operations/{operation['id']}", SECONDS)
+    moved = get(leader, "v1")
+    assert (moved["location"], moved["status"]) == (target.name, "Running")
+    assert moved["config"]["volatile.eth1.host_name"] in target.interfaces()
+
+
 @test(600)
 def profile_cannot_grow_a_disk_during_its_live_move():
     cluster = HostCluster(2)
