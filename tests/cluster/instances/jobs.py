@@ -5,11 +5,14 @@ import contextlib
 import os
 import pathlib
 import re
+import signal
+import socket
+import struct
 import time
 from typing import NamedTuple
 
-from crashes import allow_crashes
-from harness import Cluster, main, needs_covey, refused, test, wait_until
+from crashes import allow_crashes, waiting_at
+from harness import Cluster, main, needs_covey, refused, request_in_world, test, wait_until
 from rest import RestError
 from slow_guests import SECONDS, launch, make_share, request_halt, state
 
@@ -221,6 +224,25 @@ def jobs_let_a_forced_stop_end_a_restart():
         member.rest.post(f"{INSTANCES}/deaf", body)
     assert state(member, "deaf")["status"] == "Stopped"
     assert member.rest.get(f"{INSTANCES}/deaf")["expanded_devices"]["root"]["pool"] == "other"
+
+
+@test(120)
+def jobs_on_hosts_leave_file_sessions_alone():
+    """The host examines the exit of a container only after a forced stop, when an SFTP session has begun."""
+    member = create_server()
+    member.rest.post(INSTANCES, {"name": "c1", "source": IMAGE, "start": True})
+    pid = state(member, "c1")["pid"]
+    upgrade = f"GET {INSTANCES}/c1/sftp HTTP/1.1\r\nHost: x\r\nConnection: Upgrade\r\nUpgrade: sftp\r\n\r\n"
+    with socket.socket(socket.AF_UNIX) as stream:
+        stream.settimeout(SECONDS)
+        with waiting_at(member, "watcher:probed", lambda: os.kill(pid, signal.SIGKILL)):
+            member.rest.put(f"{INSTANCES}/c1/state", {"action": "stop", "force": True})
+            stream.connect(f"{member.dir}/unix.socket")
+            stream.sendall(request_in_world(upgrade.encode()))
+            assert stream.recv(4096).startswith(b"HTTP/1.1 101 ")
+        time.sleep(2)  # nothing shows that the session is not about to end
+        stream.sendall(struct.pack("!IBI", 5, 1, 3))  # SSH_FXP_INIT
+        assert stream.recv(4096), "the session has ended"
 
 
 main()
