@@ -459,7 +459,8 @@ static int watch_events(struct rpc_call *call, const Covey__V1__WatchRequest *re
     if (request->from != 0 && request->from != from) {
         return error_invalid(err, "after", "The fields after and from must not have different values");
     }
-    if (check_project(request->project, err) != STATUS_OK || check_number(call, from, err) != STATUS_OK) {
+    if ((!request->all_projects && check_project(request->project, err) != STATUS_OK) ||
+        check_number(call, from, err) != STATUS_OK) {
         return (int)err->code;
     }
     /* Clients abort a command when its event stream ends, so a group's other projects must not disturb the stream. */
