@@ -97,7 +97,8 @@ static bool blocks(const struct entry *other, const struct entry *own, int64_t n
     if (other->job->is_granted) {
         return must_wait(&own->claim, &other->claim);
     }
-    if (now_ms >= other->job->until_ms) { /* its thread may wake later than those of the jobs behind it */
+    /* An expired job's thread may wake later than those of the jobs behind it. */
+    if (now_ms >= other->job->until_ms && !other->job->awaits_replica) {
         return false;
     }
     return own->job->rank != RANK_URGENT && goes_before(other->job, own->job) && must_wait(&other->claim, &own->claim);
