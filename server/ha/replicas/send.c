@@ -196,12 +196,11 @@ static int snapshot_locked(struct sending *in, struct error *err)
     return STATUS_OK;
 }
 
-/* Returns ABORTED when the volumes are free, because the jobs that had them have probably changed them. */
-static int wait_for_volumes(const struct sending *in, struct error *err)
+/* Returns ABORTED when the volume is free, because the job that had it has probably changed it. */
+static int wait_for_volume(struct job_claim busy, struct error *err)
 {
-    struct job_request request = {.wait = JOB_WAIT_AUTOMATIC};
+    struct job_request request = {.claims = &busy, .count = 1, .wait = JOB_WAIT_AUTOMATIC};
     AUTO(job_end) struct job *job = NULL;
-    sent_volumes_claim(&in->volumes, &request);
     if (job_begin(&request, &job, err) != STATUS_OK) {
         return (int)err->code;
     }
@@ -221,7 +220,7 @@ static int begin_job(struct sending *in, struct error *err)
     sent_volumes_claim(&in->volumes, &request);
     const bool is_busy = job_begin(&request, &in->job, ERROR_IGNORED) != STATUS_OK;
     job_end(&turn);
-    return is_busy ? wait_for_volumes(in, err) : STATUS_OK;
+    return is_busy ? wait_for_volume(request.claims[request.refused], err) : STATUS_OK;
 }
 
 static int snapshot_source(struct sending *in, struct error *err)

@@ -264,6 +264,8 @@ static struct job **claim_unwanted(struct sweep *in)
         jobs[count] = job_try(JOB_VISIT, in->unwanted[i]->id);
         if (jobs[count] != NULL) {
             in->unwanted[count++] = in->unwanted[i];
+        } else {
+            atomic_store(&changed, true); /* the next round tries again */
         }
     }
     in->unwanted_count = count;
