@@ -127,6 +127,34 @@ def repository_refuses_bad_input():
         assert run_package(*arguments).returncode == 2, arguments
 
 
+# Stands in for gpg's dialog, which can ask only if gpg names a terminal.
+PINENTRY = """#!/bin/sh
+echo OK
+while read -r line; do
+  case $line in
+    "OPTION ttyname=/dev/pts/"*) terminal=yes ;;
+    GETPIN) [ -z "$terminal" ] || echo "D secret" ;;
+  esac
+  echo OK
+done
+"""
+
+
+@test(120)
+def repository_asks_for_a_passphrase():
+    needs_covey("covey's own repository")
+    repository = Repository()
+    keys = pathlib.Path(repository.environment["GNUPGHOME"])
+    (keys / "pinentry").write_text(PINENTRY)
+    (keys / "pinentry").chmod(0o755)
+    (keys / "gpg-agent.conf").write_text(f"pinentry-program {keys}/pinentry\n")
+    repository.gpg("--passphrase", "secret", "--quick-generate-key", "protected", "ed25519", "sign", "never")
+    environment = os.environ | repository.environment | {"GPG_TTY": ""}
+    output("gpgconf", "--reload", "gpg-agent", env=environment)  # which also forgets the passphrase
+    _, terminal = os.openpty()
+    output(f"{ROOT}/deploy/repository/publish", "--check", "protected", URL, stdin=terminal, env=environment)
+
+
 def packages_of_release(release):
     """Builds the release's packages with its own deploy/package, from its installed tree."""
     commit = prepare.version(release)
