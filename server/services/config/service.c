@@ -223,6 +223,7 @@ static int apply(struct rpc_call *call, const struct config_change *change, cons
     status = status == STATUS_OK && places ? server__place_own(&volumes, &wanted, err) : status;
     const bool placed = status == STATUS_OK && places;
     status = status == STATUS_OK ? set_global(call, change, local, if_match, err) : status;
+    crash_point("config:global-stored");
     status = status == STATUS_OK ? store_local(change, local, err) : status;
     if (placed && (status == STATUS_OK || server__place_own(&wanted, &volumes, ERROR_IGNORED) == STATUS_OK)) {
         server__own_placed();
