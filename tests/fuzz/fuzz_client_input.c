@@ -3,7 +3,7 @@
  * input. Commands run against a fake server; the functions that would reach the host or the network fail. */
 #include "client/cli/admin/form/form.h"
 #include "client/cli/commands/commands.h"
-#include "client/cli/commands/file_mount.h"
+#include "client/cli/commands/instances/file_mount.h"
 #include "client/cli/core/call.h"
 #include "client/cli/core/command.h"
 #include "client/cli/core/complete.h"

@@ -1,7 +1,7 @@
 /* config …: keys of servers and instances, and the trust store. */
 #include "noun.h"
 #include "client/cli/commands/commands.h"
-#include "client/cli/commands/snapshot.h"
+#include "client/cli/commands/copies/snapshot.h"
 #include "client/cli/core/call.h"
 #include "client/cli/core/output.h"
 #include "client/cli/core/questions.h"

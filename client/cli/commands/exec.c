@@ -2,8 +2,8 @@
  * the signal thread sends window sizes and signals over the control stream (rpc_send has one caller on each stream). Exit code: the command's. */
 #include "client/cli/commands/commands.h"
 #include "client/cli/commands/instance.h"
-#include "client/cli/commands/logs.h"
-#include "client/cli/commands/screen.h"
+#include "client/cli/commands/instances/logs.h"
+#include "client/cli/commands/instances/screen.h"
 #include "client/cli/core/call.h"
 #include "client/cli/core/remote.h"
 #include "client/cli/core/signals.h"

@@ -1,8 +1,8 @@
 /* start, stop, restart, pause, delete, info. */
 #include "client/cli/commands/commands.h"
 #include "client/cli/commands/instance.h"
-#include "client/cli/commands/snapshot.h"
-#include "client/cli/commands/protect.h"
+#include "client/cli/commands/copies/snapshot.h"
+#include "client/cli/commands/copies/protect.h"
 #include "client/cli/core/call.h"
 #include "client/cli/core/output.h"
 #include "client/cli/core/questions.h"

@@ -1,5 +1,5 @@
 /* The overlap between a console's log and its stream. */
-#include "client/cli/commands/console_overlap.h"
+#include "client/cli/commands/instances/console_overlap.h"
 
 #include <setjmp.h>
 #include <stdarg.h>

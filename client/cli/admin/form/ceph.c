@@ -1,7 +1,7 @@
 /* See ceph.h. */
 #include "ceph.h"
 
-#include "client/cli/commands/ceph.h"
+#include "client/cli/commands/storage/ceph.h"
 #include "client/cli/core/questions.h"
 #include "client/cli/core/remote.h"
 #include "inspect.h"

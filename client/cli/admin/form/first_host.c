@@ -4,7 +4,7 @@
 
 #include "availability.h"
 #include "ceph.h"
-#include "client/cli/commands/ceph.h"
+#include "client/cli/commands/storage/ceph.h"
 #include "client/cli/core/command.h"
 #include "client/cli/core/output.h"
 #include "client/cli/core/questions.h"

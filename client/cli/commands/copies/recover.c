@@ -1,0 +1,238 @@
+/* `covey backup recover` and `covey backup import`: one instance or volume from a backup target. */
+#include "client/cli/commands/copies/recover.h"
+
+#include "client/cli/commands/commands.h"
+#include "client/cli/commands/copies/backup.h"
+#include "client/cli/core/call.h"
+#include "client/cli/core/file_transfer.h"
+#include "client/cli/core/output.h"
+#include "client/cli/core/remote.h"
+#include "covey/v1/backup_target.pb-c.h"
+#include "server/model/bucket_rules.h"
+#include <stdlib.h>
+#include <string.h>
+
+enum { DOWNLOAD_MS_MAX = 7 * 24 * 3600 * 1000 }; /* the server itself gives up on a silent target */
+
+int recover_call(struct covey_client *client, const char *method, json_t *request, json_t **response, struct error *err)
+{
+    const struct covey_options options = {.timeout_ms = DOWNLOAD_MS_MAX};
+    return client_call_options(client, method, request, response, NULL, &options, err);
+}
+
+/* Consumes the request. The caller releases *final, after a failure too. */
+static int call_and_wait(struct cli *cli, struct covey_client *client, const char *method, json_t *request,
+                         json_t **final, struct error *err)
+{
+    json_t *operation = NULL;
+    *final = NULL;
+    int status = recover_call(client, method, request, &operation, err);
+    if (status == STATUS_OK && *json_text(operation, "id") == '\0') { /* a dry run */
+        *final = json_incref(operation);
+    } else if (status == STATUS_OK) {
+        status = cli_wait(cli, client, operation, final, err);
+    }
+    json_decref(operation);
+    return status;
+}
+
+int recover_run(struct cli *cli, struct covey_client *client, json_t *request, json_t **plan, struct error *err)
+{
+    json_t *final = NULL;
+    const int status = call_and_wait(cli, client, "BackupRecovery/RecoverBackup", request, &final, err);
+    *plan = status == STATUS_OK ? json_incref(json_object_get(json_object_get(final, "metadata"), "plan")) : NULL;
+    json_decref(final);
+    return status;
+}
+
+/* Returns a new request with the arguments and flags that both commands have, or NULL. */
+static json_t *begin_request(struct cli *cli, enum backup_argument backup, struct covey_client **client,
+                             struct error *err)
+{
+    json_t *request = backup_request(cli, backup, client, err);
+    if (request != NULL &&
+        json_object_update_new(request, json_pack("{s:s, s:s*, s:s*, s:s}", "project", cli_project(cli, *client),
+                                                  "target", cli_flag(cli, "target"), "pool", cli_flag(cli, "storage"),
+                                                  "name", cli->argc > 2 ? cli->argv[2] : "")) != 0) {
+        error_set(err, STATUS_INVALID_ARGUMENT, "The arguments must be valid UTF-8");
+        json_decref(request);
+        return NULL;
+    }
+    return request;
+}
+
+/* ---- recover ---- */
+
+/* Returns whether the result is complete. */
+static bool print_plan(const struct cli *cli, const json_t *plan, bool done)
+{
+    const char *location = json_text(plan, "location");
+    const bool clustered = !str_eq(location, "none");
+    const json_t *one = NULL;
+    bool complete = true;
+    size_t i = 0;
+    cli_say(cli, "%s project %s%s%s:\n", done ? "Restored in" : "Plan for", json_text(plan, "project"),
+            clustered ? ", on " : "", clustered ? location : "");
+    json_array_foreach(json_object_get(plan, "objects"), i, one)
+    {
+        const bool is_volume = str_eq(json_text(one, "kind"), "volume");
+        const char *action = json_text(one, "action");
+        char created[CLI_SHORT_TIME_SIZE];
+        cli_minute_time(json_text(one, "created_at"), created);
+        cli_say(cli, "  %s %s%s%s: ", json_text(one, "kind"), is_volume ? json_text(one, "pool") : "",
+                is_volume ? "/" : "", json_text(one, "name"));
+        if (str_eq(action, "keep")) {
+            cli_say(cli, "attached as it is\n");
+        } else {
+            cli_say(cli, "%s the backup of %s\n", str_eq(action, "replace") ? "replaced by" : "new, from", created);
+        }
+    }
+    json_array_foreach(json_object_get(plan, "notes"), i, one)
+    {
+        const bool incomplete = json_is_true(json_object_get(one, "incomplete"));
+        fprintf(stderr, "%s: %s\n", incomplete ? "Incomplete" : "Warning", json_text(one, "text"));
+        complete = complete && !incomplete;
+    }
+    return complete;
+}
+
+static int add_recover_flags(const struct cli *cli, json_t *request, struct error *err)
+{
+    static const char *const switches[][2] = {
+        {"recover-in-place", "in_place"}, {"recover-keep-volumes", "keep_volumes"},
+        {"recover-disk", "disk"},         {"recover-start", "start"},
+        {"dry-run", "dry_run"},           {"instance-only", "without_snapshots"}};
+    static const char *const texts[][2] = {
+        {"backup-cluster", "cluster"}, {"backup-before", "before"}, {"target-project", "to_project"}};
+    const char *before = cli_flag(cli, "backup-before");
+    int64_t before_ns = 0;
+    if (before != NULL && time_parse_rfc3339(before, &before_ns) != 0) {
+        return error_set(err, STATUS_INVALID_ARGUMENT, "--before must be a time such as 2026-03-01T12:00:00Z");
+    }
+    for (size_t i = 0; i < sizeof switches / sizeof *switches; i++) {
+        json_object_set_new(request, switches[i][1], json_boolean(cli_switch(cli, switches[i][0])));
+    }
+    for (size_t i = 0; i < sizeof texts / sizeof *texts; i++) {
+        const char *value = cli_flag(cli, texts[i][0]);
+        if (value != NULL && json_object_set_new(request, texts[i][1], json_string(value)) != 0) {
+            return error_set(err, STATUS_INVALID_ARGUMENT, "The flags must be valid UTF-8");
+        }
+    }
+    json_object_set_new(request, "allow_incomplete", json_true()); /* to show all notes, and then to fail */
+    return STATUS_OK;
+}
+
+int run_backup_recover(struct cli *cli, struct error *err)
+{
+    const bool dry = cli_switch(cli, "dry-run");
+    struct covey_client *client = NULL;
+    json_t *request = begin_request(cli, BACKUP_OR_ANY_TEXT, &client, err), *plan = NULL;
+    if (request == NULL || add_recover_flags(cli, request, err) != STATUS_OK) {
+        json_decref(request);
+        return (int)err->code;
+    }
+    const char *backup = json_text(request, "key");
+    const bool is_key = strchr(backup, '/') != strrchr(backup, '/');
+    if (!is_key) {
+        json_object_set(request, "source", json_object_get(request, "key"));
+        json_object_del(request, "key");
+    }
+    if (is_key && cli_flag(cli, "project") != NULL && json_object_get(request, "to_project") == NULL) {
+        json_object_set(request, "to_project", json_object_get(request, "project")); /* as for an import */
+    }
+    if (recover_run(cli, client, request, &plan, err) != STATUS_OK) {
+        return (int)err->code;
+    }
+    const bool complete = print_plan(cli, plan, !dry);
+    json_decref(plan);
+    if (dry) {
+        cli_say(cli, "Dry run: nothing was changed.\n");
+    }
+    return complete ? STATUS_OK
+                    : error_set(err, STATUS_FAILED_PRECONDITION, "The restore %s incomplete", dry ? "would be" : "is");
+}
+
+/* ---- import ---- */
+
+static void warn_of_attachments(struct covey_client *client, const char *project, const char *name)
+{
+    json_t *instance = NULL, *device = NULL;
+    const char *device_name = NULL;
+    if (client_call(client, "Instances/GetInstance", json_pack("{s:s, s:s}", "project", project, "name", name),
+                    &instance, ERROR_IGNORED) != STATUS_OK) {
+        return; /* the import has succeeded anyway */
+    }
+    json_object_foreach(json_object_get(instance, "expanded_devices"), device_name, device)
+    {
+        const char *pool = json_text(device, "pool"), *source = json_text(device, "source");
+        if (str_eq(json_text(device, "type"), "disk") && *pool != '\0' && *source != '\0') {
+            fprintf(stderr,
+                    "Warning: device %s attaches the existing volume %s/%s, with its present data. "
+                    "\"covey backup recover\" restores volumes too\n",
+                    device_name, pool, source);
+        }
+    }
+    json_decref(instance);
+}
+
+/* Shows the progress of the server's download. Consumes the request. The caller releases *operation. */
+static int start_import(struct cli *cli, struct covey_client *client, json_t *request, json_t **operation,
+                        struct error *err)
+{
+    struct covey_stream *stream = NULL;
+    struct progress progress = {0};
+    ProtobufCMessage *message = NULL;
+    int status = client_stream_open(client, "BackupTargets/ImportStoredBackupWithProgress", request, -1, &stream, err);
+    while (status == STATUS_OK && (status = client_stream_receive(stream, &message, err)) == STATUS_OK) {
+        const Covey__V1__ImportStoredBackupStep *step = (const Covey__V1__ImportStoredBackupStep *)message;
+        if (step->operation != NULL && *operation == NULL) {
+            struct buf text = {0};
+            codec_to_json(&step->operation->base, &text);
+            *operation = json_loadb(text.data, text.len, 0, NULL);
+            buf_free(&text);
+        } else if (step->size > 0) {
+            cli_progress(cli, &progress, "Downloading", step->bytes, step->size);
+        }
+    }
+    cli_progress_end(&progress);
+    if (status == STATUS_OUT_OF_RANGE) {
+        *err = (struct error)ERROR_INIT;
+        status = rpc_status(stream->call, err);
+    }
+    covey_stream_free(stream);
+    return status;
+}
+
+int run_backup_import(struct cli *cli, struct error *err)
+{
+    struct covey_client *client = NULL;
+    json_t *request = begin_request(cli, BACKUP_OR_NEWEST, &client, err), *operation = NULL;
+    if (request == NULL) {
+        return (int)err->code;
+    }
+    const char *project = cli_project(cli, client);
+    struct stored_name backup = {0};
+    struct arena arena;
+    arena_init(&arena);
+    project = str_empty(project) ? "default" : project;
+    const bool parsed = stored_parse(json_text(request, "key"), &arena, &backup);
+    if (parsed && !str_empty(backup.project) && !str_eq(backup.project, project) && cli_flag(cli, "project") == NULL) {
+        fprintf(stderr, "Warning: the backup is of project %s, but is imported into project %s; see --project\n",
+                backup.project, project);
+    }
+    int status = start_import(cli, client, json_incref(request), &operation, err);
+    if (status == STATUS_UNIMPLEMENTED) { /* an earlier version */
+        *err = (struct error)ERROR_INIT;
+        status = recover_call(client, "BackupTargets/ImportStoredBackup", json_incref(request), &operation, err);
+    }
+    if (status == STATUS_OK) {
+        status = cli_wait(cli, client, operation, NULL, err);
+    }
+    if (status == STATUS_OK && parsed && backup.kind == STORED_INSTANCE) {
+        warn_of_attachments(client, project, cli->argc > 2 ? cli->argv[2] : backup.name);
+    }
+    json_decref(operation);
+    json_decref(request);
+    arena_clear(&arena);
+    return status;
+}

@@ -1,0 +1,131 @@
+/* See file_attributes.h. The API has no method for this, so it sends three requests of SFTP version 3. */
+#include "client/cli/commands/instances/file_attributes.h"
+
+#include "client/cli/commands/instances/file_mount.h"
+#include "proto/rpc/data_field.h"
+
+#include <arpa/inet.h>
+#include <stdlib.h>
+#include <string.h>
+#include <sys/stat.h>
+
+enum {
+    SFTP_VERSION = 3,
+    TYPE_INIT = 1,
+    TYPE_SETSTAT = 9,
+    TYPE_STAT = 17,
+    TYPE_ATTRS = 105,
+    HAS_SIZE = 1,
+    HAS_OWNER = 2,
+    HAS_MODE = 4,
+    /* Offsets in a packet, which begins with its length. The type is followed by the request's ID. */
+    TYPE_AT = 4,
+    BODY_AT = 9,
+    PACKET_BYTES_MAX = 64 << 10,
+    PERMISSIONS = 0777, /* as for a new file */
+};
+
+static void put_number(struct buf *out, uint32_t number)
+{
+    const uint32_t bytes = htonl(number);
+    buf_add(out, &bytes, sizeof bytes);
+}
+
+/* Returns UINT32_MAX beyond the end. */
+static uint32_t number_at(const struct buf *in, size_t offset)
+{
+    uint32_t bytes = UINT32_MAX;
+    if (offset + sizeof bytes <= in->len) {
+        memcpy(&bytes, in->data + offset, sizeof bytes);
+    }
+    return ntohl(bytes);
+}
+
+/* Sends a request, and replaces `reply` with the whole response. */
+static int exchange(struct covey_stream *stream, uint8_t type, const struct buf *body, struct buf *reply,
+                    struct error *err)
+{
+    struct buf packet = {0};
+    put_number(&packet, (uint32_t)(BODY_AT - TYPE_AT + body->len));
+    buf_add(&packet, &type, 1);
+    put_number(&packet, SFTP_VERSION); /* for other requests than INIT, this is their ID */
+    buf_add(&packet, body->len > 0 ? body->data : "", body->len);
+    ProtobufCMessage *request = data_message_new(stream->method->input), *part = NULL;
+    *data_field(request) = (ProtobufCBinaryData){packet.len, (uint8_t *)packet.data};
+    int status = rpc_send(stream->call, request, err);
+    free(request);
+    buf_free(&packet);
+    buf_free(reply);
+    while (status == STATUS_OK && reply->len < (uint64_t)TYPE_AT + number_at(reply, 0) &&
+           reply->len < PACKET_BYTES_MAX && (status = client_stream_receive(stream, &part, err)) == STATUS_OK) {
+        const ProtobufCBinaryData data = *data_field(part);
+        buf_add(reply, data.len > 0 ? (const void *)data.data : "", data.len);
+    }
+    if (status == STATUS_OUT_OF_RANGE) {
+        return rpc_status(stream->call, err) != STATUS_OK
+                   ? (int)err->code
+                   : error_set(err, STATUS_UNAVAILABLE, "The server has ended the SFTP session");
+    }
+    return status;
+}
+
+static bool describes_regular_file(const struct buf *reply)
+{
+    const uint32_t has = number_at(reply, BODY_AT);
+    const size_t mode_at = BODY_AT + sizeof has + ((has & HAS_SIZE) != 0 ? sizeof(uint64_t) : 0) +
+                           ((has & HAS_OWNER) != 0 ? 2 * sizeof(uint32_t) : 0);
+    return reply->len > mode_at && reply->data[TYPE_AT] == TYPE_ATTRS && (has & HAS_MODE) != 0 &&
+           S_ISREG(number_at(reply, mode_at));
+}
+
+static void put_attributes(struct buf *body, const json_t *attributes)
+{
+    const json_t *uid = json_object_get(attributes, "uid"), *gid = json_object_get(attributes, "gid"),
+                 *mode = json_object_get(attributes, "mode");
+    put_number(body, (uid != NULL || gid != NULL ? HAS_OWNER : 0) | (mode != NULL ? HAS_MODE : 0));
+    if (uid != NULL || gid != NULL) { /* chown() keeps an ID that is given as -1 */
+        put_number(body, uid != NULL ? (uint32_t)json_integer_value(uid) : UINT32_MAX);
+        put_number(body, gid != NULL ? (uint32_t)json_integer_value(gid) : UINT32_MAX);
+    }
+    if (mode != NULL) {
+        put_number(body, (uint32_t)json_integer_value(mode) & PERMISSIONS);
+    }
+}
+
+static int change_in_session(struct covey_stream *stream, const char *path, const json_t *attributes, struct error *err)
+{
+    struct buf body = {0}, reply = {0};
+    int status = exchange(stream, TYPE_INIT, &body, &reply, err);
+    put_number(&body, (uint32_t)strlen(path));
+    buf_puts(&body, path);
+    if (status == STATUS_OK) {
+        status = exchange(stream, TYPE_STAT, &body, &reply, err);
+    }
+    if (status == STATUS_OK && describes_regular_file(&reply)) {
+        put_attributes(&body, attributes);
+        status = exchange(stream, TYPE_SETSTAT, &body, &reply, err);
+        if (status == STATUS_OK && number_at(&reply, BODY_AT) != 0) {
+            status = error_set(err, STATUS_FAILED_PRECONDITION,
+                               "Failed to change the owner or permissions of \"%.200s\"", path);
+        }
+    }
+    buf_free(&body);
+    buf_free(&reply);
+    return status;
+}
+
+int file_attributes_change(const struct cli *cli, const struct file_place *place, const char *path,
+                           const json_t *attributes, struct error *err)
+{
+    json_t *request = file_request(cli, place, NULL, err);
+    if (request == NULL) {
+        return (int)err->code;
+    }
+    const struct sftp_target target = {place->client, file_method_name(cli, FILE_SERVE), request};
+    struct covey_stream *stream = NULL;
+    const bool changed = sftp_stream_open(&target, &stream, err) == STATUS_OK &&
+                         change_in_session(stream, path, attributes, err) == STATUS_OK;
+    covey_stream_free(stream);
+    json_decref(request);
+    return changed ? STATUS_OK : (int)err->code;
+}

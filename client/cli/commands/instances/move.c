@@ -1,0 +1,197 @@
+/* rename and move: an instance gets another name, member, pool, project or server; a snapshot gets another name. */
+#include "client/cli/commands/commands.h"
+#include "client/cli/commands/copies/snapshot.h"
+#include "client/cli/commands/instance.h"
+#include "client/cli/commands/noun.h"
+#include "client/cli/core/call.h"
+#include "client/cli/core/remote.h"
+
+#include <stdlib.h>
+#include <string.h>
+
+struct move {
+    struct covey_client *from, *to;
+    char *name, *new_name; /* the new name is "" if the name stays */
+};
+
+/* Whether the flags ask for more than a new name. */
+static bool changes_instance(const struct cli *cli)
+{
+    static const char *const flags[] = {"target", "storage", "target-project", "config",
+                                        "device", "profile", "no-profiles"};
+    for (size_t i = 0; i < sizeof flags / sizeof *flags; i++) {
+        if (cli_flag(cli, flags[i]) != NULL) {
+            return true;
+        }
+    }
+    return false;
+}
+
+static void add_profiles(const struct cli *cli, json_t *request)
+{
+    const char *names[CLI_FLAGS_MAX];
+    const size_t count = cli_switch(cli, "no-profiles") ? 0 : cli_flag_list(cli, "profile", names, CLI_FLAGS_MAX);
+    if (count == 0 && !cli_switch(cli, "no-profiles")) {
+        return;
+    }
+    json_t *profiles = json_array();
+    for (size_t i = 0; i < count; i++) {
+        json_array_append_new(profiles, json_string(names[i]));
+    }
+    json_object_set_new(request, "profiles", profiles);
+}
+
+/* The request replaces keys and devices as a whole, so --config and --device are merged with the present ones. */
+static int add_overrides(struct cli *cli, const struct move *move, json_t *request, struct error *err)
+{
+    const char *pairs[CLI_FLAGS_MAX];
+    const size_t count = cli_flag_list(cli, "config", pairs, CLI_FLAGS_MAX);
+    json_t *instance = NULL;
+    if (count == 0 && cli_flag(cli, "device") == NULL) {
+        return STATUS_OK;
+    }
+    if (noun_get_named(cli, &noun_instances, move->from, move->name, &instance, NULL, err) != STATUS_OK) {
+        return (int)err->code;
+    }
+    if (count > 0) {
+        json_object_set(request, "config", json_object_get(instance, "config"));
+    }
+    if (cli_flag(cli, "device") != NULL) {
+        json_object_set(request, "devices", json_object_get(instance, "devices"));
+    }
+    json_decref(instance);
+    for (size_t i = 0; i < count; i++) {
+        if (cli_pair(json_object_get(request, "config"), pairs[i], err) != STATUS_OK) {
+            return (int)err->code;
+        }
+    }
+    json_t *devices = json_object_get(request, "devices");
+    return devices != NULL ? override_devices(cli, move->from, move->name, devices, err) : STATUS_OK;
+}
+
+/* The server refuses a running container too, but in LXD's words, which report a stop that was never tried. */
+static int check_not_live(struct cli *cli, const struct move *move, struct error *err)
+{
+    const char *target = cli_flag(cli, "target");
+    const bool changes_storage = cli_flag(cli, "storage") != NULL || cli_flag(cli, "target-project") != NULL;
+    json_t *instance = NULL;
+    if (cli_switch(cli, "stateless") || (target == NULL && !changes_storage) ||
+        noun_get_named(cli, &noun_instances, move->from, move->name, &instance, NULL, ERROR_IGNORED) != STATUS_OK) {
+        return STATUS_OK; /* the move reports a missing instance */
+    }
+    const bool live = str_eq(json_text(instance, "status"), "Running") &&
+                      !str_eq(json_text(instance, "type"), "virtual-machine") &&
+                      (changes_storage || !str_eq(json_text(instance, "location"), target));
+    json_decref(instance);
+    return !live ? STATUS_OK
+                 : error_set(err, STATUS_FAILED_PRECONDITION,
+                             "Instance \"%s\" is running. Unable to perform container live migration; --stateless "
+                             "stops it and starts it there",
+                             move->name);
+}
+
+static int move_within_server(struct cli *cli, const struct move *move, const char *new_name, struct error *err)
+{
+    if (strchr(move->name, '/') != NULL) {
+        return cli_rename_snapshot(cli, move->from, move->name, new_name, err);
+    }
+    if (check_not_live(cli, move, err) != STATUS_OK) {
+        return (int)err->code;
+    }
+    json_t *request =
+        json_pack("{s:s, s:s, s:b, s:b, s:b, s:b, s:s*, s:s*}", "old_name", move->name, "name", new_name, "migration",
+                  changes_instance(cli), "live", !cli_switch(cli, "stateless"), "instance_only",
+                  cli_switch(cli, "instance-only"), "allow_inconsistent", cli_switch(cli, "allow-inconsistent"), "pool",
+                  cli_flag(cli, "storage"), "target_project", cli_flag(cli, "target-project"));
+    add_profiles(cli, request);
+    if (add_overrides(cli, move, request, err) != STATUS_OK) {
+        json_decref(request);
+        return (int)err->code;
+    }
+    return cli_call_wait(cli, move->from, "Instances/RenameInstance", request, NULL, err);
+}
+
+/* Stops a running instance if --stateless allows it; *stopped tells whether it ran. */
+static int stop_for_move(struct cli *cli, const struct move *move, bool *stopped, struct error *err)
+{
+    json_t *instance = NULL;
+    if (noun_get_named(cli, &noun_instances, move->from, move->name, &instance, NULL, err) != STATUS_OK) {
+        return (int)err->code;
+    }
+    const bool running = !str_eq(json_text(instance, "status"), "Stopped");
+    const bool ephemeral = json_is_true(json_object_get(instance, "ephemeral"));
+    json_decref(instance);
+    if (!running) {
+        return STATUS_OK;
+    }
+    if (!cli_switch(cli, "stateless") || ephemeral) {
+        return error_set(err, STATUS_FAILED_PRECONDITION,
+                         ephemeral ? "A running ephemeral instance cannot be moved: a stop would delete it"
+                                   : "The instance is running: stop it first or pass --stateless");
+    }
+    const int status = cli_change_and_wait(cli, move->from, move->name, "stop", -1, false, err);
+    *stopped = status == STATUS_OK;
+    return status;
+}
+
+/* Copies the instance and deletes the original. A running instance is started again, at the source if the copy fails.
+ */
+static int move_to_server(struct cli *cli, const struct move *move, const char *new_name, struct error *err)
+{
+    bool stopped = false;
+    if (strchr(move->name, '/') == NULL && stop_for_move(cli, move, &stopped, err) != STATUS_OK) {
+        return (int)err->code;
+    }
+    if (copy_instance(cli, move->from, move->name, move->to, new_name, err) != STATUS_OK) {
+        if (stopped) { /* the failed copy is the error to report */
+            (void)cli_change_and_wait(cli, move->from, move->name, "start", -1, false, ERROR_IGNORED);
+        }
+        return (int)err->code;
+    }
+    if (cli_delete_instance(cli, cli->argv[0], false, err) != STATUS_OK) {
+        return error_prefix(err, "Failed to delete original instance after copying it");
+    }
+    return stopped ? cli_change_and_wait(cli, move->to, new_name, "start", -1, false, err) : STATUS_OK;
+}
+
+/* With `default_remote`, a target without a remote is on the default remote instead of the source's. */
+static int resolve_move(struct cli *cli, bool default_remote, struct move *move, struct error *err)
+{
+    const char *target = cli->argc > 1 ? cli->argv[1] : "";
+    if (cli_resolve(cli, cli->argv[0], &move->from, &move->name, err) != STATUS_OK) {
+        return (int)err->code;
+    }
+    if (strchr(target, ':') != NULL || (default_remote && cli->argc > 1)) {
+        return cli_resolve(cli, target, &move->to, &move->new_name, err);
+    }
+    move->to = move->from;
+    move->new_name = xstrdup(target);
+    return STATUS_OK;
+}
+
+static int perform_move(struct cli *cli, bool renames_only, struct error *err)
+{
+    struct move move = {0};
+    int status = resolve_move(cli, !renames_only && cli_is_stock(cli), &move, err);
+    if (status == STATUS_OK) {
+        const char *new_name = str_empty(move.new_name) ? move.name : move.new_name;
+        status = move.to == move.from ? move_within_server(cli, &move, new_name, err)
+                                      : move_to_server(cli, &move, new_name, err);
+    }
+    free(move.name);
+    free(move.new_name);
+    return status;
+}
+
+int run_rename(struct cli *cli, struct error *err)
+{
+    return perform_move(cli, true, err);
+}
+
+int run_move(struct cli *cli, struct error *err)
+{
+    if (cli->argc == 1 && !changes_instance(cli)) {
+        return error_set(err, STATUS_INVALID_ARGUMENT, "Nothing to do: give a new name or --target");
+    }
+    return perform_move(cli, false, err);
+}
