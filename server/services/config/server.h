@@ -59,9 +59,14 @@ bool server__sets_again(const char *stored, const char *value, bool replace);
 /* ---- watch.c ---- */
 void server__watch_bind(void);
 void server__watch_ready(void);
+enum { WATCHERS_MAX = 8 };
+/* The watchers whose keys an update changes. Begins as zeros. */
+struct watched_update {
+    bool concerns[WATCHERS_MAX];
+};
 /* Runs the `check` hooks for an update. Whatever the result, server__notify_watchers() must follow. */
-int server__check_watched(const struct config_change *change, struct error *err);
-void server__notify_watchers(void);
+int server__check_watched(const struct config_change *change, struct watched_update *update, struct error *err);
+void server__notify_watchers(const struct watched_update *ended);
 
 /* ---- inactive.c ---- */
 void server__inactive_bind(void);

@@ -204,9 +204,10 @@ static int apply(struct rpc_call *call, const struct config_change *change, cons
     json_t *local = server__local_config();
     char old_core[300], old_cluster[300];
     const char *core = after(change, local, "core.https_address"), *cluster = after(change, local, "cluster.https_address");
+    struct watched_update watched = {0};
     int status = check_addresses(change, local, err);
     if (status == STATUS_OK) {
-        status = server__check_watched(change, err);
+        status = server__check_watched(change, &watched, err);
     }
     bool moved = status == STATUS_OK && (strcmp(core, before(local, "core.https_address")) != 0 || strcmp(cluster, before(local, "cluster.https_address")) != 0);
     if (moved) {
@@ -238,7 +239,7 @@ static int apply(struct rpc_call *call, const struct config_change *change, cons
         }
     }
     json_decref(local);
-    server__notify_watchers();
+    server__notify_watchers(&watched);
     server__review_local_inactive();
     return status;
 }

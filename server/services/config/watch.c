@@ -7,14 +7,13 @@
 #include "server/core/base/view.h"
 #include <stdatomic.h>
 
-enum { WATCHERS_MAX = 8 };
-
 struct watch {
     const struct config_watcher *watcher;
     pthread_mutex_t lock; /* held while a hook runs; protects the fields below */
     struct arena arena;
     struct settings told; /* the values that `changed` last got */
     bool current;         /* false before the first call of `changed`, and after a call of `check` */
+    unsigned updates;     /* in progress on this member; each has stored only a part of its keys, or none */
 };
 
 static struct watch watches[WATCHERS_MAX];
@@ -85,7 +84,7 @@ static bool sets_hidden_key(const struct watch *watch, const struct config_chang
     return false;
 }
 
-int server__check_watched(const struct config_change *change, struct error *err)
+int server__check_watched(const struct config_change *change, struct watched_update *update, struct error *err)
 {
     struct arena arena;
     arena_init(&arena);
@@ -94,26 +93,35 @@ int server__check_watched(const struct config_change *change, struct error *err)
         struct watch *watch = &watches[i];
         const struct settings before = watched_values(watch, NULL, &arena);
         const struct settings after = watched_values(watch, change, &arena);
-        if (watch->watcher->check != NULL && (!settings_same(&before, &after) || sets_hidden_key(watch, change))) {
-            pthread_mutex_lock(&watch->lock);
+        if (settings_same(&before, &after) && !sets_hidden_key(watch, change)) {
+            continue;
+        }
+        pthread_mutex_lock(&watch->lock);
+        update->concerns[i] = true;
+        watch->updates++;
+        if (watch->watcher->check != NULL) {
             watch->current = false;
             status = watch->watcher->check(&after, err);
-            pthread_mutex_unlock(&watch->lock);
         }
+        pthread_mutex_unlock(&watch->lock);
     }
     arena_clear(&arena);
     return status;
 }
 
-void server__notify_watchers(void)
+/* Global keys and the member's own are stored one after the other. So that no watcher acts on one half, only the end of
+ * an update notifies the watchers that the update concerns. */
+void server__notify_watchers(const struct watched_update *ended)
 {
     struct arena arena;
     arena_init(&arena);
     for (size_t i = 0; i < watch_count; i++) {
         struct watch *watch = &watches[i];
         pthread_mutex_lock(&watch->lock);
+        watch->updates -= ended->concerns[i];
+        const bool may_tell = watch->watcher->changed != NULL && (ended->concerns[i] || watch->updates == 0);
         const struct settings values = watched_values(watch, NULL, &arena);
-        if (watch->watcher->changed != NULL && (!watch->current || !settings_same(&watch->told, &values))) {
+        if (may_tell && (!watch->current || !settings_same(&watch->told, &values))) {
             arena_clear(&watch->arena);
             watch->told = (struct settings){0};
             settings_overlay(&watch->told, &values, &watch->arena);
@@ -127,7 +135,7 @@ void server__notify_watchers(void)
 
 static int64_t notify_in_background(void *ud)
 {
-    server__notify_watchers();
+    server__notify_watchers(&(struct watched_update){0});
     return BACKGROUND_DONE;
 }
 

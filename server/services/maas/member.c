@@ -80,13 +80,19 @@ static int report_machine(struct rpc_call *call, const Covey__Internal__V1__Repo
     return daemon_write(the_daemon, NULL, write_machine, &in, NULL, NULL, NULL, err);
 }
 
+/* One report at a time, so that an earlier name cannot arrive after a later one. */
 static int send_machine(struct arena *arena, struct error *err)
 {
+    static pthread_mutex_t sending = PTHREAD_MUTEX_INITIALIZER;
     Covey__Internal__V1__ReportMachineRequest request = COVEY__INTERNAL__V1__REPORT_MACHINE_REQUEST__INIT;
     ProtobufCMessage *response = NULL;
     request.member = daemon_id(the_daemon);
+    pthread_mutex_lock(&sending);
     request.name = (char *)machine_name(config_effective("maas.machine", arena), arena);
-    return ask_cluster(NULL, "covey.internal.v1.Maas", "ReportMachine", &request.base, &response, arena, err);
+    const int status =
+        ask_cluster(NULL, "covey.internal.v1.Maas", "ReportMachine", &request.base, &response, arena, err);
+    pthread_mutex_unlock(&sending);
+    return status;
 }
 
 /* ---- the member's task ---- */

@@ -13,6 +13,7 @@ import time
 import types
 
 import harness
+from crashes import allow_crashes, waiting_at
 from harness import ROOT, Member, free_network, main, needs_covey, program, refused, test, wait_until
 from host_cluster import HostCluster, run_inside
 from maas_server import KEY, SECRET, TOKEN, MaasServer, Refusal
@@ -521,6 +522,27 @@ def maas_https():
     assert server.records()["c1.maas"]["addresses"]["eth0"]
     member.lxc("delete", "c1")
     expect(server, "c1.maas", None)
+
+
+@test(120)
+def maas_keys_apply_together():
+    """The URL is a global key, and the machine is the member's own. A slow update must not connect MAAS with the
+    default machine, whose devices the member would then take over."""
+    needs_covey("it pauses the daemon")
+    member = allow_crashes(Member(1, f"{free_network(1)}.1")).start().bootstrap()
+    default = socket.gethostname().split(".")[0]
+    server = add_subnets(MaasServer("127.0.0.1", ["host1", default]))
+    change = {"config": {"maas.api.url": server.url, "maas.api.key": KEY, "maas.machine": "host1"}}
+
+    def read_machines():
+        return member.admin("sql", "global", "SELECT name FROM maas_machines").split()
+
+    with concurrent.futures.ThreadPoolExecutor() as pool:
+        with waiting_at(member, "config:global-stored", lambda: pool.submit(member.rest.patch, "/1.0", change)) as done:
+            time.sleep(1)  # for a report that must not come
+            assert default not in read_machines()
+        done.result()
+    assert "host1" in read_machines()
 
 
 def check_takeover(member, server):
