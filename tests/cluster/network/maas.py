@@ -535,7 +535,7 @@ def maas_keys_apply_together():
     change = {"config": {"maas.api.url": server.url, "maas.api.key": KEY, "maas.machine": "host1"}}
 
     def read_machines():
-        return member.admin("sql", "global", "SELECT name FROM maas_machines").split()
+        return member.admin("sql", "global", "SELECT name FROM maas_machines").stdout.split()
 
     with concurrent.futures.ThreadPoolExecutor() as pool:
         with waiting_at(member, "config:global-stored", lambda: pool.submit(member.rest.patch, "/1.0", change)) as done:
