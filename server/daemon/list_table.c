@@ -25,6 +25,7 @@ static const struct list_type types[] = {
     {"ListBackupTargets", "targets", {{"name"}}},
     {"ListCertificates", "certificates", {{"fingerprint"}}},
     {"ListClusterGroups", "groups", {{"name"}}},
+    {"ListExposures", "exposures", {{"listen_address", "project", "protocol", "listen_port", "backend"}}},
     {"ListIdentities", "identities", {{"authentication_method", "id", "issuer"}}},
     {"ListImageAliases", "aliases", {{"name"}}},
     {"ListImages", "images", {{"project", "fingerprint"}}},
