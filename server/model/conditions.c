@@ -12,6 +12,12 @@ static const struct condition_kind kinds[WARNING_KIND_END] = {
          .fix = "Check its host, daemon and network. If it is lost, run \"covey cluster remove --force {member}\".",
          .severity = WARNING_LOW,
          .names_object = true},
+    [WARNING_MEMBER_UNREACHABLE] = {.check = "member-unreachable",
+                                    .name = "Cluster member cannot be reached",
+                                    .fix = "Open the port of its cluster address in the firewall of {member}, and in "
+                                           "the network between the members.",
+                                    .severity = WARNING_HIGH,
+                                    .names_object = true},
     [WARNING_TIME_SKEW] = {.check = "clock",
                            .name = "Time skew detected between leader and local",
                            .fix =
@@ -228,6 +234,11 @@ static const struct condition_kind kinds[WARNING_KIND_END] = {
              "Allow forwarding to and from the interface {name} in the firewall and the sysctl settings of {member}.",
          .severity = WARNING_HIGH,
          .periodic = true},
+    [WARNING_FIREWALL] = {.check = "firewall",
+                          .name = "Another firewall blocks covey's traffic",
+                          .fix = "Allow the traffic in the firewall of {member}.",
+                          .severity = WARNING_HIGH,
+                          .periodic = true},
     [WARNING_OVN_VERSION] = {.check = "ovn-version",
                              .name = "OVN is too old",
                              .fix = "Upgrade OVN, for example with \"apt install ovn-central ovn-host\".",
@@ -401,6 +412,32 @@ static const struct condition_kind kinds[WARNING_KIND_END] = {
 const struct condition_kind *condition_kind(enum warning_kind kind)
 {
     return kind > 0 && kind < WARNING_KIND_END && kinds[kind].check != NULL ? &kinds[kind] : NULL;
+}
+
+enum warning_kind condition_kind_of_check(const char *check)
+{
+    for (enum warning_kind kind = 1; kind < WARNING_KIND_END; kind++) {
+        if (kinds[kind].check != NULL && str_eq(kinds[kind].check, check)) {
+            return kind;
+        }
+    }
+    return 0;
+}
+
+enum warning_severity condition_severity(enum warning_kind kind, int escalation)
+{
+    if (escalation > 0) {
+        return WARNING_HIGH;
+    }
+    return condition_kind(kind) != NULL ? kinds[kind].severity : WARNING_LOW;
+}
+
+enum warning_severity warning_severity_of_name(const char *name)
+{
+    if (str_eq(name, warning_severity_name(WARNING_HIGH))) {
+        return WARNING_HIGH;
+    }
+    return str_eq(name, warning_severity_name(WARNING_MODERATE)) ? WARNING_MODERATE : WARNING_LOW;
 }
 
 const char *warning_severity_name(enum warning_severity severity)

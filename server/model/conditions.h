@@ -69,8 +69,10 @@ enum warning_kind {
     WARNING_PENDING_OPTION = 63, /* an option that has had no effect will apply at the next start */
     WARNING_POOL_UNWRITABLE = 64,
     WARNING_VOLUME_FULL = 65,
-    WARNING_FORWARDING = 66, /* a published address does not lead to its target */
-    WARNING_SCHEDULE = 67,   /* scheduled work or a periodic job has failed */
+    WARNING_FORWARDING = 66,         /* a published address does not lead to its target */
+    WARNING_SCHEDULE = 67,           /* scheduled work or a periodic job has failed */
+    WARNING_FIREWALL = 68,           /* another firewall drops covey's traffic */
+    WARNING_MEMBER_UNREACHABLE = 69, /* it reports to the leader, but the leader cannot connect to it */
     WARNING_BACKUP_REHEARSAL = 72,
     WARNING_ALERT_RECEIVER = 77,   /* alerts cannot be delivered */
     WARNING_CRASH_CONSISTENT = 79, /* a guest did not freeze its file systems for the last copy of its disks */
@@ -85,12 +87,17 @@ enum warning_kind {
 };
 enum warning_severity { WARNING_LOW, WARNING_MODERATE, WARNING_HIGH };
 
+/* Begins the last part of a fix, which gives up data or a member, and names that cost. Incidents show it after all
+ * other advice. */
+#define CONDITION_LAST_RESORT "Last resort: "
+
 struct condition_kind {
     const char *check; /* the short name that the doctor and the metrics use */
     const char *name;  /* the type of the warning */
     /* For conditions without a fix of their own. {name} and {project} are the object's, {object} is its name with
      * any --project option, {member} is the affected member and {uuid} the warning. */
     const char *fix;
+    const char *next; /* what covey does about it automatically, or NULL */
     enum warning_severity severity;
     bool names_object; /* the cause names the object, so the doctor need not */
     bool periodic;     /* found by a periodic check; its warnings survive a restart until that check has run */
@@ -99,7 +106,13 @@ struct condition_kind {
 
 /* NULL for a number that this version does not know. */
 const struct condition_kind *condition_kind(enum warning_kind kind);
+/* Finds a kind by its `check`. Returns 0 if this version knows none. */
+enum warning_kind condition_kind_of_check(const char *check);
+/* The kind's severity, or high if the condition has escalated. */
+enum warning_severity condition_severity(enum warning_kind kind, int escalation);
 const char *warning_severity_name(enum warning_severity severity);
+/* An unknown name counts as low. */
+enum warning_severity warning_severity_of_name(const char *name);
 
 enum condition_object {
     CONDITION_HOST, /* the member that reports, or with `by_leader` the cluster */
@@ -111,7 +124,7 @@ enum condition_object {
     CONDITION_ZONES,  /* the DNS zones as a whole; no name */
 };
 
-/* All fields but the last two identify the condition. NULL counts as "". */
+/* All fields but the last three identify the condition. NULL counts as "". */
 struct condition {
     enum warning_kind kind;
     enum condition_object object;
@@ -123,6 +136,8 @@ struct condition {
     uint64_t member;   /* with `by_leader`: the affected member, or 0 */
     const char *cause; /* what is wrong and why */
     const char *fix;   /* a sentence with the command that repairs it; none selects the kind's */
+    /* 0 for the mildest form of the fault. Any other stage has high severity, and each rise causes a new alert. */
+    int escalation;
 };
 
 /* The object's URL, or "" for CONDITION_HOST. */

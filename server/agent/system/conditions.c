@@ -88,7 +88,8 @@ static bool store(const struct condition *condition)
     if (find(condition, &index)) {
         struct entry *old = table.entries[index];
         old->obsolete = false;
-        if (str_eq(old->condition.cause, condition->cause) && str_eq(old->condition.fix, condition->fix)) {
+        if (str_eq(old->condition.cause, condition->cause) && str_eq(old->condition.fix, condition->fix) &&
+            old->condition.escalation == condition->escalation) {
             return false;
         }
         free(old);
