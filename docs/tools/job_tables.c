@@ -37,13 +37,14 @@ static void print_waits(enum job_kind requested)
 
 static void print_table(const char *title, enum job_object object)
 {
-    printf("\n### %s\n\n| Kind | The job | Waits for | Urgent | In errors |\n|---|---|---|---|---|\n", title);
+    printf("\n### %s\n\n| Kind | The job | Waits for | Urgent | Automatic | In errors |\n|---|---|---|---|---|---|\n",
+           title);
     for (enum job_kind kind = 0; kind < JOB_KINDS; kind++) {
         const struct job_kind_info *info = job_kind_info(kind);
         if (job_kind_object(kind) == object) {
             printf("| `%s` | %s | ", info->name, info->purpose);
             print_waits(kind);
-            printf(" | %s | %s |\n", info->is_urgent ? "yes" : "", info->action);
+            printf(" | %s | %s | %s |\n", info->is_urgent ? "yes" : "", info->is_automatic ? "yes" : "", info->action);
         }
     }
 }

@@ -16,6 +16,8 @@ static const struct job_kind_info kinds[JOB_KINDS] = {
     [JOB_FREEZE] = {"freeze", "freeze", "pauses the instance"},
     [JOB_UNFREEZE] = {"unfreeze", "unfreeze", "resumes the instance"},
     [JOB_UPDATE] = {"update", "update", "changes limits, devices or the size of the root"},
+    [JOB_APPLY] = {"apply", "update", "makes the instance and its record agree, for the reconciler",
+                   .is_automatic = true},
     [JOB_RENAME] = {"rename", "rename", "renames the instance"},
     [JOB_MIGRATE] = {"migrate", "migrate", "moves the instance, also in an evacuation or a failover"},
     [JOB_DELETE] = {"delete", "delete", "deletes the instance"},
@@ -24,12 +26,15 @@ static const struct job_kind_info kinds[JOB_KINDS] = {
     [JOB_RESTORE] = {"restore", "restore", "replaces the root with a snapshot"},
     [JOB_RECOVER] = {"recover", "recover", "replaces the instance with a backup"},
     [JOB_SNAPSHOT] = {"snapshot", "snapshot", "creates or deletes a snapshot"},
+    [JOB_SCHEDULED_SNAPSHOT] = {"scheduled-snapshot", "snapshot", "creates a snapshot for `snapshots.schedule`",
+                                .is_automatic = true},
     [JOB_COPY] = {"copy", "copy", "reads the instance for a copy in this cluster"},
     [JOB_SEND] = {"send", "migrate", "sends the instance to another server"},
     [JOB_PUBLISH] = {"publish", "publish", "packs the instance as an image"},
-    [JOB_REPLICATE] = {"replicate", "replicate", "takes the snapshot for the replicas"},
-    [JOB_BACKUP] = {"backup", "backup", "finds the volumes of a backup again after they have moved"},
-    [JOB_CHECK] = {"check", "check", "examines an exit that the host has reported"},
+    [JOB_REPLICATE] = {"replicate", "replicate", "takes the snapshot for the replicas", .is_automatic = true},
+    [JOB_BACKUP] = {"backup", "backup", "finds the volumes of a backup again after they have moved",
+                    .is_automatic = true},
+    [JOB_CHECK] = {"check", "check", "examines an exit that the host has reported", .is_automatic = true},
     [JOB_INSPECT] = {"inspect", "check", "draws a conclusion from the state of an instance that nothing is changing"},
     [JOB_VISIT] = {"visit", "update", "admits a change of files, metadata or templates", true},
     [JOB_READ_DATA] = {"read-data", "backup", "begins a backup, which must not read a root that is shrinking", true},
@@ -44,6 +49,8 @@ static const struct job_kind_info kinds[JOB_KINDS] = {
     [JOB_VOLUME_HAND_OVER] = {"hand-over", "move", "gives a volume in a shared pool to another member"},
     [JOB_VOLUME_DELETE] = {"delete", "delete", "deletes the volume"},
     [JOB_VOLUME_SNAPSHOT] = {"snapshot", "snapshot", "creates or deletes a snapshot"},
+    [JOB_VOLUME_SCHEDULED_SNAPSHOT] = {"scheduled-snapshot", "snapshot", "creates a snapshot for `snapshots.schedule`",
+                                       .is_automatic = true},
     [JOB_VOLUME_COPY] = {"copy", "copy", "reads the volume for a copy"},
     [JOB_VOLUME_UPDATE] = {"update", "update", "changes the configuration; may then claim `resize` or `remap`"},
     [JOB_VOLUME_RESIZE] = {"resize", "update", "changes the size"},
@@ -61,12 +68,13 @@ _Static_assert(JOB_KINDS < 64, "a set of kinds is one word");
 #define FORCED_STOPS (KIND(FORCE_STOP) | KIND(FORCE_STOP_EPHEMERAL))
 #define STOPS (KIND(STOP) | FORCED_STOPS)
 #define RESTARTS (KIND(RESTART) | KIND(FORCE_RESTART))
+#define SNAPSHOTS (KIND(SNAPSHOT) | KIND(SCHEDULED_SNAPSHOT))
 /* These only read the instance, and must cope with its crash anyway. A replica is not among them, because a torn one
  * would replace the last good one. */
-#define READERS (KIND(SNAPSHOT) | KIND(COPY) | KIND(SEND) | KIND(PUBLISH) | KIND(BACKUP))
+#define READERS (SNAPSHOTS | KIND(COPY) | KIND(SEND) | KIND(PUBLISH) | KIND(BACKUP))
 #define MAY_START (KIND(START) | RESTARTS | KIND(RESTORE) | KIND(MIGRATE))
 #define KEEP_LOCATION                                                                                                  \
-    (KIND(CREATE) | KIND(START) | STOPS | RESTARTS | KIND(FREEZE) | KIND(UNFREEZE) | KIND(SNAPSHOT) | KIND(INSPECT))
+    (KIND(CREATE) | KIND(START) | STOPS | RESTARTS | KIND(FREEZE) | KIND(UNFREEZE) | SNAPSHOTS | KIND(INSPECT))
 #define REPLACE_CONTENT                                                                                                \
     (KIND(VOLUME_MOVE) | KIND(VOLUME_REFRESH) | KIND(VOLUME_RESTORE) | KIND(VOLUME_RECOVER) | KIND(VOLUME_REMAP))
 
@@ -81,7 +89,7 @@ static const struct rule {
     {KIND(FORCE_STOP), KIND(RESTART) | READERS, JOB_COEXISTS, true},
     {KIND(INSPECT), KIND(INSPECT) | KIND(CHECK), JOB_COEXISTS},
     {KIND(VISIT), ANY & ~(KIND(MIGRATE) | KIND(SEND)), JOB_COEXISTS},
-    {KIND(READ_DATA), ANY & ~KIND(UPDATE), JOB_COEXISTS},
+    {KIND(READ_DATA), ANY & ~(KIND(UPDATE) | KIND(APPLY)), JOB_COEXISTS},
     {KIND(COMPARE_LIMITS), ANY & ~MAY_START, JOB_COEXISTS},
     {KIND(LEASE), KIND(LEASE) | KEEP_LOCATION, JOB_COEXISTS},
 

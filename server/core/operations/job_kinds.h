@@ -19,6 +19,7 @@ enum job_kind {
     JOB_FREEZE,
     JOB_UNFREEZE,
     JOB_UPDATE,
+    JOB_APPLY,
     JOB_RENAME,
     JOB_MIGRATE,
     JOB_DELETE,
@@ -27,6 +28,7 @@ enum job_kind {
     JOB_RESTORE,
     JOB_RECOVER,
     JOB_SNAPSHOT,
+    JOB_SCHEDULED_SNAPSHOT,
     JOB_COPY,
     JOB_SEND,
     JOB_PUBLISH,
@@ -47,6 +49,7 @@ enum job_kind {
     JOB_VOLUME_HAND_OVER,
     JOB_VOLUME_DELETE,
     JOB_VOLUME_SNAPSHOT,
+    JOB_VOLUME_SCHEDULED_SNAPSHOT,
     JOB_VOLUME_COPY,
     JOB_VOLUME_UPDATE,
     JOB_VOLUME_RESIZE,
@@ -65,6 +68,7 @@ struct job_kind_info {
     const char *action;  /* in the error for a busy object; LXD's word if LXD has one */
     const char *purpose; /* for the design page */
     bool is_urgent;      /* it waits for no job that is itself only waiting */
+    bool is_automatic;   /* a user cannot foresee it, so a user's wait begins when it has ended */
 };
 
 enum job_relation {

@@ -28,7 +28,7 @@ struct job {
     enum rank rank;
     uint64_t arrival;
     bool is_granted;
-    bool awaits_replica;        /* a user's wait, whose last check found an update of replicas in the way */
+    bool awaits_automatic;      /* a user's wait, whose last check found automatic work in the way */
     int64_t began_ms, until_ms; /* of its wait */
     pthread_cond_t changed;
     size_t count;
@@ -98,7 +98,7 @@ static bool blocks(const struct entry *other, const struct entry *own, int64_t n
         return must_wait(&own->claim, &other->claim);
     }
     /* An expired job's thread may wake later than those of the jobs behind it. */
-    if (now_ms >= other->job->until_ms && !other->job->awaits_replica) {
+    if (now_ms >= other->job->until_ms && !other->job->awaits_automatic) {
         return false;
     }
     return own->job->rank != RANK_URGENT && goes_before(other->job, own->job) && must_wait(&other->claim, &own->claim);
@@ -124,13 +124,13 @@ static const struct entry *find_blocker(const struct job *job, struct job_reques
     return found;
 }
 
-static bool delays_for_replica(const struct job *job)
+static bool delays_automatically(const struct job *job)
 {
     if (!job->is_granted) {
-        return job->awaits_replica;
+        return job->awaits_automatic;
     }
     for (size_t i = 0; i < job->count; i++) {
-        if (job->entries[i].claim.kind == JOB_REPLICATE) {
+        if (job_kind_info(job->entries[i].claim.kind)->is_automatic) {
             return true;
         }
     }
@@ -142,12 +142,12 @@ static int64_t earlier_of(int64_t first_ms, int64_t second_ms)
     return first_ms < second_ms ? first_ms : second_ms;
 }
 
-/* A user cannot foresee an update of replicas, so the user's time begins only when that has ended. */
+/* A user cannot foresee automatic work, so the user's time begins only when that has ended. */
 static void extend_wait(struct job *job, const struct job *blocker, int64_t now_ms)
 {
-    const bool has_awaited = job->awaits_replica;
-    job->awaits_replica = delays_for_replica(blocker);
-    if (has_awaited || job->awaits_replica) {
+    const bool has_awaited = job->awaits_automatic;
+    job->awaits_automatic = delays_automatically(blocker);
+    if (has_awaited || job->awaits_automatic) {
         job->until_ms = earlier_of(now_ms + JOB_WAIT_USER_MS, job->began_ms + JOB_WAIT_AUTOMATIC_MS);
     }
 }

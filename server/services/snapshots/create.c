@@ -6,6 +6,7 @@
 
 #include "server/cluster/agents.h"
 #include "server/cluster/members.h"
+#include "server/core/scheduler/self_request.h"
 #include "server/services/transfer/copies.h"
 #include "server/services/transfer/failure.h"
 #include <inttypes.h>
@@ -209,11 +210,20 @@ static int read_again(struct creation *in, struct error *err)
                            in->companions.owner->noun, in->companions.missing);
 }
 
+static enum job_kind creation_kind(const struct creation *in)
+{
+    if (!str_eq(op_requestor(in->op)->address, SCHEDULER_ADDRESS)) {
+        return in->owner->job_kind;
+    }
+    return job_kind_object(in->owner->job_kind) == JOB_ON_VOLUME ? JOB_VOLUME_SCHEDULED_SNAPSHOT
+                                                                 : JOB_SCHEDULED_SNAPSHOT;
+}
+
 static int claim_and_create(struct creation *in, struct error *err)
 {
     struct job_request request = {.wait = JOB_WAIT_USER};
     AUTO(job_end) struct job *job = NULL;
-    job_request_add(&request, (struct job_claim){.kind = in->owner->job_kind, .id = in->target.object.id},
+    job_request_add(&request, (struct job_claim){.kind = creation_kind(in), .id = in->target.object.id},
                     in->target.arena);
     snapshot_companions_add_claims(&in->companions, &request, in->target.arena);
     if (job_begin(&request, &job, err) != STATUS_OK || read_again(in, err) != STATUS_OK) {

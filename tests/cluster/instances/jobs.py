@@ -72,14 +72,14 @@ ON_VOLUMES = {
 }
 # These need another server, Ceph or a backup target, or cannot be requested. unit/server/jobs has all pairs.
 NOT_ON_INSTANCES = {"create", "force-stop-ephemeral", "recover", "send", "replicate", "backup", "check", "inspect",
-                    "visit", "read-data", "compare-limits", "lease"}
-NOT_ON_VOLUMES = {"recover", "hand-over", "delete", "keep-owners", "change-owners", "visit", "pin"}
+                    "visit", "read-data", "compare-limits", "lease", "apply", "scheduled-snapshot"}
+NOT_ON_VOLUMES = {"recover", "hand-over", "delete", "keep-owners", "change-owners", "visit", "pin", "scheduled-snapshot"}
 
 
 def read_table(title):
     """Returns the kinds that each kind waits for, and each kind's word in errors."""
     section = PAGE.read_text(encoding="utf-8").split(f"### {title}\n")[1].split("###")[0]
-    rows = re.findall(r"^\| `([\w-]+)` \|.*\| (.*) \|.*\| (\w+) \|$", section, re.MULTILINE)
+    rows = re.findall(r"^\| `([\w-]+)` \|.*\| (.*) \|.*\|.*\| (\w+) \|$", section, re.MULTILINE)
     kinds = {row[0] for row in rows}
     listed = {kind: set(re.findall(r"`([\w-]+)`", cell)) for kind, cell, _ in rows}
     return ({kind: kinds - listed[kind] if cell.startswith("all") else listed[kind] for kind, cell, _ in rows},

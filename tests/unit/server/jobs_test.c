@@ -161,8 +161,9 @@ static void expect_exclusion(const enum job_kind *these, const enum job_kind *th
 
 #define KINDS(...) ((const enum job_kind[]){__VA_ARGS__, JOB_KINDS})
 #define WRITERS                                                                                                        \
-    JOB_CREATE, JOB_UPDATE, JOB_RENAME, JOB_MIGRATE, JOB_DELETE, JOB_REBUILD, JOB_REFRESH, JOB_RESTORE, JOB_RECOVER
-#define READERS JOB_SNAPSHOT, JOB_COPY, JOB_SEND, JOB_PUBLISH, JOB_REPLICATE, JOB_BACKUP
+    JOB_CREATE, JOB_UPDATE, JOB_APPLY, JOB_RENAME, JOB_MIGRATE, JOB_DELETE, JOB_REBUILD, JOB_REFRESH, JOB_RESTORE,     \
+        JOB_RECOVER
+#define READERS JOB_SNAPSHOT, JOB_SCHEDULED_SNAPSHOT, JOB_COPY, JOB_SEND, JOB_PUBLISH, JOB_REPLICATE, JOB_BACKUP
 #define REPLACERS JOB_VOLUME_MOVE, JOB_VOLUME_REFRESH, JOB_VOLUME_RESTORE, JOB_VOLUME_RECOVER, JOB_VOLUME_REMAP
 
 /* Independent of the table: without these exclusions, data would be lost. */
@@ -175,14 +176,14 @@ static void the_table_protects_data(void **state)
     expect_exclusion(KINDS(JOB_INSPECT), KINDS(JOB_RESTART, JOB_FORCE_RESTART, JOB_START));
     expect_exclusion(KINDS(JOB_START), KINDS(JOB_STOP, JOB_FORCE_STOP));
     expect_exclusion(KINDS(JOB_VISIT), KINDS(JOB_MIGRATE, JOB_SEND));
-    expect_exclusion(KINDS(JOB_READ_DATA), KINDS(JOB_UPDATE));
+    expect_exclusion(KINDS(JOB_READ_DATA), KINDS(JOB_UPDATE, JOB_APPLY));
     expect_exclusion(KINDS(JOB_COMPARE_LIMITS),
                      KINDS(JOB_START, JOB_RESTART, JOB_FORCE_RESTART, JOB_RESTORE, JOB_MIGRATE));
     expect_exclusion(KINDS(JOB_LEASE),
                      KINDS(JOB_RENAME, JOB_MIGRATE, JOB_DELETE, JOB_REBUILD, JOB_REFRESH, JOB_RESTORE, JOB_RECOVER));
     expect_exclusion(KINDS(REPLACERS, JOB_VOLUME_HAND_OVER),
                      KINDS(REPLACERS, JOB_VOLUME_HAND_OVER, JOB_VOLUME_ATTACH, JOB_VOLUME_VISIT, JOB_VOLUME_RESIZE,
-                           JOB_VOLUME_COPY, JOB_VOLUME_SNAPSHOT, JOB_VOLUME_DELETE));
+                           JOB_VOLUME_COPY, JOB_VOLUME_SNAPSHOT, JOB_VOLUME_SCHEDULED_SNAPSHOT, JOB_VOLUME_DELETE));
     expect_exclusion(KINDS(JOB_VOLUME_CHANGE_OWNERS), KINDS(JOB_VOLUME_KEEP_OWNERS));
     expect_exclusion(KINDS(JOB_VOLUME_PIN), KINDS(JOB_VOLUME_HAND_OVER));
     expect_exclusion(KINDS(JOB_VOLUME_UPDATE), KINDS(JOB_VOLUME_UPDATE));
@@ -333,7 +334,7 @@ static void a_waiter_whose_time_is_up_delays_nobody(void **state)
     assert_int_equal(result_of(&restore), STATUS_FAILED_PRECONDITION);
 }
 
-static void users_wait_for_an_update_of_replicas(void **state)
+static void users_wait_for_automatic_work(void **state)
 {
     struct waiter start = {.claims = {{JOB_START, ID}}};
     struct waiter rename = {.claims = {{JOB_RENAME, ID}}};
@@ -353,7 +354,7 @@ static void users_wait_for_an_update_of_replicas(void **state)
     assert_string_equal(rename.err.text, "Instance is busy running a \"start\" operation");
     job_end(&start.job);
 
-    holder = hold(JOB_REPLICATE, ID);
+    holder = hold(JOB_SCHEDULED_SNAPSHOT, ID);
     assert_true(arrive(&late));
     assert_true(still_waits_after(&late, JOB_WAIT_AUTOMATIC_MS - 1));
     now_ms++;
@@ -375,7 +376,7 @@ int main(void)
         cmocka_unit_test(nested_requests_pass_those_that_wait_for_the_caller),
         cmocka_unit_test(waits_end),
         cmocka_unit_test(a_waiter_whose_time_is_up_delays_nobody),
-        cmocka_unit_test(users_wait_for_an_update_of_replicas),
+        cmocka_unit_test(users_wait_for_automatic_work),
     };
     alarm(TEST_SECONDS_MAX); /* a waiter that never gets its turn would hang the test */
     return cmocka_run_group_tests(tests, NULL, NULL);
