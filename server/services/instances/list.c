@@ -607,11 +607,16 @@ int get_instance(struct rpc_call *call, const Covey__V1__GetInstanceRequest *req
     }
     if (status == STATUS_OK) {
         merge_shares(listing);
+        const struct rpc_range settings = listing->items[0]->settings;
         add_status(listing);
         if (listing->full) {
             add_states(listing);
         }
-        *response = show_listed(listing, listing->items[0], listing->full, rpc_arena(call));
+        /* Only a list reduces an unreachable instance to its summary. Stock clients crash if the state is missing here. */
+        struct listed *one = listing->items[0];
+        one->summary.unreachable = false;
+        one->settings = settings;
+        *response = show_listed(listing, one, listing->full, rpc_arena(call));
         (*response)->etag = instance_etag(in.instance, rpc_arena(call));
     }
     listing_clear(listing);
